@@ -33,8 +33,10 @@ const (
 	Level6 Level = 6
 	// Level7 brings backups that the cluster makes by itself, and what it takes to move nodes and to renew the cluster's authority.
 	Level7 Level = 7
+	// Level8 adds recorded volumes, per-project ownership of images and certificates, sessions for tokens, and fencing after a recovery.
+	Level8 Level = 8
 	// LevelNewest is the highest that this version follows.
-	LevelNewest = Level7
+	LevelNewest = Level8
 )
 
 // Format gives the number of the form in which entries and snapshots are written at the level.
