@@ -64,7 +64,7 @@ type both struct {
 }
 
 func newBoth(t testing.TB) *both {
-	return &both{t: t, f: New(), old: released.Replay(t), accepted: map[Kind]int{}, refused: map[Kind]int{}}
+	return &both{t: t, f: New(), old: released.First.Replay(t), accepted: map[Kind]int{}, refused: map[Kind]int{}}
 }
 
 // again begins a new log.
@@ -76,7 +76,7 @@ func (b *both) apply(what string, e logEntry) []Result {
 	results := b.f.Apply(e.index, e.term, e.entry)
 	if now, old := released.Look(b.f, EncodeResults(results)), b.old.Apply(e.index, e.term, e.entry); now != old {
 		b.t.Fatalf("%s: after entry %d\n%sthis version has\n%+v\ncommit %s has\n%+v\nthis version answers %s",
-			what, e.index, described(e.entry), now, released.Commit, old, answers(results))
+			what, e.index, described(e.entry), now, released.First.Commit, old, answers(results))
 	}
 	encoded, _ := DecodeEntry(e.entry) // an unreadable one has no commands
 	for i, r := range results {

@@ -89,7 +89,7 @@ func missing(table, there []string, kinds ...string) error {
 		return fmt.Errorf("the table has no line of %v", kinds)
 	}
 	if len(lacking) > 0 {
-		return fmt.Errorf("commit %s has this, and this version has not:\n%s", released.Commit, strings.Join(lacking, "\n"))
+		return fmt.Errorf("commit %s has this, and this version has not:\n%s", released.First.Commit, strings.Join(lacking, "\n"))
 	}
 	return nil
 }
@@ -190,12 +190,12 @@ func readReleased(t *testing.T, name string) []byte {
 // writeReleased writes releasedDir anew by asking the released version.
 func writeReleased(t *testing.T) {
 	t.Helper()
-	n := startQueried(t, released.Binary(t))
+	n := startQueried(t, released.First.Binary(t))
 	lines := slices.Concat(n.commands(t), n.keys(t), n.metrics(t), n.defaults(t))
 	slices.Sort(lines)
 	files := map[string][]byte{"table.txt": []byte(strings.Join(slices.Compact(lines), "\n") + "\n"), "openapi.json": n.answered(t, "/api/openapi.json")}
 	for _, name := range []string{"kontiki.example.yaml", "kontiki.project.example.yaml"} {
-		files[name] = released.File(t, name)
+		files[name] = released.First.File(t, name)
 	}
 	for name, content := range files {
 		if err := os.WriteFile(filepath.Join(releasedDir, name), content, 0o644); err != nil {

@@ -18,7 +18,7 @@ import (
 // rollback. They are deleted with the project.
 func TestTheDataOfAnImageOutliveItsContainers(t *testing.T) {
 	t.Parallel()
-	old := released.Binary(t)
+	old := released.First.Binary(t)
 	c := startCluster(t, 1, options{binary: old, engines: machine[:1], settings: map[string]any{"max_attempts": 1}})
 	n := c.nodes[0]
 	name := "kontiki-systemtest/keeps:" + strings.ToLower(c.id[len(c.id)-8:])

@@ -138,7 +138,7 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old := released.Binary(t)
+	old := released.First.Binary(t)
 	c := startCluster(t, 1, options{binary: old})
 	c.nodes[0].stop(t)
 	s := supervise(t, c.nodes[0], old)

@@ -28,7 +28,7 @@ type rollout struct {
 // asking.
 func newRollout(t *testing.T, o options) *rollout {
 	t.Helper()
-	r := &rollout{old: released.Binary(t)}
+	r := &rollout{old: released.First.Binary(t)}
 	if _, err := binary(); err != nil { // now, so that no node waits for the build
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ type bothVersions struct {
 // sameLog fails the test unless both versions have the same state after each entry in the log of a stopped node.
 func (r *rollout) sameLog(t *testing.T, n *node, upTo uint64) {
 	t.Helper()
-	b := &bothVersions{FSM: fsm.New(), t: t, old: released.Replay(t)}
+	b := &bothVersions{FSM: fsm.New(), t: t, old: released.First.Replay(t)}
 	if err := raftlog.Replay(n.data("raft"), upTo, b, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func (b *bothVersions) Apply(index, term uint64, entry []byte) []fsm.Result {
 	results := b.FSM.Apply(index, term, entry)
 	b.entries++
 	if now, old := released.Look(b.FSM, fsm.EncodeResults(results)), b.old.Apply(index, term, entry); now != old {
-		b.t.Fatalf("after entry %d this version has\n%+v\nand commit %s\n%+v\nThe entry is %q", index, now, released.Commit, old, entry)
+		b.t.Fatalf("after entry %d this version has\n%+v\nand commit %s\n%+v\nThe entry is %q", index, now, released.First.Commit, old, entry)
 	}
 	return results
 }
@@ -187,7 +187,7 @@ func (b *bothVersions) Restore(r io.Reader) error {
 		return err
 	}
 	if now, old := released.Look(b.FSM, fsm.EncodeResults(nil)), b.old.Restore(all); now != old {
-		b.t.Fatalf("after a snapshot this version has\n%+v\nand commit %s\n%+v", now, released.Commit, old)
+		b.t.Fatalf("after a snapshot this version has\n%+v\nand commit %s\n%+v", now, released.First.Commit, old)
 	}
 	return nil
 }

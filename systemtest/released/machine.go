@@ -36,10 +36,10 @@ type request struct {
 	Entry       []byte
 }
 
-// Replay starts the released version's state machine, which is empty.
-func Replay(t testing.TB) *Machine {
+// Replay starts the version's state machine with an empty state.
+func (v Version) Replay(t testing.TB) *Machine {
 	t.Helper()
-	cmd := exec.Command(replayer(t))
+	cmd := exec.Command(v.replayer(t))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	m := &Machine{t: t, said: &bytes.Buffer{}}
 	cmd.Stderr = m.said

@@ -1,8 +1,7 @@
-// Package released builds Kontiki as it was at the commit that counts as released, for tests that compare with it or mix the
-// two versions in one cluster.
+// Package released builds the released versions of Kontiki from the repository's history, for tests that compare this version
+// with them or mix versions in one cluster.
 //
-// Each program is built once and kept in the user's cache folder, so later runs have it at once. Several test processes may
-// ask at the same time.
+// Each program is built once and kept in the user's cache directory. Concurrent test processes share one build.
 package released
 
 import (
@@ -21,25 +20,35 @@ import (
 	"testing"
 )
 
-// Commit is the released version: what its clusters, scripts and project files use goes on working.
-const Commit = "112726b"
+// Version is a released version. Its clusters, scripts, project files and Go programs must keep working.
+type Version struct {
+	Commit string
+	Level  int // the highest fsm.Level that it supports
+}
+
+// The released versions.
+var (
+	First  = Version{Commit: "112726b", Level: 1}
+	Latest = Version{Commit: "95c9a5f", Level: 7}
+	All    = []Version{First, Latest}
+)
 
 //go:embed replay/main.go
 var replaySource []byte
 
-// Binary gives the path of the released kontiki.
-func Binary(t testing.TB) string {
+// Binary returns the path of the version's kontiki binary.
+func (v Version) Binary(t testing.TB) string {
 	t.Helper()
-	return program(t, "kontiki", func(tree string) error {
-		return run(tree, "make", "build", "VERSION="+Commit)
+	return v.program(t, "kontiki", func(tree string) error {
+		return run(tree, "make", "build", "VERSION="+v.Commit)
 	}, "bin/kontiki")
 }
 
-// replayer gives the path of replay/main.go, built with the released version's state machine.
-func replayer(t testing.TB) string {
+// replayer returns the path of replay/main.go, built with the released version's state machine.
+func (v Version) replayer(t testing.TB) string {
 	t.Helper()
 	sum := sha256.Sum256(replaySource)
-	return program(t, "replay-"+hex.EncodeToString(sum[:6]), func(tree string) error {
+	return v.program(t, "replay-"+hex.EncodeToString(sum[:6]), func(tree string) error {
 		if err := os.MkdirAll(filepath.Join(tree, "replay"), 0o700); err != nil {
 			return err
 		}
@@ -50,31 +59,31 @@ func replayer(t testing.TB) string {
 	}, "bin/replay")
 }
 
-// File gives a file of the released tree.
-func File(t testing.TB, name string) []byte {
+// File returns a file of the version's source tree.
+func (v Version) File(t testing.TB, name string) []byte {
 	t.Helper()
-	root, err := repository()
+	root, err := v.repository()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("git", "show", Commit+":"+name)
+	cmd := exec.Command("git", "show", v.Commit+":"+name)
 	cmd.Dir = root
 	b, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("read %s of commit %s: %v", name, Commit, err)
+		t.Fatalf("read %s of commit %s: %v", name, v.Commit, err)
 	}
 	return b
 }
 
-// program gives the path of a program in the cache; when it is not there, build makes it in a copy of the released tree, where
-// its path is made.
-func program(t testing.TB, name string, build func(tree string) error, made string) string {
+// program returns the path of a cached program. If it is not cached, build creates it in a copy of the version's source tree,
+// at the relative path made.
+func (v Version) program(t testing.TB, name string, build func(tree string) error, made string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatalf("find a folder for the released kontiki: %v", err)
 	}
-	dir := filepath.Join(cache, "kontiki-released", Commit+"-"+runtime.GOARCH+"-"+runtime.Version())
+	dir := filepath.Join(cache, "kontiki-released", v.Commit+"-"+runtime.GOARCH+"-"+runtime.Version())
 	path := filepath.Join(dir, name)
 	unlock, err := lock(dir)
 	if err != nil {
@@ -89,11 +98,11 @@ func program(t testing.TB, name string, build func(tree string) error, made stri
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(tree)
-	if err := extract(tree); err != nil {
+	if err := v.extract(tree); err != nil {
 		t.Fatal(err)
 	}
 	if err := build(tree); err != nil {
-		t.Fatalf("build commit %s: %v", Commit, err)
+		t.Fatalf("build commit %s: %v", v.Commit, err)
 	}
 	if err := os.Rename(filepath.Join(tree, made), path); err != nil {
 		t.Fatal(err)
@@ -116,28 +125,28 @@ func lock(dir string) (unlock func(), err error) {
 	return func() { _ = f.Close() }, nil // which ends the lock
 }
 
-// repository gives the folder of this repository, which has the released commit.
-func repository() (root string, err error) {
+// repository returns the root of this repository, and an error if its history lacks the version's commit.
+func (v Version) repository() (root string, err error) {
 	out, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("find this repository: %w", err)
 	}
 	root = filepath.Dir(strings.TrimSpace(string(out)))
-	if err := run(root, "git", "cat-file", "-e", Commit+"^{commit}"); err != nil {
+	if err := run(root, "git", "cat-file", "-e", v.Commit+"^{commit}"); err != nil {
 		return "", fmt.Errorf("commit %s, which this test compares with, is not in the history of %s: "+
-			"clone the whole repository, or run `git fetch --unshallow` in a shallow clone (%w)", Commit, root, err)
+			"clone the whole repository, or run `git fetch --unshallow` in a shallow clone (%w)", v.Commit, root, err)
 	}
 	return root, nil
 }
 
 // extract copies the released tree out of this repository's history.
-func extract(tree string) error {
-	root, err := repository()
+func (v Version) extract(tree string) error {
+	root, err := v.repository()
 	if err != nil {
 		return err
 	}
 	archive := filepath.Join(tree, "tree.tar")
-	if err := run(root, "git", "archive", "--output", archive, Commit); err != nil {
+	if err := run(root, "git", "archive", "--output", archive, v.Commit); err != nil {
 		return err
 	}
 	return errors.Join(run(tree, "tar", "-xf", archive), os.Remove(archive))
