@@ -139,6 +139,8 @@ var importers = map[string]string{
 	"github.com/chromedp":                 "test",
 	"github.com/google/go-cmp":            "test",
 	"go.uber.org/goleak":                  "test",
+	"golang.org/x/exp/apidiff":            "test",
+	"golang.org/x/tools/go/packages":      "test",
 	"pgregory.net/rapid":                  "test",
 
 	// what reads a Dockerfile, whatever engine builds it

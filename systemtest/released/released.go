@@ -39,7 +39,7 @@ var replaySource []byte
 // Binary returns the path of the version's kontiki binary.
 func (v Version) Binary(t testing.TB) string {
 	t.Helper()
-	return v.program(t, "kontiki", func(tree string) error {
+	return v.cached(t, "kontiki", func(tree string) error {
 		return run(tree, "make", "build", "VERSION="+v.Commit)
 	}, "bin/kontiki")
 }
@@ -48,7 +48,7 @@ func (v Version) Binary(t testing.TB) string {
 func (v Version) replayer(t testing.TB) string {
 	t.Helper()
 	sum := sha256.Sum256(replaySource)
-	return v.program(t, "replay-"+hex.EncodeToString(sum[:6]), func(tree string) error {
+	return v.cached(t, "replay-"+hex.EncodeToString(sum[:6]), func(tree string) error {
 		if err := os.MkdirAll(filepath.Join(tree, "replay"), 0o700); err != nil {
 			return err
 		}
@@ -57,6 +57,13 @@ func (v Version) replayer(t testing.TB) string {
 		}
 		return run(tree, "go", "build", "-trimpath", "-o", "bin/replay", "./replay")
 	}, "bin/replay")
+}
+
+// Source returns a directory with the version's source tree, which the caller must not modify. Its path is the same in every
+// run, so the Go build cache applies to it.
+func (v Version) Source(t testing.TB) string {
+	t.Helper()
+	return v.cached(t, "source", func(string) error { return nil }, "")
 }
 
 // File returns a file of the version's source tree.
@@ -75,9 +82,9 @@ func (v Version) File(t testing.TB, name string) []byte {
 	return b
 }
 
-// program returns the path of a cached program. If it is not cached, build creates it in a copy of the version's source tree,
-// at the relative path made.
-func (v Version) program(t testing.TB, name string, build func(tree string) error, made string) string {
+// cached returns the path of a file or directory in the cache. If it is missing, build creates it in a copy of the version's
+// source tree, at the relative path made.
+func (v Version) cached(t testing.TB, name string, build func(tree string) error, made string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
