@@ -17,7 +17,6 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fault"
-	"kontiki/fsm"
 )
 
 // The data of volumes are read and written by a container of Kontiki's own image, which has nothing but them: so it works with engines on other
@@ -168,26 +167,6 @@ func (e *Engine) listed(ctx context.Context, p part) (found []container.Summary,
 		return err
 	})
 	return found, err
-}
-
-// FillVolumes puts what ReadVolumes has written into the volumes that the deployment is to have, in place of what they have. No container may
-// have them yet. After an error it can be done again.
-func (e *Engine) FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error {
-	var mounts []mount.Mount
-	for _, name := range names {
-		if err := fsm.CheckName("volume", name); err != nil {
-			return err
-		}
-		v, err := e.createVolume(ctx, d, name, "")
-		if err != nil {
-			return err
-		}
-		mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Source: dataOf(v), Target: volumesMount + "/" + name})
-	}
-	if err := e.copyVolumes(ctx, d.Project, "unpack", mounts, r, io.Discard); err != nil {
-		return err
-	}
-	return fault.Point("docker.volumes.filled")
 }
 
 // copyVolumes runs `kontiki volume-data` with the volumes.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"regexp"
 	"slices"
 
 	"kontiki/errs"
@@ -27,6 +28,27 @@ type VolumesKeep struct {
 
 // Kind implements Body.
 func (VolumesKeep) Kind() Kind { return "volumes.keep" }
+
+// Needs implements Demanding: Level7 rejects the names of image volumes.
+func (b VolumesKeep) Needs() Level {
+	for _, k := range b.Kept {
+		if slices.ContainsFunc(k.Names, imageVolumeName.MatchString) {
+			return Level8
+		}
+	}
+	return 0
+}
+
+// imageVolumeName matches the names that imageVolumeAt generates.
+var imageVolumeName = regexp.MustCompile(`^image\.([a-z0-9-]{1,57}|[a-z0-9-]{0,44}\.[0-9a-f]{12})$`)
+
+// CheckVolumeName validates the name of an existing volume: one that a spec declares, or one generated for an image's VOLUME.
+func CheckVolumeName(name string) error {
+	if imageVolumeName.MatchString(name) {
+		return nil
+	}
+	return CheckName("volume", name)
+}
 
 // VolumesClaim asks for the data that a node is to put back before it starts the project's first container. Its answer is a KeptVolumes, without a
 // digest when there are none for it. Each node gets data of its own.
@@ -74,8 +96,8 @@ func applyVolumesKeep(t *tx, _ Command, b VolumesKeep) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(b.Kept) > mostKept || slices.ContainsFunc(b.Kept, func(k KeptVolumes) bool {
-		return !ValidDigest(k.Digest) || k.Size <= 0 || len(k.Names) == 0 || k.Holder == "" || slices.ContainsFunc(k.Names, func(n string) bool { return CheckName("volume", n) != nil })
+	if len(b.Kept) > mostKept || b.Needs() > t.level() || slices.ContainsFunc(b.Kept, func(k KeptVolumes) bool {
+		return !ValidDigest(k.Digest) || k.Size <= 0 || len(k.Names) == 0 || k.Holder == "" || slices.ContainsFunc(k.Names, func(n string) bool { return CheckVolumeName(n) != nil })
 	}) {
 		return nil, errs.New(errs.BadCommand, "the data of the volumes of project %q are not acceptable", b.Project)
 	}

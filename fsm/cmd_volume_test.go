@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"strings"
 	"testing"
 
 	"kontiki/errs"
@@ -100,4 +101,36 @@ func TestDataThatWaitAreGivenUp(t *testing.T) {
 	}
 	m.refuse(errs.StaleReport, VolumesBack{Project: "shop", Node: "n3"})
 	m.ok(NodeRemove{ID: "n2"})
+}
+
+func TestImageVolumesAreKeptFromLevel8(t *testing.T) {
+	m := three(t)
+	m.ok(ClusterLevel{Level: Level7})
+	m.ok(ProjectCreate{Name: "shop"})
+	keep := func(names ...string) VolumesKeep {
+		return VolumesKeep{Project: "shop", Kept: []KeptVolumes{{Digest: digest("a"), Size: 1, Names: names, From: "old", Holder: "n1"}}}
+	}
+	if got := NewCommand(keep("data", "image.data"), "test").Needs; got != Level8 {
+		t.Errorf("an image volume requires level %d, want 8", got)
+	}
+	if got := NewCommand(keep("data"), "test").Needs; got != Level7 {
+		t.Errorf("a declared volume requires level %d, want 7", got)
+	}
+	m.refuse(errs.BadCommand, keep("image.data"))
+	m.ok(ClusterLevel{Level: Level8})
+	m.ok(keep("data", imageVolumeAt("/var/lib/postgresql/data").Name))
+	for _, name := range []string{"image.", "image./..", "image.a/b", "other.data", ".."} {
+		m.refuse(errs.BadCommand, keep(name))
+	}
+}
+
+func FuzzImageVolumeNamesAreValid(f *testing.F) {
+	for _, path := range []string{"/", "/data", "/Data", "/données", "/a_b/c.d", "/" + strings.Repeat("a", 57), "/" + strings.Repeat("a", 58), strings.Repeat("/abc", 40)} {
+		f.Add(path)
+	}
+	f.Fuzz(func(t *testing.T, path string) {
+		if err := CheckVolumeName(imageVolumeAt(path).Name); err != nil {
+			t.Errorf("VOLUME %q: %v", path, err)
+		}
+	})
 }

@@ -157,7 +157,14 @@ func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{}) // the cluster of before may still run, and need its backups
 	}
-	out = append(out, keepVolumes(id.NodeID, m.Data)...)
+	level := s.Level()
+	for _, keep := range keepVolumes(id.NodeID, m.Data) {
+		// Level 7 writes backups with image volumes but cannot apply them. No earlier version is a member of the new cluster.
+		if needs := fsm.NewCommand(keep, "").Needs; needs > level {
+			out, level = append(out, fsm.ClusterLevel{Level: needs}), needs
+		}
+		out = append(out, keep)
+	}
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
 	}
