@@ -40,6 +40,7 @@ type InstanceNote struct {
 	Status   HealthStatus `cbor:"well"`
 	Reason   string       `cbor:"reason,omitempty"`
 	Restarts int          `cbor:"restarts,omitempty"`
+	Run      ContainerRun `cbor:"run,omitzero" level:"8"`
 }
 
 // Kind implements Body.
@@ -94,7 +95,7 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 	for _, note := range b.Instances {
 		for i := range c.Instances {
 			if x := &c.Instances[i]; x.Node == note.Node {
-				x.Condition, x.Restarts = x.become(note.Status, note.Reason, t.now), note.Restarts
+				x.Condition, x.Restarts, x.Run = x.become(note.Status, note.Reason, t.now), note.Restarts, note.Run
 			}
 		}
 	}

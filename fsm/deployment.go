@@ -109,7 +109,9 @@ type Instance struct {
 	// PlacedIndex is the log index since which it does: it tells two placings of one deployment on one node apart.
 	PlacedIndex uint64 `json:"placed_index,omitempty"`
 	Condition
-	Restarts int `json:"restarts,omitempty"` // of its container, by the engine, as the leader saw it last
+	Restarts int `json:"restarts,omitempty"` // of its container since it was placed, including re-creations
+	// Run is the last start that Restarts includes. The next leader continues the count from it.
+	Run ContainerRun `json:"-" cbor:"run,omitzero" level:"8"`
 }
 
 // StepState is the state of one node's work in one phase.

@@ -254,10 +254,10 @@ func (t *tx) giveUp(d *Deployment, node string, err *errs.Error) {
 
 // instance gives the deployment's instances with the one a node reports. How it is, is for the leader to say.
 func (t *tx) instance(d *Deployment, i Instance) []Instance {
-	i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts = t.now, t.index, Condition{}, 0
+	i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts, i.Run = t.now, t.index, Condition{}, 0, ContainerRun{}
 	for _, old := range d.Instances {
 		if old.Node == i.Node {
-			i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts = old.PlacedAt, old.PlacedIndex, old.Condition, old.Restarts
+			i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts, i.Run = old.PlacedAt, old.PlacedIndex, old.Condition, old.Restarts, old.Run
 		}
 	}
 	return withInstance(d.Instances, i)
