@@ -32,6 +32,7 @@ func (s *server) fail(c *call, err error) {
 	if c.Writer.Written() {
 		return
 	}
+	_ = http.NewResponseController(c.Writer).SetWriteDeadline(time.Now().Add(streamWrite)) // the request may have outlasted its deadline
 	h := c.Writer.Header()
 	switch status {
 	case http.StatusServiceUnavailable:

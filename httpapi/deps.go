@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/deadline"
 	"kontiki/fsm"
 	"kontiki/monitor"
 )
@@ -203,5 +204,5 @@ func New(d Deps) http.Handler {
 	}
 	s := &server{Deps: d, origin: http.NewCrossOriginProtection(), boot: newBootID(), nodeID: []string{d.Node.ID()}, people: newPeople(d.Fingerprint)}
 	s.exporter = s.newExporter()
-	return s.engine()
+	return deadline.Handler(s.engine())
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"kontiki/deadline"
 )
 
 // How long a request to the API may take to come and to be answered. The API itself gives uploads and streams their own times.
@@ -17,13 +19,16 @@ const (
 func (n *Node) throughIngress() http.Handler {
 	n.apiEnds, n.endAPI = context.WithCancel(context.Background())
 	n.onClose(n.endAPI)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return deadline.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, now := http.NewResponseController(w), time.Now()
-		_, _ = conn.SetReadDeadline(now.Add(apiRead)), conn.SetWriteDeadline(now.Add(apiWrite))
+		if r.ContentLength != 0 { // without a body, net/http is already reading ahead, and a timeout would cancel the request
+			_ = conn.SetReadDeadline(now.Add(apiRead))
+		}
+		_ = conn.SetWriteDeadline(now.Add(apiWrite))
 		defer func() { _ = conn.SetWriteDeadline(time.Time{}) }() // the connection may serve other requests
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
 		defer context.AfterFunc(n.apiEnds, cancel)()
 		n.api.ServeHTTP(w, r.WithContext(ctx))
-	})
+	}))
 }

@@ -263,6 +263,7 @@ func (s *site) download(w http.ResponseWriter, r *http.Request) {
 			return nil
 		})
 	}
+	_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // the last matching line may have been written long ago
 	for _, node := range slices.Sorted(maps.Keys(silent)) {
 		_, _ = fmt.Fprintf(w, "# Lines of %s may be missing: %s\n", node, strings.Join(strings.Fields(silent[node]), " "))
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/deadline"
 	"kontiki/errs"
 )
 
@@ -79,7 +80,7 @@ func New(behind http.Handler) http.Handler {
 	s.pages.HandleFunc("GET "+own+"logs/{project}", s.logEvents)
 	s.pages.HandleFunc("GET "+own+"{file}", s.asset)
 	s.pages.Handle("GET "+own, behind)
-	return s
+	return deadline.Handler(s)
 }
 
 func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
