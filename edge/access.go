@@ -34,11 +34,25 @@ func newAccess(a fsm.Access) access {
 	return out
 }
 
-// admits reports whether the request may go on, and answers it otherwise.
-func (a access) admits(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
-	if len(a.users)+len(a.networks) == 0 {
-		return true
+// admitsAll reports whether every set of rules admits the request, and answers it otherwise. It removes a password that
+// one of them accepted.
+func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
+	used := false
+	for _, a := range all {
+		admitted, byPassword := a.admits(w, req, host, client)
+		if !admitted {
+			return false
+		}
+		used = used || byPassword
 	}
+	if used {
+		req.Header.Del("Authorization")
+	}
+	return true
+}
+
+// admits reports whether the request may proceed, and answers it otherwise.
+func (a access) admits(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) (admitted, byPassword bool) {
 	client = client.Unmap().WithZone("")
 	inside := slices.ContainsFunc(a.networks, func(n netip.Prefix) bool { return n.Contains(client) })
 	name, password, given := req.BasicAuth()
@@ -51,22 +65,21 @@ func (a access) admits(w http.ResponseWriter, req *http.Request, host string, cl
 		switch {
 		case err != nil:
 			refuse(w, req, busy(err))
-			return false
+			return false, false
 		case right && known:
-			req.Header.Del("Authorization")
-			return true
+			return true, true
 		}
 	}
 	switch {
 	case inside:
-		return true
+		return true, false
 	case len(a.users) == 0:
 		refuse(w, req, errs.New(errs.Forbidden, "%s is not open to your address, %s", host, client).WithHint("connect from an allowed network"))
 	default:
 		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Basic realm=%q, charset="UTF-8"`, host))
 		refuse(w, req, errs.New(errs.Unauthorized, "%s asks for a user name and a password", host).WithHint("check both, and try again"))
 	}
-	return false
+	return false, false
 }
 
 func busy(err error) *errs.Error {

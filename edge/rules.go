@@ -3,6 +3,7 @@ package edge
 import (
 	"net/http"
 	"net/netip"
+	"slices"
 
 	"kontiki/fsm"
 )
@@ -11,16 +12,21 @@ import (
 type Rules struct {
 	redirects []redirect
 	headers   []headerRule
-	access    access
+	access    []access // a request must pass all of them
 }
 
-// New makes the rules of a version.
-func New(e fsm.Edge) *Rules {
-	r := &Rules{access: newAccess(e.Access)}
+// New returns the rules of a deployment. A request must pass its access rules and all further ones.
+func New(e fsm.Edge, further ...fsm.Access) *Rules {
+	r := &Rules{}
+	for _, a := range append(slices.Clip(further), e.Access) {
+		if a.Restricted() {
+			r.access = append(r.access, newAccess(a))
+		}
+	}
 	for _, x := range e.Redirects {
 		r.redirects = append(r.redirects, newRedirect(x))
 	}
-	if e.Access.Restricted() {
+	if len(r.access) > 0 {
 		r.headers = append(r.headers, onlyTheirs)
 	}
 	for _, x := range e.Headers {
@@ -37,7 +43,7 @@ func New(e fsm.Edge) *Rules {
 // where they lead is not everybody's business.
 func (r *Rules) Answer(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
 	status, to, early := r.redirect(req, bareHost(host))
-	if !early && !r.access.admits(w, req, bareHost(host), client) {
+	if !early && !admitsAll(r.access, w, req, bareHost(host), client) {
 		return true
 	}
 	if to != "" {

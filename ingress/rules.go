@@ -18,17 +18,22 @@ type rulebook struct {
 	most int // look again from here on
 }
 
-// ruled is a version, and the one whose access rules it goes by.
-type ruled struct{ version, access string }
+// ruled identifies a deployment and the live one, whose access rules apply to it too.
+type ruled struct{ version, live string }
 
-// of gives the rules of a version, nil for one that has none. A preview or an old version without access rules of its own has those of the
-// project's active one: its host is no way around them.
+// of returns the rules of a deployment, nil if there are none. A preview or an old deployment must not be a way around the
+// project's current access rules, so a request has to pass those as well as its own. A request carries only one password:
+// where both have users, the current ones replace its own.
 func (b *rulebook) of(s *fsm.State, d, active *fsm.Deployment) *edge.Rules {
-	e, who := d.Spec.Edge, ruled{d.ID, d.ID}
-	if !e.Access.Restricted() {
-		e.Access, who.access = active.Spec.Edge.Access, active.ID
+	e, who := d.Spec.Edge, ruled{d.ID, active.ID}
+	var current fsm.Access
+	if d.ID != active.ID {
+		current = active.Spec.Edge.Access
 	}
-	if reflect.ValueOf(e).IsZero() {
+	if len(e.Access.Users) > 0 && len(current.Users) > 0 {
+		e.Access.Users = current.Users
+	}
+	if !current.Restricted() && reflect.ValueOf(e).IsZero() {
 		return nil
 	}
 	b.mu.Lock()
@@ -41,13 +46,13 @@ func (b *rulebook) of(s *fsm.State, d, active *fsm.Deployment) *edge.Rules {
 	}
 	if len(b.made) >= b.most {
 		for x := range b.made {
-			if d := s.Deployment(x.version); d == nil || !d.Routable() {
+			if d := s.Deployment(x.version); d == nil || !d.Routable() || x.live != x.version && s.Project(d.Project).Active != x.live {
 				delete(b.made, x)
 			}
 		}
 		b.most = max(mostRules, 2*len(b.made))
 	}
-	r := edge.New(e)
+	r := edge.New(e, current)
 	b.made[who] = r
 	return r
 }

@@ -45,7 +45,7 @@ func TestRulesHoldAtTheNodeThatIsAsked(t *testing.T) {
 		status           int
 	}{
 		{shop, "", "", 401}, {shop, "old", "", 401}, {shop, "new", third, 200},
-		{"d1--" + shop, "new", "", 401}, {"d1--" + shop, "old", first, 200},
+		{"d1--" + shop, "new", first, 200}, {"d1--" + shop, "old", "", 401},
 		{"d2--" + shop, "", "", 401}, {"d2--" + shop, "old", "", 401}, {"d2--" + shop, "new", second, 200},
 	} {
 		res := ask(tt.host, "/", tt.user)
@@ -75,6 +75,48 @@ func TestRulesHoldAtTheNodeThatIsAsked(t *testing.T) {
 	t.Cleanup(p.client.CloseIdleConnections)
 	if err := p.Probe(t.Context(), w.fsm.State().Deployment(third)); err != nil {
 		t.Errorf("the node's own health check: %v", err)
+	}
+}
+
+// The project's current access rules apply under every host, together with the deployment's own.
+func TestCurrentAccessRulesApplyToOtherDeployments(t *testing.T) {
+	here, elsewhere := fsm.Access{Networks: []string{"127.0.0.0/8", "::1"}}, fsm.Access{Networks: []string{"192.0.2.0/24"}}
+	old, current := access(t, "old", "pw"), access(t, "new", "pw")
+	for name, tt := range map[string]struct {
+		own, live fsm.Access
+		want      map[string]int // status by user
+	}{
+		"changed password":       {old, current, map[string]int{"": 401, "old": 401, "new": 200}},
+		"formerly public":        {fsm.Access{}, current, map[string]int{"": 401, "new": 200}},
+		"now public":             {old, fsm.Access{}, map[string]int{"": 401, "old": 200}},
+		"network removed":        {here, elsewhere, map[string]int{"": 403}},
+		"network to password":    {here, current, map[string]int{"": 401, "new": 200}},
+		"password to network":    {old, elsewhere, map[string]int{"old": 403}},
+		"password and network":   {old, here, map[string]int{"": 401, "old": 200}},
+		"own rules are stricter": {elsewhere, current, map[string]int{"new": 403}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := level5(t, "n1", "n2")
+			first := w.deploySpec("shop", withEdge(fsm.Edge{Access: tt.own}), fsm.PhaseActive, "n2")
+			n := w.nodes("n1", "n2")
+			n["n2"].site.add(first)
+			ask := func(node, user string) int {
+				return n[node].get(t, "d1--"+shop, func(r *http.Request) {
+					if user != "" {
+						r.SetBasicAuth(user, "pw")
+					}
+				}).StatusCode
+			}
+			ask("n1", "old") // fills the caches of rules and passwords
+			w.deploySpec("shop", withEdge(fsm.Edge{Access: tt.live}), fsm.PhaseActive, "n2")
+			for user, want := range tt.want {
+				for node := range n { // n1 relays to n2
+					if got := ask(node, user); got != want {
+						t.Errorf("user %q through %s: status %d, want %d", user, node, got, want)
+					}
+				}
+			}
+		})
 	}
 }
 
