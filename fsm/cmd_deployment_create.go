@@ -31,6 +31,8 @@ type DeploymentCreate struct {
 	Preview     bool   `cbor:"preview,omitempty"`
 	Environment string `cbor:"environment,omitempty"`
 	Requested   []byte `cbor:"requested,omitempty"`
+	Inherits    string `cbor:"inherits,omitempty" level:"8"`
+	SetBy       SetBy  `cbor:"set_by,omitempty" level:"8"`
 }
 
 // Kind implements Body.
@@ -67,7 +69,10 @@ func (b DeploymentCreate) check(s *State) error {
 	if len(b.Requested) > maxRequested || len(b.Requested) > 0 && !json.Valid(b.Requested) {
 		return errs.New(errs.BadCommand, "what was asked for is no JSON, or longer than %d bytes", maxRequested)
 	}
-	if err := b.Spec.checkPreview(b.Preview); err != nil {
+	if b.Inherits != "" && !ValidID(b.Inherits) {
+		return errs.New(errs.BadCommand, "%q is not a deployment ID", clip(b.Inherits))
+	}
+	if err := cmp.Or(b.SetBy.check(), b.Spec.checkPreview(b.Preview)); err != nil {
 		return err
 	}
 	return b.Spec.validateAt(s.Level())
@@ -96,6 +101,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 	}
 	d := &Deployment{ID: b.ID, Project: b.Project, Source: b.Source, Spec: b.Spec.sorted()}
 	d.Preview, d.Environment, d.Requested = b.Preview, b.Environment, b.Requested
+	d.Inherits, d.SetBy = b.Inherits, b.SetBy
 	if p := s.Project(b.Project); p != nil {
 		d.Spec.Env = envOver(p.Env, b.Spec.Env)
 		if err := checkEnv(d.Spec.Env, t.level()); err != nil {

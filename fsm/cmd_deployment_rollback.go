@@ -47,10 +47,11 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	if b.From != "" && p.Active != b.From {
 		return nil, errs.New(errs.StaleReport, "deployment %s is no longer the active one of project %q", clip(b.From), p.Name)
 	}
-	target, err := t.rollbackTarget(p, b)
+	d, err := s.Redeployment(p, b)
 	if err != nil {
 		return nil, err
 	}
+	target := s.Deployment(d.RollbackOf)
 	if target.ID == b.Missing {
 		return nil, ImageGone(target, b.Because)
 	}
@@ -61,9 +62,10 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	if b.Automatic && s.busy(p.Name) {
 		return nil, errs.New(errs.Conflict, "project %q has a newer deployment on its way", p.Name)
 	}
-	d := &Deployment{ID: b.ID, Project: p.Name, Source: target.Source, Spec: target.Spec}
-	d.RollbackOf, d.Automatic, d.Environment, d.Artifact = target.ID, b.Automatic, target.Environment, target.Artifact
-	if t.level() >= Level6 {
+	switch {
+	case b.Variables, t.level() >= Level8 && s.Promotes(d):
+		d.EnvIndex = t.index
+	case t.level() >= Level6:
 		d.EnvIndex = cmp.Or(target.EnvIndex, s.envSince(target))
 	}
 	t.enqueue(d, cmd.Actor, cmp.Or(b.Reason, "queued as a rollback to deployment "+target.ID), older)
@@ -71,17 +73,6 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 		t.tellReverted(failed, b.Reason)
 	}
 	return DeploymentCreated{ID: d.ID, Number: d.Number}, nil
-}
-
-// rollbackTarget gives what the new deployment is to be like.
-func (t *tx) rollbackTarget(p *Project, b DeploymentRollback) (*Deployment, error) {
-	if !b.Variables {
-		return t.state().RollbackTo(p, b.Target)
-	}
-	if b.Target != "" {
-		return nil, errs.New(errs.BadCommand, "a deployment is named besides the active one")
-	}
-	return t.withVariables(p)
 }
 
 // ImageGone is the refusal of a rollback to an image that nobody can give any more.

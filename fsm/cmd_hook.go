@@ -25,6 +25,10 @@ type HookPush struct {
 	Delivery string `cbor:"delivery"`
 	Ref      string `cbor:"ref"`    // branch that was pushed
 	Commit   string `cbor:"commit"` // SHA
+	// Spec holds the settings kept from the deployment Inherits; nil for the defaults. Inherits and SetBy are as in Origin.
+	Spec     *Spec  `cbor:"spec,omitempty" level:"8"`
+	Inherits string `cbor:"inherits,omitempty" level:"8"`
+	SetBy    *SetBy `cbor:"set_by,omitempty" level:"8"`
 }
 
 // Kind implements Body.
@@ -115,12 +119,15 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 	}
 	g := p.Hook.Git
 	g.Ref, g.Commit = b.Commit, ""
-	_, err := t.createDeployment(cmd, DeploymentCreate{ID: b.ID, Project: b.Project, Spec: DefaultSpec(),
+	create := DeploymentCreate{ID: b.ID, Project: b.Project, Spec: DefaultSpec(),
 		Source:      Source{Type: SourceGit, Git: &g, Label: clip(b.Ref)},
 		Environment: p.Hook.Environment,
 		Requested:   []byte("{}"), // nothing is asked for beyond what the tree's project file says
-	}, "queued for a push to "+b.Ref)
-	if err != nil {
+	}
+	if b.Spec != nil && b.SetBy != nil {
+		create.Spec, create.Inherits, create.SetBy = *b.Spec, b.Inherits, *b.SetBy
+	}
+	if _, err := t.createDeployment(cmd, create, "queued for a push to "+b.Ref); err != nil {
 		return nil, err
 	}
 	t.seen(b.Project, b.Delivery)

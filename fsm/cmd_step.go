@@ -18,14 +18,15 @@ type StepKey struct {
 type StepReport struct {
 	StepKey
 	Message  string            `cbor:"message,omitempty"`
-	Metadata map[string]string `cbor:"metadata,omitempty"` // merged into the deployment's phase metadata
-	Failure  *Failure          `cbor:"failure,omitempty"`  // nil when the step is done
-	Artifact *Artifact         `cbor:"artifact,omitempty"` // what the builder made
-	Instance *Instance         `cbor:"instance,omitempty"` // what a target has ready
-	Held     []Held            `cbor:"held,omitempty"`     // blobs stored in the course of the step
-	Resolved *Resolved         `cbor:"resolved,omitempty"` // what pulling_source found the source to be
-	Spec     *Spec             `cbor:"spec,omitempty"`     // with the tree's project file, from building; env is added to the deployment's
-	Then     *StepReport       `cbor:"then,omitempty"`     // the same node's account of the phase that follows, done ahead
+	Metadata map[string]string `cbor:"metadata,omitempty"`         // merged into the deployment's phase metadata
+	Failure  *Failure          `cbor:"failure,omitempty"`          // nil when the step is done
+	Artifact *Artifact         `cbor:"artifact,omitempty"`         // what the builder made
+	Instance *Instance         `cbor:"instance,omitempty"`         // what a target has ready
+	Held     []Held            `cbor:"held,omitempty"`             // blobs stored in the course of the step
+	Resolved *Resolved         `cbor:"resolved,omitempty"`         // what pulling_source found the source to be
+	Spec     *Spec             `cbor:"spec,omitempty"`             // with the tree's project file, from building; env is added to the deployment's
+	SetBy    SetBy             `cbor:"set_by,omitempty" level:"8"` // where the settings in Spec came from
+	Then     *StepReport       `cbor:"then,omitempty"`             // the same node's account of the phase that follows, done ahead
 }
 
 // Held is a blob and the nodes that are known to have it.

@@ -36,6 +36,10 @@ type Origin struct {
 	// Requested is the JSON of the api.Spec that was asked for, without env: it goes over what the tree's project file
 	// says. Empty when Spec was complete from the beginning and no project file is to be read.
 	Requested []byte `json:"-" cbor:"requested"`
+	// Inherits is the ID of the deployment whose settings this one started from instead of the defaults; from Level8 on.
+	Inherits string `json:"inherits,omitempty"`
+	// SetBy records where its settings came from; from Level8 on.
+	SetBy SetBy `json:"set_by,omitempty"`
 	// Replaced is the deployment that was active before this one.
 	Replaced string `json:"replaced,omitempty"`
 	// EnvIndex is the log index as of which it has the project's variables, when that is not its own CreateIndex; from Level6 on.

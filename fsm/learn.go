@@ -81,7 +81,7 @@ func (t *tx) learn(d *Deployment, b StepReport) *errs.Error {
 		d.resolve(*b.Resolved)
 	}
 	if b.Spec != nil {
-		if err := t.learnSpec(d, *b.Spec); err != nil {
+		if err := t.learnSpec(d, *b.Spec, b.SetBy); err != nil {
 			return errs.From(err)
 		}
 	}
@@ -95,10 +95,13 @@ func (t *tx) learn(d *Deployment, b StepReport) *errs.Error {
 }
 
 // learnSpec takes over the spec with the tree's project file. The deployment's own environment goes over the file's.
-func (t *tx) learnSpec(d *Deployment, spec Spec) error {
+func (t *tx) learnSpec(d *Deployment, spec Spec, setBy SetBy) error {
 	spec = spec.sorted()
-	spec.Env = envOver(spec.Env, d.Spec.Env)
-	if err := spec.checkPreview(d.Preview); err != nil {
+	spec.Env, setBy = d.MergeFileEnv(spec.Env, setBy)
+	if t.level() < Level8 {
+		setBy = nil
+	}
+	if err := cmp.Or(spec.checkPreview(d.Preview), setBy.check()); err != nil {
 		return err
 	}
 	if err := spec.validateAt(t.level()); err != nil {
@@ -107,7 +110,7 @@ func (t *tx) learnSpec(d *Deployment, spec Spec) error {
 	if _, err := t.domains(d.Project, spec.Domains); err != nil {
 		return err
 	}
-	d.Spec = spec
+	d.Spec, d.SetBy = spec, setBy
 	return nil
 }
 
@@ -130,6 +133,15 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if d.Artifact == nil {
 		return nil
 	}
+	if d.IsImage() && t.level() >= Level4 {
+		t.keepImageData(d)
+	}
+	return t.state().FixTargets(d)
+}
+
+// FixTargets resolves the replica count of d and narrows its targets to the nodes that will run it. d must have an artifact
+// and must not be part of the state. Plans call it to predict what Apply will decide.
+func (s *State) FixTargets(d *Deployment) *errs.Error {
 	if d.Spec.Replicas == ReplicasAuto {
 		d.Spec.Replicas = ReplicasAll
 		if d.IsImage() {
@@ -139,19 +151,16 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if !d.IsImage() {
 		return nil
 	}
-	if t.level() >= Level4 {
-		t.keepImageData(d)
-	}
-	fit, unfit := t.withEngine(d)
-	if t.state().Parted(d, fit...) { // who chose the targets did not know of its volumes; the leader waits for their nodes, or gives up
-		have := t.state().VolumeNodes(d)
-		fit = slices.DeleteFunc(slices.Clone(have), func(id string) bool { return !d.Artifact.Image.RunsOn(t.state().Node(id).Platform) })
+	fit, unfit := s.withEngine(d)
+	if s.Parted(d, fit...) { // who chose the targets did not know of its volumes; the leader waits for their nodes, or gives up
+		have := s.VolumeNodes(d)
+		fit = slices.DeleteFunc(slices.Clone(have), func(id string) bool { return !d.Artifact.Image.RunsOn(s.Node(id).Platform) })
 		if len(fit) == 0 {
 			return errs.New(errs.NoEngine, "the image is for %s, and its volumes are on %s, which does not run that", strings.Join(d.Artifact.Image.Platforms, ", "),
 				strings.Join(have, ", ")).WithHint("build it for the platform of that node")
 		}
 	}
-	if platforms := d.Artifact.Image.Platforms; len(fit) == 0 && slices.ContainsFunc(unfit, func(id string) bool { n := t.state().Node(id); return n != nil && n.HasDocker() }) {
+	if platforms := d.Artifact.Image.Platforms; len(fit) == 0 && slices.ContainsFunc(unfit, func(id string) bool { n := s.Node(id); return n != nil && n.HasDocker() }) {
 		return errs.New(errs.NoEngine, "the image is for %s, and no node runs that: %s", strings.Join(platforms, ", "), strings.Join(unfit, ", ")).
 			WithHint("build it for the platform of a node, or add a node of the image's")
 	}
@@ -170,8 +179,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 // withEngine gives the nodes that can run the deployment's containers, best first: those that have its volumes, those that serve the
 // project now, its builder, then by ID. They are its targets that have an engine and, where those are too few, others: who chose the
 // targets may not have known that it would take one. What is unfit are the targets without an engine.
-func (t *tx) withEngine(d *Deployment) (fit, unfit []string) {
-	s := t.state()
+func (s *State) withEngine(d *Deployment) (fit, unfit []string) {
 	for _, id := range d.Targets {
 		if n := s.Node(id); n == nil || !n.Runs(d) {
 			unfit = append(unfit, id)

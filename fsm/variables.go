@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-
-	"kontiki/errs"
 )
 
 // envSince gives the log index from which on changes of its project's variables are not in a deployment; 0 when nobody knows any more. Times
@@ -47,25 +45,15 @@ func (p *Project) changedSince(name string, index uint64) bool {
 	return known && c.Index >= index
 }
 
-// withVariables makes of the project's active deployment one that has the project's variables as they are now, and is the same otherwise.
-func (t *tx) withVariables(p *Project) (*Deployment, error) {
-	s := t.state()
-	active := s.ActiveOf(p)
-	switch {
-	case active == nil:
-		return nil, errs.New(errs.Conflict, "project %q has no version that serves", p.Name).WithHint("deploy one: it gets the variables")
-	case !s.runnable(active):
-		return nil, errs.New(errs.Conflict, "what deployment %d was made of is gone", active.Number).WithHint("deploy the version again")
-	}
-	c := active.clone()
-	c.Spec.Env = maps.Clone(active.Spec.Env)
-	for _, name := range s.PendingEnv(p, active) {
+// CurrentEnv returns the variables of d with all later changes to the project's variables applied.
+func (s *State) CurrentEnv(p *Project, d *Deployment) map[string]Sealed {
+	env := maps.Clone(d.Spec.Env)
+	for _, name := range s.PendingEnv(p, d) {
 		if v, has := p.Env[name]; has {
-			c.Spec.Env = envOver(c.Spec.Env, map[string]Sealed{name: v})
+			env = envOver(env, map[string]Sealed{name: v})
 		} else {
-			delete(c.Spec.Env, name)
+			delete(env, name)
 		}
 	}
-	c.EnvIndex = t.index
-	return c, checkEnv(c.Spec.Env, t.level())
+	return env
 }

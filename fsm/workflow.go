@@ -121,7 +121,7 @@ func (t *tx) activate(d *Deployment) {
 	t.event(d, "", "active on "+strings.Join(d.Targets, ", "))
 	t.tellDeployment(d, NoticeDeployed)
 	if d.Spec.Domains != nil {
-		p.Domains = t.free(d)
+		p.Domains = t.free(&p, d)
 	}
 	put(t, tableProjects, &p, &p.Indexes)
 	t.clearLeftOut(d)
@@ -159,11 +159,12 @@ func (t *tx) stoppedPreviews(d *Deployment, nodes []string) (out []*Deployment) 
 	return out
 }
 
-// free gives the domains that the deployment's spec wants for its project, without those that are another's by now.
-func (t *tx) free(d *Deployment) []string {
+// free returns the project's domains once d is live, without new ones that another project has taken in the meantime.
+func (t *tx) free(p *Project, d *Deployment) []string {
 	var out []string
-	for _, domain := range d.Spec.Domains {
-		if _, err := t.domains(d.Project, []string{domain}); err != nil {
+	for _, domain := range t.state().DomainsAfter(p, d) {
+		kept := t.level() >= Level8 && slices.Contains(p.Domains, domain)
+		if _, err := t.domains(d.Project, []string{domain}); err != nil && !kept {
 			t.event(d, "", "left out: "+errs.From(err).Message)
 			continue
 		}

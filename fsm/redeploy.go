@@ -1,0 +1,108 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"kontiki/errs"
+)
+
+// Redeployment returns the deployment that a rollback, a promotion or an update of variables would queue, without a number.
+func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, error) {
+	target, err := s.redeployTarget(p, b)
+	if err != nil {
+		return nil, err
+	}
+	d := &Deployment{ID: b.ID, Project: p.Name, Source: target.Source, Spec: target.Spec}
+	d.RollbackOf, d.Automatic, d.Environment, d.Artifact = target.ID, b.Automatic, target.Environment, target.Artifact
+	if s.Level() >= Level8 {
+		d.Requested, d.Inherits, d.SetBy = target.Requested, target.Inherits, target.SetBy
+	}
+	live, promotes := s.ActiveOf(p), s.Level() >= Level8 && s.Promotes(d)
+	if live != nil && s.Level() >= Level8 && b.Automatic && live.Spec.Edge.Access.Restricted() {
+		// Nobody reviews a plan for it, so it must not open the project or restore an old password.
+		d.Spec.Edge.Access = live.Spec.Edge.Access
+	}
+	if !b.Variables && !promotes {
+		return d, nil
+	}
+	d.Spec.Env = s.CurrentEnv(p, target)
+	if live != nil && promotes {
+		d.keepFromLive(live, s.CurrentEnv(p, live))
+	}
+	return d, checkEnv(d.Spec.Env, s.Level())
+}
+
+// redeployTarget returns the deployment whose artifact the command runs again.
+func (s *State) redeployTarget(p *Project, b DeploymentRollback) (*Deployment, error) {
+	if !b.Variables {
+		return s.RollbackTo(p, b.Target)
+	}
+	active := s.ActiveOf(p)
+	switch {
+	case b.Target != "":
+		return nil, errs.New(errs.BadCommand, "a deployment is named besides the active one")
+	case active == nil:
+		return nil, errs.New(errs.Conflict, "project %q has no version that serves", p.Name).WithHint("deploy one: it gets the variables")
+	case !s.runnable(active):
+		return nil, errs.New(errs.Conflict, "what deployment %d was made of is gone", active.Number).WithHint("deploy the version again")
+	}
+	return active, nil
+}
+
+// Promotes reports whether d makes a preview live.
+func (s *State) Promotes(d *Deployment) bool {
+	of := s.Deployment(d.RollbackOf)
+	return of != nil && of.Preview
+}
+
+// keepFromLive gives a promoted preview what previews usually omit: the live deployment's access rules, volumes and variables.
+func (d *Deployment) keepFromLive(live *Deployment, env map[string]Sealed) {
+	if !d.Spec.Edge.Access.Restricted() {
+		d.Spec.Edge.Access = live.Spec.Edge.Access
+	}
+	if volumes := live.Spec.Container.NamedVolumes(); d.IsImage() && len(volumes) > 0 && len(d.Spec.Container.Volumes) == 0 {
+		spec := d.Spec
+		spec.Container.Volumes, spec.Container.Overlap = volumes, live.Spec.Container.Overlap
+		if spec.validateAt(Level8) == nil { // otherwise the plan warns that the volumes are removed
+			d.Spec = spec
+		}
+	}
+	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
+	d.Spec.Env = envOver(env, d.Spec.Env)
+}
+
+// NamedVolumes returns the volumes that the project declares, without those for VOLUME paths of the image.
+func (c Container) NamedVolumes() []Volume {
+	if named := slices.DeleteFunc(slices.Clone(c.Volumes), Volume.OfImage); len(named) > 0 {
+		return named
+	}
+	return nil
+}
+
+// DomainsAfter returns the project's domains once d is live, sorted. A deployment adds the domains that it lists and removes
+// those that only its predecessor listed; a rollback changes none. Below Level8 any list replaces all domains.
+func (s *State) DomainsAfter(p *Project, d *Deployment) []string {
+	switch {
+	case d.Preview || d.Spec.Domains == nil:
+		return p.Domains
+	case s.Level() < Level8:
+		return d.Spec.Domains
+	case !s.declaresDomains(d):
+		return p.Domains
+	}
+	var listed []string
+	for last := range s.DeploymentsOf(p.Name, d.Number) {
+		if (last.Status == StatusActive || last.Status == StatusSuperseded) && s.declaresDomains(last) {
+			listed = last.Spec.Domains
+			break
+		}
+	}
+	kept := slices.DeleteFunc(slices.Clone(p.Domains), func(domain string) bool { return slices.Contains(listed, domain) })
+	return slices.Compact(slices.Sorted(slices.Values(append(kept, d.Spec.Domains...))))
+}
+
+// declaresDomains reports whether d changes the project's domains when it goes live.
+func (s *State) declaresDomains(d *Deployment) bool {
+	return d.Spec.Domains != nil && (d.RollbackOf == "" || s.Promotes(d))
+}
