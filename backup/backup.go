@@ -89,6 +89,9 @@ func (m Manifest) Has(v Volume) bool {
 	return len(v.Nodes) > 0 && len(m.Data) > 0
 }
 
+// Incomplete reports whether requested content could not be read. Content left out on purpose does not count.
+func (m Manifest) Incomplete() bool { return len(m.Missing)+len(m.DataMissing) > 0 }
+
 // Keys are what the cluster's trust and its sealed values hang on.
 type Keys struct {
 	CACert  []byte            `json:"ca_cert"` // PEM

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"kontiki/api"
@@ -17,18 +18,23 @@ import (
 // prepareBackup is how much longer than others a node is given until a backup begins: it reads all blobs first.
 const prepareBackup = 10 * time.Minute
 
-// Backup has a node make a backup and writes it to w. After an error what was written is no backup.
+// Backup has a node create a backup and writes it to w. After an error, discard what was written. If requested content cannot be read,
+// Backup fails before it writes anything, unless in.AllowIncomplete is set. lacks describes what the backup does not contain.
 func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size int64, lacks string, err error) {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return 0, "", errs.New(errs.Invalid, "encode the request: %w", err)
+	allow := in.AllowIncomplete
+	a, err := c.requestBackup(ctx, in)
+	if allow && err != nil && errs.From(err).Field == "allow_incomplete" { // earlier versions reject the field
+		in.AllowIncomplete = false
+		a, err = c.requestBackup(ctx, in)
 	}
-	a, err := c.ask(ctx, call{method: http.MethodPost, path: "/api/backup", header: http.Header{"Content-Type": {api.ContentTypeJSON}},
-		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup})
 	if err != nil {
 		return 0, "", err
 	}
 	defer a.close()
+	lacks = a.header.Get(api.HeaderLacks)
+	if !allow && lacks != "" && (in.Volumes || strings.Contains(lacks, "the blob ")) { // earlier versions send incomplete backups
+		return 0, "", api.IncompleteBackup(lacks)
+	}
 	to := &sink{w: w}
 	n, err := io.Copy(to, a.body)
 	switch {
@@ -37,7 +43,16 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 	case err != nil:
 		return n, "", errs.New(errs.Unavailable, "the backup was cut off after %d bytes: %w", n, err).WithHint("try again; the node's log says why, unless it ended")
 	}
-	return n, a.header.Get(api.HeaderLacks), nil
+	return n, lacks, nil
+}
+
+func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*answer, error) {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "encode the request: %w", err)
+	}
+	return c.ask(ctx, call{method: http.MethodPost, path: "/api/backup", header: http.Header{"Content-Type": {api.ContentTypeJSON}},
+		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup})
 }
 
 // sink remembers why it takes no more: that has nothing to do with the node.

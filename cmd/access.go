@@ -117,7 +117,7 @@ func (x access) trust() (*tls.Config, error) {
 		return pki.FollowingTLS(x.ca, errs.New(errs.IdentityMismatch, "the server belongs to another cluster: its CA does not have the fingerprint %s…", x.ca[:12]).
 			WithHint("check the address; to use that cluster, store what its kontiki init printed: kontiki context set --ca … --token-file -"), next), nil
 	}
-	pem, err := os.ReadFile(x.ca)
+	pem, err := readText(x.ca)
 	if err != nil {
 		return nil, usage("give the fingerprint that kontiki init printed, or the file <data>/tls/ca.crt", "read the CA certificate: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"kontiki/api"
 	"kontiki/backup"
 	"kontiki/errs"
+	"kontiki/node"
 )
 
 type backupCmd struct {
@@ -23,6 +25,7 @@ type backupCmd struct {
 	recipients []string
 	key        keyFlags
 	stateOnly  bool
+	incomplete bool
 	volumes    bool
 	yes        bool
 }
@@ -40,7 +43,8 @@ authority and the keys of its secrets. kontiki restore makes a new cluster of it
 The file is encrypted for a passphrase or, with --recipient, for public keys of age. Without a name it is called after the time; - writes
 it to standard output.
 
-A file of that name is replaced once the new one is whole; at a terminal you are asked first.
+A file of that name is replaced once the new one is whole; at a terminal you are asked first. If a requested volume or a
+deployment's content cannot be read, the command fails and writes nothing, unless --allow-incomplete is set.
 
 The data of volumes are in it with --volumes. The containers that have them are paused while they are copied, those of one project and node at a
 time. Without it the command lists the volumes.
@@ -56,6 +60,7 @@ The cluster makes such backups by itself when its settings say how often, and wh
 	c.Flags().StringVar(&b.key.passphraseFile, "passphrase-file", "", "`file` with the passphrase, - for standard input")
 	c.Flags().BoolVar(&b.stateOnly, "state-only", false, "leave out what deployments are made of; they have to be deployed again after a restore")
 	c.Flags().BoolVar(&b.volumes, "volumes", false, "put the data of volumes in it; their containers are paused while they are copied")
+	c.Flags().BoolVar(&b.incomplete, "allow-incomplete", false, "write the backup even if some volumes or deployment content cannot be read")
 	c.Flags().BoolVar(&b.yes, "yes", false, "do not ask before a file is replaced")
 	c.AddCommand(newBackupVerify(a), newBackupKey(a), newBackupNow(a), newBackupList(a), newBackupForget(a))
 	return c
@@ -65,7 +70,7 @@ func (b *backupCmd) run(ctx context.Context, file string) error {
 	if err := b.mayWrite(file); err != nil {
 		return err
 	}
-	in := api.Backup{Recipients: b.recipients, StateOnly: b.stateOnly, Volumes: b.volumes}
+	in := api.Backup{Recipients: b.recipients, StateOnly: b.stateOnly, Volumes: b.volumes, AllowIncomplete: b.incomplete}
 	if len(b.recipients) == 0 {
 		var err error
 		if in.Passphrase, err = b.app.newPassphrase(b.key.passphraseFile); err != nil {
@@ -94,7 +99,7 @@ func (b *backupCmd) run(ctx context.Context, file string) error {
 			return n, err
 		}
 		if _, err = f.Seek(0, io.SeekStart); err == nil {
-			m, err = readBackup(f, in.Passphrase, "")
+			m, err = readBackup(f, in.Passphrase)
 		}
 		if err != nil {
 			return n, errs.New(errs.Unavailable, "the backup did not arrive whole: %s", errs.From(err).Message).WithHint("try again; a file %s from before is as it was", file)
@@ -166,13 +171,13 @@ func (a *app) newPassphrase(file string) (string, error) {
 func newBackupVerify(a *app) *cobra.Command {
 	var key keyFlags
 	c := &cobra.Command{
-		Use: "verify <file>", Short: "Read a backup whole and say what is in it", Args: cobra.ExactArgs(1),
+		Use: "verify <file>", Short: "Check that a backup can be restored and show what it contains", Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			passphrase, identity, err := a.openerOf(key)
+			with, err := a.openers(key)
 			if err != nil {
 				return err
 			}
-			return a.verify(args[0], passphrase, identity)
+			return a.verify(args[0], with)
 		},
 	}
 	key.add(c)
@@ -184,26 +189,45 @@ func (k *keyFlags) add(c *cobra.Command) {
 	c.Flags().StringVar(&k.identityFile, "identity-file", "", "`file` with the private key of age, in place of a passphrase")
 }
 
-// openerOf gives the passphrase, or the text of the file with the private key.
-func (a *app) openerOf(k keyFlags) (passphrase, identity string, err error) {
-	if k.identityFile == "" {
-		passphrase, err = a.secret(k.passphraseFile, "passphrase", false)
-		return passphrase, "", err
+// openers returns the keys that may decrypt a backup.
+func (a *app) openers(k keyFlags) (backup.Openers, error) {
+	if k.identityFile != "" {
+		text, err := readText(k.identityFile)
+		if err != nil {
+			return nil, usage("give the file that age-keygen has written", "read the private key: %w", err)
+		}
+		with, err := backup.With("", string(text))
+		return with, configError(err)
 	}
-	text, err := readSmall(k.identityFile)
+	raw, err := a.rawSecret(k.passphraseFile, "passphrase")
 	if err != nil {
-		return "", "", usage("give the file that age-keygen has written", "read the private key: %w", err)
+		return nil, err
 	}
-	return "", string(text), nil
+	// Earlier versions did not decode the passphrase. They sent it as JSON, which replaces each invalid byte with U+FFFD.
+	candidates := []string{string([]rune(strings.TrimRight(string(raw), "\r\n")))}
+	if passphrase, err := decodeSecret(raw, "passphrase", false); err == nil {
+		candidates = slices.Compact([]string{passphrase, candidates[0], "\ufeff" + passphrase})
+	} else if candidates[0] == "" {
+		return nil, err
+	}
+	var all backup.Openers
+	for _, passphrase := range candidates {
+		with, err := backup.With(passphrase, "")
+		if err != nil {
+			return nil, configError(err)
+		}
+		all = append(all, with...)
+	}
+	return all, nil
 }
 
-func (a *app) verify(file, passphrase, identity string) error {
+func (a *app) verify(file string, with backup.Openers) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return usage("give a file that kontiki backup has made", "read the backup: %w", err)
 	}
 	defer f.Close()
-	m, err := readBackup(f, passphrase, identity)
+	m, err := node.VerifyBackup(f, with)
 	if err != nil {
 		return configError(err)
 	}
@@ -219,8 +243,8 @@ func (a *app) answerBackup(file string, m backup.Manifest) error {
 }
 
 // readBackup reads one whole and gives what it says of itself.
-func readBackup(r io.Reader, passphrase, identity string) (backup.Manifest, error) {
-	with, err := backup.With(passphrase, identity)
+func readBackup(r io.Reader, passphrase string) (backup.Manifest, error) {
+	with, err := backup.With(passphrase, "")
 	if err != nil {
 		return backup.Manifest{}, err
 	}
@@ -251,7 +275,11 @@ func (a *app) showBackup(file string, m backup.Manifest) error {
 	if m.StateOnly {
 		content = "none: --state-only"
 	}
-	err := a.table(nil, [][]string{{"backup", file + ", whole"}, {"cluster", m.Cluster}, {"made", m.CreatedAt.Std().Local().Format(time.DateTime) + " by " + m.Version},
+	state := "whole"
+	if m.Incomplete() {
+		state = "incomplete"
+	}
+	err := a.table(nil, [][]string{{"backup", file + ", " + state}, {"cluster", m.Cluster}, {"made", m.CreatedAt.Std().Local().Format(time.DateTime) + " by " + m.Version},
 		{"log index", fmt.Sprint(m.Index)}, {"projects", fmt.Sprint(m.Projects)}, {"content", content}, {"volumes", volumesIn(m)}, {"nodes", strings.Join(m.Nodes, ", ")}})
 	for _, v := range m.Volumes {
 		if !m.Has(v) {

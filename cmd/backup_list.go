@@ -64,10 +64,10 @@ func (a *app) sayLacks(name, lacks string) {
 
 func backupState(b fsm.Backup) string {
 	switch {
+	case b.Missing > 0:
+		return "incomplete"
 	case b.Former:
 		return "whole, of the cluster before"
-	case b.Missing > 0:
-		return fmt.Sprintf("whole, without %d parts", b.Missing)
 	}
 	return string(b.State)
 }

@@ -14,8 +14,9 @@ import (
 )
 
 type backupNowCmd struct {
-	app    *app
-	detach bool
+	app        *app
+	detach     bool
+	incomplete bool
 }
 
 func newBackupNow(a *app) *cobra.Command {
@@ -27,6 +28,7 @@ those that are made by schedule.`,
 		RunE: func(c *cobra.Command, _ []string) error { return n.run(c.Context()) },
 	}
 	c.Flags().BoolVar(&n.detach, "detach", false, "do not wait until it is whole")
+	c.Flags().BoolVar(&n.incomplete, "allow-incomplete", false, "exit with 0 even if some volumes or deployment content could not be read")
 	return c
 }
 
@@ -47,6 +49,10 @@ func (n *backupNowCmd) run(ctx context.Context) error {
 		if b, err = awaitBackup(ctx, c, b); err != nil {
 			return err
 		}
+	}
+	if b.Missing > 0 && !n.incomplete {
+		return errs.New(errs.Conflict, "backup %s is incomplete: it lacks %s", placeOf(b), b.Lacks).
+			WithHint("check the nodes with kontiki peers and kontiki alerts, then retry; the last complete backup is kept")
 	}
 	if n.app.json {
 		return n.app.printJSON(b)

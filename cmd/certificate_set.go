@@ -39,7 +39,7 @@ func (k *certificateSetCmd) run(ctx context.Context, host string) error {
 	if k.certFile == "" || k.keyFile == "" {
 		return usage("kontiki certificate set "+host+" --cert-file fullchain.pem --key-file privkey.pem", "the file of the certificate or of its key is missing")
 	}
-	chain, err := readSmall(k.certFile)
+	chain, err := readText(k.certFile)
 	if err != nil {
 		return usage("give an existing file", "read the certificate: %w", err)
 	}

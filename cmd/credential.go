@@ -71,7 +71,7 @@ func (k *credentialSetCmd) run(ctx context.Context, name string) error {
 		return usage("kontiki credential set "+name+" --kind registry --host registry.example.org", "the kind or the host is missing")
 	}
 	if k.knownHosts != "" {
-		hosts, err := readSmall(k.knownHosts)
+		hosts, err := readText(k.knownHosts)
 		if err != nil {
 			return usage("give an existing file", "read the known hosts: %w", err)
 		}

@@ -2,12 +2,10 @@ package cmd
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"kontiki/edge"
-	"kontiki/textfile"
 )
 
 type hashPasswordCmd struct{ app *app }
@@ -26,17 +24,9 @@ of the machine could see it.`,
 }
 
 func (k *hashPasswordCmd) run() error {
-	password, err := k.app.secret("", "password", true)
+	password, err := k.app.secret("", "password", false)
 	if err != nil {
 		return err
-	}
-	plain, err := textfile.Decode("the password", []byte(password))
-	if err != nil {
-		return configError(err)
-	}
-	password = strings.TrimRight(string(plain), "\r\n")
-	if password == "" {
-		return usage("give it on standard input, or at the prompt", "there is no password")
 	}
 	hash, err := edge.HashPassword(password)
 	if err != nil {

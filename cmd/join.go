@@ -3,9 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -71,32 +68,11 @@ func (j *joinCmd) run(ctx context.Context, server string) error {
 // token finds the join token.
 func (j *joinCmd) token() (string, error) {
 	if j.tokenFile != "" {
-		text, err := j.read()
-		if err != nil {
-			return "", usage("give the file with the token that kontiki token join printed", "read the join token: %w", err)
-		}
-		return strings.TrimSpace(text), nil
+		text, err := j.app.secret(j.tokenFile, "join token", false)
+		return strings.TrimSpace(text), err
 	}
 	if token := cmp.Or(j.app.access.token, j.app.Getenv("KONTIKI_JOIN_TOKEN")); token != "" {
 		return token, nil
 	}
 	return "", usage("make one on the cluster: kontiki token join; give it with --token-file", "no join token is given")
-}
-
-func (j *joinCmd) read() (string, error) {
-	const most = 4096
-	if j.tokenFile == "-" {
-		b, err := io.ReadAll(io.LimitReader(j.app.In, most))
-		return string(b), err
-	}
-	f, err := os.Open(j.tokenFile)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, most))
-	if err == nil && len(b) == 0 {
-		err = fmt.Errorf("%s is empty", j.tokenFile)
-	}
-	return string(b), err
 }

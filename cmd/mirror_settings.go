@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/node"
+	"kontiki/textfile"
 )
 
 // keywordPassword finds the password among key=value pairs.
@@ -53,6 +54,9 @@ func (n *nodeConfig) loadMirror() error {
 		content, err := os.ReadFile(file.Text)
 		if err != nil {
 			return usage("name a file that this user can read", "%s: read the password: %v", file.Origin, err)
+		}
+		if text, err := textfile.Decode(file.Text, content); err == nil { // PostgreSQL also accepts passwords in other encodings
+			content = text
 		}
 		n.mirror.Password = strings.TrimRight(string(content), "\r\n")
 		if n.mirror.Password == "" {

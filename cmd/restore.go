@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/backup"
 	"kontiki/node"
 )
 
@@ -52,13 +51,9 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
-	passphrase, identity, err := r.app.openerOf(r.key)
+	with, err := r.app.openers(r.key)
 	if err != nil {
 		return err
-	}
-	with, err := backup.With(passphrase, identity)
-	if err != nil {
-		return configError(err)
 	}
 	owner := r.node.owner()
 	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) }})

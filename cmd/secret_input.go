@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/term"
+
+	"kontiki/textfile"
 )
 
 // maxInput bounds what is read of files and standard input that should be small.
@@ -34,11 +36,26 @@ func readBounded(r io.Reader, name string) ([]byte, error) {
 	return b, nil
 }
 
-// secret reads a secret from a file, from whoever sits at the terminal, or else from standard input: never from the
-// arguments, which other users of the machine can see. Without keep the line's end is taken off.
+// readText reads a small text file in any encoding that package textfile accepts.
+func readText(file string) ([]byte, error) {
+	b, err := readSmall(file)
+	if err != nil {
+		return nil, err
+	}
+	return textfile.Decode(file, b)
+}
+
+// secret reads a secret from a file, the terminal or standard input, never from the arguments, which other users of the machine
+// can see. Trailing newlines are removed unless keep is set.
 func (a *app) secret(file, what string, keep bool) (string, error) {
-	var b []byte
-	var err error
+	raw, err := a.rawSecret(file, what)
+	if err != nil {
+		return "", err
+	}
+	return decodeSecret(raw, what, keep)
+}
+
+func (a *app) rawSecret(file, what string) (b []byte, err error) {
 	switch {
 	case file != "" && file != "-":
 		b, err = readSmall(file)
@@ -48,11 +65,20 @@ func (a *app) secret(file, what string, keep bool) (string, error) {
 		b, err = readBounded(a.In, "standard input")
 	}
 	if err != nil {
-		return "", usage("give the "+what+" in a file or on standard input", "read the %s: %w", what, err)
+		return nil, usage("give the "+what+" in a file or on standard input", "read the %s: %w", what, err)
+	}
+	return b, nil
+}
+
+// decodeSecret removes what an editor adds to a secret: a byte order mark, UTF-16 encoding and Windows line endings.
+func decodeSecret(raw []byte, what string, keep bool) (string, error) {
+	b, err := textfile.Decode(what, raw)
+	if err != nil { // its message would show a byte of the secret
+		return "", usage("save it as UTF-8; encode binary data with base64", "the %s is not UTF-8 or UTF-16 text", what)
 	}
 	text := string(b)
 	if !keep {
-		text = strings.TrimRight(text, "\r\n")
+		text = strings.TrimRight(text, "\n")
 	}
 	if text == "" {
 		return "", usage("give it in a file, on standard input, or at the prompt", "there is no %s", what)

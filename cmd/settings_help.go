@@ -65,7 +65,7 @@ func fromFile(name, text string) (setting, value string, err error) {
 	case text == "":
 		return "acme_ca", "", nil
 	}
-	ca, err := readSmall(text)
+	ca, err := readText(text)
 	if err != nil {
 		return "", "", usage("give a file with the CA's certificate in PEM", "read the CA: %w", err)
 	}

@@ -88,10 +88,15 @@ func (s *State) backupService(of BackupSettings) string {
 }
 
 // LastBackup gives the newest whole backup at the place that the settings name; nil when there is none.
-func (s *State) LastBackup() *Backup {
+func (s *State) LastBackup() *Backup { return s.lastBackup(true) }
+
+// LastCompleteBackup is like LastBackup but skips backups that lack requested content.
+func (s *State) LastCompleteBackup() *Backup { return s.lastBackup(false) }
+
+func (s *State) lastBackup(incomplete bool) *Backup {
 	var last *Backup
 	for b := range s.Backups() {
-		if b.State == BackupWhole && s.BackupHere(b) && (last == nil || b.CreateIndex > last.CreateIndex) {
+		if b.State == BackupWhole && s.BackupHere(b) && (incomplete || b.Missing == 0) && (last == nil || b.CreateIndex > last.CreateIndex) {
 			last = b
 		}
 	}
@@ -133,14 +138,14 @@ func (s *State) NextBackup(now Time) Time {
 	return first + ((at-first)/every+1)*every
 }
 
-// BackupDue gives by when there has to be another whole backup, 0 without a schedule: one that ended in time, and some time for making it.
+// BackupDue returns the deadline for the next complete backup, including some time to create it; 0 without a schedule.
 func (s *State) BackupDue() Time {
 	c := s.Cluster()
 	if c == nil || c.Backups.Every == 0 {
 		return 0
 	}
 	at := c.Backups.Since
-	if last := s.LastBackup(); last != nil {
+	if last := s.LastCompleteBackup(); last != nil {
 		at = max(at, last.DoneAt)
 	}
 	return at + Time(c.Backups.Every+max(c.Backups.Every/8, 15*60*1000))

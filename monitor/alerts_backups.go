@@ -21,16 +21,16 @@ func (o View) backupAlerts() []api.Alert {
 	if last := o.State.LastBackup(); last != nil && last.Missing > 0 {
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "backup_failing",
 			Message: fmt.Sprintf("the last backup, of %s, is not complete: it lacks %s", minute(last.At), cmp.Or(last.Lacks, fmt.Sprintf("%d parts", last.Missing))),
-			Hint:    "see that these nodes and their Docker engines are there: kontiki peers; deploy anew what no node has; then: kontiki backup now"})
+			Hint:    "check the nodes and their Docker engines with kontiki peers, redeploy projects whose content is missing, then run kontiki backup now"})
 	}
 	due := o.State.BackupDue()
 	if due == 0 || o.Now <= due {
 		return out
 	}
 	settings := o.State.Settings()
-	message := "the cluster has made no backup to " + settings.BackupTo + " yet"
-	if last := o.State.LastBackup(); last != nil {
-		message = fmt.Sprintf("the last backup is of %s", minute(last.At))
+	message := "the cluster has made no complete backup to " + settings.BackupTo + " yet"
+	if last := o.State.LastCompleteBackup(); last != nil {
+		message = fmt.Sprintf("the last complete backup is from %s", minute(last.At))
 	}
 	every := o.State.Cluster().Backups.Every.Std()
 	message += fmt.Sprintf(", and there is to be one every %s", every)

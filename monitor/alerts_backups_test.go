@@ -58,6 +58,10 @@ func TestAMissingBackupIsAnAlert(t *testing.T) {
 		t.Errorf("it says %+v", a)
 	}
 	id = fsm.NewID()
+	log.Must(t, fsm.BackupOrder{ID: id, At: fsm.Now() + 2*day, Node: "n1", Attempt: 1},
+		fsm.BackupReport{ID: id, Attempt: 1, At: fsm.Now() + 2*day, Size: 10, Digest: aDigest, Missing: 1})
+	want("an incomplete backup does not move the deadline", 53*hour, "backup_failing warning backup_overdue warning")
+	id = fsm.NewID()
 	log.Must(t, fsm.BackupOrder{ID: id, At: fsm.Now() + day, Node: "n1", Attempt: 1}, fsm.BackupReport{ID: id, Attempt: 1, At: fsm.Now() + day, Size: 10, Digest: aDigest})
 
 	set(func(s *fsm.Settings) { s.BackupEvery = 0 })

@@ -4,7 +4,7 @@ import "kontiki/fsm"
 
 // backups tells of those that the cluster makes by itself. Without a schedule or a backup there is nothing to tell.
 func (x *collector) backups(e emitter, state *fsm.State) {
-	due, last, failures := state.BackupDue(), state.LastBackup(), 0
+	due, last, failures := state.BackupDue(), state.LastCompleteBackup(), 0
 	if b := state.OpenBackup(); b != nil {
 		failures = b.Failures
 	}

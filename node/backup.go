@@ -24,6 +24,9 @@ func (n *Node) Backup(ctx context.Context, in api.Backup) (write func(io.Writer)
 	if err != nil {
 		return nil, "", err
 	}
+	if p.Incomplete() && !in.AllowIncomplete {
+		return nil, "", errs.Join(api.IncompleteBackup(lacks(p.Manifest)), p.release())
+	}
 	return func(w io.Writer) error { return errors.Join(p.write(w), p.release()) }, lacks(p.Manifest), nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"kontiki/artifact"
@@ -41,7 +40,7 @@ func Restore(ctx context.Context, o RestoreOptions) (backup.Manifest, error) {
 	if err := vacant(o.DataDir); err != nil { // what is wrong with the command is told before the file is read whole
 		return backup.Manifest{}, err
 	}
-	m, err := o.read(backup.Visitor{Manifest: o.suits})
+	m, err := o.read(o.dryRun)
 	if err != nil {
 		return m, err
 	}
@@ -55,26 +54,13 @@ func Restore(ctx context.Context, o RestoreOptions) (backup.Manifest, error) {
 	return m, nil
 }
 
-// suits refuses a backup that this node cannot be made of.
-func (o RestoreOptions) suits(m backup.Manifest) error {
-	switch {
-	case m.Level > fsm.LevelNewest:
-		return errs.New(errs.UnknownCommand, "the backup is of a cluster at level %d, this version follows up to level %d", m.Level, fsm.LevelNewest).
-			WithHint("restore it with version %s, which made it, or a later one", m.Version)
-	case slices.Contains(m.Nodes, o.NodeID):
-		return errs.New(errs.Conflict, "a node %q is in the backup", o.NodeID).WithField("node").
-			WithHint("choose another ID: the nodes of before may still run somewhere, and are refused from now on")
-	}
-	return nil
-}
-
-func (o RestoreOptions) read(v backup.Visitor) (backup.Manifest, error) {
+func (o RestoreOptions) read(with func(io.Reader) (backup.Manifest, error)) (backup.Manifest, error) {
 	f, err := o.Open()
 	if err != nil {
 		return backup.Manifest{}, errs.New(errs.Invalid, "read the backup: %w", err).WithHint("give a file that kontiki backup has made")
 	}
 	defer f.Close()
-	return backup.Read(f, o.With, v)
+	return with(f)
 }
 
 func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
@@ -87,7 +73,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	}
 	var bundle *pki.Bundle
 	var id Identity
-	_, err = o.read(backup.Visitor{
+	write := backup.Visitor{
 		Keys: func(k backup.Keys) (err error) {
 			if bundle, err = o.trust(k); err != nil {
 				return err
@@ -109,8 +95,8 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 			}
 			return err
 		},
-	})
-	if err != nil {
+	}
+	if _, err := o.read(func(r io.Reader) (backup.Manifest, error) { return backup.Read(r, o.With, write) }); err != nil {
 		return err
 	}
 	machine := fsm.New()
@@ -130,8 +116,8 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	return cmp.Or(id.save(o.DataDir), fault.Point("restore.after"))
 }
 
-// trust makes this node's own keys with those of the backup.
-func (o RestoreOptions) trust(k backup.Keys) (*pki.Bundle, error) {
+// issue creates this node's certificate with the backup's CA.
+func (o RestoreOptions) issue(k backup.Keys) (*pki.Bundle, error) {
 	all, err := pki.ParseAuthorities(k.CACert, k.CAKey)
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster's CA: %w", err)
@@ -139,6 +125,15 @@ func (o RestoreOptions) trust(k backup.Keys) (*pki.Bundle, error) {
 	bundle, err := pki.Issue(all, o.NodeID, hosts(o.Config))
 	if err != nil {
 		return nil, fmt.Errorf("make the node's certificate: %w", err)
+	}
+	return bundle, nil
+}
+
+// trust saves this node's certificate and the backup's keys.
+func (o RestoreOptions) trust(k backup.Keys) (*pki.Bundle, error) {
+	bundle, err := o.issue(k)
+	if err != nil {
+		return nil, err
 	}
 	if err := bundle.Save(o.path("tls")); err != nil {
 		return nil, err

@@ -21,42 +21,54 @@ func Unpack(root string, r io.Reader) error {
 	if err := empty(root); err != nil {
 		return fmt.Errorf("empty %s: %w", root, err)
 	}
-	in := tar.NewReader(r)
 	var folders []*tar.Header
-	for whole := false; ; {
-		h, err := in.Next()
-		if errors.Is(err, io.EOF) {
-			if whole {
-				break
-			}
-			err = io.ErrUnexpectedEOF
-		}
-		if err == nil && h.Name == end {
-			whole = true
-			continue
-		}
-		if err == nil && !filepath.IsLocal(h.Name) {
-			err = errors.New("it leads elsewhere")
-		}
-		if err == nil {
-			err = place(root, h, in)
-		}
-		if err != nil {
-			return fmt.Errorf("unpack into %s: %w", root, err)
-		}
+	err := walk(r, func(h *tar.Header, content io.Reader) error {
 		if h.Typeflag == tar.TypeDir {
 			folders = append(folders, h)
 		}
+		return place(root, h, content)
+	})
+	if err != nil {
+		return fmt.Errorf("unpack into %s: %w", root, err)
 	}
 	for _, h := range slices.Backward(folders) { // what is put into a folder changes its time
 		if err := dated(filepath.Join(root, h.Name), h.ModTime); err != nil {
 			return err
 		}
 	}
-	if _, err := io.Copy(io.Discard, r); err != nil {
-		return fmt.Errorf("read to the end: %w", err)
-	}
 	return nil
+}
+
+// Check validates an archive as Unpack does, without writing anything.
+func Check(r io.Reader) error {
+	return walk(r, func(*tar.Header, io.Reader) error { return nil })
+}
+
+// walk validates each entry of an archive, calls visit with it, and reads r to its end.
+func walk(r io.Reader, visit func(*tar.Header, io.Reader) error) error {
+	in := tar.NewReader(r)
+	for complete := false; ; {
+		h, err := in.Next()
+		switch {
+		case errors.Is(err, io.EOF) && complete:
+			_, err = io.Copy(io.Discard, r)
+			return err
+		case errors.Is(err, io.EOF):
+			return io.ErrUnexpectedEOF
+		case err != nil:
+			return err
+		case h.Name == end:
+			complete = true
+		case !filepath.IsLocal(h.Name):
+			return fmt.Errorf("%q is outside the volume", h.Name)
+		case !slices.Contains([]byte{tar.TypeDir, tar.TypeReg, tar.TypeSymlink, tar.TypeLink, tar.TypeFifo}, h.Typeflag):
+			return fmt.Errorf("%q has the unsupported type %q", h.Name, h.Typeflag)
+		default:
+			if err := visit(h, in); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 // empty removes what the folders below root have: they themselves are where volumes are mounted.
@@ -93,8 +105,6 @@ func place(root string, h *tar.Header, content io.Reader) error {
 		return os.Link(filepath.Join(root, h.Linkname), path)
 	case tar.TypeFifo:
 		err = unix.Mkfifo(path, 0o600)
-	default:
-		return fmt.Errorf("%s is of the kind %q", h.Name, h.Typeflag)
 	}
 	if err != nil {
 		return err

@@ -1,0 +1,91 @@
+package node
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"kontiki/backup"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/secret"
+	"kontiki/volume"
+)
+
+// VerifyBackup reads a whole backup and restores it in memory. It returns an error for every file that Restore rejects.
+func VerifyBackup(r io.Reader, with backup.Openers) (backup.Manifest, error) {
+	const unused = "verify.invalid:1"
+	cfg := Config{ClusterAddr: unused, APIAddr: unused, IngressAddr: unused}
+	return RestoreOptions{Config: cfg, NodeID: "verify-" + strings.ToLower(fsm.NewID()), With: with}.dryRun(r)
+}
+
+// dryRun performs the steps of a restore that depend on the backup's content, without writing anything.
+func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
+	machine := fsm.New()
+	var id Identity
+	m, err := backup.Read(r, o.With, backup.Visitor{
+		Manifest: o.suits,
+		Keys: func(k backup.Keys) error {
+			for keyID, key := range k.Secrets {
+				if len(key) != secret.KeySize || secret.IDOf(key) != keyID {
+					return unrestorable(fmt.Errorf("encryption key %q is invalid", errs.Clip(keyID)))
+				}
+			}
+			bundle, err := o.issue(k)
+			if err != nil {
+				return unrestorable(err)
+			}
+			id = identityOf(o.Config, bundle.ClusterID(), o.NodeID, bundle.CA.Fingerprint())
+			return nil
+		},
+		State: machine.Restore,
+		Data: func(d backup.VolumeData, r io.Reader) error {
+			if err := volume.Check(r); err != nil {
+				return unrestorable(fmt.Errorf("volumes of project %s: %w", errs.Clip(d.Project), err))
+			}
+			return nil
+		},
+	})
+	if err != nil {
+		return m, err
+	}
+	if machine.State().Removed(o.NodeID) {
+		return m, nodeIDTaken(o.NodeID)
+	}
+	for _, body := range takeOver(machine.State(), id, m) {
+		cmd, level := fsm.NewCommand(body, fsm.NodeActor(o.NodeID)), machine.Level()
+		if cmd.Needs > level {
+			return m, unrestorable(fmt.Errorf("%s requires level %d", body.Kind(), cmd.Needs))
+		}
+		results := machine.Apply(max(machine.Applied(), m.Index)+1, m.Term+1, level.EncodeEntry([][]byte{cmd.Encode()}))
+		if err := machine.Halted(); err != nil {
+			return m, err
+		}
+		if err := results[0].Err; err != nil {
+			return m, unrestorable(fmt.Errorf("%s: %w", body.Kind(), err))
+		}
+	}
+	return m, nil
+}
+
+// suits rejects a backup that this version or this node ID cannot restore.
+func (o RestoreOptions) suits(m backup.Manifest) error {
+	switch {
+	case m.Level > fsm.LevelNewest:
+		return errs.New(errs.UnknownCommand, "the backup is of a cluster at level %d, this version follows up to level %d", m.Level, fsm.LevelNewest).
+			WithHint("restore it with version %s, which made it, or a later one", m.Version)
+	case slices.Contains(m.Nodes, o.NodeID):
+		return nodeIDTaken(o.NodeID)
+	}
+	return nil
+}
+
+func nodeIDTaken(id string) error {
+	return errs.New(errs.Conflict, "a node %q is in the backup", id).WithField("node").
+		WithHint("choose another ID: the former nodes may still be running, and the restored cluster rejects their IDs")
+}
+
+func unrestorable(err error) error {
+	return errs.New(errs.StateCorrupt, "the backup cannot be restored: %w", err).WithHint("use another backup; nothing was changed")
+}
