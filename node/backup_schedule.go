@@ -28,8 +28,12 @@ func (n *Node) backupStore(ctx context.Context, b *fsm.Backup, alive func()) (st
 	p := store.Place{To: b.To, Alive: alive}
 	if fsm.BucketOf(b.To) == "" {
 		for other := range n.fsm.State().Backups() {
-			if other.Made() && other.Node == n.ID() && other.To == b.To { // also before it was recovered
+			switch {
+			case !other.Made() || other.To != b.To:
+			case other.Node == n.ID(): // also before it was recovered
 				p.Known = append(p.Known, other.Name)
+			default:
+				p.Others = append(p.Others, other.Name)
 			}
 		}
 		return store.Open(p)

@@ -18,10 +18,11 @@ import (
 
 // folder keeps files in a folder, such as a mounted share.
 type folder struct {
-	dir   string
-	known []string
-	alive func()
-	sync  func(*os.File) error
+	dir    string
+	known  []string
+	others []string
+	alive  func()
+	sync   func(*os.File) error
 }
 
 // half is what a file is called while it is written.
@@ -39,15 +40,24 @@ func (f *folder) check() error {
 	case !info.IsDir():
 		return errs.New(errs.Unavailable, "%s is no folder", f.dir).WithHint("give a folder: kontiki settings set backup_to=…")
 	}
-	if len(f.known) > 0 && !slices.ContainsFunc(f.known, func(name string) bool {
+	exists := func(name string) bool {
 		_, err := os.Stat(filepath.Join(f.dir, name))
 		return !errors.Is(err, fs.ErrNotExist)
-	}) {
-		return errs.New(errs.Unavailable, "%s has none of the %d backups that were written to it from here", f.dir, len(f.known)).
-			WithHint("mount the share that it is on; if the files were removed on purpose, say so: kontiki backup forget --all")
+	}
+	const hint = "mount the share that it is on; if the files were removed on purpose, run kontiki backup forget --all"
+	switch {
+	case slices.ContainsFunc(f.known, exists), slices.ContainsFunc(f.others, exists):
+	case len(f.known) > 0:
+		return errs.New(errs.Unavailable, "%s has none of the %d backups that were written to it from here", f.dir, len(f.known)).WithHint(hint)
+	case len(f.others) > 0 && !exists(localMarker):
+		return errs.New(errs.Unavailable, "%s has none of the %d backups that other nodes wrote to it", f.dir, len(f.others)).
+			WithHint("%s; if each node has its own folder, run on this node: touch %s", hint, filepath.Join(f.dir, localMarker))
 	}
 	return nil
 }
+
+// localMarker is the file with which an operator declares that a folder is not shared with other nodes.
+const localMarker = ".kontiki-local"
 
 // Put implements Store.
 func (f *folder) Put(ctx context.Context, name string, _ int64, write func(io.Writer) error) (File, error) {

@@ -22,6 +22,9 @@ type Place struct {
 	// Known are names of files that were written to this folder from here. When there are some and the folder has none of them, it is
 	// not the folder that it was: a share is not mounted, maybe.
 	Known []string
+	// Others are names of files that other nodes wrote to this folder. A node without Known files must find one of them, unless
+	// the folder is marked as local: otherwise it cannot tell a new folder from an unmounted share.
+	Others []string
 	// Alive is called while a file is read back; it may be nil.
 	Alive func()
 	// Of an S3 service.
@@ -53,7 +56,7 @@ func Open(p Place) (Store, error) {
 		}
 		return openBucket(p, bucket, prefix)
 	}
-	return &folder{dir: p.To, known: p.Known, alive: p.Alive, sync: (*os.File).Sync}, nil
+	return &folder{dir: p.To, known: p.Known, others: p.Others, alive: p.Alive, sync: (*os.File).Sync}, nil
 }
 
 // counted counts and sums up what goes through it.
