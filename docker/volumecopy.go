@@ -35,7 +35,7 @@ func (e *Engine) process() string { return strconv.FormatInt(e.opened.UnixNano()
 var copyCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID"}
 
 // ReadVolumes writes what the project has in volumes on this node, as volume.Pack does, and gives their names; none when there are none, and
-// nothing is written then. The containers that have them are paused meanwhile.
+// nothing is written then. The containers that have them are paused meanwhile. After an error, discard what was written.
 func (e *Engine) ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error) {
 	all, err := e.volumesOf(ctx, project)
 	if err != nil {
@@ -53,79 +53,20 @@ func (e *Engine) ReadVolumes(ctx context.Context, project string, w io.Writer) (
 	if len(names) == 0 {
 		return nil, nil
 	}
-	resume, err := e.pauseUsers(ctx, project, mounts)
-	defer resume()
-	if err != nil {
-		return nil, err
-	}
-	if err := fault.Point("docker.volumes.read"); err != nil {
-		return nil, err
-	}
 	slices.Sort(names)
-	return names, e.copyVolumes(ctx, project, "pack", mounts, nil, w)
-}
-
-// pauseUsers pauses the project's containers that have one of the volumes. Until resume nobody else does anything with them.
-func (e *Engine) pauseUsers(ctx context.Context, project string, of []mount.Mount) (resume func(), err error) {
-	var undo []func()
-	resume = func() {
-		for _, f := range slices.Backward(undo) {
-			f()
+	return names, e.withCopier(ctx, project, "pack", mounts, func(copier string) error {
+		users, unlock, err := e.lockUsers(ctx, project, mounts)
+		defer unlock()
+		if err != nil {
+			return err
 		}
-	}
-	var found []container.Summary
-	labels := e.volumeLabels(project)
-	labels[labelRole] = roleApp
-	err = call(ctx, e.limits.call, "look for the containers of project "+project, func(ctx context.Context) (err error) {
-		found, err = e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(labels)})
-		return err
-	})
-	for _, c := range found {
-		uses := slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
-			return slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Name })
+		return e.whilePaused(ctx, users, w, func(ctx context.Context, w io.Writer) error {
+			if err := fault.Point("docker.volumes.read"); err != nil {
+				return err
+			}
+			return e.stream(ctx, copier, nil, w)
 		})
-		if !uses || err != nil {
-			continue
-		}
-		t, failed := e.hold(ctx, application(project, c.Labels[labelDeployment]))
-		if failed != nil {
-			return resume, failed
-		}
-		undo = append(undo, t.release, func() { t.copied.Store(0) })
-		t.copied.Store(time.Now().Unix())
-		if err = e.pause(ctx, c.ID); err == nil {
-			undo = append(undo, func() { e.resume(ctx, c.ID) })
-		}
-	}
-	return resume, err
-}
-
-// longCopy is from when on a container that is paused for a copy counts as ill: its users have waited long enough for somebody to be told.
-const longCopy = 10 * time.Minute
-
-// pausedForCopy reports whether a container is paused for a copy of its volumes, and not for long.
-func (e *Engine) pausedForCopy(p part) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	t := e.parts[p]
-	return t != nil && t.copied.Load() > time.Now().Add(-longCopy).Unix()
-}
-
-// pause pauses a container. One that does not run is as good.
-func (e *Engine) pause(ctx context.Context, id string) error {
-	err := call(ctx, e.limits.call, "pause container "+id, func(ctx context.Context) error { return e.api.ContainerPause(ctx, id) })
-	if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) {
-		return nil
-	}
-	return err
-}
-
-// resume has a container go on, whatever became of the copy. Should that fail, its next health check finds it out.
-func (e *Engine) resume(ctx context.Context, id string) {
-	err := call(context.WithoutCancel(ctx), e.limits.call, "resume container "+id, func(ctx context.Context) error { return e.api.ContainerUnpause(ctx, id) })
-	if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) {
-		e.cfg.Logger.Warn("a container whose volumes were copied cannot be resumed yet", "container", id, "node", e.cfg.NodeID, "error", err)
-	}
+	})
 }
 
 // SweepCopies implements containers.Engine.
@@ -155,7 +96,7 @@ func (e *Engine) SweepCopies(ctx context.Context) error {
 			failed = append(failed, err)
 			continue
 		}
-		e.resume(ctx, c.ID)
+		failed = append(failed, e.resume(ctx, c.ID))
 		t.release()
 	}
 	return errors.Join(failed...)
@@ -171,6 +112,11 @@ func (e *Engine) listed(ctx context.Context, p part) (found []container.Summary,
 
 // copyVolumes runs `kontiki volume-data` with the volumes.
 func (e *Engine) copyVolumes(ctx context.Context, project, what string, mounts []mount.Mount, in io.Reader, out io.Writer) error {
+	return e.withCopier(ctx, project, what, mounts, func(id string) error { return e.stream(ctx, id, in, out) })
+}
+
+// withCopier creates a container for `kontiki volume-data`, calls run with its ID, and removes it.
+func (e *Engine) withCopier(ctx context.Context, project, what string, mounts []mount.Mount, run func(id string) error) error {
 	img, err := e.ensureImage(ctx, unsaid)
 	if err != nil {
 		return err
@@ -187,7 +133,7 @@ func (e *Engine) copyVolumes(ctx context.Context, project, what string, mounts [
 		}
 		e.dropServerImage(ctx, img)
 	}()
-	return e.stream(ctx, id, in, out)
+	return run(id)
 }
 
 // createCopier makes a container that copies volumes. The engine removes it when it ends, also when this process is gone by then.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"sync"
+	"time"
 
 	"kontiki/agent"
 	"kontiki/containers"
@@ -34,6 +36,11 @@ func EngineUsable(ctx context.Context, host string) error { return docker.Usable
 
 // VolumeCommands gives the command lines that show a volume of the engine at host and that remove it.
 func VolumeCommands(host, id string) (inspect, remove string) { return docker.VolumeCommands(host, id) }
+
+// HoldPaused is the watchdog process that keeps containers paused while their volumes are copied; see docker.HoldPaused.
+func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Reader, out io.Writer) error {
+	return docker.HoldPaused(ctx, ids, lease, in, out)
+}
 
 // served is an engine the ingress can serve sites from.
 type served interface {
