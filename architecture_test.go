@@ -42,7 +42,7 @@ var arrows = map[string][]string{
 	"reconcile":           {"errs", "fault", "fsm", "inventory", "pause"},
 	"agent":               {"errs", "fault", "fsm", "inventory", "lock", "pause"},
 	"containers":          {"agent", "errs", "fsm", "inventory"},
-	"docker":              {"agent", "containers", "disk", "errs", "fault", "fsm", "halfopen", "inventory"},
+	"docker":              {"agent", "containers", "disk", "errs", "fault", "fsm", "halfopen", "inventory", "pause"},
 	"backup":              {"errs", "fsm"},
 	"backup/schedule":     {"errs", "fault", "fsm", "pause"},
 	"backup/store":        {"disk", "errs", "fault"},
@@ -62,7 +62,7 @@ var arrows = map[string][]string{
 	"plantext":            {"api", "fsm"}, // config reads the files of variables that are pasted
 	"page":                {"api", "config", "deadline", "errs", "fsm", "password", "plantext", "source"},
 	"client":              {"api", "errs", "fault", "fsm", "pause"},
-	"node":                {"agent", "api", "artifact", "backup", "backup/schedule", "backup/store", "client", "cluster", "config", "deadline", "fence", "certs", "containers", "disk", "docker", "edge", "errs", "fault", "fsm", "httpapi", "ingress", "lock", "logs", "mirror", "monitor", "notify", "page", "peer", "pki", "reconcile", "secret", "source", "static", "inventory", "usage"},
+	"node":                {"agent", "api", "artifact", "backup", "backup/schedule", "backup/store", "client", "cluster", "config", "deadline", "fence", "certs", "containers", "disk", "docker", "edge", "errs", "fault", "fsm", "httpapi", "ingress", "lock", "logs", "mirror", "monitor", "notify", "page", "peer", "pki", "reconcile", "secret", "source", "static", "inventory", "usage", "volume"},
 	"cmd":                 {"api", "backup", "client", "cmd/demo", "config", "containers", "disk", "edge", "errs", "fsm", "inventory", "loopback", "node", "pause", "pki", "plantext", "source", "static", "textfile", "upgrade", "volume"},
 	"cmd/demo":            {"api", "certs/testca", "client", "errs", "fsm", "loopback", "mirror/pgserver", "pki", "source", "testdata"},
 	"cmd/kontiki":         {"cmd"},
