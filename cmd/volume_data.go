@@ -18,7 +18,9 @@ func newVolumeData(a *app) *cobra.Command {
 	pack.Flags().BoolVar(&confirmed, "confirmed", false, "write the number of bytes to standard error, and end with standard input")
 	var lease time.Duration
 	hold := &cobra.Command{Use: "pause <container>...", Short: "Keep containers paused until standard input is closed (run by a node)", Args: cobra.MinimumNArgs(1),
-		RunE: func(c *cobra.Command, ids []string) error { return node.HoldPaused(c.Context(), ids, lease, a.In, a.Out) }}
+		RunE: func(c *cobra.Command, ids []string) error {
+			return node.HoldPaused(c.Context(), ids, lease, a.In, a.Out)
+		}}
 	hold.Flags().DurationVar(&lease, "lease", 30*time.Second, "resume the containers and fail after this long without input")
 	return group("volume-data", "Pack and unpack the data of volumes (runs in containers)", nil, pack, hold,
 		&cobra.Command{Use: "unpack <folder>", Short: "Put what pack has written below a folder, in place of what is there", Args: cobra.ExactArgs(1),
