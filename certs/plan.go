@@ -234,6 +234,10 @@ func (p *planner) removals() []fsm.Body {
 	var out []fsm.Body
 	for c := range p.state.Certificates() {
 		p.room--
+		if p.wanted[c.Name] && p.state.Abandoned(c) {
+			out = append(out, fsm.CertificateRemove{Name: c.Name})
+			continue
+		}
 		valid, keep := max(c.NotAfter, c.CreatedAt), keepUnissued
 		if c.Own || p.now < after(valid, keep) {
 			continue // whatever it is, and cheaper to find out

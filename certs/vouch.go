@@ -25,6 +25,9 @@ const (
 // project: its certificate is ordered then. errs.NotFound when nobody knows it, errs.TooMany when too many hosts are asked about.
 func (c *Certs) Vouch(ctx context.Context, host string) error {
 	host = hostName(host)
+	if c.cfg.State().ReservedHost(host) {
+		return unknownHost(host)
+	}
 	if c.cfg.State().ProjectOfHost(host) != nil {
 		return nil
 	}
@@ -40,7 +43,7 @@ func unknownHost(host string) *errs.Error {
 
 func (c *Certs) vouch(ctx context.Context, host string) error {
 	s := c.cfg.State()
-	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || host == s.Settings().APIDomain {
+	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil { // or below a former base domain
 		return unknownHost(host)
 	}
 	project, err := c.whoKnows(ctx, s, host)

@@ -11,6 +11,10 @@ type Certificate struct {
 	Name string `json:"name"` // the host that it was ordered or set for, or *.<domain>
 	// Own is true for a certificate that a user gave: nothing is ordered for its hosts.
 	Own bool `json:"own,omitempty"`
+	// ClusterWide and Projects are the scope of an uploaded certificate, recorded from Level8 on: it is served for any host that it is
+	// valid for, or only for the hosts of these projects.
+	ClusterWide bool     `json:"cluster_wide,omitempty"`
+	Projects    []string `json:"projects,omitempty"`
 	// Project is the one that has vouched for a host which nobody configured; the host leads to it. "" for all others.
 	Project   string           `json:"project,omitempty"`
 	Chain     []byte           `json:"-" cbor:"chain,omitempty"` // PEM, the leaf first; empty before the first was issued
@@ -83,19 +87,21 @@ func (s *State) Certificates() func(yield func(*Certificate) bool) {
 func (s *State) CertificateFor(host string, now Time) *Certificate {
 	var best *Certificate
 	for c := range s.CertificatesFor(host) {
-		if best == nil || c.before(best, host, now) {
+		if best == nil || s.preferred(c, best, host, now) {
 			best = c
 		}
 	}
 	return best
 }
 
-// before reports whether a host is served with this certificate rather than with another one that is good for it too: one that has not
-// ended goes first, then one that names the host or was stored for it before those for *.<domain>, then a user's own, then the one that
-// lasts longest.
-func (c *Certificate) before(o *Certificate, host string, now Time) bool {
+// preferred reports whether host is served with c rather than o. The order of preference is: not expired, not a fallback, naming the host
+// rather than a wildcard, uploaded, expiring last.
+func (s *State) preferred(c, o *Certificate, host string, now Time) bool {
 	if valid := c.NotAfter > now; valid != (o.NotAfter > now) {
 		return valid
+	}
+	if a, b := s.use(c, host), s.use(o, host); a != b {
+		return a > b
 	}
 	if exact := c.names(host); exact != o.names(host) {
 		return exact
@@ -110,8 +116,8 @@ func (c *Certificate) names(host string) bool {
 	return c.Name == host || slices.Contains(c.Hosts, host)
 }
 
-// CertificatesFor visits the certificates that are good for a host, ended ones too; one that names both the host and *.<domain>
-// comes twice.
+// CertificatesFor visits the certificates that may be served for a host, including expired ones. One that names both the host and
+// *.<domain> is visited twice.
 func (s *State) CertificatesFor(host string) func(yield func(*Certificate) bool) {
 	return func(yield func(*Certificate) bool) {
 		names := []string{host}
@@ -120,7 +126,7 @@ func (s *State) CertificatesFor(host string) func(yield func(*Certificate) bool)
 		}
 		for _, name := range names {
 			for c := range walk[Certificate](s.txn.Get(tableCertificates, byHost, key(name))) {
-				if !yield(c) {
+				if s.use(c, host) != useNever && !yield(c) {
 					return
 				}
 			}
@@ -131,7 +137,7 @@ func (s *State) CertificatesFor(host string) func(yield func(*Certificate) bool)
 // HasOwnCertificate reports whether a user gave a certificate that is good for a host, ended or not: nothing is ordered for it.
 func (s *State) HasOwnCertificate(host string) bool {
 	for c := range s.CertificatesFor(host) {
-		if c.Own {
+		if c.Own && s.use(c, host) == useAlways {
 			return true
 		}
 	}
@@ -184,6 +190,8 @@ type WantedCertificate struct {
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }
+	reserved := s.reservedHosts()
+	served := func(host string) bool { return wanted(host) && !reserved.contains(host) } // by a project
 	return func(yield func(WantedCertificate) bool) {
 		if settings.APIDomain != "" && wanted(settings.APIDomain) && !yield(WantedCertificate{Name: settings.APIDomain}) {
 			return
@@ -196,11 +204,11 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 			if !s.overHTTPS(p) {
 				continue
 			}
-			if host := p.Name + "." + settings.BaseDomain; !wildcard && host != settings.APIDomain && wanted(host) && !yield(WantedCertificate{host, p.Name}) {
+			if host := p.Name + "." + settings.BaseDomain; !wildcard && served(host) && !yield(WantedCertificate{host, p.Name}) {
 				return
 			}
 			for _, host := range p.Domains {
-				if host != settings.APIDomain && wanted(host) && !yield(WantedCertificate{host, p.Name}) {
+				if served(host) && !yield(WantedCertificate{host, p.Name}) {
 					return
 				}
 			}
@@ -209,7 +217,7 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 			if !c.Own && s.FormerBase(c.Name) != "" && s.ProjectByDomain(c.Name) == nil && !yield(WantedCertificate{Name: c.Name}) { // it leads to the present one
 				return
 			}
-			if c.Project != "" && s.ProjectByDomain(c.Name) == nil && s.overHTTPS(s.Project(c.Project)) && wanted(c.Name) && !yield(WantedCertificate{c.Name, c.Project}) {
+			if c.Project != "" && s.ProjectByDomain(c.Name) == nil && s.overHTTPS(s.Project(c.Project)) && served(c.Name) && !yield(WantedCertificate{c.Name, c.Project}) {
 				return
 			}
 		}

@@ -59,6 +59,9 @@ func (CertificateReport) Kind() Kind { return "certificate.report" }
 type CertificateSet struct {
 	Name   string `cbor:"name"`
 	Issued Issued `cbor:"issued"`
+	// ClusterWide and Projects are the certificate's scope; see Certificate.
+	ClusterWide bool     `cbor:"cluster_wide,omitempty" level:"8"`
+	Projects    []string `cbor:"projects,omitempty" level:"8"`
 }
 
 // Kind implements Body.
@@ -247,7 +250,13 @@ func applyCertificateSet(t *tx, _ Command, b CertificateSet) (any, error) {
 	if err := b.Issued.check(b.Name); err != nil {
 		return nil, err
 	}
+	for _, project := range b.Projects {
+		if err := CheckName("project", project); err != nil {
+			return nil, err
+		}
+	}
 	b.Issued.into(c)
+	c.ClusterWide, c.Projects = b.ClusterWide, b.Projects
 	c.Own, c.Order = true, CertificateOrder{Attempt: c.Order.Attempt}
 	put(t, tableCertificates, c, &c.Indexes)
 	return nil, nil
@@ -281,6 +290,11 @@ func applyCertificateVouch(t *tx, _ Command, b CertificateVouch) (any, error) {
 		return nil, errs.New(errs.Exists, "%s is a domain of project %q", b.Host, s.ProjectByDomain(b.Host).Name)
 	case b.Host == s.Settings().BaseDomain || strings.HasSuffix(b.Host, "."+s.Settings().BaseDomain) || b.Host == s.Settings().APIDomain:
 		return nil, errs.New(errs.Exists, "%s is the cluster's own", b.Host)
+	}
+	if t.level() >= Level8 {
+		if err := s.CheckDomainClaim(b.Project, b.Host); err != nil {
+			return nil, err
+		}
 	}
 	c, err := t.certificate(b.Host)
 	switch {

@@ -90,6 +90,11 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 		if other := s.ProjectByDomain(d); other != nil && other.Name != project {
 			return nil, t.domainTaken(d, other.Name)
 		}
+		if t.level() >= Level8 {
+			if err := s.CheckDomainClaim(project, d); err != nil {
+				return nil, err
+			}
+		}
 	}
 	return out, nil
 }

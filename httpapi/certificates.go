@@ -73,14 +73,18 @@ func (s *server) putCertificate(c *call) error {
 	if err != nil {
 		return err
 	}
+	set := fsm.CertificateSet{Name: name, Issued: made}
+	if err := c.scopeCertificate(s.Replica.State(), &set); err != nil {
+		return err
+	}
 	secrets, err := s.secrets()
 	if err != nil {
 		return err
 	}
-	if made.Key, err = secrets.SealSecret(c.Request.Context(), "certificate/"+name, key); err != nil {
+	if set.Issued.Key, err = secrets.SealSecret(c.Request.Context(), "certificate/"+name, key); err != nil {
 		return err
 	}
-	if _, err := s.propose(c, fsm.CertificateSet{Name: name, Issued: made}, confidential{c.doc}); err != nil {
+	if _, err := s.propose(c, set, confidential{c.doc}); err != nil {
 		return err
 	}
 	return certificateNow(c, s.Replica.State(), name)

@@ -5,9 +5,7 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -226,27 +224,4 @@ func (s *server) tellFailure(c *call, state *fsm.State, name string) {
 	if _, err := s.Replica.Propose(ctx, s.commandOf(c, refused, "sign-in:"+name)); errs.CodeOf(err) != errs.Unauthorized {
 		s.Logger.Warn("failed sign-in is not in the audit", "request_id", c.id, "error", err)
 	}
-}
-
-// projectAt gives the project that a host leads to at other ports, "" for none. Browsers send a host's cookies to all of its ports.
-func projectAt(state *fsm.State, host string) string {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	host = strings.TrimSuffix(strings.ToLower(host), ".")
-	settings := state.Settings()
-	if host == settings.APIDomain {
-		return ""
-	}
-	p := state.ProjectOfHost(host)
-	if label, below := strings.CutSuffix(host, "."+settings.BaseDomain); below && !strings.Contains(label, ".") {
-		if _, of, release := strings.Cut(label, "--"); release {
-			label = of
-		}
-		p = state.Project(label)
-	}
-	if p == nil {
-		return ""
-	}
-	return p.Name
 }

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"slices"
-	"strings"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -44,31 +43,4 @@ func (c *call) healthFor(h api.MonitoringHealth) api.MonitoringHealth {
 		h.Pass = &api.PassInfo{At: h.Pass.At, Took: h.Pass.Took, Passes: h.Pass.Passes}
 	}
 	return h
-}
-
-// mayCertificate refuses to change the certificate of a host that is not the caller's to operate. A host of others is none to him.
-func (s *server) mayCertificate(c *call, name string) error {
-	c.about = projectOfHost(s.Replica.State(), name)
-	if c.about == "" && !c.sees("") { // the project may have got the host a moment ago through another node
-		if err := s.catchUp(c); err != nil {
-			return err
-		}
-		c.about = projectOfHost(s.Replica.State(), name)
-	}
-	if c.rights.Role(c.about) == "" {
-		return noHost(name)
-	}
-	return refusal(c.rights.Role(c.about), c.route.rule.Role, inWords(c.about))
-}
-
-// projectOfHost gives the project that a host leads to, "" for none and for the cluster's own.
-func projectOfHost(state *fsm.State, host string) string {
-	if p := state.ProjectOfHost(host); p != nil {
-		return p.Name
-	}
-	name, _ := strings.CutSuffix(host, "."+state.Settings().BaseDomain)
-	if p := state.Project(name); p != nil && name != host {
-		return name
-	}
-	return ""
 }

@@ -28,10 +28,11 @@ type Route struct {
 //	<deployment ID>--<project>.<base domain>  that deployment, while it is routable or can be started again
 //	d<number>--<project>.<base domain>        the same for the project's deployment of that number
 //
-// It reports false for every other host. The route then still names the project when there is one.
+// It reports false for every other host, and the route then still names the project when there is one. A reserved host
+// (fsm.State.ReservedHost) never leads to a project.
 func Resolve(s *fsm.State, host string) (Route, bool) {
 	host, ok := normalize(host)
-	if !ok {
+	if !ok || s.ReservedHost(host) {
 		return Route{}, false
 	}
 	label, below := strings.CutSuffix(host, "."+s.Settings().BaseDomain)

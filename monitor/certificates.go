@@ -65,7 +65,7 @@ func hostsOf(s *fsm.State) []host {
 	for c := range s.Certificates() {
 		p := s.Project(c.Project)
 		if p == nil {
-			add(host{name: c.Name, unwanted: "no project has this host, and its certificate is not renewed", hint: "nothing; to remove it now: kontiki certificate remove '" + c.Name + "'"})
+			add(host{name: c.Name, project: s.HostOwner(c.Name), unwanted: "no project has this host, and its certificate is not renewed", hint: "nothing; to remove it now: kontiki certificate remove '" + c.Name + "'"})
 			continue
 		}
 		add(unordered(s, c.Name, p))
@@ -84,6 +84,10 @@ func unordered(s *fsm.State, name string, p *fsm.Project) host {
 	if p != nil {
 		h.project = p.Name
 		switch d := s.ActiveOf(p); {
+		case s.ReservedHost(name):
+			h.unwanted = "the project is not served at this host, because it is an IP address or a host name of the cluster"
+			h.hint = "give the project another domain: kontiki projects domains " + p.Name
+			return h
 		case d == nil:
 			h.unwanted, h.hint = "its project serves nothing yet", "deploy it: kontiki deploy … --project "+p.Name
 			return h
@@ -137,10 +141,13 @@ func ownEnds(c *fsm.Certificate, now fsm.Time) (reason, hint string) {
 
 // missing says why the host has no certificate, or will have none when the present one ends.
 func (h host) missing(s *fsm.State, c *api.Certificate, now fsm.Time) (reason, hint string) {
-	settings, order := s.Settings(), c.Order
+	settings, order, stored := s.Settings(), c.Order, s.Certificate(h.name)
 	switch {
 	case h.unwanted != "":
 		return h.unwanted, h.hint
+	case c.From == api.CertificateNone && stored != nil && stored.Own:
+		return "the certificate stored under this name was uploaded for another project, and is not served here",
+			"ask a cluster operator to remove it: kontiki certificate remove " + h.name
 	case settings.ACMEEmail == "":
 		return "no certificate is ordered before acme_email is set", "say where the authority may write to: kontiki settings set acme_email=admin@example.org"
 	case order.Node != "":

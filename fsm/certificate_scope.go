@@ -1,0 +1,74 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+)
+
+// certificateUse says whether a certificate may be served for a host that it is valid for.
+type certificateUse int
+
+const (
+	useNever    certificateUse = iota
+	useFallback                // only while the host has no other valid certificate; one is still ordered for it
+	useAlways
+)
+
+// use applies the scope of an uploaded certificate. It is evaluated against the host's current owner, so a certificate does not
+// follow a domain to another project.
+func (s *State) use(c *Certificate, host string) certificateUse {
+	if !c.Own || c.ClusterWide {
+		return useAlways
+	}
+	owner := s.HostOwner(host)
+	unclaimed := owner == "" && !s.ReservedHost(host) && !strings.HasPrefix(host, "*.")
+	if len(c.Projects) > 0 {
+		if unclaimed && host == c.Name || slices.Contains(c.Projects, owner) {
+			return useAlways
+		}
+		return useNever
+	}
+	// It was uploaded below Level8, which records no scope. Only a cluster operator can have stored it under a wildcard name.
+	if unclaimed || host == c.Name || strings.HasPrefix(c.Name, "*.") || owner != "" && owner == s.HostOwner(c.Name) {
+		return useAlways
+	}
+	return useFallback
+}
+
+// CoveredHosts returns the sorted hosts that a certificate with the given subject names is valid for. A wildcard is replaced by the
+// configured hosts that it matches, except for that of a base domain, which matches every project and is returned as it is.
+func (s *State) CoveredHosts(names []string) []string {
+	var hosts []string
+	settings := s.Settings()
+	for _, name := range names {
+		parent, wildcard := strings.CutPrefix(name, "*.")
+		if !wildcard || parent == settings.BaseDomain || parent == s.FormerBase(name) {
+			hosts = with(hosts, name)
+			continue
+		}
+		match := func(host string) {
+			if _, rest, _ := strings.Cut(host, "."); rest == parent {
+				hosts = with(hosts, host)
+			}
+		}
+		match(settings.APIDomain)
+		for p := range s.Projects("") {
+			for _, domain := range p.Domains {
+				match(domain)
+			}
+		}
+		for c := range s.Certificates() {
+			if c.Project != "" {
+				match(c.Name)
+			}
+		}
+	}
+	return hosts
+}
+
+// Abandoned reports whether c was uploaded for projects that no longer have any of its hosts, and is stored under a host that
+// has changed owner. It then only prevents a certificate from being ordered for that host.
+func (s *State) Abandoned(c *Certificate) bool {
+	inUse := func(host string) bool { return s.use(c, host) != useNever }
+	return !inUse(c.Name) && !slices.ContainsFunc(s.CoveredHosts(c.Hosts), inUse)
+}

@@ -1,0 +1,78 @@
+package httpapi
+
+import (
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// foreignHost reports whether host belongs to the cluster or to a project that the caller does not operate.
+// host is one of State.CoveredHosts.
+func (c *call) foreignHost(state *fsm.State, host string) bool {
+	if owner := state.HostOwner(host); owner != "" {
+		return !c.operates(owner)
+	}
+	return host == state.Settings().APIDomain || strings.HasPrefix(host, "*.")
+}
+
+// mayCertificate returns an error unless the caller may replace or remove the certificate stored under name.
+// Another project's host is reported as not found.
+func (s *server) mayCertificate(c *call, name string) error {
+	if !c.operates("") { // hosts may just have changed owner through another node
+		if err := s.catchUp(c); err != nil {
+			return err
+		}
+	}
+	state := s.Replica.State()
+	c.about = state.HostOwner(name)
+	if c.rights.Role(c.about) == "" {
+		return noHost(name)
+	}
+	if err := refusal(c.rights.Role(c.about), c.route.rule.Role, inWords(c.about)); err != nil {
+		return err
+	}
+	stored := state.Certificate(name)
+	if stored == nil || c.operates("") {
+		return nil
+	}
+	for _, host := range state.CoveredHosts(stored.Hosts) {
+		if served := state.CertificateFor(host, fsm.Now()); served != nil && served.Name == name && c.foreignHost(state, host) {
+			return errs.New(errs.Forbidden, "the certificate stored as %s also serves hosts outside your projects", name).
+				WithHint("ask a cluster operator to replace or remove it")
+		}
+	}
+	return nil
+}
+
+// scopeCertificate limits an upload to the projects that the caller operates, and rejects a certificate that is valid for a host
+// outside them.
+func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error {
+	recorded := state.Level() >= fsm.Level8
+	if c.operates("") {
+		set.ClusterWide = recorded
+		return nil
+	}
+	hosts, projects := []string{set.Name}, []string{c.about}
+	for _, host := range state.CoveredHosts(set.Issued.Hosts) {
+		if c.foreignHost(state, host) {
+			// A host matched by a wildcard is not named: the caller may not know of it.
+			if !slices.Contains(set.Issued.Hosts, host) {
+				_, parent, _ := strings.Cut(host, ".")
+				host = "*." + parent
+			}
+			return errs.New(errs.Forbidden, "the certificate is also valid for %s, which reaches outside your projects", host).WithField("chain").
+				WithHint("use a certificate for your own hosts only, or ask a cluster operator to upload this one")
+		}
+		if owner := state.HostOwner(host); owner != "" && host != set.Name {
+			hosts, projects = append(hosts, host), append(projects, owner)
+		}
+	}
+	if recorded {
+		set.Projects = slices.Compact(slices.Sorted(slices.Values(projects)))
+	} else { // without a recorded scope it is served only for the hosts that the caller has now
+		set.Issued.Hosts = hosts
+	}
+	return nil
+}

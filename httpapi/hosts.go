@@ -1,0 +1,48 @@
+package httpapi
+
+import (
+	"net"
+	"strings"
+
+	"kontiki/fsm"
+)
+
+// projectAt returns the project that is served at the host of a request on other ports, or "". Browsers share a host's cookies
+// between its ports, so nobody may sign in there.
+func projectAt(state *fsm.State, host string) string {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	return state.HostOwner(strings.TrimSuffix(strings.ToLower(host), "."))
+}
+
+// checkHostClaims makes the checks on hosts that Apply makes only from fsm.Level8 on.
+func checkHostClaims(state *fsm.State, body fsm.Body) error {
+	if state.Level() >= fsm.Level8 {
+		return nil
+	}
+	var project string
+	var domains []string
+	switch b := body.(type) {
+	case fsm.SettingsPut:
+		return state.CheckPublicAddresses(b.Settings.PublicAddresses)
+	case fsm.ProjectCreate:
+		project, domains = b.Name, b.Domains
+	case fsm.DeploymentCreate:
+		project, domains = b.Project, b.Spec.Domains
+	case fsm.ProjectUpdate:
+		if project = b.Name; b.Domains != nil {
+			domains = *b.Domains
+		}
+	}
+	for _, domain := range domains {
+		// Apply decides whether a domain is another project's: this node may not have seen its removal yet.
+		if state.ProjectByDomain(domain) != nil && !state.ReservedHost(domain) {
+			continue
+		}
+		if err := state.CheckDomainClaim(project, domain); err != nil {
+			return err
+		}
+	}
+	return nil
+}
