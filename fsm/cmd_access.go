@@ -37,7 +37,7 @@ func applyAccessRefused(_ *tx, _ Command, b AccessRefused) (any, error) {
 func (t *tx) projectOf(kind Kind, object string) string {
 	what, _, _ := strings.Cut(string(kind), ".")
 	switch {
-	case what == "project" || what == "hook" || kind == DeploymentCreate{}.Kind() || kind == DeploymentRollback{}.Kind() || kind == RepairOrder{}.Kind():
+	case what == "project" || what == "hook" || what == "volume" || kind == DeploymentCreate{}.Kind() || kind == DeploymentRollback{}.Kind() || kind == RepairOrder{}.Kind():
 		return clip(object)
 	case what == "deployment":
 		if d := t.state().Deployment(object); d != nil {

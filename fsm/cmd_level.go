@@ -38,8 +38,12 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	}
 	next := *c
 	next.Level = b.Level
-	t.bringPhases(&next, t.level())
+	before := t.level()
+	t.bringPhases(&next, before)
 	put(t, tableCluster, &next, &next.Indexes)
+	if before < Level8 {
+		t.adoptVolumes()
+	}
 	return nil, nil
 }
 

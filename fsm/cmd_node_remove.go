@@ -40,6 +40,9 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 	if err := s.CheckKept(b.ID); err != nil {
 		return nil, err
 	}
+	for _, p := range collect(s.Projects("")) {
+		t.orphanVolumes(p, n.ID)
+	}
 	if n.State == NodeAway || n.State == NodeLost {
 		t.left(n)
 		return nil, nil

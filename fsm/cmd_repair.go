@@ -262,4 +262,5 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 		c.WantedAt = 0 // a replaced site costs nothing but its room, and stays
 	}
 	put(t, tableDeployments, c, &c.Indexes)
+	t.recordVolumes(c, node)
 }

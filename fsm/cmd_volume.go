@@ -136,11 +136,13 @@ func applyVolumesBack(t *tx, _ Command, b VolumesBack) (any, error) {
 	if mine < 0 {
 		return nil, errs.New(errs.StaleReport, "node %q is to put no data of project %q back", b.Node, b.Project)
 	}
+	restored := p.Kept[mine]
 	p.Kept[mine].Done = true
 	if !slices.ContainsFunc(p.Kept, KeptVolumes.waits) {
 		p.Kept = nil
 	}
 	put(t, tableProjects, p, &p.Indexes)
+	t.recordRestored(b.Project, restored)
 	return nil, nil
 }
 
@@ -195,7 +197,7 @@ func (s *State) PutsBack(k KeptData) bool {
 	return false
 }
 
-// loseVolumes forgets the data that waited on a node which is gone: their projects begin with empty volumes.
+// loseVolumes forgets the data that waited on a node which is gone: from Level8 on their volumes stay missing.
 func (t *tx) loseVolumes(node string) {
 	for _, old := range collect(t.state().Projects("")) {
 		left := slices.DeleteFunc(slices.Clone(old.Kept), func(k KeptVolumes) bool { return k.waits() && k.Holder == node })

@@ -16,6 +16,10 @@ type Project struct {
 	EnvChanged map[string]EnvChange `json:"env_changed,omitempty"`
 	// Maintenance is nil while users are served.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
+	// Volumes are the recorded volumes, sorted by name and node; from Level8 on. Use State.Volumes to read them.
+	Volumes []VolumeRecord `json:"volumes,omitempty"`
+	// VolumeChange is the ID of the refused deployment whose volume paths an operator has accepted.
+	VolumeChange string `json:"volume_change,omitempty"`
 	// Kept are data of its volumes that wait to be put back, after the cluster was restored from a backup.
 	Kept      []KeptVolumes `json:"kept_volumes,omitempty"`
 	CreatedAt Time          `json:"created_at"`

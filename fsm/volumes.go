@@ -7,11 +7,19 @@ func (d *Deployment) HasVolumes() bool { return d.IsImage() && len(d.Spec.Contai
 
 // VolumeNodes gives the members that have the data the deployment is to go on with, sorted; none when it begins with empty
 // volumes. They are those of the project's last version that worked and had a volume in common with it. A node that is leaving
-// gives them up.
+// gives them up. If history names no node, they are the nodes on which its volumes are recorded.
 func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if len(d.Spec.Container.Volumes) == 0 || d.Artifact != nil && !d.IsImage() {
 		return nil
 	}
+	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) > 0 {
+		return nodes
+	}
+	return s.recordedNodes(d)
+}
+
+// lastNodes returns the members that ran the project's last working deployment with one of d's volumes, sorted.
+func (s *State) lastNodes(d *Deployment) (nodes []string) {
 	for last := range s.DeploymentsOf(d.Project, 0) {
 		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // a preview
 		if !worked || !last.HasVolumes() || !last.Spec.SharesVolume(d.Spec) {
@@ -20,7 +28,7 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 		for n := range s.Nodes() {
 			// A container that was replaced has retired: where it ran is told by its targets only.
 			had := last.Serves(n.ID) || last.Status == StatusSuperseded && slices.Contains(last.Targets, n.ID)
-			if had && n.State != NodeLeaving {
+			if had {
 				nodes = append(nodes, n.ID)
 			}
 		}

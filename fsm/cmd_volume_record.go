@@ -1,0 +1,231 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"kontiki/errs"
+)
+
+// VolumesReport is a node's report of what its engine has under the names of some of a project's volumes.
+type VolumesReport struct {
+	Project string        `cbor:"project"`
+	Node    string        `cbor:"node"`
+	Volumes []FoundVolume `cbor:"volumes"`
+}
+
+// Kind implements Body.
+func (VolumesReport) Kind() Kind { return "volumes.report" }
+
+// VolumeAcceptEmpty gives up the data of missing volumes, so that the service starts with empty ones.
+type VolumeAcceptEmpty struct {
+	Project string `cbor:"project"`
+	Name    string `cbor:"name,omitempty"` // empty for every missing volume
+	Node    string `cbor:"node,omitempty"` // empty for every node
+}
+
+// Kind implements Body.
+func (VolumeAcceptEmpty) Kind() Kind { return "volume.accept_empty" }
+
+// VolumeAdopt states that an operator has manually restored missing volumes on a node's engine. The node verifies that they exist before
+// it starts a container.
+type VolumeAdopt struct {
+	Project string `cbor:"project"`
+	Name    string `cbor:"name,omitempty"` // empty for every missing volume
+	Node    string `cbor:"node,omitempty"` // where they are missing; empty for every node
+	To      string `cbor:"to,omitempty"`   // the node that has them now, if the recorded one was removed
+}
+
+// Kind implements Body.
+func (VolumeAdopt) Kind() Kind { return "volume.adopt" }
+
+// VolumeRestore queues data from a backup for volumes that are missing on the node Data.From.
+type VolumeRestore struct {
+	Project string      `cbor:"project"`
+	Data    KeptVolumes `cbor:"data"`
+}
+
+// Kind implements Body.
+func (VolumeRestore) Kind() Kind { return "volume.restore" }
+
+func init() {
+	registerAt(Level8, false, applyVolumesReport, func(b VolumesReport) string { return b.Project })
+	registerAt(Level8, true, applyVolumeAcceptEmpty, func(b VolumeAcceptEmpty) string { return b.Project })
+	registerAt(Level8, true, applyVolumeAdopt, func(b VolumeAdopt) string { return b.Project })
+	registerAt(Level8, true, applyVolumeRestore, func(b VolumeRestore) string { return b.Project })
+}
+
+func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
+	s := t.state()
+	switch {
+	case s.Project(b.Project) == nil:
+		return nil, notFound("project", b.Project)
+	case !s.staying(b.Node):
+		return nil, notFound("node", b.Node)
+	case len(b.Volumes) > maxVolumes+maxDeclared || slices.ContainsFunc(b.Volumes, func(f FoundVolume) bool {
+		return len(f.ID) > 256 || len(f.Problem) > 1000 || !Printable(f.ID) || !Printable(f.Problem)
+	}):
+		return nil, errs.New(errs.BadCommand, "the volume report for project %q is not valid", b.Project)
+	}
+	if d := s.ActiveOf(s.Project(b.Project)); d != nil && d.Serves(b.Node) { // ImageDescribe may have added volumes since it went live
+		t.recordVolumes(d, b.Node)
+	}
+	t.editVolumes(b.Project, func(p *Project) {
+		for _, f := range b.Volumes {
+			i := p.volume(f.Name, b.Node)
+			if i < 0 {
+				continue // its loss was accepted in the meantime
+			}
+			r := &p.Volumes[i]
+			if r.Missing, r.Adopt = r.Mismatch(f), false; r.Missing == "" {
+				r.ID, r.MissingAt = f.ID, 0
+			} else {
+				r.MissingAt = cmp.Or(r.MissingAt, t.now)
+			}
+		}
+	})
+	return nil, nil
+}
+
+// SelectMissing returns the project's missing volumes with the given name and node, where "" matches all. It returns an error if there are
+// none.
+func (s *State) SelectMissing(project, name, node string) ([]VolumeRecord, error) {
+	p := s.Project(project)
+	if p == nil {
+		return nil, notFound("project", project)
+	}
+	selected := slices.DeleteFunc(slices.Clone(p.Volumes), func(r VolumeRecord) bool { return name != "" && r.Name != name || node != "" && r.Node != node })
+	if len(selected) == 0 {
+		return nil, errs.New(errs.NotFound, "project %q has no matching volume", project).WithHint("list its volumes: kontiki volume list %s", project)
+	}
+	if selected = slices.DeleteFunc(selected, func(r VolumeRecord) bool { return r.Missing == "" }); len(selected) == 0 {
+		return nil, errs.New(errs.Conflict, "no matching volume of project %q is missing", project).WithHint("list its volumes: kontiki volume list %s", project)
+	}
+	return selected, nil
+}
+
+func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) {
+	lost, err := t.state().SelectMissing(b.Project, b.Name, b.Node)
+	if err != nil {
+		return nil, err
+	}
+	if err := t.state().Project(b.Project).checkNotRestoring(lost); err != nil {
+		return nil, err
+	}
+	t.editVolumes(b.Project, func(p *Project) {
+		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(lost, r) })
+	})
+	t.retryPlacement(b.Project, lost, "an empty volume was accepted")
+	return nil, nil
+}
+
+func (p *Project) checkNotRestoring(records []VolumeRecord) error {
+	if i := slices.IndexFunc(records, p.Restoring); i >= 0 {
+		return errs.New(errs.Conflict, "volume %q of project %q is being restored from a backup", records[i].Name, p.Name).
+			WithHint("follow the progress with: kontiki volume list %s", p.Name)
+	}
+	return nil
+}
+
+func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
+	s := t.state()
+	missing, err := s.SelectMissing(b.Project, b.Name, b.Node)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(s.Project(b.Project).checkNotRestoring(missing), b.checkTarget(s, missing)); err != nil {
+		return nil, err
+	}
+	t.editVolumes(b.Project, func(p *Project) {
+		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(missing, r) })
+		for _, r := range missing {
+			if b.To != "" && b.To != r.Node {
+				r.Node, r.Missing = b.To, "the node has not verified it yet"
+			}
+			r.Adopt = true
+			*p.record(r.Name, r.Node) = r
+		}
+	})
+	t.retryPlacement(b.Project, missing, "a volume was restored manually")
+	return nil, nil
+}
+
+// checkTarget checks that each volume ends up on a member node, and replaces no other volume there.
+func (b VolumeAdopt) checkTarget(s *State, missing []VolumeRecord) error {
+	if b.To != "" && !s.staying(b.To) {
+		return notFound("node", b.To)
+	}
+	for i, r := range missing {
+		switch member := s.staying(r.Node); {
+		case member && (b.To == "" || b.To == r.Node):
+		case member:
+			return errs.New(errs.Conflict, "volume %q belongs on node %s, which is still a member", r.Name, r.Node).WithField("to").
+				WithHint("restore it on that node, or remove the node first: kontiki peers remove %s", r.Node)
+		case b.To == "":
+			return errs.New(errs.Invalid, "volume %q was on node %s, which was removed", r.Name, r.Node).WithField("to").
+				WithHint("name the node that has the data now with --to")
+		case !s.Node(b.To).HasDocker():
+			return errs.New(errs.NoEngine, "node %s has no Docker engine", b.To).WithField("to").WithHint("choose a node that runs containers")
+		case s.Project(b.Project).volume(r.Name, b.To) >= 0 || i > 0 && missing[i-1].Name == r.Name:
+			return errs.New(errs.Conflict, "node %s can only have one volume %q", b.To, r.Name).WithField("to").
+				WithHint("restore each replica's volume on a node of its own, and select it with --node")
+		}
+	}
+	return nil
+}
+
+func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
+	s, k := t.state(), b.Data
+	if !ValidDigest(k.Digest) || k.Size <= 0 || len(k.Names) == 0 || k.From == "" || slices.Contains(k.Names, "") || !s.staying(k.Holder) {
+		return nil, errs.New(errs.BadCommand, "the volume data for project %q is not valid", clip(b.Project))
+	}
+	var missing []VolumeRecord
+	for _, name := range k.Names {
+		one, err := s.SelectMissing(b.Project, name, k.From)
+		if err != nil {
+			return nil, err
+		}
+		missing = append(missing, one...)
+	}
+	k.Node, k.Done = "", false
+	if s.staying(k.From) {
+		k.Node = k.From
+	}
+	// A node claims one set of data, so this one replaces earlier sets for the same node.
+	p := *s.Project(b.Project)
+	p.Kept = append(slices.DeleteFunc(slices.Clone(p.Kept), func(o KeptVolumes) bool { return o.Done || o.From == k.From || k.Node != "" && o.Node == k.Node }), k)
+	put(t, tableProjects, &p, &p.Indexes)
+	t.retryPlacement(b.Project, missing, "a volume is restored from a backup")
+	return nil, nil
+}
+
+// retryPlacement makes the live deployments that were stopped by these volumes start without further delay. Open orders are replaced,
+// because they are in back-off.
+func (t *tx) retryPlacement(project string, records []VolumeRecord, reason string) {
+	for _, d := range collect(t.state().DeploymentsOf(project, 0)) {
+		nodes := []string{}
+		for _, r := range records {
+			if d.Live() && d.mounts(r.Name) {
+				nodes = with(nodes, r.Node)
+			}
+		}
+		if len(nodes) == 0 {
+			continue
+		}
+		c := d.clone()
+		t.event(c, "", reason)
+		put(t, tableDeployments, c, &c.Indexes)
+		for _, node := range nodes {
+			for _, r := range collect(t.state().PendingRepairs(node)) {
+				if r.Deployment == d.ID && (r.Kind == RepairPlace || r.Kind == RepairRestart) {
+					old := *r
+					old.State, old.FinishedAt, old.Message = StepAbandoned, t.now, reason
+					put(t, tableRepairs, &old, &old.Indexes)
+				}
+			}
+			if d.Serves(node) && t.state().staying(node) {
+				t.order(&Repair{Kind: RepairPlace, Node: node, Project: project, Deployment: d.ID, Object: ObjectContainer, Reason: reason})
+			}
+		}
+	}
+}

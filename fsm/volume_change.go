@@ -1,0 +1,111 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// VolumeAcceptChange allows the volume paths of the project's most recently refused deployment; see State.CheckVolumeChange.
+type VolumeAcceptChange struct {
+	Project    string `cbor:"project"`
+	Deployment string `cbor:"deployment"` // the refused one
+}
+
+// Kind implements Body.
+func (VolumeAcceptChange) Kind() Kind { return "volume.accept_change" }
+
+func init() {
+	registerAt(Level8, true, applyVolumeAcceptChange, func(b VolumeAcceptChange) string { return b.Project })
+}
+
+func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error) {
+	old := t.state().Project(b.Project)
+	if old == nil {
+		return nil, notFound("project", b.Project)
+	}
+	if d := t.state().RefusedVolumeChange(old); d == nil || d.ID != b.Deployment {
+		return nil, errs.New(errs.Conflict, "deployment %q is not the latest one of project %q that was refused for its volume paths", clip(b.Deployment), b.Project).
+			WithField("deployment").WithHint("see the pending change with: kontiki volume list %s", b.Project)
+	}
+	p := *old
+	p.VolumeChange = b.Deployment
+	put(t, tableProjects, &p, &p.Indexes)
+	return nil, nil
+}
+
+// RefusedVolumeChange returns the newest failed deployment, later than the active one, whose volume paths lose sight of the active
+// deployment's data, or nil.
+func (s *State) RefusedVolumeChange(p *Project) *Deployment {
+	active := s.ActiveOf(p)
+	for d := range s.DeploymentsOf(p.Name, 0) {
+		if active != nil && d.Number > active.Number && d.Status == StatusFailed && d.RollbackOf == "" && VolumeChange(active, d) != "" {
+			return d
+		}
+	}
+	return nil
+}
+
+// CheckVolumeChange returns an error if the deployment would start without the data of the active one because their volume paths differ,
+// unless an operator has accepted these paths. A rollback is always allowed: it returns to volumes that it had before.
+func (s *State) CheckVolumeChange(d *Deployment) error {
+	p := s.Project(d.Project)
+	active := s.ActiveOf(p)
+	if active == nil || d.RollbackOf != "" {
+		return nil
+	}
+	change := VolumeChange(active, d)
+	if change == "" {
+		return nil
+	}
+	if ok := s.Deployment(p.VolumeChange); ok != nil && ok.Number > active.Number && slices.Equal(ok.Spec.Container.Volumes, d.Spec.Container.Volumes) {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes").
+		WithHint("#%d is still live. Keep its image and volume paths, or export the data with the application's tools (such as pg_dumpall), run "+
+			"`kontiki volume accept-change %s`, deploy again and import it. The old volume is kept, and a rollback returns to it", active.Number, p.Name)
+}
+
+// VolumeChange describes how next would lose sight of data that live keeps in a volume, naming the paths; it returns "" if it would not.
+// It only reports what follows from the VOLUME paths of their images. What a project requests explicitly is not reported: removing or
+// renaming a declared volume, tmpfs, image_volumes: fresh, several replicas and previews.
+func VolumeChange(live, next *Deployment) string {
+	nextPaths, known := next.declared()
+	if !known || !live.IsImage() || !next.KeepsImageData() {
+		return ""
+	}
+	live = live.Keeping()
+	livePaths, _ := live.declared()
+	before, after := live.Spec.Container.Volumes, next.Spec.Container.Volumes
+	added := slices.DeleteFunc(slices.Clone(after), func(v Volume) bool { return live.mounts(v.Name) })
+	addedByImage := pathsOf(Container{Volumes: added}.ImageData())
+	for _, old := range before {
+		at := slices.IndexFunc(after, func(v Volume) bool { return v.Path == old.Path })
+		switch {
+		case slices.Contains(next.Spec.Container.Runtime.Tmpfs, old.Path):
+		case at >= 0 && after[at].Name != old.Name && (old.OfImage() || after[at].OfImage()):
+			return fmt.Sprintf("the data at %s is in volume %q, and the new deployment mounts volume %q there", old.Path, old.Name, after[at].Name)
+		case at < 0 && old.OfImage() && len(nextPaths)+len(added) == 0:
+			return fmt.Sprintf("the data is in a volume at %s, and the new image has no VOLUME", old.Path)
+		case at < 0 && old.OfImage():
+			now := slices.Concat(nextPaths, pathsOf(added))
+			slices.Sort(now)
+			return fmt.Sprintf("the data is in a volume at %s, and the new deployment has its volumes at %s", old.Path, strings.Join(slices.Compact(now), ", "))
+		}
+		if !next.mounts(old.Name) {
+			continue
+		}
+		for _, path := range addedByImage {
+			if strings.HasPrefix(path, old.Path+"/") {
+				return fmt.Sprintf("the data is in a volume at %s, and the new image's VOLUME %s would hide part of it", old.Path, path)
+			}
+		}
+		// A declared volume stays mounted, but the application has moved its data directory.
+		if slices.Contains(livePaths, old.Path) && !slices.Contains(nextPaths, old.Path) && len(addedByImage) > 0 {
+			return fmt.Sprintf("the data is in a volume at %s, and the new image has moved its VOLUME to %s", old.Path, strings.Join(addedByImage, ", "))
+		}
+	}
+	return ""
+}

@@ -1,0 +1,301 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// VolumeRecord states that a node has a volume of a project. It is created when a container that mounts the volume goes live, and lasts
+// until the project is deleted or an operator accepts the loss of the data. A project has one record per name and node.
+type VolumeRecord struct {
+	Name string `json:"name"`
+	Node string `json:"node"`           // may have been removed from the cluster, if the volume is missing
+	Path string `json:"path,omitempty"` // where it was last mounted
+	// ID distinguishes the volume from a later one of the same name. It is empty until the node has reported it.
+	ID string `json:"id,omitempty"`
+	// Missing is the reason why the volume is missing, or empty.
+	Missing   string `json:"missing,omitempty"`
+	MissingAt Time   `json:"missing_at,omitzero"`
+	// Adopt is set when an operator has restored the volume manually: the next report is accepted whatever its ID.
+	Adopt bool `json:"adopt,omitempty"`
+}
+
+// FoundVolume is what a node's engine has under the name of a project's volume.
+type FoundVolume struct {
+	Name    string `cbor:"name"`
+	ID      string `cbor:"id,omitempty"`      // empty if there is no such volume that belongs to the project
+	Problem string `cbor:"problem,omitempty"` // why ID is empty
+}
+
+// Mismatch returns why the volume that was found is not the recorded one, or "" if it is.
+func (r VolumeRecord) Mismatch(f FoundVolume) string {
+	switch {
+	case f.ID == "":
+		return cmp.Or(f.Problem, "the Docker engine does not have it")
+	case r.Adopt || r.ID == f.ID || r.ID == "" && r.Missing == "":
+		return ""
+	}
+	return "the Docker engine has a different volume of that name"
+}
+
+// Volumes returns the volumes of a project, sorted by name and node. Below Level8 nothing is recorded, and they are inferred from the
+// project's deployments. The caller must not modify the result.
+func (s *State) Volumes(p *Project) []VolumeRecord {
+	if p == nil {
+		return nil
+	}
+	if s.Level() >= Level8 {
+		return p.Volumes
+	}
+	return s.inferVolumes(p)
+}
+
+// ExpectedVolumes returns the volumes that a complete backup of the project contains: those that its active deployment mounts on the
+// nodes that run it, and those that it needs and that are missing.
+func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
+	d := s.ActiveOf(p)
+	if d == nil {
+		return nil
+	}
+	for _, r := range s.Volumes(p) {
+		if d.mounts(r.Name) && (d.Serves(r.Node) || r.Missing != "" || len(d.Instances) == 0) {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// VolumeInUse reports whether a live deployment of the project mounts a volume of that name.
+func (s *State) VolumeInUse(project, name string) bool {
+	for d := range s.DeploymentsOf(project, 0) {
+		if d.Live() && d.mounts(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// Restoring reports whether data from a backup is waiting to be written to a missing volume.
+func (p *Project) Restoring(r VolumeRecord) bool {
+	return r.Missing != "" && slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
+		return k.waits() && k.From == r.Node && slices.Contains(k.Names, r.Name)
+	})
+}
+
+// RestoresTo reports whether data from a backup is waiting that the node has claimed, or can claim, for the volume.
+func (s *State) RestoresTo(p *Project, node, name string) bool {
+	return slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
+		return k.waits() && slices.Contains(k.Names, name) && (k.Node == node || p.volume(name, node) < 0 && s.Node(k.Node) == nil)
+	})
+}
+
+// CheckVolumePlacement returns an error if starting the deployment on the node would use an empty or outdated volume in place of one that
+// was lost with its node, or that another node has. Whether the node still has its own volumes is for that node to check.
+func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
+	p := s.Project(d.Project)
+	if p == nil || len(p.Volumes) == 0 || !d.HasVolumes() {
+		return nil
+	}
+	current := d.Serves(node) || slices.Contains(s.lastNodes(d), node)
+	for _, v := range d.Spec.Container.Volumes {
+		own := p.volume(v.Name, node)
+		if own >= 0 && (current || p.Volumes[own].Missing != "") || s.RestoresTo(p, node, v.Name) {
+			continue
+		}
+		var holders []string
+		for _, r := range p.Volumes {
+			if r.Name != v.Name {
+				continue
+			}
+			if !s.staying(r.Node) && (own < 0 || d.Spec.Replicas == 1) {
+				return VolumeMissing(p.Name, r)
+			}
+			holders = append(holders, r.Node)
+		}
+		replica := slices.ContainsFunc(holders, func(n string) bool { return n == node || d.Serves(n) || slices.Contains(d.Targets, n) })
+		if len(holders) > 0 && !replica {
+			return errs.New(errs.Conflict, "volume %q of project %q is on node %s and would be empty on node %s", v.Name, p.Name, strings.Join(holders, ", "), node).
+				WithField("volumes").WithHint("a container can only mount volumes of one node; to start with an empty volume, give it a new name")
+		}
+	}
+	return nil
+}
+
+// recordedNodes returns the nodes on which the deployment's volumes are recorded, sorted; none while one of them is lost with its node,
+// because the others are then outdated.
+func (s *State) recordedNodes(d *Deployment) (nodes []string) {
+	p := s.Project(d.Project)
+	if p == nil {
+		return nil
+	}
+	for _, r := range p.Volumes {
+		if !slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool { return v.Name == r.Name }) {
+			continue
+		}
+		if !s.staying(r.Node) {
+			return nil
+		}
+		nodes = with(nodes, r.Node)
+	}
+	return nodes
+}
+
+// VolumeMissing returns the error for a container that is not started because a volume is missing.
+func VolumeMissing(project string, r VolumeRecord) *errs.Error {
+	return errs.New(errs.Conflict, "volume %q of project %q is missing on node %s: %s", r.Name, project, r.Node, r.Missing).WithField("volumes").
+		WithHint("restore it with `kontiki volume restore %s`, or start with an empty one with `kontiki volume accept-empty %s`", project, project)
+}
+
+// staying reports whether the node is a member that is not being removed.
+func (s *State) staying(node string) bool {
+	n := s.Node(node)
+	return n != nil && n.State != NodeLeaving
+}
+
+func (d *Deployment) mounts(name string) bool {
+	return d.IsImage() && slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool { return v.Name == name })
+}
+
+// createdVolumes returns the volumes that the deployment's containers are certain to have. It omits those that keepImageData assumed for
+// an image from before Level4.
+func (d *Deployment) createdVolumes() []Volume {
+	declared, _ := d.declared()
+	return slices.DeleteFunc(slices.Clone(d.Spec.Container.Volumes), func(v Volume) bool { return v.OfImage() && !slices.Contains(declared, v.Path) })
+}
+
+// volume returns the index of a record in p.Volumes, or -1.
+func (p *Project) volume(name, node string) int {
+	return slices.IndexFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == name && r.Node == node })
+}
+
+// record adds a record unless there is one, and returns it. p must own its slice of records.
+func (p *Project) record(name, node string) *VolumeRecord {
+	key := VolumeRecord{Name: name, Node: node}
+	i, found := slices.BinarySearchFunc(p.Volumes, key, func(a, b VolumeRecord) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node))
+	})
+	if !found {
+		p.Volumes = slices.Insert(p.Volumes, i, key)
+	}
+	return &p.Volumes[i]
+}
+
+// inferVolumes derives records from history: each volume is on the nodes of the last deployment that was active with it, and on those of
+// the live deployments that mount it.
+func (s *State) inferVolumes(p *Project) []VolumeRecord {
+	var out Project
+	seen := map[string]bool{}
+	for d := range s.DeploymentsOf(p.Name, 0) {
+		if !d.HasVolumes() {
+			continue
+		}
+		for _, v := range d.createdVolumes() {
+			var nodes []string
+			if d.Live() {
+				nodes = d.nodes()
+			}
+			if !seen[v.Name] && (d.Status == StatusActive || d.Status == StatusSuperseded) {
+				seen[v.Name] = true
+				nodes = append(nodes, s.lastNodes(&Deployment{Project: p.Name, Spec: Spec{Container: Container{Volumes: []Volume{v}}}})...)
+			}
+			for _, node := range nodes {
+				r := out.record(v.Name, node)
+				r.Path = cmp.Or(r.Path, v.Path)
+			}
+		}
+	}
+	return out.Volumes
+}
+
+// editVolumes applies edit to a copy of the project, and stores the copy if its records changed. It does nothing below Level8.
+func (t *tx) editVolumes(project string, edit func(p *Project)) {
+	old := t.state().Project(project)
+	if old == nil || t.level() < Level8 {
+		return
+	}
+	p := *old
+	p.Volumes = slices.Clone(old.Volumes)
+	edit(&p)
+	if len(p.Volumes) == 0 {
+		p.Volumes = nil
+	}
+	if !slices.Equal(p.Volumes, old.Volumes) {
+		put(t, tableProjects, &p, &p.Indexes)
+	}
+}
+
+// recordVolumes records the volumes of a live deployment on nodes that run it.
+func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
+	if !d.HasVolumes() {
+		return
+	}
+	t.editVolumes(d.Project, func(p *Project) {
+		for _, node := range nodes {
+			for _, v := range d.createdVolumes() {
+				p.record(v.Name, node).Path = v.Path
+			}
+		}
+	})
+	for _, node := range nodes {
+		if !t.state().staying(node) { // its removal began while the container was starting
+			t.orphanVolumes(t.state().Project(d.Project), node)
+		}
+	}
+}
+
+// adoptVolumes records the volumes that exist when the cluster reaches Level8.
+func (t *tx) adoptVolumes() {
+	s := t.state()
+	for _, old := range collect(s.Projects("")) {
+		t.editVolumes(old.Name, func(p *Project) {
+			p.Volumes = slices.DeleteFunc(s.inferVolumes(old), func(r VolumeRecord) bool { return !s.staying(r.Node) })
+			for _, k := range old.Kept { // a restore is in progress
+				for _, name := range k.Names {
+					if k.waits() && s.Node(k.From) == nil {
+						r := p.record(name, k.From)
+						r.Missing, r.MissingAt = nodeRemoved, t.now
+					}
+				}
+			}
+		})
+	}
+}
+
+const nodeRemoved = "the node was removed from the cluster"
+
+// orphanVolumes marks the project's volumes on a node that is being removed as missing. Records of former replicas are deleted instead:
+// the current data is on other nodes.
+func (t *tx) orphanVolumes(p *Project, node string) {
+	if p == nil || !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Node == node }) {
+		return
+	}
+	s := t.state()
+	current := Project{Volumes: s.inferVolumes(p)}
+	t.editVolumes(p.Name, func(p *Project) {
+		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool {
+			return r.Node == node && current.volume(r.Name, node) < 0 && slices.ContainsFunc(current.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name })
+		})
+		for i := range p.Volumes {
+			if r := &p.Volumes[i]; r.Node == node {
+				r.Missing, r.MissingAt, r.Adopt = nodeRemoved, cmp.Or(r.MissingAt, t.now), false
+			}
+		}
+	})
+}
+
+// recordRestored moves the records of volumes whose data was restored from a backup to the node that has the data now.
+func (t *tx) recordRestored(project string, k KeptVolumes) {
+	t.editVolumes(project, func(p *Project) {
+		for _, name := range k.Names {
+			var path string
+			if i := p.volume(name, k.From); i >= 0 && p.Volumes[i].Missing != "" {
+				path = p.Volumes[i].Path
+				p.Volumes = slices.Delete(p.Volumes, i, i+1)
+			}
+			*p.record(name, k.Node) = VolumeRecord{Name: name, Node: k.Node, Path: path}
+		}
+	})
+}
