@@ -45,6 +45,8 @@ type Apps struct {
 	// PutBack puts the data into the deployment's volumes that a restored cluster has kept for them, before its first container starts here;
 	// nil for none.
 	PutBack func(ctx context.Context, d *fsm.Deployment) error
+	// FindVolumes returns what the engine has under each of the names of a project's volumes, in their order; nil without an engine.
+	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
 	// Mask makes a function that takes the secret values out of a text; without one such a text is left out whole.
 	Mask func(values []string) func(text string) string
 	// Builds is how many images are built at a time (default 1).
@@ -74,6 +76,9 @@ type Agent struct {
 	settled   settled
 	backOff   backOff
 
+	// identified is the log index up to which sweepVolumes has examined deployments.
+	identified uint64
+
 	passed   passed
 	verified verified
 	zombies  zombies
@@ -86,6 +91,7 @@ const (
 	// jobDescribe is for an image, jobKeep for a project whose container has data of its own image.
 	jobDescribe = "describe"
 	jobKeep     = "keep"
+	jobIdentify = "identify" // for the volumes of a deployment
 )
 
 // jobKey names one piece of work. For a step: deployment, phase and attempt; for a switch and a resume the project; for a
@@ -163,8 +169,9 @@ func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	a.sweepRepairs(ctx, s)
 	a.sweepActive(ctx, s)
 	a.sweepImages(ctx, s)
+	a.sweepVolumes(ctx, s)
 	for key, j := range a.jobs {
-		if !j.needed && !slices.Contains([]string{jobSwitch, jobResume, jobDescribe, jobKeep}, key.kind) {
+		if !j.needed && !slices.Contains([]string{jobSwitch, jobResume, jobDescribe, jobKeep, jobIdentify}, key.kind) {
 			j.cancel()
 		}
 	}

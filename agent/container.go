@@ -34,7 +34,13 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if err := a.refuseDeaf(ctx, d); err != nil {
 		return inst, nil, err
 	}
+	if err := a.checkVolumeChange(d, log); err != nil {
+		return inst, nil, err
+	}
 	if err := a.keepData(ctx, d); err != nil {
+		return inst, nil, err
+	}
+	if err := a.requireVolumes(ctx, d); err != nil {
 		return inst, nil, err
 	}
 	if d.Spec.Exclusive() {
@@ -52,10 +58,8 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if err != nil {
 		return inst, nil, err
 	}
-	if a.cfg.Apps.PutBack != nil && len(made.Spec.Container.Volumes) > 0 {
-		if err := a.cfg.Apps.PutBack(ctx, made); err != nil {
-			return inst, nil, fmt.Errorf("put the data back that the volumes of project %s had before the cluster was restored: %w", d.Project, err)
-		}
+	if err := a.restoreVolumes(ctx, made); err != nil {
+		return inst, nil, err
 	}
 	if inst, err = a.cfg.Apps.Containers.EnsureContainer(ctx, made, env); err != nil {
 		return inst, nil, fmt.Errorf("start the container of deployment %s: %w", d.ID, err)

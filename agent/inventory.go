@@ -236,6 +236,11 @@ func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []invento
 	if !ok {
 		return nil
 	}
+	if stopped, err := a.withoutVolume(ctx, d, c); err != nil {
+		a.cfg.Logger.Warn("volumes cannot be checked", "project", d.Project, "deployment", d.ID, "error", err)
+	} else if stopped != nil {
+		c = stopped
+	}
 	return &inventory.Holding{Project: d.Project, Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: serves(c), Container: c}
 }
 

@@ -74,6 +74,9 @@ type Engine interface {
 	// FillVolumes puts what ReadVolumes has written into the volumes of those names that the deployment is to have, in place of what they
 	// have. No container may have them yet. After an error it can be done again.
 	FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error
+	// FindVolumes returns what the engine has under each of the names of a project's volumes, in their order. A volume is only reported as
+	// absent if the engine says so.
+	FindVolumes(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
 	// Discard removes volumes of the node with what is in them.
 	Discard(ctx context.Context, volumes []inventory.Belonging) error
 	// Close ends the connections to the engine; what runs goes on.

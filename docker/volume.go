@@ -66,6 +66,7 @@ func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data
 	full, ours := e.volumeName(d.Project, name), e.volumeLabels(d.Project)
 	labels := maps.Clone(ours)
 	labels[labelVolume], labels[labelDeployment], labels[labelIndex] = name, d.ID, strconv.FormatUint(d.CreateIndex, 10)
+	labels[labelVolumeID] = fsm.NewID()
 	if data != "" {
 		labels[labelData] = data
 	}
@@ -80,7 +81,7 @@ func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data
 	for k, want := range ours {
 		if v.Labels[k] != want {
 			return v, errs.New(errs.Conflict, "the name %s, which project %q needs, is taken by a volume that is not Kontiki's", full, d.Project).
-				WithHint("give the volume another name in the project file")
+				WithHint("remove that Docker volume, or give the volume another name in the project file")
 		}
 	}
 	return v, fault.Point("docker.volume.after")

@@ -67,10 +67,14 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 	}):
 		return nil, errs.New(errs.BadCommand, "the volume report for project %q is not valid", b.Project)
 	}
-	if d := s.ActiveOf(s.Project(b.Project)); d != nil && d.Serves(b.Node) { // ImageDescribe may have added volumes since it went live
-		t.recordVolumes(d, b.Node)
-	}
 	t.editVolumes(b.Project, func(p *Project) {
+		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) {
+			for _, v := range d.Spec.Container.ImageData() { // ImageDescribe may have added it since the deployment went live
+				if slices.ContainsFunc(b.Volumes, func(f FoundVolume) bool { return f.Name == v.Name && f.ID != "" }) {
+					p.record(v.Name, b.Node).Path = v.Path
+				}
+			}
+		}
 		for _, f := range b.Volumes {
 			i := p.volume(f.Name, b.Node)
 			if i < 0 {

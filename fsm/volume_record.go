@@ -124,9 +124,9 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	return nil
 }
 
-// recordedNodes returns the nodes on which the deployment's volumes are recorded, sorted; none while one of them is lost with its node,
+// RecordedNodes returns the nodes on which the deployment's volumes are recorded, sorted; none while one of them is lost with its node,
 // because the others are then outdated.
-func (s *State) recordedNodes(d *Deployment) (nodes []string) {
+func (s *State) RecordedNodes(d *Deployment) (nodes []string) {
 	p := s.Project(d.Project)
 	if p == nil {
 		return nil

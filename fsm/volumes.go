@@ -15,7 +15,7 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) > 0 {
 		return nodes
 	}
-	return s.recordedNodes(d)
+	return s.RecordedNodes(d)
 }
 
 // lastNodes returns the members that ran the project's last working deployment with one of d's volumes, sorted.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"kontiki/artifact"
@@ -51,7 +52,8 @@ func (n *Node) openKept() error {
 // putBack implements agent.Apps. The state names the data that this node gets before it has any of them, and forgets them only when they are
 // there: whatever is cut off in between is done again.
 func (n *Node) putBack(ctx context.Context, d *fsm.Deployment) error {
-	if p := n.fsm.State().Project(d.Project); p == nil || len(p.Kept) == 0 {
+	p := n.fsm.State().Project(d.Project)
+	if p == nil || len(p.Kept) == 0 {
 		return nil
 	}
 	has, err := n.containers.Belongings(ctx)
@@ -60,7 +62,8 @@ func (n *Node) putBack(ctx context.Context, d *fsm.Deployment) error {
 	}
 	claim := fsm.VolumesClaim{Project: d.Project, Node: n.ID(), Fresh: true}
 	for _, v := range has.Volumes {
-		claim.Fresh = claim.Fresh && v.Project != d.Project
+		waits := func(k fsm.KeptVolumes) bool { return !k.Done && slices.Contains(k.Names, v.Name) }
+		claim.Fresh = claim.Fresh && (v.Project != d.Project || !slices.ContainsFunc(p.Kept, waits))
 	}
 	result, err := n.cluster.Propose(ctx, fsm.NewCommand(claim, fsm.NodeActor(n.ID())))
 	if err != nil {
@@ -71,7 +74,7 @@ func (n *Node) putBack(ctx context.Context, d *fsm.Deployment) error {
 		return fmt.Errorf("read which data are for this node: %w", err)
 	}
 	if kept.Digest == "" || kept.Done {
-		return nil
+		return n.fsm.Wait(ctx, result.Index)
 	}
 	if err := fault.Point("restore.volumes.before"); err != nil {
 		return err
@@ -82,12 +85,12 @@ func (n *Node) putBack(ctx context.Context, d *fsm.Deployment) error {
 	if err := fault.Point("restore.volumes.after"); err != nil {
 		return err
 	}
-	_, err = n.cluster.Propose(ctx, fsm.NewCommand(fsm.VolumesBack{Project: d.Project, Node: n.ID()}, fsm.NodeActor(n.ID())))
+	result, err = n.cluster.Propose(ctx, fsm.NewCommand(fsm.VolumesBack{Project: d.Project, Node: n.ID()}, fsm.NodeActor(n.ID())))
 	if err != nil && errs.CodeOf(err) != errs.StaleReport {
 		return err
 	}
 	n.cfg.Logger.Info("the data of volumes are back", "project", d.Project, "deployment", d.ID, "of_node", kept.From, "bytes", kept.Size)
-	return nil
+	return n.fsm.Wait(ctx, result.Index) // the agent checks the records next
 }
 
 func (n *Node) fillVolumes(ctx context.Context, d *fsm.Deployment, kept fsm.KeptVolumes) error {

@@ -50,7 +50,7 @@ func (p *planner) dispensable(n *fsm.Node) bool {
 // placeable reports whether a ready node could take the deployment up.
 func (p *planner) placeable(d *fsm.Deployment) bool {
 	for _, n := range p.nodes {
-		if p.takes(n) && fits(d, n) {
+		if p.takes(n) && fits(d, n) && p.s.CheckVolumePlacement(d, n.ID) == nil {
 			return true
 		}
 	}

@@ -84,9 +84,10 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 // before is none until it has: the two orders would undo each other. The first replica goes where its volumes are.
 func (p *planner) free(d *fsm.Deployment) []string {
 	free := slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
-		return !p.takes(n) || !fits(d, n) || d.Serves(n.ID) || p.mending(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID)
+		return !p.takes(n) || !fits(d, n) || d.Serves(n.ID) || p.mending(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
+			p.s.CheckVolumePlacement(d, n.ID) != nil
 	})
-	Rank(free, turnOf(d.Project))
+	Rank(free, In(p.s.RecordedNodes(d)), turnOf(d.Project))
 	return idsOf(free)
 }
 
