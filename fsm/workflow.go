@@ -23,6 +23,7 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 	d.Phase, d.PhaseProgress, d.PhaseUpdatedAt, d.Attempt = phase, phase.Progress(), t.now, 1
 	if phase == PhaseActive {
 		t.activate(d)
+		t.recordVolumes(d, d.nodes()...)
 		return
 	}
 	t.event(d, "", "entered "+string(phase))

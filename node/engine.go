@@ -34,6 +34,9 @@ func engineHost(host string) (string, error) { return docker.HostOf(host) }
 // EngineUsable reports why a node of this program could not run containers with the engine at host, "" for the usual one.
 func EngineUsable(ctx context.Context, host string) error { return docker.Usable(ctx, host) }
 
+// manualVolume returns the engine's name for a missing volume on a node, and the command that creates it there.
+var manualVolume = docker.ManualVolume
+
 // VolumeCommands gives the command lines that show a volume of the engine at host and that remove it.
 func VolumeCommands(host, id string) (inspect, remove string) { return docker.VolumeCommands(host, id) }
 
@@ -102,6 +105,7 @@ func (n *Node) agentApps() agent.Apps {
 		Mask: maskSecrets, Builds: n.cfg.Builds}
 	if n.containers != nil {
 		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.putBack
+		apps.FindVolumes = n.containers.FindVolumes
 	}
 	return apps
 }
