@@ -141,8 +141,12 @@ func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, en
 		return fsm.ImageRef{}, err
 	}
 	src := st.d.Source
-	ref, err := st.a.cfg.Apps.Images.Build(ctx, Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
-		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, src.Format, w) }}, st.log.say)
+	b := Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
+		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, src.Format, w) }}
+	if st.restricted() {
+		b.Authorize = func(ctx context.Context, name string, img Image) error { return st.authorizeImage(ctx, name, img, c) }
+	}
+	ref, err := st.a.cfg.Apps.Images.Build(ctx, b, st.log.say)
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}

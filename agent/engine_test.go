@@ -22,6 +22,7 @@ type engine struct {
 	images     map[string]bool             // IDs the engine has
 	tags       map[string]string           // project/deployment → ID
 	names      map[string]fsm.ImageRef     // references the engine has
+	provenance map[string]Provenance       // by ID
 	registry   map[string]fsm.ImageRef     // references a registry gives
 	peers      map[string]string           // reference or ID → ID, of images other nodes' engines have
 	containers map[string]*appContainer    // by project/deployment
@@ -55,7 +56,8 @@ type appContainer struct {
 
 func newEngine() engine {
 	return engine{images: map[string]bool{}, tags: map[string]string{}, names: map[string]fsm.ImageRef{}, registry: map[string]fsm.ImageRef{}, peers: map[string]string{},
-		containers: map[string]*appContainer{}, overlapped: map[string]bool{}, found: Found{Kind: fsm.ArtifactStatic}, shown: map[string]Credential{}}
+		containers: map[string]*appContainer{}, overlapped: map[string]bool{}, found: Found{Kind: fsm.ArtifactStatic}, shown: map[string]Credential{},
+		provenance: map[string]Provenance{}}
 }
 
 func (e *engine) has() (all []string) {
@@ -177,6 +179,12 @@ func (d *disk) Build(ctx context.Context, b Build, say Say) (ref fsm.ImageRef, e
 func (d *disk) Has(ctx context.Context, img fsm.ImageRef) (there bool, err error) {
 	err = d.call(ctx, "Images.Has", func() { there = d.images[img.ID] })
 	return there, err
+}
+
+// Provenance implements Images.
+func (d *disk) Provenance(ctx context.Context, img fsm.ImageRef) (p Provenance, err error) {
+	err = d.call(ctx, "Images.Provenance", func() { p = d.provenance[img.ID] })
+	return p, err
 }
 
 // Volumes implements Images.
@@ -416,12 +424,13 @@ func (d *disk) Credential(ctx context.Context, name string) (Credential, error) 
 }
 
 // FetchImage implements Peers.
-func (d *disk) FetchImage(ctx context.Context, reference string) (img fsm.ImageRef, archive io.ReadCloser, err error) {
+func (d *disk) FetchImage(ctx context.Context, reference string) (img Image, archive io.ReadCloser, err error) {
 	failed := d.call(ctx, "Peers.FetchImage", func() {
 		if img.ID = d.peers[reference]; img.ID == "" {
 			err = errs.New(errs.ImageMissing, "no node's engine has %s", reference)
 			return
 		}
+		img.Provenance = d.provenance[img.ID]
 		archive = io.NopCloser(strings.NewReader("saved " + img.ID))
 	})
 	return img, archive, errors.Join(failed, err)

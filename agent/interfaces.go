@@ -181,6 +181,9 @@ type Build struct {
 	Credential          Credential        // for the registry of its base images
 	Key                 string            // private one that its steps may use, "" for none
 	Secrets             map[string]string // what its steps may ask for, by ID: the deployment's environment
+	// Authorize is called for each image that the build reads, and fails the build with its error. It is nil for a build that may
+	// read any image. Only such a build may run a custom frontend, whose use of images and cache mounts cannot be checked.
+	Authorize func(ctx context.Context, name string, img Image) error
 	// Context writes the build context as a plain tar, each time it is called.
 	Context func(w io.Writer) error
 }
@@ -197,6 +200,8 @@ type Images interface {
 	Build(ctx context.Context, b Build, say Say) (fsm.ImageRef, error)
 	// Has reports whether the engine has the image, whatever it calls it.
 	Has(ctx context.Context, img fsm.ImageRef) (bool, error)
+	// Provenance reports how the image got onto the engine. Not here: errs.ImageMissing.
+	Provenance(ctx context.Context, img fsm.ImageRef) (Provenance, error)
 	// Volumes gives the paths that an image declares as VOLUME. Not here: errs.ImageMissing.
 	Volumes(ctx context.Context, img fsm.ImageRef) ([]string, error)
 	// Save writes the image as an archive of the format FormatImage.
@@ -263,5 +268,5 @@ type Volume struct {
 type Peers interface {
 	// FetchImage gives the image that a node's engine has under that reference or ID, and its archive, as Images.Save
 	// writes it. No node has it: errs.ImageMissing.
-	FetchImage(ctx context.Context, reference string) (img fsm.ImageRef, archive io.ReadCloser, err error)
+	FetchImage(ctx context.Context, reference string) (img Image, archive io.ReadCloser, err error)
 }

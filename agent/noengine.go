@@ -45,6 +45,11 @@ func (n NoEngine) Build(context.Context, Build, Say) (fsm.ImageRef, error) {
 // Has implements Images.
 func (n NoEngine) Has(context.Context, fsm.ImageRef) (bool, error) { return false, n.err() }
 
+// Provenance implements Images.
+func (n NoEngine) Provenance(context.Context, fsm.ImageRef) (Provenance, error) {
+	return Provenance{}, n.err()
+}
+
 // Volumes implements Images.
 func (n NoEngine) Volumes(context.Context, fsm.ImageRef) ([]string, error) { return nil, n.err() }
 

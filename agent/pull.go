@@ -88,6 +88,9 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 	if digest != "" {
 		report.Metadata["image_digest"] = digest
 	}
+	if usersOf(st.a.cfg.Replica.State(), st.d.Project, Image{ImageRef: img.ImageRef}).private {
+		report.Metadata[metadataPrivate] = "true"
+	}
 	art := img.artifact(st.a.cfg.Replica.State().Level())
 	if err := st.declare(ctx, art, st.d.Spec); err != nil {
 		return fsm.StepReport{}, err
@@ -128,13 +131,16 @@ func (st *step) obtain(ctx context.Context) (obtained, error) {
 	}
 	ref, err := st.a.cfg.Apps.Images.Pull(ctx, src, c, st.log.say)
 	if errs.CodeOf(err) == errs.ImageMissing && src.Pull != fsm.PullAlways {
-		return st.obtainFromPeer(ctx, src.Reference, err)
+		return st.obtainFromPeer(ctx, src.Reference, c, err)
 	}
 	if errs.CodeOf(err) == errs.ImageMissing && outOfReach(err) {
 		return obtained{}, errs.New(errs.Unavailable, "pull %s: %w", src.Reference, err).WithHint("%s", errs.From(err).Hint)
 	}
 	if err != nil {
 		return obtained{}, fmt.Errorf("pull %s: %w", src.Reference, err)
+	}
+	if err := st.authorizeLocal(ctx, ref, c); err != nil {
+		return obtained{}, err
 	}
 	if err := st.a.claim(ctx, st.d, ref); err != nil {
 		return obtained{}, err
@@ -162,9 +168,9 @@ func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c Credential) [
 }
 
 // obtainFromPeer brings an image here that another node's engine has; pulled is why it cannot be pulled.
-func (st *step) obtainFromPeer(ctx context.Context, reference string, pulled error) (obtained, error) {
+func (st *step) obtainFromPeer(ctx context.Context, reference string, c Credential, pulled error) (obtained, error) {
 	st.log.line("info", fmt.Sprintf("%s; asking the other nodes' engines", errs.From(pulled).Message))
-	img, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)
+	found, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)
 	if errs.CodeOf(err) == errs.ImageMissing {
 		code := errs.ImageMissing
 		if outOfReach(pulled) {
@@ -176,6 +182,12 @@ func (st *step) obtainFromPeer(ctx context.Context, reference string, pulled err
 		return obtained{}, fmt.Errorf("get %s from another node: %w", reference, err)
 	}
 	defer archive.Close()
+	if st.restricted() {
+		if err := st.authorizeImage(ctx, reference, found, c); err != nil {
+			return obtained{}, err
+		}
+	}
+	img := found.ImageRef
 	held, size := st.a.stored(st.d, img)
 	if held.Digest == "" {
 		if held, err = st.a.cfg.Blobs.Put(ctx, archive); err != nil {

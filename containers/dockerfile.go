@@ -90,3 +90,9 @@ func placeIn(name string, at []parser.Range) string {
 	}
 	return fmt.Sprintf("%s:%d: ", name, at[0].Start.Line)
 }
+
+// OfficialSyntax reports whether a frontend is any version of Docker's own, including the labs channel.
+func OfficialSyntax(image string) bool {
+	named, err := reference.ParseNormalizedNamed(image)
+	return err == nil && (named.Name() == "docker.io/docker/dockerfile" || named.Name() == "docker.io/docker/dockerfile-upstream")
+}

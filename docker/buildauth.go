@@ -25,7 +25,7 @@ type authServer struct {
 
 // Credentials implements auth.AuthServer.
 func (s authServer) Credentials(_ context.Context, req *auth.CredentialsRequest) (*auth.CredentialsResponse, error) {
-	if s.auth == (agent.Credential{}) || registryHost(req.Host) != registryHost(s.auth.Server) {
+	if !s.auth.IsFor(req.Host) {
 		return &auth.CredentialsResponse{}, nil
 	}
 	return &auth.CredentialsResponse{Username: s.auth.Username, Secret: s.auth.Secret}, nil

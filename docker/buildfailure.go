@@ -40,6 +40,10 @@ func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err er
 	if errors.As(err, &hung) {
 		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("restart the Docker engine of this node: systemctl restart docker")
 	}
+	var refused refusedError
+	if errors.As(err, &refused) {
+		return fmt.Errorf("%s%w", placeOf(err), refused.error)
+	}
 	text := cause(err)
 	if strings.Contains(text, "syntax error in pattern") {
 		text = ".dockerignore cannot be read: " + text

@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -22,6 +23,7 @@ import (
 
 	"kontiki/agent"
 	"kontiki/containers"
+	"kontiki/errs"
 )
 
 const syntaxArgument = "build-arg:BUILDKIT_SYNTAX"
@@ -36,6 +38,7 @@ type frontend struct {
 	bounds  bounds
 	work    func(f func(context.Context)) // does something until the build has ended
 	output  *buildOutput
+	guard   *imageGuard // nil for a build that may read any image
 }
 
 // frontendOptions are what docker build gives a frontend.
@@ -119,7 +122,7 @@ func (f frontend) bound(c client.Client) {
 
 // own builds by the Dockerfile as this program reads it.
 func (f frontend) own(ctx context.Context, c client.Client, ui *dockerui.Client, src *dockerui.Source) (*client.Result, error) {
-	convert := dockerfile2llb.ConvertOpt{Config: ui.Config, Client: ui, SourceMap: src.SourceMap, MetaResolver: c,
+	convert := dockerfile2llb.ConvertOpt{Config: ui.Config, Client: ui, SourceMap: src.SourceMap, MetaResolver: f.resolver(c),
 		Warn: containers.DockerfileWarnings(src.Filename, func(warning string) { f.output.note("warning: " + warning) })}
 	built, err := ui.Build(ctx, func(ctx context.Context, platform *ocispecs.Platform, _ int) (*dockerui.BuildResult, error) {
 		convert := convert
@@ -164,13 +167,21 @@ func (f frontend) other(ctx context.Context, c client.Client, dockerfile []byte)
 	if !found || containers.StandardSyntax(name) {
 		return nil, nil
 	}
+	if f.guard != nil && containers.OfficialSyntax(name) {
+		f.output.note(fmt.Sprintf("# syntax=%s requires the deployer role for the whole cluster; the Dockerfile is built with docker/dockerfile:1 instead", name))
+		return nil, nil
+	}
 	platform := platforms.DefaultSpec()
-	if _, _, _, err := c.ResolveImageConfig(ctx, name, sourceresolver.Opt{ImageOpt: &sourceresolver.ResolveImageOpt{Platform: &platform}}); err != nil {
-		if ctx.Err() != nil {
+	if _, _, _, err := f.resolver(c).ResolveImageConfig(ctx, name, sourceresolver.Opt{ImageOpt: &sourceresolver.ResolveImageOpt{Platform: &platform}}); err != nil {
+		if ctx.Err() != nil || errors.As(err, new(refusedError)) {
 			return nil, err
 		}
 		f.output.note(fmt.Sprintf("# syntax=%s cannot be pulled; the Dockerfile is built with docker/dockerfile:1 instead: %s", name, cause(err)))
 		return nil, nil
+	}
+	if f.guard != nil {
+		return nil, refusedError{errs.New(errs.Policy, "the Dockerfile frontend %s requires the deployer role for the whole cluster: a custom frontend can read other projects' images", name).
+			WithHint("remove the # syntax= line or BUILDKIT_SYNTAX, or deploy with a token that is not limited to projects")}
 	}
 	opts := maps.Clone(f.opts)
 	opts["cmdline"], opts["source"] = command, name

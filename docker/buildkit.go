@@ -92,6 +92,9 @@ func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]str
 		defer close(built)
 		f := frontend{conn: conn, session: offer.ID(), opts: e.frontendOptions(b), labels: labels, output: output, isDir: tree.isDir, bounds: e.bounds(),
 			work: func(f func(context.Context)) { work.Go(func() { f(ctx) }) }}
+		if b.Authorize != nil {
+			f.guard = &imageGuard{engine: e, authorize: b.Authorize}
+		}
 		if failed = f.run(ctx); failed != nil {
 			time.AfterFunc(lastWord, stop) // BuildKit has been told, and need not have heard it
 		}

@@ -38,6 +38,11 @@ func (e *Engine) isStep(ctx context.Context, id string, labels map[string]string
 	if !strings.HasPrefix(labels[labelBuild], e.buildMark("")) {
 		return false, nil
 	}
+	return e.fromBuild(ctx, id, labels)
+}
+
+// fromBuild reports whether an image that has labelBuild got it from a build, rather than from its parent image.
+func (e *Engine) fromBuild(ctx context.Context, id string, labels map[string]string) (bool, error) {
 	if labels[labelDeployment] == "" {
 		return true, nil // it is no result
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -90,7 +89,7 @@ func encodeAuth(auth agent.Credential, named containers.ImageName, say func(stri
 		return "", nil
 	}
 	at := named.Registry()
-	if registryHost(auth.Server) != registryHost(at) {
+	if !auth.IsFor(at) {
 		say(fmt.Sprintf("the credential is for %s and is not sent to %s", auth.Server, at), -1)
 		return "", nil
 	}
@@ -99,19 +98,6 @@ func encodeAuth(auth agent.Credential, named containers.ImageName, say func(stri
 		return "", fmt.Errorf("encode the credential: %w", err)
 	}
 	return text, nil
-}
-
-// registryHost gives the name of a registry as it is in references, from what people call it.
-func registryHost(name string) string {
-	if u, err := url.Parse(name); err == nil && u.Host != "" {
-		name = u.Host
-	}
-	name = strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(name), "/"), ":443") // of https, with or without
-	switch name {
-	case "index.docker.io", "registry-1.docker.io", "hub.docker.com":
-		return "docker.io"
-	}
-	return name
 }
 
 // resolved is what a registry has under a name.

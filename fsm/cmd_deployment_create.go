@@ -31,6 +31,7 @@ type DeploymentCreate struct {
 	Preview     bool   `cbor:"preview,omitempty"`
 	Environment string `cbor:"environment,omitempty"`
 	Requested   []byte `cbor:"requested,omitempty"`
+	ClusterWide bool   `cbor:"cluster_wide,omitempty" level:"8"`
 	Inherits    string `cbor:"inherits,omitempty" level:"8"`
 	SetBy       SetBy  `cbor:"set_by,omitempty" level:"8"`
 }
@@ -100,7 +101,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 		return nil, err
 	}
 	d := &Deployment{ID: b.ID, Project: b.Project, Source: b.Source, Spec: b.Spec.sorted()}
-	d.Preview, d.Environment, d.Requested = b.Preview, b.Environment, b.Requested
+	d.Preview, d.Environment, d.Requested, d.ClusterWide = b.Preview, b.Environment, b.Requested, b.ClusterWide
 	d.Inherits, d.SetBy = b.Inherits, b.SetBy
 	if p := s.Project(b.Project); p != nil {
 		d.Spec.Env = envOver(p.Env, b.Spec.Env)

@@ -40,6 +40,8 @@ type Origin struct {
 	Inherits string `json:"inherits,omitempty"`
 	// SetBy records where its settings came from; from Level8 on.
 	SetBy SetBy `json:"set_by,omitempty"`
+	// ClusterWide is set if it was requested with the deployer role for the whole cluster: it may use any project's images.
+	ClusterWide bool `json:"-" cbor:"cluster_wide,omitempty" level:"8"`
 	// Replaced is the deployment that was active before this one.
 	Replaced string `json:"replaced,omitempty"`
 	// EnvIndex is the log index as of which it has the project's variables, when that is not its own CreateIndex; from Level6 on.

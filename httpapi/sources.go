@@ -300,6 +300,7 @@ func (s *server) beginUpload(c *call) (done func(), err error) {
 // create commits the deployment and answers with it.
 func (s *server) create(c *call, r *request) error {
 	r.cmd.ID = fsm.NewID()
+	r.cmd.ClusterWide = s.Replica.State().Level() >= fsm.Level8 && c.rights.Role("").Covers(fsm.Deployer)
 	result, err := s.propose(c, r.cmd, r.content)
 	if err != nil {
 		return err

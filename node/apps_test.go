@@ -59,7 +59,7 @@ func TestImagesOfOtherNodes(t *testing.T) {
 	})
 	for _, reference := range []string{id, tag} {
 		got, archive, err := peers.FetchImage(t.Context(), reference)
-		if err != nil || got.ID != id || got.Identity == "" {
+		if err != nil || got.ID != id || got.Identity == "" || got.Managed || !got.Tagged {
 			t.Fatalf("%s is %+v, %v", reference, got, err)
 		}
 		b, err := io.ReadAll(archive)

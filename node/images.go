@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +22,8 @@ var _ agent.Peers = peerImages{}
 const (
 	headerImage  = "Kontiki-Image" // the ID of the image that the answer holds
 	headerSame   = "Kontiki-Image-Identity"
-	headerFor    = "Kontiki-Image-Platform" // one for each that it can be had for
+	headerFor    = "Kontiki-Image-Platform"   // one for each that it can be had for
+	headerFrom   = "Kontiki-Image-Provenance" // agent.Provenance as JSON
 	imageBegins  = 10 * time.Second
 	imageStaged  = 3 * time.Minute // until the first byte of an image: the engine writes out all of it before, and is given up before
 	imageStalled = time.Minute     // without a byte of an image after that
@@ -39,6 +41,16 @@ func (n *Node) serveImage(w http.ResponseWriter, r *http.Request) {
 		peer.Refuse(w, err)
 		return
 	}
+	from, err := n.containers.Provenance(r.Context(), img)
+	var encoded []byte
+	if err == nil {
+		encoded, err = json.Marshal(from)
+	}
+	if err != nil {
+		peer.Refuse(w, err)
+		return
+	}
+	w.Header().Set(headerFrom, string(encoded))
 	w.Header().Set("Content-Type", "application/x-tar")
 	w.Header().Set(headerImage, img.ID)
 	w.Header().Set(headerSame, img.Identity)
@@ -58,7 +70,7 @@ func (n *Node) serveImage(w http.ResponseWriter, r *http.Request) {
 type peerImages struct{ n *Node }
 
 // FetchImage implements agent.Peers: the ready nodes with an engine are asked one after the other.
-func (p peerImages) FetchImage(ctx context.Context, reference string) (fsm.ImageRef, io.ReadCloser, error) {
+func (p peerImages) FetchImage(ctx context.Context, reference string) (agent.Image, io.ReadCloser, error) {
 	var failed []error
 	asked := false
 	for node := range p.n.fsm.State().Nodes() {
@@ -70,7 +82,7 @@ func (p peerImages) FetchImage(ctx context.Context, reference string) (fsm.Image
 			return img, archive, nil
 		}
 		if ctx.Err() != nil {
-			return fsm.ImageRef{}, nil, fmt.Errorf("ask node %s for an image: %w", node.ID, ctx.Err())
+			return agent.Image{}, nil, fmt.Errorf("ask node %s for an image: %w", node.ID, ctx.Err())
 		}
 		if asked = true; errs.CodeOf(err) != errs.ImageMissing {
 			failed = append(failed, fmt.Errorf("node %s: %w", node.ID, err))
@@ -78,15 +90,15 @@ func (p peerImages) FetchImage(ctx context.Context, reference string) (fsm.Image
 	}
 	switch {
 	case !asked:
-		return fsm.ImageRef{}, nil, errs.New(errs.ImageMissing, "no other node has a Docker engine")
+		return agent.Image{}, nil, errs.New(errs.ImageMissing, "no other node has a Docker engine")
 	case len(failed) > 0:
-		return fsm.ImageRef{}, nil, errs.New(errs.Unavailable, "no other node that answers has the image: %w", errs.Join(failed...))
+		return agent.Image{}, nil, errs.New(errs.Unavailable, "no other node that answers has the image: %w", errs.Join(failed...))
 	}
-	return fsm.ImageRef{}, nil, errs.New(errs.ImageMissing, "no other node's engine has the image")
+	return agent.Image{}, nil, errs.New(errs.ImageMissing, "no other node's engine has the image")
 }
 
 // fetch asks one node. It has to begin its answer soon, and then to go on with it.
-func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string) (fsm.ImageRef, io.ReadCloser, error) {
+func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string) (agent.Image, io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	late := time.AfterFunc(imageBegins, cancel)
 	resp, err := p.n.peers().Open(ctx, cluster.PeerURL(node.ID, node.ClusterAddr, ""), peer.Call{Path: "/images?ref=" + url.QueryEscape(reference)})
@@ -97,11 +109,20 @@ func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string)
 		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) { // 112726b gives no code
 			err = errs.New(errs.ImageMissing, "%w", err)
 		}
-		return fsm.ImageRef{}, nil, err
+		return agent.Image{}, nil, err
 	}
 	late.Reset(imageStaged)
 	img := fsm.ImageRef{ID: resp.Header.Get(headerImage), Identity: resp.Header.Get(headerSame), Platforms: resp.Header.Values(headerFor)}
-	return img, &steady{ReadCloser: resp.Body, cancel: cancel, late: late}, nil
+	archive := &steady{ReadCloser: resp.Body, cancel: cancel, late: late}
+	// An earlier version sends no provenance. Only the state can then tell that the image is private.
+	from := agent.Provenance{Managed: true, Tagged: true}
+	if text := resp.Header.Get(headerFrom); text != "" {
+		from = agent.Provenance{}
+		if err := json.Unmarshal([]byte(text), &from); err != nil {
+			return agent.Image{}, nil, errors.Join(fmt.Errorf("read the image's provenance: %w", err), archive.Close())
+		}
+	}
+	return agent.Image{ImageRef: img, Provenance: from}, archive, nil
 }
 
 // steady is a body that is given up when nothing comes any more.

@@ -1,0 +1,173 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Provenance describes how an image got onto an engine. The zero value describes an image that an operator put there.
+type Provenance struct {
+	Names    []string `json:"names,omitempty"`     // everything it may be known by: see fsm.ImageRef.Is
+	Digests  []string `json:"digests,omitempty"`   // repository@digest of each repository it was pulled from
+	BuiltFor string   `json:"built_for,omitempty"` // project that this cluster built it for
+	Managed  bool     `json:"managed,omitempty"`   // Kontiki brought it to the engine
+	Tagged   bool     `json:"tagged,omitempty"`    // it has a tag that Kontiki did not create
+
+	// BuildOnly is set for a base image that is in the builder's cache and not in the image store. Resolved is set if the
+	// builder has just looked up its tag in the registry.
+	BuildOnly bool `json:"-"`
+	Resolved  bool `json:"-"`
+}
+
+// Image is an image with its provenance.
+type Image struct {
+	fsm.ImageRef
+	Provenance
+}
+
+// metadataPrivate marks a deployment that uses a private image without naming a credential, so that the image stays private after
+// the deployment that built or pulled it is pruned.
+const metadataPrivate = "image_private"
+
+// imageUsers is what the state records about the deployments of one image.
+type imageUsers struct {
+	own        bool     // the requesting project has deployed it
+	built      bool     // it was built for a project
+	private    bool     // it was built for a project or pulled with a credential
+	shared     bool     // a project has deployed it without a credential
+	references []string // repository@digest that it was pulled by
+	registries []string // where it is private
+}
+
+func usersOf(s *fsm.State, project string, img Image) (u imageUsers) {
+	names := append([]string{img.ID, img.Identity, img.Reference}, img.Names...)
+	for d := range s.Deployments("") {
+		if d.Artifact == nil || d.Artifact.Image == nil || !slices.ContainsFunc(names, d.Artifact.Image.Is) {
+			continue
+		}
+		built := d.Source.Image == nil
+		private := built || d.Source.Image.Credential != "" || d.PhaseMetadata[metadataPrivate] != ""
+		u.own = u.own || d.Project == project
+		u.built = u.built || built
+		u.private = u.private || private
+		u.shared = u.shared || !private && d.RollbackOf == "" // a rollback does not inherit the metadata
+		if ref := d.Artifact.Image.Reference; ref != "" {
+			u.references = append(u.references, ref)
+			if private {
+				u.registries = append(u.registries, registryOf(ref))
+			}
+		}
+	}
+	if img.BuiltFor != "" {
+		u.own, u.built, u.private = u.own || img.BuiltFor == project, true, true
+	}
+	return u
+}
+
+// authorizeImage is the access rule for images. It applies to the image that a name resolved to, so the spelling of the name does
+// not matter. A project may use its own images, images that an operator put on an engine, and images that it could pull itself with
+// the credential c. Any other image is errs.Policy, or errs.Unavailable while the registry that decides cannot be reached.
+func (st *step) authorizeImage(ctx context.Context, name string, img Image, c Credential) error {
+	s, project := st.a.cfg.Replica.State(), st.d.Project
+	u := usersOf(s, project, img)
+	if u.own || !u.built && (!img.Managed || img.Tagged && !u.private) {
+		return nil
+	}
+	sources := []string{img.Reference}
+	if img.Reference == "" {
+		sources = slices.Compact(slices.Sorted(slices.Values(slices.Concat(img.Digests, u.references))))
+	}
+	// Deployments are pruned, so the stored credentials are a second sign that an image may be private.
+	closed := closedRegistries(s, project)
+	public := !u.private && (u.shared || img.Resolved)
+	if public && !slices.ContainsFunc(sources, func(ref string) bool { return slices.Contains(closed, registryOf(ref)) }) {
+		return nil
+	}
+	unreachable := false
+	for _, ref := range sources {
+		if !u.trusts(registryOf(ref), c) {
+			continue
+		}
+		_, err := st.a.cfg.Apps.Images.AskRegistry(ctx, ref, c)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("check access to the image %s: %w", name, ctx.Err())
+		}
+		unreachable = unreachable || outOfReach(err) // the error is not reported: it may name another project's repository
+	}
+	switch {
+	case !unreachable:
+		return errs.New(errs.Policy, "project %q is not allowed to use the image %s: it belongs to another project or requires a registry credential", project, name).
+			WithHint("build the image in this project, or pull it from its registry with a credential that this project may use " +
+				"(--credential and --pull always; build.credential for a base image)")
+	case public || !u.private && img.BuildOnly && len(closed) == 0:
+		return nil
+	}
+	return errs.New(errs.Unavailable, "cannot verify that project %q may use the image %s: its registry cannot be reached", project, name).
+		WithHint("check that this node can reach the registry, then deploy again")
+}
+
+// trusts reports whether a registry's answer proves access to the image. An engine does not download content that it already has, so
+// a registry run by the requesting user could claim to have any private image. Only an operator can store a credential.
+func (u imageUsers) trusts(registry string, c Credential) bool {
+	return !u.private || c.IsFor(registry) || !u.built && (registry == dockerHub || slices.Contains(u.registries, registry))
+}
+
+// closedRegistries returns the registries that have a stored credential which the project may not use.
+func closedRegistries(s *fsm.State, project string) (hosts []string) {
+	for c := range s.Credentials() {
+		if c.Kind == fsm.CredentialRegistry && !c.Serves(project) {
+			hosts = append(hosts, registryHost(c.Server))
+		}
+	}
+	return hosts
+}
+
+// restricted reports whether the access rule applies to the step's deployment.
+func (st *step) restricted() bool { return !st.a.cfg.Replica.State().ClusterWide(st.d) }
+
+// authorizeLocal applies the access rule to the deployment's image on this node's engine.
+func (st *step) authorizeLocal(ctx context.Context, ref fsm.ImageRef, c Credential) error {
+	if !st.restricted() {
+		return nil
+	}
+	from, err := st.a.cfg.Apps.Images.Provenance(ctx, ref)
+	if err != nil {
+		return fmt.Errorf("check access to the image %s: %w", st.d.Source.Image.Reference, err)
+	}
+	return st.authorizeImage(ctx, st.d.Source.Image.Reference, Image{ref, from}, c)
+}
+
+const dockerHub = "docker.io"
+
+// IsFor reports whether the credential may be sent to the registry.
+func (c Credential) IsFor(registry string) bool {
+	return c != Credential{} && registryHost(c.Server) == registryHost(registry)
+}
+
+// registryOf returns the registry of a normalized reference.
+func registryOf(reference string) string {
+	host, _, _ := strings.Cut(reference, "/")
+	return registryHost(host)
+}
+
+// registryHost normalizes the name or URL of a registry to the form used in references.
+func registryHost(name string) string {
+	if u, err := url.Parse(name); err == nil && u.Host != "" {
+		name = u.Host
+	}
+	name = strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(name), "/"), ":443") // the default port of HTTPS
+	switch name {
+	case "index.docker.io", "registry-1.docker.io", "hub.docker.com":
+		return dockerHub
+	}
+	return name
+}

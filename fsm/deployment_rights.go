@@ -1,0 +1,25 @@
+package fsm
+
+// ClusterWide reports whether the deployment was requested with the deployer role for the whole cluster. Below Level8 that is not
+// recorded, and it is true only if every user and token that acts under the deployment's actor name has the role.
+func (s *State) ClusterWide(d *Deployment) bool {
+	if s.Level() >= Level8 {
+		return d.ClusterWide
+	}
+	if u := s.User(d.Actor); u != nil && !roleIn(u.Grants, "").Covers(Deployer) {
+		return false
+	}
+	found := false
+	for t := range s.Tokens() {
+		if t.User != d.Actor && (t.User != "" || t.Name != d.Actor) {
+			continue
+		}
+		valid := *t // it may have been revoked since the request
+		valid.RevokedAt, valid.ExpiresAt = 0, 0
+		if r, err := s.RightsOf(&valid, 0); err != nil || !r.Role("").Covers(Deployer) {
+			return false
+		}
+		found = true
+	}
+	return found
+}

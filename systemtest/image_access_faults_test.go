@@ -1,0 +1,21 @@
+//go:build faults
+
+package systemtest
+
+import (
+	"testing"
+
+	"kontiki/docker/dockertest"
+	"kontiki/systemtest/released"
+)
+
+// Newer engines resolve names and IDs differently, in each of their two image stores.
+func TestImageAccessOnNewerEngines(t *testing.T) {
+	for name, containerd := range map[string]bool{"classic store": false, "containerd store": true} {
+		t.Run(name, func(t *testing.T) { checkImageAccess(t, dockertest.StartOf(t, dockertest.Forky, containerd).Host, "") })
+	}
+}
+
+func TestImageAccessAfterAnUpgrade(t *testing.T) {
+	checkImageAccess(t, dockertest.Start(t).Host, released.Latest.Binary(t))
+}
