@@ -65,7 +65,7 @@ func (c *Cluster) lead(ctx context.Context, role func(ctx context.Context, term 
 // settleIn passes the barrier; false says that the term is over.
 func (c *Cluster) settleIn(ctx context.Context, term uint64) bool {
 	for ctx.Err() == nil {
-		if err := c.barrier(ctx); err == nil {
+		if err := c.barrier(ctx, term); err == nil {
 			return c.raft.CurrentTerm() == term
 		}
 		_, _, changed := c.view.look()

@@ -46,22 +46,22 @@ func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
 
 // leaderIndex is the leader's side. The index is that of the state machine, not of the log: barriers and elections
 // take indexes that a state machine never sees. Every acknowledged write is applied here: those of this term before
-// they were acknowledged, those of earlier terms by the barrier. That no later leader has acknowledged any is what
-// VerifyLeader asks a majority.
+// they were acknowledged, those of earlier terms by the barrier. A quorum of voters then confirms that no later
+// leader can have acknowledged any.
 func (c *Cluster) leaderIndex(ctx context.Context) (uint64, error) {
-	if err := c.barrier(ctx); err != nil {
+	term := c.raft.CurrentTerm()
+	if err := c.barrier(ctx, term); err != nil {
 		return 0, err
 	}
 	index := c.cfg.Machine.Applied()
-	if err := c.await(ctx, c.raft.VerifyLeader()); err != nil {
+	if err := c.confirmLeadership(ctx, term); err != nil {
 		return 0, wrap("confirm the leadership", err)
 	}
 	return index, nil
 }
 
 // barrier has every entry of earlier terms applied here, once in a term.
-func (c *Cluster) barrier(ctx context.Context) error {
-	term := c.raft.CurrentTerm()
+func (c *Cluster) barrier(ctx context.Context, term uint64) error {
 	c.reads.mu.Lock()
 	passed := c.reads.term == term
 	c.reads.mu.Unlock()

@@ -29,6 +29,7 @@ type transport struct {
 	beats   beats
 	notices *notices
 	delays  delays
+	acks    heartbeatAcks
 
 	ballot *ballot // this node's right to vote; nil for one without conditions
 }
@@ -99,13 +100,16 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		}
 		return err
 	}
-	sent := time.Now()
+	sent, number := time.Now(), t.acks.next()
 	err := errStalled
 	if !t.stall.stalled.Load() {
 		err = t.NetworkTransport.AppendEntries(id, target, args, resp)
 	}
 	if err == nil {
 		t.delays.add(string(id), time.Since(sent))
+		if resp.Success {
+			t.acks.record(id, heartbeatAck{term: args.Term, number: number})
+		}
 	}
 	t.heard(heartbeat{to: string(id), term: args.Term, sent: sent, failed: err != nil})
 	return err
