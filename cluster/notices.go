@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kontiki/fault"
 )
 
 // noticeAfter is how long the leader waits, once a follower has stored entries, whether a further entry will say that they
@@ -124,12 +126,23 @@ func (c *Cluster) giveNotice() {
 				break
 			}
 			var due []notice
-			due, wait = c.transport.notices.due(c.raft.CurrentTerm(), c.raft.LastIndex(), c.raft.CommitIndex())
+			due, wait = c.transport.notices.due(c.logPosition())
 			for _, n := range due {
 				c.spawn(func() { c.transport.give(n) })
 			}
 		}
 	}
+}
+
+// logPosition returns the current term, the last index and a commit index that belongs to that term or an earlier one.
+//
+// The term must be read last. If it were read first, a leader that is deposed between the reads would pair its old term with its
+// successor's commit index, and a follower still in the old term would apply entries that were never committed.
+func (c *Cluster) logPosition() (term, last, commit uint64) {
+	commit = c.raft.CommitIndex()
+	_ = fault.Point("cluster.notice.between") // tests pause here; there is nothing to fail
+	last = c.raft.LastIndex()
+	return c.raft.CurrentTerm(), last, commit
 }
 
 // give sends a notice. What the follower answers is for Raft to find out by itself.

@@ -2,12 +2,16 @@ package cluster
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+
+	"kontiki/fault"
 )
 
 // Regression: an idle leader sent each follower a request every few milliseconds, only so that it heard of a commit in time.
@@ -18,6 +22,53 @@ func TestFollowersHearOfACommitWhenNothingFollows(t *testing.T) {
 	for _, n := range g.nodes {
 		g.until("it is applied everywhere", func() bool { return n.machine.has("a") })
 	}
+}
+
+// The leader is deposed while it prepares a commit notification. One follower is still in its term and holds an uncommitted entry,
+// at the index that the next leader commits.
+func TestADeposedLeaderDoesNotSendItsSuccessorsCommitIndex(t *testing.T) {
+	const point = "cluster.notice.between"
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, true, nil)
+		g.form(5)
+		old, stale := g.leader(), g.follower()
+		g.propose(old, "before")
+		g.agree([]string{"before"})
+		time.Sleep(time.Second) // virtual time: no notification is pending afterwards
+
+		marks := t.TempDir()
+		g.must(fault.Arm(point+"=hold", marks))
+		release := func() { g.must(os.WriteFile(filepath.Join(marks, point+".release"), nil, 0o600)) }
+		defer func() { release(); g.must(fault.Arm("", "")) }()
+		for id := range g.nodes {
+			if id != old.id && id != stale.id {
+				g.memory.Isolate(id)
+			}
+		}
+		old.raft.Apply(note("uncommitted").Data, 0)
+		g.until("the fault has fired", func() bool { _, err := os.Stat(filepath.Join(marks, point+".fired")); return err == nil })
+		index := stale.raft.LastIndex()
+
+		g.memory.Heal()
+		g.memory.Partition(old.id, stale.id)
+		g.until("another node leads", func() bool { return g.leader() != old })
+		g.memory.Heal()
+		for id := range g.nodes {
+			if id != old.id && id != stale.id {
+				g.memory.Cut(id, stale.id)
+				g.memory.Cut(stale.id, id)
+			}
+		}
+		g.until("the old leader has its successor's commit index", func() bool { return old.raft.CommitIndex() >= index })
+		if old.raft.LastIndex() != index || stale.raft.CurrentTerm() >= old.raft.CurrentTerm() {
+			t.Fatalf("the race is not set up: %+v and %+v", old.Stats(), stale.Stats())
+		}
+		release()
+		time.Sleep(time.Second)
+		if stale.machine.has("uncommitted") {
+			t.Error("the follower applied an entry that was never committed")
+		}
+	})
 }
 
 func TestNotices(t *testing.T) {

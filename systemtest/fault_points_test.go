@@ -30,6 +30,7 @@ var covered = map[string]string{
 	"certs.":            "certs.TestAnOrderThatIsCutOffAnywhereCostsOneMoreAtMost",
 	"cluster.apply.":    "systemtest.TestANodeWithAnotherStateIsGivenTheirs",
 	"cluster.members.":  "systemtest.TestKillTheLeaderWhileANodeJoins",
+	"cluster.notice.":   "cluster.TestADeposedLeaderDoesNotSendItsSuccessorsCommitIndex",
 	"cluster.snapshot.": "cluster.TestFaultPoints",
 	"cluster.term.":     "systemtest.TestKillAVoterInTheElection",
 	"cluster.truncate.": "cluster.TestFaultPoints",
