@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"reflect"
 	"sync"
 	"time"
 
@@ -287,16 +286,6 @@ func (c *Cluster) await(ctx context.Context, f raft.Future) error {
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-// endWith has waiting on a future end with ErrRaftShutdown when over is closed. Raft does that itself for some futures
-// only: what stands in its channels when its loops end is otherwise never answered, be it a check of the leadership, a
-// transfer of it, or a committed entry on its way to the state machine. The field to set is exported by a type that is
-// not.
-func endWith(f raft.Future, over chan struct{}) {
-	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() && field.IsNil() {
-		field.Set(reflect.ValueOf(over))
 	}
 }
 

@@ -391,23 +391,3 @@ func TestALeaderThatFailsUnderLoadStops(t *testing.T) {
 		load.Wait()
 	}
 }
-
-// What stands in one of Raft's channels when its loops end is never answered: nobody waits for it beyond the end.
-func TestNothingWaitsForARaftThatHasEnded(t *testing.T) {
-	before := goleak.IgnoreCurrent()
-	g := newGroup(t, true, func(c *Config) { c.Timing.Try = 10 * time.Millisecond })
-	g.form(1)
-	n := g.leader()
-	g.must(n.stopRaft().Error())
-	gone, cancel := context.WithCancel(context.Background())
-	cancel()       // the caller leaves at once, its wait on Raft stays
-	for range 32 { // Raft chooses by chance between the channel that nobody reads any more and the one that was closed
-		for _, f := range []raft.Future{n.raft.VerifyLeader(), n.raft.LeadershipTransfer()} {
-			if err := n.await(gone, f); err == nil {
-				t.Error("it was answered")
-			}
-		}
-	}
-	g.stop()
-	goleak.VerifyNone(t, before)
-}

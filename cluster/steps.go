@@ -3,9 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -148,33 +145,18 @@ func (c *Cluster) reload(change func(*raft.ReloadableConfig)) error {
 	return c.raft.ReloadConfig(conf)
 }
 
-// changeTiming changes the timings of a Raft that runs. Raft has no way to change how long a leader goes on without a majority,
-// but reads it anew at each look, from a value that it replaces as a whole; so the lease is replaced there, as Raft.ReloadConfig does
-// with the timeouts. The lease must never be longer than the heartbeat timeout. Two calls at once would lose one's change.
+// changeTiming changes the timeouts and the leader lease of a running Raft. Raft requires that the lease never exceeds the
+// heartbeat timeout, so a shorter lease is set before the timeouts and a longer one after them. The caller holds pace.mu.
 func changeTiming(r *raft.Raft, t Timing) error {
-	field := reflect.ValueOf(r).Elem().FieldByName("conf")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[atomic.Value]() {
-		return errors.New("this version of Raft keeps its configuration elsewhere")
-	}
-	value := (*atomic.Value)(field.Addr().UnsafePointer())
-	conf, ok := value.Load().(raft.Config)
-	if !ok {
-		return fmt.Errorf("this version of Raft keeps its configuration as a %T", value.Load())
-	}
-	if t.Lease < conf.LeaderLeaseTimeout {
-		conf.LeaderLeaseTimeout = t.Lease
-		value.Store(conf)
-	}
 	timeouts := r.ReloadableConfig()
+	if err := setLeaderLease(r, min(t.Lease, timeouts.HeartbeatTimeout)); err != nil {
+		return err
+	}
 	timeouts.HeartbeatTimeout, timeouts.ElectionTimeout = t.Heartbeat, t.Election
 	if err := r.ReloadConfig(timeouts); err != nil {
 		return wrap("change the timeouts", err)
 	}
-	if conf = value.Load().(raft.Config); conf.LeaderLeaseTimeout != t.Lease {
-		conf.LeaderLeaseTimeout = t.Lease
-		value.Store(conf)
-	}
-	return nil
+	return setLeaderLease(r, t.Lease)
 }
 
 // ManageTiming has the group live by the step that fits, until ctx is done. It is part of the leader's role in a term.

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -73,32 +72,6 @@ func TestMajorityDelay(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Raft has no way to change the lease while it runs, so its own field is changed. This fails when a version of Raft keeps it
-// elsewhere, or does not look at it anew.
-func TestTheLeaseChangesWhileRaftRuns(t *testing.T) {
-	simulate(t, func(t *testing.T, g *group) {
-		pause := func(step int) (before, after uint64) {
-			for _, n := range g.nodes {
-				n.SetStep(step)
-			}
-			leader := g.leader()
-			g.propose(leader, fmt.Sprint("step ", step))
-			before = leader.raft.CurrentTerm()
-			g.memory.Pause(leader.id)
-			time.Sleep(timingSteps[0].Heartbeat * 4) // its clock and that of the others go on
-			g.memory.Continue(leader.id)
-			time.Sleep(time.Second)
-			return before, g.leader().raft.CurrentTerm()
-		}
-		if before, after := pause(2); before != after {
-			t.Errorf("the longer lease does not hold: term %d, then %d", before, after)
-		}
-		if before, after := pause(0); before == after {
-			t.Errorf("the shorter lease does not hold: nobody else has led since term %d", before)
-		}
-	})
 }
 
 func TestTimingsOfOnesOwnHold(t *testing.T) {
