@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -19,9 +20,32 @@ import (
 	"kontiki/fsm"
 )
 
-// A node is cut off while it reads its upload back, and another one makes the backup meanwhile. When the first one comes back it removes what it
-// has uploaded, and the backup that the state lists stays.
+// Node n1 stalls while it reads its upload back, and n2 takes over the backup. When n1 learns of that it removes its own upload,
+// and the backup that the state lists stays.
 func TestANodeThatWasGivenUpRemovesOnlyItsOwnUpload(t *testing.T) {
+	last, objects, err := takeOver(t, true)
+	if err == nil {
+		t.Error("the node that was given up has finished")
+	}
+	if want := map[string]int64{last.Name: last.Size}; !maps.Equal(objects, want) {
+		t.Errorf("the bucket has %v, want %v", objects, want)
+	}
+}
+
+// If n1 finishes before it learns of the takeover, its file stays. The state has the file's name, so retention removes it with the backup.
+func TestTheUploadOfANodeThatWasGivenUpTooLateIsRecorded(t *testing.T) {
+	last, objects, err := takeOver(t, false)
+	if err != nil || len(last.Left) != 1 {
+		t.Fatalf("n1 ended with %v, and the state has %+v", err, last)
+	}
+	if want := map[string]int64{last.Name: last.Size, last.Left[0]: int64(len("by n1"))}; !maps.Equal(objects, want) {
+		t.Errorf("the bucket has %v, want %v", objects, want)
+	}
+}
+
+// takeOver returns the backup that n2 completed, the sizes of the bucket's objects, and the result of n1's upload. noticed says
+// whether n1 learns of the takeover before its read returns.
+func takeOver(t *testing.T, noticed bool) (*fsm.Backup, map[string]int64, error) {
 	backend := s3mem.New()
 	if err := backend.CreateBucket("backups"); err != nil {
 		t.Fatal(err)
@@ -37,6 +61,8 @@ func TestANodeThatWasGivenUpRemovesOnlyItsOwnUpload(t *testing.T) {
 		s3.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
+	resume := sync.OnceFunc(func() { close(goOn) })
+	defer resume()
 
 	r := newRig(t, func(s *fsm.Settings) { s.BackupEvery = 0 })
 	ended := map[string]chan error{"n1": make(chan error, 1), "n2": make(chan error, 1)}
@@ -46,6 +72,9 @@ func TestANodeThatWasGivenUpRemovesOnlyItsOwnUpload(t *testing.T) {
 				at, err := store.Open(store.Place{To: "s3://backups", Endpoint: server.URL, AccessKey: "key", Secret: "secret"})
 				if err != nil {
 					return schedule.Made{}, err
+				}
+				if !noticed {
+					ctx = context.WithoutCancel(ctx)
 				}
 				file, err := at.Put(ctx, b.Name, 0, func(w io.Writer) error {
 					if _, err := io.WriteString(w, "by "+node); err != nil {
@@ -69,15 +98,17 @@ func TestANodeThatWasGivenUpRemovesOnlyItsOwnUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.await(t, "the backup", func(s *fsm.State) bool { return s.LastBackup() != nil })
-	close(goOn)
-	if err := <-ended["n1"]; err == nil {
-		t.Error("the node that was given up has finished")
+	if !noticed {
+		resume()
 	}
+	result := <-ended["n1"]
 	all, err := backend.ListBucket("backups", &gofakes3.Prefix{}, gofakes3.ListBucketPage{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if last := r.State().LastBackup(); len(all.Contents) != 1 || all.Contents[0].Key != last.Name || all.Contents[0].Size != last.Size {
-		t.Errorf("the state has %+v, and the bucket %+v", last, all.Contents)
+	objects := map[string]int64{}
+	for _, o := range all.Contents {
+		objects[o.Key] = o.Size
 	}
+	return r.State().LastBackup(), objects, result
 }
