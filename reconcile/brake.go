@@ -2,8 +2,16 @@ package reconcile
 
 import (
 	"slices"
+	"time"
 
 	"kontiki/fsm"
+)
+
+const (
+	// removalWindow is how long an unexplained removal counts against the node's limit, in log time.
+	removalWindow = time.Hour
+	// unexplained is the reason of every unexplained removal that no operator has confirmed. It identifies them among the repairs.
+	unexplained = "the cluster has no record of it"
 )
 
 // removals collects orders that remove something, so that the brake can look at all of a node's together.
@@ -11,7 +19,7 @@ import (
 // A state that is empty or was restored from long ago knows nothing of most of what the nodes have: to it, all of that
 // is rubbish. What tells it from ordinary work is that the state knows why a blob is there: a deployment refers to it,
 // whatever became of that, or did until it was forgotten. Removals of those are spread over passes. Of the others, the
-// strange ones, a pass that would remove more than the limit removes none, until an operator confirms.
+// unexplained ones, no more than the limit are removed within removalWindow; the rest wait until an operator confirms.
 type removals struct {
 	p         *planner
 	byNode    map[string][]fsm.Body
@@ -67,15 +75,17 @@ func (r *removals) holds() map[string]int {
 	return holds
 }
 
-// unlessTooMany gives the strange removals on a node when they are within the limit. When not, it gives none, orders what
-// an operator has confirmed and has the state say how many are held back.
+// unlessTooMany returns the unexplained removals on a node if they are within the limit, together with those of the last
+// removalWindow. Otherwise it returns none, orders what an operator has confirmed, and records how many are held.
 func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Body) {
 	strange, was := r.strange[n.ID], n.Removals
-	if len(strange) <= limit {
+	stillHeld := was.Held > 0 && len(strange) >= was.Held // time alone does not release a hold
+	if len(strange) == 0 || !stillHeld && r.withRecent(n.ID, strange) <= limit {
 		if was.Held > 0 && r.p.ready(n.ID) { // of one that is away nothing would be removed either
 			r.p.emit(fsm.RemovalsHold{Node: n.ID})
 		}
 		for _, o := range strange {
+			o.Reason = unexplained
 			orders = append(orders, o)
 		}
 		return orders
@@ -90,4 +100,21 @@ func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Bo
 		r.p.emit(fsm.RemovalsHold{Node: n.ID, Count: len(strange), Of: holds})
 	}
 	return nil
+}
+
+// withRecent counts the objects in orders, plus those that the node was told to remove as unexplained within removalWindow.
+// Objects that turn up a few at a time would otherwise never reach the limit. The count comes from the committed repairs, so it
+// survives a leader change.
+func (r *removals) withRecent(node string, orders []fsm.RepairOrder) int {
+	objects := map[string]bool{}
+	for _, o := range orders {
+		objects[o.Digest+o.Object] = true
+	}
+	since := r.p.s.LogTime - fsm.Time(removalWindow.Milliseconds())
+	for repair := range r.p.s.Repairs() {
+		if repair.Node == node && repair.Reason == unexplained && repair.OrderedAt > since {
+			objects[repair.Digest+repair.Object] = true
+		}
+	}
+	return len(objects)
 }

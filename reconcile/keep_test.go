@@ -271,6 +271,7 @@ func TestTrigger(t *testing.T) {
 // What waits for an operator is named, one by one, and nothing of it is ordered.
 func TestATriggeredPassNamesWhatItHoldsBack(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
+		synctest.Wait() // the next full pass is a minute away, so the triggered one is the first to see any of the blobs
 		for _, name := range []string{"a", "b", "c", "d", "e", "f"} {
 			s.do(fsm.BlobHeld{Digest: s.digest(name), Size: 1, Node: "n2"})
 		}
