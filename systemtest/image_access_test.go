@@ -89,6 +89,7 @@ func checkImageAccess(t *testing.T, engine, release string) {
 		n.stop(t)
 		n.binary = ""
 		n.start(t)
+		c.awaitReady(t, n)
 		c.serves(t, host("shop"), "/", secret+"-base")
 	}
 
