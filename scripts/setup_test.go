@@ -114,6 +114,10 @@ func newMachine(t *testing.T, uid string, has ...string) *machine {
 
 func (m *machine) write(t *testing.T, name, script string) {
 	t.Helper()
+	// The path may be a symlink to the host's own program, which writing through it would overwrite.
+	if err := os.Remove(filepath.Join(m.bin, name)); err != nil && !os.IsNotExist(err) {
+		t.Fatal(err)
+	}
 	if err := os.WriteFile(filepath.Join(m.bin, name), []byte("#!/bin/bash\n"+script+"\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -343,6 +347,25 @@ case "$*" in *download*prometheus*) echo >prometheus_1.deb ;; esac`)
 		}
 		if asked := m.ordered(t); strings.Contains(asked, "download") != (round == 0) || strings.Contains(asked, "install") {
 			t.Errorf("round %d asks for %s", round, asked)
+		}
+	}
+}
+
+func TestHAProxyIsOnlyUnpacked(t *testing.T) {
+	m := newMachine(t, "0")
+	m.write(t, "apt-get", `echo "apt-get $*" >>"$ASKED"
+case "$*" in *download*haproxy*) echo >haproxy_1.deb ;; esac`)
+	m.write(t, "apt-cache", `printf 'haproxy\n  Depends: liblua5.3-0\n  Depends: adduser\n'`)
+	m.write(t, "chmod", `PATH=/usr/bin:/bin exec chmod "$@"`)
+	m.write(t, "dpkg", `mkdir -p "$3/usr/sbin" && printf '#!/bin/sh\n' >"$3/usr/sbin/haproxy" && chmod +x "$3/usr/sbin/haproxy"`)
+	for round := range 2 {
+		out, said, ok := m.setup(t, "haproxy")
+		if !ok || out != "export KONTIKI_HAPROXY='"+m.state+"/haproxy/usr/sbin/haproxy'\n" {
+			t.Fatalf("stdout: %s, stderr: %s", out, said)
+		}
+		asked := m.ordered(t)
+		if strings.Contains(asked, "--no-upgrade liblua5.3-0\n") != (round == 0) || strings.Count(asked, "apt-get install") > 1 {
+			t.Errorf("round %d runs %s", round, asked)
 		}
 	}
 }
