@@ -110,22 +110,30 @@ func (x access) trust() (*tls.Config, error) {
 	case x.ca == "":
 		return &tls.Config{RootCAs: x.roots, MinVersion: tls.VersionTLS12}, nil
 	case fingerprintForm.MatchString(x.ca):
-		next := x.next
-		if next == nil {
-			next = func(string) {}
-		}
-		return pki.FollowingTLS(x.ca, errs.New(errs.IdentityMismatch, "the server belongs to another cluster: its CA does not have the fingerprint %s…", x.ca[:12]).
-			WithHint("check the address; to use that cluster, store what its kontiki init printed: kontiki context set --ca … --token-file -"), next), nil
+		return x.pin(x.ca), nil
 	}
 	pem, err := readText(x.ca)
 	if err != nil {
 		return nil, usage("give the fingerprint that kontiki init printed, or the file <data>/tls/ca.crt", "read the CA certificate: %w", err)
+	}
+	if fingerprint, ok := pki.FingerprintOf(pem); ok { // a copy of ca.crt follows a replaced CA, as its fingerprint does
+		return x.pin(fingerprint), nil
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
 		return nil, usage("give the file <data>/tls/ca.crt of any node", "%s has no certificate in it", x.ca)
 	}
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
+}
+
+// pin trusts the cluster CA with the fingerprint, and its successors.
+func (x access) pin(fingerprint string) *tls.Config {
+	next := x.next
+	if next == nil {
+		next = func(string) {}
+	}
+	return pki.FollowingTLS(fingerprint, errs.New(errs.IdentityMismatch, "the server belongs to another cluster: its CA does not have the fingerprint %s…", fingerprint[:12]).
+		WithHint("check the address; to use that cluster, store what its kontiki init printed: kontiki context set --ca … --token-file -"), next)
 }
 
 // checkPlain refuses to send a token over a network in clear.

@@ -23,8 +23,8 @@ func newAuthority(a *app) *cobra.Command {
 	c.Long = `Shows the cluster's own certificate authority: by its certificates the nodes know each other, and commands know the cluster.
 
 The cluster replaces it by itself. It makes the next one when a third of its time is left, and uses that when the old one is about to
-end; until then nodes trust both. Contexts and join tokens with the old fingerprint follow by themselves. Whoever has been given the
-file ca.crt, such as Prometheus, needs it again in that time: <data>/tls/ca.crt has both.`
+end; until then nodes trust both. Contexts and join tokens with the old fingerprint follow by themselves. A copy of ca.crt, such as the
+one Prometheus uses, expires with the old authority: update it in that time from <data>/tls/ca.crt, which contains both.`
 	return c
 }
 
@@ -120,7 +120,8 @@ func renderReplacement(now api.Authority) string {
 	var b strings.Builder
 	b.WriteString("+ make a new certificate authority, and a certificate of it for every node\n")
 	fmt.Fprintf(&b, "- give up the authority %s…, which was good until %s\n", now.Fingerprint[:min(12, len(now.Fingerprint))], dateOf(now.Until))
-	b.WriteString("  that ends: copies of ca.crt, such as Prometheus has one; contexts of earlier versions of kontiki, which need the new fingerprint\n")
+	b.WriteString("  update copies of ca.crt afterwards: they still trust the old key. HAProxy and curl keep working until then; Prometheus may not\n")
+	b.WriteString("  contexts of earlier versions of kontiki need the new fingerprint\n")
 	for _, n := range now.Nodes {
 		if n.State != fsm.NodeReady {
 			fmt.Fprintf(&b, "! node %s is %s: unless it is back before, it has to join again under a new ID\n", n.ID, n.State)

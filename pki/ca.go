@@ -38,6 +38,7 @@ type CA struct {
 	cert    *x509.Certificate
 	key     *ecdsa.PrivateKey
 	derived map[string][]byte // keys that it took over from the authority before, by purpose
+	cross   [][]byte          // cross-certificates that lead from it to earlier CAs, newest first, DER
 }
 
 // NewCA makes the authority of a new cluster. clusterID becomes the host of every node's URI, so it must be made of
@@ -68,7 +69,6 @@ func makeCA(clusterID string, old *CA) (*CA, error) {
 		NotAfter:              now.Add(validity()),
 		IsCA:                  true,
 		BasicConstraintsValid: true,
-		MaxPathLenZero:        true,
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
 	}
 	if old != nil {
@@ -105,7 +105,7 @@ func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
 	if !cert.IsCA || clusterOf(cert) == "" {
 		return nil, errs.New(errs.IdentityMismatch, "the CA's certificate is not the certificate of a Kontiki cluster")
 	}
-	return &CA{Cert: certPEM, Key: keyPEM, cert: cert, key: key, derived: derivedKeys(keyPEM)}, nil
+	return &CA{Cert: certPEM, Key: keyPEM, cert: cert, key: key, derived: derivedKeys(keyPEM), cross: crossCertificates(keyPEM)}, nil
 }
 
 // ClusterID gives the ID of the cluster the authority belongs to.

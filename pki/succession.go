@@ -54,7 +54,11 @@ func (ca *CA) Successor() (*CA, error) {
 		}
 		keyPEM = append(keyPEM, pem.EncodeToMemory(&pem.Block{Type: pemDerived, Headers: map[string]string{headerPurpose: purpose}, Bytes: derived})...)
 	}
-	return ParseCA(next.Cert, keyPEM)
+	cross, err := ca.crossSign(next)
+	if err != nil {
+		return nil, fmt.Errorf("cross-sign the new CA: %w", err)
+	}
+	return ParseCA(next.Cert, append(keyPEM, cross...))
 }
 
 // endorse gives the extension for the certificate of a successor with this public key.

@@ -35,7 +35,7 @@ func (b *Bundle) ClientTLS(peerNodeID, proto string) *tls.Config {
 func (b *Bundle) APITLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS12,
-		Certificates: []tls.Certificate{b.pair},
+		Certificates: []tls.Certificate{*b.apiCertificate()},
 		NextProtos:   []string{"h2", "http/1.1"},
 	}
 }
@@ -44,7 +44,7 @@ func (b *Bundle) APITLS() *tls.Config {
 func APITLS(now func() *Bundle) *tls.Config {
 	cfg := now().APITLS()
 	cfg.Certificates = nil
-	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &now().pair, nil }
+	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return now().apiCertificate(), nil }
 	return cfg
 }
 
