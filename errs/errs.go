@@ -62,6 +62,7 @@ const (
 	MirrorAhead      Code = "mirror_ahead"       // the mirror is of a later state or leader than the cluster has
 	StateCorrupt     Code = "state_corrupt"      // stored state fails its checks
 	UpgradePending   Code = "upgrade_pending"    // it takes a higher level than the cluster is at: see kontiki upgrade
+	Fenced           Code = "fenced"             // the cluster was recovered on another node, and this one refuses changes
 	UnknownCommand   Code = "unknown_command"    // a log entry of a kind this version does not know
 	BadCommand       Code = "bad_command"        // a log entry that cannot be decoded
 	Internal         Code = "internal"           // a defect of Kontiki
@@ -85,8 +86,8 @@ var statuses = map[Code]int{
 	NodeLost: http.StatusServiceUnavailable, RemovedPeer: http.StatusForbidden,
 	IdentityMismatch: http.StatusConflict, JoinToken: http.StatusForbidden, QuorumLoss: http.StatusConflict,
 	SchemaMismatch: http.StatusConflict, ForeignMirror: http.StatusConflict, MirrorAhead: http.StatusConflict,
-	UpgradePending: http.StatusConflict,
-	StateCorrupt:   http.StatusInternalServerError, UnknownCommand: http.StatusBadRequest,
+	UpgradePending: http.StatusConflict, Fenced: http.StatusConflict,
+	StateCorrupt: http.StatusInternalServerError, UnknownCommand: http.StatusBadRequest,
 	BadCommand: http.StatusBadRequest, Internal: http.StatusInternalServerError,
 }
 

@@ -209,7 +209,7 @@ func (n *Node) report(ctx context.Context) (reached bool, err error) {
 		places map[string][]string
 		err    error
 	}
-	members := slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return m.ID == n.ID() })
+	members := slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return m.ID == n.ID() || n.fence.SplitFrom(m.ID) })
 	answers := make([]answer, len(members))
 	me := bearing{Addr: n.port.Addr(), Process: n.cluster.Status().Process}
 	var wg sync.WaitGroup

@@ -18,6 +18,7 @@ import (
 	"kontiki/containers"
 	"kontiki/disk"
 	"kontiki/errs"
+	"kontiki/fence"
 	"kontiki/fsm"
 	"kontiki/httpapi"
 	"kontiki/ingress"
@@ -53,6 +54,7 @@ type Node struct {
 	certs      *certs.Certs
 	mirror     *mirroring // nil without
 	notify     *notify.Notifier
+	fence      *fence.Service
 	backups    *schedule.Schedule
 	kept       *artifact.Store // data of volumes that wait to be put back; nil without
 	logs       *logs.Logs
@@ -123,6 +125,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 
 func (n *Node) open(ctx context.Context) error {
 	if err := n.openMirror(); err != nil {
+		return err
+	}
+	if err := n.openFence(); err != nil {
 		return err
 	}
 	if err := n.openCluster(ctx); err != nil {
@@ -298,6 +303,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.HandleFunc("POST "+pathAdminToken, peer.Take(10_000, n.makeAdminToken))
 	n.serveLeader(mux)
 	n.secrets.Serve(mux)
+	n.fence.Serve(mux)
 	relay := in.RelayHandler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := n.known(r); err != nil && !(ingress.IsRelayed(r) && n.justRemoved(r)) {
@@ -367,6 +373,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.keepReady(run) })
 	wg.Go(func() { n.keepCertified(run) })
 	wg.Go(func() { n.usage.Run(run) })
+	wg.Go(func() { n.fence.Run(run) })
 	wg.Go(func() { n.ledger.Run(run) })
 	n.cfg.Logger.Info("node is running", "version", Version, "engine", n.engine)
 
@@ -407,6 +414,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	wg.Go(func() { n.raiseLevel(ctx, term) })
 	wg.Go(func() { n.compareStates(ctx) })
 	wg.Go(func() { n.compareClocks(ctx) })
+	wg.Go(func() { n.fence.Lead(ctx) })
 	wg.Go(func() { n.raiseAlerts(ctx, term) })
 	if n.mirror != nil {
 		wg.Go(func() { n.mirror.lead(ctx, term) })

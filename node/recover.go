@@ -13,6 +13,7 @@ import (
 	"kontiki/disk"
 	"kontiki/errs"
 	"kontiki/fault"
+	"kontiki/fence"
 	"kontiki/fsm"
 	"kontiki/pki"
 )
@@ -133,6 +134,9 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 	machine := fsm.New()
 	return r, groupOfOne(ctx, cfg, id, bundle, machine, restoreTime, func(ctx context.Context, c *cluster.Cluster) error {
 		if _, err := c.ReadIndex(ctx); err != nil {
+			return err
+		}
+		if err := fence.RecordRecovery(cfg.DataDir, machine.State(), id.NodeID, bundle.Authorities()[0].Fingerprint()); err != nil {
 			return err
 		}
 		return proposeAll(ctx, c, id, goOnAlone(machine.State(), id.NodeID))

@@ -1,0 +1,66 @@
+package api
+
+import (
+	"time"
+
+	"kontiki/fsm"
+)
+
+// Fencing is the response to GET /api/fence.
+type Fencing struct {
+	Node string `json:"node"` // ID of the node that responds
+	// Fence is set if this node is fenced.
+	Fence *Fence `json:"fence,omitempty"`
+	// Former lists the nodes that `kontiki recover` removed from this cluster, sorted by ID.
+	Former []FormerNode `json:"former"`
+	// Pending lists the members that have not yet received a change. They receive it when they are reachable.
+	Pending []string `json:"pending,omitempty"`
+}
+
+// Fence says why a node refuses changes: its cluster was recovered on another node, and continues there.
+type Fence struct {
+	RecoveredOn string   `json:"recovered_on"` // node ID
+	RecoveredAt fsm.Time `json:"recovered_at"`
+}
+
+// FormerNode is a node that `kontiki recover` removed, as the leader last saw it.
+type FormerNode struct {
+	ID          string      `json:"id"`
+	Address     string      `json:"address"` // of its cluster port
+	RecoveredAt fsm.Time    `json:"recovered_at"`
+	State       FormerState `json:"state"`
+	Reason      string      `json:"reason,omitempty"` // why it is not fenced
+}
+
+// FormerState is the state of a FormerNode.
+type FormerState string
+
+// The states of a FormerNode.
+const (
+	FormerUnknown   FormerState = "unknown"   // not checked yet
+	FormerAbsent    FormerState = "absent"    // it does not respond at its address
+	FormerFenced    FormerState = "fenced"    // it is running and refuses changes
+	FormerUnfenced  FormerState = "unfenced"  // it is running and may accept changes
+	FormerUnwatched FormerState = "unwatched" // its address is no longer checked
+)
+
+// Running reports whether the node responded to the last check.
+func (s FormerState) Running() bool { return s == FormerFenced || s == FormerUnfenced }
+
+// Kinds of alerts about a recovery.
+const (
+	AlertFormerNode = "former_node_running" // raised by the recovered cluster
+	AlertFenced     = "cluster_fenced"      // raised by the nodes that it fenced
+)
+
+// Message describes the fence.
+func (f Fence) Message() string {
+	return "this cluster is fenced and refuses changes: it was recovered on node " + f.RecoveredOn + " at " +
+		f.RecoveredAt.Std().UTC().Format(time.DateTime) + " UTC and continues there"
+}
+
+// Hint says what to do about the fence.
+func (f Fence) Hint() string {
+	return "send changes and user traffic to node " + f.RecoveredOn + ", then stop this node and join its machine again under a new ID; " +
+		"to keep this cluster instead: kontiki fence lift"
+}

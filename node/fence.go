@@ -1,0 +1,12 @@
+package node
+
+import "kontiki/fence"
+
+func (n *Node) openFence() (err error) {
+	n.fence, err = fence.Open(fence.Config{DataDir: n.cfg.DataDir, Node: n.ID(), Incarnation: n.identity.Incarnation, State: n.fsm.State,
+		Bundle: n.bundle, Ask: n.askPeer, Logger: n.cfg.Logger, HasLeader: func() bool {
+			leader, _, _ := n.cluster.Leader()
+			return leader != ""
+		}})
+	return err
+}
