@@ -48,7 +48,10 @@ func asOrdered(c *inventory.ContainerState, o inventory.ContainerOrder) *invento
 		return &inventory.Container{Name: o.Name, State: stateMissing, Health: fsm.HealthUnhealthy, Reason: "it does not exist"}
 	}
 	out := &inventory.Container{ID: c.Container, Name: c.Name, State: c.State, Health: fsm.HealthUnhealthy, Restarts: c.Restarts, Image: c.Image,
-		Reason: c.Reason}
+		Reason: c.Reason, LastExit: c.LastExit}
+	if !c.Started.IsZero() {
+		out.StartedAt = fsm.Time(c.Started.UnixMilli())
+	}
 	if c.Endpoint != "" {
 		out.Ports = []string{c.Endpoint}
 	}

@@ -16,6 +16,7 @@ const (
 	firstPause = 10 * time.Millisecond  // between the first checks of a container: what starts fast is seen fast
 	mostPause  = 500 * time.Millisecond // to which the pauses grow
 	outputTime = 3 * time.Second        // for asking what a container wrote
+	exitTime   = 10 * time.Second       // for asking how a container exited
 	outputTail = 10                     // lines of a container's output that go into the log of a failed check
 )
 
@@ -68,8 +69,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			return nil
 		}
 		if ctx.Err() != nil {
-			a.tellOfBroken(ctx, d, log)
-			return err
+			return a.interruptCheck(ctx, d, log, ended, err)
 		}
 		if wasInterrupted(err) { // the next attempt starts it again
 			return err
@@ -86,29 +86,58 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		}
 		if failures >= h.Retries {
 			a.tellOutput(ctx, d, log)
-			if ended != nil {
-				err = fmt.Errorf("the container keeps exiting: %w", ended)
-			}
-			err = fmt.Errorf("health check %d, %s after the start: %w", try+1, time.Since(began).Round(time.Second), err)
+			err = fmt.Errorf("health check %d, %s after the start: %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, err))
 			if errs.CodeOf(err) == errs.Unhealthy {
 				return &finalError{err} // it had all the time its spec gives
 			}
 			return err
 		}
 		if err := pause.For(ctx, pauseAfter(try, h.Interval.Std())); err != nil {
-			a.tellOfBroken(ctx, d, log)
-			return err
+			return a.interruptCheck(ctx, d, log, ended, err)
 		}
 	}
 }
 
-// tellOfBroken is tellOutput for checks that were broken off: by the phase's deadline, or because the step is no longer asked
-// for. A node that stops goes on with them when it is back.
-func (a *Agent) tellOfBroken(ctx context.Context, d *fsm.Deployment, log *stepLog) {
+// explainCheck returns the container's crash as the cause of a failed check, if it has crashed. seen is the last exit that a
+// check observed, if any. Checks can miss every exit, because the engine restarts the container between two of them.
+func (a *Agent) explainCheck(ctx context.Context, d *fsm.Deployment, seen, failed error) error {
+	if seen == nil {
+		seen = a.lastExit(ctx, d)
+	}
+	if seen == nil {
+		return failed
+	}
+	return fmt.Errorf("the container keeps exiting: %w", seen)
+}
+
+// lastExit returns how the deployment's container last crashed; nil when no crash is known.
+func (a *Agent) lastExit(ctx context.Context, d *fsm.Deployment) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), exitTime)
+	defer cancel()
+	all, err := a.cfg.Apps.Containers.Containers(ctx, d.Project)
+	if err != nil {
+		return nil // the failed check is reported as it is
+	}
+	c := best(all, d.Project, d.ID, "")
+	if c == nil || c.LastExit == "" || c.Running && c.Restarts == 0 { // without a restart by the engine, it was stopped on purpose
+		return nil
+	}
+	return errs.New(errs.Unhealthy, "%s", c.LastExit).WithHint("see its output: kontiki logs %s", d.ID)
+}
+
+// interruptCheck returns the error of checks that were interrupted, and logs the container's output and crash when the phase
+// has timed out or the deployment has ended. A node that stops repeats the checks when it is back.
+func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *stepLog, seen, err error) error {
 	now := a.cfg.Replica.State().Deployment(d.ID)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) || now == nil || now.Status != fsm.StatusRunning {
 		a.tellOutput(ctx, d, log)
 	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		if crash := a.explainCheck(ctx, d, seen, nil); crash != nil {
+			return fmt.Errorf("%w: %s", err, crash.Error())
+		}
+	}
+	return err
 }
 
 // pauseAfter is how long to wait after a failed check, counted from 0. The pauses grow with the time that has passed, and

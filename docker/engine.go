@@ -70,6 +70,7 @@ type Engine struct {
 	making atomic.Bool   // the image is, which takes long
 	cache  buildCache
 	looks  looks
+	exits  exits
 	// naming is held while an image gets a deployment's name, and while one that was pulled is removed for want of any.
 	naming chan struct{}
 	opened time.Time

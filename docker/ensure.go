@@ -3,6 +3,7 @@ package docker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -109,6 +110,9 @@ func (e *Engine) await(ctx context.Context, want goal, c container.InspectRespon
 		select {
 		case <-time.After(pause):
 		case <-limited.Done():
+			if exit := e.exits.last(c.ID); exit != "" && c.RestartCount > 0 && !c.State.Restarting {
+				err = errors.New(exit)
+			}
 			return c, errs.New(want.late, "%s was not ready within %s of its start: %w", want.part, want.limit, err).WithHint("see its output: %s", outputOf(want.part, c))
 		}
 		now, err := e.inspect(limited, c.ID)

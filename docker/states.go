@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -48,6 +49,7 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 		if e.owned(c.Config.Labels, c.Image, p) {
 			state := stateOf(c)
 			state.Copied = c.State.Paused && e.pausedForCopy(application(state.Project, state.Deployment))
+			state.LastExit = cmp.Or(state.LastExit, e.exits.last(c.ID))
 			out = append(out, state)
 		}
 	}
@@ -105,23 +107,16 @@ func stateOf(c container.InspectResponse) inventory.ContainerState {
 	}
 	out.CutOff = out.Running && out.Endpoint == "" && c.HostConfig != nil && len(c.HostConfig.PortBindings) > 0
 	out.Started, _ = time.Parse(time.RFC3339Nano, s.StartedAt) // one that was never started has none
-	if !out.Running {
-		out.Reason = whyNot(s)
+	switch {
+	case s.Restarting || ended(s):
+		out.LastExit = describeExit(strconv.Itoa(s.ExitCode), s.OOMKilled)
+		if out.Reason = out.LastExit; s.Error != "" {
+			out.Reason += ": " + s.Error
+		}
+	case !out.Running:
+		out.Reason = "it is " + s.Status
 	}
 	return out
-}
-
-// whyNot says why a container does not run.
-func whyNot(s *container.State) string {
-	switch {
-	case s.OOMKilled:
-		return fmt.Sprintf("it is %s: it used more memory than its limit", s.Status)
-	case s.Paused || s.Status == container.StateCreated:
-		return "it is " + s.Status
-	case s.Error != "":
-		return fmt.Sprintf("it is %s, exit code %d: %s", s.Status, s.ExitCode, s.Error)
-	}
-	return fmt.Sprintf("it is %s, exit code %d", s.Status, s.ExitCode)
 }
 
 // looks remembers how containers were when they were looked at, for as long as the engine's events tell of every change:

@@ -62,6 +62,9 @@ func (e *Engine) listen(ctx context.Context, began func(), tell func(containers.
 	if err := e.ping(ctx); err != nil {
 		return err
 	}
+	if err := e.replayExits(ctx); err != nil {
+		e.cfg.Logger.Debug("earlier exits of containers are not known", "node", e.cfg.NodeID, "error", err)
+	}
 	e.looks.watch(true)
 	defer e.looks.watch(false)
 	began()
@@ -108,6 +111,9 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (containers.Chan
 	p, ours := e.partOf(labels, image)
 	if !ours {
 		return containers.Change{}, false
+	}
+	if m.Type == events.ContainerEventType {
+		e.exits.note(m)
 	}
 	e.looks.forget(id)
 	action := string(m.Action)

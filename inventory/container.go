@@ -20,6 +20,7 @@ type ContainerState struct {
 	Image      string // ID
 	Config     string // digest of what it was made from
 	Reason     string // why it does not run
+	LastExit   string // how it last exited, also when it runs again; "" when no exit is known
 	Endpoint   string // URL for this node, "" when it publishes no port or was cut off from its network
 }
 

@@ -55,6 +55,10 @@ type Container struct {
 	AsSpec   bool             `json:"as_spec"`  // image, configuration and name are those that were ordered
 	Reason   string           `json:"reason,omitempty"`
 	Ports    []string         `json:"ports,omitempty"`
+	// StartedAt is its last start, by the engine's clock.
+	StartedAt fsm.Time `json:"started_at,omitzero"`
+	// LastExit describes how it last exited, also when it runs again.
+	LastExit string `json:"last_exit,omitempty"`
 }
 
 // ZombieKind is what a zombie is.
