@@ -28,7 +28,7 @@ type tracker struct {
 	started  bool
 	index    uint64         // counted up to here
 	attempts map[string]int // of open repairs, by ID
-	restarts map[string]int // by container
+	restarts map[placement]int
 
 	deployments *prometheus.CounterVec
 	repairs     *prometheus.CounterVec
@@ -37,7 +37,7 @@ type tracker struct {
 }
 
 func newTracker(r prometheus.Registerer) *tracker {
-	t := &tracker{attempts: map[string]int{}, restarts: map[string]int{},
+	t := &tracker{attempts: map[string]int{}, restarts: map[placement]int{},
 		deployments: newCounters("kontiki_deployments_total"),
 		repairs:     newCounters("kontiki_repairs_total"),
 		restarted:   newCounters("kontiki_container_restarts_total"),
@@ -132,17 +132,23 @@ func (t *tracker) followRepairs(s *fsm.State) {
 	t.attempts = open
 }
 
-// followRestarts counts what the engines' own counts have grown by. A container that is new to this node and not to the
-// cluster counts from there.
+// placement identifies an instance across re-creations of its container.
+type placement struct {
+	deployment, node string
+	index            uint64
+}
+
+// followRestarts adds what the instances' restart counts have grown by.
 func (t *tracker) followRestarts(s *fsm.State) {
-	seen := make(map[string]int, len(t.restarts))
+	seen := make(map[placement]int, len(t.restarts))
 	for d := range s.DeploymentsIn(fsm.StatusActive) {
 		for _, i := range d.Instances {
 			if i.Container == "" {
 				continue
 			}
-			seen[i.Container] = i.Restarts
-			more := i.Restarts - t.restarts[i.Container]
+			at := placement{d.ID, i.Node, i.PlacedIndex}
+			seen[at] = i.Restarts
+			more := i.Restarts - t.restarts[at]
 			if c := t.restarted.WithLabelValues(i.Node); t.started && more > 0 {
 				c.Add(float64(more))
 			}

@@ -32,10 +32,8 @@ func (f Failures) resetAfter() time.Duration { return min(max(healthyFor, 4*f.pa
 
 // record has the failures and repairs of an instance.
 type record struct {
-	parts    map[string]*part
-	ordered  time.Time // the last repair, of any part
-	restarts int       // of the container by the engine, as the node said last
-	asked    bool      // restarts is known
+	parts   map[string]*part
+	ordered time.Time // the last repair, of any part
 }
 
 // part has the failures and repairs of a part of an instance.

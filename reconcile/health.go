@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -16,17 +17,19 @@ import (
 func (p *planner) planHealth() {
 	held := p.holdings()
 	for _, d := range p.examined() {
-		if p.displaced(d.Project) {
-			continue // it has been stopped on purpose
+		after := slices.Clone(d.Instances)
+		if !p.displaced(d.Project) {
+			for i := range after {
+				p.updateInstance(d, &after[i], held[InstanceID{after[i].Node, d.ID}])
+			}
+			p.requireObservation(after)
+		} else if !p.markStopped(d, after) {
+			continue
 		}
 		note := fsm.HealthNote{Deployment: d.ID}
-		after := slices.Clone(d.Instances)
-		for i := range after {
-			x := &after[i]
-			was := *x
-			p.updateInstance(d, x, held[InstanceID{x.Node, d.ID}])
-			if x.Status != was.Status || x.Reason != was.Reason || x.Restarts != was.Restarts {
-				note.Instances = append(note.Instances, fsm.InstanceNote{Node: x.Node, Status: x.Status, Reason: x.Reason, Restarts: x.Restarts})
+		for i, x := range after {
+			if was := d.Instances[i]; x.Status != was.Status || x.Reason != was.Reason || x.Restarts != was.Restarts {
+				note.Instances = append(note.Instances, fsm.InstanceNote{Node: x.Node, Status: x.Status, Reason: x.Reason, Restarts: x.Restarts, Run: x.Run})
 			}
 		}
 		note.Status, note.Reason = overall(after, p.desired(d))
@@ -35,6 +38,48 @@ func (p *planner) planHealth() {
 			p.emit(note)
 		}
 	}
+}
+
+// markStopped marks the instances of the active deployment that were stopped so that a new deployment can use their volumes.
+// It reports whether there are any.
+func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) (stopped bool) {
+	for _, next := range p.running()[d.Project] {
+		if d.Status != fsm.StatusActive || !d.HasVolumes() || next.Preview || !next.Spec.Exclusive() || next.Phase.Order() <= fsm.PhaseCopyingFiles.Order() {
+			continue
+		}
+		for i := range instances {
+			if x := &instances[i]; next.Serves(x.Node) {
+				x.Status, x.Reason, stopped = fsm.HealthStarting, fmt.Sprintf("stopped while deployment #%d starts with its volumes", next.Number), true
+			}
+		}
+	}
+	return stopped
+}
+
+// requireObservation makes the serving instances unknown when none of them can be observed. While one can, requests succeed,
+// and a short outage of another node is not worth a log entry for each of its deployments.
+func (p *planner) requireObservation(instances []fsm.Instance) {
+	if slices.ContainsFunc(instances, func(x fsm.Instance) bool { return x.Status.Serving() && p.unobservable(x.Node) == "" }) {
+		return
+	}
+	for i := range instances {
+		if x := &instances[i]; x.Status.Serving() {
+			x.Status, x.Reason = fsm.HealthUnknown, p.unobservable(x.Node)
+		}
+	}
+}
+
+// unobservable returns why a node's instances cannot be observed; "" when they can.
+func (p *planner) unobservable(node string) string {
+	switch n := p.node(node); {
+	case n != nil && n.State == fsm.NodeAway:
+		return "node " + node + " is unreachable"
+	case p.o.Unanswered[node]:
+		return "node " + node + " does not report its status"
+	case p.o.Hosts[node].Engine != "":
+		return "the Docker engine of node " + node + " does not respond"
+	}
+	return ""
 }
 
 // holdings gives what the nodes have just said, by instance.
@@ -109,7 +154,11 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 		v := assess(h)
 		x.Status, x.Reason = v.status, v.words(d, h, p.o.Inventories[x.Node].Deep)
 		if h.Container != nil {
-			x.Restarts = max(0, h.Container.Restarts)
+			counted := p.o.Restarts[InstanceID{x.Node, d.ID}]
+			x.Restarts = max(x.Restarts, counted.Total, runOf(h.Container).Restarts)
+			if p.s.Level() >= fsm.Level8 {
+				x.Run = counted.Run
+			}
 		}
 	case p.o.Inventories[x.Node].Engine != "" && d.IsImage():
 		x.Status, x.Reason = fsm.HealthUnknown, errs.Line("the engine of node "+x.Node+" does not answer: "+p.o.Inventories[x.Node].Engine)
@@ -118,9 +167,20 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 		x.Status, x.Reason = fsm.HealthUnknown, "nobody has looked yet"
 	}
 	if failures >= manyFailures && x.Status != fsm.HealthUnknown && h != nil {
-		x.Reason = errs.Line(fmt.Sprintf("it keeps falling, %s", cmp.Or(x.Reason, "and runs at the moment")))
-		x.Status = fsm.HealthDegraded
+		x.Status, x.Reason = crashLoop(x.Condition, h.Container)
 	}
+}
+
+// crashLoop returns the status of an instance that fails repeatedly: degraded while it serves, otherwise unhealthy.
+func crashLoop(now fsm.Condition, c *inventory.Container) (fsm.HealthStatus, string) {
+	reason := cmp.Or(now.Reason, "running again")
+	if c != nil && c.LastExit != "" && !strings.Contains(reason, c.LastExit) {
+		reason = c.LastExit + "; " + reason
+	}
+	if reason = errs.Line(fsm.CrashLoop + reason); now.Status.Serving() {
+		return fsm.HealthDegraded, reason
+	}
+	return fsm.HealthUnhealthy, reason
 }
 
 // overall gives the health status of a deployment with these instances that is to have so many.

@@ -111,12 +111,14 @@ func (l *Loop) Run(ctx context.Context) {
 func (l *Loop) answered(ctx context.Context, a answer) {
 	for {
 		l.survey.ended(ctx, a)
-		l.account.answered(a)
 		if a.err == nil {
 			l.hear(a.node, a.report, a.asked)
+			a.report = l.watch.withRestarts(a.node, a.report)
 		} else if a.lane == laneAgain || a.lane == laneFull {
 			l.engine(a.node, a.err.Error(), time.Now()) // nobody knows that it is healthy, or what it has
+			l.watch.unanswered(a.node, time.Now())
 		}
+		l.account.answered(a)
 		select {
 		case a = <-l.survey.answers:
 		default:
@@ -222,7 +224,8 @@ func (l *Loop) scope(s *fsm.State, now time.Time) (scope map[string]bool, everyt
 	for n := range s.Nodes() {
 		h := l.watch.hosts[n.ID]
 		nodes += fmt.Sprintln(n.ID, n.State, n.Drain)
-		hosts += fmt.Sprintln(n.ID, h.full(), h.Engine != "", h.dead(lost))
+		since, failing := l.watch.failing[n.ID]
+		hosts += fmt.Sprintln(n.ID, h.full(), h.Engine != "", h.dead(lost), failing && now.Sub(since) >= lost)
 	}
 	first := l.seen == 0
 	scope = map[string]bool{}

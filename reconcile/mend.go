@@ -54,12 +54,16 @@ func assessContainer(c *inventory.Container, works bool) finding {
 		}
 		return words
 	}
+	stopped := said("the container is " + cmp.Or(c.State, "missing"))
+	if c.LastExit != "" && strings.HasPrefix(c.Reason, c.LastExit) {
+		stopped = c.Reason
+	}
 	switch c.State {
 	case "running":
 	case "restarting", "removing":
-		return finding{status: fsm.HealthUnhealthy, reason: said("the container is " + c.State)} // it becomes something else by itself
+		return finding{status: fsm.HealthUnhealthy, reason: stopped} // it becomes something else by itself
 	default:
-		return finding{fsm.HealthUnhealthy, said("the container is " + cmp.Or(c.State, "missing")), fsm.RepairPlace, fsm.ObjectContainer}
+		return finding{fsm.HealthUnhealthy, stopped, fsm.RepairPlace, fsm.ObjectContainer}
 	}
 	switch {
 	case c.Health == fsm.HealthUnhealthy || !works && c.Health != fsm.HealthStarting:

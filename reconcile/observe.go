@@ -44,6 +44,10 @@ type Observation struct {
 type Known struct {
 	// Failures has the recent failures of instances by part (see fsm.RepairOrder). Parts without any are missing.
 	Failures map[InstanceID]map[string]Failures
+	// Restarts has the restart counts of the instances that have a container.
+	Restarts map[InstanceID]Restarts
+	// Unanswered has the nodes that have failed to report for as long as it takes a node to be lost.
+	Unanswered map[string]bool
 	// Whole is the instances that were all right when their nodes were asked last, by node and deployment.
 	Whole map[string]map[string]bool
 	// Zombies is by node what nothing has been ordered for yet, Hosts how the nodes themselves are.

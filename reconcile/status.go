@@ -3,6 +3,7 @@ package reconcile
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,9 +29,10 @@ type Status struct {
 	Hosts    map[string]Host // by node, what new work goes by
 }
 
-// Latest is what a node said when it was asked for everything last.
+// Latest is a node's last full report, updated with its later reports on single projects.
 type Latest struct {
-	At     time.Time
+	At     time.Time // of the full report
+	Deep   time.Time // of the last report that verified all blobs
 	Report inventory.Report
 }
 
@@ -75,9 +77,27 @@ func (a *account) answered(x answer) {
 		}
 		a.ended = a.ended || len(a.open) == 0
 	}
-	if x.err == nil && x.lane != laneLook {
-		a.status.Reports[x.node] = Latest{time.Now(), x.report}
+	latest, known := a.status.Reports[x.node]
+	switch {
+	case x.err != nil || x.lane == laneLook && !known:
+		return
+	case x.lane == laneLook:
+		latest.Report.Holdings = merged(latest.Report.Holdings, x.report.Holdings)
+	default:
+		if latest.At, latest.Report = time.Now(), x.report; x.report.Deep {
+			latest.Deep = latest.At
+		}
 	}
+	a.status.Reports[x.node] = latest
+}
+
+// merged returns the holdings of old, with those of the projects in newer replaced.
+func merged(old, newer []inventory.Holding) []inventory.Holding {
+	replaced := make(map[string]bool, len(newer))
+	for i := range newer {
+		replaced[newer[i].Project] = true
+	}
+	return append(slices.DeleteFunc(slices.Clone(old), func(h inventory.Holding) bool { return replaced[h.Project] }), newer...)
 }
 
 // passed notes a pass, which is the end of a full one when all answers to it are there.

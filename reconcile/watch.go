@@ -17,6 +17,8 @@ type Watch struct {
 	steps    map[StepID]time.Time
 	outages  map[StepID]Outage
 	failures map[InstanceID]*record
+	restarts map[InstanceID]Restarts
+	failing  map[string]time.Time // by node: since when requests for its report fail
 	whole    map[string]map[string]bool
 	zombies  map[string][]inventory.Zombie
 	hosts    map[string]Host
@@ -71,14 +73,29 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	for n := range s.Nodes() {
 		if n.State != fsm.NodeReady { // what it was like before it went says nothing of what it is like when it is back
 			delete(w.whole, n.ID)
+			delete(w.failing, n.ID)
 			if h, known := w.hosts[n.ID]; known {
 				h.Down, h.since = 0, time.Time{}
 				w.hosts[n.ID] = h
 			}
 		}
 	}
-	o.Known = Known{Failures: w.recentFailures(s, now), Whole: w.whole, Zombies: w.zombies, Hosts: w.hosts}
+	o.Known = Known{Failures: w.recentFailures(s, now), Restarts: w.restarts, Whole: w.whole, Zombies: w.zombies, Hosts: w.hosts}
+	o.Unanswered = map[string]bool{}
+	for node, since := range w.failing {
+		o.Unanswered[node] = now.Sub(since) >= s.Settings().NodeLost.Std()
+	}
 	return o
+}
+
+// unanswered notes that a node has failed to report.
+func (w *Watch) unanswered(node string, now time.Time) {
+	if w.failing == nil {
+		w.failing = map[string]time.Time{}
+	}
+	if _, known := w.failing[node]; !known {
+		w.failing[node] = now
+	}
 }
 
 // lasting gives the nodes that are so, and for how long, and keeps in seen since when.
@@ -180,6 +197,32 @@ func (w *Watch) inherit(s *fsm.State, now time.Time) {
 			p.ordered = now
 		}
 	}
+	w.restarts = map[InstanceID]Restarts{}
+	for _, live := range []func(func(*fsm.Deployment) bool){s.DeploymentsIn(fsm.StatusActive), s.OwnHostOnly()} {
+		for d := range live {
+			for _, i := range d.Instances {
+				w.inheritInstance(InstanceID{i.Node, d.ID}, i, now)
+			}
+		}
+	}
+}
+
+// inheritInstance continues an instance's restart count and crash loop. The repairs do not show a crash loop that the engine's
+// restarts made up, and only this leader's own observations can end it.
+func (w *Watch) inheritInstance(id InstanceID, i fsm.Instance, now time.Time) {
+	if r := (Restarts{i.Restarts, i.Run}); r != (Restarts{}) {
+		w.restarts[id] = r
+	}
+	if !i.InCrashLoop() {
+		return
+	}
+	f := w.of(id)
+	for _, p := range f.parts {
+		if p.Count >= manyFailures {
+			return
+		}
+	}
+	f.failed(fsm.ObjectContainer, 0, now).Count = manyFailures
 }
 
 // ordered notes what has been committed.
@@ -204,6 +247,7 @@ func (w *Watch) ordered(b fsm.Body, now time.Time) {
 // answered takes what a node has said to a question of the time asked, and gives the part of it that still holds: of an
 // instance for which a repair was ordered since, the node may have said how it was before.
 func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) inventory.Report {
+	delete(w.failing, node)
 	if len(w.failures) > 0 {
 		r.Holdings = slices.DeleteFunc(slices.Clone(r.Holdings), func(h inventory.Holding) bool {
 			f := w.failures[InstanceID{node, h.Deployment}]
@@ -241,29 +285,31 @@ func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) 
 	return r
 }
 
-// counted notes how often the engine has restarted the container since the node was asked before.
+// counted counts the container's restarts since the last report. Those by the engine are failures; repairs are counted when
+// they are ordered.
 func (w *Watch) counted(node string, h *inventory.Holding, now time.Time) {
 	if h.Container == nil {
 		return
 	}
 	id := InstanceID{node, h.Deployment}
-	if w.failures[id] == nil && h.Container.Restarts == 0 {
-		return
+	if w.restarts == nil {
+		w.restarts = map[InstanceID]Restarts{}
 	}
-	f := w.of(id)
-	if more := h.Container.Restarts - f.restarts; f.asked && more > 0 {
-		f.failed(fsm.ObjectContainer, more, now)
+	next, byEngine := w.restarts[id].observe(h.Container)
+	if w.restarts[id] = next; byEngine > 0 {
+		w.of(id).failed(fsm.ObjectContainer, byEngine, now)
 	}
-	f.restarts, f.asked = h.Container.Restarts, true
 }
 
 // forget drops what is remembered of instances that are none any more.
 func (w *Watch) forget(s *fsm.State) {
-	for id := range w.failures {
-		if d := s.Deployment(id.Deployment); d == nil || !d.Live() || !d.Serves(id.Node) {
-			delete(w.failures, id)
-		}
+	gone := func(id InstanceID) bool {
+		d := s.Deployment(id.Deployment)
+		return d == nil || !d.Live() || !d.Serves(id.Node)
 	}
+	maps.DeleteFunc(w.failures, func(id InstanceID, _ *record) bool { return gone(id) })
+	maps.DeleteFunc(w.restarts, func(id InstanceID, _ Restarts) bool { return gone(id) })
+	maps.DeleteFunc(w.failing, func(node string, _ time.Time) bool { return s.Node(node) == nil })
 	for node := range w.hosts {
 		if s.Node(node) == nil {
 			delete(w.hosts, node)
@@ -291,6 +337,7 @@ func (w *Watch) copy() *Watch {
 	}
 	maps.Copy(c.zombies, w.zombies)
 	maps.Copy(c.hosts, w.hosts)
+	c.restarts, c.failing = maps.Clone(w.restarts), maps.Clone(w.failing)
 	c.drains, c.leaves, c.requests = maps.Clone(w.drains), maps.Clone(w.leaves), maps.Clone(w.requests)
 	return c
 }

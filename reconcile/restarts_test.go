@@ -1,0 +1,162 @@
+package reconcile
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/inventory"
+)
+
+func TestRestartsAreCountedOnce(t *testing.T) {
+	var r Restarts
+	for _, step := range []struct {
+		what, id, state       string
+		started               fsm.Time
+		engine, total, failed int
+	}{
+		{"first observation", "a", "running", 10, 1, 1, 0},
+		{"no change", "a", "running", 10, 1, 1, 0},
+		{"crashed", "a", "restarting", 10, 2, 1, 0},
+		{"restarted by the engine", "a", "running", 20, 2, 2, 1},
+		{"an overtaken report", "a", "running", 10, 1, 2, 0},
+		{"the engine gave up", "a", "exited", 30, 3, 3, 1},
+		{"started by a repair, and crashed unobserved", "a", "running", 50, 1, 5, 1},
+		{"removed", "", "missing", 0, 0, 5, 0},
+		{"created", "b", "created", 0, 0, 5, 0},
+		{"re-created", "b", "running", 60, 0, 6, 0},
+		{"restarted by hand", "b", "running", 70, 0, 7, 0},
+		{"reported by an earlier version", "b", "running", 0, 0, 7, 0},
+		{"restarted there", "b", "running", 0, 2, 9, 2},
+		{"started there by a repair", "b", "running", 0, 0, 10, 0},
+	} {
+		var failed int
+		r, failed = r.observe(&inventory.Container{ID: step.id, Name: "app", State: step.state, StartedAt: step.started, Restarts: step.engine})
+		if r.Total != step.total || failed != step.failed {
+			t.Fatalf("%s: %d restarts, %d new by the engine; want %d, %d", step.what, r.Total, failed, step.total, step.failed)
+		}
+	}
+}
+
+// crasher is the only replica of blog, in an engine that restarts it three times.
+type crasher struct {
+	*stage
+	node      string
+	container inventory.Container
+	starts    int
+}
+
+func newCrasher(s *stage) *crasher {
+	s.set(func() { s.create("d1", "blog", 1, "n1") })
+	pass(time.Second)
+	s.set(func() { s.until("d1", fsm.PhaseActive) })
+	c := &crasher{stage: s, node: s.deployment("d1").Instances[0].Node, container: inventory.Container{ID: "c", AsSpec: true}}
+	c.start(0)
+	return c
+}
+
+func (c *crasher) start(engineCount int) {
+	c.starts++
+	c.container.State, c.container.Health, c.container.Reason = "running", fsm.HealthHealthy, ""
+	c.container.Restarts, c.container.StartedAt = engineCount, fsm.Now()
+	c.publish()
+}
+
+func (c *crasher) crash() {
+	c.container.LastExit = "container exited with code 3"
+	if c.container.Restarts < 3 {
+		c.start(c.container.Restarts + 1)
+		return
+	}
+	c.container.State, c.container.Health, c.container.Reason = "exited", fsm.HealthUnhealthy, c.container.LastExit
+	c.publish()
+}
+
+func (c *crasher) runs() bool { return c.container.State == "running" }
+
+func (c *crasher) publish() {
+	now := c.container
+	c.set(func() {
+		c.says.holdings = map[string][]inventory.Holding{c.node: {{Project: "blog", Deployment: c.id("d1"), Release: true, Current: true, Webroot: true, Server: c.runs(), Container: &now}}}
+	})
+}
+
+// An application exits every 12 s. The leader changes every 40 s, and the crash that coincides with that is seen by nobody.
+func TestStatusOfACrashLoopAcrossLeaders(t *testing.T) {
+	for _, level := range []fsm.Level{fsm.Level7, fsm.Level8} {
+		onStage(t, nil, func(s *stage) {
+			s.do(fsm.ClusterLevel{Level: level})
+			c, term, looped := newCrasher(s), uint64(1), false
+			for tick := 1; tick <= 150; tick++ { // of 4 s
+				elects := tick%10 == 0
+				if elects {
+					s.stop()
+				}
+				if len(s.places(c.node)) > 0 {
+					c.start(0)
+					s.mend(c.node)
+				} else if tick%3 == 0 && c.runs() && (!elects || level == fsm.Level8) {
+					c.crash()
+				}
+				if elects {
+					term++
+					s.f.Lead(term)
+					s.run(term)
+				}
+				s.hints <- inventory.Hint{Node: c.node, Project: "blog"}
+				pass(4 * time.Second)
+				health, replica := s.health("blog"), s.deployment("d1").Instances[0]
+				if health.Status.Serving() != c.runs() || replica.Restarts != c.starts-1 || looped && !replica.InCrashLoop() {
+					t.Fatalf("level %d, tick %d: the container is %s after %d restarts; reported are %+v and %+v", level, tick, c.container.State, c.starts-1, health, replica)
+				}
+				if looped = replica.InCrashLoop(); looped && !strings.Contains(health.Reason, "crash loop: container exited with code 3") {
+					t.Fatalf("level %d, tick %d: the reason is %q", level, tick, health.Reason)
+				}
+				if got := s.loop.Status().Reports[c.node].Report.Holdings[0].Container; got.State != c.container.State || got.Restarts != c.starts-1 {
+					t.Fatalf("level %d, tick %d: the statistics have %+v", level, tick, got)
+				}
+			}
+			if !looped || c.starts < 8 {
+				t.Errorf("level %d: %d starts, crash loop %t", level, c.starts, looped)
+			}
+		})
+	}
+}
+
+func TestAProjectThatCannotBeObservedIsUnknown(t *testing.T) {
+	for name, fail := range map[string]func(s *stage, node string, on bool){
+		"its node is away": func(s *stage, node string, on bool) {
+			if s.silent[node] = 0; on {
+				s.silent[node] = 5 * time.Second
+			}
+		},
+		"its node does not report": func(s *stage, _ string, on bool) {
+			if s.says.err = nil; on {
+				s.says.err = errs.New(errs.Unavailable, "no answer")
+			}
+		},
+		"its engine is down": func(s *stage, _ string, on bool) {
+			if s.says.more = nil; on {
+				s.says.more = func(_ string, _ inventory.Query, r *inventory.Report) { r.Engine = "connection refused" }
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, nil, func(s *stage) {
+				c := newCrasher(s)
+				s.set(func() { fail(s, c.node, true) })
+				pass(2 * time.Minute)
+				if h := s.health("blog"); h.Status != fsm.HealthUnknown {
+					t.Errorf("blog is %+v", h)
+				}
+				s.set(func() { fail(s, c.node, false) })
+				pass(10 * time.Second)
+				if h := s.health("blog"); h.Status != fsm.HealthHealthy {
+					t.Errorf("afterwards blog is %+v", h)
+				}
+			})
+		})
+	}
+}
