@@ -27,6 +27,8 @@ type EnvNames struct {
 	Items []EnvName `json:"items"` // by name
 	// Removed are those that were removed lately.
 	Removed []EnvName `json:"removed,omitempty"`
+	// Deployment are the variables that the live deployment has and the project has not, such as those of its project file.
+	Deployment []EnvName `json:"deployment,omitempty"`
 	// Warnings say what a file of variables probably means otherwise.
 	Warnings []string `json:"warnings,omitempty"`
 }

@@ -78,6 +78,8 @@ type StateCheck struct {
 	// majority has the same.
 	Differ map[string]string `json:"differ,omitempty"`
 	Split  bool              `json:"split,omitempty"`
+	// Missing are the nodes that did not take part.
+	Missing []string `json:"missing,omitempty"`
 	// Replaced are nodes that were given the others' state by this leader, and when.
 	Replaced map[string]fsm.Time `json:"replaced,omitempty"`
 }
@@ -98,6 +100,7 @@ type NodeSummary struct {
 	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // for how long, as the leader has seen it
 	Damaged    int                          `json:"damaged,omitempty"`     // blobs that are not what their digests say
 	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // addresses for users that another process has
+	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when it last verified all its blobs for this leader
 }
 
 // Summarise counts what a report has.

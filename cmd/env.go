@@ -136,10 +136,13 @@ func runEnvList(ctx context.Context, a *app, project string) error {
 	if a.json {
 		return a.printJSON(env)
 	}
-	return printList(a, append(env.Items, env.Removed...), []string{"name", "key", "changed", "by", "note"}, func(v api.EnvName) []string {
+	return printList(a, slices.Concat(env.Items, env.Removed, env.Deployment), []string{"name", "key", "changed", "by", "note"}, func(v api.EnvName) []string {
 		var notes []string
 		if v.Key == "" {
 			notes = append(notes, "removed")
+		}
+		if slices.Contains(env.Deployment, v) {
+			notes = append(notes, "set by the live deployment")
 		}
 		if v.Pending {
 			notes = append(notes, "not in the version that serves")

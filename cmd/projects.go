@@ -10,6 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -30,9 +31,23 @@ func runProjects(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
+	failed := map[string]bool{}
+	for _, p := range all {
+		if a.json || p.Active != "" || p.NextNumber < 2 {
+			continue
+		}
+		newest, err := c.Deployments(ctx, client.Filter{Project: p.Name, List: client.List{Limit: 1}})
+		if err != nil && errs.CodeOf(err) != errs.NotFound { // it was deleted meanwhile
+			return err
+		}
+		failed[p.Name] = len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed
+	}
 	return printList(a, all, []string{"project", "health", "active", "deployments", "domains", "changed"}, func(p fsm.Project) []string {
 		made := max(p.NextNumber, 1) - 1
 		health := orDash(string(p.Health.Status))
+		if failed[p.Name] {
+			health = "failed"
+		}
 		if p.Maintenance != nil {
 			health += ", maintenance"
 		}

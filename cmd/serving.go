@@ -23,27 +23,19 @@ func moved(d fsm.Deployment) bool {
 	return d.Status == fsm.StatusActive && len(d.Instances) != len(d.Targets)
 }
 
-// serving says on how many of the nodes on which it is to serve a deployment does. Without nodes those count that it was deployed to.
+// serving returns how many replicas of a deployment serve, of how many should. Without nodes, it goes by the committed state alone.
 func serving(d fsm.Deployment, nodes []api.Peer) string {
 	if len(d.Targets) == 0 {
 		return "-"
 	}
-	on, of := len(d.Instances), len(d.Targets)
-	if d.Status == fsm.StatusActive && len(nodes) > 0 {
-		on, of = 0, 0
-		for _, n := range nodes {
-			can := !d.IsImage() || n.Engine != fsm.EngineEmbedded
-			if can && d.Serves(n.ID) && n.State != fsm.NodeLost {
-				on++
-			}
-			if can && n.State != fsm.NodeLeaving && n.Drain == "" {
-				of++
-			}
-		}
-		if d.Spec.Replicas > 0 {
-			of = min(of, int(d.Spec.Replicas))
-		}
-		of = max(of, 1)
+	if d.Live() && len(nodes) > 0 {
+		return api.CountReplicas(d, nodes).String()
 	}
-	return fmt.Sprintf("%d of %d", min(on, of), of)
+	on := 0
+	for _, i := range d.Instances {
+		if i.Status == "" || i.Status.Serving() {
+			on++
+		}
+	}
+	return fmt.Sprintf("%d of %d", min(on, len(d.Targets)), len(d.Targets))
 }

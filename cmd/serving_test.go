@@ -10,7 +10,7 @@ import (
 // What serves is counted by the nodes that there are now, not by those that it was deployed to.
 func TestOnHowManyNodesADeploymentServes(t *testing.T) {
 	member := func(id string, state fsm.NodeState) api.Peer {
-		return api.Peer{Node: fsm.Node{ID: id, State: state, Engine: fsm.EngineDocker}}
+		return api.Peer{Node: fsm.Node{ID: id, State: state, Engine: fsm.EngineDocker}, Reachable: true}
 	}
 	embedded := member("n3", fsm.NodeReady)
 	embedded.Engine = fsm.EngineEmbedded
@@ -34,7 +34,7 @@ func TestOnHowManyNodesADeploymentServes(t *testing.T) {
 		d := fsm.Deployment{Spec: fsm.Spec{Replicas: c.replicas}}
 		d.Status, d.Artifact, d.Targets = fsm.StatusActive, c.artifact, c.targets
 		for _, n := range c.on {
-			d.Instances = append(d.Instances, fsm.Instance{Node: n})
+			d.Instances = append(d.Instances, fsm.Instance{Node: n, Condition: fsm.Condition{Status: fsm.HealthHealthy}})
 		}
 		if got := serving(d, c.nodes); got != c.want {
 			t.Errorf("%s: %s, should be %s", name, got, c.want)

@@ -136,8 +136,12 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 	if p.Active == nil {
 		rows = append(rows, []string{"serving", "nothing yet"})
 	} else {
+		health := p.Project.Health
+		if now := api.CountReplicas(*p.Active, nodes).Confirm(health.Status); now != health.Status {
+			health = fsm.Condition{Status: now, Reason: "its nodes are unreachable"}
+		}
 		rows = append(rows, []string{"serving", fmt.Sprintf("number %d (%s) on %s nodes", p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
-			[]string{"health", healthText(p.Project.Health)})
+			[]string{"health", healthText(health)})
 		rows = append(rows, instanceRows(*p.Active)...)
 	}
 	if p.Newest != nil && p.Newest.ID != p.Project.Active {
@@ -286,11 +290,11 @@ var peersHead = []string{"node", "role", "state", "health", "reachable", "index"
 func peerRows(peers []api.Peer) [][]string {
 	rows := make([][]string, len(peers))
 	for i, p := range peers {
-		reachable := "yes"
+		reachable, index, lag := "yes", fmt.Sprint(p.MatchIndex), fmt.Sprint(p.Lag)
 		if !p.Reachable {
-			reachable = "no"
+			reachable, index, lag = "no", "-", "-"
 		}
-		rows[i] = []string{p.ID, p.Role, string(p.Shown()), orDash(string(p.Health.Status)), reachable, fmt.Sprint(p.MatchIndex), fmt.Sprint(p.Lag), orDash(p.Engine), orDash(p.Version), p.APIAddr, p.IngressAddr}
+		rows[i] = []string{p.ID, p.Role, string(p.Shown()), orDash(string(p.Health.Status)), reachable, index, lag, orDash(p.Engine), orDash(p.Version), p.APIAddr, p.IngressAddr}
 	}
 	return rows
 }

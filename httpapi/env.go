@@ -22,7 +22,8 @@ func (s *server) getEnv(c *call) error {
 // envNames says which variables a project has, who changed them and which changes its active version lacks. A site has no use for them.
 func envNames(state *fsm.State, p *fsm.Project) api.EnvNames {
 	var pending []string
-	if active := state.ActiveOf(p); active != nil && active.IsImage() {
+	active := state.ActiveOf(p)
+	if active != nil && active.IsImage() {
 		pending = state.PendingEnv(p, active)
 	}
 	named := func(name, key string) api.EnvName {
@@ -36,6 +37,14 @@ func envNames(state *fsm.State, p *fsm.Project) api.EnvNames {
 	for _, name := range slices.Sorted(maps.Keys(p.EnvChanged)) {
 		if p.EnvChanged[name].Removed {
 			out.Removed = append(out.Removed, named(name, ""))
+		}
+	}
+	if active == nil {
+		return out
+	}
+	for _, name := range slices.Sorted(maps.Keys(active.Spec.Env)) {
+		if _, listed := p.Env[name]; !listed && !slices.Contains(pending, name) {
+			out.Deployment = append(out.Deployment, api.EnvName{Name: name, Key: active.Spec.Env[name].Key, By: active.Actor, At: active.CreatedAt})
 		}
 	}
 	return out

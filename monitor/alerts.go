@@ -89,7 +89,7 @@ func (o View) leaderAlerts() []api.Alert {
 	for node, why := range o.Leader.Silent {
 		if n := o.State.Node(node); n != nil && n.State == fsm.NodeReady {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "node_silent", Object: node,
-				Message: fmt.Sprintf("node %s does not report what it runs: %s", node, why), Hint: "look at its log; until it reports, the health of what it serves stays as it was last known"})
+				Message: fmt.Sprintf("node %s does not report what it runs: %s", node, why), Hint: "look at its log; projects that only this node serves become unknown"})
 		}
 	}
 	return out
@@ -194,16 +194,18 @@ func (o View) projectAlerts() []api.Alert {
 	return out
 }
 
-// projectAlert gives the alert for a project's health status. A project without one gives no alert.
+// projectAlert returns the alert for a project's health. It is critical when no replica is known to serve requests.
 func projectAlert(p *fsm.Project) (api.Alert, bool) {
-	severity := api.SeverityWarning
+	severity, kind := api.SeverityCritical, "project_"+string(p.Health.Status)
 	switch {
-	case p.Active == "" || p.Health.Status == "" || p.Health.Status == fsm.HealthHealthy || p.Health.Status == fsm.HealthStarting:
+	case p.Active == "" || p.Health.Status == "" || p.Health.Status == fsm.HealthHealthy:
 		return api.Alert{}, false
-	case p.Health.Status == fsm.HealthUnhealthy:
-		severity = api.SeverityCritical
+	case p.Health.Status == fsm.HealthDegraded:
+		severity = api.SeverityWarning
+	case p.Health.Status == fsm.HealthStarting: // one outage is one alert, however often the container starts in it
+		kind = "project_unhealthy"
 	}
-	return api.Alert{Severity: severity, Kind: "project_" + string(p.Health.Status), Object: p.Name, Project: p.Name,
+	return api.Alert{Severity: severity, Kind: kind, Object: p.Name, Project: p.Name,
 		Message: fmt.Sprintf("project %s is %s: %s", p.Name, p.Health.Status, cmp.Or(p.Health.Reason, "the reason is not known")),
 		Hint:    fmt.Sprintf("see what is wrong: kontiki status %s; kontiki logs %s; kontiki repairs --project %s", p.Name, p.Name, p.Name)}, true
 }

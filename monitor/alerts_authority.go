@@ -11,13 +11,8 @@ import (
 // when a third of the old one's life is left, and every node in contact has it at once: from a quarter on something is wrong.
 func (o View) trustAlerts() (out []api.Alert) {
 	now := o.now()
-	var newest fsm.NodeCertificate
-	for n := range o.State.Nodes() {
-		if n.Certificate.LatestFrom >= newest.LatestFrom {
-			newest = n.Certificate
-		}
-	}
-	if last := o.State.Authority(); last != nil && last.Fingerprint != newest.Latest {
+	newest, reported := o.newestAuthority()
+	if !reported {
 		return nil // it was made a moment ago
 	}
 	if severity := aging(newest.LatestFrom, newest.LatestUntil, now); severity != "" {
@@ -36,6 +31,17 @@ func (o View) trustAlerts() (out []api.Alert) {
 			Hint:    "start the node before then, or see its log if it runs; later it has to join again under a new ID"})
 	}
 	return out
+}
+
+// newestAuthority returns the report of the node that has the newest CA, and whether that is the cluster's current CA.
+func (o View) newestAuthority() (newest fsm.NodeCertificate, current bool) {
+	for n := range o.State.Nodes() {
+		if n.Certificate.LatestFrom >= newest.LatestFrom {
+			newest = n.Certificate
+		}
+	}
+	last := o.State.Authority()
+	return newest, last == nil || last.Fingerprint == newest.Latest
 }
 
 // renewedBy is how long before its end a certificate has been replaced at the latest.

@@ -15,8 +15,13 @@ func (o View) certificateAlerts() []api.Alert {
 	if !certified(o.State) {
 		return nil
 	}
+	ends, fails := o.hostAlerts()
+	return append(append(few(ends), few(fails)...), authorityAlerts(o.State, o.now())...)
+}
+
+// hostAlerts returns an alert for every certificate that expires, the worst first, and for every one that cannot be ordered.
+func (o View) hostAlerts() (ends, fails []api.Alert) {
 	now := o.now()
-	var ends, fails []api.Alert
 	told := map[string]bool{} // one certificate may serve many hosts
 	for _, c := range Certificates(o.State, now) {
 		name := cmp.Or(c.Name, c.Host)
@@ -48,7 +53,7 @@ func (o View) certificateAlerts() []api.Alert {
 		told[name] = true
 	}
 	slices.SortStableFunc(ends, func(a, b api.Alert) int { return cmp.Compare(weight(b.Severity), weight(a.Severity)) })
-	return append(append(few(ends), few(fails)...), authorityAlerts(o.State, now)...)
+	return ends, fails
 }
 
 // few keeps so many alerts of a kind that somebody reads them, the worst of which come first, and counts the others.

@@ -170,10 +170,11 @@ func TestLostContentIsCritical(t *testing.T) {
 
 func TestProjectsThatAreIllAreAlerts(t *testing.T) {
 	for status, want := range map[fsm.HealthStatus]string{fsm.HealthUnhealthy: api.SeverityCritical, fsm.HealthDegraded: api.SeverityWarning,
-		fsm.HealthUnknown: api.SeverityWarning, fsm.HealthHealthy: "", fsm.HealthStarting: "", "": ""} {
+		fsm.HealthUnknown: api.SeverityCritical, fsm.HealthHealthy: "", fsm.HealthStarting: api.SeverityCritical, "": ""} {
+		kind := "project_" + strings.Replace(string(status), "starting", "unhealthy", 1)
 		p := &fsm.Project{Name: "hello", Active: "D1", Health: fsm.Condition{Status: status, Reason: "no instance answers"}}
 		a, is := projectAlert(p)
-		if is != (want != "") || a.Severity != want || is && (a.Kind != "project_"+string(status) || !strings.Contains(a.Message, "no instance answers")) {
+		if is != (want != "") || a.Severity != want || is && (a.Kind != kind || !strings.Contains(a.Message, "no instance answers")) {
 			t.Errorf("%s: %+v", status, a)
 		}
 		if _, is := projectAlert(&fsm.Project{Health: p.Health}); is {

@@ -15,19 +15,21 @@ type certainty func(o View, a *fsm.Alert, led time.Duration) bool
 
 // certainties has every kind of alert.
 var certainties = map[string]certainty{
-	"node_lost": fromState, "node_away": fromState, "node_leaving": fromState, "node_drained": fromState, "removals_held": fromState,
-	"project_unhealthy": fromState, "project_degraded": fromState, "project_unknown": fromState, "restart_loop": fromHealth, "repair_failing": fromState,
-	"blob_lost": fromState, "blob_under_replicated": fromState, "mirror_overflow": fromState,
+	"node_lost": fromNode, "node_away": fromNode, "node_leaving": fromState, "node_drained": fromState, "removals_held": fromState,
+	"project_unhealthy": fromServing, "project_degraded": fromHealth, "project_unknown": fromServing, "restart_loop": fromHealth, "repair_failing": fromState,
+	"blob_lost": fromState, "blob_under_replicated": fromBlobs, "mirror_overflow": fromState,
 	fsm.AlertChannelFailing: fromState,
-	"authority_ends":        fromState, "node_certificate_ends": fromState,
+	"authority_ends":        fromAuthority, "node_certificate_ends": fromAuthority,
 	"backup_failing": fromState, "backup_overdue": fromState,
-	"certificate_ends": fromState, "certificate_fails": fromState, "certificate_authority_away": fromState,
+	"certificate_ends": fromCertificate, "certificate_fails": fromCertificate, "certificate_authority_away": fromState,
 
 	// The leader itself knows these at any time, or never raises them.
-	"no_leader": fromState, "no_vote": fromState, "leader_silent": fromState, "node_silent": fromState, "upgrade_pending": fromState, "leadership_flaps": fromState,
+	"no_leader": fromState, "no_vote": fromState, "leader_silent": fromState, "upgrade_pending": fromState,
+
+	"node_silent": fromReport, "leadership_flaps": fromStability,
 
 	"node_behind": fromNode, "disk_slow": fromNode,
-	"engine_down": fromReport, "port_taken": fromReport, "disk_low": fromReport, "blob_damaged": fromReport,
+	"engine_down": fromReport, "port_taken": fromReport, "disk_low": fromDisk, "blob_damaged": fromBlobCheck,
 	"node_draining": fromDrain, "stuck": fromIdle, "clock_apart": fromClocks,
 	"state_differs": fromComparison, "states_split": fromComparison, "state_replaced": fromReplacement,
 
@@ -38,19 +40,86 @@ var certainties = map[string]certainty{
 // AlertKinds gives the kinds of alerts, sorted.
 func AlertKinds() []string { return slices.Sorted(maps.Keys(certainties)) }
 
-// certain is the certainty about an alert of the state.
+// certain is the certainty about an alert of the state. A kind that only a later version knows cannot be observed.
 func (o View) certain(a *fsm.Alert, led time.Duration) bool {
 	sure := certainties[a.Kind]
-	return sure == nil || sure(o, a, led)
+	return sure != nil && sure(o, a, led)
 }
 
 func fromState(View, *fsm.Alert, time.Duration) bool { return true }
 
-// fromHealth takes a project that is healthy: what keeps ending is brought up again ever more rarely, and so less often than the alert asks for.
-func fromHealth(o View, a *fsm.Alert, _ time.Duration) bool {
+// fromHealth requires a healthy project. A project that has become unhealthy has not recovered from being degraded, and a
+// crash loop continues while its restarts are too far apart for the alert's threshold.
+func fromHealth(o View, a *fsm.Alert, led time.Duration) bool {
 	p := o.State.Project(a.Object)
-	return p == nil || p.Active == "" || p.Health.Status == fsm.HealthHealthy
+	return p == nil || p.Active == "" || p.Health.Status == fsm.HealthHealthy && fromServing(o, a, led)
 }
+
+// stableAfter is how long a replica in a crash loop has to serve before its outage counts as over.
+const stableAfter = fsm.Time(2 * 60 * 1000)
+
+// fromServing requires a serving replica on a node that has recently reported to this leader.
+func fromServing(o View, a *fsm.Alert, _ time.Duration) bool {
+	p := o.State.Project(a.Object)
+	d := o.State.ActiveOf(p)
+	if d == nil {
+		return true
+	}
+	return p.Health.Status.Serving() && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
+		report, reported := o.Leader.Nodes[i.Node]
+		return reported && report.Engine == "" && i.Status.Serving() && (!i.InCrashLoop() || o.now()-i.Since >= stableAfter)
+	})
+}
+
+// fromBlobs requires that no blob has lost its last copy.
+func fromBlobs(o View, _ *fsm.Alert, _ time.Duration) bool {
+	return !slices.ContainsFunc(o.blobAlerts(), func(a api.Alert) bool { return a.Kind == "blob_lost" })
+}
+
+// fromBlobCheck requires that the node's blobs were verified again, or that the damaged ones were replaced. Ordinary reports
+// do not mention damage.
+func fromBlobCheck(o View, a *fsm.Alert, _ time.Duration) bool {
+	report, reported := o.Leader.Nodes[a.Object]
+	if !reported {
+		return o.State.Node(a.Object) == nil
+	}
+	found := a.BeganAt - fsm.Time(o.State.AlertRules().Hold+o.State.Settings().FullPass) // at the earliest
+	replaced := false
+	for r := range o.State.Repairs() {
+		if r.Node == a.Object && r.Object == fsm.ObjectDamaged && r.OrderedAt >= found {
+			if replaced = r.State != fsm.StepPending; !replaced {
+				break
+			}
+		}
+	}
+	return replaced || report.VerifiedAt > a.BeganAt
+}
+
+// fromDisk requires a report with the node's disk space.
+func fromDisk(o View, a *fsm.Alert, _ time.Duration) bool {
+	return o.Leader.Nodes[a.Object].Disk.Total > 0 || o.State.Node(a.Object) == nil
+}
+
+// fromCertificate requires that the certificate has neither problem. The list of alerts names only the first few.
+func fromCertificate(o View, a *fsm.Alert, _ time.Duration) bool {
+	if !certified(o.State) {
+		return true
+	}
+	ends, fails := o.hostAlerts()
+	if a.Kind == "certificate_ends" {
+		fails = nil
+	}
+	return !slices.ContainsFunc(append(ends, fails...), func(x api.Alert) bool { return x.Object == a.Object })
+}
+
+// fromAuthority requires that a node has reported the current CA.
+func fromAuthority(o View, _ *fsm.Alert, _ time.Duration) bool {
+	_, current := o.newestAuthority()
+	return current
+}
+
+// fromStability requires a leader that has led for as long as leader changes are counted: it may not have seen earlier ones.
+func fromStability(_ View, _ *fsm.Alert, led time.Duration) bool { return led >= 10*time.Minute }
 
 // fromNode takes a node that answers, or that is no member any more.
 func fromNode(o View, a *fsm.Alert, _ time.Duration) bool {
@@ -76,20 +145,23 @@ func fromIdle(o View, a *fsm.Alert, led time.Duration) bool {
 	return d == nil || d.Status != fsm.StatusRunning || led >= o.State.Settings().StuckAfter(d.Phase).Std()
 }
 
-// fromClocks takes the clocks of all members that are in contact.
-func fromClocks(o View, _ *fsm.Alert, _ time.Duration) bool {
+// fromClocks requires the clocks of all members that are in contact, and of those that the alert is about.
+func fromClocks(o View, a *fsm.Alert, _ time.Duration) bool {
 	for n := range o.State.Nodes() {
 		_, known := o.Leader.Clocks[n.ID]
-		if !known && n.ID != o.Leader.Leader && n.State == fsm.NodeReady {
+		if !known && n.ID != o.Leader.Leader && (n.State == fsm.NodeReady || a.Object == n.ID || a.Object == "") {
 			return false
 		}
 	}
 	return true
 }
 
-// fromComparison takes a comparison of the nodes' states by this leader.
-func fromComparison(o View, _ *fsm.Alert, _ time.Duration) bool {
-	return o.Leader.States != nil && o.Leader.States.Index > 0
+// fromComparison requires a comparison by this leader in which the node took part, or all nodes for an alert about none.
+func fromComparison(o View, a *fsm.Alert, _ time.Duration) bool {
+	check := o.Leader.States
+	return check != nil && check.Index > 0 && !slices.ContainsFunc(check.Missing, func(node string) bool {
+		return o.State.Node(node) != nil && (a.Object == "" || a.Object == node)
+	})
 }
 
 // fromReplacement takes a day: only the leader that had a state replaced knows of it.
@@ -101,13 +173,13 @@ func fromReplacement(o View, a *fsm.Alert, _ time.Duration) bool {
 func fromMirror(o View, a *fsm.Alert, _ time.Duration) bool {
 	m := o.Leader.Mirror
 	if m == nil {
-		return o.State.Mirror() == nil || a.Kind != "mirror_off" // then that is an alert of its own
+		return o.State.Mirror() == nil
 	}
-	return m.State == api.MirrorStreaming || m.State == api.MirrorStopped || a.Kind == "mirror_off"
+	return m.State == api.MirrorStreaming || a.Kind == "mirror_off"
 }
 
 // fromVerification takes a leader that has compared the whole mirror.
 func fromVerification(o View, _ *fsm.Alert, _ time.Duration) bool {
 	m := o.Leader.Mirror
-	return m == nil || m.Verified != nil && m.Verified.Passes > 0
+	return m == nil && o.State.Mirror() == nil || m != nil && m.Verified != nil && m.Verified.Passes > 0
 }

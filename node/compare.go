@@ -195,7 +195,7 @@ func (n *Node) comparePause(hashing time.Duration) time.Duration {
 func (n *Node) note(h api.Hashes, v verdict) {
 	n.states.change(func(c *api.StateCheck) {
 		was := c.Differ
-		c.Index, c.Split, c.Differ = h.Index, v.split, map[string]string{}
+		c.Index, c.Split, c.Differ, c.Missing = h.Index, v.split, map[string]string{}, slices.Sorted(maps.Keys(h.Errors))
 		for _, id := range v.differ {
 			c.Differ[id] = was[id]
 			if was[id] == "" {

@@ -123,9 +123,14 @@ func (n *Node) leaderStatus(l *reconcile.Loop) api.LeaderStatus {
 		if silent {
 			out.Pass.Errors = append(out.Pass.Errors, node.ID+": "+why)
 		}
+		if node.State == fsm.NodeAway || node.State == fsm.NodeLost { // its last report says nothing about it now
+			out.Silent[node.ID] = "it is " + string(node.State)
+			continue
+		}
 		if told && time.Since(latest.At) < old {
 			sum := api.Summarise(latest.Report)
 			sum.EngineDown = fsm.Millis(s.Hosts[node.ID].Down.Milliseconds())
+			sum.VerifiedAt = timeOf(latest.Deep)
 			out.Nodes[node.ID] = sum
 			continue
 		}

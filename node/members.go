@@ -136,14 +136,12 @@ func (n *Node) stand(ctx context.Context, within time.Duration) api.ClusterStatu
 	}
 	wg.Wait()
 	out.Upgrade = upgrading(s.Level(), out.Peers, said, n.cfg.Steady)
-	var most uint64
+	most := out.Applied
 	for _, p := range out.Peers {
 		most = max(most, p.MatchIndex)
 	}
 	for i := range out.Peers {
-		if p := &out.Peers[i]; p.Reachable {
-			p.Lag = most - p.MatchIndex
-		}
+		out.Peers[i].Lag = most - out.Peers[i].MatchIndex // an unreachable node has confirmed no entry
 	}
 	return out
 }

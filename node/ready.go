@@ -43,6 +43,9 @@ func (n *Node) Serves() error {
 	if n.stopping.Load() {
 		return errs.New(errs.Unavailable, "node %q is stopping", n.ID())
 	}
+	if !n.letIn.Load() && n.isCaughtUp() {
+		return errs.New(errs.Unavailable, "node %q is starting its projects", n.ID()).WithHint("see the progress: kontiki repairs")
+	}
 	if !n.letIn.Load() {
 		return errs.New(errs.Unavailable, "node %q has started and is catching up", n.ID()).
 			WithHint("without a leader it serves its last committed state after %s", leaderless)

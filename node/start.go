@@ -93,7 +93,12 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 		fatal(err)
 		return
 	}
-	n.letIn.Store(true)
+	wg.Go(func() {
+		if n.isCaughtUp() { // without a leader the node starts nothing, and serves what it has
+			n.awaitProjects(ctx)
+		}
+		n.letIn.Store(true)
+	})
 	if err := n.remember(func(id *Identity) { id.Served = true }); err != nil {
 		n.cfg.Logger.Warn("the data directory does not say that this node has served users", "error", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -33,31 +32,6 @@ type failure struct {
 	*fsm.Failure
 	Says   string
 	Output []string // of what failed, the last lines
-}
-
-// ofDeployment names a version within a message: the page is about that one.
-var ofDeployment = regexp.MustCompile(` \(deployment [0-9A-Z]{26}\)`)
-
-// checking is what a failed health check begins with: the phase says it already.
-var checking = regexp.MustCompile(`^(?i:health check [^:]*: )+`)
-
-// why says in one sentence why something failed. Messages begin with what was being done and may end with a program's output: the page
-// has both elsewhere.
-func why(f *fsm.Failure) string {
-	plain := func(message string) string {
-		first, _, more := strings.Cut(strings.TrimSuffix(message, " ("+f.Hint+")"), "\n")
-		if i := strings.LastIndex(first, ": "); i > 0 && (more || slices.Contains(f.LogTail, "| "+first[i+2:])) {
-			first = first[:i]
-		}
-		return ofDeployment.ReplaceAllString(first, "")
-	}
-	says := plain(f.Message)
-	if len(f.Causes) > 0 {
-		if cause := plain(f.Causes[len(f.Causes)-1]); cause != "" && strings.HasSuffix(says, ": "+cause) {
-			says = cause
-		}
-	}
-	return sentence(checking.ReplaceAllString(says, ""))
 }
 
 // output gives what a program wrote, of the log of the step that ran it. Without one it is what the step said beyond that it has begun.
@@ -95,8 +69,7 @@ func deployment(v *visit) (view, error) {
 		return view{}, err
 	}
 	p.Steps = stepsOf(p.Deployment, fsm.Time(v.now.UnixMilli()))
-	end := cmp.Or(p.FinishedAt.Std().UnixMilli(), v.now.UnixMilli())
-	p.Took = time.Duration(end-int64(p.CreatedAt)) * time.Millisecond
+	p.Took = fsm.Millis(cmp.Or(p.EndedAt(), fsm.Time(v.now.UnixMilli())) - p.CreatedAt).Std()
 	if f := p.Deployment.Failure; f != nil {
 		p.Failure = &failure{Failure: f, Says: why(f), Output: output(f.LogTail)}
 	}
@@ -185,6 +158,7 @@ func stepsOf(d fsm.Deployment, now fsm.Time) []phaseStep {
 // workIn sums up what the nodes did in a phase: of the last attempt who, of all of them how long.
 func workIn(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
 	s := phaseStep{Phase: phase}
+	now = cmp.Or(d.EndedAt(), now)
 	if phase == fsm.PhaseQueued {
 		s.began, s.finished = d.CreatedAt, cmp.Or(d.StartedAt, d.FinishedAt, now)
 	}

@@ -102,7 +102,7 @@ func (v *visit) readServing(p *projectPage) error {
 	if len(p.Active.Instances) > 0 {
 		only, boxes := service{}, v.boxesOf(p.Name, p.Active.ID)
 		for _, i := range p.Active.Instances {
-			only.Replicas = append(only.Replicas, replica{Instance: i, State: instanceState(i, v.node(i.Node)), Box: boxes[i.Node]})
+			only.Replicas = append(only.Replicas, replica{Instance: i, State: string(api.ReplicaHealth(i, v.node(i.Node))), Box: boxes[i.Node]})
 		}
 		p.Services = []service{only}
 	}

@@ -2,7 +2,6 @@ package page
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -10,6 +9,7 @@ import (
 	"sync"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -19,7 +19,7 @@ const perPage = 50
 // projectRow is a project with what serves it and what is on its way.
 type projectRow struct {
 	fsm.Project
-	State   string // its health, or none without anything deployed
+	State   string // its health; without a live deployment none, or failed when the newest one has
 	Active  *fsm.Deployment
 	Serving serving
 	Hosts   []hostRow
@@ -47,7 +47,7 @@ type overview struct {
 	Ready  int
 	Leader string
 	// Replicas are those of all projects.
-	Replicas serving
+	Replicas api.ReplicaCount
 	Lanes    bool // the nodes' names fit above the marks of their replicas
 }
 
@@ -68,7 +68,7 @@ func projects(v *visit) (view, error) {
 	}
 	o.Total = len(rows)
 	for _, p := range rows {
-		o.Replicas.Healthy += p.Serving.Healthy
+		o.Replicas.Serving += p.Serving.Serving
 		o.Replicas.Unknown += p.Serving.Unknown
 		o.Replicas.Wanted += p.Serving.Wanted
 	}
@@ -119,10 +119,11 @@ func (v *visit) beginReading() *sync.WaitGroup {
 type deployed struct {
 	projects        []fsm.Project
 	active, running map[string]*fsm.Deployment
+	failed          map[string]*fsm.Deployment // of projects without a live deployment
 }
 
 func readDeployed(a *asker) (deployed, error) {
-	out := deployed{active: map[string]*fsm.Deployment{}, running: map[string]*fsm.Deployment{}}
+	out := deployed{active: map[string]*fsm.Deployment{}, running: map[string]*fsm.Deployment{}, failed: map[string]*fsm.Deployment{}}
 	var err error
 	if out.projects, err = all[fsm.Project](a, "/api/projects", nil); err != nil {
 		return out, err
@@ -140,7 +141,35 @@ func readDeployed(a *asker) (deployed, error) {
 			}
 		}
 	}
+	for _, p := range out.projects {
+		if p.Active != "" || p.NextNumber < 2 || out.running[p.Name] != nil {
+			continue
+		}
+		if out.failed[p.Name], err = lastFailed(a, p.Name); err != nil {
+			return out, err
+		}
+	}
 	return out, nil
+}
+
+// lastFailed returns the project's newest deployment if it has failed, otherwise nil.
+func lastFailed(a *asker, project string) (*fsm.Deployment, error) {
+	var newest api.Page[fsm.Deployment]
+	err := a.get("/api/projects/"+project+"/deployments", url.Values{"limit": {"1"}}, &newest)
+	switch {
+	case errs.CodeOf(err) == errs.NotFound: // the project was deleted meanwhile
+		return nil, nil
+	case err != nil || len(newest.Items) == 0 || newest.Items[0].Status != fsm.StatusFailed:
+		return nil, err
+	}
+	return &newest.Items[0], nil
+}
+
+// setFailed records the failure of the newest deployment, if any. A project that has nothing else to serve has failed.
+func (p *projectRow) setFailed(d *fsm.Deployment) {
+	if p.Failed = d; d != nil && p.Project.Active == "" {
+		p.State = string(fsm.StatusFailed)
+	}
 }
 
 // rows gives all projects by name, with what serves them and what is on its way.
@@ -152,6 +181,7 @@ func (v *visit) rows() ([]projectRow, error) {
 	rows := make([]projectRow, len(found.projects))
 	for i, p := range found.projects {
 		rows[i] = projectRow{Project: p, State: stateOf(p), Active: found.active[p.Name], Running: found.running[p.Name]}
+		rows[i].setFailed(found.failed[p.Name])
 		if d := rows[i].Active; d != nil {
 			rows[i].Serving = servingOf(*d, v.around.health.Nodes)
 			rows[i].State = rows[i].Serving.confirm(rows[i].State)
@@ -169,16 +199,14 @@ func (v *visit) complete(rows []projectRow) error {
 	for i := range rows {
 		p := &rows[i]
 		p.Hosts = v.hosts(p.Project, certificates)
-		if p.Running != nil || p.NextNumber < 2 || p.Active != nil && p.Active.Number == p.NextNumber-1 {
+		if p.Failed != nil || p.Running != nil || p.NextNumber < 2 || p.Active != nil && p.Active.Number == p.NextNumber-1 {
 			continue
 		}
-		var newest api.Page[fsm.Deployment]
-		if err := v.ask.get("/api/projects/"+p.Name+"/deployments", url.Values{"limit": {"1"}}, &newest); err != nil {
+		failed, err := lastFailed(v.ask, p.Name)
+		if err != nil {
 			return err
 		}
-		if len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed {
-			p.Failed = &newest.Items[0]
-		}
+		p.setFailed(failed)
 	}
 	return nil
 }
@@ -206,46 +234,36 @@ func (p projectRow) matches(text string) bool {
 func (p projectRow) in(show string) bool {
 	switch show {
 	case "attention":
-		return p.urgency() < 3
+		return p.urgency() < len(urgent)
 	case "deploying":
 		return p.Running != nil
 	}
 	return true
 }
 
+// urgent are the states that need attention, the worst first.
+var urgent = []string{string(fsm.HealthUnhealthy), string(fsm.HealthStarting), string(fsm.StatusFailed), string(fsm.HealthDegraded), string(fsm.HealthUnknown)}
+
 // urgency puts first what somebody should look at.
 func (p projectRow) urgency() int {
-	i := slices.Index([]string{string(fsm.HealthUnhealthy), string(fsm.HealthDegraded), string(fsm.HealthUnknown)}, p.State)
+	i := slices.Index(urgent, p.State)
 	if i < 0 {
-		return 3
+		return len(urgent)
 	}
 	return i
 }
 
 // serving is on which nodes a deployment serves.
 type serving struct {
-	Healthy, Unknown, Wanted int
-	Nodes                    []lane
+	api.ReplicaCount
+	Nodes []lane
 }
 
 // lane is the place of a node among those of a deployment.
 type lane struct{ Node, State, Class string }
 
-// Text says how many replicas serve of those that should, and never counts one that nobody knows of.
-func (s serving) Text() string {
-	if s.Healthy == 0 && s.Unknown > 0 {
-		return fmt.Sprintf("? of %d", s.Wanted)
-	}
-	return fmt.Sprintf("%d of %d", s.Healthy, s.Wanted)
-}
-
-// confirm gives the project's health status as far as it holds: what was committed while the nodes answered may not be so any more.
-func (s serving) confirm(state string) string {
-	if s.Healthy == 0 && s.Unknown > 0 && state != string(fsm.HealthUnhealthy) {
-		return string(fsm.HealthUnknown)
-	}
-	return state
-}
+// confirm returns the project's state as far as its replicas can be observed.
+func (s serving) confirm(state string) string { return string(s.Confirm(fsm.HealthStatus(state))) }
 
 // Says names the nodes with their states, for who does not see the marks.
 func (s serving) Says() string {
@@ -256,39 +274,20 @@ func (s serving) Says() string {
 	return strings.Join(said, ", ")
 }
 
+// laneClasses are the CSS classes of replicas by their health.
+var laneClasses = map[fsm.HealthStatus]string{fsm.HealthHealthy: "up", fsm.HealthDegraded: "warn", fsm.HealthStarting: "go", fsm.HealthUnhealthy: "x", fsm.HealthUnknown: "q"}
+
 func servingOf(d fsm.Deployment, nodes []api.Peer) serving {
-	var s serving
+	s := serving{ReplicaCount: api.CountReplicas(d, nodes)}
 	for _, n := range nodes {
 		l := lane{Node: n.ID, State: "none", Class: "no"}
 		if i := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == n.ID }); i >= 0 {
-			l.State = instanceState(d.Instances[i], n)
-			l.Class = map[string]string{"healthy": "up", "degraded": "up", "starting": "go", "unhealthy": "x"}[l.State]
-		}
-		switch l.Class {
-		case "up":
-			s.Healthy++
-		case "":
-			l.Class = "q"
-			s.Unknown++
-		}
-		if (!d.IsImage() || n.HasDocker()) && n.State != fsm.NodeLeaving && n.Drain == "" {
-			s.Wanted++
+			health := api.ReplicaHealth(d.Instances[i], n)
+			l.State, l.Class = string(health), laneClasses[health]
 		}
 		s.Nodes = append(s.Nodes, l)
 	}
-	if d.Spec.Replicas > 0 {
-		s.Wanted = min(s.Wanted, int(d.Spec.Replicas))
-	}
-	s.Wanted = max(s.Wanted, 1)
 	return s
-}
-
-// instanceState is how one replica is; what a node that is out of contact had is not known.
-func instanceState(i fsm.Instance, n api.Peer) string {
-	if i.Status == "" || !n.Reachable || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
-		return string(fsm.HealthUnknown)
-	}
-	return string(i.Status)
 }
 
 // pager leads through a long list.

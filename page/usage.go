@@ -73,7 +73,7 @@ func (v *visit) states(boxes []box) error {
 			continue
 		}
 		if at := slices.IndexFunc(d.Instances, func(in fsm.Instance) bool { return in.Node == boxes[i].Node }); at >= 0 {
-			boxes[i].State = instanceState(d.Instances[at], v.node(boxes[i].Node))
+			boxes[i].State = string(api.ReplicaHealth(d.Instances[at], v.node(boxes[i].Node)))
 		}
 	}
 	return nil

@@ -1,7 +1,7 @@
 // What pages need of script: they stay as things are. Everything can be read without it.
 const root = document.documentElement, live = document.getElementById('live')
 const known = new Map() // the live parts by ID, as the server sent them
-const heard = 15000 // a node that says nothing for so long is lost: it says something every five seconds
+const heard = 12000 // a node that says nothing for so long is lost: it says something every five seconds
 
 // said is what a part says, without what differs each time that it is rendered.
 const said = part => part.outerHTML.replace(/(<time[^>]*>)[^<]*|(name="once") value="[^"]*"/g, '$1$2')
@@ -47,12 +47,15 @@ setInterval(() => document.querySelectorAll('time[datetime]').forEach(t => {
 
 // say tells in the footer how fresh the page is.
 let lost = 0 // since when no node answers
+let confirmed = Date.now() // when a node last confirmed what the page shows
 const say = (state, word) => {
   const w = live?.querySelector('[data-word]')
   if (w && w.textContent !== word) { w.className = 'st ' + state; w.textContent = word } // a screen reader says what is written
 }
 const answered = doc => {
   lost = 0
+  confirmed = Date.now()
+  showOffline(false)
   const now = doc?.getElementById('live')
   if (now) {
     live.toggleAttribute('data-stale', now.hasAttribute('data-stale'))
@@ -60,13 +63,36 @@ const answered = doc => {
     live.lastElementChild.replaceWith(now.lastElementChild)
     if (live.hasAttribute('data-stale')) say('unknown', now.querySelector('[data-word]').textContent)
   }
-  if (!live.hasAttribute('data-stale')) say('ok', 'live')
+  if (paused()) say('none', 'paused')
+  else if (!live.hasAttribute('data-stale')) say('ok', 'live')
 }
+const paused = () => lines?.dataset.follow && follow?.getAttribute('aria-pressed') === 'false'
 const unanswered = () => {
   lost ||= Date.now()
-  if (Date.now() - lost < 10000) say('starting', 'asking another node')
-  else say('unknown', 'no node answers')
+  if (!root.hasAttribute('data-offline')) say('starting', 'reconnecting')
 }
+
+// showOffline shows or hides the banner, and replaces the cluster's verdict while it is not known.
+const verdicts = new Map() // element → its content while online
+const showOffline = on => {
+  root.toggleAttribute('data-offline', on)
+  document.getElementById('offline').hidden = !on
+  verdicts.forEach((content, e) => e.replaceChildren(...content))
+  verdicts.clear()
+  if (!on) return
+  say('unknown', 'disconnected')
+  for (const e of document.querySelectorAll('#verdict h1, #bar a:has(>.st)')) {
+    verdicts.set(e, [...e.childNodes])
+    e.replaceChildren(Object.assign(document.createElement('span'), { className: 'st unknown', textContent: e.matches('h1') ? 'Unknown' : 'unknown' }))
+  }
+}
+
+// A connection can hang without an error, and a tab can sleep, so the page goes by the age of its last confirmation.
+const checkAge = () => {
+  const old = Date.now() - confirmed > heard + 3000 || lost && Date.now() - lost > 3000
+  if (old && !document.hidden && !root.hasAttribute('data-offline')) showOffline(true)
+}
+if (live) setInterval(checkAge, 1000)
 
 // busy says that somebody reads or uses a part: it is left alone until later.
 const typed = e => {
@@ -86,7 +112,9 @@ const fetchPage = async url => {
   const gone = r.status === 404 && (known.size > 1 || lines) // what the page shows; the page that says so stays
   if (gone || r.redirected && new URL(r.url).pathname === '/sign-in') location.reload()
   if (r.status >= 500) throw new Error(r.status)
-  return new DOMParser().parseFromString(await r.text(), 'text/html')
+  const doc = new DOMParser().parseFromString(await r.text(), 'text/html')
+  if (!doc.getElementById('live')) throw new Error('not a dashboard page') // such as a proxy's
+  return doc
 }
 
 // stops are where the keyboard leads in a part.
@@ -229,13 +257,14 @@ document.addEventListener('submit', async e => {
 })
 
 const lines = document.getElementById('lines'), follow = document.getElementById('follow')
-if (live && !lines) {
+if (live && !lines?.dataset.follow) {
   const every = document.body.dataset.every * 1000 || 2 ** 31 - 1
   const work = soon(async () => renew(await fetchPage(here())), 50, () => document.querySelector('.steps .now') ? 1000 : later ? 5000 : every)
   const changed = at => { index = at || index; work() }
   listen(document.body.dataset.events, 'since', '', ['event', 'progress', 'end'], changed, now => {
-    if (now.pulse !== live.dataset.pulse) changed()
-    else if (!lost) live.querySelector('time').textContent = now.as_of
+    if (lost || now.pulse !== live.dataset.pulse) return changed()
+    live.querySelector('time').textContent = now.as_of
+    answered()
   })
   answered()
 }
@@ -246,11 +275,10 @@ if (lines?.dataset.follow && follow) {
   let stop
   const follows = () => follow.getAttribute('aria-pressed') === 'true'
   const more = soon(async () => {
-    if (!follows()) return
     const u = new URL(location)
     u.searchParams.set('cursor', lines.dataset.cursor)
     const doc = await fetchPage(u), found = doc.getElementById('lines')
-    if (!found) return
+    if (!found || !follows()) return renew(doc) // the cluster's status stays current while the log is paused
     const atEnd = innerHeight + scrollY >= document.body.scrollHeight - 80
     lines.append(...found.querySelectorAll('li'))
     if (lines.children.length) document.getElementById('no-lines')?.remove()
@@ -265,7 +293,7 @@ if (lines?.dataset.follow && follow) {
     follow.textContent = on ? 'Following' : 'Follow'
     if (on) stop = listen(lines.dataset.follow, 'cursor', lines.dataset.cursor, ['log'], more)
     else stop()
-    say(on ? 'ok' : 'none', on ? 'live' : 'paused')
+    if (!root.hasAttribute('data-offline')) say(on ? 'ok' : 'none', on ? 'live' : 'paused')
   }
   follow.onclick = () => toggle(!follows())
   toggle(true)

@@ -1,0 +1,70 @@
+package api
+
+import (
+	"fmt"
+
+	"kontiki/fsm"
+)
+
+// ReplicaCount is how many replicas of a live deployment serve requests.
+type ReplicaCount struct {
+	Serving int // healthy or degraded
+	Unknown int // without a recent observation
+	Wanted  int
+}
+
+// ReplicaHealth returns the health of an instance on a node. It is unknown while the node is unreachable.
+func ReplicaHealth(i fsm.Instance, n Peer) fsm.HealthStatus {
+	if i.Status == "" || !n.Reachable || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+		return fsm.HealthUnknown
+	}
+	return i.Status
+}
+
+// CountReplicas counts the replicas of a live deployment on the cluster's nodes.
+func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
+	var c ReplicaCount
+	for _, n := range nodes {
+		if d.IsImage() && !n.HasDocker() {
+			continue
+		}
+		for _, i := range d.Instances {
+			switch health := ReplicaHealth(i, n); {
+			case i.Node != n.ID:
+			case health.Serving():
+				c.Serving++
+			case health == fsm.HealthUnknown:
+				c.Unknown++
+			}
+		}
+		if n.State != fsm.NodeLeaving && n.Drain == "" {
+			c.Wanted++
+		}
+	}
+	if d.Spec.Replicas > 0 {
+		c.Wanted = min(c.Wanted, int(d.Spec.Replicas))
+	}
+	if d.OwnHostOnly() {
+		c.Wanted = min(c.Wanted, len(d.Targets))
+	}
+	c.Wanted = max(c.Wanted, 1)
+	c.Serving = min(c.Serving, c.Wanted) // a replica that moves runs twice for a while
+	return c
+}
+
+// String returns "2 of 3", or "? of 3" when no replica is known to serve and some may.
+func (c ReplicaCount) String() string {
+	if c.Serving == 0 && c.Unknown > 0 {
+		return fmt.Sprintf("? of %d", c.Wanted)
+	}
+	return fmt.Sprintf("%d of %d", c.Serving, c.Wanted)
+}
+
+// Confirm returns a project's committed health, or unknown when none of its replicas can be observed any more. Without a
+// leader, nothing updates the committed health.
+func (c ReplicaCount) Confirm(health fsm.HealthStatus) fsm.HealthStatus {
+	if c.Serving == 0 && c.Unknown > 0 && health != fsm.HealthUnhealthy {
+		return fsm.HealthUnknown
+	}
+	return health
+}
