@@ -17,6 +17,7 @@ import (
 type deploymentPage struct {
 	fsm.Deployment
 	Steps   []phaseStep
+	Ended   fsm.Time // 0 while it is in progress
 	Took    time.Duration
 	Serves  *fsm.Deployment // the version that serves meanwhile
 	Failure *failure
@@ -69,7 +70,8 @@ func deployment(v *visit) (view, error) {
 		return view{}, err
 	}
 	p.Steps = stepsOf(p.Deployment, fsm.Time(v.now.UnixMilli()))
-	p.Took = fsm.Millis(cmp.Or(p.EndedAt(), fsm.Time(v.now.UnixMilli())) - p.CreatedAt).Std()
+	p.Ended = p.EndedAt()
+	p.Took = fsm.Millis(cmp.Or(p.Ended, fsm.Time(v.now.UnixMilli())) - p.CreatedAt).Std()
 	if f := p.Deployment.Failure; f != nil {
 		p.Failure = &failure{Failure: f, Says: why(f), Output: output(f.LogTail)}
 	}

@@ -120,7 +120,7 @@ func TestARestartLoopIsMendedSeldom(t *testing.T) {
 		if len(at) < 8 || len(at) > 16 {
 			t.Errorf("it was mended %d times: %v", len(at), at)
 		}
-		if h := s.health("blog"); h.Status != fsm.HealthDegraded || !strings.Contains(h.Reason, "keeps falling") {
+		if h := s.health("blog"); h.Status != fsm.HealthDegraded || !strings.Contains(h.Reason, fsm.CrashLoop) {
 			t.Errorf("blog is %+v", h)
 		}
 		if entries := s.entries() - before; entries > 200 {
@@ -150,7 +150,7 @@ func TestARestartLoopUnderTheNextLeader(t *testing.T) {
 		s.run(2)
 		pass(3 * time.Second)
 		s.wantOrders("n2", 0)
-		if h := s.health("blog"); !strings.Contains(h.Reason, "keeps falling") {
+		if h := s.health("blog"); !strings.Contains(h.Reason, fsm.CrashLoop) {
 			t.Errorf("blog is %+v", h)
 		}
 	})

@@ -83,7 +83,7 @@ func (c *crasher) publish() {
 	})
 }
 
-// An application exits every 12 s. The leader changes every 40 s, and the crash that coincides with that is seen by nobody.
+// An application exits every 12 s. The leader changes every 40 s, and no leader sees the restart that coincides with that.
 func TestStatusOfACrashLoopAcrossLeaders(t *testing.T) {
 	for _, level := range []fsm.Level{fsm.Level7, fsm.Level8} {
 		onStage(t, nil, func(s *stage) {
@@ -94,10 +94,12 @@ func TestStatusOfACrashLoopAcrossLeaders(t *testing.T) {
 				if elects {
 					s.stop()
 				}
-				if len(s.places(c.node)) > 0 {
+				switch {
+				case elects && level < fsm.Level8: // the state has no baseline to find such a restart by
+				case len(s.places(c.node)) > 0:
 					c.start(0)
 					s.mend(c.node)
-				} else if tick%3 == 0 && c.runs() && (!elects || level == fsm.Level8) {
+				case tick%3 == 0 && c.runs():
 					c.crash()
 				}
 				if elects {
