@@ -58,11 +58,11 @@ var arrows = map[string][]string{
 	"usage":               {"api", "containers", "fsm"},
 	"monitor":             {"api", "errs", "fsm", "inventory", "pause"},
 	"notify":              {"errs", "fault", "fsm", "pause", "secret", "source"},
-	"httpapi":             {"api", "config", "deadline", "errs", "fault", "fsm", "inventory", "monitor", "password", "pause"},
+	"httpapi":             {"api", "config", "deadline", "errs", "fault", "fsm", "inventory", "monitor", "password", "pause", "plantext", "reconcile"},
 	"plantext":            {"api", "fsm"}, // config reads the files of variables that are pasted
 	"page":                {"api", "config", "deadline", "errs", "fsm", "password", "plantext", "source"},
 	"client":              {"api", "errs", "fault", "fsm", "pause"},
-	"node":                {"agent", "api", "artifact", "backup", "backup/schedule", "backup/store", "client", "cluster", "config", "deadline", "fence", "certs", "containers", "disk", "docker", "edge", "errs", "fault", "fsm", "httpapi", "ingress", "lock", "logs", "mirror", "monitor", "notify", "page", "peer", "pki", "reconcile", "secret", "source", "static", "inventory", "usage", "volume"},
+	"node":                {"agent", "api", "artifact", "backup", "backup/schedule", "backup/store", "client", "cluster", "config", "deadline", "fence", "certs", "containers", "disk", "docker", "edge", "errs", "fault", "fsm", "httpapi", "ingress", "lock", "logs", "mirror", "monitor", "notify", "page", "peer", "pki", "plantext", "reconcile", "secret", "source", "static", "inventory", "usage", "volume"},
 	"cmd":                 {"api", "backup", "client", "cmd/demo", "config", "containers", "disk", "edge", "errs", "fsm", "inventory", "loopback", "node", "pause", "pki", "plantext", "source", "static", "textfile", "upgrade", "volume"},
 	"cmd/demo":            {"api", "certs/testca", "client", "errs", "fsm", "loopback", "mirror/pgserver", "pki", "source", "testdata"},
 	"cmd/kontiki":         {"cmd"},

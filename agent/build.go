@@ -48,7 +48,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	report := fsm.StepReport{}
 	spec := st.d.Spec
 	if found.Spec != nil {
-		spec = *found.Spec
+		spec, report.SetBy = *found.Spec, found.SetBy
 		if needs, has := spec.Needs(), st.a.cfg.Replica.State().Level(); needs > has {
 			return fsm.StepReport{}, fsm.UpgradePending(needs, has, nil).WithHint("the source's project file needs a newer version on all nodes: see `kontiki upgrade`")
 		}

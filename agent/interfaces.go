@@ -152,6 +152,8 @@ type Found struct {
 	Kind fsm.ArtifactKind
 	// Spec is the deployment's with the tree's project file; nil when there is none or it is not asked for.
 	Spec *fsm.Spec
+	// SetBy records where the settings in Spec came from; nil below fsm.Level8.
+	SetBy fsm.SetBy
 	// Later is of a tree that is built into an image; of a site Site has it.
 	Later Later
 	// Env is the project file's environment, in clear.

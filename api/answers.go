@@ -94,20 +94,26 @@ type Hashes struct {
 	Errors map[string]string `json:"errors,omitempty"` // node ID to why it has no hash
 }
 
-// Plan answers GET /api/projects/{project}/plan: what a deployment would do if it were made now.
+// Plan answers GET and POST /api/projects/{project}/plan: what a deployment would do if it were made now.
 type Plan struct {
 	Project       string           `json:"project"`
 	CreateProject bool             `json:"create_project"`
 	Number        uint64           `json:"number"`
 	Replicas      fsm.Replicas     `json:"replicas"`
-	Nodes         []string         `json:"nodes"` // where it would run, sorted
+	Nodes         []string         `json:"nodes"` // that it is certain to run on, sorted
 	Host          string           `json:"host"`  // under which ingress serves the project
 	Replaces      *PlanDeployment  `json:"replaces,omitempty"`
 	Waits         []PlanDeployment `json:"waits,omitempty"`   // runs now: the new one waits for it
 	Cancels       []PlanDeployment `json:"cancels,omitempty"` // queued ones the new one would replace
-	Domains       []string         `json:"domains,omitempty"` // that the project answers to now; a version that names some takes their place
+	Domains       []string         `json:"domains,omitempty"` // that the project answers to now
 	// Restricted says that the active version has rules of access. They end with it.
 	Restricted bool `json:"restricted,omitempty"`
+	// NodesPending says that Nodes may be incomplete, because the choice depends on the build or on an earlier deployment.
+	NodesPending bool `json:"nodes_pending,omitempty"`
+	// Compared says that Changes lists the differences from the live deployment. It is false in the response to
+	// GET /api/projects/{project}/plan and in those of earlier versions.
+	Compared bool         `json:"compared,omitempty"`
+	Changes  []PlanChange `json:"changes,omitempty"`
 	PlanSource
 }
 
@@ -129,6 +135,10 @@ type PlanSource struct {
 	// that is why the old container is stopped first, which takes StopGrace at most, unless the project says that they may overlap.
 	ImageData []string   `json:"image_data,omitempty"`
 	StopGrace fsm.Millis `json:"stop_grace,omitempty"`
+	// SharesImageData says that the new image is known to declare the paths in ImageData.
+	SharesImageData bool `json:"shares_image_data,omitempty"`
+	// Unread says that the project file, if there is one, is read during the build and may change more.
+	Unread bool `json:"unread,omitempty"`
 	// LeavesData are such paths whose data the new version does not get: they stay on their node until the project goes.
 	LeavesData []string `json:"leaves_data,omitempty"`
 	// DownAtMost is for how long the project may not be served because of that; 0 when containers elsewhere go on.

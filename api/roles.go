@@ -49,6 +49,7 @@ var Rules = map[string]Rule{
 	"PATCH /api/projects/:project":              {Role: fsm.Deployer, Of: OfProject},
 	"DELETE /api/projects/:project":             {Role: fsm.Operator, Of: OfProject, Commands: []string{"projects delete"}},
 	"GET /api/projects/:project/plan":           {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy},
+	"POST /api/projects/:project/plan":          {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy},
 	"GET /api/projects/:project/deployments":    {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy, Commands: []string{"previews"}},
 	"POST /api/projects/:project/deployments":   {Role: fsm.Deployer, Of: OfProject, Action: ActionDeploy, Commands: []string{"deploy"}},
 	"GET /api/projects/:project/rollback":       {Role: fsm.Viewer, Of: OfProject},

@@ -181,6 +181,9 @@ type Deploy struct {
 	Spec        Spec       `json:"spec,omitzero"`
 	// Complete says that the spec has all that the project file in the tree says, which is then not read.
 	Complete bool `json:"complete,omitempty"`
+	// Inherit keeps every setting and variable that neither Spec nor the project file names. It is InheritLive, or the number or
+	// ID of the deployment to take them from; "" starts from the defaults.
+	Inherit string `json:"inherit,omitempty"`
 }
 
 // Rollback is the body of POST /api/projects/{project}/rollback.

@@ -117,6 +117,25 @@ func (c *Client) Plan(ctx context.Context, project string, r PlanRequest) (api.P
 	return get[api.Plan](ctx, c, projectPath(project)+"/plan", v)
 }
 
+// PlanDeploy returns the plan of a deployment request, with its differences from the live deployment. The values of variables
+// are not sent. Nodes of earlier versions return errs.MethodNotAllowed; use Plan with them.
+func (c *Client) PlanDeploy(ctx context.Context, project string, in api.PlanRequest) (api.Plan, error) {
+	in.Spec = withoutValues(in.Spec)
+	if in.File != nil {
+		in.File = new(withoutValues(*in.File))
+	}
+	return send[api.Plan](ctx, c, http.MethodPost, projectPath(project)+"/plan", in)
+}
+
+func withoutValues(spec api.Spec) api.Spec {
+	names := map[string]string{}
+	for name := range spec.Env {
+		names[name] = ""
+	}
+	spec.Env = names
+	return spec
+}
+
 // DeployRequest is an archive to deploy.
 type DeployRequest struct {
 	Project     string

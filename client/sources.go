@@ -109,6 +109,11 @@ func (c *Client) RollbackPlan(ctx context.Context, project, deployment string) (
 	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", v)
 }
 
+// ApplyEnvPlan returns the plan of ApplyEnv. Nodes of earlier versions return errs.Invalid for the field "variables".
+func (c *Client) ApplyEnvPlan(ctx context.Context, project string) (api.RollbackPlan, error) {
+	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", url.Values{"variables": {"true"}})
+}
+
 // ApplyEnv queues the project's active version once more, with the variables as they are now.
 func (c *Client) ApplyEnv(ctx context.Context, project string) (fsm.Deployment, error) {
 	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", api.Rollback{Variables: true})

@@ -20,6 +20,7 @@ type deployCmd struct {
 	project     string
 	label       string
 	environment string
+	inherit     string
 	preview     bool
 	yes         bool
 	detach      bool
@@ -40,7 +41,7 @@ Not uploaded from a folder: .git, what .kontikiignore names, and the files that 
 node would accept are refused before the upload.
 
 kontiki.yaml of a folder is read on this machine; that of an archive or a repository is read on the node that builds.
-Flags win over it.
+Flags win over it. Settings that neither names are reset to their defaults, unless you pass --inherit live.
 
 On a terminal the command asks before it begins. When you interrupt it, the deployment continues. Standard output gets
 only the URL, or with --detach only the deployment's ID.`,
@@ -55,6 +56,7 @@ only the URL, or with --detach only the deployment's ID.`,
 	addFields(f, "")
 	f.StringVar(&d.label, "label", "", "your own name for this version")
 	f.StringVar(&d.environment, "environment", "", "apply the overlay of this environment in kontiki.yaml")
+	f.StringVar(&d.inherit, "inherit", "", "keep the settings that no flag or kontiki.yaml names, from this `deployment`: live, or a number")
 	f.BoolVar(&d.preview, "preview", false, "serve this version only under a host of its own; the project does not change")
 	f.BoolVar(&d.yes, "yes", false, "do not ask")
 	f.BoolVar(&d.detach, "detach", false, "do not wait for the deployment")
@@ -63,7 +65,7 @@ only the URL, or with --detach only the deployment's ID.`,
 
 // request resolves the command line into what is asked of the cluster. Nothing is asked of it yet.
 func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, content, error) {
-	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment}
+	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment, Inherit: d.inherit}
 	p := config.Project{Git: &fsm.Git{}, Image: &fsm.Image{}}
 	if err := putFields(c.Flags(), "", &p); err != nil {
 		return in, content{}, err
@@ -107,11 +109,11 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	plan, err := c.Plan(ctx, d.project, planOf(in, content))
+	plan, err := fetchPlan(ctx, c, d.project, in, content)
 	if err != nil {
 		return err
 	}
-	if err := d.showPlan(plan, content, in); err != nil {
+	if err := d.showPlan(plan, content); err != nil {
 		return err
 	}
 	if d.app.Terminal && !d.app.json {
@@ -129,7 +131,7 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 	return d.app.follow(ctx, c, made)
 }
 
-// planOf is what the plan of a deployment depends on.
+// planOf returns the plan query for nodes of earlier versions.
 func planOf(in api.Deploy, content content) client.PlanRequest {
 	spec := in.Spec.Over(fsm.DefaultSpec())
 	r := client.PlanRequest{How: client.How{Create: in.Create, Replicas: spec.Replicas, Health: spec.Health},
@@ -139,12 +141,12 @@ func planOf(in api.Deploy, content content) client.PlanRequest {
 	return r
 }
 
-func (d *deployCmd) showPlan(plan api.Plan, content content, in api.Deploy) error {
+func (d *deployCmd) showPlan(plan api.Plan, content content) error {
 	if d.app.json && !d.detach { // with --detach there is one document, which is the deployment's
 		return d.app.printJSON(map[string]any{"plan": plan, "files": content.files, "bytes": content.bytes, "left_out": append([]string{}, content.left...),
 			"lfs_pointers": append([]string{}, content.lacking...), "warnings": append([]string{}, content.warnings...)})
 	}
-	d.app.say("%s", strings.TrimSuffix(renderPlan(plan, content, in.Spec), "\n"))
+	d.app.say("%s", strings.TrimSuffix(renderPlan(plan, content), "\n"))
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -32,6 +33,9 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	parts := strings.Split(strings.TrimPrefix(r.URL.Path, "/api/"), "/")
 	var answer any
 	switch last := parts[len(parts)-1]; {
+	case last == "plan" && r.Method == http.MethodPost: // as nodes of 95c9a5f
+		w.WriteHeader(http.StatusMethodNotAllowed)
+		answer = api.ErrorBody{Error: api.Error{Error: errs.Error{Code: errs.MethodNotAllowed, Message: "the method POST is not allowed"}}}
 	case last == "plan":
 		f.plan = r.URL.RawQuery
 		answer = api.Plan{Project: parts[1], Number: 1}

@@ -2,8 +2,11 @@ package cmd
 
 import (
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
+
+	"kontiki/errs"
 )
 
 type envApplyCmd struct {
@@ -28,6 +31,12 @@ Standard output gets only the URL, or with --detach only the deployment's ID.`,
 func (e *envApplyCmd) run(ctx context.Context, project string) error {
 	c, err := e.app.client()
 	if err != nil {
+		return err
+	}
+	switch plan, err := c.ApplyEnvPlan(ctx, project); {
+	case err == nil:
+		e.app.say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
+	case errs.From(err).Field != "variables": // nodes of earlier versions have no plan for it
 		return err
 	}
 	made, err := c.ApplyEnv(ctx, project)

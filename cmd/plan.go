@@ -1,21 +1,56 @@
 package cmd
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
 	"kontiki/api"
+	"kontiki/client"
+	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/plantext"
 	"kontiki/source"
 )
 
+// fetchPlan asks the cluster for the plan of a deployment.
+func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Deploy, content content) (api.Plan, error) {
+	plan, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: in, Kind: content.kind})
+	if errs.CodeOf(err) != errs.MethodNotAllowed {
+		return plan, err
+	}
+	if in.Inherit != "" {
+		return plan, errs.New(errs.UpgradePending, "--inherit is not supported by this node's version").WithHint("upgrade the cluster, or omit --inherit")
+	}
+	// A node of an earlier version reports no changes, only the domains and whether there are access rules.
+	if plan, err = c.Plan(ctx, project, planOf(in, content)); err != nil || plan.Preview {
+		return plan, err
+	}
+	before, after := fsm.Spec{Domains: plan.Domains}, in.Spec.Over(fsm.Spec{Domains: plan.Domains})
+	plan.Changes = append(plantext.Diff(before, fsm.Spec{Domains: after.Domains}), plantext.LeftData(plan.LeavesData)...)
+	if plan.Restricted && !after.Edge.Access.Restricted() {
+		plan.Changes = append(plan.Changes, plantext.Public)
+	}
+	if plan.Replaces != nil {
+		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,
+			Message: "this node runs an earlier version: changes to volumes, variables and other settings are not listed"})
+	}
+	return plan, nil
+}
+
 // renderPlan says what a deployment will do, one line per change: + is new, ~ is replaced, - is ended.
-func renderPlan(plan api.Plan, content content, spec api.Spec) string {
-	return planLines(plan.Project, plantext.Deployment(plan, content.planned(), spec))
+func renderPlan(plan api.Plan, content content) string {
+	return planLines(plan.Project, plantext.Deployment(plan, content.planned()))
 }
 
 // renderRollback is renderPlan for a deployment of what an earlier one was.
 func renderRollback(plan api.RollbackPlan) string {
+	if !plan.Compared { // the node runs an earlier version
+		plan.Changes = plantext.LeftData(plan.LeavesData)
+		if plan.Restricted && !plan.Target.Spec.Edge.Access.Restricted() {
+			plan.Changes = append(plan.Changes, plantext.Public)
+		}
+	}
 	return planLines(plan.Project, plantext.Rollback(plan, age(plan.Target.CreatedAt)))
 }
 

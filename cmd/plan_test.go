@@ -1,6 +1,10 @@
 package cmd
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -15,148 +19,124 @@ func TestRenderPlan(t *testing.T) {
 		name    string
 		plan    api.Plan
 		content content
-		spec    api.Spec
 		want    string
 	}{
 		{"the first of a new project", api.Plan{Project: "hello", CreateProject: true, Number: 1, Nodes: []string{"n1", "n2"}, Host: "hello.example.org"},
-			content{files: 301, bytes: 686984}, api.Spec{}, `Plan for project hello:
+			content{files: 301, bytes: 686984}, `Plan for project hello:
   + create project hello, served as hello.example.org
   + upload 301 files, 670.9 KiB
-  + run release 1 on n1, n2
+  + run deployment #1 on n1, n2
 `},
 		{"a replacement in a queue", api.Plan{Project: "hello", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			Waits:   []api.PlanDeployment{{Number: 2, Status: fsm.StatusRunning}},
 			Cancels: []api.PlanDeployment{{Number: 3, Status: fsm.StatusQueued}}},
-			content{path: "site.zip", archive: true, bytes: 10}, api.Spec{}, `Plan for project hello:
+			content{path: "site.zip", archive: true, bytes: 10}, `Plan for project hello:
   + upload site.zip, 10 B
-  - cancel release 3, which is queued
-    wait for release 2, which is running
-  + run release 4 on n1
-  ~ replace release 1 (v1), which serves until then
+  - cancel #3, which is queued
+    wait for #2, which is running; this plan does not include its changes
+  + run deployment #4 on n1
+  ~ replace #1 (v1), which serves until then
 `},
-		{"no node is ready", api.Plan{Project: "hello", Number: 2}, content{files: 1, bytes: 1}, api.Spec{}, `Plan for project hello:
+		{"no node is ready", api.Plan{Project: "hello", Number: 2}, content{files: 1, bytes: 1}, `Plan for project hello:
   + upload 1 file, 1 B
-  + run release 2 on no node, because none that can run it is ready
+  + run deployment #2 on no node, because none that can run it is ready
 `},
-		{"more replicas than nodes", api.Plan{Project: "hello", Number: 2, Replicas: 99, Nodes: []string{"n1", "n2"}}, content{files: 1, bytes: 1}, api.Spec{}, `Plan for project hello:
+		{"more replicas than nodes", api.Plan{Project: "hello", Number: 2, Replicas: 99, Nodes: []string{"n1", "n2"}}, content{files: 1, bytes: 1}, `Plan for project hello:
   + upload 1 file, 1 B
-  + run release 2 on n1, n2
+  + run deployment #2 on n1, n2
   ! nodes are missing for 97 of its 99 replicas: it is degraded until there are enough
 `},
 		{"a container beside the old one", api.Plan{Project: "app", Number: 4, Nodes: []string{"n2"}, Replaces: &older,
 			PlanSource: api.PlanSource{Source: fsm.SourceImage, Kind: fsm.ArtifactImage, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
-			content{image: &fsm.Image{Reference: "nginx:1.27"}}, api.Spec{Env: map[string]string{"B": "secret", "A": "secret"}, Domains: []string{"www.example.org"}},
+			content{image: &fsm.Image{Reference: "nginx:1.27"}},
 			`Plan for project app:
   + pull image nginx:1.27
-  + set A, B
-  + run release 4 on n2
-  ~ replace release 1 (v1), which serves until then
-  - remove the container of release 1 on n1, after it has answered its requests
-  - remove the container of release 1 on n2, after it has answered its requests
-  + answer to www.example.org
+  + run deployment #4 on n2
+  ~ replace #1 (v1), which serves until then
+  - remove the container of #1 on n1, after it has answered its requests
+  - remove the container of #1 on n2, after it has answered its requests
 `},
-		{"a volume in the place of an image's data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"},
-			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, ImageData: []string{"/data"}, StopGrace: 10_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
-			content{image: &fsm.Image{Reference: "db:2"}}, api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}, `Plan for project app:
-  + pull image db:2
-  ! new containers do not get the data of the active release in /data, but start with the files of their image; the data stay on their node until the project is deleted
-  - stop the container of release 1 on n1 first: they share volumes
-  + run release 4 on n1
-`},
-		{"another domain", api.Plan{Project: "app", Number: 2, Nodes: []string{"n1"}, Domains: []string{"a.example.org", "b.example.org"}},
-			content{files: 1, bytes: 1}, api.Spec{Domains: []string{"b.example.org", "c.example.org"}}, `Plan for project app:
+		{"changes and undecided nodes", api.Plan{Project: "app", Number: 2, NodesPending: true, Replicas: 2, Changes: []api.PlanChange{
+			{Action: api.PlanAdd, Message: "add domain c.example.org"}, {Action: api.PlanUpdate, Message: "change port"},
+			{Action: api.PlanRemove, Message: "reset command to its default"}, {Action: api.PlanRemove, Message: "remove variable A", Warning: true}}},
+			content{files: 1, bytes: 1}, `Plan for project app:
   + upload 1 file, 1 B
-  + run release 2 on n1
-  + answer to c.example.org
-  - answer to a.example.org no longer
-`},
-		{"the end of rules of access", api.Plan{Project: "app", Number: 2, Nodes: []string{"n1"}, Restricted: true}, content{files: 1, bytes: 1}, api.Spec{}, `Plan for project app:
-  + upload 1 file, 1 B
-  + run release 2 on n1
-  ! everybody may use the new release: the active one has rules of access, and this one has none
-`},
-		{"other rules of access", api.Plan{Project: "app", Number: 2, Nodes: []string{"n1"}, Restricted: true}, content{files: 1, bytes: 1},
-			api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"10.0.0.0/8"}}}}, `Plan for project app:
-  + upload 1 file, 1 B
-  + run release 2 on n1
+  + add domain c.example.org
+  ~ change port
+  - reset command to its default
+  ! remove variable A
+  + run deployment #2 on nodes that are chosen later
 `},
 		{"a container that cannot overlap", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
-			content{files: 2, bytes: 2048, kind: fsm.ArtifactImage}, api.Spec{}, `Plan for project app:
+			content{files: 2, bytes: 2048, kind: fsm.ArtifactImage}, `Plan for project app:
   + upload 2 files, 2.0 KiB
   + build an image from it
-  - stop the container of release 1 on n1 first: they share volumes
+  - stop the container of #1 on n1 first: they share volumes
   ! app is down until the new container is healthy, for at most 1m30s
-  + run release 4 on n1
-  ~ replace release 1 (v1)
+  + run deployment #4 on n1
+  ~ replace #1 (v1)
 `},
 		{"an image that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, ImageData: []string{"/data", "/srv"}, StopGrace: 10_000, DownAtMost: 90_000,
 				Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
-			content{image: &fsm.Image{Reference: "db:2"}}, api.Spec{}, `Plan for project app:
+			content{image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
-  - stop the container of release 1 on n1 first, within 10s: old and new container share the data in /data, /srv
+  - stop the container of #1 on n1 first, within 10s: it keeps data in /data, /srv
   ! app is down until the new container is healthy, for at most 1m30s
-    this holds only if the new image has a volume there too
-    the data in /data, /srv hide the new image's files there; to use the files of the image, set image_volumes: fresh
-  + run release 4 on n1
-  ~ replace release 1 (v1)
+    the data in /data, /srv is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails
+    kept data hides the image's own files there; to use those, set image_volumes: fresh
+  + run deployment #4 on n1
+  ~ replace #1 (v1)
 `},
 		{"beside one that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older, PlanSource: api.PlanSource{ImageData: []string{"/data"}}},
-			content{image: &fsm.Image{Reference: "db:2"}}, api.Spec{}, `Plan for project app:
+			content{image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
-    the data in /data hide the new image's files there; to use the files of the image, set image_volumes: fresh
-  + run release 4 on n1
-  ~ replace release 1 (v1), which serves until then
-`},
-		{"several containers in place of one that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1", "n2"}, Replicas: 2, Replaces: &older,
-			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, LeavesData: []string{"/data"}}},
-			content{image: &fsm.Image{Reference: "db:2"}}, api.Spec{}, `Plan for project app:
-  + pull image db:2
-  ! new containers do not get the data of the active release in /data, but start with the files of their image; the data stay on their node until the project is deleted
-  + run release 4 on n1, n2
-  ~ replace release 1 (v1), which serves until then
+    the data in /data is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails
+    kept data hides the image's own files there; to use those, set image_volumes: fresh
+  + run deployment #4 on n1
+  ~ replace #1 (v1), which serves until then
 `},
 		{"a repository in place of a container with volumes", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{StopFirst: true, Supposed: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
-			content{git: &fsm.Git{URL: "https://git.example.org/app.git"}}, api.Spec{}, `Plan for project app:
+			content{git: &fsm.Git{URL: "https://git.example.org/app.git"}}, `Plan for project app:
   + clone https://git.example.org/app.git at its default branch
-  - stop the container of release 1 on n1 first: they share volumes
+  - stop the container of #1 on n1 first: they share volumes
   ! app is down until the new container is healthy, for at most 1m30s
-    this holds only if the new version has the same volumes: its kontiki.yaml is read later, on the node that builds
-  + run release 4 on n1
-  ~ replace release 1 (v1)
+    this assumes that kontiki.yaml declares the same volumes
+  + run deployment #4 on n1
+  ~ replace #1 (v1)
 `},
 		{"an archive in place of a container", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{Supposed: true, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
-			content{path: "app.tar", archive: true, bytes: 10}, api.Spec{}, `Plan for project app:
+			content{path: "app.tar", archive: true, bytes: 10}, `Plan for project app:
   + upload app.tar, 10 B
-  ! if its kontiki.yaml has volumes, the container of release 1 on n1 stops first; the file is read later, on the node that builds
-  + run release 4 on n1
-  ~ replace release 1 (v1), which serves until then
-  - remove the container of release 1 on n1, after it has answered its requests
-  - remove the container of release 1 on n2, after it has answered its requests
+  ! if its kontiki.yaml has volumes, the container of #1 on n1 stops first
+  + run deployment #4 on n1
+  ~ replace #1 (v1), which serves until then
+  - remove the container of #1 on n1, after it has answered its requests
+  - remove the container of #1 on n2, after it has answered its requests
 `},
 		{"a folder without its large files", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},
-			content{files: 3, bytes: 10, lacking: []string{"a.png", "b.png"}}, api.Spec{}, `Plan for project app:
+			content{files: 3, bytes: 10, lacking: []string{"a.png", "b.png"}}, `Plan for project app:
   + upload 3 files, 10 B
   ! 2 files are pointers of Git LFS, without the content: a.png, b.png; get it with ` + "`git lfs pull`" + ` before you deploy the folder
-  + run release 1 on n1
+  + run deployment #1 on n1
 `},
 		{"an image without a registry", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},
-			content{image: &fsm.Image{Reference: "mine:1", Pull: fsm.PullNever}}, api.Spec{}, `Plan for project app:
+			content{image: &fsm.Image{Reference: "mine:1", Pull: fsm.PullNever}}, `Plan for project app:
   + use image mine:1 from a node, without its registry
-  + run release 1 on n1
+  + run deployment #1 on n1
 `},
 		{"a preview of a repository", api.Plan{Project: "app", Number: 5, Nodes: []string{"n1"}, PlanSource: api.PlanSource{Preview: true}},
-			content{git: &fsm.Git{URL: "https://git.example.org/app.git", Ref: "next"}}, api.Spec{}, `Plan for project app:
+			content{git: &fsm.Git{URL: "https://git.example.org/app.git", Ref: "next"}}, `Plan for project app:
   + clone https://git.example.org/app.git at next
-  + run preview 5 on n1
+  + run preview #5 on n1
     project app does not change
 `},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if diff := cmp.Diff(tt.want, renderPlan(tt.plan, tt.content, tt.spec)); diff != "" {
+			if diff := cmp.Diff(tt.want, renderPlan(tt.plan, tt.content)); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -182,5 +162,32 @@ func TestWhatThePlanIsAskedFor(t *testing.T) {
 		if got := planOf(tt.in, tt.content); got.Exclusive != tt.exclusive || got.Unread != tt.unread || got.Overlap != (tt.in.Spec.Overlap != nil) {
 			t.Errorf("%s: %+v", tt.name, got)
 		}
+	}
+}
+
+// During an upgrade the node may not compute changes. The plan still warns about what such a node does report.
+func TestPlanFromAnEarlierVersion(t *testing.T) {
+	node := &fakeNode{t: t, end: fsm.Deployment{ID: fsm.NewID(), Number: 2}}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet || !strings.HasSuffix(r.URL.Path, "/plan") {
+			node.ServeHTTP(w, r)
+			return
+		}
+		plan := api.Plan{Project: "shop", Number: 2, Replaces: &api.PlanDeployment{Number: 1}, Domains: []string{"a.example.org"}, Restricted: true}
+		if err := json.NewEncoder(w).Encode(plan); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer server.Close()
+	args := []string{"deploy", "--detach", "--server", server.URL, "-p", "shop", "--image", "nginx", "--domain", "b.example.org"}
+	code, _, said := cmdline{args: args}.run(t)
+	for _, want := range []string{"+ add domain b.example.org", "! remove domain a.example.org", "! remove all access restrictions", "! this node runs an earlier version"} {
+		if code != ExitOK || !strings.Contains(said, want) {
+			t.Errorf("exit code %d, without %q:\n%s", code, want, said)
+		}
+	}
+	node.to = ""
+	if code, _, said = (cmdline{args: append(args, "--inherit", "live")}).run(t); code == ExitOK || node.to != "" || !strings.Contains(said, "--inherit is not supported") {
+		t.Errorf("exit code %d:\n%s", code, said)
 	}
 }

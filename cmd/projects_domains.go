@@ -19,7 +19,7 @@ func newProjectDomains(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "domains <name> [<host>…]", Short: "Show or replace the domains of a project", Args: cobra.MinimumNArgs(1),
 		Long: `Without hosts, shows the domains of a project. With hosts, these are its domains from now on, in place of those it had.
-A later deployment that names domains replaces them again.`,
+Rollbacks do not change them. A deployment adds the domains that it lists, and removes only those that the previous list had.`,
 		Example: `  kontiki projects domains shop
   kontiki projects domains shop shop.example.org www.example.org
   kontiki projects domains shop --none`,

@@ -25,6 +25,7 @@ func newRollback(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "rollback <project | deployment>", Short: "Go back to an earlier version", Args: cobra.ExactArgs(1),
 		Long: `Deploys an earlier version of a project again, with the same content and the same settings. Nothing is pulled or built.
+The project's domains do not change.
 
 For a project it takes the version that served before the current one, or the one that --to names. For a deployment it takes
 that one, which may be a preview.

@@ -143,10 +143,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 // and must not be part of the state. Plans call it to predict what Apply will decide.
 func (s *State) FixTargets(d *Deployment) *errs.Error {
 	if d.Spec.Replicas == ReplicasAuto {
-		d.Spec.Replicas = ReplicasAll
-		if d.IsImage() {
-			d.Spec.Replicas = 1
-		}
+		d.Spec.Replicas = d.DefaultReplicas()
 	}
 	if !d.IsImage() {
 		return nil

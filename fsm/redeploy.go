@@ -106,3 +106,11 @@ func (s *State) DomainsAfter(p *Project, d *Deployment) []string {
 func (s *State) declaresDomains(d *Deployment) bool {
 	return d.Spec.Domains != nil && (d.RollbackOf == "" || s.Promotes(d))
 }
+
+// DefaultReplicas returns what ReplicasAuto means for the deployment: one container, or a site on every node.
+func (d *Deployment) DefaultReplicas() Replicas {
+	if d.IsImage() {
+		return 1
+	}
+	return ReplicasAll
+}

@@ -16,7 +16,7 @@ const (
 	SetByFile Setter = "file"
 	// SetByRequest marks a value from a request that overrode the project file.
 	SetByRequest Setter = "request"
-	// SetByInheritance marks a variable from an earlier deployment. A project file may override it.
+	// SetByInheritance marks a value from an earlier deployment. A project file may override it.
 	SetByInheritance Setter = "inherited"
 )
 

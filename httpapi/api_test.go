@@ -72,6 +72,7 @@ func TestEveryRouteThroughAFollower(t *testing.T) {
 	if plan.CreateProject || plan.Number != 3 || plan.Replaces == nil || plan.Replaces.ID != d.ID || len(plan.Cancels) != 1 || len(plan.Nodes) != 1 || plan.Host != "hello.kontiki.localhost" {
 		t.Errorf("plan %+v", plan)
 	}
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	fresh, err := c.Plan(ctx, "fresh", client.PlanRequest{How: client.How{Create: true, Replicas: fsm.ReplicasAll}})
 	no(err)
 	if !fresh.CreateProject || fresh.Number != 1 || len(fresh.Nodes) != 2 {

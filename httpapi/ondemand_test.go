@@ -46,6 +46,7 @@ func TestReleasesOnDemandAreShown(t *testing.T) {
 		t.Errorf("%+v, %v", peers, err)
 	}
 	wantMetrics(t, g.scrape(t, 0), map[string]float64{`kontiki_deployments{phase="active",status="superseded"}`: 1})
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	p, err := c.Plan(t.Context(), "app", client.PlanRequest{Source: fsm.SourceImage, Exclusive: true, How: client.How{Replicas: fsm.ReplicasAll}})
 	if want := (api.PlanContainer{Node: "n2", Deployment: first.ID, Number: first.Number}); err != nil || !slices.Contains(p.Stops, want) {
 		t.Errorf("stops %+v, %v", p.Stops, err)

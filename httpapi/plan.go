@@ -2,12 +2,11 @@ package httpapi
 
 import (
 	"cmp"
-	"net/http"
 	"slices"
 
 	"kontiki/api"
-	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/reconcile"
 )
 
 var (
@@ -15,155 +14,75 @@ var (
 	artifactKinds = []fsm.ArtifactKind{fsm.ArtifactStatic, fsm.ArtifactImage}
 )
 
-// planRequest is what is to be planned.
-type planRequest struct {
-	create, preview, exclusive bool
-	overlap                    bool // old and new container may run at the same time, though they have the same volumes
-	keeps                      bool // it goes where the data of its image are
-	unread                     bool // the tree's project file, which may name volumes
-	fresh                      bool // the new version does not keep the data of its image
-	replicas                   fsm.Replicas
-	source                     fsm.SourceType
-	kind                       fsm.ArtifactKind // "" when only the tree can tell
-	health                     fsm.Health
-}
-
-func (s *server) plan(c *call) error {
-	in, err := c.planQuery()
-	if err != nil {
-		return err
+// planIn plans a deployment of a project that need not exist.
+func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
+	d := in.next
+	project := state.Project(d.Project)
+	live := state.ActiveOf(project)
+	plan := api.Plan{Project: d.Project, CreateProject: project == nil, Number: 1, Replicas: d.Spec.Replicas, Compared: true, Changes: in.changes(state),
+		Host:       d.Project + "." + state.Settings().BaseDomain,
+		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.kind, Preview: d.Preview, Unread: in.unread != nil}}
+	plan.Supposed = plan.Unread && !in.exclusive && !d.Preview && in.kind != fsm.ArtifactStatic && live != nil && live.IsImage()
+	plan.ImageData, plan.LeavesData = in.imageData(live)
+	if in.kind == fsm.ArtifactStatic {
+		plan.LeavesData = nil // about new containers; Changes has the warning
 	}
-	name := c.Param("project")
-	if err := checkName("project", "project", name); err != nil {
-		return err
+	plan.SharesImageData = len(plan.ImageData) > 0 && in.knowsImage()
+	if len(plan.ImageData) > 0 && !d.Spec.Container.Overlap {
+		in.exclusive, plan.StopGrace = true, live.Spec.Container.StopGrace
 	}
-	state, err := s.view(c)
-	if err != nil {
-		return err
-	}
-	if state.Project(name) == nil && !in.create {
-		return noProject(name)
-	}
-	return c.reply(http.StatusOK, s.planIn(state, name, in))
-}
-
-// planIn plans a deployment of a project that need not be there.
-func (s *server) planIn(state *fsm.State, name string, in planRequest) api.Plan {
-	project := state.Project(name)
-	plan := api.Plan{Project: name, CreateProject: project == nil, Number: 1, Replicas: in.replicas,
-		Host: name + "." + state.Settings().BaseDomain, PlanSource: api.PlanSource{Source: in.source, Kind: in.kind, Preview: in.preview}}
-	in.suppose(&plan, state.ActiveOf(project))
-	in.keep(&plan, state.ActiveOf(project))
-	plan.Nodes = s.planNodes(state, name, in)
+	in.exclusive = in.exclusive || d.Keeping().Spec.Exclusive()
+	certain, possible := reconcile.Placement(state, s.hosts(c), in.queued, in.outcomes(live, plan.ImageData)...)
+	plan.Nodes = possible // any of them may have to stop a container
 	if project != nil {
 		plan.Number, plan.Domains = project.NextNumber, project.Domains
 		planAround(&plan, state, project)
 		planContainers(&plan, state, project, in)
 	}
+	if followsAnother(state, plan) && len(state.VolumeNodes(d.WithImageData(plan.ImageData))) == 0 && len(certain) < len(slices.Collect(state.Nodes())) {
+		certain = nil // it stays where that one ends up
+	}
+	plan.Nodes, plan.NodesPending = append([]string{}, certain...), len(certain) < len(possible)
 	return plan
 }
 
-// planQuery reads what the query says of the deployment to plan.
-func (c *call) planQuery() (planRequest, error) {
-	in := planRequest{health: fsm.DefaultSpec().Health}
-	for name, to := range map[string]*bool{"create": &in.create, "preview": &in.preview, "exclusive": &in.exclusive, "unread": &in.unread} {
-		var err error
-		if *to, err = c.query.flag(name); err != nil {
-			return in, err
+// hosts returns what the leader knows about disks and engines; nothing if it cannot be reached.
+func (s *server) hosts(c *call) map[string]reconcile.Host {
+	hosts := map[string]reconcile.Host{}
+	if leader, _ := s.leaderStatus(c.Request.Context()); leader != nil {
+		for id, n := range leader.Nodes {
+			hosts[id] = reconcile.Host{Disk: n.Disk, Engine: n.Engine}
 		}
 	}
-	in.overlap = c.query["exclusive"] != "" && !in.exclusive // who says nothing may have no volumes
-	var err error
-	if in.replicas, err = c.replicas(); err != nil {
-		return in, err
-	}
-	if in.source, err = oneOf(c.query, "source", sourceTypes); err != nil {
-		return in, err
-	}
-	if in.kind, err = oneOf(c.query, "kind", artifactKinds); err != nil {
-		return in, err
-	}
-	volumes, err := oneOf(c.query, "image_volumes", []fsm.ImageVolumes{fsm.ImageVolumesKeep, fsm.ImageVolumesFresh})
-	if err != nil {
-		return in, err
-	}
-	in.fresh = volumes == fsm.ImageVolumesFresh
-	health, err := c.healthQuery()
-	if err != nil {
-		return in, err
-	}
-	in.health = api.Spec{Health: health}.Over(fsm.DefaultSpec()).Health
-	switch {
-	case in.source == "":
-		in.source = fsm.SourceUpload
-	case in.source == fsm.SourceImage && in.kind == fsm.ArtifactStatic:
-		return in, errs.New(errs.Invalid, "kind=static cannot be combined with source=image").WithField("kind").WithHint("leave it out, or give %s", fsm.ArtifactImage)
-	case in.source == fsm.SourceImage:
-		in.kind = fsm.ArtifactImage
-	}
-	return in, nil
+	return hosts
 }
 
-// suppose takes a version whose project file nobody here has read for one that has its volumes as the version that serves has
-// them. A preview that has is refused, and a site has none.
-func (in *planRequest) suppose(plan *api.Plan, active *fsm.Deployment) {
-	if !in.unread || in.exclusive || in.preview || in.kind == fsm.ArtifactStatic || active == nil || !active.IsImage() {
-		return
+// outcomes returns the forms that the deployment may have once its artifact is known. imageData are the paths that it keeps.
+func (in planRequest) outcomes(live *fsm.Deployment, imageData []string) (all []*fsm.Deployment) {
+	if in.next.Artifact != nil {
+		return []*fsm.Deployment{in.next.Keeping()}
 	}
-	in.exclusive, plan.Supposed = active.Spec.Exclusive(), true
+	image, site := in.next.WithImageData(imageData), *in.next
+	image.Artifact, site.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage}, &fsm.Artifact{Kind: fsm.ArtifactStatic}
+	switch known := in.unread == nil; {
+	case in.kind == fsm.ArtifactStatic:
+		return []*fsm.Deployment{&site}
+	case in.kind == fsm.ArtifactImage && known, image.HasVolumes():
+		return []*fsm.Deployment{image}
+	case known && live != nil && live.IsImage():
+		return []*fsm.Deployment{image}
+	case known:
+		return []*fsm.Deployment{&site}
+	}
+	everywhere := *image
+	everywhere.Spec.Replicas = cmp.Or(in.queued.Spec.Replicas, fsm.ReplicasAll)
+	site.Spec.Replicas = in.queued.Spec.Replicas
+	return []*fsm.Deployment{image, &everywhere, &site}
 }
 
-// keep takes the new version's image for one that keeps data where that of the version that serves does: only who has the image can tell.
-func (in *planRequest) keep(plan *api.Plan, active *fsm.Deployment) {
-	if in.preview || in.kind == fsm.ArtifactStatic || active == nil || !active.IsImage() {
-		return
-	}
-	var paths []string
-	for _, v := range active.Spec.Container.ImageData() {
-		paths = append(paths, v.Path)
-	}
-	switch {
-	case len(paths) == 0:
-	case in.fresh || in.replicas != fsm.ReplicasAuto && in.replicas != 1:
-		plan.LeavesData = paths
-	default:
-		in.keeps, plan.ImageData = true, paths
-		if overlap := in.overlap || in.unread && active.Spec.Container.Overlap; !overlap {
-			in.exclusive, plan.StopGrace = true, active.Spec.Container.StopGrace
-		}
-	}
-}
-
-// planNodes says where it will run: a site where the cluster places it; containers where their volumes are, be that node away or
-// not, else on nodes with an engine, first of all where the project's run now, and on one when it is left to the cluster. That is
-// how the state machine decides it once the artifact is known; until then it is likely to be what it is now.
-func (s *server) planNodes(state *fsm.State, name string, in planRequest) []string {
-	active := state.ActiveOf(state.Project(name))
-	image := in.kind == fsm.ArtifactImage || in.kind == "" && active != nil && active.IsImage()
-	if !image {
-		return s.Place(state, name, cmp.Or(in.replicas, fsm.ReplicasAll))
-	}
-	if (in.exclusive || in.keeps) && active != nil {
-		if have := state.VolumeNodes(active); len(have) > 0 {
-			return have
-		}
-	}
-	fit := slices.DeleteFunc(slices.Clone(s.Place(state, name, fsm.ReplicasAll)), func(id string) bool {
-		n := state.Node(id)
-		return n == nil || !n.HasDocker()
-	})
-	serves := func(id string) int {
-		if active != nil && active.Serves(id) {
-			return 0
-		}
-		return 1
-	}
-	slices.SortStableFunc(fit, func(a, b string) int { return cmp.Compare(serves(a), serves(b)) })
-	if want := cmp.Or(in.replicas, 1); want > 0 {
-		fit = fit[:min(len(fit), int(want))]
-	}
-	slices.Sort(fit)
-	return fit
+// followsAnother reports whether another deployment may go live before the planned one starts.
+func followsAnother(state *fsm.State, plan api.Plan) bool {
+	return slices.ContainsFunc(plan.Waits, func(w api.PlanDeployment) bool { return !state.Deployment(w.ID).Preview })
 }
 
 // planAround says what the new deployment would do to those that are there.
@@ -213,7 +132,7 @@ func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in p
 		others = others || !shared
 	}
 	if plan.StopFirst && !others {
-		h := in.health
+		h := in.next.Spec.Health
 		plan.DownAtMost = min(active.Spec.Container.StopGrace+h.StartPeriod+fsm.Millis(h.Retries)*(h.Interval+h.Timeout), fsm.Longest)
 	}
 }

@@ -130,7 +130,11 @@ func (s *server) push(c *call) error {
 	if len(d.id) > maxDeliveryID || !fsm.Printable(d.id) {
 		return errs.New(errs.Invalid, "the delivery's ID is too long or cannot be printed").WithField("delivery").WithHint("send at most %d printable bytes", maxDeliveryID)
 	}
-	return s.pushed(c, fsm.HookPush{Project: project, Delivery: d.server + ":" + d.id, Ref: branch, Commit: p.After})
+	push := fsm.HookPush{Project: project, Delivery: d.server + ":" + d.id, Ref: branch, Commit: p.After}
+	if err := s.inheritForPush(c, &push); err != nil {
+		return err
+	}
+	return s.pushed(c, push)
 }
 
 // readDelivery reads the raw body, a few at a time: they come from anybody.

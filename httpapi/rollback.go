@@ -7,65 +7,65 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/plantext"
 )
 
-// rollback deploys once more what an earlier deployment was, without pulling or building.
+// rollback runs an earlier deployment, a preview or the live one with the current variables, without pulling or building.
 func (s *server) rollback(c *call) error {
 	var in api.Rollback
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
-	project := c.Param("project")
-	if in.Variables {
-		return s.applyVariables(c, project, in)
-	}
-	target, err := s.rollbackTarget(c, project, in.Deployment)
+	b, err := s.rollbackCommand(c, in)
 	if err != nil {
 		return err
 	}
-	b := fsm.DeploymentRollback{ID: fsm.NewID(), Project: project, Target: target, Reason: "rolled back by " + c.rights.Name()}
+	var warnings []string
 	state := s.Replica.State()
-	if p := state.Project(project); p != nil {
-		if d, err := state.RollbackTo(p, target); err == nil { // what else there is against it the state machine says
-			if why := s.unobtainable(c, d); why != "" {
-				b.Missing, b.Because = d.ID, why
+	if p := state.Project(b.Project); p != nil {
+		if d, err := state.Redeployment(p, b); err == nil { // Apply returns the same error
+			if why := s.unobtainable(c, state.Deployment(d.RollbackOf)); why != "" {
+				b.Missing, b.Because = d.RollbackOf, why
 			}
+			warnings = plantext.Warnings(redeployment(d).changes(state))
 		}
 	}
 	result, err := s.propose(c, b, c.doc)
 	if err != nil {
 		return err
 	}
-	return s.created(c, result)
+	return s.created(c, result, warnings)
 }
 
-// applyVariables deploys the active version once more, with the project's variables as they are now.
-func (s *server) applyVariables(c *call, project string, in api.Rollback) error {
+// rollbackCommand returns the command for a request.
+func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRollback, err error) {
+	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, Reason: "rolled back by " + c.rights.Name()}
+	if !in.Variables {
+		b.Target, err = s.rollbackTarget(c, b.Project, in.Deployment)
+		return b, err
+	}
 	if in.Deployment != "" {
-		return errs.New(errs.Invalid, "variables are applied to the version that serves, and deployment %s is named", errs.Clip(in.Deployment)).WithField("deployment").
+		return b, errs.New(errs.Invalid, "variables are applied to the version that serves, and deployment %s is named", errs.Clip(in.Deployment)).WithField("deployment").
 			WithHint("leave it out, or roll back first")
 	}
-	b := fsm.DeploymentRollback{ID: fsm.NewID(), Project: project, Variables: true, Reason: "the same version with the variables as they are now, by " + c.rights.Name()}
-	state := s.Replica.State()
-	if d := state.ActiveOf(state.Project(project)); d != nil {
-		if why := s.unobtainable(c, d); why != "" {
-			b.Missing, b.Because = d.ID, why
-		}
+	b.Reason = "the same version with the variables as they are now, by " + c.rights.Name()
+	return b, nil
+}
+
+func redeployment(d *fsm.Deployment) planRequest {
+	return planRequest{queued: d, next: d, kind: d.Artifact.Kind}
+}
+
+// planRollback returns the target and the plan of a rollback, a promotion or an update of variables.
+func (s *server) planRollback(c *call) error {
+	if err := checkName("project", "project", c.Param("project")); err != nil {
+		return err
 	}
-	result, err := s.propose(c, b, c.doc)
+	variables, err := c.query.flag("variables")
 	if err != nil {
 		return err
 	}
-	return s.created(c, result)
-}
-
-// planRollback says what a rollback would go back to, and what that would do.
-func (s *server) planRollback(c *call) error {
-	name := c.Param("project")
-	if err := checkName("project", "project", name); err != nil {
-		return err
-	}
-	id, err := s.rollbackTarget(c, name, c.query["deployment"])
+	b, err := s.rollbackCommand(c, api.Rollback{Deployment: c.query["deployment"], Variables: variables})
 	if err != nil {
 		return err
 	}
@@ -73,16 +73,15 @@ func (s *server) planRollback(c *call) error {
 	if err != nil {
 		return err
 	}
-	target, err := state.RollbackTo(project, id)
+	d, err := state.Redeployment(project, b)
 	if err != nil {
 		return err
 	}
+	target := state.Deployment(d.RollbackOf)
 	if why := s.unobtainable(c, target); why != "" {
 		return fsm.ImageGone(target, why)
 	}
-	plan := s.planIn(state, name, planRequest{source: target.Source.Type, kind: target.Artifact.Kind, replicas: target.Spec.Replicas,
-		health: target.Spec.Health, exclusive: target.Keeping().Spec.Exclusive(), overlap: target.Spec.Container.Overlap, fresh: !target.KeepsImageData()})
-	return c.reply(http.StatusOK, api.RollbackPlan{Plan: plan, Target: *target})
+	return c.reply(http.StatusOK, api.RollbackPlan{Plan: s.planIn(c, state, redeployment(d)), Target: *target})
 }
 
 // unobtainable says why no node could get the image of a deployment any more, "" when one could or nobody knows. The cluster

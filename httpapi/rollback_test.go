@@ -169,6 +169,7 @@ func TestPlanOfAnImageThatKeepsData(t *testing.T) {
 
 func TestPlanOfContainers(t *testing.T) {
 	g := newGroup(t, 2, nil)
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	c := g.client(t, adminSecret, 1)
 	plan := func(r client.PlanRequest) api.Plan {
 		t.Helper()

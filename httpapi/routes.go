@@ -38,9 +38,10 @@ func (s *server) routes() []route {
 		{method: patch, path: "/api/projects/:project", write: true, serve: (*server).updateProject, about: "Changes a project's domains or metadata."},
 		{method: del, path: "/api/projects/:project", write: true, serve: (*server).deleteProject, about: "Removes a project with all its deployments."},
 		{method: get, path: "/api/projects/:project/plan", query: plan, serve: (*server).plan, about: "Says what a deployment would do if it were made now."},
+		{method: post, path: "/api/projects/:project/plan", body: jsonBody, serve: (*server).planDeploy, about: "Returns the plan of a deployment request, with its differences from the live deployment. Changes nothing."},
 		{method: get, path: "/api/projects/:project/deployments", query: deployments, serve: (*server).listDeployments, about: "Lists a project's deployments, newest first; those that the cluster no longer keeps come from the mirror, when there is one."},
 		{method: post, path: "/api/projects/:project/deployments", write: true, query: deploy, serve: (*server).deploy, body: deployBodies, about: "Deploys the archive in the body, the git repository or the image that a JSON body names (Deploy), or as multipart/form-data the part archive as the part deployment before it says."},
-		{method: get, path: "/api/projects/:project/rollback", query: []string{"deployment"}, serve: (*server).planRollback, about: "Says what a rollback would go back to, and what it would do if it were ordered now."},
+		{method: get, path: "/api/projects/:project/rollback", query: []string{"deployment", "variables"}, serve: (*server).planRollback, about: "Says what a rollback would go back to, and what it would do if it were ordered now."},
 		{method: post, path: "/api/projects/:project/rollback", write: true, body: jsonBody, serve: (*server).rollback, about: "Deploys an earlier deployment's artifact and spec again, without pulling or building."},
 		{method: get, path: "/api/projects/:project/logs", stream: true, query: logs, serve: (*server).projectLogs, about: "Gets what the project's containers and its deployments' steps have written, of all nodes by time; streams it with follow=true."},
 

@@ -12,6 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/plantext"
 )
 
 // request is a deployment on its way into the log.
@@ -190,6 +191,15 @@ func (c *call) noQuery() error {
 	return nil
 }
 
+// resolve puts the request's spec into its command, over the defaults or the settings that it inherits, without variables.
+func (s *server) resolve(c *call, r *request, field string) (inheritance, error) {
+	base, err := s.inherited(c, r.Deploy)
+	if err == nil {
+		r.cmd.Spec, err = checkSpec(field, r.Spec, base.spec)
+	}
+	return base, err
+}
+
 // check refuses what need not go any further and resolves the rest: into the spec to be run, and the source to be
 // fetched. field is where the spec stands in the request.
 func (s *server) check(c *call, r *request, field string) error {
@@ -201,8 +211,8 @@ func (s *server) check(c *call, r *request, field string) error {
 			return err
 		}
 	}
-	var err error
-	if r.cmd.Spec, err = checkSpec(field, r.Spec); err != nil {
+	base, err := s.resolve(c, r, field)
+	if err != nil {
 		return err
 	}
 	r.cmd.Create, r.cmd.Preview, r.cmd.Environment = r.Create, r.Preview, r.Environment
@@ -220,7 +230,11 @@ func (s *server) check(c *call, r *request, field string) error {
 	if err != nil {
 		return err
 	}
-	return s.sealSpec(c.Request.Context(), &r.cmd, r.Deploy)
+	if err := s.sealSpec(c.Request.Context(), &r.cmd, r.Deploy); err != nil {
+		return err
+	}
+	base.apply(&r.cmd, s.Replica.State().Level())
+	return nil
 }
 
 // checkGit refuses a repository that must not be cloned.
@@ -301,19 +315,25 @@ func (s *server) beginUpload(c *call) (done func(), err error) {
 func (s *server) create(c *call, r *request) error {
 	r.cmd.ID = fsm.NewID()
 	r.cmd.ClusterWide = s.Replica.State().Level() >= fsm.Level8 && c.rights.Role("").Covers(fsm.Deployer)
+	state := s.Replica.State()
+	warnings := plantext.Warnings(r.draft(state, "", nil).changes(state))
 	result, err := s.propose(c, r.cmd, r.content)
 	if err != nil {
 		return err
 	}
-	return s.created(c, result)
+	return s.created(c, result, warnings)
 }
 
-// created answers with the deployment that a command has made.
-func (s *server) created(c *call, result fsm.Result) error {
+// created answers with the deployment that a command has queued, and the warnings of its plan.
+func (s *server) created(c *call, result fsm.Result, warnings []string) error {
 	var made fsm.DeploymentCreated
 	if err := result.Decode(&made); err != nil {
 		return errs.New(errs.Internal, "read the deployment's number: %w", err)
 	}
 	c.Writer.Header().Set("Location", "/api/deployments/"+url.PathEscape(made.ID))
-	return s.deploymentNow(c, http.StatusCreated, made.ID)
+	d := s.Replica.State().Deployment(made.ID)
+	if d == nil {
+		return goneSince("deployment", made.ID)
+	}
+	return c.reply(http.StatusCreated, api.QueuedDeployment{Deployment: *d, Warnings: warnings})
 }

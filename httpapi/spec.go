@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,9 +47,9 @@ func checkEnv(field string, env map[string]string) error {
 	return nil
 }
 
-// checkSpec gives the spec of a request over the defaults, without env, and refuses what makes no sense. field is where
+// checkSpec gives the spec of a request over base, without env, and refuses what makes no sense. field is where
 // the spec stands in the request, "" for a query.
-func checkSpec(field string, in api.Spec) (fsm.Spec, error) {
+func checkSpec(field string, in api.Spec, base fsm.Spec) (fsm.Spec, error) {
 	for i, v := range in.Volumes {
 		if isHostPath(v.Name) {
 			return fsm.Spec{}, againstPolicy(fmt.Sprintf("%s.volumes[%d].name", field, i))
@@ -62,8 +61,9 @@ func checkSpec(field string, in api.Spec) (fsm.Spec, error) {
 	if err := checkEnv(below(field, "env"), in.Env); err != nil {
 		return fsm.Spec{}, err
 	}
-	spec := in.Over(fsm.DefaultSpec())
-	for _, d := range spec.Domains {
+	spec := in.Over(base)
+	spec.Env = nil
+	for _, d := range in.Domains {
 		if err := api.CheckDomain(d); err != nil {
 			return spec, errs.From(err).WithField(below(field, "domains"))
 		}
@@ -92,11 +92,8 @@ func (s *server) sealSpec(ctx context.Context, cmd *fsm.DeploymentCreate, in api
 	if in.Complete {
 		return nil
 	}
-	in.Spec.Env = nil
-	if cmd.Requested, err = json.Marshal(in.Spec); err != nil {
-		return errs.New(errs.Internal, "encode the spec: %w", err)
-	}
-	return nil
+	cmd.Requested, err = encodeRequested(in.Spec, in.Inherit != "")
+	return err
 }
 
 func (s *server) sealEnv(ctx context.Context, env map[string]string) (map[string]fsm.Sealed, error) {

@@ -99,7 +99,7 @@ func (n *Node) openContainers(ctx context.Context) (containers.Engine, error) {
 // agentApps is what the agent needs for applications in containers, and for what was not uploaded.
 func (n *Node) agentApps() agent.Apps {
 	none := agent.NoEngine{Hint: n.cfg.EngineHint}
-	apps := agent.Apps{Sources: sources{dir: n.cfg.path(clonesDir), rules: func() fsm.SourceRules { return n.fsm.State().Settings().Sources },
+	apps := agent.Apps{Sources: sources{dir: n.cfg.path(clonesDir), state: n.fsm.State, rules: func() fsm.SourceRules { return n.fsm.State().Settings().Sources },
 		approved: n.approvedFor, level: n.fsm.Level},
 		Images: none, Containers: none, Output: none, Secrets: n.secrets, Peers: peerImages{n},
 		Mask: maskSecrets, Builds: n.cfg.Builds}

@@ -13,6 +13,7 @@ import (
 	projectfile "kontiki/config" // the tests of this package have a config of their own
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/plantext"
 	"kontiki/source"
 )
 
@@ -27,7 +28,8 @@ type sources struct {
 	rules func() fsm.SourceRules
 	// approved reports whether the version that serves the project was built with the credential; nil for none.
 	approved func(project, credential string) bool
-	level    func() fsm.Level // the cluster's; nil where nobody is warned
+	level    func() fsm.Level  // the cluster's; nil where nobody is warned
+	state    func() *fsm.State // likewise
 }
 
 // approvedFor reports whether the version that serves the project was built with the credential: it was named at the door then, or
@@ -69,7 +71,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	}
 	found, build := agent.Found{}, d.Spec.Build
 	if len(d.Requested) > 0 {
-		if found, err = withProject(survey.Project, d); err == nil {
+		if found, err = s.withProject(survey.Project, d); err == nil {
 			err = s.checkCredential(found, d)
 		}
 		if err != nil {
@@ -85,7 +87,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	}
 	if kind == source.KindImage {
 		found.Kind, found.Later = fsm.ArtifactImage, laterOf(survey.Later())
-		found.Warnings = warnings(survey, nil, d)
+		found.Warnings = append(s.removals(found, d), warnings(survey, nil, d)...)
 		return found, nil
 	}
 	site, err := survey.Site(ctx, build.Output)
@@ -93,7 +95,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 		return agent.Found{}, err
 	}
 	found.Kind, found.Site = fsm.ArtifactStatic, manifestOf(site)
-	found.Warnings = warnings(survey, &site, d)
+	found.Warnings = append(s.removals(found, d), warnings(survey, &site, d)...)
 	if said := survey.Unbuilt(build.Output); said != "" {
 		found.Warnings = append(found.Warnings, said)
 	}
@@ -119,9 +121,9 @@ func warnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (a
 	return all
 }
 
-// withProject reads the tree's project file, nil when it has none: over the defaults goes the file with the overlay of
-// the deployment's environment, over that what was asked for.
-func withProject(file []byte, d *fsm.Deployment) (agent.Found, error) {
+// withProject reads the tree's project file, nil when it has none: over the defaults or inherited settings goes the file
+// with the overlay of the deployment's environment, and over that the request.
+func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Found, error) {
 	if file == nil {
 		if d.Environment == "" {
 			return agent.Found{}, nil
@@ -137,11 +139,32 @@ func withProject(file []byte, d *fsm.Deployment) (agent.Found, error) {
 	if err := json.Unmarshal(d.Requested, &asked); err != nil {
 		return agent.Found{}, errs.New(errs.Internal, "what was asked for of deployment %s is no spec: %w", d.ID, err)
 	}
-	spec := asked.Over(p.Spec.Over(fsm.DefaultSpec())) // without env: the deployment's own is put over the file's in the log
+	spec, setBy := asked.OverFile(p.Spec, d) // without env: the deployment's own is put over the file's in the log
 	if err := spec.Validate(); err != nil {
 		return agent.Found{}, err
 	}
-	return agent.Found{Spec: &spec, Env: p.Spec.Env}, nil
+	found := agent.Found{Spec: &spec, Env: p.Spec.Env}
+	if s.level != nil && s.level() >= fsm.Level8 {
+		found.SetBy = setBy
+	}
+	return found, nil
+}
+
+// removals returns warnings about what the deployment removes from its project, now that its project file has been read.
+func (s sources) removals(found agent.Found, d *fsm.Deployment) []string {
+	if s.state == nil || len(d.Requested) == 0 {
+		return nil
+	}
+	next := *d
+	if found.Spec != nil {
+		file := map[string]fsm.Sealed{}
+		for name := range found.Env {
+			file[name] = fsm.Sealed{} // only the names matter
+		}
+		next.Spec = *found.Spec
+		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
+	}
+	return plantext.Warnings(plantext.Changes(s.state(), &next))
 }
 
 // checkCredential refuses that a tree chooses a stored credential for its build: who may push to what is deployed may not have

@@ -25,8 +25,10 @@ type deployForm struct {
 	Git, Ref, Image, Port, Pull    string
 	Credential, Label, Environment string
 	Replicas, HealthPath           string
-	Preview                        bool
-	Name                           string // of the folder or archive, as far as a script has told it
+	Preview, Submodules, LFS       bool
+	// Inherit is the deployment whose settings are kept, as in api.Deploy; "" to start from the defaults.
+	Inherit string
+	Name    string // of the folder or archive, as far as a script has told it
 }
 
 // field is one of the form's, as a page keeps it for the next.
@@ -36,7 +38,10 @@ func deployFormOf(q url.Values) deployForm {
 	text := func(name string) string { return strings.TrimSpace(q.Get(name)) }
 	f := deployForm{Project: text("project"), From: text("from"), Git: text("git"), Ref: text("ref"), Image: text("image"), Port: text("port"), Pull: text("pull"),
 		Credential: text("credential"), Label: text("label"), Environment: text("environment"), Replicas: text("replicas"), HealthPath: text("health-path"),
-		Preview: q.Get("preview") != "", Name: text("name")}
+		Preview: q.Get("preview") != "", Submodules: q.Get("submodules") != "", LFS: q.Get("lfs") != "", Name: text("name")}
+	if q.Get("reset") == "" {
+		f.Inherit = cmp.Or(text("inherit"), api.InheritLive)
+	}
 	if f.From != fromGit && f.From != fromImage {
 		f.From = fromFolder
 	}
@@ -45,20 +50,18 @@ func deployFormOf(q url.Values) deployForm {
 
 // Fields are those that say something, of the chosen source only.
 func (f deployForm) Fields() []field {
-	preview := ""
-	if f.Preview {
-		preview = "true"
-	}
+	flag := map[bool]string{true: "true"}
 	all := []field{{"project", f.Project}, {"from", f.From}}
 	switch f.From {
 	case fromGit:
-		all = append(all, field{"git", f.Git}, field{"ref", f.Ref}, field{"credential", f.Credential})
+		all = append(all, field{"git", f.Git}, field{"ref", f.Ref}, field{"submodules", flag[f.Submodules]}, field{"lfs", flag[f.LFS]}, field{"credential", f.Credential})
 	case fromImage:
 		all = append(all, field{"image", f.Image}, field{"port", f.Port}, field{"pull", f.Pull}, field{"credential", f.Credential})
 	default:
 		all = append(all, field{"name", f.Name})
 	}
-	all = append(all, field{"label", f.Label}, field{"environment", f.Environment}, field{"replicas", f.Replicas}, field{"health-path", f.HealthPath}, field{"preview", preview})
+	all = append(all, field{"label", f.Label}, field{"environment", f.Environment}, field{"replicas", f.Replicas}, field{"health-path", f.HealthPath}, field{"preview", flag[f.Preview]},
+		field{"inherit", f.Inherit}, field{"reset", flag[f.Inherit == ""]})
 	var out []field
 	for _, one := range all {
 		if one.Value != "" {
@@ -85,9 +88,9 @@ func (f deployForm) Command() string {
 	}
 	for _, one := range f.Fields() {
 		switch one.Name {
-		case "from", "name":
-		case "preview":
-			words = append(words, "--preview")
+		case "from", "name", "reset":
+		case "preview", "submodules", "lfs":
+			words = append(words, "--"+one.Name)
 		default:
 			words = append(words, "--"+one.Name+" "+quoted(one.Value))
 		}
@@ -107,13 +110,13 @@ func quoted(word string) string {
 
 // request is what the form asks of the API. What only the cluster can judge is left to it.
 func (f deployForm) request() (api.Deploy, error) {
-	in := api.Deploy{Create: true, Label: f.Label, Preview: f.Preview, Environment: f.Environment}
+	in := api.Deploy{Create: true, Label: f.Label, Preview: f.Preview, Environment: f.Environment, Inherit: f.Inherit}
 	if f.Project == "" {
 		return in, errs.New(errs.Invalid, "no project is named").WithField("project").WithHint("choose one, or write the name of a new one")
 	}
 	switch f.From {
 	case fromGit:
-		in.Git = &fsm.Git{URL: f.Git, Ref: f.Ref, Credential: f.Credential}
+		in.Git = &fsm.Git{URL: f.Git, Ref: f.Ref, Credential: f.Credential, Submodules: f.Submodules, LFS: f.LFS}
 		if f.Git == "" {
 			return in, errs.New(errs.Invalid, "no repository is named").WithField("git").WithHint("give one such as https://git.example.org/team/app.git")
 		}
@@ -143,12 +146,17 @@ func (f deployForm) request() (api.Deploy, error) {
 	return in, in.Spec.Over(fsm.DefaultSpec()).Validate()
 }
 
-// again is the form for deploying once more from where a version came.
+// again returns the form that redeploys from the source of d. It keeps the live settings, or those of d if d is a preview or
+// never went live.
 func again(d fsm.Deployment) deployForm {
-	f := deployForm{Project: d.Project, From: fromFolder, Environment: d.Environment, Preview: d.Preview}
+	f := deployForm{Project: d.Project, From: fromFolder, Environment: d.Environment, Preview: d.Preview, Inherit: api.InheritLive}
+	if d.Preview || d.Status.InVain() {
+		f.Inherit = d.ID
+	}
 	switch {
 	case d.Source.Git != nil:
 		f.From, f.Git, f.Ref, f.Credential = fromGit, d.Source.Git.URL, d.Source.Git.Ref, d.Source.Git.Credential
+		f.Submodules, f.LFS = d.Source.Git.Submodules, d.Source.Git.LFS
 	case d.Source.Image != nil:
 		f.From, f.Image, f.Credential, f.Pull = fromImage, d.Source.Image.Reference, d.Source.Image.Credential, string(d.Source.Image.Pull)
 		if port := d.Spec.Container.Port; port != 0 {
@@ -175,6 +183,9 @@ func deploy(v *visit) (view, error) {
 	}
 	for _, one := range found {
 		p.Projects = append(p.Projects, one.Name)
+		if one.Name == p.Form.Project && !p.Form.Preview && fsm.ValidID(p.Form.Inherit) && p.Form.Inherit < one.Active { // IDs sort by time
+			p.Form.Inherit = api.InheritLive
+		}
 		if one.Name != p.Form.Project || q.Has("from") {
 			continue
 		}
@@ -185,6 +196,9 @@ func deploy(v *visit) (view, error) {
 		for _, d := range newest.Items {
 			p.Form = again(d)
 			p.Form.Preview = false
+			if one.Active != "" {
+				p.Form.Inherit = api.InheritLive
+			}
 		}
 	}
 	return view{name: "deploy", title: "Deploy " + cmp.Or(p.Form.Project, "a project"), data: p}, nil

@@ -91,11 +91,12 @@ var hidden = regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"
 // A repository and an image are deployed in two steps, without script: the form, and the plan with its button.
 func TestDeployingByTheFormAlone(t *testing.T) {
 	c := newCluster(t)
+	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	admin := c.may(t, fsm.Admin)
 	for _, tt := range []struct{ query, says, command string }{
 		{"from=git&project=shop&git=https%3A%2F%2Fgit.example.org%2Fshop.git&ref=main&label=it%27s+new", "clone https://git.example.org/shop.git at main",
 			`kontiki deploy --project shop --git https://git.example.org/shop.git --ref main --label &#39;it&#39;\&#39;&#39;s new&#39;`},
-		{"from=image&project=api&image=registry.example.org%2Fapi%3Av3&port=8080&replicas=2&preview=true", "run preview 1 on n1, n2", "kontiki deploy --project api --image registry.example.org/api:v3 --port 8080 --replicas 2 --preview"},
+		{"from=image&project=api&image=registry.example.org%2Fapi%3Av3&port=8080&replicas=2&preview=true", "run preview #1 on n1, n2", "kontiki deploy --project api --image registry.example.org/api:v3 --port 8080 --replicas 2 --preview"},
 	} {
 		res, body := c.get(t, "/deploy/plan?"+tt.query)
 		check(t, tt.query, http.StatusOK, res, body)
@@ -205,7 +206,7 @@ func TestThePlanOfAFolder(t *testing.T) {
 	}{
 		{`{"files":[{"path":".git/HEAD","size":9},{"path":"index.html","size":2000},{"path":"node_modules/x","size":9},{"path":"z.css","size":1}],
 			"texts":{".kontikiignore":"node_modules/","kontiki.yaml":"project: shop\nreplicas: 1\ndomains: www.example.org\nenv: {MODE: x}\n"}}`,
-			http.StatusOK, []string{"upload 2 files, 2.0 kB", `data-send="1-1,3-3"`, "replace release 1", "answer to www.example.org", "set MODE", "run release 2 on n1<", `value="shop"`}},
+			http.StatusOK, []string{"upload 2 files, 2.0 kB", `data-send="1-1,3-3"`, "replace #1", "add domain www.example.org", "add variable MODE", "run deployment #2 on n1<", `value="shop"`}},
 		{`{"size":12000000}`, http.StatusBadRequest, []string{"No project is named"}},
 		{`{"files":[{"path":"index.html","size":1}],"texts":{"kontiki.yaml":"project: shop\nenv_file: .env\n"}}`, http.StatusBadRequest, []string{"env_file is not read on a node"}},
 		{`{"files":[{"path":"a","size":1}],"texts":{"kontiki.yaml":"project: shop\nimage: nginx\n"}}`, http.StatusBadRequest, []string{"in place of the folder"}},

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 
 	"kontiki/api"
@@ -61,7 +60,8 @@ func (v *visit) listing() (url.Values, *listing, error) {
 type looked struct {
 	content plantext.Content
 	file    config.Project
-	read    bool             // file is all that the project file says
+	listed  bool             // the folder's files are known
+	hasFile bool             // one of them is a project file
 	kind    fsm.ArtifactKind // "" when only the builder can tell
 	send    string
 }
@@ -73,7 +73,7 @@ func planDeploy(v *visit) (view, error) {
 		return view{}, err
 	}
 	p := deployPage{Form: deployFormOf(values)}
-	l := looked{read: p.Form.From == fromImage}
+	var l looked
 	if p.Form.From == fromFolder {
 		if l, err = p.Form.look(list); err != nil {
 			return view{}, err
@@ -86,10 +86,14 @@ func planDeploy(v *visit) (view, error) {
 	}
 	l.content.Git, l.content.Image = in.Git, in.Image
 	var plan api.Plan
-	if err := v.ask.get("/api/projects/"+url.PathEscape(p.Form.Project)+"/plan", l.planQuery(in), &plan); err != nil {
+	request := api.PlanRequest{Deploy: in, Kind: l.kind}
+	if request.Complete = l.listed && !l.hasFile; l.hasFile {
+		request.File = &l.file.Spec
+	}
+	if err := v.ask.send(http.MethodPost, "/api/projects/"+url.PathEscape(p.Form.Project)+"/plan", nil, request, &plan); err != nil {
 		return view{}, err
 	}
-	p.Plan = &deployPlan{Lines: plantext.Deployment(plan, l.content, l.file.Spec), Number: plan.Number, Send: l.send}
+	p.Plan = &deployPlan{Lines: plantext.Deployment(plan, l.content), Number: plan.Number, Send: l.send}
 	return view{name: "deploy", title: "Deploy " + p.Form.Project, data: p}, nil
 }
 
@@ -135,7 +139,8 @@ func (f deployForm) look(list *listing) (l looked, err error) {
 		l.kind = fsm.ArtifactImage
 	}
 	l.content.Upload, l.content.Warnings = fmt.Sprintf("%s, %s", count(len(chosen.Files), "file", "files"), size(bytes)), chosen.Warnings
-	l.read, l.send = true, places(folder.Files, chosen.Files)
+	text, _ := folder.ProjectFile()
+	l.listed, l.hasFile, l.send = true, text != nil, places(folder.Files, chosen.Files)
 	return l, nil
 }
 
@@ -180,40 +185,4 @@ func places(all, chosen []source.File) string {
 		from = to
 	}
 	return strings.Join(ranges, ",")
-}
-
-// planQuery is what the plan depends on.
-func (l looked) planQuery(in api.Deploy) url.Values {
-	spec := in.Spec.Over(l.file.Spec.Over(fsm.DefaultSpec()))
-	h := spec.Health
-	q := url.Values{"create": {"true"}, "source": {string(fsm.SourceUpload)}, "health_interval": {h.Interval.Std().String()}, "health_timeout": {h.Timeout.Std().String()},
-		"health_start_period": {h.StartPeriod.Std().String()}, "health_retries": {strconv.Itoa(h.Retries)}}
-	switch {
-	case in.Git != nil:
-		q.Set("source", string(fsm.SourceGit))
-	case in.Image != nil:
-		q.Set("source", string(fsm.SourceImage))
-	}
-	for name, set := range map[string]bool{"preview": in.Preview, "exclusive": spec.Exclusive(), "unread": !l.read} {
-		if set {
-			q.Set(name, "true")
-		}
-	}
-	if spec.Container.Overlap && !spec.Exclusive() {
-		q.Set("exclusive", "false")
-	}
-	if l.kind != "" {
-		q.Set("kind", string(l.kind))
-	}
-	if volumes := spec.Container.ImageVolumes; volumes != "" {
-		q.Set("image_volumes", string(volumes))
-	}
-	switch spec.Replicas {
-	case fsm.ReplicasAuto:
-	case fsm.ReplicasAll:
-		q.Set("replicas", "all")
-	default:
-		q.Set("replicas", strconv.Itoa(int(spec.Replicas)))
-	}
-	return q
 }

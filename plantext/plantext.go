@@ -1,9 +1,8 @@
-// Package plantext says what a deployment or a rollback will do, in the words of the command line and of the dashboard.
+// Package plantext compares a deployment with the live one, and renders plans for the command line and the dashboard.
 package plantext
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -42,93 +41,79 @@ func (l *lines) add(mark, format string, args ...any) {
 	*l = append(*l, Line{mark, fmt.Sprintf(format, args...)})
 }
 
-// Deployment says what a deployment will do. spec is what is known of how the version is to be run.
-func Deployment(plan api.Plan, content Content, spec api.Spec) []Line {
+// Deployment renders the plan of a deployment.
+func Deployment(plan api.Plan, content Content) []Line {
 	var b lines
 	if plan.CreateProject {
 		b.add(New, "create project %s, served as %s", plan.Project, plan.Host)
 	}
 	planSource(&b, plan, content)
-	leaveCovered(&plan, spec)
-	if len(spec.Env) > 0 {
-		b.add(New, "set %s", strings.Join(slices.Sorted(maps.Keys(spec.Env)), ", "))
+	if plan.Unread {
+		b.add(Note, "kontiki.yaml is read during the build; what it removes is reported in the deployment's log")
 	}
-	planRun(&b, plan)
-	for _, d := range spec.Domains {
-		if !slices.Contains(plan.Domains, d) {
-			b.add(New, "answer to %s", d)
+	return append(b, Steps(plan)...)
+}
+
+// Rollback renders the plan of a rollback, a promotion or an update of variables. age says when its target was created.
+func Rollback(plan api.RollbackPlan, age string) []Line {
+	var b lines
+	target := fmt.Sprintf("#%d%s", plan.Target.Number, labelled(plan.Target.Source.Label))
+	switch {
+	case plan.Target.Status == fsm.StatusActive:
+		b.add(New, "redeploy %s with the current variables", target)
+	case plan.Target.Preview:
+		b.add(New, "promote preview %s, created %s", target, age)
+	default:
+		b.add(New, "roll back to %s, created %s", target, age)
+	}
+	return append(b, Steps(plan.Plan)...)
+}
+
+// Steps renders the part of a plan that does not depend on the source: what changes, what stops and where it will run.
+func Steps(plan api.Plan) []Line {
+	var b lines
+	for _, c := range plan.Changes {
+		mark := map[api.PlanAction]string{api.PlanAdd: New, api.PlanUpdate: Change, api.PlanRemove: End}[c.Action]
+		if c.Warning {
+			mark = Warning
 		}
+		b.add(mark, "%s", c.Message)
 	}
-	for _, d := range plan.Domains {
-		if len(spec.Domains) > 0 && !plan.Preview && !slices.Contains(spec.Domains, d) {
-			b.add(End, "answer to %s no longer", d)
-		}
+	for _, d := range plan.Cancels {
+		b.add(End, "cancel #%d, which is %s", d.Number, d.Status)
 	}
-	if plan.Restricted && !plan.Preview && (spec.Edge == nil || spec.Edge.Access == nil) {
-		planOpened(&b, content.Git != nil)
+	for _, d := range plan.Waits {
+		b.add(Note, "wait for #%d, which is %s; this plan does not include its changes", d.Number, d.Status)
 	}
+	planStopFirst(&b, plan)
+	planNodes(&b, plan)
+	planReplaced(&b, plan)
 	return b
 }
 
-// planOpened warns that a version without rules of access takes the place of one that has some.
-func planOpened(b *lines, unread bool) {
-	if unread {
-		b.add(Warning, "the active release has rules of access: everybody may use the new one unless its kontiki.yaml has some too")
-		return
-	}
-	b.add(Warning, "everybody may use the new release: the active one has rules of access, and this one has none")
-}
-
-// leaveCovered finds the data of the present image that the new version does not get, because it has something of its own at their path.
-func leaveCovered(plan *api.Plan, spec api.Spec) {
-	covers := func(path string) bool {
-		return slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Path == path }) ||
-			spec.Runtime != nil && slices.Contains(spec.Runtime.Tmpfs, path)
-	}
-	var kept []string
-	for _, path := range plan.ImageData {
-		if covers(path) {
-			plan.LeavesData = append(plan.LeavesData, path)
-		} else {
-			kept = append(kept, path)
-		}
-	}
-	plan.ImageData = kept
-}
-
-// planRun says what is done to the deployments that are there, and where the new one will run.
-func planRun(b *lines, plan api.Plan) {
-	for _, d := range plan.Cancels {
-		b.add(End, "cancel release %d, which is %s", d.Number, d.Status)
-	}
-	for _, d := range plan.Waits {
-		b.add(Note, "wait for release %d, which is %s", d.Number, d.Status)
-	}
-	planStopFirst(b, plan)
-	nodes := "no node, because none that can run it is ready"
-	if len(plan.Nodes) > 0 {
-		nodes = strings.Join(plan.Nodes, ", ")
-	}
-	what := "release"
+// planNodes says where the deployment will run.
+func planNodes(b *lines, plan api.Plan) {
+	what, nodes := "deployment", strings.Join(plan.Nodes, ", ")
 	if plan.Preview {
 		what = "preview"
 	}
-	b.add(New, "run %s %d on %s", what, plan.Number, nodes)
-	if short := int(plan.Replicas) - len(plan.Nodes); short > 0 && len(plan.Nodes) > 0 {
+	switch {
+	case plan.NodesPending && nodes == "":
+		nodes = "nodes that are chosen later"
+	case plan.NodesPending:
+		nodes += " and possibly other nodes"
+	case nodes == "":
+		nodes = "no node, because none that can run it is ready"
+	}
+	b.add(New, "run %s #%d on %s", what, plan.Number, nodes)
+	if short := int(plan.Replicas) - len(plan.Nodes); short > 0 && len(plan.Nodes) > 0 && !plan.NodesPending {
 		b.add(Warning, "nodes are missing for %d of its %d replicas: it is degraded until there are enough", short, plan.Replicas)
 	}
-	planReplaced(b, plan)
 }
 
-// Rollback says what a rollback will do; made is when the version that it goes back to was, for people.
-func Rollback(plan api.RollbackPlan, made string) []Line {
-	var b lines
-	b.add(New, "go back to release %d%s, made %s, with the settings it had then", plan.Target.Number, labelled(plan.Target.Source.Label), made)
-	planRun(&b, plan.Plan)
-	if plan.Restricted && !plan.Target.Spec.Edge.Access.Restricted() {
-		planOpened(&b, false)
-	}
-	return b
+// mayRunOn reports whether the deployment may run on the node of a container that it stops.
+func mayRunOn(plan api.Plan, c api.PlanContainer) bool {
+	return plan.NodesPending || slices.Contains(plan.Nodes, c.Node)
 }
 
 // planSource says where the version comes from.
@@ -160,10 +145,6 @@ func planSource(b *lines, plan api.Plan, content Content) {
 
 // planStopFirst says what stops before the new version runs, and what that means for users.
 func planStopFirst(b *lines, plan api.Plan) {
-	if len(plan.LeavesData) > 0 {
-		b.add(Warning, "new containers do not get the data of the active release in %s, but start with the files of their image; the data stay on their node until the project is deleted",
-			strings.Join(plan.LeavesData, ", "))
-	}
 	if !plan.StopFirst {
 		planUnread(b, plan)
 		planKept(b, plan)
@@ -171,30 +152,34 @@ func planStopFirst(b *lines, plan api.Plan) {
 	}
 	why := "first: they share volumes"
 	if len(plan.ImageData) > 0 {
-		why = fmt.Sprintf("first, within %s: old and new container share the data in %s", plan.StopGrace.Std(), strings.Join(plan.ImageData, ", "))
+		why = fmt.Sprintf("first, within %s: it keeps data in %s", plan.StopGrace.Std(), strings.Join(plan.ImageData, ", "))
 	}
 	for _, c := range plan.Stops {
-		if slices.Contains(plan.Nodes, c.Node) {
-			b.add(End, "stop the container of release %d on %s %s", c.Number, c.Node, why)
+		if mayRunOn(plan, c) {
+			b.add(End, "stop the container of #%d on %s %s", c.Number, c.Node, why)
 		}
 	}
 	if plan.DownAtMost > 0 {
 		b.add(Warning, "%s is down until the new container is healthy, for at most %s", plan.Project, plan.DownAtMost.Std())
 	}
-	if len(plan.ImageData) > 0 && !plan.Supposed {
-		b.add(Note, "this holds only if the new image has a volume there too")
-	}
 	if plan.Supposed {
-		b.add(Note, "this holds only if the new version has the same volumes: its kontiki.yaml is read later, on the node that builds")
+		b.add(Note, "this assumes that kontiki.yaml declares the same volumes")
 	}
 	planKept(b, plan)
 }
 
-// planKept says what users do not see who expect new files of the image.
+// planKept says what happens to the data in the live image's VOLUME paths.
 func planKept(b *lines, plan api.Plan) {
-	if len(plan.ImageData) > 0 {
-		b.add(Note, "the data in %s hide the new image's files there; to use the files of the image, set image_volumes: fresh", strings.Join(plan.ImageData, ", "))
+	if len(plan.ImageData) == 0 {
+		return
 	}
+	paths := strings.Join(plan.ImageData, ", ")
+	if plan.SharesImageData {
+		b.add(Note, "the data in %s is kept", paths)
+	} else {
+		b.add(Note, "the data in %s is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails", paths)
+	}
+	b.add(Note, "kept data hides the image's own files there; to use those, set image_volumes: fresh")
 }
 
 // planUnread says what nobody knows yet of a version whose project file is read elsewhere.
@@ -203,8 +188,8 @@ func planUnread(b *lines, plan api.Plan) {
 		return
 	}
 	for _, c := range plan.Stops {
-		if slices.Contains(plan.Nodes, c.Node) {
-			b.add(Warning, "if its kontiki.yaml has volumes, the container of release %d on %s stops first; the file is read later, on the node that builds",
+		if mayRunOn(plan, c) {
+			b.add(Warning, "if its kontiki.yaml has volumes, the container of #%d on %s stops first",
 				c.Number, c.Node)
 		}
 	}
@@ -221,11 +206,11 @@ func planReplaced(b *lines, plan api.Plan) {
 		if plan.StopFirst && plan.DownAtMost > 0 {
 			until = ""
 		}
-		b.add(Change, "replace release %d%s%s", r.Number, labelled(r.Label), until)
+		b.add(Change, "replace #%d%s%s", r.Number, labelled(r.Label), until)
 	}
 	for _, c := range plan.Stops {
-		if !plan.StopFirst || !slices.Contains(plan.Nodes, c.Node) {
-			b.add(End, "remove the container of release %d on %s, after it has answered its requests", c.Number, c.Node)
+		if !plan.StopFirst || !mayRunOn(plan, c) {
+			b.add(End, "remove the container of #%d on %s, after it has answered its requests", c.Number, c.Node)
 		}
 	}
 }

@@ -1,0 +1,70 @@
+package api
+
+import "kontiki/fsm"
+
+// InheritLive is the value of Deploy.Inherit that keeps the project's current settings.
+const InheritLive = "live"
+
+// PlanRequest is the body of POST /api/projects/{project}/plan: a deployment request and what the caller knows about its files.
+// Only the names of variables matter; their values may be left empty.
+type PlanRequest struct {
+	Deploy
+	Kind fsm.ArtifactKind `json:"kind,omitempty"` // "" if unknown
+	// File is the project file of an upload that is not Complete, if the caller has read it.
+	File *Spec `json:"file,omitempty"`
+}
+
+// PlanChange is one difference between the live deployment and the planned one. It never contains a secret.
+type PlanChange struct {
+	Action  PlanAction `json:"action"`
+	Kind    ChangeKind `json:"kind"`
+	Name    string     `json:"name,omitempty"` // empty for the removal of all access rules
+	Message string     `json:"message"`
+	Warning bool       `json:"warning,omitempty"`
+}
+
+// PlanAction is what a PlanChange does.
+type PlanAction string
+
+// The actions.
+const (
+	PlanAdd    PlanAction = "add"
+	PlanUpdate PlanAction = "update"
+	PlanRemove PlanAction = "remove"
+)
+
+// ChangeKind is what a PlanChange applies to.
+type ChangeKind string
+
+// The kinds of change.
+const (
+	ChangeVolume   ChangeKind = "volume"
+	ChangeDomain   ChangeKind = "domain"
+	ChangeVariable ChangeKind = "variable"
+	ChangeAccess   ChangeKind = "access"
+	ChangeSetting  ChangeKind = "setting"
+)
+
+// QueuedDeployment is the response to a request that queues a deployment.
+type QueuedDeployment struct {
+	fsm.Deployment
+	Warnings []string `json:"warnings,omitempty"` // the messages of the plan's changes that are warnings
+}
+
+// OverFile returns the spec of d once its project file is read, without variables, and where its settings came from. s is
+// the request that created d. From lowest to highest precedence the layers are: the spec of d without what an earlier project
+// file set, the new file, inherited overrides of the earlier file, and s.
+func (s Spec) OverFile(file Spec, d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
+	defaults := fsm.DefaultSpec()
+	withFile := file.Over(d.Spec.WithKeys(defaults, d.SetBy.Keys(fsm.SetByFile)...))
+	spec := s.Over(withFile.WithKeys(d.Spec, d.SetBy.Keys(fsm.SetByRequest)...))
+	spec.Env = nil
+	setBy := fsm.SetBy{}
+	for _, key := range file.Over(defaults).ChangedKeys(defaults) {
+		setBy[key] = fsm.SetByFile
+	}
+	for _, key := range spec.ChangedKeys(withFile) {
+		setBy[key] = fsm.SetByRequest
+	}
+	return spec, setBy
+}

@@ -1,0 +1,53 @@
+package fsmtest
+
+import (
+	"reflect"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+// FullSpecs returns valid specs that together set every field to something other than its default. It fails the test if one
+// is missing, so a new field has to be added here and is then covered by every test that redeploys them.
+func FullSpecs(t testing.TB) []fsm.Spec {
+	t.Helper()
+	spec := fsm.Spec{Replicas: 2, RollbackWindow: 60_000, Domains: []string{"shop.example.org"},
+		Env: map[string]fsm.Sealed{"DATABASE_URL": {Key: "k1", Box: []byte("sealed")}},
+		Health: fsm.Health{Type: fsm.HealthHTTP, Path: "/up", Interval: 5000, Timeout: 2000, Retries: 5, StartPeriod: 9000, Host: "health.example.org",
+			Command: []string{"check"}},
+		Container: fsm.Container{Port: 8080, Command: []string{"serve"}, Resources: fsm.Resources{Memory: 256 << 20, MilliCPU: 500, Pids: 100},
+			Volumes: []fsm.Volume{{Name: "data", Path: "/data", ReadOnly: true}}, StopGrace: 3000, Overlap: true, Drain: 4000, ResponseTimeout: 7000,
+			ImageVolumes: fsm.ImageVolumesFresh,
+			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20,
+				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1024, Hard: 2048}}}},
+		Build: fsm.Build{Dockerfile: "app/Dockerfile", Target: "final", Args: map[string]string{"A": "b"}, NoCache: true, Credential: "registry", SSH: "key", Output: "dist"},
+		Edge: fsm.Edge{HTTPS: fsm.HTTPSOnly, HSTS: 3_600_000, Redirects: []fsm.Redirect{{From: "/old", To: "/new", Status: 301}},
+			Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{"X-Team": "shop"}}}, SPA: true, NotFound: "/missing.html",
+			Access: fsm.Access{Users: map[string]string{"team": "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"}, Networks: []string{"10.0.0.0/8"}},
+			Limits: fsm.EdgeLimits{Body: 1 << 20, Time: 30_000}, Protocol: fsm.ProtocolH2C, DomainCheck: "/domains"}}
+	var walk func(path string, got, def reflect.Value)
+	walk = func(path string, got, def reflect.Value) {
+		if got.Kind() != reflect.Struct {
+			if reflect.DeepEqual(got.Interface(), def.Interface()) {
+				t.Fatalf("FullSpecs does not set %s", path)
+			}
+			return
+		}
+		for i := range got.NumField() {
+			walk(path+"."+got.Type().Field(i).Name, got.Field(i), def.Field(i))
+		}
+	}
+	walk("Spec", reflect.ValueOf(spec), reflect.ValueOf(fsm.DefaultSpec()))
+	other := spec // a health check has either a path or a command
+	spec.Health.Command, other.Health.Path, other.Health.Type = nil, "", fsm.HealthCommand
+	return []fsm.Spec{spec, other}
+}
+
+// FullSpecCredentials returns the commands that store the credentials which FullSpecs refers to.
+func FullSpecCredentials() []fsm.Body {
+	secret := fsm.Sealed{Key: "k1", Box: []byte("sealed")}
+	return []fsm.Body{
+		fsm.CredentialSet{Name: "registry", Type: fsm.CredentialRegistry, Server: "registry.example.org", Username: "robot", Secret: secret},
+		fsm.CredentialSet{Name: "key", Type: fsm.CredentialSSH, Server: "git.example.org", KnownHosts: "git.example.org ssh-ed25519 AAAA", Secret: secret},
+	}
+}

@@ -1,0 +1,146 @@
+package httpapi_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+// readFile takes a queued deployment of a repository live as a node would. file is the project file in its tree.
+func (g *group) readFile(t *testing.T, id string, file api.Spec) *fsm.Deployment {
+	t.Helper()
+	g.must(t, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	for {
+		d := g.State().Deployment(id)
+		if d.Status != fsm.StatusRunning {
+			if d.Status != fsm.StatusActive {
+				t.Fatalf("#%d is %s: %+v", d.Number, d.Status, d.Failure)
+			}
+			return d
+		}
+		pending := d.Steps[slices.IndexFunc(d.Steps, func(s fsm.Step) bool { return s.State == fsm.StepPending })]
+		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: pending.Node}}
+		switch d.Phase {
+		case fsm.PhasePullingSource:
+			r.Resolved = &fsm.Resolved{Commit: strings.Repeat("c", 40), Digest: digestOf(id), Format: "tar"}
+		case fsm.PhaseBuilding:
+			var asked api.Spec
+			if err := json.Unmarshal(d.Requested, &asked); err != nil {
+				t.Fatal(err)
+			}
+			spec, setBy := asked.OverFile(file, d)
+			spec.Env, _ = g.replicas[0].SealEnv(t.Context(), file.Env) // never fails
+			r.Spec, r.SetBy = &spec, setBy
+			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: digestOf("image")}}
+		case fsm.PhaseHealthCheck:
+			r.Instance = &fsm.Instance{Node: pending.Node, Container: "c"}
+		}
+		g.must(t, r)
+	}
+}
+
+func (g *group) push(t *testing.T, commit string) string {
+	t.Helper()
+	body := pushBody("refs/heads/main", commit)
+	status, answer, e := g.deliver(t, 0, "app", body, github(body, commit)...)
+	if status != http.StatusAccepted {
+		t.Fatalf("status %d: %+v", status, e)
+	}
+	return answer.Deployment
+}
+
+func TestEveryRedeployKeepsEverySetting(t *testing.T) {
+	for _, spec := range fsmtest.FullSpecs(t) {
+		g := hooked(t, 1)
+		c, ctx := g.client(t, adminSecret, 0), t.Context()
+		g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+		g.must(t, fsmtest.FullSpecCredentials()...)
+		first := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "app", Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "nginx"}}, Spec: spec}
+		g.must(t, first)
+		g.run(t, first.ID, "n1")
+		domains := []string{"added.example.org", spec.Domains[0]}
+		g.must(t, fsm.ProjectUpdate{Name: "app", Domains: &domains})
+		check := func(what string) {
+			t.Helper()
+			p := g.State().Project("app")
+			live := g.State().ActiveOf(p)
+			if diff := cmp.Diff(spec, live.Spec); diff != "" || live.Number != p.NextNumber-1 || !slices.Equal(p.Domains, domains) {
+				t.Errorf("after %s #%d is live with the domains %v and the spec (-want +got):\n%s", what, live.Number, p.Domains, diff)
+			}
+		}
+		queued := func(d fsm.Deployment, err error) string {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return d.ID
+		}
+		g.image(t, c, api.Deploy{Inherit: api.InheritLive}, "n1")
+		check("an image")
+		g.readFile(t, queued(c.DeploySource(ctx, "app", api.Deploy{Inherit: api.InheritLive, Git: &fsm.Git{URL: "https://git.example.org/app.git"}})), api.Spec{})
+		check("a repository")
+		g.readFile(t, g.push(t, commitA), api.Spec{})
+		check("a push")
+		g.readFile(t, queued(c.ApplyEnv(ctx, "app")), api.Spec{})
+		check("env apply")
+		g.readFile(t, g.push(t, commitB), api.Spec{})
+		check("a push after env apply")
+		g.readFile(t, queued(c.Rollback(ctx, "app", first.ID)), api.Spec{})
+		check("a rollback")
+		automatic := fsm.DeploymentRollback{ID: fsm.NewID(), Project: "app", Automatic: true}
+		g.must(t, automatic)
+		g.readFile(t, automatic.ID, api.Spec{})
+		check("an automatic rollback")
+		preview := g.image(t, c, api.Deploy{Inherit: api.InheritLive, Preview: true}, "n1")
+		if len(preview.Spec.Container.Volumes) > 0 {
+			t.Error("a preview inherits the live volumes")
+		}
+		g.readFile(t, queued(c.Rollback(ctx, "app", preview.ID)), api.Spec{})
+		check("a promotion")
+	}
+}
+
+// Inherited settings must not hide changes to the project file, and overrides of the file must survive a redeploy.
+func TestProjectFileOverInheritedSettings(t *testing.T) {
+	g := hooked(t, 1)
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	deploy := func(in api.Deploy, file api.Spec) *fsm.Deployment {
+		t.Helper()
+		in.Git = &fsm.Git{URL: "https://git.example.org/app.git"}
+		d, err := c.DeploySource(t.Context(), "app", in)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return g.readFile(t, d.ID, file)
+	}
+	expect := func(d *fsm.Deployment, port int, command []string, env map[string]string) {
+		t.Helper()
+		sealed, _ := g.replicas[0].SealEnv(t.Context(), env) // never fails
+		got := d.Spec.Container
+		if got.Port != port || !slices.Equal(got.Command, command) || got.StopGrace != 3000 || !cmp.Equal(d.Spec.Env, sealed) {
+			t.Errorf("#%d has %+v and %s", d.Number, got, cmp.Diff(sealed, d.Spec.Env))
+		}
+	}
+	file := api.Spec{Port: new(80), Command: []string{"old"}, Domains: []string{"a.example.org"}, Env: map[string]string{"DB": "file", "LEVEL": "info", "GONE": "x"}}
+	deploy(api.Deploy{Spec: api.Spec{Port: new(8080), StopGrace: new(fsm.Millis(3000)), Env: map[string]string{"DB": "flag", "OWN": "flag"}}}, file)
+	g.must(t, fsm.ProjectUpdate{Name: "app", Domains: &[]string{}})
+
+	file = api.Spec{Port: new(80), Env: map[string]string{"DB": "file", "LEVEL": "debug"}}
+	for range 2 {
+		expect(deploy(api.Deploy{Inherit: api.InheritLive}, file), 8080, nil, map[string]string{"DB": "flag", "OWN": "flag", "LEVEL": "debug"})
+	}
+	expect(g.readFile(t, g.push(t, commitA), file), 80, nil, map[string]string{"DB": "file", "OWN": "flag", "LEVEL": "debug"})
+	expect(g.readFile(t, g.push(t, commitB), api.Spec{}), 0, nil, map[string]string{"OWN": "flag"})
+	if domains := g.State().Project("app").Domains; len(domains) > 0 {
+		t.Errorf("removed domains came back: %v", domains)
+	}
+}

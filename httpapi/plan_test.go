@@ -1,0 +1,141 @@
+package httpapi_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/plantext"
+	"kontiki/reconcile"
+)
+
+const teamHash = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
+
+func protectedSpec() api.Spec {
+	return api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, Domains: []string{"a.example.org", "b.example.org"}, Port: new(8080),
+		Env:  map[string]string{"DATABASE_URL": canary},
+		Edge: &api.EdgeSpec{Access: &fsm.Access{Users: map[string]string{"team": teamHash}, Networks: []string{"10.0.0.0/8"}}}}
+}
+
+func TestPlanAndResponseWarnOfRemovals(t *testing.T) {
+	const (
+		volume   = "remove volume data from /data: its data stays on the node, unmounted"
+		variable = "remove variable DATABASE_URL"
+		public   = "remove all access restrictions: the project will be public"
+		unless   = " (unless kontiki.yaml sets it)"
+	)
+	image, git := &fsm.Image{Reference: "nginx"}, &fsm.Git{URL: "https://git.example.org/app.git"}
+	access := func(a fsm.Access) api.Spec { return api.Spec{Edge: &api.EdgeSpec{Access: &a}} }
+	for name, tt := range map[string]struct {
+		in   api.Deploy
+		want []string
+	}{
+		"the same spec":  {api.Deploy{Image: image, Spec: protectedSpec()}, nil},
+		"inherited":      {api.Deploy{Image: image, Inherit: api.InheritLive}, nil},
+		"a preview":      {api.Deploy{Image: image, Preview: true}, nil},
+		"defaults":       {api.Deploy{Image: image}, []string{volume, variable, public}},
+		"an unread file": {api.Deploy{Git: git}, []string{volume + unless, variable + unless, public + unless}},
+		"empty access":   {api.Deploy{Git: git, Inherit: "1", Spec: access(fsm.Access{})}, []string{public}},
+		"another network": {api.Deploy{Image: image, Inherit: api.InheritLive, Spec: access(fsm.Access{Networks: []string{"192.0.2.0/24"}})},
+			[]string{"remove access for user team", "remove access from 10.0.0.0/8"}},
+		"fewer domains": {api.Deploy{Image: image, Inherit: api.InheritLive, Spec: api.Spec{Domains: []string{"b.example.org"}}}, []string{"remove domain a.example.org"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newGroup(t, 1, nil)
+			c := g.client(t, adminSecret, 0)
+			g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+			g.image(t, c, api.Deploy{Spec: protectedSpec()}, "n1")
+			entries := g.length()
+			plan, err := c.PlanDeploy(t.Context(), "app", api.PlanRequest{Deploy: tt.in})
+			if diff := cmp.Diff(tt.want, plantext.Warnings(plan.Changes)); err != nil || diff != "" || g.length() != entries {
+				t.Errorf("plan: %v, %d new log entries\n%s", err, g.length()-entries, diff)
+			}
+			if text := fmt.Sprint(plan); strings.Contains(text, canary) || strings.Contains(text, teamHash) {
+				t.Errorf("the plan has a secret: %s", text)
+			}
+			if diff := cmp.Diff(tt.want, g.warnings(t, "deployments", tt.in)); diff != "" {
+				t.Errorf("response:\n%s", diff)
+			}
+		})
+	}
+}
+
+// warnings queues a deployment of project app without asking for a plan, and returns the warnings in the response.
+func (g *group) warnings(t *testing.T, route string, in any) []string {
+	t.Helper()
+	body, err := json.Marshal(in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res := g.ask(t, "POST", "/api/projects/app/"+route, string(body))
+	var out api.QueuedDeployment
+	if text := read(t, res); json.Unmarshal([]byte(text), &out) != nil || res.StatusCode != http.StatusCreated || out.ID == "" {
+		t.Fatalf("status %d: %s", res.StatusCode, text)
+	}
+	return out.Warnings
+}
+
+func TestPlansOfRollbackAndEnvApply(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	g.image(t, c, api.Deploy{Spec: api.Spec{Domains: []string{"old.example.org"}}}, "n1")
+	g.must(t, fsm.ProjectEnv{Project: "app", Set: map[string]fsm.Sealed{"OLD": {Key: "k1", Box: []byte("x")}}})
+	g.image(t, c, api.Deploy{Spec: protectedSpec()}, "n1")
+	g.must(t, fsm.ProjectEnv{Project: "app", Set: map[string]fsm.Sealed{"NEW": {Key: "k1", Box: []byte("x")}}, Unset: []string{"OLD"}})
+
+	plan, err := c.ApplyEnvPlan(t.Context(), "app")
+	want := []api.PlanChange{{Action: api.PlanAdd, Kind: api.ChangeVariable, Name: "NEW", Message: "add variable NEW"},
+		{Action: api.PlanRemove, Kind: api.ChangeVariable, Name: "OLD", Message: "remove variable OLD", Warning: true}}
+	if diff := cmp.Diff(want, plan.Changes); err != nil || diff != "" {
+		t.Errorf("env apply: %v\n%s", err, diff)
+	}
+	if got := g.warnings(t, "rollback", api.Rollback{Variables: true}); !slices.Equal(got, []string{"remove variable OLD"}) {
+		t.Errorf("env apply warns %q", got)
+	}
+	plan, err = c.RollbackPlan(t.Context(), "app", "1")
+	warnings := []string{"remove volume data from /data: its data stays on the node, unmounted", "remove variable DATABASE_URL", "remove variable OLD", plantext.Public.Message}
+	if diff := cmp.Diff(warnings, plantext.Warnings(plan.Changes)); err != nil || diff != "" {
+		t.Errorf("rollback: %v\n%s", err, diff)
+	}
+	if diff := cmp.Diff(warnings, g.warnings(t, "rollback", api.Rollback{Deployment: "1"})); diff != "" {
+		t.Errorf("response to the rollback:\n%s", diff)
+	}
+}
+
+func TestPlanNamesOnlyNodesThatAreUsed(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	used := map[string]bool{}
+	for i := range 8 {
+		project, in := fmt.Sprintf("db%d", i), api.Deploy{Create: true, Image: &fsm.Image{Reference: "postgres"}}
+		plan, err := c.PlanDeploy(t.Context(), project, api.PlanRequest{Deploy: in})
+		want := reconcile.Targets(g.State(), project, fsm.DefaultSpec(), true)
+		if err != nil || plan.NodesPending || !slices.Equal(plan.Nodes, want) {
+			t.Fatalf("%s is planned on %v and the leader picks %v: %v", project, plan.Nodes, want, err)
+		}
+		used[want[0]] = true
+	}
+	if len(used) != 2 {
+		t.Errorf("only %v is ever used", used)
+	}
+	// A built image runs on its builder, which is chosen when the build starts.
+	for _, in := range []api.PlanRequest{{Deploy: api.Deploy{Create: true, Complete: true}, Kind: fsm.ArtifactImage}, {Deploy: api.Deploy{Create: true}}} {
+		if plan, err := c.PlanDeploy(t.Context(), "app", in); err != nil || !plan.NodesPending || len(plan.Nodes) > 0 {
+			t.Errorf("%+v is planned on %v: %v", in, plan.Nodes, err)
+		}
+	}
+	g.image(t, c, api.Deploy{}, "n2")
+	in := api.PlanRequest{Deploy: api.Deploy{Complete: true}, Kind: fsm.ArtifactImage}
+	if plan, err := c.PlanDeploy(t.Context(), "app", in); err != nil || plan.NodesPending || !slices.Equal(plan.Nodes, []string{"n2"}) {
+		t.Errorf("a redeploy is planned on %v: %v", plan.Nodes, err)
+	}
+}

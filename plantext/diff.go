@@ -1,0 +1,161 @@
+package plantext
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// Changes compares a deployment that is not live yet with its project as it is now. unread lists the kinds of setting that a
+// project file, which no one has read yet, may still provide.
+func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api.PlanChange {
+	project := s.Project(next.Project)
+	if project == nil {
+		project = &fsm.Project{}
+	}
+	live := s.ActiveOf(project)
+	before, after := next.Spec, next.Spec
+	switch {
+	case next.Preview: // replaces nothing
+		before.Env = nil
+		return Diff(before, after)
+	case live == nil:
+		before.Env, before.Container.Volumes, before.Edge.Access = nil, nil, fsm.Access{}
+	default:
+		before = live.Spec
+		before.Env = maps.Clone(live.Spec.Env)
+		pending := s.PendingEnv(project, live)
+		for name, value := range project.Env { // after a key rotation equal values are encrypted differently
+			if !slices.Contains(pending, name) && reflect.DeepEqual(value, after.Env[name]) {
+				before.Env[name] = value
+			}
+		}
+		if after.Replicas == fsm.ReplicasAuto && before.Replicas == live.DefaultReplicas() {
+			after.Replicas = before.Replicas
+		}
+	}
+	before.Domains, after.Domains = project.Domains, s.DomainsAfter(project, next)
+	changes := Diff(before, after, unread...)
+	if live == nil {
+		return changes
+	}
+	for i, c := range changes { // a rollback can restore a revoked password or network
+		if c.Kind == api.ChangeAccess && next.RollbackOf != "" && !s.Promotes(next) && before.Edge.Access.Restricted() {
+			changes[i].Warning = true
+		}
+	}
+	return changes
+}
+
+// Warnings returns the messages of the changes that are warnings.
+func Warnings(changes []api.PlanChange) (messages []string) {
+	for _, c := range changes {
+		if c.Warning {
+			messages = append(messages, c.Message)
+		}
+	}
+	return messages
+}
+
+// Diff lists the differences between two specs whose Domains are the project's before and after. Removing a volume, a domain,
+// a variable or an access rule is a warning. Messages name variables, users and settings but never show their values.
+func Diff(before, after fsm.Spec, unread ...api.ChangeKind) []api.PlanChange {
+	d := diff{unread: unread}
+	d.volumes(before.Container.NamedVolumes(), after.Container.NamedVolumes())
+	d.names(api.ChangeDomain, "domain", before.Domains, after.Domains)
+	compare(&d, api.ChangeVariable, "variable", "update variable", before.Env, after.Env)
+	d.access(before.Edge.Access, after.Edge.Access)
+	custom := after.ChangedKeys(fsm.DefaultSpec())
+	for _, key := range before.ChangedKeys(after) {
+		switch {
+		case key == "volumes" || key == "domains" || strings.HasPrefix(key, "access."):
+		case slices.Contains(custom, key):
+			d.add(api.PlanUpdate, api.ChangeSetting, key, "change %s", key)
+		default:
+			d.add(api.PlanRemove, api.ChangeSetting, key, "reset %s to its default", key)
+		}
+	}
+	return d.changes
+}
+
+// Public is the change that removes all access rules.
+var Public = api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeAccess, Warning: true, Message: "remove all access restrictions: the project will be public"}
+
+type diff struct {
+	unread  []api.ChangeKind
+	changes []api.PlanChange
+}
+
+func (d *diff) add(action api.PlanAction, kind api.ChangeKind, name, format string, args ...any) {
+	c := api.PlanChange{Action: action, Kind: kind, Name: name, Message: fmt.Sprintf(format, args...),
+		Warning: action == api.PlanRemove && kind != api.ChangeSetting}
+	if action == api.PlanRemove && slices.Contains(d.unread, kind) {
+		c.Message += " (unless kontiki.yaml sets it)"
+	}
+	d.changes = append(d.changes, c)
+}
+
+func (d *diff) names(kind api.ChangeKind, noun string, before, after []string) {
+	for _, name := range after {
+		if !slices.Contains(before, name) {
+			d.add(api.PlanAdd, kind, name, "add %s %s", noun, name)
+		}
+	}
+	for _, name := range before {
+		if !slices.Contains(after, name) {
+			d.add(api.PlanRemove, kind, name, "remove %s %s", noun, name)
+		}
+	}
+}
+
+func compare[T any](d *diff, kind api.ChangeKind, noun, update string, before, after map[string]T) {
+	names := slices.Sorted(maps.Keys(after))
+	d.names(kind, noun, slices.Sorted(maps.Keys(before)), names)
+	for _, name := range names {
+		if old, ok := before[name]; ok && !reflect.DeepEqual(old, after[name]) {
+			d.add(api.PlanUpdate, kind, name, "%s %s", update, name)
+		}
+	}
+}
+
+func (d *diff) volumes(before, after []fsm.Volume) {
+	find := func(all []fsm.Volume, name string) int {
+		return slices.IndexFunc(all, func(v fsm.Volume) bool { return v.Name == name })
+	}
+	for _, v := range after {
+		switch mode := map[bool]string{true: ", read-only"}[v.ReadOnly]; {
+		case find(before, v.Name) < 0:
+			d.add(api.PlanAdd, api.ChangeVolume, v.Name, "mount volume %s at %s%s", v.Name, v.Path, mode)
+		case !slices.Contains(before, v):
+			d.add(api.PlanUpdate, api.ChangeVolume, v.Name, "remount volume %s at %s%s", v.Name, v.Path, mode)
+		}
+	}
+	for _, v := range before {
+		if find(after, v.Name) < 0 {
+			d.add(api.PlanRemove, api.ChangeVolume, v.Name, "remove volume %s from %s: its data stays on the node, unmounted", v.Name, v.Path)
+		}
+	}
+}
+
+func (d *diff) access(before, after fsm.Access) {
+	if before.Restricted() && !after.Restricted() {
+		d.add(Public.Action, Public.Kind, "", "%s", Public.Message)
+		return
+	}
+	compare(d, api.ChangeAccess, "access for user", "change the password of user", before.Users, after.Users)
+	d.names(api.ChangeAccess, "access from", before.Networks, after.Networks)
+}
+
+// LeftData is the warning about VOLUME paths of the live image whose data the new deployment does not get.
+func LeftData(paths []string) (changes []api.PlanChange) {
+	for _, path := range paths {
+		changes = append(changes, api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeVolume, Name: path, Warning: true,
+			Message: "remove the image volume at " + path + ": its data stays on the node, unmounted"})
+	}
+	return changes
+}

@@ -1,0 +1,52 @@
+package reconcile
+
+import (
+	"slices"
+
+	"kontiki/fsm"
+)
+
+// Placement predicts where a deployment would run if it started now, with the code that the leader and Apply use. outcomes
+// are the forms that it may have once its artifact is known; each has an Artifact, and an unknown image may be for the
+// platform of any builder. certain are the nodes used in every case and with any builder, possible those used in some; both are sorted.
+// Nodes that are not in hosts count as having disk space and a working engine.
+func Placement(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcomes ...*fsm.Deployment) (certain, possible []string) {
+	p := &planner{s: s, settings: s.Settings(), o: Observation{Known: Known{Hosts: hosts}}}
+	for n := range s.Nodes() {
+		p.nodes = append(p.nodes, n)
+	}
+	targets := p.pickTargets(queued)
+	if len(targets) == 0 { // it waits for the nodes that have its volumes, if any
+		nodes := s.VolumeNodes(queued)
+		return nodes, nodes
+	}
+	builders := p.builders(queued)
+	if queued.RollbackOf != "" {
+		builders = []*fsm.Node{s.Node(targets[0])}
+	}
+	for _, outcome := range outcomes {
+		for _, builder := range builders {
+			d := *outcome
+			d.Builder, d.Targets = builder.ID, targets
+			if d.IsImage() && d.Artifact.Image == nil {
+				d.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{}}
+				if builder.Platform != "" {
+					d.Artifact.Image.Platforms = []string{builder.Platform}
+				}
+			}
+			if s.FixTargets(&d) != nil {
+				continue // it would fail and run nowhere
+			}
+			if possible == nil {
+				certain = slices.Clone(d.Targets)
+			}
+			certain = slices.DeleteFunc(certain, func(id string) bool { return !slices.Contains(d.Targets, id) })
+			possible = append(possible, d.Targets...)
+			if d.Spec.Replicas > 0 && len(d.Targets) > int(d.Spec.Replicas) { // a site: the leader removes the surplus later
+				certain = nil
+			}
+		}
+	}
+	slices.Sort(possible)
+	return certain, slices.Compact(possible)
+}
