@@ -52,9 +52,10 @@ sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEED
 cover: ## check that the core packages have at least 85 % of their statements tested
 	$(ENGINE) scripts/cover 85 fsm cluster reconcile agent
 
-lint: ## gofmt, go vet and staticcheck
+lint: ## gofmt, go vet, staticcheck, and apidiff against the released versions
 	@files=$$(gofmt -l .); [[ -z $$files ]] || { echo "not formatted, run make fmt:"; echo "$$files"; exit 1; }
 	go vet -tags 'bench faults' ./... && go tool staticcheck ./...
+	go test -count=1 ./systemtest/apidiff
 
 fmt: ## format the Go files
 	gofmt -w .
