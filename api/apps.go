@@ -82,6 +82,11 @@ type Garbage struct {
 	Zombies map[string]map[inventory.ZombieKind]int `json:"strays,omitempty"`
 	// Unknown says why nothing is known of zombies; "" when it is.
 	Unknown string `json:"unknown,omitempty"`
+
+	// Strays is the same map as Zombies in decoded values. It is never encoded.
+	//
+	// Deprecated: Use Zombies.
+	Strays map[string]map[inventory.ZombieKind]int `json:"-"`
 }
 
 // UnusedBlob is content that no deployment refers to which may still come to serve.

@@ -101,10 +101,16 @@ type NodeSummary struct {
 	Damaged    int                          `json:"damaged,omitempty"`     // blobs that are not what their digests say
 	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // addresses for users that another process has
 	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when it last verified all its blobs for this leader
+
+	// Strays is the same map as Zombies in decoded values. It is never encoded.
+	//
+	// Deprecated: Use Zombies.
+	Strays map[inventory.ZombieKind]int `json:"-"`
 }
 
 // Summarise counts what a report has.
 func Summarise(r inventory.Report) NodeSummary {
+	r = withoutDeprecated(r)
 	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved}
 	for _, h := range r.Holdings {
 		if h.Container != nil {
@@ -114,6 +120,7 @@ func Summarise(r inventory.Report) NodeSummary {
 	for _, s := range r.Zombies {
 		out.Zombies[s.Kind]++
 	}
+	out.Strays = out.Zombies
 	return out
 }
 

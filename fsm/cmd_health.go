@@ -23,6 +23,11 @@ type Condition struct {
 	Status HealthStatus `json:"well,omitempty"`
 	Reason string       `json:"reason,omitempty"`
 	Since  Time         `json:"since,omitzero"`
+
+	// Well is a copy of Status in decoded values and in the state. It is never encoded.
+	//
+	// Deprecated: Use Status.
+	Well HealthStatus `json:"-" cbor:"-"`
 }
 
 // HealthNote is the health status of a live deployment and its instances. The leader commits it when it changes. The status of
@@ -32,6 +37,11 @@ type HealthNote struct {
 	Status     HealthStatus   `cbor:"well"`
 	Reason     string         `cbor:"reason,omitempty"`
 	Instances  []InstanceNote `cbor:"instances,omitempty"` // by node
+
+	// Well is used by NewCommand if Status is empty.
+	//
+	// Deprecated: Use Status.
+	Well HealthStatus `cbor:"-"`
 }
 
 // InstanceNote is the part of a HealthNote about one instance.
@@ -41,6 +51,11 @@ type InstanceNote struct {
 	Reason   string       `cbor:"reason,omitempty"`
 	Restarts int          `cbor:"restarts,omitempty"`
 	Run      ContainerRun `cbor:"run,omitzero" level:"8"`
+
+	// Well is used by NewCommand if Status is empty.
+	//
+	// Deprecated: Use Status.
+	Well HealthStatus `cbor:"-"`
 }
 
 // Kind implements Body.
@@ -104,7 +119,7 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 		return nil, nil
 	}
 	p := *t.state().Project(d.Project)
-	if health := p.Health.become(b.Status, b.Reason, t.now); health != p.Health {
+	if health := p.Health.become(b.Status, b.Reason, t.now); health.Status != p.Health.Status || health.Reason != p.Health.Reason {
 		p.Health = health
 		put(t, tableProjects, &p, &p.Indexes)
 	}
@@ -117,5 +132,6 @@ func (c Condition) become(w HealthStatus, reason string, now Time) Condition {
 		c.Since = now
 	}
 	c.Status, c.Reason = w, reason
+	c.fillDeprecated()
 	return c
 }

@@ -17,10 +17,10 @@ func TestHealthNote(t *testing.T) {
 	m.ok(HealthNote{Deployment: id, Status: HealthDegraded, Reason: "1 of 2 serve", Instances: []InstanceNote{{Node: "n2", Status: HealthUnhealthy, Reason: "exited", Restarts: 3}}})
 	since := m.lastTime()
 	p, d := m.state().Project("blog"), m.deployment(id)
-	if p.Health != (Condition{Status: HealthDegraded, Reason: "1 of 2 serve", Since: since}) {
+	if p.Health != (Condition{Status: HealthDegraded, Well: HealthDegraded, Reason: "1 of 2 serve", Since: since}) {
 		t.Errorf("health is %+v", p.Health)
 	}
-	if d.Instances[0].Status != HealthHealthy || d.Instances[1].Condition != (Condition{HealthUnhealthy, "exited", since}) || d.Instances[1].Restarts != 3 {
+	if d.Instances[0].Status != HealthHealthy || d.Instances[1].Condition != (Condition{Status: HealthUnhealthy, Well: HealthUnhealthy, Reason: "exited", Since: since}) || d.Instances[1].Restarts != 3 {
 		t.Errorf("instances are %+v", d.Instances)
 	}
 	m.ok(HealthNote{Deployment: id, Status: HealthDegraded, Reason: "none is left of 2"})
@@ -28,7 +28,7 @@ func TestHealthNote(t *testing.T) {
 		t.Errorf("another reason for the same makes it %+v", p.Health)
 	}
 	m.ok(HealthNote{Deployment: id, Status: HealthHealthy})
-	if p := m.state().Project("blog"); p.Health != (Condition{Status: HealthHealthy, Since: m.lastTime()}) {
+	if p := m.state().Project("blog"); p.Health != (Condition{Status: HealthHealthy, Well: HealthHealthy, Since: m.lastTime()}) {
 		t.Errorf("health is %+v", p.Health)
 	}
 }
@@ -60,7 +60,7 @@ func TestHealthOfTheNext(t *testing.T) {
 	id := m.activate(1, "blog")
 	m.ok(HealthNote{Deployment: id, Status: HealthUnhealthy, Reason: "exited"})
 	m.activate(2, "blog")
-	if p := m.state().Project("blog"); p.Health != (Condition{Status: HealthHealthy, Since: m.lastTime()}) {
+	if p := m.state().Project("blog"); p.Health != (Condition{Status: HealthHealthy, Well: HealthHealthy, Since: m.lastTime()}) {
 		t.Errorf("health is %+v", p.Health)
 	}
 }

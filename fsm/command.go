@@ -108,5 +108,6 @@ func decode(b []byte, out any) error {
 		}
 		return errs.New(errs.BadCommand, "decode: %w", err)
 	}
+	fillDeprecated(out)
 	return nil
 }

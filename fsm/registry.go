@@ -14,7 +14,7 @@ type Body interface {
 
 // NewCommand makes a command with a fresh ID and the local clock's time. actor is who asks.
 func NewCommand(body Body, actor string) Command {
-	return Command{ID: NewID(), Kind: body.Kind(), Time: Now(), Actor: actor, Body: encode(body), Needs: needs(body)}
+	return Command{ID: NewID(), Kind: body.Kind(), Time: Now(), Actor: actor, Body: encode(withoutDeprecated(body)), Needs: needs(body)}
 }
 
 // NodeActor is the actor of what a node reports or decides by itself.

@@ -24,6 +24,11 @@ type Report struct {
 	Damaged  []string  `json:"damaged,omitempty"`
 	// Unserved is where the node should serve users, and another process has the port.
 	Unserved []Unserved `json:"unserved,omitempty"`
+
+	// Strays is a copy of Zombies in decoded values. It is never encoded.
+	//
+	// Deprecated: Use Zombies.
+	Strays []Stray `json:"-"`
 }
 
 // Unserved is an address at which a node serves no users.
@@ -59,6 +64,11 @@ type Container struct {
 	StartedAt fsm.Time `json:"started_at,omitzero"`
 	// LastExit describes how it last exited, also when it runs again.
 	LastExit string `json:"last_exit,omitempty"`
+
+	// Judged is a copy of Health in decoded values. It is never encoded.
+	//
+	// Deprecated: Use Health.
+	Judged fsm.HealthStatus `json:"-"`
 }
 
 // ZombieKind is what a zombie is.
