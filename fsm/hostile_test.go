@@ -11,7 +11,10 @@ import (
 )
 
 // hostile is a world in which commands are also what no node of this version sends.
-type hostile struct{ world }
+type hostile struct {
+	world
+	supported Level // the highest level of the released version that applies the commands too
+}
 
 // entry gives a log entry of some commands; few are damaged.
 func (w *hostile) entry() []byte {
@@ -33,13 +36,13 @@ func (w *hostile) one() []byte {
 		b := w.command().Encode()
 		return b[:rapid.IntRange(0, len(b)).Draw(w.T, "cut")]
 	case 1, 2:
-		b := w.body()
+		b := w.atLevel()
 		c := w.stamp(b)
 		c.Body = w.changed(b)
 		return c.Encode()
 	case 3:
-		c := w.stamp(w.body())
-		c.Kind = rapid.SampledFrom(oldKinds()).Draw(w.T, "kind")
+		c := w.stamp(w.atLevel())
+		c.Kind = rapid.SampledFrom(kindsAt(w.f.Level())).Draw(w.T, "kind")
 		return c.Encode()
 	case 4:
 		c := w.stamp(ProjectCreate{Name: "later"})
@@ -48,38 +51,44 @@ func (w *hostile) one() []byte {
 	case 5:
 		return w.stamp(w.unusual()).Encode()
 	case 6, 7:
-		return w.stamp(w.later(w.body())).Encode()
+		return w.stamp(w.later(w.atLevel())).Encode()
 	case 8:
-		c := w.stamp(w.body())
+		c := w.stamp(w.atLevel())
 		c.Term = rapid.Uint64Range(1, 3).Draw(w.T, "term")
+		return c.Encode()
+	case 9, 10, 11:
+		c := w.stamp(w.atLevel())
+		if w.f.Level() >= Level6 {
+			c.Caller = &Caller{Token: "t1", Via: "api", Address: "192.0.2.1", Request: c.ID}
+		}
 		return c.Encode()
 	}
 	return w.command().Encode()
 }
 
-// oldKinds are those that the released version knows.
-func oldKinds() []Kind {
+// kindsAt returns the kinds of commands that a level has, except the one that raises it.
+func kindsAt(level Level) []Kind {
 	return slices.DeleteFunc(Kinds(), func(k Kind) bool {
-		return handlers[k].level > Level1 || k == ClusterLevel{}.Kind() || strings.HasPrefix(string(k), "test.")
+		return handlers[k].level > level || k == ClusterLevel{}.Kind() || strings.HasPrefix(string(k), "test.")
 	})
 }
 
-// everyKind gives an entry with a command of each of them; most have the body of another kind.
+// everyKind returns an entry with a command of each kind of the cluster's level; most have the body of another kind.
 func (w *hostile) everyKind() []byte {
 	var group [][]byte
-	for _, k := range oldKinds() {
-		c := w.stamp(w.body())
+	for _, k := range kindsAt(w.f.Level()) {
+		c := w.stamp(w.atLevel())
 		c.Kind = k
 		group = append(group, c.Encode())
 	}
 	return EncodeEntry(group)
 }
 
-// laterKind gives a kind that no version of Level1 knows.
+// laterKind returns a kind that the cluster's level does not have.
 func (w *hostile) laterKind() Kind {
 	kinds := []Kind{"never.heard"}
 	for _, k := range Kinds() {
-		if handlers[k].level > Level1 {
+		if handlers[k].level > w.f.Level() {
 			kinds = append(kinds, k)
 		}
 	}
@@ -105,7 +114,7 @@ func (w *hostile) changed(b Body) []byte {
 	var fields map[string]any
 	err := decode(encode(b), &fields)
 	for field := range reflect.TypeOf(b).Fields() {
-		if levelOf(field) > 0 {
+		if levelOf(field) > w.supported {
 			name, _, _ := strings.Cut(cmp.Or(field.Tag.Get("cbor"), field.Tag.Get("json"), field.Name), ",")
 			delete(fields, name)
 		}
@@ -125,11 +134,15 @@ func (w *hostile) changed(b Body) []byte {
 	return encode(fields)
 }
 
-// later gives a body whose fields of later levels are all set.
+// later returns a body in which all fields above the cluster's level are set.
 func (w *hostile) later(b Body) Body {
 	p := reflect.New(reflect.TypeOf(b))
 	p.Elem().Set(reflect.ValueOf(b))
-	visit(p.Elem(), func(field reflect.Value, _ Level) { fillValue(field, 3) })
+	visit(p.Elem(), func(field reflect.Value, of Level) {
+		if of > w.f.Level() {
+			fillValue(field, 3)
+		}
+	})
 	return p.Elem().Interface().(Body)
 }
 

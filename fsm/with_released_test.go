@@ -10,9 +10,9 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// These tests apply logs with this version and with the released one, which is of Level1. After every entry both must have the
-// same state and the same answers, in the same bytes: a cluster has nodes of both. Go runs the tests of a package in the order
-// of its files' names, so what the others have sent to their machines is compared here too.
+// These tests apply logs with this version and with each released one, at the levels that the released one supports. After every
+// entry both must have the same state, results and snapshot, byte for byte, because a cluster can have nodes of both. Go runs a
+// package's tests in the order of its file names, so the logs that the other tests have applied are compared here too.
 
 type logEntry struct {
 	index, term uint64
@@ -57,14 +57,15 @@ func (m *machine) record(e logEntry) {
 // both are the two versions' state machines with the same log.
 type both struct {
 	t        testing.TB
+	version  released.Version
 	f        *FSM
 	old      *released.Machine
 	accepted map[Kind]int
 	refused  map[Kind]int
 }
 
-func newBoth(t testing.TB) *both {
-	return &both{t: t, f: New(), old: released.First.Replay(t), accepted: map[Kind]int{}, refused: map[Kind]int{}}
+func newBoth(t testing.TB, v released.Version) *both {
+	return &both{t: t, version: v, f: New(), old: v.Replay(t), accepted: map[Kind]int{}, refused: map[Kind]int{}}
 }
 
 // again begins a new log.
@@ -75,8 +76,8 @@ func (b *both) apply(what string, e logEntry) []Result {
 	b.t.Helper()
 	results := b.f.Apply(e.index, e.term, e.entry)
 	if now, old := released.Look(b.f, EncodeResults(results)), b.old.Apply(e.index, e.term, e.entry); now != old {
-		b.t.Fatalf("%s: after entry %d\n%sthis version has\n%+v\ncommit %s has\n%+v\nthis version answers %s",
-			what, e.index, described(e.entry), now, released.First.Commit, old, answers(results))
+		b.t.Fatalf("%s at level %d: after entry %d\n%sthis version has\n%+v\ncommit %s has\n%+v\nthis version answers %s",
+			what, b.f.Level(), e.index, described(e.entry), now, b.version.Commit, old, answers(results))
 	}
 	encoded, _ := DecodeEntry(e.entry) // an unreadable one has no commands
 	for i, r := range results {
@@ -116,21 +117,54 @@ func answers(results []Result) string {
 	return strings.Join(out, "; ")
 }
 
-// comparable reports whether an entry means the same to a version of Level1: none that raises the level does, nor does one of a
-// kind that a test has made.
-func comparable(entry []byte) bool {
-	encoded, _ := DecodeEntry(entry) // an unreadable one is refused by both
-	for _, e := range encoded {
-		c, err := DecodeCommand(e)
-		if err == nil && (c.Kind == ClusterLevel{}.Kind() || strings.HasPrefix(string(c.Kind), "test.")) {
-			return false
+// replay applies a recorded log to two empty state machines and returns the number of entries applied. The cluster is created at
+// level from, and the log cannot raise it above level to. Commands that level to does not have are left out.
+func (b *both) replay(log *recorded, from, to Level) (applied int) {
+	b.t.Helper()
+	b.again()
+	for _, e := range log.entries {
+		if b.f.Halted() != nil {
+			break
 		}
+		e.entry = withinLevels(e.entry, from, to)
+		b.apply("the log of "+log.test, e)
+		applied++
 	}
-	return true
+	return applied
 }
 
-// What the package's tests have sent to their machines means the same to the released version. Without other tests these are
-// the golden scripts.
+// withinLevels rewrites an entry for replay. It adds no entries, because commands refer to objects by log index.
+func withinLevels(entry []byte, from, to Level) []byte {
+	encoded, err := DecodeEntry(entry)
+	if err != nil {
+		return entry // both versions must reject it
+	}
+	var kept [][]byte
+	changed := false
+	for _, e := range encoded {
+		c, _ := DecodeCommand(e) // an unreadable command has no kind, and is kept
+		var raise ClusterLevel
+		switch h, known := handlers[c.Kind]; {
+		case known && (h.level > to || strings.HasPrefix(string(c.Kind), "test.")), c.Kind == raise.Kind() && to == Level1:
+			changed = true
+		case c.Kind == raise.Kind() && decode(c.Body, &raise) == nil && raise.Level > to:
+			c.Body = encode(ClusterLevel{Level: to})
+			kept, changed = append(kept, c.Encode()), true
+		case c.Kind == ClusterInit{}.Kind() && from > Level1:
+			next := Command{ID: "level after " + secret(c.ID), Kind: raise.Kind(), Time: c.Time, Body: encode(ClusterLevel{Level: from})}
+			kept, changed = append(kept, e, next.Encode()), true
+		default:
+			kept = append(kept, e)
+		}
+	}
+	if !changed {
+		return entry
+	}
+	return EncodeEntry(kept)
+}
+
+// The logs of the package's other tests mean the same to the released versions, also when the cluster is at a higher or a lower
+// level than the test chose. Without other tests, the logs are those of the golden scripts.
 func TestTheReleasedVersionAppliesWhatTestsHaveSent(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -146,17 +180,19 @@ func TestTheReleasedVersionAppliesWhatTestsHaveSent(t *testing.T) {
 		(&script{machine: m}).run(string(text))
 		allLogs = append(allLogs, m.log)
 	}
-	b := newBoth(t)
-	entries := 0
-	for _, log := range allLogs {
-		b.again()
-		for _, e := range log.entries {
-			if !comparable(e.entry) || b.f.Halted() != nil {
-				break
+	for _, v := range released.All {
+		t.Run(v.Commit, func(t *testing.T) {
+			b, newest, entries := newBoth(t, v), Level(v.Level), 0
+			for i, log := range allLogs {
+				entries += b.replay(log, Level1, newest)
+				for level := Level2; level <= newest; level++ {
+					// Each log runs at one more level, in rotation; `make faults` runs it at all of them.
+					if level == Level2+Level(i)%(newest-1) || os.Getenv("KONTIKI_FAULTS") == "all" {
+						entries += b.replay(log, level, level)
+					}
+				}
 			}
-			b.apply("the log of "+log.test, e)
-			entries++
-		}
+			t.Logf("%d logs, %d entries; %d kinds of commands were accepted and %d rejected", len(allLogs), entries, len(b.accepted), len(b.refused))
+		})
 	}
-	t.Logf("%d logs with %d entries, %d kinds of commands were accepted and %d refused", len(allLogs), entries, len(b.accepted), len(b.refused))
 }

@@ -25,7 +25,7 @@ type Outcome struct {
 	Hash     string // of the state
 	Results  string // the digest of fsm.EncodeResults
 	Halted   string // why it halted, "" when it has not
-	Snapshot string // the digest of the whole snapshot, of every 16th entry
+	Snapshot string // the digest of the whole snapshot
 }
 
 // request is what replay/main.go reads.
@@ -96,9 +96,6 @@ func Look(f StateMachine, results []byte) Outcome {
 	o := Outcome{Applied: f.Applied(), Hash: snapshot.(interface{ Hash() string }).Hash(), Results: sum(results)}
 	if err := f.Halted(); err != nil {
 		o.Halted = err.Error()
-		return o
-	}
-	if o.Applied%16 != 0 { // it is long
 		return o
 	}
 	all := sha256.New()

@@ -76,9 +76,6 @@ func outcome(f *fsm.FSM, results []fsm.Result) answer {
 		a.Halted = err.Error()
 		return a
 	}
-	if a.Applied%16 != 0 { // it is long
-		return a
-	}
 	all := sha256.New()
 	_, _ = snapshot.WriteTo(all) // only one of a halted state machine fails
 	a.Snapshot = hex.EncodeToString(all.Sum(nil))
