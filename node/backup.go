@@ -76,25 +76,16 @@ func (n *Node) prepareBackup(ctx context.Context, in api.Backup, alive func()) (
 	}
 	snapshot := n.fsm.Snapshot().(*fsm.Snapshot)
 	state := snapshot.State()
-	size, err := snapshot.WriteTo(io.Discard) // an archive says how long its parts are before they come
-	if err != nil {
-		return nil, err
-	}
 	_, _, term := n.cluster.Leader()
 	keys, err := n.secrets.Needed(ctx, state)
 	if err != nil {
 		return nil, fmt.Errorf("collect the keys that values are encrypted with: %w", err)
 	}
-	caCert, caKey := pki.JoinPEM(n.bundle().Authorities())
-	c := backup.Content{Keys: backup.Keys{CACert: caCert, CAKey: caKey, Secrets: keys}, State: snapshot, StateSize: size,
-		Manifest: backup.Manifest{Cluster: n.identity.ClusterID, CreatedAt: fsm.Now(), Version: Version, Level: state.Level(), Index: state.Index, Term: term, StateOnly: in.StateOnly}}
-	for node := range state.Nodes() {
-		c.Nodes = append(c.Nodes, node.ID)
+	c, err := backupContent(snapshot, term, n.bundle(), keys)
+	if err != nil {
+		return nil, err
 	}
-	for p := range state.Projects("") {
-		c.Projects++
-		c.Volumes = append(c.Volumes, volumesOf(state, p)...)
-	}
+	c.StateOnly = in.StateOnly
 	release := func() error { return nil }
 	if !in.StateOnly {
 		held, err := n.blobs.collect(ctx, state, &c, alive)
@@ -110,6 +101,23 @@ func (n *Node) prepareBackup(ctx context.Context, in api.Backup, alive func()) (
 		}
 	}
 	return &prepared{Content: c, to: to, release: release}, nil
+}
+
+// backupContent returns a backup of a snapshot, without blobs or volume data.
+func backupContent(snapshot *fsm.Snapshot, term uint64, bundle *pki.Bundle, keys map[string][]byte) (backup.Content, error) {
+	state := snapshot.State()
+	size, err := snapshot.WriteTo(io.Discard) // a tar header precedes its content
+	caCert, caKey := pki.JoinPEM(bundle.Authorities())
+	c := backup.Content{Keys: backup.Keys{CACert: caCert, CAKey: caKey, Secrets: keys}, State: snapshot, StateSize: size,
+		Manifest: backup.Manifest{Cluster: bundle.ClusterID(), CreatedAt: fsm.Now(), Version: Version, Level: state.Level(), Index: state.Index, Term: term}}
+	for node := range state.Nodes() {
+		c.Nodes = append(c.Nodes, node.ID)
+	}
+	for p := range state.Projects("") {
+		c.Projects++
+		c.Volumes = append(c.Volumes, volumesOf(state, p)...)
+	}
+	return c, err
 }
 
 // volumesOf gives the volumes of what serves a project.

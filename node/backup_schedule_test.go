@@ -144,3 +144,45 @@ func TestARecoveredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
 		t.Errorf("the backup of before: %v", err)
 	}
 }
+
+func TestNoNodeWritesToAnUnmountedBackupFolder(t *testing.T) {
+	cfg, made := initNode(t, "n1")
+	first := start(t, cfg)
+	c := dial(t, made.Token, first)
+	join(t, c, first, "n2")
+	await(t, "n2 to be ready", func() error {
+		if n := first.fsm.State().Node("n2"); n == nil || !n.TakesWork() {
+			return fmt.Errorf("it is %+v", n)
+		}
+		return nil
+	})
+	public, _, err := backup.NewKey(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	to := t.TempDir()
+	if _, err := c.UpdateSettings(t.Context(), map[string]any{"backup_to": to, "backup_every": "24h", "backup_recipients": []string{public}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(to, awaitBackup(t, first, "").Name)); err != nil { // an empty mount point
+		t.Fatal(err)
+	}
+	refused := map[string]bool{}
+	for failures := 1; failures <= 2; failures++ {
+		asked, err := c.AskBackup(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		await(t, "the backup to fail", func() error {
+			b := first.fsm.State().Backup(asked.ID)
+			if b == nil || b.Failures != failures || !strings.Contains(b.Message, "has none of the 1 backups") {
+				return fmt.Errorf("it is %+v", b)
+			}
+			refused[b.Node] = true
+			return nil
+		})
+	}
+	if files, err := os.ReadDir(to); err != nil || len(files) > 0 || len(refused) != 2 {
+		t.Errorf("nodes %v refused the folder, and it contains %v: %v", refused, files, err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,17 +34,22 @@ func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *artifact.
 			return cmp.Or(err, ctx.Err())
 		case err != nil:
 			c.DataMissing = append(c.DataMissing, fmt.Sprintf("project %s on node %s: %s", data.Project, data.Node, errs.Line(errs.From(err).Message)))
-		case data.Digest != "":
+		}
+		if data.Digest != "" {
 			c.Data = append(c.Data, data)
 		}
 		return nil
 	}
 	for p := range s.Projects("") {
-		for _, node := range nodesWithVolumes(s, p) {
+		expected := s.ExpectedVolumes(p)
+		for _, node := range nodesWithVolumes(s, p, expected) {
 			data := backup.VolumeData{Project: p.Name, Node: node}
-			err := n.readVolumes(ctx, &data, held, alive)
-			if err == nil && data.Digest == "" && hasMade(s.ActiveOf(p), node) {
-				err = errs.New(errs.NotFound, "its Docker engine has none of them")
+			var err error
+			if s.Node(node) != nil {
+				err = n.readVolumes(ctx, &data, held, alive)
+			}
+			if err == nil {
+				err = checkExpected(p, expected, &data)
 			}
 			if err := add(data, err); err != nil {
 				return err
@@ -54,7 +60,11 @@ func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *artifact.
 				continue
 			}
 			data := backup.VolumeData{Project: p.Name, Node: k.From, Names: k.Names, Digest: k.Digest, Size: k.Size}
-			if err := add(data, n.holdKept(ctx, k, held, alive)); err != nil {
+			err := n.holdKept(ctx, k, held, alive)
+			if err != nil {
+				data.Digest = ""
+			}
+			if err := add(data, err); err != nil {
 				return err
 			}
 		}
@@ -62,10 +72,31 @@ func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *artifact.
 	return nil
 }
 
-// hasMade reports whether a node must have the volumes of a deployment: its container there, which has passed its health check, was made with them.
-// Those of earlier versions need not be there any more.
-func hasMade(d *fsm.Deployment, node string) bool {
-	return d != nil && d.HasVolumes() && d.Serves(node)
+// checkExpected returns an error that names the expected volumes that data lacks. If data contains a volume that took the place of a
+// missing one, its digest is cleared: restoring it would hide the loss.
+func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.VolumeData) error {
+	var problems []string
+	for _, r := range expected {
+		read := slices.Contains(data.Names, r.Name)
+		switch {
+		case r.Node != data.Node:
+		case r.Missing != "":
+			if read {
+				data.Digest = ""
+			}
+			if read || !p.Restoring(r) {
+				problems = append(problems, fmt.Sprintf("volume %s is missing: %s", r.Name, r.Missing))
+			}
+		case len(data.Names) == 0:
+			return errs.New(errs.NotFound, "its Docker engine has none of them")
+		case !read:
+			problems = append(problems, "its Docker engine does not have volume "+r.Name)
+		}
+	}
+	if problems == nil {
+		return nil
+	}
+	return errs.New(errs.NotFound, "%s", strings.Join(problems, ", "))
 }
 
 // holdKept copies data that wait since an earlier restore.
@@ -79,11 +110,24 @@ func (n *Node) holdKept(ctx context.Context, k fsm.KeptVolumes, held *artifact.H
 	return err
 }
 
-func nodesWithVolumes(s *fsm.State, p *fsm.Project) []string {
+// nodesWithVolumes returns the nodes that have, or should have, the project's current data, sorted. If the live deployment has no
+// volumes, they are the nodes with the data that a rollback would use.
+func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord) (nodes []string) {
 	if d := s.ActiveOf(p); d != nil {
-		return s.VolumeNodes(d.Keeping())
+		nodes = s.VolumeNodes(d.Keeping())
 	}
-	return nil
+	for _, r := range expected {
+		nodes = append(nodes, r.Node)
+	}
+	if len(nodes) == 0 && len(p.Kept) == 0 {
+		for node := range s.Nodes() {
+			if len(s.VolumesOn(node.ID, p)) > 0 {
+				nodes = append(nodes, node.ID)
+			}
+		}
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
 }
 
 // readVolumes copies a project's data of one node, and notes what they are; nothing when there are none.

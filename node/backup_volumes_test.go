@@ -1,13 +1,17 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"strings"
 	"testing"
+	"time"
 
+	"kontiki/api"
 	"kontiki/backup"
 	"kontiki/containers"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 )
@@ -45,5 +49,63 @@ func TestVolumesThatTheEngineDoesNotHaveAreMissing(t *testing.T) {
 	}
 	if said := lacks(c.Manifest); len(c.DataMissing) != 1 || !strings.Contains(said, "the volumes of project shop on node n1: its Docker engine has none") {
 		t.Errorf("it lacks %q", said)
+	}
+}
+
+func TestABackupIsComparedWithTheRecordedVolumes(t *testing.T) {
+	present, missing := fsm.VolumeRecord{Name: "b", Node: "n1"}, fsm.VolumeRecord{Name: "b", Node: "n1", Missing: "gone"}
+	for name, tt := range map[string]struct {
+		record  fsm.VolumeRecord
+		kept    []fsm.KeptVolumes
+		read    []string
+		problem string
+		dropped bool
+	}{
+		"complete":             {record: present, read: []string{"a", "b"}},
+		"on another node":      {record: fsm.VolumeRecord{Name: "b", Node: "n2"}, read: []string{"a"}},
+		"not yet reported":     {record: present, read: []string{"a"}, problem: "its Docker engine does not have volume b"},
+		"missing":              {record: missing, read: []string{"a"}, problem: "volume b is missing: gone"},
+		"replaced":             {record: missing, read: []string{"a", "b"}, problem: "volume b is missing: gone", dropped: true},
+		"waiting for its data": {record: missing, kept: []fsm.KeptVolumes{{From: "n1", Names: []string{"b"}}}},
+	} {
+		data, problem := backup.VolumeData{Node: "n1", Names: tt.read, Digest: "digest"}, ""
+		if err := checkExpected(&fsm.Project{Kept: tt.kept}, []fsm.VolumeRecord{tt.record}, &data); err != nil {
+			problem = errs.From(err).Message
+		}
+		if problem != tt.problem || (data.Digest == "") != tt.dropped {
+			t.Errorf("%s: problem %q, data %+v", name, problem, data)
+		}
+	}
+}
+
+func TestABackupWithoutABlobIsRefusedUnlessAllowed(t *testing.T) {
+	cfg, made := initNode(t, "n1")
+	n := start(t, cfg)
+	c := dial(t, made.Token, n)
+	deploy(t, c, "shop", "text")
+	for b := range n.fsm.State().Blobs() {
+		if err := n.blobs.store.Remove(b.Digest); err != nil {
+			t.Fatal(err)
+		}
+	}
+	public, private, err := backup.NewKey(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := api.Backup{Recipients: []string{public}}
+	if _, _, err := n.Backup(t.Context(), in); errs.CodeOf(err) != errs.Conflict || !strings.Contains(errs.From(err).Hint, "--allow-incomplete") {
+		t.Errorf("without allow_incomplete: %v", err)
+	}
+	var file bytes.Buffer
+	in.AllowIncomplete = true
+	if _, lacks, err := c.Backup(t.Context(), in, &file); err != nil || !strings.Contains(lacks, "the blob ") {
+		t.Fatalf("with allow_incomplete it lacks %q: %v", lacks, err)
+	}
+	with, err := backup.With("", private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m, err := VerifyBackup(&file, with); err != nil || !m.Incomplete() {
+		t.Errorf("verify returns %+v: %v", m, err)
 	}
 }

@@ -152,14 +152,11 @@ func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{}) // the cluster of before may still run, and need its backups
 	}
-	level := s.Level()
-	for _, keep := range keepVolumes(id.NodeID, m.Data) {
-		// Level 7 writes backups with image volumes but cannot apply them. No earlier version is a member of the new cluster.
-		if needs := fsm.NewCommand(keep, "").Needs; needs > level {
-			out, level = append(out, fsm.ClusterLevel{Level: needs}), needs
-		}
-		out = append(out, keep)
+	if s.Level() < fsm.Level8 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
+		// Level 8 accepts the names of image volumes, and records the volumes while their nodes are still members.
+		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
 	}
+	out = append(out, keepVolumes(id.NodeID, m.Data)...)
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
 	}
