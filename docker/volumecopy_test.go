@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -93,6 +94,22 @@ func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
 	}
 	if c := from.copiers(t); len(c) > 0 {
 		t.Errorf("after the copy there is %+v", c)
+	}
+	from.reads(t, d, "/data/x", "one")
+
+	// A copy is discarded if its container was resumed: by hand, or because the lease expired.
+	once := sync.OnceValue(func() error { return from.api.ContainerUnpause(t.Context(), from.onlyApp(t).ID) })
+	if _, err := from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) { return len(b), once() })); !errors.Is(err, errPauseEnded) {
+		t.Errorf("a copy of a container that was resumed by hand: %v", err)
+	}
+	usual := pauseLease
+	pauseLease = time.Second
+	_, err = from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) {
+		eventually(t, "the container is resumed while the copy is stalled", func() bool { return !from.onlyApp(t).State.Paused })
+		return len(b), nil
+	}))
+	if pauseLease = usual; !errors.Is(err, errPauseEnded) || !strings.Contains(err.Error(), "no progress for 1s") {
+		t.Errorf("a copy whose lease expired: %v", err)
 	}
 	from.reads(t, d, "/data/x", "one")
 

@@ -171,6 +171,7 @@ func TestAFolderThatIsNotTheRightOneIsRefused(t *testing.T) {
 	for name, at := range map[string]store.Place{
 		"mkdir -p":             {To: filepath.Join(p.To, "no", "such")},
 		"mount the share":      {To: p.To, Known: []string{"one.age", "two.age"}},
+		"touch":                {To: p.To, Others: []string{"one.age"}},
 		"kontiki settings set": {To: filepath.Join(p.To, "file")},
 	} {
 		if err := os.WriteFile(filepath.Join(p.To, "file"), nil, 0o600); err != nil {
@@ -187,6 +188,28 @@ func TestAFolderThatIsNotTheRightOneIsRefused(t *testing.T) {
 	}
 	if got := p.list(); len(got) != 1 {
 		t.Errorf("there is %v", got)
+	}
+}
+
+func TestAFolderIsRecognizedByOtherNodesBackupsOrAMarker(t *testing.T) {
+	for _, tt := range []struct {
+		file  string
+		known []string
+		ok    bool
+	}{
+		{"other.age", nil, true},
+		{"other.age", []string{"own.age"}, true},
+		{".kontiki-local", nil, true},
+		{".kontiki-local", []string{"own.age"}, false},
+	} {
+		p := inFolder(t)
+		p.Known, p.Others = tt.known, []string{"other.age"}
+		if err := os.WriteFile(filepath.Join(p.To, tt.file), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := open(t, p.Place).Put(t.Context(), "a.age", 0, write); (err == nil) != tt.ok {
+			t.Errorf("%+v: %v", tt, err)
+		}
 	}
 }
 
