@@ -10,7 +10,7 @@ import (
 )
 
 // local are the commands that ask no cluster, or ask it as a node or with a join token.
-var local = []string{"backup key", "backup verify", "recover", "restore", "completion", "config check", "config docs", "context", "context set", "context show", "context clear", "demo", "exit-codes", "hash-password", "init", "join", "manual", "node cleanup", "roles", "serve", "server", "volume-data pack", "volume-data unpack"}
+var local = []string{"backup key", "backup verify", "recover", "restore", "completion", "config check", "config docs", "context", "context set", "context show", "context clear", "demo", "exit-codes", "hash-password", "init", "join", "manual", "node cleanup", "roles", "serve", "server", "volume-data pack", "volume-data pause", "volume-data unpack"}
 
 // Every command stands in the table of roles, or asks no cluster; and what stands there is a command.
 func TestEveryCommandHasItsRole(t *testing.T) {
