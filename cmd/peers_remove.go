@@ -29,8 +29,8 @@ func newPeerRemove(a *app) *cobra.Command {
 		Long: `Removes a node from the cluster for good. Other nodes first take over what only this one serves. The ID can never be used
 again: the machine may return under a new ID. A removal that would leave the cluster without a majority is refused.
 
-Volumes do not move: projects that have some on this node start elsewhere with empty ones. The old volumes stay on the node's
-Docker engine, and are listed here.
+Volumes do not move: projects that have some on this node stay stopped until you run kontiki volume restore or
+kontiki volume accept-empty. The old volumes stay on the node's Docker engine, and are listed here.
 
 A restored cluster keeps the data of volumes on its first node until they are put back. To remove that node before, give them
 up with --discard-kept-volumes. The command says what is lost.
@@ -51,7 +51,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	if len(has.Kept) > 0 && has.State != fsm.NodeLost && !p.discard {
 		return fsm.RefuseKept(id, has.Kept)
 	}
-	p.app.say("- remove node %s; its ID can never be used again\n  ! projects with volumes there start elsewhere with empty ones%s", id, removalPlan(has))
+	p.app.say("- remove node %s; its ID can never be used again\n  ! projects with volumes there stop until the volumes are restored, or empty ones are accepted%s", id, removalPlan(has))
 	if err := p.app.confirm(p.yes, fmt.Sprintf("Remove node %s for good?", id)); err != nil {
 		return err
 	}

@@ -137,7 +137,7 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.Project(b.Project).checkNotRestoring(missing), b.checkTarget(s, missing)); err != nil {
+	if err := cmp.Or(s.Project(b.Project).checkNotRestoring(missing), b.CheckTarget(s, missing)); err != nil {
 		return nil, err
 	}
 	t.editVolumes(b.Project, func(p *Project) {
@@ -154,8 +154,8 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 	return nil, nil
 }
 
-// checkTarget checks that each volume ends up on a member node, and replaces no other volume there.
-func (b VolumeAdopt) checkTarget(s *State, missing []VolumeRecord) error {
+// CheckTarget checks that each volume ends up on a member node, and replaces no other volume there.
+func (b VolumeAdopt) CheckTarget(s *State, missing []VolumeRecord) error {
 	if b.To != "" && !s.staying(b.To) {
 		return notFound("node", b.To)
 	}

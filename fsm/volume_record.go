@@ -78,6 +78,16 @@ func (s *State) VolumeInUse(project, name string) bool {
 	return false
 }
 
+// VolumeMounted reports whether a live deployment of the project mounts the volume on its node.
+func (s *State) VolumeMounted(project string, r VolumeRecord) bool {
+	for d := range s.DeploymentsOf(project, 0) {
+		if d.Live() && d.mounts(r.Name) && d.Serves(r.Node) {
+			return true
+		}
+	}
+	return false
+}
+
 // Restoring reports whether data from a backup is waiting to be written to a missing volume.
 func (p *Project) Restoring(r VolumeRecord) bool {
 	return r.Missing != "" && slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {

@@ -31,6 +31,8 @@ type Operations struct {
 	CleanupLine func(cluster, node string) string
 	// Backup prepares a backup of the cluster and gives what writes it; nil for a node that makes none.
 	Backup func(ctx context.Context, in api.Backup) (write func(io.Writer) error, lacks string, err error)
+	// VolumeData restores missing volumes; nil for a node that cannot.
+	VolumeData VolumeData
 	// CheckRecipients refuses keys that no backup can be encrypted for; nil takes any.
 	CheckRecipients func(keys []string) error
 	// Authority tells of the cluster's certificate authority, and ReplaceAuthority makes a new one, which takes its place at once, on behalf of

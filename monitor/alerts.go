@@ -41,6 +41,7 @@ func (o View) Alerts() []api.Alert {
 		all = append(all, o.nodeAlerts(&o.Group.Peers[i], rules)...)
 	}
 	all = append(all, o.projectAlerts()...)
+	all = append(all, o.volumeAlerts()...)
 	all = append(all, o.stuckAlerts()...)
 	all = append(all, o.repairAlerts(rules)...)
 	all = append(all, o.blobAlerts()...)

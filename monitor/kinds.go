@@ -17,7 +17,7 @@ type certainty func(o View, a *fsm.Alert, led time.Duration) bool
 var certainties = map[string]certainty{
 	"node_lost": fromNode, "node_away": fromNode, "node_leaving": fromState, "node_drained": fromState, "removals_held": fromState,
 	"project_unhealthy": fromServing, "project_degraded": fromHealth, "project_unknown": fromServing, "restart_loop": fromHealth, "repair_failing": fromState,
-	"blob_lost": fromState, "blob_under_replicated": fromBlobs, "mirror_overflow": fromState,
+	"volume_missing": fromState, "blob_lost": fromState, "blob_under_replicated": fromBlobs, "mirror_overflow": fromState,
 	fsm.AlertChannelFailing: fromState,
 	"authority_ends":        fromAuthority, "node_certificate_ends": fromAuthority,
 	"backup_failing": fromState, "backup_overdue": fromState,

@@ -56,7 +56,7 @@ type Node struct {
 	notify     *notify.Notifier
 	fence      *fence.Service
 	backups    *schedule.Schedule
-	kept       *artifact.Store // data of volumes that wait to be put back; nil without
+	kept       *keptStore // volume data that is waiting to be restored
 	logs       *logs.Logs
 	agent      *agent.Agent
 	local      *static.Sites
@@ -146,7 +146,7 @@ func (n *Node) open(ctx context.Context) error {
 	}
 	n.onClose(func() { n.warn("close the syncer", syncer.Close()) })
 	store.ShareSyncs(syncer)
-	if err := n.openKept(); err != nil {
+	if n.kept, err = openKeptStore(n.cfg.path(keptDir), n.ID()); err != nil {
 		return err
 	}
 	local, err := static.Open(n.cfg.DataDir, syncer)
@@ -287,9 +287,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.HandleFunc("POST "+pathWhereabouts, peer.Take(10_000, n.takeWhereabouts))
 	mux.HandleFunc("GET /images", n.serveImage)
 	mux.HandleFunc("GET /volumes/{project}", n.serveVolumes)
-	if n.kept != nil {
-		mux.Handle("GET /kept/", http.StripPrefix("/kept", artifact.Handler(n.kept)))
-	}
+	mux.Handle("GET /kept/", http.StripPrefix("/kept", n.kept))
 	mux.HandleFunc("GET /images/obtainable", peer.Serve(n.answerObtainable))
 	mux.HandleFunc("GET /hash/{index}", peer.Serve(n.answerHash))
 	mux.HandleFunc("POST /anew", led(n, n.takeAnew))

@@ -4,11 +4,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -34,19 +31,6 @@ func keepVolumes(holder string, data []backup.VolumeData) (out []fsm.Body) {
 		out = append(out, fsm.VolumesKeep{Project: d.Project, Kept: []fsm.KeptVolumes{kept}})
 	}
 	return out
-}
-
-// openKept opens the data that this node keeps, if there are any.
-func (n *Node) openKept() error {
-	if _, err := os.Stat(n.cfg.path(keptDir)); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	kept, err := artifact.Open(n.cfg.path(keptDir))
-	if err != nil {
-		return fmt.Errorf("open the data of volumes that wait to be put back: %w", err)
-	}
-	n.kept = kept
-	return nil
 }
 
 // putBack implements agent.Apps. The state names the data that this node gets before it has any of them, and forgets them only when they are
@@ -111,10 +95,11 @@ func (n *Node) fillVolumes(ctx context.Context, d *fsm.Deployment, kept fsm.Kept
 
 func (n *Node) openKeptData(ctx context.Context, kept fsm.KeptVolumes) (io.ReadCloser, error) {
 	if kept.Holder == n.ID() {
-		if n.kept == nil {
-			return nil, errs.New(errs.NotFound, "the folder %s is gone", n.cfg.path(keptDir)).WithHint("put it back, or restore the cluster from its backup again")
+		store, err := n.kept.existing()
+		if err != nil {
+			return nil, err
 		}
-		return n.kept.Get(kept.Digest)
+		return store.Get(kept.Digest)
 	}
 	holder := n.fsm.State().Node(kept.Holder)
 	if holder == nil {
@@ -126,40 +111,16 @@ func (n *Node) openKeptData(ctx context.Context, kept fsm.KeptVolumes) (io.ReadC
 // keptLook is how often a node looks whether it still has to keep data.
 const keptLook = 2 * time.Second
 
-// dropKept removes the data that were put back, until none are left.
+// dropKept removes volume data once it has been restored, until ctx ends.
 func (n *Node) dropKept(ctx context.Context) {
 	tick := time.NewTicker(keptLook)
 	defer tick.Stop()
-	for n.kept != nil {
-		left, err := n.dropOnce()
-		if err != nil {
-			n.cfg.Logger.Warn("data of volumes that were put back cannot be removed yet", "error", err)
-		} else if left == 0 {
-			n.warn("remove the folder of data that were put back", os.RemoveAll(n.cfg.path(keptDir)))
-			return
-		}
+	for {
+		n.warn("remove volume data that was restored", n.kept.prune(n.fsm.State))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-func (n *Node) dropOnce() (left int, err error) {
-	needed := map[string]bool{}
-	for p := range n.fsm.State().Projects("") {
-		for _, k := range p.Kept {
-			needed[k.Digest] = needed[k.Digest] || !k.Done && k.Holder == n.ID()
-		}
-	}
-	all, err := n.kept.List()
-	for _, ref := range all {
-		if needed[ref.Digest] {
-			left++
-		} else if err == nil {
-			err = n.kept.Remove(ref.Digest)
-		}
-	}
-	return left, err
 }

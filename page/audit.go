@@ -41,7 +41,8 @@ var orders = map[fsm.Kind]string{
 	"project.maintenance": "Begin or end maintenance", "removals.confirm": "Confirm removals", "repair.order": "Order a repair", "secret.key": "Make a new key for secrets", "session.begin": "Sign in",
 	"session.end": "Sign out", "settings.put": "Change settings", "token.create": "Make a token", "token.revoke": "Revoke a token",
 	"user.put": "Add or change a person", "user.password": "Set a password", "user.remove": "Remove a person",
-	"volumes.keep": "Keep or discard data of volumes",
+	"volume.accept_empty": "Accept an empty volume", "volume.accept_change": "Accept changed volume paths", "volume.adopt": "Confirm a manual volume restore",
+	"volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard data of volumes",
 }
 
 // orderOf gives the order of a kind; one that is seldom seen is said by its name.

@@ -27,6 +27,8 @@ type projectPage struct {
 	Pass     string // link that shows a project under maintenance as it is, only once
 	Kept     []string
 	Lacking  hostRow // why several hosts have no certificate
+
+	VolumeList api.Volumes
 }
 
 // service is one kind of containers of the version that serves, with its replicas.
@@ -74,6 +76,9 @@ func readProject(v *visit) (*projectPage, error) {
 		return nil, err
 	}
 	if err := v.ask.get(path+"/env", nil, &p.Env); err != nil {
+		return nil, err
+	}
+	if err := v.readVolumes(p); err != nil {
 		return nil, err
 	}
 	if err := v.readHook(p); err != nil {
@@ -164,6 +169,9 @@ func (s *site) projectActions() {
 	s.act("POST /projects/{project}/hook/remove", removeHook)
 	s.act("POST /projects/{project}/maintenance", beginMaintenance)
 	s.act("POST /projects/{project}/maintenance/end", endMaintenance)
+	s.act("POST /projects/{project}/volumes/accept-empty", acceptEmptyVolume)
+	s.act("POST /projects/{project}/volumes/adopt", adoptVolume)
+	s.act("POST /projects/{project}/volumes/accept-change", acceptVolumeChange)
 	s.act("POST /projects/{project}/delete", deleteProject)
 }
 

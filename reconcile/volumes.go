@@ -28,7 +28,7 @@ func (p *planner) trouble(n *fsm.Node) (string, fsm.HealthStatus) {
 
 // waysOut is what can be done about that for what has volumes there.
 func waysOut(node string) string {
-	return "bring it back, or begin with empty volumes on another node: kontiki peers remove " + node
+	return "bring it back, or remove it and restore its volumes on another node: kontiki peers remove " + node
 }
 
 // bereft says why a deployment cannot have the volumes that it is to go on with, nil when it can, or may soon.

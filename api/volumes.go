@@ -1,0 +1,73 @@
+package api
+
+import "kontiki/fsm"
+
+// Volumes lists the volumes of a project.
+type Volumes struct {
+	Items []Volume `json:"items"` // sorted by name and node
+	// Change is set if a deployment was refused because its volume paths would leave the live data behind.
+	Change *VolumeChange `json:"change,omitempty"`
+}
+
+// The values of Volume.Status.
+const (
+	VolumeInUse     = "in_use"    // a live deployment mounts it
+	VolumeUnused    = "unused"    // it is kept for a rollback or a later deployment, and is not checked until then
+	VolumeMissing   = "missing"   // no container that needs it is started
+	VolumeRestoring = "restoring" // it is missing, and its node has yet to write or verify the restored data
+)
+
+// Volume is a volume of a project on one node.
+type Volume struct {
+	Name   string `json:"name"`
+	Node   string `json:"node"`
+	Path   string `json:"path,omitempty"` // where it was last mounted
+	Status string `json:"status"`
+	// Needed reports whether a live deployment mounts a volume of this name.
+	Needed    bool     `json:"needed"`
+	Reason    string   `json:"reason,omitempty"` // why it is missing
+	MissingAt fsm.Time `json:"missing_at,omitzero"`
+	// Manual says how to restore a missing volume manually: on its node, or on any node with an engine if that one was removed.
+	Manual []ManualVolume `json:"manual,omitempty"`
+}
+
+// Lost reports whether the volume is missing, with or without a restore in progress.
+func (v Volume) Lost() bool { return v.Status == VolumeMissing || v.Status == VolumeRestoring }
+
+// ManualVolume is the Docker volume into which an operator can copy the data of a missing volume.
+type ManualVolume struct {
+	Node         string `json:"node"`
+	DockerVolume string `json:"docker_volume"`
+	Command      string `json:"command"` // creates it, on that node's machine
+}
+
+// VolumeChange is a change of volume paths that needs an operator's consent.
+type VolumeChange struct {
+	Deployment  string `json:"deployment"` // ID of the refused deployment
+	Number      uint64 `json:"number"`
+	Description string `json:"description"`
+	Accepted    bool   `json:"accepted"`
+}
+
+// VolumeSelector selects missing volumes of a project. An empty field matches all.
+type VolumeSelector struct {
+	Name string `json:"name,omitempty"`
+	Node string `json:"node,omitempty"`
+}
+
+// VolumeAcceptEmpty gives up the data of missing volumes.
+type VolumeAcceptEmpty struct {
+	VolumeSelector
+	Confirm string `json:"confirm"` // the project's name
+}
+
+// VolumeAdopt confirms that missing volumes were restored manually.
+type VolumeAdopt struct {
+	VolumeSelector
+	To string `json:"to,omitempty"` // the node that has them now; required if their own node was removed
+}
+
+// VolumeAcceptChange accepts the volume paths of a refused deployment.
+type VolumeAcceptChange struct {
+	Deployment string `json:"deployment"` // as in VolumeChange
+}

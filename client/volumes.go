@@ -1,0 +1,48 @@
+package client
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+
+	"kontiki/api"
+)
+
+func volumesPath(project string) string {
+	return "/api/projects/" + url.PathEscape(project) + "/volumes"
+}
+
+// Volumes lists a project's volumes.
+func (c *Client) Volumes(ctx context.Context, project string) (api.Volumes, error) {
+	return get[api.Volumes](ctx, c, volumesPath(project), nil)
+}
+
+// AcceptEmptyVolumes permanently gives up the data of missing volumes, so that the project starts with empty ones.
+func (c *Client) AcceptEmptyVolumes(ctx context.Context, project string, which api.VolumeSelector) (api.Volumes, error) {
+	return send[api.Volumes](ctx, c, http.MethodPost, volumesPath(project)+"/accept-empty", api.VolumeAcceptEmpty{VolumeSelector: which, Confirm: project})
+}
+
+// AdoptVolumes confirms that missing volumes were restored manually on a node's engine. They have the status api.VolumeRestoring until the
+// node has verified that they exist.
+func (c *Client) AdoptVolumes(ctx context.Context, project string, in api.VolumeAdopt) (api.Volumes, error) {
+	return send[api.Volumes](ctx, c, http.MethodPost, volumesPath(project)+"/adopt", in)
+}
+
+// RestoreVolumes uploads one node's volume data from a backup, for the volumes that are missing on which.Node. Volumes that are not missing
+// are left unchanged. The others have the status api.VolumeRestoring until their data is written.
+func (c *Client) RestoreVolumes(ctx context.Context, project string, which api.VolumeSelector, data io.ReadSeeker, size int64) (api.Volumes, error) {
+	query := url.Values{"node": {which.Node}}
+	if which.Name != "" {
+		query.Set("name", which.Name)
+	}
+	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {"application/x-tar"}}
+	var out api.Volumes
+	err := c.do(ctx, call{method: http.MethodPost, path: volumesPath(project) + "/restore", query: query, header: header, body: data, size: size}, &out)
+	return out, err
+}
+
+// AcceptVolumeChange allows the next deployment to use the volume paths of a refused one; see api.VolumeChange.
+func (c *Client) AcceptVolumeChange(ctx context.Context, project, deployment string) (api.Volumes, error) {
+	return send[api.Volumes](ctx, c, http.MethodPost, volumesPath(project)+"/accept-change", api.VolumeAcceptChange{Deployment: deployment})
+}

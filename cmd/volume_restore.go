@@ -1,0 +1,222 @@
+package cmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/backup"
+	"kontiki/client"
+	"kontiki/errs"
+	"kontiki/pause"
+)
+
+type volumeRestoreCmd struct {
+	app      *app
+	which    api.VolumeSelector
+	key      keyFlags
+	from, to string
+	manual   bool
+	yes      bool
+}
+
+func newVolumeRestore(a *app) *cobra.Command {
+	v := &volumeRestoreCmd{app: a}
+	c := &cobra.Command{
+		Use: "restore <project> [backup]", Short: "Restore a project's missing volumes", Args: cobra.RangeArgs(1, 2),
+		Long: `Restores missing volumes from a backup that was made with --volumes, and starts the project again. The backup is decrypted and
+verified on this machine, and only this project's volume data is uploaded. Volumes that are not missing are unchanged.
+
+With --manual, confirms that you have copied the data to the node's Docker engine yourself. kontiki volume list shows the command that
+creates the Docker volume.`,
+		Example: `  kontiki volume restore db cluster.age
+  kontiki volume restore db --manual`,
+		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1:]) },
+	}
+	addVolumeSelector(c, &v.which)
+	v.key.add(c)
+	c.Flags().StringVar(&v.from, "from", "", "use the data that this `node` had when the backup was made")
+	c.Flags().BoolVar(&v.manual, "manual", false, "confirm that the data is already on the node's Docker engine")
+	c.Flags().StringVar(&v.to, "to", "", "with --manual, the `node` that has the data, if the original one was removed")
+	c.Flags().BoolVar(&v.yes, "yes", false, "do not ask")
+	return c
+}
+
+func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []string) error {
+	if v.manual == (len(file) > 0) {
+		return usage("see the options with: kontiki volume list "+project, "specify either a backup file or --manual")
+	}
+	if v.manual && v.from != "" || !v.manual && v.to != "" {
+		return usage("use --from with a backup file, and --to with --manual", "the flags do not match the source of the data")
+	}
+	c, err := v.app.client()
+	if err != nil {
+		return err
+	}
+	volumes, err := c.Volumes(ctx, project)
+	if err != nil {
+		return err
+	}
+	missing, err := missingVolumes(project, volumes, v.which)
+	if err != nil {
+		return err
+	}
+	if v.manual {
+		_, err = c.AdoptVolumes(ctx, project, api.VolumeAdopt{VolumeSelector: v.which, To: v.to})
+	} else {
+		err = v.upload(ctx, c, project, file[0], missing)
+	}
+	if err != nil {
+		return err
+	}
+	return v.await(ctx, c, project)
+}
+
+// upload verifies the backup, and sends its data for each node on which volumes are missing.
+func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project, file string, missing []api.Volume) error {
+	with, err := v.app.openers(v.key)
+	if err != nil {
+		return err
+	}
+	read := func(visitor backup.Visitor) (backup.Manifest, error) {
+		f, err := os.Open(file)
+		if err != nil {
+			return backup.Manifest{}, errs.New(errs.Invalid, "read the backup: %w", err).WithHint("specify a file that kontiki backup created")
+		}
+		defer f.Close()
+		return backup.Read(f, with, visitor)
+	}
+	m, err := read(backup.Visitor{})
+	if err != nil {
+		return configError(err)
+	}
+	sources := map[string]backup.VolumeData{} // by the node on which volumes are missing
+	for _, lost := range missing {
+		data, err := v.source(m, project, lost)
+		if err != nil {
+			return err
+		}
+		sources[lost.Node] = data
+		v.app.say("+ restore volume %s of node %s to its state of %s (cluster %s, node %s)", lost.Name, lost.Node, m.CreatedAt.Std().UTC().Format(time.RFC3339), m.Cluster, data.Node)
+	}
+	if err := v.app.confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
+		return err
+	}
+	for node, data := range sources {
+		content := &backupData{read: read, data: data}
+		_, err := c.RestoreVolumes(ctx, project, api.VolumeSelector{Name: v.which.Name, Node: node}, content, data.Size)
+		content.stop()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// source chooses the data for a missing volume: that of the same node, or the only copy in the backup.
+func (v *volumeRestoreCmd) source(m backup.Manifest, project string, lost api.Volume) (backup.VolumeData, error) {
+	var copies []backup.VolumeData
+	var nodes []string
+	for _, d := range m.Data {
+		if d.Project != project || !slices.Contains(d.Names, lost.Name) || v.from != "" && d.Node != v.from {
+			continue
+		}
+		if d.Node == lost.Node {
+			return d, nil
+		}
+		copies, nodes = append(copies, d), append(nodes, d.Node)
+	}
+	switch len(copies) {
+	case 0:
+		return backup.VolumeData{}, errs.New(errs.NotFound, "the backup has no matching data for volume %q of project %q", lost.Name, project).
+			WithHint("use a backup that was made with --volumes before the volume went missing, or select other volumes with --volume")
+	case 1:
+		return copies[0], nil
+	}
+	return backup.VolumeData{}, usage("choose one with --from", "the backup has volume %q of the nodes %s, but not of %s", lost.Name, strings.Join(nodes, ", "), lost.Node)
+}
+
+// restoreWait is how long the command waits for a node to write or verify the data.
+const restoreWait = 10 * time.Minute
+
+// await waits for the restore of the volumes that a live deployment needs, and returns an error if a selected one is still missing.
+func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project string) error {
+	v.app.say("Waiting for the restore. It continues if you interrupt this command.")
+	for deadline := time.Now().Add(restoreWait); ; {
+		volumes, err := c.Volumes(ctx, project)
+		if err != nil {
+			return err
+		}
+		which := v.which
+		if v.to != "" {
+			which.Node = v.to
+		}
+		left, _ := missingVolumes(project, volumes, which) // none is the goal
+		left = slices.DeleteFunc(left, func(m api.Volume) bool { return !m.Needed })
+		blocked := slices.ContainsFunc(volumes.Items, func(m api.Volume) bool { return m.Needed && m.Status == api.VolumeMissing })
+		if len(left) > 0 && !blocked && time.Now().Before(deadline) {
+			if err := pause.For(ctx, 200*time.Millisecond); err != nil {
+				return err
+			}
+			continue
+		}
+		if err := v.app.showVolumes(project, volumes); err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(left, func(m api.Volume) bool { return m.Status == api.VolumeMissing || !blocked }); i >= 0 {
+			return errs.New(errs.Conflict, "volume %q is still missing on node %s: %s", left[i].Name, left[i].Node, left[i].Reason).
+				WithHint("see the node's attempts with: kontiki repairs --project %s", project)
+		}
+		return nil
+	}
+}
+
+// backupData streams one part of an encrypted backup, so that no decrypted copy is written to disk. It can only seek to the start.
+type backupData struct {
+	read func(backup.Visitor) (backup.Manifest, error)
+	data backup.VolumeData
+	pipe *io.PipeReader
+	done chan struct{}
+}
+
+var errPartRead = errors.New("the part has been read")
+
+func (b *backupData) Read(p []byte) (int, error) { return b.pipe.Read(p) }
+
+func (b *backupData) Seek(offset int64, whence int) (int64, error) {
+	if offset != 0 || whence != io.SeekStart {
+		return 0, errors.ErrUnsupported
+	}
+	b.stop()
+	r, w := io.Pipe()
+	done := make(chan struct{})
+	b.pipe, b.done = r, done
+	go func() {
+		defer close(done)
+		_, err := b.read(backup.Visitor{Data: func(d backup.VolumeData, content io.Reader) error {
+			if d.Digest != b.data.Digest {
+				return nil
+			}
+			_, err := io.Copy(w, content)
+			w.CloseWithError(err)
+			return errPartRead
+		}})
+		w.CloseWithError(err) // no effect once the part has been read
+	}()
+	return 0, nil
+}
+
+func (b *backupData) stop() {
+	if b.pipe != nil {
+		b.pipe.CloseWithError(errPartRead)
+		<-b.done
+	}
+}

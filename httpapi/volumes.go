@@ -1,0 +1,164 @@
+package httpapi
+
+import (
+	"context"
+	"io"
+	"math"
+	"net/http"
+	"slices"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// VolumeData is what the API needs to restore missing volumes.
+type VolumeData interface {
+	// Stage stores those of the named volumes that a volume archive contains on this node. They are kept until release is called, and
+	// afterwards for as long as the state refers to them. It returns errs.InvalidArchive if the archive is damaged or has none of them.
+	Stage(ctx context.Context, archive io.Reader, names []string) (data fsm.KeptVolumes, release func(), err error)
+	// Manual returns the engine's name for a missing volume on a node, and the command that creates it there.
+	Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string)
+}
+
+func (s *server) volumeRoutes() []route {
+	const path = "/api/projects/:project/volumes"
+	post := http.MethodPost
+	return []route{
+		{method: http.MethodGet, path: path, serve: (*server).listVolumes, about: "Lists the project's volumes, with the reason for each missing one."},
+		{method: post, path: path + "/restore", write: true, query: []string{"node", "name"}, body: []string{"application/x-tar"}, serve: (*server).restoreVolumes,
+			about: "Restores the volumes that are missing on a node from the body: one node's volume data from a backup."},
+		{method: post, path: path + "/adopt", write: true, body: jsonBody, serve: (*server).adoptVolumes, about: "Confirms that missing volumes were restored manually on a Docker engine."},
+		{method: post, path: path + "/accept-empty", write: true, body: jsonBody, serve: (*server).acceptEmptyVolumes,
+			about: "Gives up the data of missing volumes and starts the project with empty ones. confirm must be the project's name."},
+		{method: post, path: path + "/accept-change", write: true, body: jsonBody, serve: (*server).acceptVolumeChange,
+			about: "Allows the volume paths of a deployment that was refused because it would start without the existing data."},
+	}
+}
+
+func (s *server) listVolumes(c *call) error {
+	state, err := s.view(c)
+	if err != nil {
+		return err
+	}
+	return s.replyVolumes(c, state)
+}
+
+func (s *server) replyVolumes(c *call, state *fsm.State) error {
+	p := state.Project(c.Param("project"))
+	if p == nil {
+		return notFound("project", c.Param("project"))
+	}
+	out := api.Volumes{Items: []api.Volume{}}
+	for _, r := range state.Volumes(p) {
+		out.Items = append(out.Items, s.describeVolume(state, p, r))
+	}
+	if d := state.RefusedVolumeChange(p); d != nil {
+		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: fsm.VolumeChange(state.ActiveOf(p), d), Accepted: state.CheckVolumeChange(d) == nil}
+	}
+	return c.reply(http.StatusOK, out)
+}
+
+func (s *server) describeVolume(state *fsm.State, p *fsm.Project, r fsm.VolumeRecord) api.Volume {
+	v := api.Volume{Name: r.Name, Node: r.Node, Path: r.Path, Status: api.VolumeUnused, Needed: state.VolumeInUse(p.Name, r.Name), Reason: r.Missing, MissingAt: r.MissingAt}
+	switch {
+	case r.Adopt || p.Restoring(r):
+		v.Status = api.VolumeRestoring
+	case r.Missing != "":
+		v.Status = api.VolumeMissing
+		v.Manual = s.manualVolumes(state, p, r)
+	case state.VolumeMounted(p.Name, r):
+		v.Status = api.VolumeInUse
+	}
+	return v
+}
+
+func (s *server) manualVolumes(state *fsm.State, p *fsm.Project, r fsm.VolumeRecord) (out []api.ManualVolume) {
+	if s.VolumeData == nil {
+		return nil
+	}
+	for n := range state.Nodes() {
+		if (fsm.VolumeAdopt{Project: p.Name, To: n.ID}).CheckTarget(state, []fsm.VolumeRecord{r}) == nil {
+			name, create := s.VolumeData.Manual(state.Cluster().ID, n.ID, p, r)
+			out = append(out, api.ManualVolume{Node: n.ID, DockerVolume: name, Command: create})
+		}
+	}
+	return out
+}
+
+// changeVolumes commits a command and responds with the project's volumes.
+func (s *server) changeVolumes(c *call, body fsm.Body, content any) error {
+	if _, err := s.propose(c, body, content); err != nil {
+		return err
+	}
+	return s.replyVolumes(c, s.Replica.State())
+}
+
+func (s *server) acceptEmptyVolumes(c *call) error {
+	var in api.VolumeAcceptEmpty
+	if err := c.decodeJSON(&in); err != nil {
+		return err
+	}
+	project := c.Param("project")
+	if in.Confirm != project {
+		return errs.New(errs.Invalid, "giving up the data of a volume requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+	}
+	return s.changeVolumes(c, fsm.VolumeAcceptEmpty{Project: project, Name: in.Name, Node: in.Node}, c.doc)
+}
+
+func (s *server) adoptVolumes(c *call) error {
+	var in api.VolumeAdopt
+	if err := c.decodeJSON(&in); err != nil {
+		return err
+	}
+	return s.changeVolumes(c, fsm.VolumeAdopt{Project: c.Param("project"), Name: in.Name, Node: in.Node, To: in.To}, c.doc)
+}
+
+func (s *server) acceptVolumeChange(c *call) error {
+	var in api.VolumeAcceptChange
+	if err := c.decodeJSON(&in); err != nil {
+		return err
+	}
+	return s.changeVolumes(c, fsm.VolumeAcceptChange{Project: c.Param("project"), Deployment: in.Deployment}, c.doc)
+}
+
+func (s *server) restoreVolumes(c *call) error {
+	if s.VolumeData == nil {
+		return notHere("storage for volume data")
+	}
+	project, node := c.Param("project"), c.query["node"]
+	if node == "" {
+		return errs.New(errs.Invalid, "the node is required").WithField("node").WithHint("name the node on which the volumes are missing")
+	}
+	if _, err := archiveMedia(c.Request.Header.Get("Content-Type")); err != nil {
+		return err
+	}
+	if err := s.catchUp(c); err != nil {
+		return err
+	}
+	state := s.Replica.State()
+	if state.Level() < fsm.Level8 {
+		return fsm.UpgradePending(fsm.Level8, state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+	}
+	missing, err := state.SelectMissing(project, c.query["name"], node)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, r := range missing {
+		names = append(names, r.Name)
+	}
+	body := &uploadBody{call: c, from: c.Request.Body, limit: math.MaxInt64} // the store refuses what the disk has no room for
+	data, release, err := s.VolumeData.Stage(c.Request.Context(), body, slices.Compact(names))
+	c.extend(time.Time{}, time.Now().Add(uploadAnswer))
+	if err != nil {
+		if body.err != nil {
+			return body.err
+		}
+		return err
+	}
+	defer release()
+	data.From = node
+	return s.changeVolumes(c, fsm.VolumeRestore{Project: project, Data: data}, data.Digest)
+}

@@ -1,0 +1,32 @@
+package monitor
+
+import (
+	"fmt"
+	"strings"
+
+	"kontiki/api"
+)
+
+// volumeAlerts returns an alert for each project that has a missing volume which a live deployment needs. It lasts until restored data is
+// in place.
+func (o View) volumeAlerts() (out []api.Alert) {
+	for p := range o.State.Projects("") {
+		var missing []string
+		for _, r := range p.Volumes {
+			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
+				continue
+			}
+			reason := r.Missing
+			if r.Adopt || p.Restoring(r) {
+				reason = "a restore is in progress"
+			}
+			missing = append(missing, fmt.Sprintf("volume %s is missing on node %s (%s)", r.Name, r.Node, reason))
+		}
+		if len(missing) > 0 {
+			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "volume_missing", Object: p.Name, Project: p.Name,
+				Message: fmt.Sprintf("project %s: %s", p.Name, strings.Join(missing, "; ")),
+				Hint:    fmt.Sprintf("restore the data: kontiki volume restore %s; or start without it: kontiki volume accept-empty %s", p.Name, p.Name)})
+		}
+	}
+	return out
+}

@@ -1,0 +1,150 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"sync"
+
+	"kontiki/artifact"
+	"kontiki/errs"
+	"kontiki/fault"
+	"kontiki/fsm"
+	"kontiki/peer"
+	"kontiki/volume"
+)
+
+// keptStore holds volume data from backups until a node has written it to the volumes. Its directory exists only while it has data.
+type keptStore struct {
+	dir, node string
+
+	mu      sync.Mutex
+	store   *artifact.Store // nil while the directory does not exist
+	staging int             // uploads that the state may not refer to yet
+}
+
+// openKeptStore opens the store in dir, without creating it.
+func openKeptStore(dir, node string) (*keptStore, error) {
+	k := &keptStore{dir: dir, node: node}
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return k, nil
+	}
+	var err error
+	if k.store, err = artifact.Open(dir); err != nil {
+		return nil, fmt.Errorf("open the volume data that is waiting to be restored: %w", err)
+	}
+	return k, nil
+}
+
+func (k *keptStore) existing() (*artifact.Store, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.store == nil {
+		return nil, errs.New(errs.NotFound, "the directory %s on node %s is gone", k.dir, k.node).WithHint("put it back, or restore from the backup again")
+	}
+	return k.store, nil
+}
+
+// ServeHTTP serves the data to other nodes.
+func (k *keptStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	store, err := k.existing()
+	if err != nil {
+		peer.Refuse(w, err)
+		return
+	}
+	artifact.Handler(store).ServeHTTP(w, r)
+}
+
+// hold creates the store if necessary, and suspends prune until release is called.
+func (k *keptStore) hold() (store *artifact.Store, release func(), err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.store == nil {
+		if k.store, err = artifact.Open(k.dir); err != nil {
+			return nil, nil, err
+		}
+	}
+	k.staging++
+	return k.store, func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.staging--
+	}, nil
+}
+
+// Stage implements httpapi.VolumeData.
+func (k *keptStore) Stage(ctx context.Context, archive io.Reader, names []string) (fsm.KeptVolumes, func(), error) {
+	store, release, err := k.hold()
+	if err != nil {
+		return fsm.KeptVolumes{}, nil, err
+	}
+	data, err := stageVolumes(ctx, store, archive, names)
+	if err != nil {
+		release()
+		return data, nil, err
+	}
+	data.Holder = k.node
+	return data, release, nil
+}
+
+func stageVolumes(ctx context.Context, store *artifact.Store, archive io.Reader, names []string) (data fsm.KeptVolumes, err error) {
+	if err := fault.Point("restore.stage.before"); err != nil {
+		return data, err
+	}
+	r, w := io.Pipe()
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		var err error
+		if data.Names, err = volume.Select(w, archive, names); err == nil && len(data.Names) == 0 {
+			err = fmt.Errorf("it contains none of the missing volumes %q", names)
+		}
+		if err != nil {
+			err = errs.New(errs.InvalidArchive, "the volume data cannot be restored: %w", err).WithHint("use a backup that was made with --volumes")
+		}
+		w.CloseWithError(err)
+	})
+	ref, err := store.Put(ctx, r, 0)
+	r.CloseWithError(err)
+	wg.Wait()
+	if err != nil {
+		return data, err
+	}
+	data.Digest, data.Size = ref.Digest, ref.Size
+	return data, fault.Point("restore.stage.after")
+}
+
+// Manual implements httpapi.VolumeData.
+func (*keptStore) Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
+	return manualVolume(cluster, node, p, r)
+}
+
+// prune removes the data that the state no longer refers to, and the directory once it is empty.
+func (k *keptStore) prune(state func() *fsm.State) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.store == nil || k.staging > 0 {
+		return nil
+	}
+	needed := map[string]bool{}
+	for _, data := range state().KeptOn(k.node) {
+		needed[data.Digest] = true
+	}
+	all, err := k.store.List()
+	left := 0
+	for _, ref := range all {
+		if needed[ref.Digest] {
+			left++
+		} else if err == nil {
+			err = k.store.Remove(ref.Digest)
+		}
+	}
+	if err != nil || left > 0 {
+		return err
+	}
+	k.store = nil
+	return os.RemoveAll(k.dir)
+}

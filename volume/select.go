@@ -1,0 +1,44 @@
+package volume
+
+import (
+	"archive/tar"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+)
+
+// Select copies the named top-level folders of an archive that Pack wrote, and returns the names that it found, sorted. An archive that is
+// truncated, or has a path outside its root, is an error.
+func Select(w io.Writer, r io.Reader, names []string) (found []string, err error) {
+	in, out := tar.NewReader(r), tar.NewWriter(w)
+	for {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the archive: %w", err)
+		}
+		top, _, _ := strings.Cut(path.Clean(h.Name), "/")
+		switch {
+		case h.Name == end:
+			slices.Sort(found)
+			return found, errors.Join(out.WriteHeader(h), out.Close())
+		case top == "" || top == "..":
+			return nil, fmt.Errorf("the path %q leads out of the archive", h.Name)
+		case !slices.Contains(names, top):
+			continue
+		case !slices.Contains(found, top):
+			found = append(found, top)
+		}
+		if err := out.WriteHeader(h); err != nil {
+			return nil, fmt.Errorf("copy %q: %w", h.Name, err)
+		}
+		if _, err := io.Copy(out, in); err != nil {
+			return nil, fmt.Errorf("copy %q: %w", h.Name, err)
+		}
+	}
+}
