@@ -143,7 +143,7 @@ func versions(t *testing.T, l live, ingress string) {
 	l.has("deployments --status preview", preview)
 
 	_, said = l.run(ExitOK, "rollback", "versions")
-	if !strings.Contains(said, "+ go back to release 1 (first), made ") || !strings.Contains(said, "~ replace release 2") || !strings.Contains(said, "active: number 4") {
+	if !strings.Contains(said, "+ roll back to #1 (first), created ") || !strings.Contains(said, "~ replace #2") || !strings.Contains(said, "active: number 4") {
 		t.Errorf("rollback says:\n%s", said)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "one")

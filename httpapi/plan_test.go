@@ -108,6 +108,12 @@ func TestPlansOfRollbackAndEnvApply(t *testing.T) {
 	if diff := cmp.Diff(warnings, g.warnings(t, "rollback", api.Rollback{Deployment: "1"})); diff != "" {
 		t.Errorf("response to the rollback:\n%s", diff)
 	}
+	queued := slices.Collect(g.State().DeploymentsIn(fsm.StatusQueued))[0]
+	g.must(t, fsm.DeploymentStart{ID: queued.ID, Builder: "n1", Targets: []string{"n1"}})
+	undo := fmt.Sprintf("undo #%d, which is still running: this redeploys #2 after it", queued.Number)
+	if plan, err = c.ApplyEnvPlan(t.Context(), "app"); err != nil || !slices.Contains(plantext.Warnings(plan.Changes), undo) {
+		t.Errorf("env apply during a deployment: %+v, %v", plan.Changes, err)
+	}
 }
 
 func TestPlanNamesOnlyNodesThatAreUsed(t *testing.T) {

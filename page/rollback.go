@@ -7,6 +7,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/plantext"
 )
 
 // rollback is what going back to a version would do.
@@ -15,6 +16,9 @@ type rollback struct {
 	Plan    api.RollbackPlan
 	Refused *errs.Error // why it cannot be gone back to
 }
+
+// Lines returns the plan as the command line shows it.
+func (r *rollback) Lines() []plantext.Line { return plantext.Steps(r.Plan.Plan) }
 
 // versionBefore asks for the version that served before, as the cluster decides.
 const versionBefore = "before"

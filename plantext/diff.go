@@ -44,6 +44,12 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if live == nil {
 		return changes
 	}
+	for running := range s.DeploymentsIn(fsm.StatusRunning) {
+		if running.Project == next.Project && !running.Preview && next.RollbackOf == live.ID {
+			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,
+				Message: fmt.Sprintf("undo #%d, which is still running: this redeploys #%d after it", running.Number, live.Number)})
+		}
+	}
 	for i, c := range changes { // a rollback can restore a revoked password or network
 		if c.Kind == api.ChangeAccess && next.RollbackOf != "" && !s.Promotes(next) && before.Edge.Access.Restricted() {
 			changes[i].Warning = true
