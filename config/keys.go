@@ -77,7 +77,7 @@ func versionKeys() []key {
 			set: volumes},
 		{name: "image_volumes", form: "keep or fresh", doc: "What happens to data that containers write to the VOLUME paths of their image. keep, the default for one replica: they stay until the project is deleted, as in a named volume. fresh, the default for several replicas and for previews: each container starts with the files of the image.",
 			set: value(oneOf(fsm.ImageVolumesKeep, fsm.ImageVolumesFresh), func(p *Project, v fsm.ImageVolumes) { p.Spec.ImageVolumes = &v })},
-		{name: "domains", form: "list or text", doc: "Host names of the project from this version on, besides <project>.<base domain>.",
+		{name: "domains", form: "list or text", doc: "Host names of the project, besides <project>.<base domain>. Those added with kontiki projects domains are kept.",
 			flag: Flag{Name: "domain", Form: List, Help: "`host` name of the project from this version on; repeatable"},
 			set:  domains},
 		{name: "stop_grace", form: "duration", doc: "Time between the signal to stop and killing the container. Default 10s.",
