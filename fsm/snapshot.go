@@ -199,7 +199,10 @@ type restorer struct {
 	tombstones, timelines tally
 }
 
+// run reads the stream. A format or level that is too new is reported only once the checksum has been verified, because
+// corruption can produce either.
 func (in *restorer) run() error {
+	var unsupported error
 	for first := true; ; first = false {
 		kind, b, err := in.next()
 		if err != nil {
@@ -215,11 +218,16 @@ func (in *restorer) run() error {
 			if _, err := in.r.ReadByte(); !errors.Is(err, io.EOF) {
 				return errors.New("something follows its end")
 			}
-			return nil
+			return unsupported
 		}
 		in.sum.Write(binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(b))))
 		in.sum.Write(b)
-		if err := in.record(kind, b); err != nil {
+		if unsupported != nil {
+			continue // the remaining records may be of unknown kinds
+		}
+		if err := in.record(kind, b); errs.CodeOf(err) == errs.UnknownCommand {
+			unsupported = err
+		} else if err != nil {
 			return err
 		}
 	}

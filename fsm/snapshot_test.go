@@ -228,7 +228,7 @@ func TestASnapshotOfALaterVersionAsksForAnUpdate(t *testing.T) {
 	head := rec(recordHead, encode(snapshotHead{Version: 2}))
 	for name, stream := range map[string][]byte{
 		"format": sealed(rec(recordHead, encode(snapshotHead{Version: LevelNewest.Format() + 1}))),
-		"level":  sealed(head, rec('C', encode(Cluster{ID: "c", Level: LevelNewest + 1}))),
+		"level":  sealed(head, rec('C', encode(Cluster{ID: "c", Level: LevelNewest + 1})), rec('?', nil)),
 	} {
 		m := three(t)
 		before := m.objects()
@@ -236,5 +236,8 @@ func TestASnapshotOfALaterVersionAsksForAnUpdate(t *testing.T) {
 		if errs.CodeOf(err) != errs.UnknownCommand || m.objects() != before {
 			t.Errorf("a later %s: %v", name, err)
 		}
+		checkRefused(t, m, stream[:len(stream)-1], "a later "+name+", truncated")
+		stream[len(stream)-1] ^= 1
+		checkRefused(t, m, stream, "a later "+name+" with a wrong checksum")
 	}
 }
