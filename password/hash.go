@@ -80,7 +80,7 @@ func parse(text string) (stored, bool) {
 	return s, ok && s.String() == text
 }
 
-// Accept refuses a password that is too short or too long, or the person's own name. The error is of code Invalid.
+// Accept returns an error of code Invalid if a new password is too short, too long or Guessable.
 func Accept(name, password string) error {
 	refused := func(format string, args ...any) error {
 		return errs.New(errs.Invalid, format, args...).WithField("password").WithHint("choose one of %d characters or more, such as four words", Shortest)
@@ -94,6 +94,9 @@ func Accept(name, password string) error {
 		return refused("the password has %d bytes, and at most %d are taken", len(password), Longest)
 	case strings.EqualFold(password, name):
 		return refused("the password is the name")
+	case Guessable(name, password):
+		return errs.New(errs.Invalid, "the password is too easy to guess").WithField("password").
+			WithHint("use several unrelated words; avoid common passwords, your name, the product's name, sequences and repetitions")
 	}
 	return nil
 }
