@@ -126,11 +126,12 @@ var Rules = map[string]Rule{
 	// A node that joins gets the keys to everything.
 	"POST /api/cluster/join-tokens": {Role: fsm.Admin, Commands: []string{"token join"}},
 	// Who may do something may let others do it, and nothing more.
-	"GET /api/tokens":        {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token list"}},
-	"POST /api/tokens":       {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token create"}},
-	"DELETE /api/tokens/:id": {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token revoke"}},
-	"GET /api/sessions":      {Of: OfAny},
-	"DELETE /api/sessions":   {Of: OfAny},
+	"GET /api/tokens":          {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token list"}},
+	"POST /api/tokens":         {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token create"}},
+	"DELETE /api/tokens/:id":   {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token revoke"}},
+	"POST /api/sessions/token": {Of: OfAny},
+	"GET /api/sessions":        {Of: OfAny},
+	"DELETE /api/sessions":     {Of: OfAny},
 
 	"GET /api/users":                   {Role: fsm.Admin, Of: OfAny, Commands: []string{"user list"}},
 	"POST /api/users":                  {Role: fsm.Admin, Of: OfAny, Commands: []string{"user add"}},

@@ -116,7 +116,7 @@ func (c *Client) CreateToken(ctx context.Context, t api.TokenCreate) (api.TokenC
 	return send[api.TokenCreated](ctx, c, http.MethodPost, "/api/tokens", t)
 }
 
-// RevokeToken ends an API token for good.
+// RevokeToken permanently revokes an API token. id may also be the token's name, if that is unambiguous.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return c.remove(ctx, "/api/tokens/"+url.PathEscape(id))
 }

@@ -22,6 +22,13 @@ func (c *Client) SignIn(ctx context.Context, in api.SignIn) (api.SignedIn, error
 	return send[api.SignedIn](ctx, c, http.MethodPost, "/api/sessions", in)
 }
 
+// SignInWithToken exchanges the client's API token for a session with the same rights. The secret is returned only once.
+func (c *Client) SignInWithToken(ctx context.Context) (api.SignedIn, error) {
+	var out api.SignedIn
+	err := c.do(ctx, call{method: http.MethodPost, path: "/api/sessions/token"}, &out)
+	return out, err
+}
+
 // SetPassword sets a password with the key of a one-time link, or in place of the old one.
 func (c *Client) SetPassword(ctx context.Context, in api.PasswordSet) error {
 	body, err := json.Marshal(in)

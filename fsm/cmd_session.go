@@ -2,7 +2,8 @@ package fsm
 
 import "kontiki/errs"
 
-// SessionBegin signs a person in: it adds a token that the browser shows with each request.
+// SessionBegin starts a session: a token that the browser sends with each request. From Level8 on, Token.Maker may name the API token
+// that was used to sign in instead of a password. The session then has that token's rights.
 type SessionBegin struct {
 	Token Token `cbor:"token"` // with User, ExpiresAt and Address
 	// Password is the hash that was checked: one that was replaced meanwhile lets nobody in.
@@ -40,7 +41,7 @@ const (
 	TokenUseStep = Time(10 * 60 * 1000)
 	// SessionSpan is for how long somebody stays signed in.
 	SessionSpan = Time(7 * 24 * 60 * 60 * 1000)
-	maxSessions = 50 // of one person: the oldest ends
+	maxSessions = 50 // per user or API token; the oldest is ended
 )
 
 func init() {
@@ -52,10 +53,15 @@ func init() {
 func applySessionBegin(t *tx, _ Command, b SessionBegin) (any, error) {
 	tok := b.Token
 	u := t.state().User(tok.User)
+	if t.level() < Level8 {
+		tok.Maker = ""
+	}
 	switch {
 	case tok.ID == "" || len(tok.Hash) != 32 || tok.ExpiresAt <= t.now || tok.ExpiresAt > t.now+SessionSpan:
 		return nil, errs.New(errs.BadCommand, "a session needs an ID, a hash and an end within %s", Millis(SessionSpan).Std())
-	case u == nil || u.Password == "" || u.Password != b.Password:
+	case tok.Maker != "" && !t.canSignIn(tok.Maker, tok.User):
+		return nil, errs.New(errs.Unauthorized, "the token is no longer valid")
+	case tok.Maker == "" && (u == nil || u.Password == "" || u.Password != b.Password):
 		return nil, errs.New(errs.Unauthorized, "the name or the password is not right")
 	case t.state().TokenByHash(tok.Hash) != nil || get[Token](t.state(), tableTokens, byID, tok.ID) != nil:
 		return nil, errs.New(errs.Exists, "the session is there already")
@@ -65,7 +71,7 @@ func applySessionBegin(t *tx, _ Command, b SessionBegin) (any, error) {
 		if s.ExpiresAt <= t.now {
 			return true
 		}
-		if s.User == tok.User {
+		if s.User == tok.User && s.Maker == tok.Maker {
 			if sessions++; oldest == nil || s.CreatedAt < oldest.CreatedAt {
 				oldest = s
 			}
@@ -75,13 +81,25 @@ func applySessionBegin(t *tx, _ Command, b SessionBegin) (any, error) {
 	if sessions >= maxSessions {
 		erase(t, tableTokens, oldest)
 	}
-	made := Token{ID: tok.ID, Name: "session", Role: TokenLimited, Hash: tok.Hash, User: tok.User, Session: true, Address: clip(tok.Address),
+	made := Token{ID: tok.ID, Name: "session", Role: TokenLimited, Hash: tok.Hash, User: tok.User, Maker: tok.Maker, Session: true, Address: clip(tok.Address),
 		ExpiresAt: tok.ExpiresAt, CreatedAt: t.now, LastUsedAt: t.now}
 	put(t, tableTokens, &made, &made.Indexes)
-	c := *u
-	c.SignedInAt = t.now
-	put(t, tableUsers, &c, &c.Indexes)
+	if u != nil {
+		c := *u
+		c.SignedInAt = t.now
+		put(t, tableUsers, &c, &c.Indexes)
+	}
 	return nil, nil
+}
+
+// canSignIn reports whether id names a valid API token of the given user, or of no user with "".
+func (t *tx) canSignIn(id, user string) bool {
+	tok := t.state().Token(id)
+	if tok == nil || tok.Session || tok.User != user {
+		return false
+	}
+	_, err := t.state().RightsOf(tok, t.now)
+	return err == nil
 }
 
 func applySessionEnd(t *tx, _ Command, b SessionEnd) (any, error) {

@@ -95,7 +95,7 @@ type Rights struct {
 	limits [][]Grant
 }
 
-// Name is who acts, for the audit: the person, or the token when it is nobody's own.
+// Name returns the name of the user, or of the token if it belongs to no user.
 func (r Rights) Name() string {
 	if r.User != nil {
 		return r.User.Name
@@ -156,7 +156,7 @@ func (r Rights) Covers(grants []Grant) bool {
 }
 
 // RightsOf says what the holder of a token may do at a time, by the clock of who asks. The error is of code Unauthorized, or Forbidden for a
-// token of a later version.
+// token of a later version. A session that was started with an API token has the Rights of that token.
 func (s *State) RightsOf(t *Token, now Time) (Rights, error) {
 	refused := func(format string, args ...any) (Rights, error) {
 		return Rights{}, errs.New(errs.Unauthorized, format, args...)
@@ -167,6 +167,12 @@ func (s *State) RightsOf(t *Token, now Time) (Rights, error) {
 		return refused("the token was revoked")
 	case t.ExpiresAt != 0 && now >= t.ExpiresAt:
 		return refused("the token has expired")
+	case t.Session && t.Maker != "":
+		maker := s.Token(t.Maker)
+		if maker == nil || maker.Session {
+			return refused("the token of this session no longer exists")
+		}
+		return s.RightsOf(maker, now)
 	case t.Role == TokenAdmin:
 		return a, nil
 	case t.Role != TokenLimited:

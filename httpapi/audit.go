@@ -24,6 +24,7 @@ var auditParams = []string{"who", "action", "object", "refused", "since", "until
 // auditFilter chooses audit records; empty fields choose all.
 type auditFilter struct {
 	who     string // actor, token or address
+	user    bool   // who is a user's name, which no token of that name may match
 	action  string // kind of command, or what it begins with up to a dot
 	object  string // object or project
 	refused string // "true" or "false"
@@ -33,6 +34,7 @@ type auditFilter struct {
 
 func (c *call) auditFilter() (f auditFilter, err error) {
 	f = auditFilter{who: c.query["who"], action: c.query["action"], object: c.query["object"]}
+	f.user = f.who != "" && c.state.User(f.who) != nil
 	if _, given := c.query["refused"]; given {
 		refused, err := c.query.flag("refused")
 		if err != nil {
@@ -48,7 +50,7 @@ func (c *call) auditFilter() (f auditFilter, err error) {
 }
 
 func (f auditFilter) matches(a *fsm.Audit) bool {
-	return (f.who == "" || f.who == a.Actor || f.who == a.Token || f.who == a.Address) &&
+	return (f.who == "" || f.who == a.Actor || !f.user && (f.who == a.Token || f.who == a.Address)) &&
 		(f.action == "" || f.action == string(a.Action) || strings.HasPrefix(string(a.Action), f.action+".")) &&
 		(f.object == "" || f.object == a.Object || f.object == a.Project) &&
 		(f.refused == "" || f.refused == strconv.FormatBool(a.Refused != "")) &&

@@ -35,14 +35,14 @@ func (s *server) authorise(c *call) error {
 	}
 	c.hash = sha256.Sum256([]byte(secret))
 	c.state = s.Replica.State()
-	c.token = c.state.TokenByHash(c.hash[:])
+	c.token = s.findToken(c.state, c.hash[:])
 	if c.token == nil && c.Request.Header.Get(api.HeaderMinIndex) != "" {
 		// The token may be newer than what this node has applied.
 		if err := s.waitForMinIndex(c); err != nil {
 			return err
 		}
 		c.state = s.Replica.State()
-		c.token = c.state.TokenByHash(c.hash[:])
+		c.token = s.findToken(c.state, c.hash[:])
 	}
 	if c.token == nil {
 		if err := s.lookAgain(c); err != nil {
@@ -53,8 +53,25 @@ func (s *server) authorise(c *call) error {
 	if c.rights, err = c.state.RightsOf(c.token, fsm.Now()); err != nil {
 		return errs.From(err).WithHint("ask an administrator for another token, or sign in again")
 	}
+	if c.token.Session {
+		c.session, c.token = c.token, c.rights.Token
+	} else if api.Via(c.Request.Context()) == fsm.ViaPage && c.route.path != pathTokenSignIn && c.state.Level() >= fsm.Level8 {
+		// Earlier versions stored the API token in the cookie, and may still do so below Level8.
+		return errs.New(errs.Unauthorized, "the dashboard requires a session").WithHint("sign in again")
+	}
 	s.Ledger.used(c.state, c.token, fsm.Now())
+	if c.session != nil && c.session != c.token && c.state.Token(c.session.ID) != nil {
+		s.Ledger.used(c.state, c.session, fsm.Now())
+	}
 	return s.allowed(c)
+}
+
+// findToken returns the API token or session whose secret has the given hash, or nil.
+func (s *server) findToken(state *fsm.State, hash []byte) *fsm.Token {
+	if t := state.TokenByHash(hash); t != nil {
+		return t
+	}
+	return s.people.local.find(hash)
 }
 
 // lookAgain is for a token that was not found. A node that has just started or that is cut off may not know it yet, and no node
@@ -65,7 +82,7 @@ func (s *server) lookAgain(c *call) error {
 		ready = s.Renew(c.Request.Context())
 	}
 	c.state = s.Replica.State()
-	c.token = c.state.TokenByHash(c.hash[:])
+	c.token = s.findToken(c.state, c.hash[:])
 	switch {
 	case c.token != nil:
 		return nil
@@ -83,7 +100,7 @@ func unauthorised(why string) error {
 // stillGood reports whether the token of a long request has not been revoked since.
 func (s *server) stillGood(c *call) bool {
 	state := s.Replica.State()
-	t := state.TokenByHash(c.hash[:])
+	t := s.findToken(state, c.hash[:])
 	if t == nil {
 		return false
 	}

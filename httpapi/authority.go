@@ -17,7 +17,7 @@ func (s *server) replaceAuthority(c *call) error {
 	if s.ReplaceAuthority == nil {
 		return noAuthority()
 	}
-	if err := s.ReplaceAuthority(c.Request.Context(), c.rights.Name()); err != nil {
+	if err := s.ReplaceAuthority(c.Request.Context(), c.actor()); err != nil {
 		return err
 	}
 	s.stamp(c, s.Replica.State().Index)

@@ -37,11 +37,11 @@ func (s *server) makeBackup(c *call) error {
 	}
 	c.Writer.WriteHeader(http.StatusOK)
 	if err := write(patient{c}); err != nil {
-		s.Logger.Warn("a backup was cut off", "error", err, "actor", c.rights.Name(), "request_id", c.id)
+		s.Logger.Warn("a backup was cut off", "error", err, "actor", c.actor(), "request_id", c.id)
 		panic(http.ErrAbortHandler)
 	}
 	c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
-	s.Logger.Info("made a backup", "actor", c.rights.Name(), "request_id", c.id)
+	s.Logger.Info("made a backup", "actor", c.actor(), "request_id", c.id)
 	return nil
 }
 

@@ -104,7 +104,7 @@ func (s *server) rotateSecrets(c *call) error {
 		return err
 	}
 	defer c.takeLong()()
-	done, err := secrets.Rotate(c.Request.Context(), c.rights.Name())
+	done, err := secrets.Rotate(c.Request.Context(), c.actor())
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"net"
 	"strings"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -14,6 +15,15 @@ func projectAt(state *fsm.State, host string) string {
 		host = name
 	}
 	return state.HostOwner(strings.TrimSuffix(strings.ToLower(host), "."))
+}
+
+// checkSignInHost returns an error if a project is served at the host of the request.
+func checkSignInHost(c *call, state *fsm.State) error {
+	if p := projectAt(state, c.Request.Host); p != "" {
+		return errs.New(errs.Conflict, "%s is a host of the project %s, which would share the dashboard's cookies", errs.Clip(c.Request.Host), p).
+			WithHint("open the dashboard at api_domain, or at the address of a node")
+	}
+	return nil
 }
 
 // checkHostClaims makes the checks on hosts that Apply makes only from fsm.Level8 on.

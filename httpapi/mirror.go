@@ -35,7 +35,7 @@ func (s *server) verifyMirror(c *call) error {
 	if err != nil {
 		return err
 	}
-	s.Logger.Info("mirror verified", "mended", out.Mended(), "altered", out.Altered, "actor", c.rights.Name())
+	s.Logger.Info("mirror verified", "mended", out.Mended(), "altered", out.Altered, "actor", c.actor())
 	s.stamp(c, s.Replica.State().Index)
 	return c.reply(http.StatusOK, out)
 }
@@ -45,12 +45,12 @@ func (s *server) rebuildMirror(c *call) error {
 		return notHere("mirror")
 	}
 	defer c.takeLong()()
-	s.Logger.Info("rebuilding the mirror", "actor", c.rights.Name())
+	s.Logger.Info("rebuilding the mirror", "actor", c.actor())
 	out, err := s.Mirror.Rebuild(c.Request.Context())
 	if err != nil {
 		return err
 	}
-	s.Logger.Info("mirror rebuilt", "rows", out.Rows, "index", out.Applied, "took", out.Took.Std(), "actor", c.rights.Name())
+	s.Logger.Info("mirror rebuilt", "rows", out.Rows, "index", out.Applied, "took", out.Took.Std(), "actor", c.actor())
 	s.stamp(c, s.Replica.State().Index)
 	return c.reply(http.StatusOK, out)
 }

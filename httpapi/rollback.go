@@ -39,7 +39,7 @@ func (s *server) rollback(c *call) error {
 
 // rollbackCommand returns the command for a request.
 func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRollback, err error) {
-	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, Reason: "rolled back by " + c.rights.Name()}
+	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, Reason: "rolled back by " + c.actor()}
 	if !in.Variables {
 		b.Target, err = s.rollbackTarget(c, b.Project, in.Deployment)
 		return b, err
@@ -48,7 +48,7 @@ func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRoll
 		return b, errs.New(errs.Invalid, "variables are applied to the version that serves, and deployment %s is named", errs.Clip(in.Deployment)).WithField("deployment").
 			WithHint("leave it out, or roll back first")
 	}
-	b.Reason = "the same version with the variables as they are now, by " + c.rights.Name()
+	b.Reason = "the same version with the variables as they are now, by " + c.actor()
 	return b, nil
 }
 

@@ -9,6 +9,7 @@ func (s *server) peopleRoutes() []route {
 		{method: get, path: "/api/me", serve: (*server).me, about: "Says who asks, and what that may do."},
 
 		{method: post, path: "/api/sessions", open: true, write: true, serve: (*server).signIn, about: "Signs a person in; authorised by the password in the body. The answer has the secret of a token that may do what the person may."},
+		{method: post, path: pathTokenSignIn, write: true, serve: (*server).signInWithToken, about: "Exchanges the request's API token for a session with the same rights. The session ends at sign-out, when the token is revoked or expires, or after seven days."},
 		{method: get, path: "/api/sessions", query: listParams, serve: (*server).listSessions, about: "Lists the caller's own sessions."},
 		{method: del, path: "/api/sessions", write: true, query: []string{"id"}, serve: (*server).endSessions, about: "Ends the caller's own sessions on all nodes: all of them, the one that id names, or with id=this the one that the request comes with."},
 		{method: post, path: "/api/password", open: true, write: true, serve: (*server).setPassword, about: "Sets a person's password and ends all sessions of that person; authorised by the key of a one-time link, or by the old password."},

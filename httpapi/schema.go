@@ -24,6 +24,7 @@ var shapes = map[string]shape{
 	"POST /api/backups":                       {out: of[fsm.Backup]()},
 	"GET /api/me":                             {out: of[api.Me]()},
 	"POST /api/sessions":                      {of[api.SignIn](), of[api.SignedIn]()},
+	"POST /api/sessions/token":                {out: of[api.SignedIn]()},
 	"GET /api/sessions":                       {out: of[api.Page[api.Session]]()},
 	"POST /api/password":                      {in: of[api.PasswordSet]()},
 	"GET /api/users":                          {out: of[api.Page[fsm.User]]()},

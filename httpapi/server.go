@@ -94,12 +94,14 @@ type call struct {
 	id     string
 	token  *fsm.Token // who asks; nil on open routes
 	rights fsm.Rights // of the token
-	state  *fsm.State // in which token was found
-	hash   [32]byte   // of its secret
-	query  params
-	about  string          // project that it is about, as far as that is known; "" for the cluster
-	past   *fsm.Deployment // found in the mirror when the caller's rights were looked at
-	doc    sentJSON        // the JSON body, also for telling a repetition from another request
+	// session is nil if the request carries an API token. If the session was started with an API token, token is that token.
+	session *fsm.Token
+	state   *fsm.State // in which token was found
+	hash    [32]byte   // of its secret
+	query   params
+	about   string          // project that it is about, as far as that is known; "" for the cluster
+	past    *fsm.Deployment // found in the mirror when the caller's rights were looked at
+	doc     sentJSON        // the JSON body, also for telling a repetition from another request
 
 	round  int       // proposals of this request that others' changes came before
 	values [6]string // of headers: one allocation for all of them

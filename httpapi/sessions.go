@@ -17,10 +17,13 @@ func (s *server) listSessions(c *call) error {
 	}
 	p, now := &page[api.Session]{listing: l}, fsm.Now()
 	for t := range state.Tokens() {
-		if t.ID <= l.after || !t.Session || c.rights.User == nil || t.User != c.rights.User.Name || t.ExpiresAt <= now {
+		if t.ID <= l.after || !t.Session || c.rights.User == nil || t.User != c.rights.User.Name {
 			continue
 		}
-		if !p.add(api.Session{ID: t.ID, This: t.ID == c.token.ID, Address: t.Address, CreatedAt: t.CreatedAt, LastUsedAt: t.LastUsedAt, ExpiresAt: t.ExpiresAt}, t.ID) {
+		if _, err := state.RightsOf(t, now); err != nil { // expired, or its token was revoked
+			continue
+		}
+		if !p.add(api.Session{ID: t.ID, This: c.session != nil && t.ID == c.session.ID, Address: t.Address, CreatedAt: t.CreatedAt, LastUsedAt: t.LastUsedAt, ExpiresAt: t.ExpiresAt}, t.ID) {
 			break
 		}
 	}
@@ -30,15 +33,20 @@ func (s *server) listSessions(c *call) error {
 // endSessions ends sessions of the caller's own.
 func (s *server) endSessions(c *call) error {
 	id, one := c.query["id"]
+	end := fsm.SessionEnd{ID: id, User: c.token.User}
 	switch {
-	case c.rights.User == nil || id == api.ThisSession && !c.token.Session:
+	case id == api.ThisSession && c.session != nil:
+		if end.ID = c.session.ID; s.people.local.end(func(t *fsm.Token) bool { return t.ID == end.ID }) {
+			return c.empty()
+		}
+	case c.rights.User == nil || id == api.ThisSession:
 		return errs.New(errs.Conflict, "the request comes with an API token, which is no session").WithHint("end it with: kontiki token revoke %s", c.token.ID)
-	case id == api.ThisSession:
-		id = c.token.ID
 	case one && id == "":
 		return errs.New(errs.Invalid, "the ID is empty").WithField("id").WithHint("leave it out to end all sessions")
+	case id == "":
+		s.people.local.end(func(t *fsm.Token) bool { return t.User == end.User })
 	}
-	if _, err := s.propose(c, fsm.SessionEnd{ID: id, User: c.rights.User.Name}, nil); err != nil {
+	if _, err := s.propose(c, end, nil); err != nil {
 		return err
 	}
 	return c.empty()

@@ -21,6 +21,7 @@ type people struct {
 	passwords *password.Checker
 	digest    func([]byte) []byte // with a key that all nodes have
 	failed    failures
+	local     localSessions
 }
 
 func newPeople(digest func([]byte) []byte) people {
@@ -66,9 +67,8 @@ func (s *server) signIn(c *call) error {
 	if err != nil {
 		return err
 	}
-	if p := projectAt(state, c.Request.Host); p != "" {
-		return errs.New(errs.Conflict, "%s is a host of the project %s, which would be sent your session too", errs.Clip(c.Request.Host), p).
-			WithHint("open this page under another name or the address of a node")
+	if err := checkSignInHost(c, state); err != nil {
+		return err
 	}
 	hash, err := s.checkPassword(c, state, in)
 	if err != nil {
@@ -133,7 +133,7 @@ func (s *server) known(state *fsm.State, in api.SignIn, client string) string {
 		return own
 	}
 	for t := range state.Tokens() {
-		if t.Session && t.User == in.Name && password.Client(t.Address) == client {
+		if t.Session && t.Maker == "" && t.User == in.Name && password.Client(t.Address) == client {
 			return client
 		}
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
@@ -197,22 +198,47 @@ func actionsOf(actions []string) ([]string, error) {
 	return slices.Compact(slices.Sorted(slices.Values(actions))), nil
 }
 
+// revokeToken revokes the token with the ID or name in the path.
 func (s *server) revokeToken(c *call) error {
-	id := c.Param("id")
-	t := s.Replica.State().Token(id)
-	if t == nil { // it may have been made a moment ago through another node
-		if err := s.catchUp(c); err != nil {
+	t := s.Replica.State().Token(c.Param("id"))
+	if t == nil || !c.governs(t) {
+		err := s.catchUp(c) // the token may just have been created through another node
+		if err == nil {
+			t, err = c.governedToken(s.Replica.State(), c.Param("id"))
+		}
+		if err != nil {
 			return err
 		}
-		t = s.Replica.State().Token(id)
 	}
-	if t == nil || !c.governs(t) {
-		return notFound("token", id)
-	}
-	if _, err := s.propose(c, fsm.TokenRevoke{ID: id}, nil); err != nil {
+	if _, err := s.propose(c, fsm.TokenRevoke{ID: t.ID}, nil); err != nil {
 		return err
 	}
 	return c.empty()
+}
+
+// governedToken finds a token by ID or name among those that the caller may revoke. A name refers to a revoked or expired token only
+// if no valid one has it.
+func (c *call) governedToken(state *fsm.State, ref string) (*fsm.Token, error) {
+	var found *fsm.Token
+	var valid []string
+	for t := range state.Tokens() {
+		if t.ID != ref && t.Name != ref || !c.governs(t) {
+			continue
+		}
+		if _, err := state.RightsOf(t, fsm.Now()); errs.CodeOf(err) != errs.Unauthorized {
+			found, valid = t, append(valid, t.ID+" ("+cmp.Or(t.User, "no user")+")")
+		} else if len(valid) == 0 {
+			found = t
+		}
+	}
+	switch {
+	case found == nil:
+		return nil, notFound("token", ref)
+	case len(valid) > 1:
+		return nil, errs.New(errs.Conflict, "%d tokens are named %q: %s", len(valid), ref, strings.Join(valid[:min(len(valid), 10)], ", ")).
+			WithHint("revoke one by its ID: kontiki token revoke <ID>")
+	}
+	return found, nil
 }
 
 const (

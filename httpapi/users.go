@@ -140,6 +140,12 @@ func (s *server) addUser(c *call) error {
 	if err := c.mayGive(in.Grants); err != nil {
 		return err
 	}
+	if err := s.catchUp(c); err != nil { // a similar name may just have been added through another node
+		return err
+	}
+	if err := c.checkNewUser(s.Replica.State(), in.Name); err != nil {
+		return err
+	}
 	return s.invite(c, http.StatusCreated, fsm.UserPut{Name: in.Name, New: true, Grants: united(in.Grants)})
 }
 

@@ -43,7 +43,7 @@ func (s *server) propose(c *call, body fsm.Body, content any) (fsm.Result, error
 
 // command makes the command of a request, with what the audit is to know of that.
 func (s *server) command(c *call, body fsm.Body) fsm.Command {
-	cmd := fsm.NewCommand(body, c.rights.Name())
+	cmd := fsm.NewCommand(body, c.actor())
 	if s.Replica.State().Level() >= fsm.Level6 {
 		cmd.Caller = &fsm.Caller{Token: c.token.Name, Via: api.Via(c.Request.Context()), Address: s.address(c.Request), Request: c.id}
 	}
@@ -114,15 +114,18 @@ func (s *server) fingerprint(c *call, content any) ([]byte, error) {
 		if s.Fingerprint != nil {
 			return s.Fingerprint(b), nil
 		}
-		return c.keyed("request", b), nil
+		return s.keyed(c, "request", b), nil
 	}
 	sum := sha256.Sum256(b)
 	return sum[:], nil
 }
 
 // keyed gives a digest that nobody can make without the caller's token.
-func (c *call) keyed(purpose string, content []byte) []byte {
+func (s *server) keyed(c *call, purpose string, content []byte) []byte {
 	_, own, _ := strings.Cut(c.Request.Header.Get("Authorization"), " ")
+	if c.session != nil && c.session != c.token { // the sessions of a token share its idempotency keys, so they share this key too
+		own = hex.EncodeToString(s.people.digest(append([]byte("token\x00"), c.token.Hash...)))
+	}
 	mac := hmac.New(sha256.New, []byte(strings.TrimSpace(own)))
 	_, _ = mac.Write(append([]byte("kontiki "+purpose+"\x00"), content...)) // never fails
 	return mac.Sum(nil)
@@ -138,5 +141,5 @@ func (s *server) newSecret(c *call, purpose string) (string, error) {
 	if key == "" {
 		return rand.Text() + rand.Text(), nil
 	}
-	return hex.EncodeToString(c.keyed(purpose, []byte(key))), nil
+	return hex.EncodeToString(s.keyed(c, purpose, []byte(key))), nil
 }

@@ -21,6 +21,8 @@ type asker struct {
 	api   http.Handler
 	of    *http.Request
 	token string
+	// tokenID is Me.ID, once the API has accepted token.
+	tokenID string
 
 	once  string        // tells a form that is sent twice from two; "" for none
 	sent  int           // how much was ordered under it

@@ -47,6 +47,7 @@ func (v *visit) frame() (*frame, error) {
 	if err := v.ask.get("/api/me", nil, &f.Me); err != nil {
 		return f, err
 	}
+	v.ask.tokenID = f.Me.ID
 	if err := v.ask.get("/api/cluster/settings", nil, &f.settings); err != nil {
 		return f, err
 	}

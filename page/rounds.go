@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -25,6 +26,9 @@ type round[T any] struct {
 	err   error
 }
 
+// cacheKey identifies the callers that get the same answers: all sessions of one API token do.
+func (a *asker) cacheKey() string { return cmp.Or(a.tokenID, "secret "+a.token) }
+
 // answerTo reads one answer of the API.
 func answerTo[T any](path string) func(*asker) (T, error) {
 	return func(a *asker) (out T, err error) {
@@ -36,7 +40,7 @@ func answerTo[T any](path string) func(*asker) (T, error) {
 // get gives what read finds in a round that begins from now on.
 func (r *rounds[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 	r.mu.Lock()
-	last := r.last[v.ask.token]
+	last := r.last[v.ask.cacheKey()]
 	if last != nil && !last.began {
 		r.mu.Unlock()
 		select {
@@ -51,7 +55,7 @@ func (r *rounds[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 	if r.last == nil {
 		r.last = map[string]*round[T]{}
 	}
-	r.last[v.ask.token] = mine
+	r.last[v.ask.cacheKey()] = mine
 	r.mu.Unlock()
 	if last != nil {
 		<-last.done
@@ -69,7 +73,7 @@ func (r *rounds[T]) run(v *visit, mine *round[T], read func(*asker) (T, error)) 
 	defer func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.last[v.ask.token] == mine {
+		if r.last[v.ask.cacheKey()] == mine {
 			delete(r.last, v.ask.token)
 		}
 		close(mine.done)
@@ -97,7 +101,7 @@ const keptFor = time.Minute
 // get gives what read finds in the state that v has seen, or in a later one.
 func (k *kept[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 	k.mu.Lock()
-	have, ok := k.by[v.ask.token]
+	have, ok := k.by[v.ask.cacheKey()]
 	k.mu.Unlock()
 	if ok && have.index != 0 && have.index >= v.ask.latest && v.now.Sub(have.at) < keptFor {
 		return have.found, nil
@@ -121,8 +125,8 @@ func (k *kept[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 	if k.by == nil {
 		k.by = map[string]dated[T]{}
 	}
-	if now.index >= k.by[v.ask.token].index {
-		k.by[v.ask.token] = now
+	if now.index >= k.by[v.ask.cacheKey()].index {
+		k.by[v.ask.cacheKey()] = now
 	}
 	return now.found, nil
 }

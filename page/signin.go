@@ -81,32 +81,28 @@ func (s *site) endSession(r *http.Request, secret string) error {
 	return a.send(http.MethodDelete, "/api/sessions", url.Values{"id": {api.ThisSession}}, nil, nil)
 }
 
-// signInWithToken has the API look at the token, as it looks at those of all requests, and keeps a good one in a cookie.
+// signInWithToken exchanges an API token for a session. Only the session's secret is stored in the cookie.
 func (s *site) signInWithToken(w http.ResponseWriter, r *http.Request, token string) error {
 	a := &asker{api: s.api, of: r, token: token}
-	var me api.Me
-	if err := a.get("/api/me", nil, &me); err != nil {
+	var session api.SignedIn
+	if err := a.send(http.MethodPost, "/api/sessions/token", nil, nil, &session); err != nil {
 		return err
 	}
-	if me.Taken != "" {
-		return errs.New(errs.Conflict, "%s is a host of the project %s, which would be sent your token too", hostOf(r), me.Taken).
-			WithHint("open this page under another name or the address of a node")
-	}
-	s.replaceToken(w, r, token)
+	s.replaceToken(w, r, session.Secret)
 	return nil
 }
 
 // replaceToken keeps the secret that the browser shows from now on, and ends the session that it had before.
 func (s *site) replaceToken(w http.ResponseWriter, r *http.Request, token string) {
-	if before := tokenOf(r); before != "" && before != token {
-		_ = s.endSession(r, before) // an API token stays, and a session that was over is
+	if before := tokenOf(r); before != "" {
+		_ = s.endSession(r, before) // it may have ended already
 	}
 	setToken(w, r, encodeToken(token), 0)
 }
 
 func encodeToken(token string) string { return base64.RawURLEncoding.EncodeToString([]byte(token)) }
 
-// signOut ends the session on all nodes. An API token is only forgotten here.
+// signOut ends the session on all nodes.
 func (s *site) signOut(w http.ResponseWriter, r *http.Request) {
 	if err := s.origin.Check(r); err != nil {
 		http.Error(w, "the form was sent by a page of another origin", http.StatusForbidden)
@@ -165,7 +161,7 @@ func hostOf(r *http.Request) string {
 	return strings.TrimSuffix(strings.ToLower(strings.Trim(host, "[]")), ".")
 }
 
-// tokenOf gives the token that the user signed in with, "" for none.
+// tokenOf returns the secret of the user's session, or "".
 func tokenOf(r *http.Request) string {
 	c, err := r.Cookie(tokenCookie(r))
 	if err != nil {

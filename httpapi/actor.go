@@ -1,0 +1,100 @@
+package httpapi
+
+import (
+	"strings"
+	"unicode"
+
+	"golang.org/x/text/unicode/norm"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// tokenActor prefixes a token's name. No user name contains a colon.
+const tokenActor = "token:"
+
+// actor returns the name under which the caller is recorded in the audit log, deployments, variables and notifications.
+//
+// A user, and a token that belongs to one, is recorded as that user. Any other token is recorded as "token:<name>", unless a
+// cluster administrator chose its name and no user has a similar one.
+func (c *call) actor() string {
+	name := c.rights.Name()
+	if c.rights.User == nil && (c.token.Maker != "" || similarUser(c.state, name) != nil) {
+		return tokenActor + name
+	}
+	return name
+}
+
+// checkNewUser rejects a name that could be mistaken for another actor's. Only a cluster administrator may reuse a token's name.
+func (c *call) checkNewUser(state *fsm.State, name string) error {
+	if state.User(name) != nil {
+		return nil // Apply rejects it, or replays the request
+	}
+	forms := skeletonsOf(name)
+	if strings.ContainsAny(forms.folded, ": ") || forms.folded == "" {
+		return errs.New(errs.Invalid, "%q looks like the name of a node, a webhook or a token", errs.Clip(name)).WithField("name").
+			WithHint("use letters, digits and . - _ @ +")
+	}
+	taken := similarUser(state, name) != nil
+	if !c.administers("") {
+		for t := range state.Tokens() {
+			taken = taken || t.User == "" && t.Maker == "" && forms.match(skeletonsOf(t.Name))
+		}
+	}
+	if taken {
+		return errs.New(errs.Exists, "%q is too similar to a name that is already in use", errs.Clip(name)).WithField("name").WithHint("choose another name")
+	}
+	return nil
+}
+
+// similarUser returns a user whose name could be mistaken for name, or nil.
+func similarUser(state *fsm.State, name string) *fsm.User {
+	forms := skeletonsOf(name)
+	for u := range state.Users() {
+		if forms.match(skeletonsOf(u.Name)) {
+			return u
+		}
+	}
+	return nil
+}
+
+// skeletons are the forms in which names are compared. There are two because a capital can pass for its own lower case or for
+// another letter: "Ian" for both "ian" and "lan".
+type skeletons struct{ folded, shaped string }
+
+func (a skeletons) match(b skeletons) bool { return a.folded == b.folded || a.shaped == b.shaped }
+
+func skeletonsOf(name string) skeletons {
+	name = strings.Map(func(r rune) rune {
+		if r > unicode.MaxASCII && unicode.In(r, unicode.Cf, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point) {
+			return -1 // invisible
+		}
+		return r
+	}, norm.NFKD.String(name))
+	shape := func(s string) string { return strings.ReplaceAll(strings.ToLower(strings.Map(latin, s)), "rn", "m") }
+	return skeletons{folded: shape(strings.ToLower(name)), shaped: shape(name)}
+}
+
+// homoglyphs maps digits, punctuation, and Cyrillic, Greek, Armenian and rare Latin letters to the ASCII character they resemble.
+var homoglyphs = map[rune]string{
+	'a': "аАαΑɑ", 'b': "ВΒЬ", 'c': "сСϲ", 'd': "ԁ", 'e': "еЕΕ", 'g': "ɡց", 'h': "һНΗհ", 'i': "іιıɩ", 'j': "јЈϳȷ", 'k': "кКκΚ", 'l': "1IІΙӏӀǀ",
+	'm': "МΜ", 'n': "Νո", 'o': "0оОοΟօ", 'p': "рРρΡ", 'q': "ԛ", 's': "ѕЅ", 't': "ТΤ", 'u': "υս", 'v': "νѵ", 'w': "ԝ", 'x': "хХχΧ", 'y': "уУүγΥ",
+	'z': "Ζ", '-': "‐‒–—−", ':': "꞉∶ː˸։׃",
+}
+
+var latinOf = func() map[rune]rune {
+	out := map[rune]rune{}
+	for ascii, others := range homoglyphs {
+		for _, r := range others {
+			out[r] = ascii
+		}
+	}
+	return out
+}()
+
+func latin(r rune) rune {
+	if ascii, ok := latinOf[r]; ok {
+		return ascii
+	}
+	return r
+}

@@ -1,0 +1,107 @@
+package httpapi
+
+import (
+	"crypto/rand"
+	"net/http"
+	"slices"
+	"sync"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// pathTokenSignIn is the only route to which the dashboard may send an API token.
+const pathTokenSignIn = "/api/sessions/token"
+
+// signInWithToken exchanges the request's API token for a session with the same rights.
+//
+// The session is replicated if possible. Below fsm.Level8, or while the cluster cannot commit, it is kept in this node's memory
+// instead, so that the dashboard remains available during an upgrade or an outage.
+func (s *server) signInWithToken(c *call) error {
+	if c.session != nil {
+		return errs.New(errs.Conflict, "a session cannot start another session").WithHint("sign in with an API token")
+	}
+	if err := checkSignInHost(c, c.state); err != nil {
+		return err
+	}
+	secret, session, err := s.replicatedSession(c)
+	if errs.Transient(err) || errs.CodeOf(err) == errs.UpgradePending {
+		// The secret is a new one, because the failed proposal may still be committed.
+		secret, session = s.newTokenSession(c)
+		session.Session, session.CreatedAt = true, fsm.Now()
+		s.people.local.add(&session)
+		s.Logger.Info("session started on this node only", "actor", c.actor(), "reason", err)
+	} else if err != nil {
+		return err
+	}
+	return c.reply(http.StatusCreated, api.SignedIn{Name: c.rights.Name(), Secret: secret, ExpiresAt: session.ExpiresAt})
+}
+
+func (s *server) replicatedSession(c *call) (secret string, session fsm.Token, err error) {
+	if level := c.state.Level(); level < fsm.Level8 {
+		return "", session, fsm.UpgradePending(fsm.Level8, level, nil)
+	}
+	if err := s.Node.Ready(); err != nil {
+		return "", session, errs.New(errs.Unavailable, "this node cannot commit a session: %w", err)
+	}
+	secret, session = s.newTokenSession(c)
+	_, err = s.commit(c, s.command(c, fsm.SessionBegin{Token: session}))
+	return secret, session, err
+}
+
+func (s *server) newTokenSession(c *call) (secret string, session fsm.Token) {
+	secret = secretPrefix + rand.Text() + rand.Text()
+	session = s.session(c, c.token.User, "", secret).Token
+	session.Maker = c.token.ID
+	if c.token.ExpiresAt != 0 {
+		session.ExpiresAt = min(session.ExpiresAt, c.token.ExpiresAt)
+	}
+	return secret, session
+}
+
+// localSessions holds the sessions that are not replicated, oldest first. It is safe for concurrent use.
+type localSessions struct {
+	mu  sync.Mutex
+	all []*fsm.Token
+}
+
+// maxLocalSessions bounds the sessions of one token; the oldest is ended.
+const maxLocalSessions = 50
+
+func (l *localSessions) add(session *fsm.Token) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all = append(l.all, session)
+	excess := -maxLocalSessions
+	for _, t := range l.all {
+		if t.Maker == session.Maker {
+			excess++
+		}
+	}
+	l.all = slices.DeleteFunc(l.all, func(t *fsm.Token) bool {
+		if t.Maker == session.Maker && excess > 0 {
+			excess--
+			return true
+		}
+		return t.ExpiresAt <= session.CreatedAt
+	})
+}
+
+func (l *localSessions) find(hash []byte) *fsm.Token {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.all, func(t *fsm.Token) bool { return slices.Equal(t.Hash, hash) }); i >= 0 {
+		return l.all[i]
+	}
+	return nil
+}
+
+// end removes the sessions that match, and reports whether there were any.
+func (l *localSessions) end(match func(*fsm.Token) bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := len(l.all)
+	l.all = slices.DeleteFunc(l.all, match)
+	return len(l.all) < before
+}
