@@ -1,7 +1,7 @@
 # Everything that can be made here; `make help` lists it.
 SHELL   := /bin/bash -o pipefail
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-ENGINE   = env=$$(scripts/setup compiler git docker engines newer debian postgres bind prometheus $(ALSO)) && eval "$$env" &&
+ENGINE   = env=$$(scripts/setup compiler git docker engines newer debian postgres bind prometheus haproxy $(ALSO)) && eval "$$env" &&
 .DEFAULT_GOAL := help
 PREFIX  ?= /usr/local
 BIN     := bin/kontiki

@@ -82,6 +82,8 @@ type ClusterStatus struct {
 	Peers []Peer     `json:"peers"` // sorted by ID
 	// Upgrade says which versions the nodes run; an answer of commit 112726b has none.
 	Upgrade Upgrade `json:"upgrade,omitzero"`
+	// Fence is set if the responding node is fenced.
+	Fence *Fence `json:"fence,omitempty"`
 	// FormerBases are base domains of before whose hosts still lead to those of the present one, the newest first.
 	FormerBases []fsm.FormerBase `json:"former_bases,omitempty"`
 }

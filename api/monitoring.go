@@ -69,6 +69,7 @@ type LeaderStatus struct {
 	Mirror   *MirrorStatus          `json:"mirror,omitempty"`   // nil when it is not configured with one
 	States   *StateCheck            `json:"states,omitempty"`   // nil from an earlier version
 	Clocks   map[string]fsm.Millis  `json:"clocks,omitempty"`   // by how much those of the other nodes are ahead of the leader's
+	Former   []FormerNode           `json:"former,omitempty"`   // nodes that a recovery removed
 }
 
 // StateCheck is what came of the leader's last comparison of the nodes' states.

@@ -101,6 +101,12 @@ func (s *Service) Fence() (f *api.Fence) {
 	return f
 }
 
+// Removed reports whether a recovery removed a node from this cluster. Unlike the state, it knows this before the log is replayed.
+func (s *Service) Removed(node string) bool {
+	_, ok := s.record.Load().Former[node]
+	return ok
+}
+
 // SplitFrom reports whether a member has left to form a recovered cluster while this cluster continued without it. Such a member
 // claims that this node was removed, which is no reason to stop.
 func (s *Service) SplitFrom(node string) bool {

@@ -101,6 +101,8 @@ type Deps struct {
 	MaxUploads int
 	// MaxStreams is the most streams of events at a time; 0 means 1000.
 	MaxStreams int
+	// Fencer is nil for a node that is never fenced.
+	Fencer Fencer
 	// Heartbeat is the pause after which a silent stream shows that it is alive; 0 means 15 s.
 	Heartbeat time.Duration
 	Logger    *slog.Logger

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -23,7 +24,7 @@ func (s *server) ready(c *call) error {
 	}
 	s.stamp(c, s.Replica.State().Index)
 	if use == api.ForWrites {
-		err = s.Node.Ready()
+		err = cmp.Or(s.fenced(errs.Unavailable), s.Node.Ready())
 	} else {
 		use, err = api.ForUsers, s.Node.Serves()
 	}
@@ -64,6 +65,9 @@ func (s *server) knowsMore(c *call, than uint64) bool {
 
 // serveRoute does the route's own work. A read that did not find something looks again when the cluster is further than this node was.
 func (s *server) serveRoute(c *call) error {
+	if err := s.checkFence(c.route); err != nil {
+		return err
+	}
 	err := c.route.serve(s, c)
 	reads := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
 	if errs.CodeOf(err) != errs.NotFound || !reads || c.state == nil || c.Writer.Written() || !s.knowsMore(c, c.state.Index) {

@@ -78,7 +78,8 @@ func (n *Node) CheckRemoval(id string) error { return n.cluster.CheckRemoval(id)
 
 // authorize is asked for every connection between nodes: who was removed stays outside.
 func (n *Node) authorize(nodeID string) error {
-	if n.fsm.State().Removed(nodeID) {
+	// A recovered node applies its removals only once it leads. Until then, a leader among the old nodes could overwrite its log.
+	if n.fsm.State().Removed(nodeID) || n.fence.Removed(nodeID) {
 		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster", nodeID).WithHint("join under a new ID, on an empty data directory")
 	}
 	return nil
@@ -123,7 +124,7 @@ func (n *Node) stand(ctx context.Context, within time.Duration) api.ClusterStatu
 	leader, _, term := n.cluster.Leader()
 	s := n.fsm.State()
 	out := api.ClusterStatus{ID: n.identity.ClusterID, Node: n.identity.NodeID, Leader: leader, Term: term, Applied: n.fsm.Applied(),
-		Commit: n.committed()}
+		Commit: n.committed(), Fence: n.fence.Fence()}
 	for node := range s.Nodes() {
 		out.Peers = append(out.Peers, api.Peer{Node: *node})
 	}

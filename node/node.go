@@ -248,7 +248,7 @@ func (n *Node) listen(engine served, local sites) error {
 	n.traffic = in
 	n.serveUsers(in.Handler())
 	n.ledger = httpapi.NewLedger(replica{n.fsm, n}, n.cfg.Logger)
-	n.api = page.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: n, Ledger: n.ledger,
+	n.api = page.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: n, Ledger: n.ledger, Fencer: n.fence,
 		ClientAddress: func(r *http.Request) string { return ingress.UserAddress(r, n.cfg.Trusted) },
 		Logs:          n.logs, Node: n, Place: place, Renew: n.Renew, MaxUpload: n.cfg.MaxUpload, Logger: n.cfg.Logger, Apps: n.apiApps(), Operations: n.apiOperations(in),
 		JoinToken: func(secret string) string { return pki.FormatJoinToken(n.bundle().CA.Fingerprint(), secret) }}))

@@ -61,7 +61,7 @@ func (n *Node) account() fsm.NodeUpdate {
 // leader talks to it, and its own log may end before its removal.
 func (n *Node) turnedAway(ctx context.Context) error {
 	for _, m := range n.cluster.Members() {
-		if m.ID == n.ID() {
+		if m.ID == n.ID() || n.fence.SplitFrom(m.ID) {
 			continue
 		}
 		if _, err := n.askStatus(ctx, m); errs.CodeOf(err) == errs.RemovedPeer {

@@ -40,6 +40,7 @@ var covered = map[string]string{
 	"docker.unpause.":   "docker.TestCutOffAtEveryPointAndRunAgain",
 	"docker.volumes.":   "docker.TestTheDataOfVolumesAreReadAndPutBack",
 	"docker.sweep.":     "docker.TestASweepThatIsCutOff",
+	"fence.save.":       "fence.TestAFenceIsReportedOnlyOnceItIsSaved",
 	"ingress.want.":     "ingress.TestFaultsAtAWant",
 	"logs.remove.":      "logs.TestLogsOfForgottenDeploymentsGo",
 	"mirror.":           "mirror.TestNoFaultPointLosesOrDoublesAnything",
