@@ -132,7 +132,7 @@ func (x *collector) deployments(e emitter, state *fsm.State) {
 
 var statuses = []fsm.HealthStatus{fsm.HealthHealthy, fsm.HealthDegraded, fsm.HealthUnhealthy, fsm.HealthStarting, fsm.HealthUnknown}
 
-// projects names only projects that are degraded or unhealthy, so that many projects do not make many series.
+// projects names only projects that are not healthy, so that many projects do not make many series.
 func (x *collector) projects(e emitter, state *fsm.State) {
 	now := map[fsm.HealthStatus]int{}
 	for p := range state.Projects("") {
@@ -141,7 +141,7 @@ func (x *collector) projects(e emitter, state *fsm.State) {
 		}
 		status := healthOf(p)
 		now[status]++
-		if status == fsm.HealthDegraded || status == fsm.HealthUnhealthy {
+		if status != fsm.HealthHealthy {
 			e.send("kontiki_project_ill", 1, label{"project", p.Name}, label{"health", string(status)})
 		}
 	}

@@ -27,6 +27,7 @@ type workload struct {
 	project string
 	users   *prober
 	watcher *watcher
+	status  *statusWatcher
 	version string // that is active
 	deploy  deployer
 }
@@ -61,6 +62,7 @@ func (b *testbed) addWorkload(t *testing.T, project string, deploy deployer) {
 	b.awaitSettled(t, b.active)
 	b.users.allow(b.version)
 	b.watcher = watch(t, b.cluster, project, d.ModifyIndex)
+	b.status = watchStatus(t, b.cluster, project)
 }
 
 func (b *testbed) next() string {
@@ -132,6 +134,7 @@ func (b *testbed) check(t *testing.T) {
 	for _, x := range b.workloads {
 		x.watcher.check(t)
 		x.users.check(t)
+		x.status.check(t)
 	}
 }
 
