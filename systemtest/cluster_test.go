@@ -20,6 +20,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/pki"
+	"kontiki/systemtest/released"
 )
 
 // cluster is a running cluster and the way to talk to it.
@@ -99,7 +100,7 @@ func (c *cluster) addNode(t *testing.T, dir, name string) *node {
 
 func (n *node) flags() []string {
 	flags := append(n.engineFlags(), "--data", n.data(), "--node", n.name, "--cluster-addr", n.cluster, "--api-addr", n.api, "--ingress-addr", n.ingress)
-	if n.binary == "" { // earlier versions do not know it
+	if n.binary == "" || strings.Contains(n.binary, released.Latest.Commit) { // the first release does not have it
 		flags = append(flags, "--ingress-tls-addr", n.secure)
 	}
 	return flags

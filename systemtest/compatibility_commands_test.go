@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"kontiki/systemtest/released"
 )
 
 var (
@@ -102,10 +104,10 @@ func (n *queriedNode) keys(t *testing.T) []string {
 }
 
 // projectFile gives what the node's version reads in the released version's example of a project file.
-func (n *node) projectFile(t *testing.T) []byte {
+func (n *node) projectFile(t *testing.T, v released.Version) []byte {
 	t.Helper()
 	dir := t.TempDir()
-	for name, content := range map[string][]byte{"kontiki.yaml": readReleased(t, "kontiki.project.example.yaml"), "shop.env": []byte("FROM_FILE=1\n")} {
+	for name, content := range map[string][]byte{"kontiki.yaml": readReleased(t, v, "kontiki.project.example.yaml"), "shop.env": []byte("FROM_FILE=1\n")} {
 		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -20,56 +20,67 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "have the released version write anew what it offers")
 
-// releasedDir has the interface of the released version: a table of its commands, flags, metrics, settings and keys, its OpenAPI
-// document, and its example files with what it reads in them.
-const releasedDir = "testdata/released"
-
-// Everything in the released version's interface is still there, with the same types and defaults.
-func TestWhatIsUsedOfTheReleasedVersionIsThere(t *testing.T) {
-	t.Parallel()
-	if *rewrite {
-		writeReleased(t)
-	}
-	n := startQueried(t, "")
-	table := strings.Split(strings.TrimSpace(string(readReleased(t, "table.txt"))), "\n")
-	var there []string
-	await(t, "everything that the released version offers", 20*time.Second, func() error { // some metrics come a moment later
-		there = append(n.metrics(t), there...)
-		return missing(table, slices.Concat(there, n.defaults(t)), "metric", "setting")
-	})
-	if err := missing(table, n.commands(t), "command", "flag", "exit"); err != nil {
-		t.Error(err)
-	}
-	if err := missing(table, n.keys(t), "key"); err != nil {
-		t.Error(err)
-	}
-	was, is := readDocument(t, readReleased(t, "openapi.json")), readDocument(t, n.answered(t, "/api/openapi.json"))
-	for _, difference := range was.lackedBy(is) {
-		t.Error(difference)
-	}
-	t.Logf("%d lines, %d routes", len(table), len(was.Paths))
+// releasedFile returns the path of a file that records a released version's interface: a table of its commands, flags, metrics,
+// settings and keys, its OpenAPI document, and its example files with what it reads from them.
+func releasedFile(v released.Version, name string) string {
+	return filepath.Join("testdata", "released", v.Commit, name)
 }
 
-// This version reads the released version's example files as that version does.
+// Everything in the interface of each released version is still there, with the same types and defaults.
+func TestWhatIsUsedOfTheReleasedVersionIsThere(t *testing.T) {
+	t.Parallel()
+	n := startQueried(t, "")
+	commands, keys, is := n.commands(t), n.keys(t), readDocument(t, n.answered(t, "/api/openapi.json"))
+	for _, v := range released.All {
+		t.Run(v.Commit, func(t *testing.T) {
+			if *rewrite {
+				writeReleased(t, v)
+			}
+			table := strings.Split(strings.TrimSpace(string(readReleased(t, v, "table.txt"))), "\n")
+			if err := missing(table, commands, "command", "flag", "exit"); err != nil {
+				t.Error(err)
+			}
+			if err := missing(table, keys, "key"); err != nil {
+				t.Error(err)
+			}
+			was := readDocument(t, readReleased(t, v, "openapi.json"))
+			for _, difference := range was.lackedBy(is) {
+				t.Error(difference)
+			}
+			var there []string
+			await(t, "everything that the released version offers", 20*time.Second, func() error { // some metrics come a moment later
+				there = append(n.metrics(t), there...)
+				return missing(table, slices.Concat(there, n.defaults(t)), "metric", "setting")
+			})
+			t.Logf("%d lines, %d routes", len(table), len(was.Paths))
+		})
+	}
+}
+
+// This version reads the example files of each released version as that version does.
 func TestFilesOfTheReleasedVersionAreRead(t *testing.T) {
 	t.Parallel()
-	n := (&cluster{}).addNode(t, t.TempDir(), "n1")
-	var was, is any
-	if err := json.Unmarshal(readReleased(t, "project.json"), &was); err != nil {
-		t.Fatal(err)
+	for _, v := range released.All {
+		t.Run(v.Commit, func(t *testing.T) {
+			n := (&cluster{}).addNode(t, t.TempDir(), "n1")
+			var was, is any
+			if err := json.Unmarshal(readReleased(t, v, "project.json"), &was); err != nil {
+				t.Fatal(err)
+			}
+			if err := json.Unmarshal(n.projectFile(t, v), &is); err != nil {
+				t.Fatal(err)
+			}
+			for _, difference := range lacks(was, is, "kontiki.yaml") {
+				t.Error(difference)
+			}
+			// Flags replace what the example file says of addresses and folders.
+			example, err := filepath.Abs(releasedFile(v, "kontiki.example.yaml"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			n.run(t, append([]string{"init", "--no-context", "--config", example, "--advertise", "127.0.0.1"}, n.flags()...)...)
+		})
 	}
-	if err := json.Unmarshal(n.projectFile(t), &is); err != nil {
-		t.Fatal(err)
-	}
-	for _, difference := range lacks(was, is, "kontiki.yaml") {
-		t.Error(difference)
-	}
-	// Flags replace what the example file says of addresses and folders.
-	example, err := filepath.Abs(filepath.Join(releasedDir, "kontiki.example.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.run(t, append([]string{"init", "--no-context", "--config", example, "--advertise", "127.0.0.1"}, n.flags()...)...)
 }
 
 // missing gives an error with the lines of the table that are of one of the kinds and are not there.
@@ -89,7 +100,7 @@ func missing(table, there []string, kinds ...string) error {
 		return fmt.Errorf("the table has no line of %v", kinds)
 	}
 	if len(lacking) > 0 {
-		return fmt.Errorf("commit %s has this, and this version has not:\n%s", released.First.Commit, strings.Join(lacking, "\n"))
+		return fmt.Errorf("the released version has this, and this version does not:\n%s", strings.Join(lacking, "\n"))
 	}
 	return nil
 }
@@ -178,31 +189,31 @@ func flatten(name string, value any) []string {
 	return lines
 }
 
-func readReleased(t *testing.T, name string) []byte {
+func readReleased(t *testing.T, v released.Version, name string) []byte {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(releasedDir, name))
+	b, err := os.ReadFile(releasedFile(v, name))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-// writeReleased writes releasedDir anew by asking the released version.
-func writeReleased(t *testing.T) {
+// writeReleased records the interface of a released version by querying its binary.
+func writeReleased(t *testing.T, v released.Version) {
 	t.Helper()
-	n := startQueried(t, released.First.Binary(t))
+	n := startQueried(t, v.Binary(t))
 	lines := slices.Concat(n.commands(t), n.keys(t), n.metrics(t), n.defaults(t))
 	slices.Sort(lines)
 	files := map[string][]byte{"table.txt": []byte(strings.Join(slices.Compact(lines), "\n") + "\n"), "openapi.json": n.answered(t, "/api/openapi.json")}
 	for _, name := range []string{"kontiki.example.yaml", "kontiki.project.example.yaml"} {
-		files[name] = released.First.File(t, name)
+		files[name] = v.File(t, name)
 	}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(releasedDir, name), content, 0o644); err != nil {
+		if err := os.WriteFile(releasedFile(v, name), content, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(releasedDir, "project.json"), n.projectFile(t), 0o644); err != nil {
+	if err := os.WriteFile(releasedFile(v, "project.json"), n.projectFile(t, v), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

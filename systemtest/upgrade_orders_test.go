@@ -5,12 +5,19 @@ package systemtest
 import (
 	"fmt"
 	"testing"
+
+	"kontiki/systemtest/released"
 )
 
 // Nodes with containers are updated in every order, and go back in the same order. In every second round they are killed instead of
 // stopped, and users and scripts then repeat requests whose connection breaks.
 func TestAClusterIsUpdatedInEveryOrder(t *testing.T) {
-	r := newRollout(t, options{engines: machine})
+	for _, from := range released.All {
+		t.Run(from.Commit, func(t *testing.T) { newRollout(t, from, options{engines: machine}).upgradeInEveryOrder(t) })
+	}
+}
+
+func (r *rollout) upgradeInEveryOrder(t *testing.T) {
 	r.works(t, "all are old")
 	for i, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 2, 0}, {0, 2, 1}, {2, 0, 1}, {1, 0, 2}} {
 		killed := i%2 == 1

@@ -17,7 +17,9 @@ import (
 // rollout is a cluster of the released version that is updated while it works.
 type rollout struct {
 	*filled
-	old      string // binary
+	from     released.Version
+	old      string   // its binary
+	secrets  []string // of a session and a limited token, if the version has them
 	balancer *balancer
 	users    []*prober // the first of mainProject
 	scripts  []*script
@@ -26,9 +28,9 @@ type rollout struct {
 
 // newRollout starts three nodes of the released version with every kind of object, behind a balancer. Users and scripts never stop
 // asking.
-func newRollout(t *testing.T, o options) *rollout {
+func newRollout(t *testing.T, from released.Version, o options) *rollout {
 	t.Helper()
-	r := &rollout{old: released.First.Binary(t)}
+	r := &rollout{from: from, old: from.Binary(t)}
 	if _, err := binary(); err != nil { // now, so that no node waits for the build
 		t.Fatal(err)
 	}
@@ -39,6 +41,9 @@ func newRollout(t *testing.T, o options) *rollout {
 	o.settings = map[string]any{"sources": map[string]any{"local": true}, "max_attempts": 2}
 	c := startCluster(t, 3, o)
 	r.filled = fill(t, c)
+	if fsm.Level(from.Level) >= fsm.Level6 {
+		r.secrets = r.addUsers(t)
+	}
 	r.deploy(t, mainProject, "version-0", api.Deploy{}, fsm.StatusActive)
 	b := balance(t, c)
 	r.balancer = b
@@ -80,6 +85,7 @@ func (r *rollout) works(t *testing.T, when string) {
 	r.rollback(t, mainProject, "", r.others(through)...)
 	r.awaitEqual(t)
 	await(t, "the objects are as they were", 20*time.Second, r.unchanged)
+	r.wantAccepted(t, r.secrets)
 	asked, called := 0, 0
 	for _, u := range r.users {
 		asked += u.check(t)
@@ -93,12 +99,20 @@ func (r *rollout) works(t *testing.T, when string) {
 	}
 }
 
-// A cluster of the released version is updated node by node while users and scripts work with it. Nodes of either version lead
+// A cluster of each released version is updated node by node while users and scripts work with it. Nodes of either version lead
 // nodes of both, and one node goes back to the old version and is updated again. No object is lost or changed. Both versions get
 // the same state from the log until `kontiki upgrade --finish`. After that the old version refuses to start.
 func TestAClusterIsUpdatedWhileItWorks(t *testing.T) {
 	t.Parallel()
-	r := newRollout(t, options{})
+	for _, from := range released.All {
+		t.Run(from.Commit, func(t *testing.T) {
+			t.Parallel()
+			newRollout(t, from, options{}).upgrade(t)
+		})
+	}
+}
+
+func (r *rollout) upgrade(t *testing.T) {
 	r.works(t, "all are old")
 	leader := r.leader(t)
 	order := append(r.others(leader), leader)
@@ -130,6 +144,7 @@ func (r *rollout) applied(t *testing.T, n *node) uint64 {
 func (r *rollout) finish(t *testing.T) {
 	t.Helper()
 	r.nodes[1].run(t, "upgrade", "--finish", "--server", "http://"+r.nodes[1].api, "--token", r.token)
+	r.wantLevel(t, fsm.LevelNewest)
 	r.awaitEqual(t)
 }
 
@@ -150,6 +165,7 @@ func (r *rollout) refusesTheOld(t *testing.T, n *node) {
 type bothVersions struct {
 	*fsm.FSM
 	t       *testing.T
+	commit  string
 	old     *released.Machine
 	entries int
 }
@@ -157,7 +173,7 @@ type bothVersions struct {
 // sameLog fails the test unless both versions have the same state after each entry in the log of a stopped node.
 func (r *rollout) sameLog(t *testing.T, n *node, upTo uint64) {
 	t.Helper()
-	b := &bothVersions{FSM: fsm.New(), t: t, old: released.First.Replay(t)}
+	b := &bothVersions{FSM: fsm.New(), t: t, commit: r.from.Commit, old: r.from.Replay(t)}
 	if err := raftlog.Replay(n.data("raft"), upTo, b, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +188,7 @@ func (b *bothVersions) Apply(index, term uint64, entry []byte) []fsm.Result {
 	results := b.FSM.Apply(index, term, entry)
 	b.entries++
 	if now, old := released.Look(b.FSM, fsm.EncodeResults(results)), b.old.Apply(index, term, entry); now != old {
-		b.t.Fatalf("after entry %d this version has\n%+v\nand commit %s\n%+v\nThe entry is %q", index, now, released.First.Commit, old, entry)
+		b.t.Fatalf("after entry %d this version has\n%+v\nand commit %s\n%+v\nThe entry is %q", index, now, b.commit, old, entry)
 	}
 	return results
 }
@@ -187,7 +203,7 @@ func (b *bothVersions) Restore(r io.Reader) error {
 		return err
 	}
 	if now, old := released.Look(b.FSM, fsm.EncodeResults(nil)), b.old.Restore(all); now != old {
-		b.t.Fatalf("after a snapshot this version has\n%+v\nand commit %s\n%+v", now, released.First.Commit, old)
+		b.t.Fatalf("after a snapshot this version has\n%+v\nand commit %s\n%+v", now, b.commit, old)
 	}
 	return nil
 }
