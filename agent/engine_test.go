@@ -85,7 +85,7 @@ func plain(values []string) func(string) string {
 }
 
 func (d *disk) apps() Apps {
-	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1}
+	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1, FindVolumes: d.findVolumes}
 }
 
 func (d *disk) tell(say Say) {

@@ -58,13 +58,13 @@ func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck
 	if !c.changed || a.cfg.Replica.State().Level() < fsm.Level8 {
 		return nil
 	}
-	if err := fault.Point("agent.volumes.report.before"); err != nil {
+	if err := fault.Point("volume.report.before"); err != nil {
 		return err
 	}
 	if err := a.propose(ctx, fsm.VolumesReport{Project: project, Node: a.cfg.Node, Volumes: c.found}); err != nil && !stale(err) {
 		return fmt.Errorf("report the volumes of project %s: %w", project, err)
 	}
-	return fault.Point("agent.volumes.report.after")
+	return fault.Point("volume.report.after")
 }
 
 // requireVolumes returns an error if the deployment's container would get an empty volume in place of one that had data. It runs before

@@ -27,8 +27,8 @@ func newRecover(a *app) *cobra.Command {
 		Long: `Makes a cluster of this one node, with what is in its data directory. It is for the one case in which nothing else helps: the majority of
 the nodes is lost for good, and so no leader can be elected. Stop the node first.
 
-What was acknowledged and had not reached this node is lost, and so is what projects have in volumes on the other nodes: they begin with
-empty ones. If several nodes are left, recover the one that shows the highest log index, and let the others join again with empty data
+What was acknowledged and had not reached this node is lost, and so is what projects have in volumes on the other nodes: they stay stopped
+until you run kontiki volume restore or kontiki volume accept-empty. If several nodes are left, recover the one that shows the highest log index, and let the others join again with empty data
 directories.
 
 The command asks the other nodes first, and refuses when they have a leader, or a majority together with this one: then start this node.

@@ -27,7 +27,7 @@ type Recovery struct {
 	Projects int      `json:"projects"` // in the state
 	Missing  []string `json:"missing"`  // digests of blobs that only other nodes had
 	Leave    []string `json:"leave"`    // nodes that are no members afterwards, and are refused
-	// Volumes are those that have data on nodes that are given up. Their projects go on without these data.
+	// Volumes are those that have data on nodes that are given up. From Level8 on, their projects stay stopped until an operator decides.
 	Volumes []LostVolumes `json:"volumes"`
 	// Running are those of them that answer, and have no majority.
 	Running []Survivor `json:"running"`
