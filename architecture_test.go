@@ -79,6 +79,11 @@ var arrows = map[string][]string{
 	"deadline/deadlinetest":      {},
 	"systemtest/released":        {},
 	"systemtest/released/replay": {"fsm"},
+
+	// Programs that users could write: public packages only.
+	"examples/deploy":                      {"api", "client", "errs", "fsm"},
+	"systemtest/testdata/programs/112726b": {"api", "client", "errs", "fsm", "inventory"},
+	"systemtest/testdata/programs/95c9a5f": {"api", "client", "errs", "fsm", "inventory"},
 }
 
 // importers names the one package that may import a library, by the beginning of the library's path. An empty name
