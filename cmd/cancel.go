@@ -2,8 +2,16 @@ package cmd
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 type cancelCmd struct {
@@ -15,19 +23,31 @@ func newCancel(a *app) *cobra.Command {
 	k := &cancelCmd{app: a}
 	c := &cobra.Command{
 		Use: "cancel <deployment>", Short: "Stop a queued or running deployment; the active version still serves", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
+		Long: `Stops a queued or running deployment. The live deployment keeps serving. Specify the deployment by ID, or by the name of its
+project if only one is in progress.`,
+		Example: "  kontiki cancel hello",
+		RunE:    func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
 	c.Flags().BoolVar(&k.yes, "yes", false, "do not ask")
 	return c
 }
 
 func (k *cancelCmd) run(ctx context.Context, id string) error {
-	if err := k.app.confirm(k.yes, "Cancel deployment "+id+"?"); err != nil {
+	question, byProject := "Cancel deployment "+id+"?", fsm.CheckName("project", id) == nil && !fsm.ValidID(id)
+	if byProject {
+		question = "Cancel the deployment in progress of project " + id + "?"
+	}
+	if err := k.app.confirm(k.yes, question); err != nil {
 		return err
 	}
 	c, err := k.app.client()
 	if err != nil {
 		return err
+	}
+	if byProject {
+		if id, err = deploymentInProgress(ctx, c, id); err != nil {
+			return err
+		}
 	}
 	d, err := c.Cancel(ctx, id)
 	if err != nil {
@@ -38,4 +58,30 @@ func (k *cancelCmd) run(ctx context.Context, id string) error {
 	}
 	k.app.say("deployment %s of project %s is %s", d.ID, d.Project, d.Status)
 	return nil
+}
+
+// deploymentInProgress returns the ID of a project's only queued or running deployment.
+func deploymentInProgress(ctx context.Context, c *client.Client, project string) (string, error) {
+	var ids, labels []string
+	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} { // in this order, to find one that starts meanwhile
+		found, err := listAll(0, func(l client.List) (api.Page[fsm.Deployment], error) {
+			return c.Deployments(ctx, client.Filter{Project: project, Status: status, List: l})
+		})
+		if err != nil {
+			return "", err
+		}
+		for _, d := range found {
+			if !slices.Contains(ids, d.ID) {
+				ids, labels = append(ids, d.ID), append(labels, fmt.Sprintf("%s (#%d, %s)", d.ID, d.Number, d.Status))
+			}
+		}
+	}
+	switch len(ids) {
+	case 0:
+		return "", errs.New(errs.NotFound, "no deployment of project %q is in progress", project).WithHint("list the deployments: kontiki deployments")
+	case 1:
+		return ids[0], nil
+	}
+	return "", errs.New(errs.Conflict, "%d deployments of project %q are in progress: %s", len(ids), project, strings.Join(labels, ", ")).
+		WithHint("cancel one by its ID: kontiki cancel <ID>")
 }

@@ -67,6 +67,7 @@ func (k *fakeCluster) env() map[string]string {
 	mux.HandleFunc("POST /api/mirror/rebuild", answer(func(*http.Request) any { return api.MirrorRebuilt{Applied: 9, Rows: 120, Took: 1500} }))
 	mux.HandleFunc("POST /api/mirror/forget", answer(func(*http.Request) any { return struct{}{} }))
 	mux.HandleFunc("GET /api/deployments", answer(func(*http.Request) any { return k.list }))
+	mux.HandleFunc("POST /api/deployments/{id}/cancel", answer(func(r *http.Request) any { return fsm.Deployment{ID: r.PathValue("id")} }))
 	mux.HandleFunc("GET /api/monitoring/deployments/stuck", answer(func(*http.Request) any {
 		return api.StuckDeployments{Items: []api.StuckDeployment{{Deployment: "D1", Project: "hello", Phase: fsm.PhaseBuilding, Attempt: 2, Nodes: []string{"n1", "n2"}, Idle: 400_000, Limit: 300_000, Times: 1}}}
 	}))

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/edge"
+	passwords "kontiki/password"
 )
 
 type hashPasswordCmd struct{ app *app }
@@ -31,6 +32,9 @@ func (k *hashPasswordCmd) run() error {
 	hash, err := edge.HashPassword(password)
 	if err != nil {
 		return configError(err)
+	}
+	if passwords.Guessable("", password) {
+		k.app.say("warning: this password is easy to guess; use several unrelated words")
 	}
 	if k.app.json {
 		return k.app.printJSON(map[string]string{"hash": hash})

@@ -49,3 +49,10 @@ func TestHashPasswordMakesWhatAProjectFileTakes(t *testing.T) {
 		}
 	}
 }
+
+func TestHashPasswordWarnsAboutAGuessablePassword(t *testing.T) {
+	code, out, said := cmdline{args: []string{"hash-password"}, in: "password1234\n"}.run(t)
+	if code != ExitOK || !strings.HasPrefix(out, "$2a$") || !strings.Contains(said, "easy to guess") {
+		t.Errorf("exit code %d, output %q, messages %q", code, out, said)
+	}
+}

@@ -220,7 +220,10 @@ func newTokenRevoke(a *app) *cobra.Command {
 	t := &tokenRevokeCmd{app: a}
 	c := &cobra.Command{
 		Use: "revoke <token>", Short: "Revoke an API token", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return t.run(c.Context(), args[0]) },
+		Long: `Permanently revokes an API token and ends the dashboard sessions that were started with it. Specify the token by name, or by
+the ID in "kontiki token list" if several have that name.`,
+		Example: "  kontiki token revoke ci",
+		RunE:    func(c *cobra.Command, args []string) error { return t.run(c.Context(), args[0]) },
 	}
 	c.Flags().BoolVar(&t.yes, "yes", false, "do not ask")
 	return c

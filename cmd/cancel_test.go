@@ -1,0 +1,29 @@
+package cmd
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+func TestCancelByProjectName(t *testing.T) {
+	first, second := fsm.Deployment{ID: fsm.NewID(), Number: 1}, fsm.Deployment{ID: fsm.NewID(), Number: 2}
+	for _, tt := range []struct {
+		inProgress []fsm.Deployment
+		says       string
+		cancels    bool
+	}{
+		{nil, `no deployment of project "shop" is in progress`, false},
+		{[]fsm.Deployment{first}, "", true},
+		{[]fsm.Deployment{second, first}, first.ID + " (#1", false},
+	} {
+		k := &fakeCluster{t: t}
+		k.list.Items = tt.inProgress
+		_, _, said := cmdline{args: []string{"cancel", "shop", "--yes"}, env: k.env()}.run(t)
+		if cancelled := slices.Contains(k.asked, "POST /api/deployments/"+first.ID+"/cancel"); cancelled != tt.cancels || !strings.Contains(said, tt.says) {
+			t.Errorf("with %d in progress: requests %v, output %q", len(tt.inProgress), k.asked, said)
+		}
+	}
+}
