@@ -53,6 +53,7 @@ func (o View) Alerts() []api.Alert {
 	all = append(all, o.channelAlerts()...)
 	all = append(all, o.backupAlerts()...)
 	all = append(all, o.trustAlerts()...)
+	all = append(all, o.fenceAlerts()...)
 	slices.SortStableFunc(all, func(a, b api.Alert) int {
 		return cmp.Or(cmp.Compare(weight(b.Severity), weight(a.Severity)), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Object, b.Object), cmp.Compare(a.Message, b.Message))
 	})

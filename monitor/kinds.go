@@ -31,6 +31,7 @@ var certainties = map[string]certainty{
 	"node_behind": fromNode, "disk_slow": fromNode,
 	"engine_down": fromReport, "port_taken": fromReport, "disk_low": fromDisk, "blob_damaged": fromBlobCheck,
 	"node_draining": fromDrain, "stuck": fromIdle, "clock_apart": fromClocks,
+	api.AlertFormerNode: fromFormer, api.AlertFenced: fromFence,
 	"state_differs": fromComparison, "states_split": fromComparison, "state_replaced": fromReplacement,
 
 	"mirror_off": fromMirror, "mirror_behind": fromMirror, "mirror_stopped": fromMirror, "mirror_schema_mismatch": fromMirror, "mirror_foreign": fromMirror,

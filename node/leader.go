@@ -115,7 +115,7 @@ func (n *Node) leaderStatus(l *reconcile.Loop) api.LeaderStatus {
 	for _, c := range s.Commands {
 		out.Pass.Commands += c
 	}
-	out.Clocks = n.clocks.ahead()
+	out.Clocks, out.Former = n.clocks.ahead(), n.fence.Former()
 	old := oldReport * max(cmp.Or(n.cfg.FullPass, state.Settings().FullPass.Std()), time.Second)
 	for node := range state.Nodes() {
 		latest, told := s.Reports[node.ID]

@@ -1,0 +1,49 @@
+package monitor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// fenceAlerts reports that two clusters are running after a recovery, on either side.
+func (o View) fenceAlerts() (out []api.Alert) {
+	if f := o.Group.Fence; f != nil {
+		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertFenced, Message: f.Message(), Hint: f.Hint()})
+	}
+	if o.Leader == nil {
+		return out
+	}
+	for _, n := range o.Leader.Former {
+		if !n.State.Running() {
+			continue
+		}
+		status := "is fenced: it refuses changes, but still runs its containers and serves outdated deployments"
+		if n.State == api.FormerUnfenced {
+			status = "is not fenced, so it may accept changes as a second cluster: " + n.Reason
+		}
+		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertFormerNode, Object: n.ID,
+			Message: fmt.Sprintf("node %s, which kontiki recover removed, is running at %s and %s", n.ID, n.Address, status),
+			Hint: "take it out of DNS and load balancers, save any data you need from it, stop it, and join its machine again under a new ID; " +
+				"to leave it running: kontiki fence forget " + n.ID})
+	}
+	return out
+}
+
+// recordDelay is how long a new leader may take to receive the list of former nodes from another member.
+const recordDelay = time.Minute
+
+// fromFormer requires that this leader has checked the former node.
+func fromFormer(o View, a *fsm.Alert, led time.Duration) bool {
+	i := slices.IndexFunc(o.Leader.Former, func(n api.FormerNode) bool { return n.ID == a.Object })
+	if i < 0 {
+		return led >= recordDelay
+	}
+	return o.Leader.Former[i].State != api.FormerUnknown
+}
+
+// fromFence requires that this leader has had time to receive the fence from another member.
+func fromFence(_ View, _ *fsm.Alert, led time.Duration) bool { return led >= 10*time.Second }
