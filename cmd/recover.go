@@ -32,8 +32,8 @@ until you run kontiki volume restore or kontiki volume accept-empty. If several 
 directories.
 
 The command asks the other nodes first, and refuses when they have a leader, or a majority together with this one: then start this node.
-It says what is there and what would be lost, asks, and copies the log before it changes it. The other nodes are refused from then on, also
-if they come back.`,
+It says what is there and what would be lost, asks, and copies the log before it changes it. The other nodes are refused from then on. If
+they come back and form a cluster, the recovered one raises an alert and fences them: see kontiki fence.`,
 		Example: "  kontiki recover --data /var/lib/kontiki",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
