@@ -65,7 +65,7 @@ func newGroup(t testing.TB, n int, change func(*httpapi.Deps)) *group {
 		first := "n1"
 		r.leads.Store(&first)
 		g.replicas = append(g.replicas, r)
-		d := httpapi.Deps{Replica: r, Uploads: r, Members: r, Logs: r, Node: r, Place: place, JoinToken: func(s string) string { return "kj1.fp." + s },
+		d := httpapi.Deps{Replica: r, Uploads: r, Members: r, Logs: r, Node: r, JoinToken: func(s string) string { return "kj1.fp." + s },
 			Apps:   httpapi.Apps{Secrets: r, ProjectLogs: r, NormalizeImage: normalizeImage, CheckGit: checkGit, LogPause: time.Millisecond},
 			Logger: slog.New(slog.NewTextHandler(&r.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 		if change != nil {
@@ -77,16 +77,6 @@ func newGroup(t testing.TB, n int, change func(*httpapi.Deps)) *group {
 	}
 	g.spread()
 	return g
-}
-
-func place(s *fsm.State, _ string, replicas fsm.Replicas) []string {
-	var out []string
-	for n := range s.Nodes() {
-		if replicas <= 0 || len(out) < int(replicas) {
-			out = append(out, n.ID)
-		}
-	}
-	return out
 }
 
 func (g *group) must(t testing.TB, bodies ...fsm.Body) {

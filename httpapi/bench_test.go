@@ -54,7 +54,7 @@ func BenchmarkRead(b *testing.B) {
 
 // newHandler is the API without the debug log of the tests.
 func newHandler(r *replica) http.Handler {
-	return httpapi.New(httpapi.Deps{Replica: r, Uploads: r, Members: r, Logs: r, Node: r, Place: place})
+	return httpapi.New(httpapi.Deps{Replica: r, Uploads: r, Members: r, Logs: r, Node: r})
 }
 
 func request(b *testing.B, url string) *http.Request {

@@ -84,8 +84,6 @@ type Deps struct {
 	Members Members
 	Logs    Logs
 	Node    Node
-	// Place says which nodes a new deployment of the project would run on, sorted.
-	Place func(s *fsm.State, project string, replicas fsm.Replicas) []string
 	// JoinToken puts a secret into the form that a joiner is given.
 	JoinToken func(secret string) string
 	// Renew returns when this node has everything that was committed when it was called; errs.NoLeader, at once, or another error

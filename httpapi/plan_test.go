@@ -97,6 +97,9 @@ func TestPlansOfRollbackAndEnvApply(t *testing.T) {
 	if diff := cmp.Diff(want, plan.Changes); err != nil || diff != "" {
 		t.Errorf("env apply: %v\n%s", err, diff)
 	}
+	if strings.Contains(fmt.Sprint(plan), teamHash) {
+		t.Error("the plan has a password hash")
+	}
 	if got := g.warnings(t, "rollback", api.Rollback{Variables: true}); !slices.Equal(got, []string{"remove variable OLD"}) {
 		t.Errorf("env apply warns %q", got)
 	}

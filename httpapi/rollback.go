@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"maps"
 	"net/http"
 	"strconv"
 
@@ -81,7 +82,13 @@ func (s *server) planRollback(c *call) error {
 	if why := s.unobtainable(c, target); why != "" {
 		return fsm.ImageGone(target, why)
 	}
-	return c.reply(http.StatusOK, api.RollbackPlan{Plan: s.planIn(c, state, redeployment(d)), Target: *target})
+	plan := api.RollbackPlan{Plan: s.planIn(c, state, redeployment(d)), Target: *target}
+	users := maps.Clone(target.Spec.Edge.Access.Users)
+	for name := range users {
+		users[name] = "" // a plan has no password hashes
+	}
+	plan.Target.Spec.Edge.Access.Users = users
+	return c.reply(http.StatusOK, plan)
 }
 
 // unobtainable says why no node could get the image of a deployment any more, "" when one could or nobody knows. The cluster

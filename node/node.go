@@ -232,12 +232,6 @@ func (n *Node) openCluster(ctx context.Context) error {
 	return err
 }
 
-// place says which nodes a new deployment of the project would run on, as far as that is known before its source is
-// looked at.
-func place(s *fsm.State, project string, replicas fsm.Replicas) []string {
-	return reconcile.Targets(s, project, fsm.Spec{Replicas: replicas}, false)
-}
-
 // listen puts the handlers and the agent together.
 func (n *Node) listen(engine served, local sites) error {
 	releases := releases{sites: engine, apps: n.containers, state: n.fsm.State, early: n.early, rules: newSiteRules(n.local.Server()),
@@ -250,7 +244,7 @@ func (n *Node) listen(engine served, local sites) error {
 	n.ledger = httpapi.NewLedger(replica{n.fsm, n}, n.cfg.Logger)
 	n.api = page.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: n, Ledger: n.ledger, Fencer: n.fence,
 		ClientAddress: func(r *http.Request) string { return ingress.UserAddress(r, n.cfg.Trusted) },
-		Logs:          n.logs, Node: n, Place: place, Renew: n.Renew, MaxUpload: n.cfg.MaxUpload, Logger: n.cfg.Logger, Apps: n.apiApps(), Operations: n.apiOperations(in),
+		Logs:          n.logs, Node: n, Renew: n.Renew, MaxUpload: n.cfg.MaxUpload, Logger: n.cfg.Logger, Apps: n.apiApps(), Operations: n.apiOperations(in),
 		JoinToken: func(secret string) string { return pki.FormatJoinToken(n.bundle().CA.Fingerprint(), secret) }}))
 	own := n.serve("api", sniff(n.apiListener, pki.APITLS(n.bundle)), n.api)
 	own.ReadTimeout, own.WriteTimeout = apiRead, apiWrite

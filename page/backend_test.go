@@ -43,7 +43,6 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{Log: fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", IngressAddr: "10.0.0.1:7480", Engine: fsm.EngineDocker},
 		fsm.Node{ID: "n2", ClusterAddr: "10.0.0.2:7401", IngressAddr: "10.0.0.2:7480", Engine: fsm.EngineDocker})}
 	d := httpapi.Deps{Replica: c, Members: c, Logs: c, Node: c, Apps: httpapi.Apps{ProjectLogs: c, LogPause: time.Millisecond, Secrets: sealer{}, CheckGit: anyGit}}
-	d.Place = func(*fsm.State, string, fsm.Replicas) []string { return []string{"n1"} }
 	d.Monitor, d.Usage = account{c}, c.usage
 	c.takeUploads(t, &d)
 	d.Belongings = func(context.Context, string) (string, inventory.Belongings, error) {

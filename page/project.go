@@ -22,6 +22,7 @@ type projectPage struct {
 	Newest   string // URL of the newest ones, "" when they are shown
 	Before   bool   // a version that worked can be gone back to
 	Back     *rollback
+	Apply    *rollback // the plan of env apply; nil if no variable is pending
 	Env      api.EnvNames
 	Hook     *hookPart
 	Pass     string // link that shows a project under maintenance as it is, only once
@@ -77,6 +78,9 @@ func readProject(v *visit) (*projectPage, error) {
 	}
 	if err := v.ask.get(path+"/env", nil, &p.Env); err != nil {
 		return nil, err
+	}
+	if p.Env.Pending() {
+		p.Apply = v.planEnvApply()
 	}
 	if err := v.readVolumes(p); err != nil {
 		return nil, err

@@ -70,3 +70,19 @@ func TestDeployAgainKeepsEverySetting(t *testing.T) {
 		}
 	}
 }
+
+func TestProjectPageShowsThePlansOfRollbackAndEnvApply(t *testing.T) {
+	c := newCluster(t)
+	c.newest(t)
+	c.image(t, "shop")
+	c.Must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{"DATABASE_URL": {Key: "k1", Box: []byte("sealed")}}})
+	c.image(t, "shop")
+	const warning = `<li class="warn"><span aria-hidden="true">!</span><bdi>remove variable DATABASE_URL</bdi>`
+	if _, body := c.get(t, "/projects/shop?back=1"); !strings.Contains(body, warning) || !strings.Contains(body, "run deployment #3 on n1") {
+		t.Errorf("the plan of the rollback is\n%s", body)
+	}
+	c.Must(t, fsm.ProjectEnv{Project: "shop", Unset: []string{"DATABASE_URL"}})
+	if _, body := c.get(t, "/projects/shop"); !strings.Contains(body, warning) {
+		t.Errorf("the plan of env apply is\n%s", body)
+	}
+}

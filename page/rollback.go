@@ -36,6 +36,15 @@ func (v *visit) planRollback(to string) *rollback {
 	return out
 }
 
+// planEnvApply returns the plan of redeploying with the current variables.
+func (v *visit) planEnvApply() *rollback {
+	out := &rollback{}
+	if err := v.ask.get(projectPath(v)+"/rollback", url.Values{"variables": {"true"}}, &out.Plan); err != nil {
+		out.Refused = errs.From(err)
+	}
+	return out
+}
+
 // rollBack goes back to a version or, with variables, has the one that serves run again with those that there are now.
 func rollBack(v *visit) (string, error) {
 	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != ""}

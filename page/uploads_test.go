@@ -30,16 +30,6 @@ type uploads struct {
 func (c *cluster) takeUploads(t *testing.T, d *httpapi.Deps) {
 	c.blobs.dir = t.TempDir()
 	d.Uploads = &c.blobs
-	d.Place = func(s *fsm.State, _ string, replicas fsm.Replicas) []string {
-		var out []string
-		for n := range s.Nodes() {
-			out = append(out, n.ID)
-		}
-		if replicas > 0 {
-			out = out[:min(len(out), int(replicas))]
-		}
-		return out
-	}
 	d.CheckGit = func(url, ref string, rules fsm.SourceRules) (string, error) {
 		return url, source.CheckGit(url, ref, source.GitRules{Local: rules.Local, Private: rules.Private})
 	}
