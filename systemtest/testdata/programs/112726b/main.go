@@ -17,6 +17,14 @@ import (
 	"kontiki/inventory"
 )
 
+// These fields must keep their types.
+var (
+	_ map[string]map[inventory.StrayKind]int = api.Garbage{}.Strays
+	_ map[inventory.StrayKind]int            = api.NodeSummary{}.Strays
+	_ map[fsm.Well]int                       = api.Stats{}.Projects
+	_ fsm.Well                               = inventory.Container{}.Judged
+)
+
 func must[T any](v T, err error) T {
 	if err != nil {
 		log.Panic(err)
