@@ -43,6 +43,12 @@ var Rules = map[string]Rule{
 	"GET /api/openapi.json": {Of: OfAny},
 	"GET /api/me":           {Of: OfAny, Action: ActionDeploy, Commands: []string{"login", "logout"}},
 
+	"GET /api/projects/:project/volumes":                {Role: fsm.Viewer, Of: OfProject, Commands: []string{"volume list"}},
+	"POST /api/projects/:project/volumes/restore":       {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume restore"}},
+	"POST /api/projects/:project/volumes/adopt":         {Role: fsm.Operator, Of: OfProject},
+	"POST /api/projects/:project/volumes/accept-empty":  {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume accept-empty"}},
+	"POST /api/projects/:project/volumes/accept-change": {Role: fsm.Deployer, Of: OfProject, Commands: []string{"volume accept-change"}},
+
 	"GET /api/projects":                         {Role: fsm.Viewer, Of: OfAny, Commands: []string{"projects list"}},
 	"POST /api/projects":                        {Role: fsm.Deployer, Of: OfAny, Commands: []string{"projects create"}},
 	"GET /api/projects/:project":                {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy, Commands: []string{"projects domains"}},

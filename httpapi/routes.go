@@ -60,7 +60,7 @@ func (s *server) routes() []route {
 		{method: get, path: "/api/deployments/:id/logs", serve: (*server).logs, about: "Gets what the deployment's steps have written."},
 		{method: get, path: "/api/deployments/:id/events", stream: true, query: []string{"since"}, serve: (*server).deploymentEvents, about: "Streams what happens to a deployment until its end."},
 		{method: get, path: "/api/events", stream: true, query: []string{"since", "project"}, serve: (*server).allEvents, about: "Streams what happens to deployments."},
-	}, slices.Concat(s.clusterRoutes(), s.keepingRoutes(), s.peopleRoutes(), s.alertRoutes(), s.channelRoutes(), s.backupRoutes(), s.usageRoutes(), s.fenceRoutes())...)
+	}, slices.Concat(s.clusterRoutes(), s.keepingRoutes(), s.peopleRoutes(), s.alertRoutes(), s.channelRoutes(), s.backupRoutes(), s.usageRoutes(), s.volumeRoutes(), s.fenceRoutes())...)
 }
 
 // clusterRoutes are those about the cluster itself.

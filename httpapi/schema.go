@@ -101,6 +101,12 @@ var shapes = map[string]shape{
 	"GET /api/mirror":                         {out: of[api.MirrorStatus]()},
 	"POST /api/mirror/verify":                 {out: of[api.MirrorVerification]()},
 	"POST /api/mirror/rebuild":                {out: of[api.MirrorRebuilt]()},
+
+	"GET /api/projects/:project/volumes":                {out: of[api.Volumes]()},
+	"POST /api/projects/:project/volumes/restore":       {out: of[api.Volumes]()},
+	"POST /api/projects/:project/volumes/adopt":         {of[api.VolumeAdopt](), of[api.Volumes]()},
+	"POST /api/projects/:project/volumes/accept-empty":  {of[api.VolumeAcceptEmpty](), of[api.Volumes]()},
+	"POST /api/projects/:project/volumes/accept-change": {of[api.VolumeAcceptChange](), of[api.Volumes]()},
 }
 
 // schemas makes JSON schemas of the types that the API sends, as encoding/json writes them. Types with a name become

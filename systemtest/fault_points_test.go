@@ -50,6 +50,8 @@ var covered = map[string]string{
 	"recover.":          "node.TestASurvivorBecomesAClusterOfItsOwn",
 	"restore.after":     "node.TestARestoredClusterServesAsBefore",
 	"restore.before":    "node.TestARestoredClusterServesAsBefore",
+	"restore.stage.":    "node.TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt",
+	"volume.report.":    "agent.TestAFailedVolumeReportIsRepeated",
 	"restore.volumes.":  "systemtest.TestTheClustersOwnBackupBringsVolumesBack",
 	"secret.drop.":      "secret.TestFaultsLeaveNothingHalfDone",
 	"secret.key.":       "secret.TestRotationCutOffAtEveryPoint",
