@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// removalWindow is how long an unexplained removal counts against the node's limit, in log time.
-	removalWindow = time.Hour
+	// removalWindow is how long an unexplained removal counts against the node's limit. Nodes report abandoned uploads once an
+	// hour; the window is shorter so that two of those reports do not add up.
+	removalWindow = 45 * time.Minute
 	// unexplained is the reason of every unexplained removal that no operator has confirmed. It identifies them among the repairs.
 	unexplained = "the cluster has no record of it"
 )
@@ -110,7 +111,7 @@ func (r *removals) withRecent(node string, orders []fsm.RepairOrder) int {
 	for _, o := range orders {
 		objects[o.Digest+o.Object] = true
 	}
-	since := r.p.s.LogTime - fsm.Time(removalWindow.Milliseconds())
+	since := max(r.p.o.Now, r.p.s.LogTime) - fsm.Time(removalWindow.Milliseconds())
 	for repair := range r.p.s.Repairs() {
 		if repair.Node == node && repair.Reason == unexplained && repair.OrderedAt > since {
 			objects[repair.Digest+repair.Object] = true

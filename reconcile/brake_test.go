@@ -70,3 +70,26 @@ func TestOldRemovalsDoNotCountAgainstTheLimit(t *testing.T) {
 	w.unknownBlobs("b", 5)
 	w.wantBlobs(0, 0)
 }
+
+// Nodes report abandoned uploads once an hour. Two reports that are each within the limit must not add up, even if the first was
+// handled late, and even if the cluster was idle in between, so that the log's time lags behind.
+func TestHourlyReportsOfAbandonedUploadsDoNotAddUp(t *testing.T) {
+	const gap = 55 * time.Minute
+	for name, idle := range map[string]bool{"busy": false, "idle": true} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, fsm.DefaultSettings(), "n1")
+			w.unknownBlobs("a", 4)
+			now := w.f.State().LogTime + fsm.Time(gap.Milliseconds())
+			if !idle {
+				w.advanceLogTime(gap)
+			}
+			for i := range 2 {
+				w.must(fsm.BlobHeld{Digest: w.digest(fmt.Sprint("b", i)), Size: 1, Node: "n1"})
+			}
+			orders := Plan(w.f.State(), Observation{Now: now, Silent: map[string]time.Duration{"n1": 0}})
+			if len(orders) != 2 || orders[0].Kind() != (fsm.RepairOrder{}).Kind() {
+				t.Errorf("the pass orders %+v, want two removals", orders)
+			}
+		})
+	}
+}

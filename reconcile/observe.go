@@ -9,6 +9,8 @@ import (
 
 // Observation is what the leader has seen for itself, in durations on its own monotonic clock.
 type Observation struct {
+	// Now is the leader's wall clock. The log's time lags behind it while the cluster is idle.
+	Now fsm.Time
 	// Silent is for how long each node has been without contact, 0 for one in contact. A node that is missing has
 	// never been in contact.
 	Silent map[string]time.Duration

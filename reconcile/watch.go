@@ -40,7 +40,7 @@ type seen struct {
 
 // Observe gives what is known at time now.
 func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
-	o := Observation{Idle: map[string]time.Duration{}, InStep: map[StepID]time.Duration{}, Outages: map[StepID]Outage{}}
+	o := Observation{Now: fsm.Time(now.UnixMilli()), Idle: map[string]time.Duration{}, InStep: map[StepID]time.Duration{}, Outages: map[StepID]Outage{}}
 	progress, steps, outages := map[string]seen{}, map[StepID]time.Time{}, map[StepID]Outage{}
 	for d := range s.DeploymentsIn(fsm.StatusRunning) {
 		at, ok := w.progress[d.ID]
