@@ -143,6 +143,9 @@ func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, en
 	src := st.d.Source
 	b := Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
 		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, src.Format, w) }}
+	if p := st.a.cfg.Replica.State().Project(st.d.Project); p != nil {
+		b.ProjectIndex = p.CreateIndex
+	}
 	if st.restricted() {
 		b.Authorize = func(ctx context.Context, name string, img Image) error { return st.authorizeImage(ctx, name, img, c) }
 	}

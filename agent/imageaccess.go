@@ -16,6 +16,7 @@ type Provenance struct {
 	Names    []string `json:"names,omitempty"`     // everything it may be known by: see fsm.ImageRef.Is
 	Digests  []string `json:"digests,omitempty"`   // repository@digest of each repository it was pulled from
 	BuiltFor string   `json:"built_for,omitempty"` // project that this cluster built it for
+	BuiltBy  string   `json:"built_by,omitempty"`  // deployment that built it
 	Managed  bool     `json:"managed,omitempty"`   // Kontiki brought it to the engine
 	Tagged   bool     `json:"tagged,omitempty"`    // it has a tag that Kontiki did not create
 
@@ -65,7 +66,8 @@ func usersOf(s *fsm.State, project string, img Image) (u imageUsers) {
 		}
 	}
 	if img.BuiltFor != "" {
-		u.own, u.built, u.private = u.own || img.BuiltFor == project, true, true
+		u.own = u.own || img.BuiltFor == project && !s.PredatesProject(project, img.BuiltBy)
+		u.built, u.private = true, true
 	}
 	return u
 }

@@ -33,6 +33,8 @@ func TestImageAccess(t *testing.T) {
 		"an operator's, also copied here":      {from: Provenance{Managed: true, Tagged: true}},
 		"a copy of an operator's":              {before: deployed("shop", "", ""), from: Provenance{Managed: true}},
 		"built for the project":                {from: Provenance{Managed: true, BuiltFor: "blog"}},
+		"built for the project, since pruned":  {from: Provenance{Managed: true, BuiltFor: "blog", BuiltBy: "7ZZZZZZZZZ0000000000000000"}},
+		"built for a deleted namesake":         {from: Provenance{Managed: true, BuiltFor: "blog", BuiltBy: "0000000000ZZZZZZZZZZZZZZZZ"}, want: errs.Policy},
 		"built for another project":            {from: Provenance{Managed: true, BuiltFor: "shop"}, want: errs.Policy},
 		"built for another, and tagged":        {from: Provenance{Managed: true, Tagged: true, BuiltFor: "shop"}, want: errs.Policy},
 		"built for another, listed elsewhere":  {from: Provenance{Managed: true, BuiltFor: "shop"}, reference: public, pullable: public, want: errs.Policy},

@@ -178,6 +178,7 @@ type Sources interface {
 // Build is an image to be built.
 type Build struct {
 	Project, Deployment string
+	ProjectIndex        uint64 // log index at which the project was created; a new project of the same name has another
 	Source              string // digest of the tree's archive
 	Spec                fsm.Build
 	Credential          Credential        // for the registry of its base images

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kontiki/agent"
 )
 
 const (
@@ -39,8 +41,8 @@ func (e *Engine) bounds() bounds {
 }
 
 // stepHost is the host name of the steps of a project's builds. It begins as bounds knows those of all projects.
-func (e *Engine) stepHost(project string) string {
-	sum := sha256.Sum256([]byte(e.buildMark(project)))
+func (e *Engine) stepHost(b agent.Build) string {
+	sum := sha256.Sum256([]byte(e.cacheScope(b)))
 	return e.bounds().host + "-" + hex.EncodeToString(sum[:8])
 }
 

@@ -41,13 +41,18 @@ type frontend struct {
 	guard   *imageGuard // nil for a build that may read any image
 }
 
+// cacheScope names the project's part of the build cache. A new project does not share it with a deleted one of the same name.
+func (e *Engine) cacheScope(b agent.Build) string {
+	return fmt.Sprintf("%s@%d", e.buildMark(b.Project), b.ProjectIndex)
+}
+
 // frontendOptions are what docker build gives a frontend.
 func (e *Engine) frontendOptions(b agent.Build) map[string]string {
 	opts := map[string]string{"filename": dockerfilePath(b.Spec)}
 	for k, v := range b.Spec.Args {
 		opts["build-arg:"+k] = v
 	}
-	opts["build-arg:BUILDKIT_CACHE_MOUNT_NS"] = e.buildMark(b.Project) // no project sees another's
+	opts["build-arg:BUILDKIT_CACHE_MOUNT_NS"] = e.cacheScope(b) // no project sees another's
 	if b.Spec.Target != "" {
 		opts["target"] = b.Spec.Target
 	}
@@ -56,7 +61,7 @@ func (e *Engine) frontendOptions(b agent.Build) map[string]string {
 	}
 	maps.Copy(opts, e.bounds().options())
 	// What a step has made with a project's secrets is found again by the same step only, and the host's name is part of that.
-	opts["hostname"] = e.stepHost(b.Project)
+	opts["hostname"] = e.stepHost(b)
 	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // would go before it
 	return opts
 }

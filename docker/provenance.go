@@ -59,7 +59,7 @@ func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p a
 		return p, err
 	}
 	if mark := img.Config.Labels[labelBuild]; strings.HasPrefix(mark, e.cfg.ClusterID+"/") {
-		p.BuiltFor = mark[strings.LastIndex(mark, "/")+1:]
+		p.BuiltFor, p.BuiltBy = mark[strings.LastIndex(mark, "/")+1:], img.Config.Labels[labelDeployment]
 	}
 	p.Managed = p.Managed || p.BuiltFor != "" || slices.Contains(kinds, "app") // or another cluster built it here
 	return p, nil

@@ -1,5 +1,11 @@
 package fsm
 
+import (
+	"strings"
+
+	"github.com/oklog/ulid/v2"
+)
+
 // ClusterWide reports whether the deployment was requested with the deployer role for the whole cluster. Below Level8 that is not
 // recorded, and it is true only if every user and token that acts under the deployment's actor name has the role.
 func (s *State) ClusterWide(d *Deployment) bool {
@@ -11,7 +17,7 @@ func (s *State) ClusterWide(d *Deployment) bool {
 	}
 	found := false
 	for t := range s.Tokens() {
-		if t.User != d.Actor && (t.User != "" || t.Name != d.Actor) {
+		if t.User != d.Actor && (t.User != "" || t.Name != strings.TrimPrefix(d.Actor, "token:")) {
 			continue
 		}
 		valid := *t // it may have been revoked since the request
@@ -22,4 +28,13 @@ func (s *State) ClusterWide(d *Deployment) bool {
 		found = true
 	}
 	return found
+}
+
+// PredatesProject reports whether a deployment ID is older than the project, which means that it belonged to a deleted project of the
+// same name.
+func (s *State) PredatesProject(project, deployment string) bool {
+	p := s.Project(project)
+	id, err := ulid.ParseStrict(deployment)
+	// The ID of the deployment that creates a project is slightly older than the project.
+	return p != nil && err == nil && Time(id.Time()) < p.CreatedAt && s.Deployment(deployment) == nil
 }

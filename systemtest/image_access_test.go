@@ -2,7 +2,7 @@ package systemtest
 
 import (
 	"bytes"
-	"os"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -27,10 +27,6 @@ func checkImageAccess(t *testing.T, engine, release string) {
 	image := func(text string) dockertest.Image {
 		return dockertest.Image{Ports: []string{"8080/tcp"}, Env: []string{"VERSION=" + text}, Files: map[string][]byte{"secret": []byte(text)}}
 	}
-	program, err := os.ReadFile(dockertest.App(t))
-	if err != nil {
-		t.Fatal(err)
-	}
 	run := func(as *client.Client, project string, src fsm.Image, status fsm.Status) fsm.Deployment {
 		t.Helper()
 		d, err := as.DeploySource(ctx, project, api.Deploy{Create: true, Complete: true, Image: &src, Spec: api.Spec{Health: quick()}})
@@ -42,9 +38,6 @@ func checkImageAccess(t *testing.T, engine, release string) {
 	build := func(as *client.Client, project, dockerfile, config string, status fsm.Status) fsm.Deployment {
 		t.Helper()
 		files := map[string][]byte{"Dockerfile": []byte(dockerfile + "\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n"), "kontiki.yaml": []byte(config + "\n")}
-		if strings.Contains(dockerfile, "COPY app") {
-			files["app"] = program
-		}
 		spec := api.Spec{Health: quick()}
 		if project == "shop" {
 			spec.Build = &fsm.Build{Credential: "hub"}
@@ -122,8 +115,13 @@ func checkImageAccess(t *testing.T, engine, release string) {
 		}
 		refused(dockerfile, d)
 	}
+	shopProject, err := admin.Project(ctx, "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	namespace := fmt.Sprintf("%s/%s/shop@%d", c.id, c.nodes[0].name, shopProject.CreateIndex)
 	cached := build(blog, "blog", "FROM "+shared+"\nRUN --mount=type=cache,id=c,target=/cache [\"/app\", \"cat\", \"/cache/secret\"]",
-		"build: {args: {BUILDKIT_CACHE_MOUNT_NS: \""+c.id+"/"+c.nodes[0].name+"/shop\"}}", fsm.StatusFailed)
+		"build: {args: {BUILDKIT_CACHE_MOUNT_NS: \""+namespace+"\"}}", fsm.StatusFailed)
 	if f := cached.Failure; f.Code != errs.BuildFailed || !strings.Contains(f.Message, "no such file") {
 		t.Errorf("reading another project's cache mount: %+v", f)
 	}
