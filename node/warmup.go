@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/pause"
 )
 
 const (
@@ -28,7 +27,12 @@ func (n *Node) awaitProjects(ctx context.Context) {
 			active = time.Now()
 		}
 		waits := w.placing || w.unplaced && time.Since(active) < orderGrace || w.resuming && time.Since(began) < resumeLimit
-		if !waits || time.Since(began) >= placeLimit || pause.For(ctx, 100*time.Millisecond) != nil {
+		if !waits || time.Since(began) >= placeLimit {
+			return
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
 			return
 		}
 	}
