@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,6 +15,8 @@ import (
 // These tests apply logs with this version and with each released one, at the levels that the released one supports. After every
 // entry both must have the same state, results and snapshot, byte for byte, because a cluster can have nodes of both. Go runs a
 // package's tests in the order of its file names, so the logs that the other tests have applied are compared here too.
+
+var exhaustive = os.Getenv("KONTIKI_FAULTS") == "all"
 
 type logEntry struct {
 	index, term uint64
@@ -75,7 +79,7 @@ func (b *both) again() { b.f = New(); b.old.New() }
 func (b *both) apply(what string, e logEntry) []Result {
 	b.t.Helper()
 	results := b.f.Apply(e.index, e.term, e.entry)
-	if now, old := released.Look(b.f, EncodeResults(results)), b.old.Apply(e.index, e.term, e.entry); now != old {
+	if now, old := b.old.Look(b.f, EncodeResults(results)), b.old.Apply(e.index, e.term, e.entry); now != old {
 		b.t.Fatalf("%s at level %d: after entry %d\n%sthis version has\n%+v\ncommit %s has\n%+v\nthis version answers %s",
 			what, b.f.Level(), e.index, described(e.entry), now, b.version.Commit, old, answers(results))
 	}
@@ -122,15 +126,23 @@ func answers(results []Result) string {
 func (b *both) replay(log *recorded, from, to Level) (applied int) {
 	b.t.Helper()
 	b.again()
-	for _, e := range log.entries {
+	defer func() { b.old.HashOnly = false }()
+	for i, e := range log.entries {
 		if b.f.Halted() != nil {
 			break
 		}
+		// Snapshots are slow to compare, so only `make faults` compares all of them here.
+		b.old.HashOnly = !exhaustive && i%16 != 15 && i < len(log.entries)-1
 		e.entry = withinLevels(e.entry, from, to)
 		b.apply("the log of "+log.test, e)
 		applied++
 	}
 	return applied
+}
+
+// raisesLevel reports whether the log has a command that raises the cluster's level.
+func (r *recorded) raisesLevel() bool {
+	return slices.ContainsFunc(r.entries, func(e logEntry) bool { return bytes.Contains(e.entry, []byte(ClusterLevel{}.Kind())) })
 }
 
 // withinLevels rewrites an entry for replay. It adds no entries, because commands refer to objects by log index.
@@ -184,10 +196,14 @@ func TestTheReleasedVersionAppliesWhatTestsHaveSent(t *testing.T) {
 		t.Run(v.Commit, func(t *testing.T) {
 			b, newest, entries := newBoth(t, v), Level(v.Level), 0
 			for i, log := range allLogs {
-				entries += b.replay(log, Level1, newest)
+				// A log runs once: as recorded if it chooses its level, and otherwise at one of the higher levels, in rotation.
+				// `make faults` runs it in all of these ways.
+				asRecorded := newest == Level1 || log.raisesLevel()
+				if asRecorded || exhaustive {
+					entries += b.replay(log, Level1, newest)
+				}
 				for level := Level2; level <= newest; level++ {
-					// Each log runs at one more level, in rotation; `make faults` runs it at all of them.
-					if level == Level2+Level(i)%(newest-1) || os.Getenv("KONTIKI_FAULTS") == "all" {
+					if exhaustive || !asRecorded && level == Level2+Level(i)%(newest-1) {
 						entries += b.replay(log, level, level)
 					}
 				}

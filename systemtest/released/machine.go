@@ -13,6 +13,9 @@ import (
 
 // Machine is the released version's state machine, in a process of its own that ends with the test.
 type Machine struct {
+	// HashOnly leaves the snapshot out of the following outcomes, which halves their cost.
+	HashOnly bool
+
 	t    testing.TB
 	out  *gob.Encoder
 	in   *gob.Decoder
@@ -34,6 +37,7 @@ type request struct {
 	Restore     []byte
 	Index, Term uint64
 	Entry       []byte
+	HashOnly    bool
 }
 
 // Replay starts the version's state machine with an empty state.
@@ -81,6 +85,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) Outcome {
 
 func (m *Machine) ask(q request) (o Outcome) {
 	m.t.Helper()
+	q.HashOnly = m.HashOnly
 	if err := m.out.Encode(q); err != nil {
 		m.t.Fatalf("ask the released state machine: %v", err)
 	}
@@ -90,12 +95,16 @@ func (m *Machine) ask(q request) (o Outcome) {
 	return o
 }
 
-// Look gives the outcome of an entry for a state machine of this version, with the bytes of fsm.EncodeResults.
-func Look(f StateMachine, results []byte) Outcome {
+// Look returns the outcome of an entry for a state machine of this version, to compare with m's. results is the output of
+// fsm.EncodeResults.
+func (m *Machine) Look(f StateMachine, results []byte) Outcome {
 	snapshot := f.Snapshot()
 	o := Outcome{Applied: f.Applied(), Hash: snapshot.(interface{ Hash() string }).Hash(), Results: sum(results)}
 	if err := f.Halted(); err != nil {
 		o.Halted = err.Error()
+		return o
+	}
+	if m.HashOnly {
 		return o
 	}
 	all := sha256.New()

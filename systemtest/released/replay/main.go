@@ -23,6 +23,7 @@ type request struct {
 	Restore     []byte // a snapshot, when there is one
 	Index, Term uint64
 	Entry       []byte
+	HashOnly    bool // leave the snapshot out of the answer
 }
 
 // answer is what has come of it. Its fields are those of released.Outcome.
@@ -61,19 +62,22 @@ func serve(r io.Reader, w io.Writer) error {
 		default:
 			results = f.Apply(q.Index, q.Term, q.Entry)
 		}
-		if err := errors.Join(answers.Encode(outcome(f, results)), out.Flush()); err != nil {
+		if err := errors.Join(answers.Encode(outcome(f, results, q.HashOnly)), out.Flush()); err != nil {
 			return fmt.Errorf("answer: %w", err)
 		}
 	}
 }
 
 // outcome says how a state machine is after an entry with the results.
-func outcome(f *fsm.FSM, results []fsm.Result) answer {
+func outcome(f *fsm.FSM, results []fsm.Result, hashOnly bool) answer {
 	a := answer{Applied: f.Applied(), Results: sum(fsm.EncodeResults(results))}
 	snapshot := f.Snapshot().(*fsm.Snapshot)
 	a.Hash = snapshot.Hash()
 	if err := f.Halted(); err != nil {
 		a.Halted = err.Error()
+		return a
+	}
+	if hashOnly {
 		return a
 	}
 	all := sha256.New()
