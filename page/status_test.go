@@ -30,15 +30,18 @@ func TestTookDoesNotGrowWhenADeploymentIsReplaced(t *testing.T) {
 	first := c.deploy(t, "shop", "")
 	c.bring(t, first)
 	second := c.deploy(t, "shop", "")
-	c.Must(t, fsm.DeploymentStart{ID: second, Builder: "n1", Targets: []string{"n1"}})
+	hoursLater := func(b fsm.Body) {
+		cmd := fsm.NewCommand(b, "test")
+		cmd.Time += 5 * 3_600_000
+		c.Append(cmd)
+	}
+	hoursLater(fsm.DeploymentStart{ID: second, Builder: "n1", Targets: []string{"n1"}})
 	for _, p := range fsm.Phases[fsm.PhasePullingSource.Order():fsm.PhaseActive.Order()] {
 		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: second, Phase: p, Attempt: 1, Node: "n1"}}
 		if p == fsm.PhaseBuilding {
 			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: digest, Manifest: digest}
 		}
-		later := fsm.NewCommand(r, "test")
-		later.Time += 5 * 3_600_000
-		c.Append(later)
+		hoursLater(r)
 	}
 	if d := c.State().Deployment(first); d.FinishedAt-d.StartedAt < 5*3_600_000 {
 		t.Fatalf("it was replaced %d ms after its start", d.FinishedAt-d.StartedAt)
