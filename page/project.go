@@ -134,6 +134,7 @@ func (v *visit) readVersions(p *projectPage) error {
 		return err
 	}
 	p.Versions, p.History = versions.Items, versions.History
+	v.addTimelines(p.Versions)
 	p.Before = slices.ContainsFunc(p.Versions, func(d fsm.Deployment) bool { return d.Status == fsm.StatusSuperseded && !d.Collected })
 	if versions.NextCursor != "" {
 		p.Older = pageOf(v) + "?" + url.Values{"cursor": {versions.NextCursor}}.Encode()
@@ -151,6 +152,22 @@ func (v *visit) readVersions(p *projectPage) error {
 		p.Back = v.planRollback(back)
 	}
 	return nil
+}
+
+// addTimelines reads the timelines of replaced deployments, which lists omit: only they say when such a deployment became live.
+// One that cannot be read is shown without a duration.
+func (v *visit) addTimelines(list []fsm.Deployment) {
+	for i := range list {
+		d := &list[i]
+		if d.Status != fsm.StatusSuperseded {
+			continue
+		}
+		var whole fsm.Deployment
+		if err := v.ask.get("/api/deployments/"+d.ID, nil, &whole); err != nil {
+			d.FinishedAt = 0
+		}
+		d.Events = whole.Events
+	}
 }
 
 // node gives a node as it is now; one that is not known is not reached.
