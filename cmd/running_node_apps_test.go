@@ -133,7 +133,7 @@ func versions(t *testing.T, l live, ingress string) {
 	deploy("one", "--label", "first")
 	deploy("two", "--env", "SECRET="+canary, "--stop-grace", "3s")
 	out, said := deploy("three", "--preview")
-	if !strings.Contains(said, "+ run preview 3 on dev") || !strings.Contains(said, "project versions does not change") || !strings.Contains(out, "http://d3--versions.kontiki.localhost") || !strings.Contains(said, "preview: number 3 serves") {
+	if !strings.Contains(said, "+ run preview #3 on dev") || !strings.Contains(said, "project versions does not change") || !strings.Contains(out, "http://d3--versions.kontiki.localhost") || !strings.Contains(said, "preview: number 3 serves") {
 		t.Errorf("deploy --preview prints:\n%s%s", out, said)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "two")
@@ -279,7 +279,7 @@ func TestAppsAgainstARunningNode(t *testing.T) {
 	t.Run("garbage", func(t *testing.T) { garbage(t, l(t)) })
 	t.Run("images need an engine", func(t *testing.T) {
 		_, said := l(t).with("", nil, ExitDeployment, "deploy", "--image", "nginx:1.27", "--port", "80", "--project", "img", "--env", "A="+canary)
-		if !strings.Contains(said, "+ pull image nginx:1.27") || !strings.Contains(said, "+ set A") || !strings.Contains(said, "ngine") {
+		if !strings.Contains(said, "+ pull image nginx:1.27") || !strings.Contains(said, "+ add variable A") || !strings.Contains(said, "ngine") {
 			t.Errorf("it says:\n%s", said)
 		}
 	})
