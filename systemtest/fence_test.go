@@ -95,16 +95,14 @@ func TestOldNodesAreFencedAfterARecovery(t *testing.T) {
 	old.leader(t)
 
 	// A backup of the recovered cluster does not contain the former nodes, and one of the fenced cluster does not contain the fence.
-	key := filepath.Join(n1.dir, "passphrase")
-	if err := os.WriteFile(key, []byte("correct horse battery staple"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	key := filepath.Join(n1.dir, "key")
+	public := strings.TrimSpace(string(n1.run(t, "backup", "key", key)))
 	for _, from := range []*node{n1, n2} {
 		file, drill := filepath.Join(from.dir, "backup.age"), &cluster{id: c.id, token: c.token}
 		t.Cleanup(func() { drill.end(t) })
-		c.kontiki(t, from, "backup", file, "--passphrase-file", key)
+		c.kontiki(t, from, "backup", file, "--recipient", public)
 		r1 := drill.addNode(t, filepath.Join(from.dir, "r1"), "r1")
-		r1.run(t, append([]string{"restore", file, "--passphrase-file", key}, r1.flags()...)...)
+		r1.run(t, append([]string{"restore", file, "--identity-file", key}, r1.flags()...)...)
 		r1.start(t)
 		drill.awaitReady(t, r1)
 		if now, err := drill.client(t).Fencing(t.Context()); err != nil || now.Fence != nil || len(now.Former) > 0 {
