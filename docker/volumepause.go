@@ -2,6 +2,7 @@ package docker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -163,7 +164,7 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, rea
 	_ = lease.Close() // Wait may have closed it
 	if failed := <-exited; failed != nil {
 		reason, _, _ := strings.Cut(strings.TrimPrefix(stderr.String(), "kontiki: "), "\n")
-		ended := errs.New(errs.DockerError, "%w: %s (%w)", errPauseEnded, errs.Clip(reason), failed).WithHint("check the node's Docker engine and network, then run the backup again")
+		ended := errs.New(errs.DockerError, "%w: %s", errPauseEnded, errs.Line(cmp.Or(reason, failed.Error()))).WithHint("check the node's Docker engine and network, then run the backup again")
 		return errors.Join(ended, e.resume(ctx, ids...)) // the watchdog itself may have been killed
 	}
 	return err
