@@ -110,7 +110,7 @@ func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 			giveUp = time.Now().Add(c.patience)
 		}
 		if round := (try + 1) / len(c.nodes); (try+1)%len(c.nodes) == 0 {
-			if wait := backoff(round); time.Now().Add(wait).After(giveUp) || pause.For(ctx, wait) != nil {
+			if wait := retryDelay(round); time.Now().Add(wait).After(giveUp) || pause.For(ctx, wait) != nil {
 				return nil, c.finally(ctx, why)
 			}
 		}
@@ -144,8 +144,8 @@ type retryable struct{ error }
 // Unwrap gives the error itself.
 func (r retryable) Unwrap() error { return r.error }
 
-// backoff is the pause after a round in which no node could answer: an election takes a few tenths of a second.
-func backoff(round int) time.Duration {
+// retryDelay is the pause after a round in which no node could answer: an election takes a few tenths of a second.
+func retryDelay(round int) time.Duration {
 	return pause.Doubled(50*time.Millisecond, round, time.Second)
 }
 

@@ -31,15 +31,15 @@ import (
 
 var removeForced = image.RemoveOptions{Force: true}
 
-// engine is an HTTP server in place of an engine; it answers pings itself and counts what would change something.
-type engine struct {
+// stubServer is an HTTP server in place of an engine; it answers pings itself and counts what would change something.
+type stubServer struct {
 	*httptest.Server
 	handle  http.HandlerFunc
 	changes atomic.Int32
 }
 
-func newEngine(t *testing.T, api string, handle http.HandlerFunc) *engine {
-	f := &engine{handle: handle}
+func newEngine(t *testing.T, api string, handle http.HandlerFunc) *stubServer {
+	f := &stubServer{handle: handle}
 	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/_ping") {
 			w.Header().Set("Api-Version", api)
@@ -54,10 +54,10 @@ func newEngine(t *testing.T, api string, handle http.HandlerFunc) *engine {
 	return f
 }
 
-func (f *engine) host() string { return "tcp://" + f.Listener.Addr().String() }
+func (f *stubServer) host() string { return "tcp://" + f.Listener.Addr().String() }
 
 // openAt gives an engine that talks to the fake one.
-func openAt(t *testing.T, f *engine) *Engine {
+func openAt(t *testing.T, f *stubServer) *Engine {
 	t.Helper()
 	bin, err := testBinary()
 	if err != nil {
@@ -86,7 +86,7 @@ func everything(ctx context.Context, e *Engine) map[string]error {
 }
 
 // hangingEngine answers nothing but a ping until the test ends.
-func hangingEngine(t *testing.T) *engine {
+func hangingEngine(t *testing.T) *stubServer {
 	t.Helper()
 	free := make(chan struct{})
 	f := newEngine(t, "1.41", func(_ http.ResponseWriter, r *http.Request) {
@@ -100,7 +100,7 @@ func hangingEngine(t *testing.T) *engine {
 }
 
 // failingEngine answers all but a ping with status 500 and the message.
-func failingEngine(t *testing.T, message string) *engine {
+func failingEngine(t *testing.T, message string) *stubServer {
 	t.Helper()
 	return newEngine(t, "1.41", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

@@ -17,7 +17,7 @@ import (
 )
 
 // engine is one with containers that use half a core each.
-type engine struct {
+type fakeEngine struct {
 	mu    sync.Mutex
 	began time.Time
 	names []string
@@ -27,7 +27,7 @@ type engine struct {
 	asked int
 }
 
-func (e *engine) Usage(ctx context.Context) (containers.Usage, error) {
+func (e *fakeEngine) Usage(ctx context.Context) (containers.Usage, error) {
 	e.mu.Lock()
 	e.asked++
 	hangs := e.hangs
@@ -53,14 +53,14 @@ func (e *engine) Usage(ctx context.Context) (containers.Usage, error) {
 }
 
 // becomes changes the engine between two questions.
-func (e *engine) becomes(change func()) {
+func (e *fakeEngine) becomes(change func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	change()
 }
 
 // measured runs a meter in a bubble where time passes only when all wait.
-func measured(t *testing.T, e *engine, then func(m *Meter)) {
+func measured(t *testing.T, e *fakeEngine, then func(m *Meter)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		e.began = time.Now()
@@ -100,7 +100,7 @@ func text(v *float64) string {
 }
 
 func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
-	e := &engine{names: []string{"a", "b"}}
+	e := &fakeEngine{names: []string{"a", "b"}}
 	measured(t, e, func(m *Meter) {
 		pass(6 * time.Second)
 		got := m.Report("")
@@ -149,7 +149,7 @@ func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
 }
 
 func TestAnHourAndNoMoreIsKept(t *testing.T) {
-	e := &engine{}
+	e := &fakeEngine{}
 	for i := range most + 5 {
 		e.names = append(e.names, fmt.Sprintf("%04d", i))
 	}
