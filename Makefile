@@ -27,7 +27,7 @@ package: build ## make a Debian package and a tarball for amd64 and one for arm6
 
 test: ALSO := chromium
 test: ## the tests with the race detector, on real processes, a real Docker engine and PostgreSQL; `make faults` has more
-	$(ENGINE) go test -race -count=1 -p 2 -timeout 60m ./systemtest ./node ./docker ./...
+	$(ENGINE) go test -race -count=1 -p 2 -timeout 60m ./systemtest ./node ./internal/engine/docker ./...
 
 demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, containers; no failed request (KEEP=1 leaves it running)
 	@go build -o bin/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
@@ -43,14 +43,14 @@ bench: ## the measured targets, each beside its baseline
 faults: ALSO := chromium emulator
 faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test` has a sample
 	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^TestTheReleasedVersion'
-	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./docker -run '^TestImagesOnNewerEngines'
+	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestImagesOnNewerEngines'
 	$(ENGINE) KONTIKI_FAULTS=all go test -tags faults -count=1 -timeout 150m -v ./systemtest
 
 sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEED=n replays one)
-	go test -count=1 -timeout 15m ./sim -run '^TestSimulation' $(if $(SEED),-v -args -seed $(SEED) -trace,-args -seeds 200)
+	go test -count=1 -timeout 15m ./systemtest/sim -run '^TestSimulation' $(if $(SEED),-v -args -seed $(SEED) -trace,-args -seeds 200)
 
 cover: ## check that the core packages have at least 85 % of their statements tested
-	$(ENGINE) scripts/cover 85 fsm cluster reconcile agent
+	$(ENGINE) scripts/cover 85 fsm cluster internal/reconcile internal/agent
 
 lint: ## gofmt, go vet, staticcheck, and apidiff against the released versions
 	@files=$$(gofmt -l .); [[ -z $$files ]] || { echo "not formatted, run make fmt:"; echo "$$files"; exit 1; }

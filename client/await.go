@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"kontiki/pause"
+	"kontiki/internal/base/backoff"
 )
 
 // Await asks until done or the context ends; errors on the way mean "not yet".
@@ -19,7 +19,7 @@ func Await(ctx context.Context, what string, done func(context.Context) (bool, e
 		if err != nil && ctx.Err() == nil {
 			last = err
 		}
-		if err := pause.For(ctx, 20*time.Millisecond); err != nil {
+		if err := backoff.For(ctx, 20*time.Millisecond); err != nil {
 			return fmt.Errorf("waited in vain for %s (last answer: %v): %w", what, last, err)
 		}
 	}

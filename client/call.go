@@ -14,7 +14,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/pause"
+	"kontiki/internal/base/backoff"
 )
 
 // slowest is how many bytes a second a node is given to pass an upload on to the others before it answers.
@@ -110,7 +110,7 @@ func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 			giveUp = time.Now().Add(c.patience)
 		}
 		if round := (try + 1) / len(c.nodes); (try+1)%len(c.nodes) == 0 {
-			if wait := retryDelay(round); time.Now().Add(wait).After(giveUp) || pause.For(ctx, wait) != nil {
+			if wait := retryDelay(round); time.Now().Add(wait).After(giveUp) || backoff.For(ctx, wait) != nil {
 				return nil, c.finally(ctx, why)
 			}
 		}
@@ -146,7 +146,7 @@ func (r retryable) Unwrap() error { return r.error }
 
 // retryDelay is the pause after a round in which no node could answer: an election takes a few tenths of a second.
 func retryDelay(round int) time.Duration {
-	return pause.Doubled(50*time.Millisecond, round, time.Second)
+	return backoff.Doubled(50*time.Millisecond, round, time.Second)
 }
 
 // answer is a node's answer below 400; its body must be closed.

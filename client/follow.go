@@ -13,7 +13,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/pause"
+	"kontiki/internal/base/backoff"
 )
 
 // Follow calls fn for everything that happens to a deployment after the log index since (0 for all from its
@@ -81,7 +81,7 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 			broken = 1
 		}
 		c.first.Add(1) // the node broke off: the next one is asked
-		if giveUp := 10 * c.patience; retryDelay(broken)*time.Duration(broken) > giveUp || pause.For(ctx, retryDelay(broken)) != nil {
+		if giveUp := 10 * c.patience; retryDelay(broken)*time.Duration(broken) > giveUp || backoff.For(ctx, retryDelay(broken)) != nil {
 			return c.finally(ctx, err)
 		}
 	}

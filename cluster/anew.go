@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
-	"kontiki/disk"
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // logFiles is what there is in the log's directory beside the log itself: notes about it, and logs that were set aside. A nil

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
 	"kontiki/pki"
 )
 

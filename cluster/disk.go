@@ -15,9 +15,9 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"kontiki/disk"
 	"kontiki/errs"
-	"kontiki/fault"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/fault"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"kontiki/errs"
-	"kontiki/fault"
+	"kontiki/internal/base/fault"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"time"
 
-	"kontiki/fault"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/peer"
 )
 
 const (

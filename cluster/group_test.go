@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
 	"kontiki/pki"
 )
 

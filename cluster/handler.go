@@ -9,7 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 )
 
 // Status is what a node says of itself to others.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/base/fault"
 )
 
 // machine puts a StateMachine behind Raft's interface. Recall applies entries to it too, ahead of Raft.

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
-	"kontiki/fault"
+	"kontiki/internal/base/fault"
 )
 
 const (

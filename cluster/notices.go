@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kontiki/fault"
+	"kontiki/internal/base/fault"
 )
 
 // noticeAfter is how long the leader waits, once a follower has stored entries, whether a further entry will say that they

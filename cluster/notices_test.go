@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
-	"kontiki/fault"
+	"kontiki/internal/base/fault"
 )
 
 // Regression: an idle leader sent each follower a request every few milliseconds, only so that it heard of a commit in time.

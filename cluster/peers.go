@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kontiki/halfopen"
+	"kontiki/internal/base/halfopen"
 )
 
 // peerClient sends HTTP requests to peers. Each peer has connections of its own, keyed by ID and address: a request

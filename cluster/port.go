@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 	"kontiki/pki"
 )
 

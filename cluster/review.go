@@ -21,8 +21,8 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
-	"kontiki/disk"
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // Reviewed is where a node's log ends.

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
-	"kontiki/fault"
+	"kontiki/internal/base/fault"
 )
 
 // stores is where a node's Raft state lives. highWater and files may be nil.

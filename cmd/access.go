@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"kontiki/client"
-	"kontiki/config"
 	"kontiki/errs"
+	"kontiki/internal/config"
 	"kontiki/pki"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
-	"kontiki/backup"
 	"kontiki/errs"
+	"kontiki/internal/backup"
 	"kontiki/node"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/backup"
+	"kontiki/internal/backup"
 )
 
 func newBackupKey(a *app) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/pause"
+	"kontiki/internal/base/backoff"
 )
 
 type backupNowCmd struct {
@@ -83,7 +83,7 @@ func awaitBackup(ctx context.Context, c *client.Client, asked fsm.Backup) (fsm.B
 			b := all.Items[i]
 			return b, errs.New(errs.Conflict, "node %s did not make the backup: %s", b.Node, b.Message).WithHint("%s", b.Hint)
 		}
-		if err := pause.For(ctx, backupLook); err != nil {
+		if err := backoff.For(ctx, backupLook); err != nil {
 			return asked, err
 		}
 	}

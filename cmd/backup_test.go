@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/backup"
+	"kontiki/internal/backup"
 )
 
 func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/config"
+	"kontiki/internal/config"
 )
 
 func newConfig(a *app) *cobra.Command {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/config"
+	"kontiki/internal/config"
 )
 
 type configCheckCmd struct {

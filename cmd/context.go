@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
-	"kontiki/config"
+	"kontiki/internal/config"
 )
 
 func newContext(a *app) *cobra.Command {

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"kontiki/config"
 	"kontiki/errs"
+	"kontiki/internal/config"
 )
 
 // A node of kontiki server --dev has a context of its own: a file beside the user's context file, which the process keeps locked. The kernel ends

@@ -10,9 +10,9 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/config"
 	"kontiki/fsm"
-	"kontiki/source"
+	"kontiki/internal/config"
+	"kontiki/internal/source"
 )
 
 type deployCmd struct {

@@ -9,11 +9,11 @@ import (
 	"slices"
 
 	"kontiki/api"
-	"kontiki/containers"
-	"kontiki/edge"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/ingress/rules"
+	"kontiki/internal/source"
 	"kontiki/node"
-	"kontiki/source"
 )
 
 // content is what the user wants to deploy: one of a folder, an archive, a repository and an image.
@@ -172,7 +172,7 @@ func (c *content) list(build *fsm.Build) error {
 // unreadRules names the lines of a site's _redirects and _headers that have no effect.
 func (c *content) unreadRules(files []source.File) []string {
 	var texts [2]string
-	for i, name := range []string{edge.RedirectsFile, edge.HeadersFile} {
+	for i, name := range []string{rules.RedirectsFile, rules.HeadersFile} {
 		name = path.Join(c.output, name)
 		if !slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
 			continue
@@ -183,7 +183,7 @@ func (c *content) unreadRules(files []source.File) []string {
 		}
 		texts[i] = string(text)
 	}
-	_, notes := edge.ReadSite(texts[0], texts[1])
+	_, notes := rules.ReadSite(texts[0], texts[1])
 	return notes
 }
 
@@ -193,7 +193,7 @@ func (c *content) checkDockerfile() error {
 	if err != nil {
 		return usage("check that you may read it", "read the Dockerfile: %w", err)
 	}
-	if err := containers.CheckDockerfile(c.build, text); err != nil {
+	if err := engine.CheckDockerfile(c.build, text); err != nil {
 		return configError(err)
 	}
 	return nil

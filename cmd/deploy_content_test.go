@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/fsm"
-	"kontiki/source"
+	"kontiki/internal/source"
 )
 
 // packedFolder gives an archive of files with the given content.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"kontiki/config"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 )
 
 // addFields makes the flags of what a project file has under a path: what is not given is left to the file, then to the defaults.

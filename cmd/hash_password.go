@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/edge"
-	passwords "kontiki/password"
+	passwords "kontiki/internal/auth"
+	"kontiki/internal/ingress/rules"
 )
 
 type hashPasswordCmd struct{ app *app }
@@ -29,7 +29,7 @@ func (k *hashPasswordCmd) run() error {
 	if err != nil {
 		return err
 	}
-	hash, err := edge.HashPassword(password)
+	hash, err := rules.HashPassword(password)
 	if err != nil {
 		return configError(err)
 	}

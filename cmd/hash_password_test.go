@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/edge"
 	"kontiki/fsm"
+	"kontiki/internal/ingress/rules"
 )
 
 // The hash is one that a project file takes as it stands.
@@ -36,7 +36,7 @@ func TestHashPasswordMakesWhatAProjectFileTakes(t *testing.T) {
 	}
 	for name, in := range map[string]string{"UTF-16": "\xff\xfep\x00a\x00s\x00s\x00\r\x00\n\x00"} { // as Windows saves it
 		_, out, _ := cmdline{args: []string{"hash-password"}, in: in}.run(t)
-		rules := edge.New(fsm.Edge{Access: fsm.Access{Users: map[string]string{"team": strings.TrimSuffix(out, "\n")}}})
+		rules := rules.New(fsm.Edge{Access: fsm.Access{Users: map[string]string{"team": strings.TrimSuffix(out, "\n")}}})
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.SetBasicAuth("team", "pass")
 		if w := httptest.NewRecorder(); rules.Answer(w, r, "shop.example.org", netip.MustParseAddr("127.0.0.1")) {

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"syscall"
 
-	"kontiki/config"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 	"kontiki/node"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/pause"
+	"kontiki/internal/base/backoff"
 )
 
 const (
@@ -137,7 +137,7 @@ func (a *app) awaitLogin(ctx context.Context, x access) (api.Me, error) {
 		if time.Now().After(until) {
 			return me, errs.New(errs.Timeout, "nobody let this command line in within %s", loginWait).WithHint("run it again: kontiki login")
 		}
-		if err := pause.For(ctx, loginLook); err != nil {
+		if err := backoff.For(ctx, loginLook); err != nil {
 			return me, err
 		}
 	}

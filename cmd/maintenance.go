@@ -17,7 +17,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/textfile"
+	"kontiki/internal/base/textfile"
 )
 
 func newMaintenance(a *app) *cobra.Command {

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/textfile"
 	"kontiki/node"
-	"kontiki/textfile"
 )
 
 // keywordPassword finds the password among key=value pairs.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"kontiki/config"
-	"kontiki/disk"
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/config"
 	"kontiki/node"
 )
 

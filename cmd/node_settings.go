@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/config"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 	"kontiki/node"
 )
 

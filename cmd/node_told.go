@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"kontiki/config"
+	"kontiki/internal/config"
 )
 
 // What kontiki init, join and restore are told is kept in the data directory, so that kontiki server need not be told again. Addresses

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/config"
+	"kontiki/internal/config"
 	"kontiki/node"
 )
 

@@ -9,8 +9,8 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/plantext"
-	"kontiki/source"
+	"kontiki/internal/plantext"
+	"kontiki/internal/source"
 )
 
 // fetchPlan asks the cluster for the plan of a deployment.

@@ -6,9 +6,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"kontiki/config"
 	"kontiki/fsm"
-	"kontiki/source"
+	"kontiki/internal/config"
+	"kontiki/internal/source"
 )
 
 // projectFile reads kontiki.yaml of a folder, with the overlay of an environment.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/config"
+	"kontiki/internal/config"
 	"kontiki/node"
 )
 

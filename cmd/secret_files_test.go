@@ -13,7 +13,7 @@ import (
 	"unicode/utf16"
 
 	"kontiki/api"
-	"kontiki/backup"
+	"kontiki/internal/backup"
 )
 
 // savedAs returns a line of text as different editors save it.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/term"
 
-	"kontiki/textfile"
+	"kontiki/internal/base/textfile"
 )
 
 // maxInput bounds what is read of files and standard input that should be small.

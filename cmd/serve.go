@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/static"
+	"kontiki/internal/static"
 )
 
 type serveCmd struct {

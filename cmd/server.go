@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/errs"
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
 	"kontiki/node"
 )
 

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"kontiki/client"
-	"kontiki/disk"
 	"kontiki/errs"
-	"kontiki/loopback"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/loopback"
 	"kontiki/node"
 )
 

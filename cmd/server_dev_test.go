@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
 	"kontiki/node"
 )
 

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kontiki/api"
-	"kontiki/disk"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 	"kontiki/node"
 )
 

@@ -18,8 +18,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/upgrade"
 	"kontiki/node"
-	"kontiki/upgrade"
 )
 
 // program is a binary of Kontiki.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kontiki/upgrade"
+	"kontiki/internal/upgrade"
 )
 
 // The data directory of a node is found as its process finds it, from wherever that runs.

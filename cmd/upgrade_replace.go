@@ -10,9 +10,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/upgrade"
 	"kontiki/node"
-	"kontiki/pause"
-	"kontiki/upgrade"
 )
 
 // keptAs is what the name of the earlier binary ends with, beside the installed one.
@@ -275,7 +275,7 @@ func (w *watch) serves(ctx context.Context, earlier bool) error {
 		case time.Since(since) >= watchSteady:
 			return nil
 		}
-		if err := pause.For(ctx, watchPause); err != nil {
+		if err := backoff.For(ctx, watchPause); err != nil {
 			return err
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"strings"
 
-	"kontiki/config"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 )
 
 // addVariables reads variables: NAME=VALUE, or NAME whose value is in this process's environment; later ones win, and the

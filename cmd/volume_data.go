@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/internal/volume"
 	"kontiki/node"
-	"kontiki/volume"
 )
 
 func newVolumeData(a *app) *cobra.Command {

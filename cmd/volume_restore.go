@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
-	"kontiki/backup"
 	"kontiki/client"
 	"kontiki/errs"
-	"kontiki/pause"
+	"kontiki/internal/backup"
+	"kontiki/internal/base/backoff"
 )
 
 type volumeRestoreCmd struct {
@@ -163,7 +163,7 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 		left = slices.DeleteFunc(left, func(m api.Volume) bool { return !m.Needed })
 		blocked := slices.ContainsFunc(volumes.Items, func(m api.Volume) bool { return m.Needed && m.Status == api.VolumeMissing })
 		if len(left) > 0 && !blocked && time.Now().Before(deadline) {
-			if err := pause.For(ctx, 200*time.Millisecond); err != nil {
+			if err := backoff.For(ctx, 200*time.Millisecond); err != nil {
 				return err
 			}
 			continue

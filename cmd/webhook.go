@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
-	"kontiki/config"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 )
 
 func newWebhook(a *app) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 // alertFilter chooses alerts; empty fields choose all.

@@ -8,7 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 func (s *server) listCertificates(c *call) error {

@@ -15,7 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/notify"
+	"kontiki/internal/monitor/notify"
 )
 
 // channelGroup is a cluster whose channels lead to real receivers.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/deadline"
 	"kontiki/fsm"
-	"kontiki/monitor"
+	"kontiki/internal/base/deadline"
+	"kontiki/internal/monitor"
 )
 
 // Replica is the node's replica of the state, and the way to change it.

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"kontiki/api"
-	"kontiki/config"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 )
 
 func (s *server) getEnv(c *call) error {

@@ -12,7 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 // The operator's guide names every metric there is, and no other; a rule over a metric that is called otherwise would

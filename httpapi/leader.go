@@ -12,7 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 // askLeader is how long the leader is waited for where its answer is only a part of what is asked.

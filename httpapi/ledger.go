@@ -11,7 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/pause"
+	"kontiki/internal/base/backoff"
 )
 
 const (
@@ -54,7 +54,7 @@ func (l *Ledger) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if pause.For(ctx, ledgerPause) != nil {
+		if backoff.For(ctx, ledgerPause) != nil {
 			return
 		}
 		if err := l.commit(ctx); err != nil && ctx.Err() == nil {

@@ -15,7 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 // scrape gives the metrics of a node as a monitor reads them.

@@ -7,7 +7,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 // paramStrict makes a critical health an error for who looks at the status code only.

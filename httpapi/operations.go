@@ -6,8 +6,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/monitor"
 	"kontiki/inventory"
-	"kontiki/monitor"
 )
 
 // Operations is what the API needs for those who run the cluster. Requests that need what is nil fail with

@@ -6,7 +6,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/password"
+	"kontiki/internal/auth"
 )
 
 func TestAGuessablePasswordCannotBeSetButStillSignsIn(t *testing.T) {
@@ -19,7 +19,7 @@ func TestAGuessablePasswordCannotBeSetButStillSignsIn(t *testing.T) {
 	key := keyOf(t, invited)
 	refusedWith(t, "with an invitation", admin.SetPassword(t.Context(), api.PasswordSet{Name: "ann", Key: key, Password: weak}), errs.Invalid)
 
-	hash, err := password.NewChecker().Hash(t.Context(), "test", weak)
+	hash, err := auth.NewChecker().Hash(t.Context(), "test", weak)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
-	"kontiki/reconcile"
+	"kontiki/internal/reconcile"
 )
 
 var (

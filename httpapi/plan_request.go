@@ -8,7 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/plantext"
+	"kontiki/internal/plantext"
 )
 
 // planRequest is a deployment to plan.

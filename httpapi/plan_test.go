@@ -12,8 +12,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
-	"kontiki/plantext"
-	"kontiki/reconcile"
+	"kontiki/internal/plantext"
+	"kontiki/internal/reconcile"
 )
 
 const teamHash = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"

@@ -8,7 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/plantext"
+	"kontiki/internal/plantext"
 )
 
 // rollback runs an earlier deployment, a preview or the live one with the current variables, without pulling or building.

@@ -15,7 +15,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 // server is the API with its state: little more than caches and counters.

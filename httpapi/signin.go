@@ -12,13 +12,13 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/password"
+	"kontiki/internal/auth"
 )
 
 // people is what this node knows of those who sign in.
 type people struct {
-	guard     *password.Guard
-	passwords *password.Checker
+	guard     *auth.Guard
+	passwords *auth.Checker
 	digest    func([]byte) []byte // with a key that all nodes have
 	failed    failures
 	local     localSessions
@@ -34,14 +34,14 @@ func newPeople(digest func([]byte) []byte) people {
 			return m.Sum(nil)
 		}
 	}
-	return people{guard: password.NewGuard(), passwords: password.NewChecker(), digest: digest}
+	return people{guard: auth.NewGuard(), passwords: auth.NewChecker(), digest: digest}
 }
 
 // from gives the address that a request comes from.
 func (s *server) from(c *call) string { return s.address(c.Request) }
 
 // client is whom attempts are counted for.
-func (s *server) client(c *call) string { return password.Client(s.from(c)) }
+func (s *server) client(c *call) string { return auth.Client(s.from(c)) }
 
 // wrongToken slows down who shows many tokens that nobody has. refused is what the caller is told otherwise.
 func (s *server) wrongToken(c *call, refused error) error {
@@ -80,8 +80,8 @@ func (s *server) signIn(c *call) error {
 		return err
 	}
 	out := api.SignedIn{Name: in.Name, Secret: secret, ExpiresAt: begin.Token.ExpiresAt, Browser: in.Browser}
-	if password.Marked(s.people.digest, in.Name, in.Browser) == "" {
-		out.Browser = password.Mark(s.people.digest, in.Name)
+	if auth.Marked(s.people.digest, in.Name, in.Browser) == "" {
+		out.Browser = auth.Mark(s.people.digest, in.Name)
 	}
 	return c.reply(http.StatusCreated, out)
 }
@@ -107,7 +107,7 @@ func (s *server) newest(c *call) (*fsm.State, error) {
 // checkPassword gives the hash that the password is of. A wrong name is answered as a wrong password is, and takes as long.
 func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string, error) {
 	client := s.client(c)
-	attempt := password.Attempt{Client: client, Account: in.Name, Known: s.known(state, in, client)}
+	attempt := auth.Attempt{Client: client, Account: in.Name, Known: s.known(state, in, client)}
 	if err := s.people.guard.Begin(attempt); err != nil {
 		return "", err
 	}
@@ -129,11 +129,11 @@ func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string
 
 // known tells the browser, or else the address, when the person has signed in from there before.
 func (s *server) known(state *fsm.State, in api.SignIn, client string) string {
-	if own := password.Marked(s.people.digest, in.Name, in.Browser); own != "" {
+	if own := auth.Marked(s.people.digest, in.Name, in.Browser); own != "" {
 		return own
 	}
 	for t := range state.Tokens() {
-		if t.Session && t.Maker == "" && t.User == in.Name && password.Client(t.Address) == client {
+		if t.Session && t.Maker == "" && t.User == in.Name && auth.Client(t.Address) == client {
 			return client
 		}
 	}
@@ -149,7 +149,7 @@ func (s *server) setPassword(c *call) error {
 	if (in.Key == "") == (in.Old == "") {
 		return errs.New(errs.Invalid, "it takes the key of a one-time link, or the old password").WithField("old").WithHint("give one of the two")
 	}
-	if err := password.Accept(in.Name, in.Password); err != nil {
+	if err := auth.Accept(in.Name, in.Password); err != nil {
 		return err
 	}
 	state, err := s.newest(c)

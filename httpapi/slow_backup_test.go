@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/deadline/deadlinetest"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/httpapi"
+	"kontiki/internal/base/deadline/deadlinetest"
 )
 
 func TestASlowBackupDeliversItsFileOrItsError(t *testing.T) {

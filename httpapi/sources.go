@@ -12,7 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/plantext"
+	"kontiki/internal/plantext"
 )
 
 // request is a deployment on its way into the log.

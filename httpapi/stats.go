@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"kontiki/api"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 func (s *server) stats(c *call) error {

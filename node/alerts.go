@@ -7,7 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/monitor"
+	"kontiki/internal/monitor"
 )
 
 const (

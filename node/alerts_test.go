@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/fault"
 	"kontiki/fsm"
-	"kontiki/notify"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/monitor/notify"
 )
 
 // What a leader has noted lasts under the next one, which ends it when it is over.

@@ -7,7 +7,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/source"
+	"kontiki/internal/source"
 )
 
 // replica is the state and the way to change it, as the API sees them.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"kontiki/deadline"
+	"kontiki/internal/base/deadline"
 )
 
 // How long a request to the API may take to come and to be answered. The API itself gives uploads and streams their own times.

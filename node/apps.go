@@ -1,17 +1,17 @@
 package node
 
 import (
-	"kontiki/containers"
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/reconcile"
-	"kontiki/source"
+	"kontiki/internal/engine"
+	"kontiki/internal/reconcile"
+	"kontiki/internal/source"
 )
 
 // apiApps is what the API needs for sources that are not uploaded, for containers and for secrets.
 func (n *Node) apiApps() httpapi.Apps {
 	return httpapi.Apps{Secrets: n.secrets, ProjectLogs: n.logs, Channels: n.notify, Fingerprint: n.Fingerprint,
-		NormalizeImage: containers.NormalizeImage, CheckGit: checkGit, Collectable: reconcile.Collectable,
+		NormalizeImage: engine.NormalizeImage, CheckGit: checkGit, Collectable: reconcile.Collectable,
 		Unneeded: reconcile.Unneeded, Obtainable: n.obtainable}
 }
 

@@ -14,19 +14,19 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/agent"
-	"kontiki/containers"
-	"kontiki/docker"
-	"kontiki/docker/dockertest"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/source"
+	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker"
+	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/source"
 )
 
 // engineOf opens the machine's engine for a node; the tests' application stands for the server of sites.
 func engineOf(t *testing.T, clusterID, node string) *docker.Engine {
 	t.Helper()
-	e, err := docker.Open(t.Context(), containers.Config{ClusterID: clusterID, NodeID: node, DataDir: t.TempDir(), Binary: dockertest.App(t)})
+	e, err := docker.Open(t.Context(), engine.Config{ClusterID: clusterID, NodeID: node, DataDir: t.TempDir(), Binary: dockertest.App(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestImagesOfOtherNodes(t *testing.T) {
 func TestAnImageThatIsLongInComing(t *testing.T) {
 	id := "sha256:" + strings.Repeat("7", 64)
 	staged := make(chan struct{})
-	engine := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	eng := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case strings.HasSuffix(r.URL.Path, "/_ping"):
 			w.Header().Set("Api-Version", "1.41")
@@ -99,8 +99,8 @@ func TestAnImageThatIsLongInComing(t *testing.T) {
 			_, _ = io.WriteString(w, "the image")
 		}
 	}))
-	t.Cleanup(engine.Close)
-	e, err := docker.Open(t.Context(), containers.Config{Host: "tcp://" + engine.Listener.Addr().String(), ClusterID: "c", NodeID: "n1",
+	t.Cleanup(eng.Close)
+	e, err := docker.Open(t.Context(), engine.Config{Host: "tcp://" + eng.Listener.Addr().String(), ClusterID: "c", NodeID: "n1",
 		DataDir: t.TempDir(), Binary: dockertest.App(t)})
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
-	"kontiki/source"
+	"kontiki/internal/source"
 )
 
 // CheckArchive refuses an archive that the node which builds it would refuse for what is in it, in the same words: before it is sent.

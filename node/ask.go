@@ -7,7 +7,7 @@ import (
 
 	"kontiki/cluster"
 	"kontiki/errs"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 )
 
 // shortly is how long another node may take for an answer that it has at hand.

@@ -9,10 +9,10 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/secret"
 	"kontiki/pki"
-	"kontiki/secret"
 )
 
 // The authority by which nodes know each other is replaced before it ends. The leader makes the next one and commits it, with its key sealed.

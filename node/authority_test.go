@@ -12,8 +12,8 @@ import (
 
 	"kontiki/client"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/base/fault"
 	"kontiki/pki"
 )
 

@@ -8,13 +8,13 @@ import (
 	"io"
 
 	"kontiki/api"
-	"kontiki/artifact"
-	"kontiki/backup"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/blob"
+	"kontiki/internal/reconcile"
 	"kontiki/pki"
-	"kontiki/reconcile"
 )
 
 // Backup prepares a backup of everything that was acknowledged before the call, and gives what writes it. Until it has been prepared
@@ -136,7 +136,7 @@ func volumesOf(s *fsm.State, p *fsm.Project) (out []backup.Volume) {
 // collect holds the blobs that deployments need until release: while a backup is written, which takes as long as its reader does, deployments may
 // be forgotten, and other nodes may go. What is not here is copied from them first. What no node can give is missing in the backup, and named
 // there.
-func (b *blobs) collect(ctx context.Context, s *fsm.State, c *backup.Content, alive func()) (*artifact.Hold, error) {
+func (b *blobs) collect(ctx context.Context, s *fsm.State, c *backup.Content, alive func()) (*blob.Hold, error) {
 	if err := fault.Point("backup.hold.before"); err != nil {
 		return nil, err
 	}
@@ -148,16 +148,16 @@ func (b *blobs) collect(ctx context.Context, s *fsm.State, c *backup.Content, al
 	for _, u := range reconcile.Unneeded(s) {
 		unneeded[u.Digest] = true
 	}
-	for blob := range s.Blobs() {
-		if unneeded[blob.Digest] || err != nil {
+	for stored := range s.Blobs() {
+		if unneeded[stored.Digest] || err != nil {
 			continue
 		}
-		var ref artifact.Ref
-		switch ref, err = b.hold(ctx, held, blob.Digest, alive); errs.CodeOf(err) {
+		var ref blob.Ref
+		switch ref, err = b.hold(ctx, held, stored.Digest, alive); errs.CodeOf(err) {
 		case "":
-			c.Blobs = append(c.Blobs, backup.Blob{Digest: blob.Digest, Size: ref.Size})
+			c.Blobs = append(c.Blobs, backup.Blob{Digest: stored.Digest, Size: ref.Size})
 		case errs.BlobMissing:
-			c.Missing, err = append(c.Missing, blob.Digest), nil
+			c.Missing, err = append(c.Missing, stored.Digest), nil
 		}
 	}
 	c.Blob = func(blob backup.Blob) (io.ReadCloser, error) { return held.Get(blob.Digest) }
@@ -172,7 +172,7 @@ func (b *blobs) collect(ctx context.Context, s *fsm.State, c *backup.Content, al
 }
 
 // hold holds a blob that is here and whole, or a copy of another node's. The error is of code BlobMissing when no node gives it.
-func (b *blobs) hold(ctx context.Context, held *artifact.Hold, digest string, alive func()) (artifact.Ref, error) {
+func (b *blobs) hold(ctx context.Context, held *blob.Hold, digest string, alive func()) (blob.Ref, error) {
 	alive()
 	err := held.Add(digest)
 	if err == nil {
@@ -182,7 +182,7 @@ func (b *blobs) hold(ctx context.Context, held *artifact.Hold, digest string, al
 		return held.Stat(digest)
 	}
 	if err := held.Remove(digest); err != nil && errs.CodeOf(err) != errs.NotFound { // it may be damaged
-		return artifact.Ref{}, err
+		return blob.Ref{}, err
 	}
 	err = b.fromOthers(ctx, digest, func(url string) error {
 		alive()
@@ -190,11 +190,11 @@ func (b *blobs) hold(ctx context.Context, held *artifact.Hold, digest string, al
 		return err
 	})
 	if errs.CodeOf(err) == errs.DiskFull {
-		return artifact.Ref{}, errs.New(errs.DiskFull, "node %s has no room for a copy of %s, which only other nodes have: %w", b.self, digest, err).
+		return blob.Ref{}, errs.New(errs.DiskFull, "node %s has no room for a copy of %s, which only other nodes have: %w", b.self, digest, err).
 			WithHint("make room there, or make the backup through another node: --server")
 	}
 	if err != nil {
-		return artifact.Ref{}, err
+		return blob.Ref{}, err
 	}
 	return held.Stat(digest)
 }

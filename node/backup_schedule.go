@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"kontiki/api"
-	"kontiki/backup"
-	"kontiki/backup/schedule"
-	"kontiki/backup/store"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
+	"kontiki/internal/backup/schedule"
+	"kontiki/internal/backup/store"
 )
 
 // openBackups puts together what makes the cluster's own backups.

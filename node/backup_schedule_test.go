@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/backup"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
 )
 
 // A cluster that was restored from one of its own backups makes others, and leaves those of before alone: that cluster may still run.

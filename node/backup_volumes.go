@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"kontiki/artifact"
-	"kontiki/backup"
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/backup"
+	"kontiki/internal/blob"
+	"kontiki/internal/peer"
 )
 
 // headerVolumes names the volumes whose data an answer has, after its body.
@@ -27,7 +27,7 @@ const volumesWrite = 30 * time.Second
 
 // collectVolumes has the data of all volumes copied from the nodes that have them into what is held for a backup. Containers are paused for as long
 // as that copy takes, not for as long as somebody reads the backup. What cannot be had is told in it.
-func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *artifact.Hold, c *backup.Content, alive func()) error {
+func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *blob.Hold, c *backup.Content, alive func()) error {
 	add := func(data backup.VolumeData, err error) error {
 		switch {
 		case ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull:
@@ -100,7 +100,7 @@ func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.Vol
 }
 
 // holdKept copies data that wait since an earlier restore.
-func (n *Node) holdKept(ctx context.Context, k fsm.KeptVolumes, held *artifact.Hold, alive func()) error {
+func (n *Node) holdKept(ctx context.Context, k fsm.KeptVolumes, held *blob.Hold, alive func()) error {
 	r, err := n.openKeptData(ctx, k)
 	if err != nil {
 		return err
@@ -131,7 +131,7 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 }
 
 // readVolumes copies a project's data of one node, and notes what they are; nothing when there are none.
-func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *artifact.Hold, alive func()) error {
+func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *blob.Hold, alive func()) error {
 	r, names, err := n.openVolumes(ctx, data.Node, data.Project)
 	if err != nil {
 		return err

@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/backup"
-	"kontiki/containers"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/backup"
+	"kontiki/internal/engine"
 )
 
 // bareEngine is one that has no volumes, such as that of another docker_host.
-type bareEngine struct{ containers.Engine }
+type bareEngine struct{ engine.Engine }
 
 func (bareEngine) ReadVolumes(context.Context, string, io.Writer) ([]string, error) { return nil, nil }
 

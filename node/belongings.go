@@ -10,11 +10,11 @@ import (
 	"slices"
 	"time"
 
-	"kontiki/containers"
-	"kontiki/disk"
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/engine"
+	"kontiki/internal/peer"
 	"kontiki/inventory"
-	"kontiki/peer"
 )
 
 // enginesFile is in the data directory, once the node has run on a Docker engine, and says on which: what it had on an earlier one
@@ -125,8 +125,8 @@ func (n *Node) leaveEngines(ctx context.Context) {
 
 // leaveEngine takes down the containers that this node has on the engine at host and not on the present one, which may be the same
 // by another address. Volumes stay, and are named in the log.
-func (n *Node) leaveEngine(ctx context.Context, host string, present containers.Engine, keep func(context.Context, containers.Ending) error) error {
-	e, err := openContainerEngine(ctx, containers.Config{Host: host, ClusterID: n.identity.ClusterID, NodeID: n.ID(), Leave: true, Logger: n.cfg.Logger, Keep: keep})
+func (n *Node) leaveEngine(ctx context.Context, host string, present engine.Engine, keep func(context.Context, engine.Ending) error) error {
+	e, err := openContainerEngine(ctx, engine.Config{Host: host, ClusterID: n.identity.ClusterID, NodeID: n.ID(), Leave: true, Logger: n.cfg.Logger, Keep: keep})
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror/postgrestest"
 )
 
 // TestBenchMirrorCost measures Propose on the leader of a cluster of three with a mirror and of one without, in turns.

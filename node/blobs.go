@@ -11,12 +11,12 @@ import (
 	"slices"
 	"time"
 
-	"kontiki/agent"
-	"kontiki/artifact"
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/reconcile"
+	"kontiki/internal/agent"
+	"kontiki/internal/blob"
+	"kontiki/internal/reconcile"
 )
 
 var _ agent.Blobs = (*blobs)(nil)
@@ -24,7 +24,7 @@ var _ agent.Blobs = (*blobs)(nil)
 // blobs is the node's own store and the way to the other nodes'.
 type blobs struct {
 	self   string
-	store  *artifact.Store
+	store  *blob.Store
 	state  func() *fsm.State
 	voters func() int
 	client *http.Client
@@ -63,7 +63,7 @@ func (b *blobs) fromOthers(ctx context.Context, digest string, fetch func(url st
 	var tried []error
 	for _, n := range b.others(digest) {
 		url := cluster.PeerURL(n.ID, n.ClusterAddr, "")
-		if _, err := artifact.Size(ctx, b.client, url, digest); err != nil {
+		if _, err := blob.Size(ctx, b.client, url, digest); err != nil {
 			tried = append(tried, fmt.Errorf("node %s: %w", n.ID, err))
 			continue
 		}

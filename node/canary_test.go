@@ -22,7 +22,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/secret/secrettest"
+	"kontiki/internal/secret/secrettest"
 	"kontiki/testdata/canary"
 )
 

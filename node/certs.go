@@ -5,9 +5,9 @@ import (
 	"crypto/tls"
 	"net/http"
 
-	"kontiki/certs"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/certs"
 )
 
 // openCerts puts together what serves and orders certificates.

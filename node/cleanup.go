@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"kontiki/containers"
 	"kontiki/errs"
+	"kontiki/internal/engine"
 	"kontiki/inventory"
 	"kontiki/pki"
 )
@@ -30,14 +30,14 @@ type Remains struct {
 type Cleanup struct {
 	ClusterID, NodeID string
 	Found             []Remains // of every engine that is known
-	engines           map[string]containers.Engine
+	engines           map[string]engine.Engine
 }
 
 // OpenCleanup looks for what there is, and changes nothing. A node that runs is errs.Conflict, an engine that does not answer an
 // error too.
 func OpenCleanup(ctx context.Context, o CleanupOptions) (*Cleanup, error) {
 	o.Config = o.Config.withDefaults()
-	c := &Cleanup{ClusterID: o.ClusterID, NodeID: o.NodeID, engines: map[string]containers.Engine{}}
+	c := &Cleanup{ClusterID: o.ClusterID, NodeID: o.NodeID, engines: map[string]engine.Engine{}}
 	hosts := []string{o.DockerHost}
 	if o.DataDir != "" {
 		found, err := c.identify(o)
@@ -83,7 +83,7 @@ func (c *Cleanup) identify(o CleanupOptions) ([]string, error) {
 }
 
 func (c *Cleanup) look(ctx context.Context, host string, o CleanupOptions) error {
-	e, err := openContainerEngine(ctx, containers.Config{Host: host, ClusterID: c.ClusterID, NodeID: c.NodeID, Leave: true, Logger: o.Logger})
+	e, err := openContainerEngine(ctx, engine.Config{Host: host, ClusterID: c.ClusterID, NodeID: c.NodeID, Leave: true, Logger: o.Logger})
 	if err != nil {
 		return err
 	}

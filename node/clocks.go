@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 	"kontiki/pki"
 )
 

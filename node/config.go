@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kontiki/cluster"
-	"kontiki/disk"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 )
 
 // Version is this build's, set by the linker.

@@ -9,18 +9,18 @@ import (
 	"sync"
 	"time"
 
-	"kontiki/agent"
-	"kontiki/containers"
-	"kontiki/docker"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/ingress"
-	"kontiki/static"
+	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker"
+	"kontiki/internal/ingress"
+	"kontiki/internal/static"
 )
 
 // openContainerEngine opens the engine that cfg.Host names. Another kind of engine is a package like docker, and is told apart here
 // by its address.
-func openContainerEngine(ctx context.Context, cfg containers.Config) (containers.Engine, error) {
+func openContainerEngine(ctx context.Context, cfg engine.Config) (engine.Engine, error) {
 	e, err := docker.Open(ctx, cfg)
 	if err != nil {
 		return nil, err // with no engine in the interface
@@ -82,8 +82,8 @@ func (n *Node) rememberEngine() error {
 	return n.remember(func(id *Identity) { id.Docker = n.identity.Docker })
 }
 
-func (n *Node) openContainers(ctx context.Context) (containers.Engine, error) {
-	e, err := openContainerEngine(ctx, containers.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
+func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
+	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
 		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, Keep: n.logs.KeepOutput, Later: n.identity.Docker,
 		Probe: func(ctx context.Context, d *fsm.Deployment, addr string) error {
 			return n.traffic.ProbeAt(ctx, d, addr)
@@ -113,7 +113,7 @@ func (n *Node) agentApps() agent.Apps {
 // releases serves what is on this node: an application by its container, a site by what serves sites.
 type releases struct {
 	sites ingress.Local
-	apps  containers.Engine // nil without
+	apps  engine.Engine // nil without
 	state func() *fsm.State
 	early func() ingress.Local // serves sites whose servers do not run; gives nil when somebody sees to those
 	rules *siteRules           // nil for serving all sites as they are

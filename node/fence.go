@@ -1,6 +1,6 @@
 package node
 
-import "kontiki/fence"
+import "kontiki/internal/fence"
 
 func (n *Node) openFence() (err error) {
 	n.fence, err = fence.Open(fence.Config{DataDir: n.cfg.DataDir, Node: n.ID(), Incarnation: n.identity.Incarnation, State: n.fsm.State,

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kontiki/containers"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/ingress"
+	"kontiki/internal/engine"
+	"kontiki/internal/ingress"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 // multiplexed is an engine whose containers may speak HTTP/2 without TLS. Requests to those go to them directly, and count like those that
 // the engine passes on: a container that is replaced may finish what it has.
 type multiplexed struct {
-	containers.Engine
+	engine.Engine
 	node   string
 	speaks func(deployment string) fsm.Protocol
 	h2c    *ingress.H2C
@@ -47,7 +47,7 @@ type callee struct {
 	last  time.Time // when one began or ended, likewise
 }
 
-func (n *Node) multiplex(e containers.Engine) containers.Engine {
+func (n *Node) multiplex(e engine.Engine) engine.Engine {
 	speaks := func(deployment string) fsm.Protocol {
 		if d := n.fsm.State().Deployment(deployment); d != nil {
 			return d.Spec.Edge.Protocol
@@ -132,8 +132,8 @@ func (m *multiplexed) find(ctx context.Context, c *callee, project, deployment, 
 
 // Watch implements containers.Engine. With what happens to a container it is forgotten where that was: the port may be another one's by
 // now.
-func (m *multiplexed) Watch(ctx context.Context, tell func(containers.Change)) {
-	m.Engine.Watch(ctx, func(change containers.Change) {
+func (m *multiplexed) Watch(ctx context.Context, tell func(engine.Change)) {
+	m.Engine.Watch(ctx, func(change engine.Change) {
 		m.mu.Lock()
 		for deployment, c := range m.apps {
 			if change.All || change.Deployment == deployment {

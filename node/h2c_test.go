@@ -11,16 +11,16 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/containers"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/ingress"
+	"kontiki/internal/engine"
+	"kontiki/internal/ingress"
 	"kontiki/inventory"
 )
 
 // oneContainer is an engine with one container, which may move.
 type oneContainer struct {
-	containers.Engine
+	engine.Engine
 	at      atomic.Pointer[string] // endpoint
 	asked   atomic.Int32
 	stopped atomic.Bool
@@ -129,10 +129,10 @@ func TestContainersThatSpeakHTTP2(t *testing.T) {
 // changing tells of changes to its container.
 type changing struct {
 	*oneContainer
-	changes []containers.Change
+	changes []engine.Change
 }
 
-func (c changing) Watch(_ context.Context, tell func(containers.Change)) {
+func (c changing) Watch(_ context.Context, tell func(engine.Change)) {
 	for _, x := range c.changes {
 		tell(x)
 	}
@@ -145,12 +145,12 @@ func TestAPortMayBeAnotherContainersByNow(t *testing.T) {
 		return &url
 	}
 	ours, others := answers("ours"), answers("another project's")
-	for name, change := range map[string]containers.Change{
+	for name, change := range map[string]engine.Change{
 		"the container": {Project: "shop", Deployment: "D", What: "die"},
 		"the engine":    {All: true, Back: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := changing{&oneContainer{}, []containers.Change{{Project: "shop", Deployment: "E"}, change}}
+			e := changing{&oneContainer{}, []engine.Change{{Project: "shop", Deployment: "E"}, change}}
 			m := &multiplexed{Engine: e, node: "n1", speaks: func(string) fsm.Protocol { return fsm.ProtocolH2C },
 				h2c: ingress.NewH2C(slog.New(slog.DiscardHandler)), apps: map[string]*callee{}}
 			t.Cleanup(m.h2c.Close)
@@ -167,7 +167,7 @@ func TestAPortMayBeAnotherContainersByNow(t *testing.T) {
 			}
 			e.at.Store(ours)
 			told := 0
-			m.Watch(t.Context(), func(containers.Change) { told++ })
+			m.Watch(t.Context(), func(engine.Change) { told++ })
 			if got := get(); got != "ours" || told != 2 {
 				t.Errorf("answered %q; %d changes were told on", got, told)
 			}

@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"kontiki/containers"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/peer"
 	"kontiki/inventory"
-	"kontiki/peer"
 	"kontiki/pki"
 )
 
@@ -144,7 +144,7 @@ func (n *Node) watchEngine(ctx context.Context) {
 	if n.containers == nil {
 		return
 	}
-	n.containers.Watch(ctx, func(c containers.Change) {
+	n.containers.Watch(ctx, func(c engine.Change) {
 		if c.Back {
 			n.agent.EngineAnswers()
 		}

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"sync"
 
-	"kontiki/disk"
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // Identity says whose data directory this is. It is written once, and again when the node has state, another engine or another address.

@@ -10,11 +10,11 @@ import (
 	"net/url"
 	"time"
 
-	"kontiki/agent"
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/agent"
+	"kontiki/internal/peer"
 )
 
 var _ agent.Peers = peerImages{}

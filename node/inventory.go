@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/peer"
 	"kontiki/inventory"
-	"kontiki/peer"
 	"kontiki/pki"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 )
 
 func TestANodeThatWasRemovedStopsAndStaysOut(t *testing.T) {

@@ -10,12 +10,12 @@ import (
 	"os"
 	"sync"
 
-	"kontiki/artifact"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
-	"kontiki/peer"
-	"kontiki/volume"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/blob"
+	"kontiki/internal/peer"
+	"kontiki/internal/volume"
 )
 
 // keptStore holds volume data from backups until a node has written it to the volumes. Its directory exists only while it has data.
@@ -23,8 +23,8 @@ type keptStore struct {
 	dir, node string
 
 	mu      sync.Mutex
-	store   *artifact.Store // nil while the directory does not exist
-	staging int             // uploads that the state may not refer to yet
+	store   *blob.Store // nil while the directory does not exist
+	staging int         // uploads that the state may not refer to yet
 }
 
 // openKeptStore opens the store in dir, without creating it.
@@ -34,13 +34,13 @@ func openKeptStore(dir, node string) (*keptStore, error) {
 		return k, nil
 	}
 	var err error
-	if k.store, err = artifact.Open(dir); err != nil {
+	if k.store, err = blob.Open(dir); err != nil {
 		return nil, fmt.Errorf("open the volume data that is waiting to be restored: %w", err)
 	}
 	return k, nil
 }
 
-func (k *keptStore) existing() (*artifact.Store, error) {
+func (k *keptStore) existing() (*blob.Store, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.store == nil {
@@ -56,15 +56,15 @@ func (k *keptStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		peer.Refuse(w, err)
 		return
 	}
-	artifact.Handler(store).ServeHTTP(w, r)
+	blob.Handler(store).ServeHTTP(w, r)
 }
 
 // hold creates the store if necessary, and suspends prune until release is called.
-func (k *keptStore) hold() (store *artifact.Store, release func(), err error) {
+func (k *keptStore) hold() (store *blob.Store, release func(), err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.store == nil {
-		if k.store, err = artifact.Open(k.dir); err != nil {
+		if k.store, err = blob.Open(k.dir); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -91,7 +91,7 @@ func (k *keptStore) Stage(ctx context.Context, archive io.Reader, names []string
 	return data, release, nil
 }
 
-func stageVolumes(ctx context.Context, store *artifact.Store, archive io.Reader, names []string) (data fsm.KeptVolumes, err error) {
+func stageVolumes(ctx context.Context, store *blob.Store, archive io.Reader, names []string) (data fsm.KeptVolumes, err error) {
 	if err := fault.Point("restore.stage.before"); err != nil {
 		return data, err
 	}

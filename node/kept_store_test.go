@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
-	"kontiki/volume"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/volume"
 )
 
 func TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/secret/secrettest"
+	"kontiki/internal/secret/secrettest"
 )
 
 // group is a cluster of running nodes that all vote.

@@ -11,10 +11,10 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/ingress"
-	"kontiki/monitor"
-	"kontiki/peer"
-	"kontiki/reconcile"
+	"kontiki/internal/ingress"
+	"kontiki/internal/monitor"
+	"kontiki/internal/peer"
+	"kontiki/internal/reconcile"
 )
 
 var _ httpapi.Monitor = viaLeader{}

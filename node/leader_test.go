@@ -9,7 +9,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 
 	"kontiki/inventory"
 )

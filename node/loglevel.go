@@ -10,7 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 )
 
 // logLevel changes what a node logs while it runs.

@@ -13,7 +13,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 	"kontiki/pki"
 )
 

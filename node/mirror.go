@@ -10,8 +10,8 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/mirror"
-	"kontiki/reconcile"
+	"kontiki/internal/mirror"
+	"kontiki/internal/reconcile"
 )
 
 var _ httpapi.Mirror = (*mirroring)(nil)

@@ -11,8 +11,8 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/mirror"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror"
+	"kontiki/internal/mirror/postgrestest"
 )
 
 func TestMain(m *testing.M) { os.Exit(postgrestest.Main(m)) }

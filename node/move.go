@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"kontiki/cluster"
-	"kontiki/disk"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/peer"
 	"kontiki/pki"
 )
 

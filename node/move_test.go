@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/base/fault"
 )
 
 // elsewhere gives a node's configuration with other ports.

@@ -9,30 +9,30 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kontiki/agent"
 	"kontiki/api"
-	"kontiki/artifact"
-	"kontiki/backup/schedule"
-	"kontiki/certs"
 	"kontiki/cluster"
-	"kontiki/containers"
-	"kontiki/disk"
 	"kontiki/errs"
-	"kontiki/fence"
 	"kontiki/fsm"
 	"kontiki/httpapi"
-	"kontiki/ingress"
-	"kontiki/logs"
-	"kontiki/monitor"
-	"kontiki/notify"
-	"kontiki/page"
-	"kontiki/peer"
+	"kontiki/internal/agent"
+	"kontiki/internal/backup/schedule"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/blob"
+	"kontiki/internal/certs"
+	"kontiki/internal/dashboard"
+	"kontiki/internal/engine"
+	"kontiki/internal/fence"
+	"kontiki/internal/ingress"
+	"kontiki/internal/logs"
+	"kontiki/internal/monitor"
+	"kontiki/internal/monitor/notify"
+	"kontiki/internal/monitor/usage"
+	"kontiki/internal/peer"
+	"kontiki/internal/reconcile"
+	"kontiki/internal/secret"
+	"kontiki/internal/source"
+	"kontiki/internal/static"
 	"kontiki/pki"
-	"kontiki/reconcile"
-	"kontiki/secret"
-	"kontiki/source"
-	"kontiki/static"
-	"kontiki/usage"
 )
 
 // Node is one running node.
@@ -48,7 +48,7 @@ type Node struct {
 	port       *cluster.Port
 	cluster    *cluster.Cluster
 	blobs      *blobs
-	containers containers.Engine // what runs containers; nil for a node that serves sites only
+	containers engine.Engine // what runs containers; nil for a node that serves sites only
 	keys       *secret.Keyring
 	secrets    *secret.Sealer
 	certs      *certs.Certs
@@ -135,12 +135,12 @@ func (n *Node) open(ctx context.Context) error {
 	}
 	n.logs = logs.New(logs.Config{Node: n.ID(), Dir: n.cfg.path("logs"), State: n.fsm.State, Engine: n.output, Env: n.secrets.Env,
 		Mask: maskSecrets, Ask: n.askPeer, Logger: n.cfg.Logger})
-	store, err := artifact.Open(n.cfg.path("blobs"))
+	store, err := blob.Open(n.cfg.path("blobs"))
 	if err != nil {
 		return fmt.Errorf("open the blobs: %w", err)
 	}
 	n.blobs = &blobs{self: n.ID(), store: store, state: n.fsm.State, voters: n.voters, client: n.port.Client(), logger: n.cfg.Logger}
-	syncer, err := artifact.NewSyncer(n.cfg.DataDir)
+	syncer, err := blob.NewSyncer(n.cfg.DataDir)
 	if err != nil {
 		return fmt.Errorf("open the data directory for syncing: %w", err)
 	}
@@ -242,7 +242,7 @@ func (n *Node) listen(engine served, local sites) error {
 	n.traffic = in
 	n.serveUsers(in.Handler())
 	n.ledger = httpapi.NewLedger(replica{n.fsm, n}, n.cfg.Logger)
-	n.api = page.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: n, Ledger: n.ledger, Fencer: n.fence,
+	n.api = dashboard.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: n, Ledger: n.ledger, Fencer: n.fence,
 		ClientAddress: func(r *http.Request) string { return ingress.UserAddress(r, n.cfg.Trusted) },
 		Logs:          n.logs, Node: n, Renew: n.Renew, MaxUpload: n.cfg.MaxUpload, Logger: n.cfg.Logger, Apps: n.apiApps(), Operations: n.apiOperations(in),
 		JoinToken: func(secret string) string { return pki.FormatJoinToken(n.bundle().CA.Fingerprint(), secret) }}))
@@ -276,7 +276,7 @@ func (n *Node) httpServer(h http.Handler) *http.Server {
 func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/cluster/", n.cluster.Handler())
-	mux.Handle("/blobs/", artifact.Handler(n.blobs.store))
+	mux.Handle("/blobs/", blob.Handler(n.blobs.store))
 	n.logs.Serve(mux)
 	mux.HandleFunc("POST "+pathWhereabouts, peer.Take(10_000, n.takeWhereabouts))
 	mux.HandleFunc("GET /images", n.serveImage)

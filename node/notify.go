@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"kontiki/fsm"
-	"kontiki/notify"
+	"kontiki/internal/monitor/notify"
 )
 
 // openNotify makes what sends messages to channels: this node's while it leads, and those that somebody tries a channel with through it.

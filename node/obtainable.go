@@ -12,7 +12,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 )
 
 // obtainableWithin is how long the nodes have to say whether they could get an image: who asks waits for it.

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kontiki/disk"
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // ownerFile is beside the Raft log and says whose it is. Another node's log under this node's name would let it vote

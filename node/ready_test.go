@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/ingress"
+	"kontiki/internal/ingress"
 )
 
 // serving is an ingress.Local that answers with its name, or fails when it has none.

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"kontiki/cluster"
-	"kontiki/disk"
 	"kontiki/errs"
-	"kontiki/fault"
-	"kontiki/fence"
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/fence"
 	"kontiki/pki"
 )
 

@@ -9,12 +9,12 @@ import (
 	"io"
 	"time"
 
-	"kontiki/artifact"
-	"kontiki/backup"
 	"kontiki/cluster"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/blob"
 	"kontiki/pki"
 )
 
@@ -67,7 +67,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	if err := fault.Point("restore.before"); err != nil {
 		return err
 	}
-	store, err := artifact.Open(o.path("blobs"))
+	store, err := blob.Open(o.path("blobs"))
 	if err != nil {
 		return fmt.Errorf("make the store of blobs: %w", err)
 	}
@@ -89,7 +89,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 			return err
 		},
 		Data: func(d backup.VolumeData, r io.Reader) error {
-			kept, err := artifact.Open(o.path(keptDir))
+			kept, err := blob.Open(o.path(keptDir))
 			if err == nil {
 				_, err = kept.PutExpect(ctx, d.Digest, d.Size, r)
 			}

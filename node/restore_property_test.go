@@ -17,13 +17,13 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/artifact"
-	"kontiki/backup"
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
+	"kontiki/internal/blob"
+	"kontiki/internal/secret"
 	"kontiki/pki"
-	"kontiki/secret"
 )
 
 // A random cluster is backed up, verified and restored, and the two states are compared. KONTIKI_SEED=n repeats a run.
@@ -204,7 +204,7 @@ func records(t *testing.T, machine *fsm.FSM) map[byte][]string {
 func compareFiles(t *testing.T, source *randomCluster, s *fsm.State, cfg Config) {
 	t.Helper()
 	read := func(dir, digest string) []byte {
-		store, err := artifact.Open(cfg.path(dir))
+		store, err := blob.Open(cfg.path(dir))
 		must(t, err)
 		r, err := store.Get(digest)
 		must(t, err)

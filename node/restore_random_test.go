@@ -13,14 +13,14 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/artifact"
-	"kontiki/backup"
-	"kontiki/containers"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/backup"
+	"kontiki/internal/blob"
+	"kontiki/internal/engine"
+	"kontiki/internal/secret"
+	"kontiki/internal/volume"
 	"kontiki/pki"
-	"kontiki/secret"
-	"kontiki/volume"
 )
 
 // randomCluster is a state with random projects and every kind of object, and the files of its node n1.
@@ -29,15 +29,15 @@ type randomCluster struct {
 	rand        *rand.Rand
 	keyID       string
 	key         []byte
-	store       *artifact.Store
-	blob        artifact.Ref
+	store       *blob.Store
+	blob        blob.Ref
 	blobContent []byte
 	engine      packedVolumes
 }
 
 // packedVolumes is an engine that has only volumes, by project.
 type packedVolumes struct {
-	containers.Engine
+	engine.Engine
 	names    map[string][]string
 	archives map[string][]byte
 }
@@ -62,7 +62,7 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 	c.keyID, c.blobContent = keyID, []byte(c.word())
 	c.key, err = ring.Key(keyID)
 	must(t, err)
-	c.store, err = artifact.Open(t.TempDir())
+	c.store, err = blob.Open(t.TempDir())
 	must(t, err)
 	c.blob, err = c.store.Put(t.Context(), bytes.NewReader(c.blobContent), 0)
 	must(t, err)

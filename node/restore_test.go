@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"kontiki/api"
-	"kontiki/backup"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
+	"kontiki/internal/base/fault"
 )
 
 const passphrase = "a passphrase for tests"

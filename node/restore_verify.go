@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"kontiki/backup"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/secret"
-	"kontiki/volume"
+	"kontiki/internal/backup"
+	"kontiki/internal/secret"
+	"kontiki/internal/volume"
 )
 
 // VerifyBackup reads a whole backup and restores it in memory. It returns an error for every file that Restore rejects.

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
-	"kontiki/artifact"
-	"kontiki/backup"
 	"kontiki/cluster"
 	"kontiki/errs"
-	"kontiki/fault"
 	"kontiki/fsm"
+	"kontiki/internal/backup"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/blob"
 )
 
 // keptDir has the data of volumes of a restored cluster until they are put back.
@@ -105,7 +105,7 @@ func (n *Node) openKeptData(ctx context.Context, kept fsm.KeptVolumes) (io.ReadC
 	if holder == nil {
 		return nil, errs.New(errs.NodeLost, "node %s had them, and is no member any more", kept.Holder).WithHint("restore the cluster from its backup again, or delete the project and deploy it anew")
 	}
-	return artifact.Read(ctx, n.port.Client(), cluster.PeerURL(holder.ID, holder.ClusterAddr, "")+"/kept", kept.Digest)
+	return blob.Read(ctx, n.port.Client(), cluster.PeerURL(holder.ID, holder.ClusterAddr, "")+"/kept", kept.Digest)
 }
 
 // keptLook is how often a node looks whether it still has to keep data.

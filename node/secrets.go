@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"kontiki/fsm"
-	"kontiki/secret"
+	"kontiki/internal/secret"
 )
 
 // secretsDir is where a node keeps the keys that values in the state are sealed with, below its data directory.

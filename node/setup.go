@@ -18,8 +18,8 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/secret"
 	"kontiki/pki"
-	"kontiki/secret"
 )
 
 // Init makes a cluster of one node on an empty data directory, and returns; nothing keeps running.

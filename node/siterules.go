@@ -12,11 +12,11 @@ import (
 	"path"
 	"sync"
 
-	"kontiki/edge"
 	"kontiki/fsm"
-	"kontiki/ingress"
-	"kontiki/lock"
-	"kontiki/source"
+	"kontiki/internal/base/lock"
+	"kontiki/internal/ingress"
+	"kontiki/internal/ingress/rules"
+	"kontiki/internal/source"
 )
 
 const (
@@ -36,7 +36,7 @@ type siteRules struct {
 }
 
 type readRules struct {
-	site  *edge.Site
+	site  *rules.Site
 	bytes int
 }
 
@@ -45,7 +45,7 @@ func newSiteRules(files ingress.Local) *siteRules {
 }
 
 // serve answers a request to a site within its rules, if it has some. An error means that nothing was written.
-func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deployment, give edge.Give) error {
+func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deployment, give rules.Give) error {
 	if s == nil || d == nil || d.Artifact == nil || !d.Artifact.Rules {
 		return give(w, r, true)
 	}
@@ -57,7 +57,7 @@ func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deploym
 }
 
 // of gives the rules of a site that is on this node.
-func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*edge.Site, error) {
+func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*rules.Site, error) {
 	if site := s.recall(d.ID); site != nil {
 		return site, nil
 	}
@@ -70,20 +70,20 @@ func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*edge.Site, erro
 		return site, nil
 	}
 	var texts [2]string
-	for i, name := range []string{edge.RedirectsFile, edge.HeadersFile} {
+	for i, name := range []string{rules.RedirectsFile, rules.HeadersFile} {
 		text, err := s.read(ctx, d, name)
 		if err != nil {
 			return nil, fmt.Errorf("read %s of release %s: %w", name, d.ID, err)
 		}
 		texts[i] = text
 	}
-	site, _ := edge.ReadSite(texts[0], texts[1]) // what is not understood was said when it was built
+	site, _ := rules.ReadSite(texts[0], texts[1]) // what is not understood was said when it was built
 	s.keep(d.ID, readRules{site, siteCost + site.Size()})
 	return site, nil
 }
 
 // recall gives rules that are kept, nil for others.
-func (s *siteRules) recall(deployment string) *edge.Site {
+func (s *siteRules) recall(deployment string) *rules.Site {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.known[deployment].site
@@ -134,7 +134,7 @@ func (f *fileText) WriteHeader(status int) { f.status = cmp.Or(f.status, status)
 
 func (f *fileText) Write(b []byte) (int, error) {
 	f.WriteHeader(http.StatusOK)
-	f.text.Write(b[:min(len(b), edge.MostFileBytes+1-f.text.Len())])
+	f.text.Write(b[:min(len(b), rules.MostFileBytes+1-f.text.Len())])
 	return len(b), nil
 }
 
@@ -142,7 +142,7 @@ func (f *fileText) Write(b []byte) (int, error) {
 func ruleFiles(site source.Manifest) map[string]string {
 	var found map[string]string
 	for _, f := range site.Files {
-		if f.Path == edge.RedirectsFile || f.Path == edge.HeadersFile {
+		if f.Path == rules.RedirectsFile || f.Path == rules.HeadersFile {
 			if found == nil {
 				found = map[string]string{}
 			}
@@ -162,7 +162,7 @@ func unreadRules(ctx context.Context, archive *os.File, format source.Format, si
 			if e.Name != entry {
 				continue
 			}
-			text, err := io.ReadAll(io.LimitReader(r, edge.MostFileBytes+1))
+			text, err := io.ReadAll(io.LimitReader(r, rules.MostFileBytes+1))
 			if err != nil {
 				return err
 			}
@@ -173,6 +173,6 @@ func unreadRules(ctx context.Context, archive *os.File, format source.Format, si
 	if err != nil {
 		return nil, err
 	}
-	_, notes := edge.ReadSite(texts[edge.RedirectsFile], texts[edge.HeadersFile])
+	_, notes := rules.ReadSite(texts[rules.RedirectsFile], texts[rules.HeadersFile])
 	return notes, nil
 }

@@ -13,7 +13,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/static"
+	"kontiki/internal/static"
 )
 
 var ruledSite = map[string]string{

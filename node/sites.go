@@ -10,11 +10,11 @@ import (
 	"slices"
 	"time"
 
-	"kontiki/agent"
 	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/source"
+	"kontiki/internal/static"
 	"kontiki/inventory"
-	"kontiki/source"
-	"kontiki/static"
 )
 
 var (

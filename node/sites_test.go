@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kontiki/fsm"
-	"kontiki/static"
+	"kontiki/internal/static"
 )
 
 // The ingress sends one request to several instances, so what it has stays as it is.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/deadline/deadlinetest"
+	"kontiki/internal/base/deadline/deadlinetest"
 )
 
 // A backup is slow to start and may pause, and so may the response of an application.

@@ -8,13 +8,13 @@ import (
 	"os"
 	"slices"
 
-	"kontiki/agent"
 	"kontiki/api"
-	projectfile "kontiki/config" // the tests of this package have a config of their own
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/plantext"
-	"kontiki/source"
+	"kontiki/internal/agent"
+	projectfile "kontiki/internal/config" // the tests of this package have a config of their own
+	"kontiki/internal/plantext"
+	"kontiki/internal/source"
 )
 
 var _ agent.Sources = sources{}

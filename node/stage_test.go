@@ -14,7 +14,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
 )
 
 // started is a node that runs in this process.

@@ -10,7 +10,7 @@ import (
 
 	"kontiki/cluster"
 	"kontiki/errs"
-	"kontiki/peer"
+	"kontiki/internal/peer"
 	"kontiki/pki"
 )
 

@@ -6,8 +6,8 @@ import (
 	"net/url"
 
 	"kontiki/api"
-	"kontiki/peer"
-	"kontiki/usage"
+	"kontiki/internal/monitor/usage"
+	"kontiki/internal/peer"
 )
 
 func (n *Node) openUsage() {

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kontiki/ingress"
+	"kontiki/internal/ingress"
 	"kontiki/inventory"
 )
 

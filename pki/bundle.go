@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"kontiki/disk"
 	"kontiki/errs"
-	"kontiki/fault"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/fault"
 )
 
 // The files of a bundle, below <data>/tls/.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
-	"kontiki/fault"
+	"kontiki/internal/base/fault"
 )
 
 func newCA(t *testing.T, cluster string) *CA {

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // repository is a local git repository.

@@ -18,7 +18,7 @@ import (
 	raftlog "kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror/postgrestest"
 	"kontiki/testdata/canary"
 )
 

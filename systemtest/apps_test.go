@@ -15,8 +15,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // onDocker gives a node a Docker engine. At the end of the test everything of the cluster is removed from it.

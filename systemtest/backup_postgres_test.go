@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
-	"kontiki/mirror/pgserver"
+	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/mirror/pgserver"
 	"kontiki/systemtest/released"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror/postgrestest"
 )
 
 // TestBenchMirrorLag measures how far the mirror is behind while 32 clients write as fast as they can.

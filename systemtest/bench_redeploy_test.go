@@ -22,8 +22,8 @@ import (
 	"github.com/docker/go-connections/nat"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 const (

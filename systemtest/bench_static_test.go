@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"kontiki/api"
-	"kontiki/certs/acmetest"
 	"kontiki/fsm"
+	"kontiki/internal/certs/acmetest"
 )
 
 const (

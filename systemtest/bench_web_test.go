@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/certs/acmetest"
+	"kontiki/internal/certs/acmetest"
 )
 
 // barePage sends one page from memory, and does nothing else.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/docker/dockertest"
+	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/testdata/canary"
 )
 

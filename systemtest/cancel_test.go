@@ -18,8 +18,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // stall holds requests until the client gives up, and records when it did.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // damagedCluster has an application with two replicas, and a site. Both have users who never stop asking while it is damaged.

@@ -16,9 +16,9 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/docker/dockertest"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // disturbance is what an engine does wrong with the calls of one deployment, and what the deployment must show of it.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // kontiki runs a command against a node, as an operator does, and gives what it prints.

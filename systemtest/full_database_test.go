@@ -13,7 +13,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror/postgrestest"
 )
 
 // TestADatabaseOnAFullDisk fills the disk of the mirror's database. Users notice nothing, and the mirror says why it is behind. It

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/certs/acmetest"
+	"kontiki/internal/certs/acmetest"
 )
 
 // agree has programs that people use ask for a host's page at an address. They know the authority's root only: the chain has to lead there.

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/certs/acmetest"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/internal/certs/acmetest"
 )
 
 // The node that orders the certificate is killed before the authority validates. The others get it, and serve the domain; so does that node

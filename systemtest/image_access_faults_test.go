@@ -5,7 +5,7 @@ package systemtest
 import (
 	"testing"
 
-	"kontiki/docker/dockertest"
+	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/systemtest/released"
 )
 

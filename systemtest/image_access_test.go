@@ -8,9 +8,9 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/docker/dockertest"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // A token that is limited to one project can neither run nor build from another project's images, and can use every other image.

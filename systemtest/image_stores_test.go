@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // Engines that keep images in different stores run the same image, whether one of them had it or built it. The only replica on a

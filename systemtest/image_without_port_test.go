@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // An image without a port does not replace a version that users reach. A worker that fails as it starts never becomes active.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kontiki/docker/dockertest"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // A second machine joins with the token alone: the first one is found at its address.

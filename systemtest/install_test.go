@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/docker/dockertest"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // debianPackage makes the Debian package of this machine's architecture with the binary that is tested, once per run, and gives its path.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/docker/dockertest"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // What the package has installed does its main job in an empty folder, for an ordinary user. Its node moves by its configuration file: as

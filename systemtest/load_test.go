@@ -10,8 +10,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // A thousand sites are deployed and replaced by 64 clients at a time, while the database and the leader are killed and started again.

@@ -20,8 +20,8 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/mirror/postgrestest"
-	"kontiki/pause"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/mirror/postgrestest"
 )
 
 const (
@@ -247,7 +247,7 @@ func (l *loadedCluster) catchUp(n *node, p *loadedProject) (err error) {
 		if a, err = l.once(n, http.MethodGet, "/api/projects/"+p.name+"?consistent=true", "", ""); err == nil && a.status == http.StatusOK {
 			return nil
 		}
-		if err := pause.For(l.t.Context(), 100*time.Millisecond); err != nil {
+		if err := backoff.For(l.t.Context(), 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/scratch"
+	"kontiki/internal/base/scratch"
 )
 
 var (

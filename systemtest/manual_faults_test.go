@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/docker/dockertest"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // Getting started's commands for machines of one's own make three of them a cluster, and a fourth one the cluster of the backup.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/docker/dockertest"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 var shellBlock = regexp.MustCompile("(?ms)^```sh ?([a-z]*)\n(.*?)^```$")

@@ -16,8 +16,8 @@ import (
 
 	raftlog "kontiki/cluster"
 	"kontiki/fsm"
-	"kontiki/mirror/pgserver"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror/pgserver"
+	"kontiki/internal/mirror/postgrestest"
 )
 
 // mirrorTables are the rows that a mirror has or should have, by table and key, each as the JSON of its columns.

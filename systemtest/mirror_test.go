@@ -17,7 +17,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror/postgrestest"
 )
 
 // mirroredCluster is a cluster with a mirror in Postgres, users who never stop deploying, and a goroutine that checks the mirror.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // dockerWords runs the Docker CLI against the test engine and returns the words of its output.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"kontiki/docker/dockertest"
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // ports are the addresses a node listens on, host:port.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // Requests to a replaced version's own host start its container again, through any node, even when the leader is killed as soon

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // has gives the containers that a node has on the machine's engine, of applications and of sites.

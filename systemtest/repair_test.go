@@ -11,8 +11,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // slowImage loads an image of the test application into an engine and gives its name. The application takes 0.3 s to start.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // A rollback is refused when the registry and all engines have deleted the image. While the registry does not answer the rollback

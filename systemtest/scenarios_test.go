@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // scenario is a sequence of steps in which one node, the executor, reaches some fault points. It runs once for each of these

@@ -15,8 +15,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // TestScreenshots takes the pictures of the README and the docs, from a cluster with work of three teams: one version on its way, and one

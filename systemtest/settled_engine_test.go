@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // foreignObjects are somebody else's at a node's engine. Kontiki must never change them.

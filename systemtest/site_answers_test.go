@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // A site says what it answers for what is not there. It does so on nodes that serve it themselves and in containers, asked here and

@@ -10,7 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/mirror/postgrestest"
+	"kontiki/internal/mirror/postgrestest"
 	"kontiki/systemtest/released"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/cmd"
-	"kontiki/docker/dockertest"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // asKontiki makes the test binary be kontiki: the demo starts its own binary again.

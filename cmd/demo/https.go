@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/certs/testca"
 	"kontiki/client"
+	"kontiki/internal/certs/testca"
 )
 
 const (

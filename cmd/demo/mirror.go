@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"kontiki/client"
-	"kontiki/mirror/pgserver"
+	"kontiki/internal/mirror/pgserver"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kontiki/client"
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
 )
 
 // site serves pages as an ingress would.

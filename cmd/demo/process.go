@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kontiki/client"
-	"kontiki/loopback"
+	"kontiki/internal/base/loopback"
 )
 
 // process is a node that runs as a process of its own.

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"kontiki/source"
+	"kontiki/internal/source"
 	"kontiki/testdata"
 )
 

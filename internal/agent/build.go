@@ -1,0 +1,182 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+// mostWarning is how many bytes of warnings are reported: metadata takes 1,024.
+const mostWarning = 1000
+
+// ensureBuilt looks at the source's tree, as safely as if nobody had before, and makes the artifact of it that the tree is
+// for.
+func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
+	if err := fault.Point("agent.building.before"); err != nil {
+		return fsm.StepReport{}, err
+	}
+	src := st.d.Source
+	if err := st.a.cfg.Blobs.Ensure(ctx, src.Digest); err != nil {
+		return fsm.StepReport{}, fmt.Errorf("get the source's archive: %w", err)
+	}
+	archive, err := st.a.cfg.Blobs.Open(src.Digest)
+	if err != nil {
+		return fsm.StepReport{}, fmt.Errorf("open the source's archive: %w", err)
+	}
+	defer archive.Close()
+	found, err := st.a.cfg.Apps.Sources.Inspect(ctx, archive, st.d)
+	if err != nil {
+		return fsm.StepReport{}, fmt.Errorf("inspect the source: %w", err)
+	}
+	for _, w := range found.Warnings {
+		st.log.line("info", "warning: "+w)
+	}
+	if found.Kind == fsm.ArtifactImage && st.early() {
+		return fsm.StepReport{}, errLater
+	}
+	if err := st.followed(found.Later); err != nil { // whichever node builds it next
+		return fsm.StepReport{}, err
+	}
+	report := fsm.StepReport{}
+	spec := st.d.Spec
+	if found.Spec != nil {
+		spec, report.SetBy = *found.Spec, found.SetBy
+		if needs, has := spec.Needs(), st.a.cfg.Replica.State().Level(); needs > has {
+			return fsm.StepReport{}, fsm.UpgradePending(needs, has, nil).WithHint("the source's project file needs a newer version on all nodes: see `kontiki upgrade`")
+		}
+		if report.Spec, err = st.sealed(ctx, found); err != nil {
+			return fsm.StepReport{}, err
+		}
+	}
+	if found.Kind == fsm.ArtifactImage {
+		err = st.buildImage(ctx, archive, spec, found.Env, &report)
+	} else {
+		err = st.buildSite(ctx, archive, found, spec.Build.Output, &report)
+	}
+	if err != nil {
+		return fsm.StepReport{}, err
+	}
+	if len(found.Warnings) > 0 { // for who follows the deployment and sees no log
+		report.Metadata["warning"] = errs.ClipTo(strings.Join(found.Warnings, "; "), mostWarning)
+	}
+	return report, fault.Point("agent.building.after")
+}
+
+// sealed gives the spec that was found, with its environment as it may enter the log.
+func (st *step) sealed(ctx context.Context, found Found) (*fsm.Spec, error) {
+	spec := *found.Spec
+	if len(found.Env) == 0 {
+		return &spec, nil
+	}
+	st.log.hide(st.a.cfg.Apps.Mask, slices.Collect(maps.Values(found.Env))...)
+	env, err := st.a.cfg.Apps.Secrets.SealEnv(ctx, found.Env)
+	if err != nil {
+		return nil, fmt.Errorf("seal the project file's environment: %w", err)
+	}
+	spec.Env = env
+	return &spec, nil
+}
+
+// followed refuses what nodes of an earlier version in the cluster do not take.
+func (st *step) followed(l Later) error {
+	has := st.a.cfg.Replica.State().Level()
+	if has >= l.Level {
+		return nil
+	}
+	return fsm.UpgradePending(l.Level, has, nil).WithHint("nodes with an older version cannot use %s: see `kontiki upgrade`", l.What)
+}
+
+// buildImage builds the image, one of few at a time, and saves it into a blob: what a node built no registry gives.
+// Its steps may ask for the environment, of which that of the tree's project file is given.
+func (st *step) buildImage(ctx context.Context, archive *os.File, spec fsm.Spec, env map[string]string, report *fsm.StepReport) error {
+	ref, err := st.build(ctx, archive, spec.Build, env)
+	if err != nil {
+		return fmt.Errorf("build the image: %w", err)
+	}
+	st.log.line("info", fmt.Sprintf("built image %s, %d bytes", ref.ID, ref.Bytes))
+	img := obtained{ImageRef: ref}
+	art := img.artifact(st.a.cfg.Replica.State().Level())
+	if err := st.declare(ctx, art, spec); err != nil {
+		return err
+	}
+	if err := st.ensureSaved(ctx, art, &img, report); err != nil {
+		return err
+	}
+	report.Artifact = art
+	report.Metadata = map[string]string{"kind": "image", "image": ref.ID, "bytes": fmt.Sprint(ref.Bytes)}
+	return nil
+}
+
+func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, env map[string]string) (fsm.ImageRef, error) {
+	if err := st.takeBuild(ctx); err != nil {
+		return fsm.ImageRef{}, err
+	}
+	defer func() { <-st.a.builds }()
+	c, err := st.baseCredential(ctx, build)
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	key, err := st.a.credential(ctx, st.d.Project, build.SSH, st.log)
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	own, err := st.a.openEnv(ctx, st.d, st.log)
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	secrets := maps.Clone(env)
+	if secrets == nil {
+		secrets = map[string]string{}
+	}
+	maps.Copy(secrets, own)
+	if err := fault.Point("agent.build.before"); err != nil {
+		return fsm.ImageRef{}, err
+	}
+	src := st.d.Source
+	b := Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
+		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, src.Format, w) }}
+	if p := st.a.cfg.Replica.State().Project(st.d.Project); p != nil {
+		b.ProjectIndex = p.CreateIndex
+	}
+	if st.restricted() {
+		b.Authorize = func(ctx context.Context, name string, img Image) error { return st.authorizeImage(ctx, name, img, c) }
+	}
+	ref, err := st.a.cfg.Apps.Images.Build(ctx, b, st.log.say)
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	return ref, fault.Point("agent.build.after")
+}
+
+// baseCredential opens the credential for the registry of base images. It was named at the door, for this version or for one before
+// it; it may have been changed since, so it is looked at here.
+func (st *step) baseCredential(ctx context.Context, build fsm.Build) (Credential, error) {
+	if err := st.a.cfg.Replica.State().CheckBuild(st.d.Project, build); err != nil {
+		return Credential{}, err
+	}
+	return st.a.credential(ctx, st.d.Project, build.Credential, st.log)
+}
+
+// takeBuild waits until fewer images are built here than may be.
+func (st *step) takeBuild(ctx context.Context) error {
+	select {
+	case st.a.builds <- struct{}{}:
+		return nil
+	default:
+	}
+	st.log.line("info", fmt.Sprintf("waiting for another build to end: this node runs %d at a time", cap(st.a.builds)))
+	select {
+	case st.a.builds <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for another build to end: %w", ctx.Err())
+	}
+}

@@ -1,0 +1,201 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+)
+
+const (
+	firstPause = 10 * time.Millisecond  // between the first checks of a container: what starts fast is seen fast
+	mostPause  = 500 * time.Millisecond // to which the pauses grow
+	outputTime = 3 * time.Second        // for asking what a container wrote
+	exitTime   = 10 * time.Second       // for asking how a container exited
+	outputTail = 10                     // lines of a container's output that go into the log of a failed check
+)
+
+// ensureHealthy checks the release through the real serving path until it passes.
+func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	if err := fault.Point("agent.health_check.before"); err != nil {
+		return err
+	}
+	check := a.ensureSiteHealthy
+	if d.IsImage() {
+		check = a.ensureAppHealthy
+	}
+	if err := check(ctx, d, log); err != nil {
+		return err
+	}
+	return fault.Point("agent.health_check.after")
+}
+
+// ensureSiteHealthy tries at most as often as the spec says. It gives no start period: the server runs before, and a
+// static release has nothing to start.
+func (a *Agent) ensureSiteHealthy(ctx context.Context, d *fsm.Deployment, _ *stepLog) error {
+	h := d.Spec.Health
+	for try := 1; ; try++ {
+		err := a.cfg.Prober.Probe(ctx, d)
+		if err == nil {
+			return nil
+		}
+		if try >= h.Retries {
+			return fmt.Errorf("health check %d of %d: %w", try, h.Retries, err)
+		}
+		if err := backoff.For(ctx, min(h.Interval.Std(), time.Second)); err != nil {
+			return err
+		}
+	}
+}
+
+// ensureAppHealthy tries until the container passes, often, so that one that starts fast serves soon. Within the start period
+// failures do not count; after that one counts for each interval, and as many as the spec says end it. A container that has
+// ended does at once.
+func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	h, began := d.Spec.Health, time.Now()
+	failures, counts := 0, began.Add(h.StartPeriod.Std())
+	var ended error // how it ended last, when its policy has started it again
+	for try := 0; ; try++ {
+		err := a.checkApp(ctx, d)
+		if isRestarting(err) {
+			ended = err
+		}
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return a.interruptCheck(ctx, d, log, ended, err)
+		}
+		if wasInterrupted(err) { // the next attempt starts it again
+			return err
+		}
+		if now := time.Now(); !now.Before(counts) && !isYoung(err) {
+			failures++
+			if errs.CodeOf(err) == errs.Unhealthy { // an engine that fails says nothing of the application: the step is tried again
+				counts = now.Add(h.Interval.Std())
+			}
+		}
+		if hasEnded(err) {
+			a.tellOutput(ctx, d, log)
+			return &finalError{fmt.Errorf("the container has ended: %w", err)}
+		}
+		if failures >= h.Retries {
+			a.tellOutput(ctx, d, log)
+			err = fmt.Errorf("health check %d, %s after the start: %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, err))
+			if errs.CodeOf(err) == errs.Unhealthy {
+				return &finalError{err} // it had all the time its spec gives
+			}
+			return err
+		}
+		if err := backoff.For(ctx, pauseAfter(try, h.Interval.Std())); err != nil {
+			return a.interruptCheck(ctx, d, log, ended, err)
+		}
+	}
+}
+
+// explainCheck returns the container's crash as the cause of a failed check, if it has crashed. seen is the last exit that a
+// check observed, if any. Checks can miss every exit, because the engine restarts the container between two of them.
+func (a *Agent) explainCheck(ctx context.Context, d *fsm.Deployment, seen, failed error) error {
+	if seen == nil {
+		seen = a.lastExit(ctx, d)
+	}
+	if seen == nil {
+		return failed
+	}
+	return fmt.Errorf("the container keeps exiting: %w", seen)
+}
+
+// lastExit returns how the deployment's container last crashed; nil when no crash is known.
+func (a *Agent) lastExit(ctx context.Context, d *fsm.Deployment) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), exitTime)
+	defer cancel()
+	all, err := a.cfg.Apps.Containers.Containers(ctx, d.Project)
+	if err != nil {
+		return nil // the failed check is reported as it is
+	}
+	c := best(all, d.Project, d.ID, "")
+	if c == nil || c.LastExit == "" || c.Running && c.Restarts == 0 { // without a restart by the engine, it was stopped on purpose
+		return nil
+	}
+	return errs.New(errs.Unhealthy, "%s", c.LastExit).WithHint("see its output: kontiki logs %s", d.ID)
+}
+
+// interruptCheck returns the error of checks that were interrupted, and logs the container's output and crash when the phase
+// has timed out or the deployment has ended. A node that stops repeats the checks when it is back.
+func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *stepLog, seen, err error) error {
+	now := a.cfg.Replica.State().Deployment(d.ID)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) || now == nil || now.Status != fsm.StatusRunning {
+		a.tellOutput(ctx, d, log)
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		if crash := a.explainCheck(ctx, d, seen, nil); crash != nil {
+			return fmt.Errorf("%w: %s", err, crash.Error())
+		}
+	}
+	return err
+}
+
+// pauseAfter is how long to wait after a failed check, counted from 0. The pauses grow with the time that has passed, and
+// stay short beside it.
+func pauseAfter(try int, interval time.Duration) time.Duration {
+	return min(firstPause<<min(try/2, 10), mostPause, interval)
+}
+
+// checkApp makes one check of the deployment's container, of the kind its spec says.
+func (a *Agent) checkApp(ctx context.Context, d *fsm.Deployment) error {
+	http, err := a.cfg.Apps.Containers.CheckContainer(ctx, d)
+	if err == nil && http {
+		err = a.cfg.Prober.Probe(ctx, d)
+	}
+	if err == nil {
+		a.passed.note(d.ID)
+	}
+	return err
+}
+
+// hasEnded reports whether a check says that the container has ended.
+func hasEnded(err error) bool {
+	var e interface{ Ended() bool }
+	return errors.As(err, &e) && e.Ended()
+}
+
+// wasInterrupted reports whether a check says that the container was stopped with its engine.
+func wasInterrupted(err error) bool {
+	var e interface{ Interrupted() bool }
+	return errors.As(err, &e) && e.Interrupted()
+}
+
+// isRestarting reports whether a check says that the container has ended and is about to be started again.
+func isRestarting(err error) bool {
+	var e interface{ Restarting() bool }
+	return errors.As(err, &e) && e.Restarting()
+}
+
+// isYoung reports whether a check says that the container has not run for long enough to tell.
+func isYoung(err error) bool {
+	var e interface{ Young() bool }
+	return errors.As(err, &e) && e.Young()
+}
+
+// tellOutput puts the last lines that the container wrote into the step's log, and so into its failure. They are asked for
+// also when the step has no time left: that is when somebody wants to know.
+func (a *Agent) tellOutput(ctx context.Context, d *fsm.Deployment, log *stepLog) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outputTime)
+	defer cancel()
+	if _, err := a.openEnv(ctx, d, log); err != nil {
+		log.line("error", "the container's output is left out, because its secrets cannot be masked: "+err.Error())
+		return
+	}
+	lines, err := a.cfg.Apps.Output.Tail(ctx, d.Project, d.ID, outputTail)
+	if err != nil {
+		log.line("error", "the container's output cannot be read: "+err.Error())
+	}
+	for _, l := range lines {
+		log.line("info", "| "+l)
+	}
+}

@@ -1,0 +1,295 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/inventory"
+)
+
+// sight is what was seen outside the committed state, before that is looked at: so the state knows whatever was ordered
+// by then.
+type sight struct {
+	servers  []inventory.ContainerState
+	itself   bool // the node itself serves sites
+	apps     []inventory.ContainerState
+	engine   error               // why the engine could not be asked; what it has is not known then
+	remains  []inventory.Zombie  // of the engine
+	releases map[string][]string // on the disk; nil when that could not be looked at
+}
+
+// Inventory reports what this node has of all that it is to serve in the given projects. For all projects it reports zombies
+// too. What is not in the report is not known: a project that cannot be looked at, or that the agent is still working on after
+// its start or a switch, is left out, and so is what only the engine could tell while it does not answer. The error is the
+// context's, or Unavailable before the agent runs.
+func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
+	r := inventory.Report{Projects: q.Projects, Holdings: []inventory.Holding{}}
+	if !a.settled.running() {
+		return r, errs.New(errs.Unavailable, "node %q is catching up", a.cfg.Node)
+	}
+	var differ differences
+	if q.Deep { // first, for it may take long and what follows is to be of now
+		differ = a.verify(ctx, q.Projects)
+		r.Deep, r.Damaged = differ.whole, differ.blobs
+	}
+	seen := a.look(ctx, q.Projects)
+	if seen.engine != nil {
+		r.Engine = seen.engine.Error()
+	}
+	s := a.cfg.Replica.State()
+	var apps, sites []*fsm.Deployment
+	for _, d := range a.serving(s, q.Projects) {
+		switch {
+		case !a.settled.on(d):
+		case d.IsImage():
+			apps = append(apps, d)
+		default:
+			sites = append(sites, d)
+		}
+	}
+	told := map[string]bool{} // projects whose server a release has told of
+	for _, d := range sites {
+		if h, ok := a.inspectSite(ctx, d, &seen, len(q.Projects) > 0); ok {
+			h.Release = h.Release && !differ.releases[d.ID]
+			if told[d.Project] {
+				h.Server, h.Container = true, nil
+			}
+			told[d.Project] = true
+			r.Holdings = append(r.Holdings, h)
+		}
+	}
+	if seen.engine == nil {
+		r.Holdings = append(r.Holdings, a.inspectApps(ctx, apps, &seen)...)
+	}
+	if len(q.Projects) == 0 {
+		r.Zombies = a.findZombies(s, &seen)
+	}
+	var err error
+	if r.Disk, err = a.cfg.Inspector.Disk(); err != nil {
+		a.cfg.Logger.Warn("the free disk space is not known", "error", err)
+	}
+	if ctx.Err() != nil {
+		return inventory.Report{}, fmt.Errorf("list what this node has: %w", ctx.Err())
+	}
+	return r, nil
+}
+
+// serving gives the deployments that this node is to serve, of the projects or of all, those that are active first.
+func (a *Agent) serving(s *fsm.State, projects []string) (out []*fsm.Deployment) {
+	add := func(d *fsm.Deployment) {
+		if d.Live() && d.Serves(a.cfg.Node) {
+			out = append(out, d)
+		}
+	}
+	if len(projects) == 0 {
+		for d := range s.DeploymentsIn(fsm.StatusActive) {
+			add(d)
+		}
+	}
+	for _, p := range projects {
+		if d := s.ActiveOf(s.Project(p)); d != nil {
+			add(d)
+		}
+	}
+	for d := range s.OwnHostOnly() {
+		if len(projects) == 0 || slices.Contains(projects, d.Project) {
+			add(d)
+		}
+	}
+	return out
+}
+
+// engineLimit is for the engine to tell: what is on the disk is to be told in time, whatever the engine does.
+const engineLimit = 8 * time.Second
+
+// look asks the engine and the disk. Of single projects nothing is looked for that should not be there.
+func (a *Agent) look(ctx context.Context, projects []string) (seen sight) {
+	began := time.Now()
+	limited, cancel := context.WithTimeout(ctx, engineLimit)
+	defer cancel()
+	a.lookAtEngine(limited, projects, &seen)
+	if seen.engine != nil && time.Since(began) < time.Second && backoff.For(ctx, 200*time.Millisecond) == nil {
+		seen = sight{} // it may have been the one call
+		a.lookAtEngine(limited, projects, &seen)
+	}
+	if len(projects) > 0 {
+		return seen
+	}
+	var err error
+	if seen.releases, err = a.cfg.Inspector.Releases(ctx); err != nil {
+		a.cfg.Logger.Warn("the releases cannot be listed", "error", err)
+		seen.releases = nil
+	}
+	return seen
+}
+
+func (a *Agent) lookAtEngine(ctx context.Context, projects []string, seen *sight) {
+	seen.servers, seen.itself, seen.engine = a.cfg.SiteServers.Servers(ctx, projects...)
+	if seen.engine == nil && a.hasEngine() {
+		seen.apps, seen.engine = a.cfg.Apps.Containers.Containers(ctx, projects...)
+	}
+	if seen.engine == nil && a.hasEngine() && len(projects) == 0 {
+		seen.remains, seen.engine = a.cfg.Apps.Containers.Remains(ctx)
+	}
+}
+
+// inspectSite looks at a site on the disk and at its project's server. A server whose engine does not answer is reported as
+// healthy, so that nothing is repaired for that. The engine's failure is in the report.
+func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *sight, close bool) (inventory.Holding, bool) {
+	h, err := a.cfg.Inspector.Inspect(ctx, d.Project, d.ID)
+	if err == nil && close && h.Release {
+		h.Release, err = a.matches(ctx, d, nil)
+	}
+	if err != nil {
+		if ctx.Err() == nil {
+			a.cfg.Logger.Warn("a project cannot be checked", "project", d.Project, "deployment", d.ID, "error", err)
+		}
+		return h, false
+	}
+	if d.Status != fsm.StatusActive {
+		h.Current, h.Webroot = true, true // they are for what is active
+	}
+	if seen.itself || seen.engine != nil {
+		h.Server = true
+		return h, true
+	}
+	h.Container = a.serverHealth(ctx, d, seen.servers)
+	h.Server = serves(h.Container)
+	return h, true
+}
+
+// Amiss gives those of the projects whose sites are not on the disk as they are to be, without asking the engine.
+func (a *Agent) Amiss(ctx context.Context, projects []string) (out []string) {
+	seen := sight{itself: true}
+	for _, d := range a.serving(a.cfg.Replica.State(), projects) {
+		if d.IsImage() || !a.settled.on(d) {
+			continue
+		}
+		if h, ok := a.inspectSite(ctx, d, &seen, true); ok && (!h.Release || !h.Current || !h.Webroot) && a.Settled(d.Project, d.ID) {
+			out = append(out, d.Project)
+		}
+	}
+	return out
+}
+
+// serves reports whether a container is healthy or starting.
+func serves(c *inventory.Container) bool {
+	return c.Health == fsm.HealthHealthy || c.Health == fsm.HealthStarting
+}
+
+// matches reports whether the release is as its manifest says; without its manifest nobody knows, and it counts as right.
+func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Pace) (bool, error) {
+	if d.Artifact == nil {
+		return true, nil
+	}
+	manifest, err := a.cfg.Blobs.Open(d.Artifact.Manifest)
+	if errs.CodeOf(err) == errs.NotFound {
+		return true, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("open the manifest: %w", err)
+	}
+	defer manifest.Close()
+	err = a.cfg.Inspector.Verify(ctx, d, manifest, pace)
+	if code := errs.CodeOf(err); code == errs.Digest || code == errs.NotFound {
+		a.cfg.Logger.Warn("a release differs from its manifest", "project", d.Project, "deployment", d.ID, "error", err)
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// inspectApps looks at the containers of active deployments, several at a time.
+func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *sight) []inventory.Holding {
+	found := make([]*inventory.Holding, len(apps))
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, 16)
+	for i, d := range apps {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			found[i] = a.inspectApp(ctx, d, seen.apps)
+		})
+	}
+	wg.Wait()
+	var out []inventory.Holding
+	for _, h := range found {
+		if h != nil {
+			out = append(out, *h)
+		}
+	}
+	return out
+}
+
+// inspectApp says how the container of an active deployment is. It is nil when that is not for the leader to know: another
+// deployment has stopped it to take its volumes over, or it cannot be looked at.
+func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) *inventory.Holding {
+	if _, under := a.exclusive(a.cfg.Replica.State(), d.Project); under {
+		return nil
+	}
+	c, ok := a.appHealth(ctx, d, all)
+	if !ok {
+		return nil
+	}
+	if stopped, err := a.withoutVolume(ctx, d, c); err != nil {
+		a.cfg.Logger.Warn("volumes cannot be checked", "project", d.Project, "deployment", d.ID, "error", err)
+	} else if stopped != nil {
+		c = stopped
+	}
+	return &inventory.Holding{Project: d.Project, Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: serves(c), Container: c}
+}
+
+// The rate at which releases and blobs are read to be verified: users are served from the same disk.
+const verifyRate = 48 << 20 // bytes a second
+
+// newPace makes a pace of that many bytes a second.
+func newPace(rate int) Pace {
+	var mu sync.Mutex
+	var next time.Time
+	return func(ctx context.Context, bytes int) error {
+		mu.Lock()
+		now := time.Now()
+		if next.Before(now) {
+			next = now
+		}
+		next = next.Add(time.Duration(bytes) * time.Second / time.Duration(rate))
+		wait := next.Sub(now)
+		mu.Unlock()
+		if wait < 5*time.Millisecond {
+			return ctx.Err()
+		}
+		return backoff.For(ctx, wait)
+	}
+}
+
+// verified remembers when what was compared byte by byte, so that one look goes on where the last one had to end.
+type verified struct {
+	mu sync.Mutex
+	at map[string]time.Time
+}
+
+// order gives the keys, those that were never compared first, then those of longest ago.
+func (v *verified) order(keys []string) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	known := map[string]time.Time{}
+	for _, k := range keys {
+		if at, ok := v.at[k]; ok {
+			known[k] = at
+		}
+	}
+	v.at = known
+	slices.SortStableFunc(keys, func(x, y string) int { return known[x].Compare(known[y]) })
+	return keys
+}
+
+func (v *verified) done(key string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.at[key] = time.Now()
+}

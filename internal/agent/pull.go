@@ -1,0 +1,263 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+// ensurePulled makes the source present: the archive of its tree on a majority of the nodes, or the image on the builder's
+// engine.
+func (st *step) ensurePulled(ctx context.Context) (report fsm.StepReport, err error) {
+	if err := fault.Point("agent.pulling_source.before"); err != nil {
+		return report, err
+	}
+	switch st.d.Source.Type {
+	case fsm.SourceGit:
+		report, err = st.pullGit(ctx)
+	case fsm.SourceImage:
+		report, err = st.pullImage(ctx)
+	default:
+		report, err = st.pullUpload(ctx)
+	}
+	if err != nil {
+		return fsm.StepReport{}, err
+	}
+	return report, fault.Point("agent.pulling_source.after")
+}
+
+func (st *step) pullUpload(ctx context.Context) (fsm.StepReport, error) {
+	src := st.d.Source
+	if err := st.a.cfg.Blobs.Ensure(ctx, src.Digest); err != nil {
+		return fsm.StepReport{}, fmt.Errorf("get the uploaded archive: %w", err)
+	}
+	st.log.line("info", fmt.Sprintf("got the archive %s, %d bytes", src.Digest, src.Size))
+	return fsm.StepReport{Held: []fsm.Held{{Digest: src.Digest, Size: src.Size, Nodes: []string{st.a.cfg.Node}}}}, nil
+}
+
+// pullGit makes an archive of the commit's tree; what was cloned before is not cloned again.
+func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
+	src := st.d.Source
+	if src.Digest != "" {
+		report, err := st.pullUpload(ctx)
+		if errs.CodeOf(err) != errs.BlobMissing {
+			return report, err
+		}
+	}
+	c, err := st.a.credential(ctx, st.d.Project, src.Git.Credential, st.log)
+	if err != nil {
+		return fsm.StepReport{}, err
+	}
+	if err := fault.Point("agent.clone.before"); err != nil {
+		return fsm.StepReport{}, err
+	}
+	tree, err := st.a.cfg.Apps.Sources.Clone(ctx, *src.Git, c, st.log.say)
+	if err != nil {
+		return fsm.StepReport{}, fmt.Errorf("clone %s: %w", src.Git.URL, err)
+	}
+	defer tree.Archive.Close()
+	st.log.line("info", fmt.Sprintf("%s is commit %s", cmp.Or(src.Git.Ref, "HEAD"), tree.Commit))
+	held, err := st.a.cfg.Blobs.Put(ctx, tree.Archive)
+	if err != nil {
+		return fsm.StepReport{}, fmt.Errorf("store the tree of %s: %w", src.Git.URL, err)
+	}
+	report := fsm.StepReport{Held: []fsm.Held{held}, Metadata: map[string]string{"commit": tree.Commit},
+		Resolved: &fsm.Resolved{Commit: tree.Commit, Digest: held.Digest, Size: held.Size, Format: tree.Format}}
+	return report, fault.Point("agent.clone.after")
+}
+
+// pullImage makes this node's engine have the image, and the image be there for the other nodes: by its digest in the
+// registry, or where no registry gives it as a blob.
+func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
+	img, err := st.obtain(ctx)
+	if err != nil {
+		return fsm.StepReport{}, err
+	}
+	_, digest, _ := strings.Cut(img.Reference, "@")
+	st.log.line("info", fmt.Sprintf("%s is image %s, %s", st.d.Source.Image.Reference, img.ID,
+		cmp.Or(digest, "which no registry has")))
+	report := fsm.StepReport{Metadata: map[string]string{"kind": "image", "image": img.ID}, Resolved: &fsm.Resolved{ImageDigest: digest}}
+	if digest != "" {
+		report.Metadata["image_digest"] = digest
+	}
+	if usersOf(st.a.cfg.Replica.State(), st.d.Project, Image{ImageRef: img.ImageRef}).private {
+		report.Metadata[metadataPrivate] = "true"
+	}
+	art := img.artifact(st.a.cfg.Replica.State().Level())
+	if err := st.declare(ctx, art, st.d.Spec); err != nil {
+		return fsm.StepReport{}, err
+	}
+	if img.Reference == "" {
+		if err := st.ensureSaved(ctx, art, &img, &report); err != nil {
+			return fsm.StepReport{}, err
+		}
+	}
+	report.Artifact = art
+	return report, nil
+}
+
+// obtained is an image that this node's engine has, and what is known of the blob it is in.
+type obtained struct {
+	fsm.ImageRef
+	held fsm.Held // of the blob it came in, if it did
+}
+
+// artifact is the image as the log of a cluster at that level takes it.
+func (o obtained) artifact(level fsm.Level) *fsm.Artifact {
+	ref := o.ImageRef
+	if level < fsm.Level4 {
+		ref.Identity, ref.Platforms = "", nil
+	}
+	return &fsm.Artifact{Kind: fsm.ArtifactImage, Bytes: o.Bytes, Image: &ref}
+}
+
+// obtain pulls the image as its policy says; what neither the engine nor the registry has another node's engine may have.
+func (st *step) obtain(ctx context.Context) (obtained, error) {
+	src := *st.d.Source.Image
+	c, err := st.a.credential(ctx, st.d.Project, src.Credential, st.log)
+	if err != nil {
+		return obtained{}, err
+	}
+	if err := fault.Point("agent.pull.before"); err != nil {
+		return obtained{}, err
+	}
+	ref, err := st.a.cfg.Apps.Images.Pull(ctx, src, c, st.log.say)
+	if errs.CodeOf(err) == errs.ImageMissing && src.Pull != fsm.PullAlways {
+		return st.obtainFromPeer(ctx, src.Reference, c, err)
+	}
+	if errs.CodeOf(err) == errs.ImageMissing && outOfReach(err) {
+		return obtained{}, errs.New(errs.Unavailable, "pull %s: %w", src.Reference, err).WithHint("%s", errs.From(err).Hint)
+	}
+	if err != nil {
+		return obtained{}, fmt.Errorf("pull %s: %w", src.Reference, err)
+	}
+	if err := st.authorizeLocal(ctx, ref, c); err != nil {
+		return obtained{}, err
+	}
+	if err := st.a.claim(ctx, st.d, ref); err != nil {
+		return obtained{}, err
+	}
+	ref.Platforms = st.platforms(ctx, ref, c)
+	return obtained{ImageRef: ref}, fault.Point("agent.pull.after")
+}
+
+// platforms gives those that a registry's image can be had for, also when the engine had it already, in a cluster where that matters. When
+// the registry does not tell soon it is this node's: there the image is.
+func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c Credential) []string {
+	s := st.a.cfg.Replica.State()
+	own := s.Node(st.a.cfg.Node)
+	other := func(n *fsm.Node) bool { return n.Platform != "" && n.Platform != own.Platform }
+	if ref.Reference == "" || len(ref.Platforms) > 0 || own == nil || own.Platform == "" || !slices.ContainsFunc(slices.Collect(s.Nodes()), other) {
+		return ref.Platforms
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	found, err := st.a.cfg.Apps.Images.AskRegistry(ctx, ref.Reference, c)
+	if err != nil || len(found) == 0 {
+		return []string{own.Platform}
+	}
+	return found
+}
+
+// obtainFromPeer brings an image here that another node's engine has; pulled is why it cannot be pulled.
+func (st *step) obtainFromPeer(ctx context.Context, reference string, c Credential, pulled error) (obtained, error) {
+	st.log.line("info", fmt.Sprintf("%s; asking the other nodes' engines", errs.From(pulled).Message))
+	found, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)
+	if errs.CodeOf(err) == errs.ImageMissing {
+		code := errs.ImageMissing
+		if outOfReach(pulled) {
+			code = errs.Unavailable
+		}
+		return obtained{}, errs.New(code, "%w; %v", pulled, err).WithHint("%s", errs.From(pulled).Hint)
+	}
+	if err != nil {
+		return obtained{}, fmt.Errorf("get %s from another node: %w", reference, err)
+	}
+	defer archive.Close()
+	if st.restricted() {
+		if err := st.authorizeImage(ctx, reference, found, c); err != nil {
+			return obtained{}, err
+		}
+	}
+	img := found.ImageRef
+	held, size := st.a.stored(st.d, img)
+	if held.Digest == "" {
+		if held, err = st.a.cfg.Blobs.Put(ctx, archive); err != nil {
+			return obtained{}, fmt.Errorf("store image %s: %w", img.ID, err)
+		}
+		size = held.Size
+	}
+	here, err := st.a.cfg.Apps.Images.Has(ctx, img)
+	if err == nil && !here {
+		err = st.a.loadBlob(ctx, held.Digest, img)
+	}
+	if err == nil {
+		err = st.a.claim(ctx, st.d, img)
+	}
+	img.Bytes = size
+	return obtained{ImageRef: img, held: held}, err
+}
+
+// stored finds the blob that an image was saved in for an earlier deployment of the project, and the image's size; saving
+// it again would give the same image. The zero value says that there is none.
+func (a *Agent) stored(d *fsm.Deployment, img fsm.ImageRef) (fsm.Held, int64) {
+	s := a.cfg.Replica.State()
+	for e := range s.DeploymentsOf(d.Project, 0) {
+		if e.ID == d.ID || !keepsArtifact(e) || e.Artifact.Image == nil || !e.Artifact.Image.Is(img.ID) && !e.Artifact.Image.Is(img.Identity) || e.Artifact.Content == "" {
+			continue
+		}
+		if b := s.Blob(e.Artifact.Content); b != nil && len(b.Nodes) > 0 {
+			return fsm.Held{Digest: b.Digest, Size: b.Size, Nodes: b.Nodes}, e.Artifact.Bytes
+		}
+	}
+	return fsm.Held{}, 0
+}
+
+// ensureSaved puts the blob of an image into the artifact, and saves it first unless it is stored already.
+func (st *step) ensureSaved(ctx context.Context, art *fsm.Artifact, img *obtained, report *fsm.StepReport) error {
+	held := img.held
+	if held.Digest == "" {
+		held, _ = st.a.stored(st.d, img.ImageRef)
+	}
+	if held.Digest == "" {
+		var err error
+		if held, err = st.save(ctx, img.ImageRef); err != nil {
+			return fmt.Errorf("save image %s: %w", img.ID, err)
+		}
+		report.Held = append(report.Held, held)
+		st.log.line("info", fmt.Sprintf("the image is saved as %s, %d bytes", held.Digest, held.Size))
+	} else {
+		st.log.line("info", fmt.Sprintf("the image is stored as %s", held.Digest))
+		report.Held = append(report.Held, held)
+	}
+	art.Content, art.Format = held.Digest, fsm.FormatImage
+	return nil
+}
+
+// save streams the image from the engine into a blob.
+func (st *step) save(ctx context.Context, img fsm.ImageRef) (fsm.Held, error) {
+	if err := fault.Point("agent.save.before"); err != nil {
+		return fsm.Held{}, err
+	}
+	r, w := io.Pipe()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = w.CloseWithError(st.a.cfg.Apps.Images.Save(ctx, img, w)) // of a pipe it always succeeds
+	}()
+	held, err := st.a.cfg.Blobs.Put(ctx, r)
+	_ = r.CloseWithError(errs.New(errs.Unavailable, "the blob store stopped reading")) // of a pipe it always succeeds
+	<-ended
+	if err != nil {
+		return fsm.Held{}, err
+	}
+	return held, fault.Point("agent.save.after")
+}

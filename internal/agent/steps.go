@@ -1,0 +1,199 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+)
+
+// step is one attempt of this node's work in one phase, under way.
+type step struct {
+	a   *Agent
+	d   *fsm.Deployment
+	key fsm.StepKey
+	log *stepLog
+}
+
+// newStep makes a step whose log goes nowhere yet.
+func (a *Agent) newStep(d *fsm.Deployment, attempt int) *step {
+	logger := a.cfg.Logger.With("project", d.Project, "deployment", d.ID, "phase", d.Phase, "attempt", attempt)
+	return &step{a: a, d: d, key: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: attempt, Node: a.cfg.Node}, log: &stepLog{logger: logger}}
+}
+
+// runInTurn runs the step when it has a slot. While it waits for that it shows that it lives: else it would be taken for stuck, and
+// another attempt would have to wait from the beginning.
+func (a *Agent) runInTurn(ctx context.Context, st *step) {
+	stop := st.heartbeat(ctx)
+	defer stop()
+	a.slots.Do(ctx, func() {
+		stop()
+		a.runStep(ctx, st)
+	})
+}
+
+// runStep does one attempt of a step and reports how it went.
+func (a *Agent) runStep(ctx context.Context, st *step) {
+	logger := st.log.logger
+	st.log = openStepLog(a.cfg.Logs, st.key, logger)
+	defer st.log.Close()
+	if _, err := a.openEnv(ctx, st.d, st.log); err != nil {
+		logger.Warn("the environment variables cannot be decrypted", "error", err) // nor can they get into a log
+	}
+
+	report, err := st.attempt(ctx)
+	if ctx.Err() != nil || errors.Is(err, errNotAsked) {
+		return // the node stops, or the step is no longer asked for: nothing to say
+	}
+	if err == nil {
+		if err = st.report(ctx, report); err != nil && !stale(err) && report.Then != nil {
+			report.Then = nil // what was done ahead is refused in its own phase, if it is that
+			err = st.report(ctx, report)
+		}
+		if err == nil || stale(err) || ctx.Err() != nil {
+			return
+		}
+		// A report that is refused for what it says makes the step a failed one: without any it would go on for ever.
+	}
+	failure := st.failure(err) // before the log's last line, which says the same
+	st.log.line("error", "failed: "+err.Error())
+	if err := st.report(ctx, fsm.StepReport{Failure: failure}); err != nil && !stale(err) && ctx.Err() == nil {
+		logger.Error("a step's failure cannot be reported", "error", err)
+	}
+}
+
+func (st *step) report(ctx context.Context, r fsm.StepReport) error {
+	st.sign(&r)
+	if err := fault.Point("agent.report.before"); err != nil {
+		return err
+	}
+	if err := st.a.propose(ctx, r); err != nil && (ctx.Err() == nil || st.asked()) {
+		return err
+	}
+	// What a report brings about ends its own step, on a follower often before the answer is here: that is no failure.
+	return fault.Point("agent.report.after")
+}
+
+// sign makes the report one of this step.
+func (st *step) sign(r *fsm.StepReport) {
+	r.StepKey = st.key
+	for k, v := range r.Metadata {
+		r.Metadata[k] = st.log.masked(v)
+	}
+}
+
+// asked reports whether the state still asks for this attempt.
+func (st *step) asked() bool {
+	d := st.a.cfg.Replica.State().Deployment(st.key.Deployment)
+	if d == nil || d.Status != fsm.StatusRunning || d.Phase != st.key.Phase {
+		return false
+	}
+	s := d.Step(st.key.Phase, st.key.Node)
+	return s != nil && s.State == fsm.StepPending && s.Attempt == st.key.Attempt
+}
+
+var errNotAsked = errs.New(errs.StaleReport, "the step is no longer needed")
+
+// attempt does the work within the phase's deadline, showing by heartbeats that it lives.
+func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) {
+	work := ctx
+	if limit := st.a.cfg.Replica.State().Settings().Deadlines[st.d.Phase].Std(); limit > 0 {
+		var cancel context.CancelFunc
+		work, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+		defer func() {
+			if err != nil && work.Err() != nil && ctx.Err() == nil {
+				err = errs.New(errs.Deadline, "%s took longer than %s: %w", st.d.Phase, limit, err).WithHint("give the phase more time: kontiki settings set deadlines.<phase>=<duration>")
+			}
+		}()
+	}
+	defer st.heartbeat(work)() // a removal in the project may take its time, and that is no sign of a dead node
+	unlock, err := st.a.locks.Shared(work, st.d.Project, nil)
+	if err != nil {
+		return report, err
+	}
+	defer unlock()
+	if !st.asked() {
+		return report, errNotAsked // a removal may have had the project first: nothing must come back
+	}
+	if report, err = st.run(work, st.ensure); err == nil {
+		st.goOn(work, &report)
+	}
+	return report, err
+}
+
+// run does the work of a phase with what the phase's log says of it. A panic is a failure with its stack.
+func (st *step) run(ctx context.Context, work func(context.Context) (fsm.StepReport, error)) (report fsm.StepReport, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = &panicError{value: p, stack: errs.New(errs.Internal, "panic").Stack()}
+		}
+	}()
+	st.log.line("info", "started "+string(st.key.Phase))
+	began := time.Now()
+	report, err = work(ctx)
+	if err == nil {
+		st.log.line("info", fmt.Sprintf("done in %s", time.Since(began).Round(time.Millisecond)))
+	}
+	return report, err
+}
+
+type panicError struct {
+	value any
+	stack string
+}
+
+func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
+
+// heartbeat shows at intervals that the step lives and how far it is; the function it returns ends that.
+func (st *step) heartbeat(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for backoff.For(ctx, st.a.cfg.Heartbeat) == nil {
+			p := fsm.StepProgress{StepKey: st.key, Percent: int(st.log.percent.Load())}
+			if err := st.a.propose(ctx, p); err != nil && !stale(err) {
+				st.log.logger.Warn("a heartbeat was refused", "error", err)
+			}
+		}
+	}()
+	return func() { cancel(); <-ended }
+}
+
+// ensure brings this node to where the phase must leave it. A target's phases build on each other and each begins by
+// making sure of those before, so a node that is assigned late, or lost something in between, catches up.
+func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
+	switch st.d.Phase {
+	case fsm.PhasePullingSource:
+		return st.ensurePulled(ctx)
+	case fsm.PhaseBuilding:
+		return st.ensureBuilt(ctx)
+	}
+	inst, held, err := st.ensureCopied(ctx)
+	if err != nil {
+		return fsm.StepReport{}, err
+	}
+	report := fsm.StepReport{Instance: &inst, Held: held}
+	for _, next := range []struct {
+		phase  fsm.Phase
+		ensure func(context.Context, *fsm.Deployment, *stepLog) error
+	}{
+		{fsm.PhaseCreatingSymlinks, st.a.ensureLinked},
+		{fsm.PhaseUpdatingRoutes, st.a.ensureRouted},
+		{fsm.PhaseHealthCheck, st.a.ensureHealthy},
+	} {
+		if st.d.Phase.Order() < next.phase.Order() {
+			break
+		}
+		if err := next.ensure(ctx, st.d, st.log); err != nil {
+			return fsm.StepReport{}, err
+		}
+	}
+	return report, nil
+}

@@ -1,0 +1,203 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/inventory"
+)
+
+// volumeCheck is the result of comparing a deployment's recorded volumes on this node with the engine.
+type volumeCheck struct {
+	found   []fsm.FoundVolume
+	missing *errs.Error // about the first missing volume, or nil
+	changed bool        // the records differ from what was found
+}
+
+// recordsOf returns the records of the deployment's volumes on this node.
+func (a *Agent) recordsOf(s *fsm.State, d *fsm.Deployment) (out []fsm.VolumeRecord) {
+	if !d.HasVolumes() || a.cfg.Apps.FindVolumes == nil {
+		return nil
+	}
+	for _, r := range s.Volumes(s.Project(d.Project)) {
+		if r.Node == a.cfg.Node && slices.ContainsFunc(d.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == r.Name }) {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// checkVolumes compares records with the engine. An error says nothing about the volumes.
+func (a *Agent) checkVolumes(ctx context.Context, project string, records []fsm.VolumeRecord) (c volumeCheck, err error) {
+	if len(records) == 0 {
+		return c, nil
+	}
+	names := make([]string, len(records))
+	for i, r := range records {
+		names[i] = r.Name
+	}
+	if c.found, err = a.cfg.Apps.FindVolumes(ctx, project, names); err != nil {
+		return c, fmt.Errorf("check the volumes of project %s: %w", project, err)
+	}
+	for i, r := range records {
+		reason := r.Mismatch(c.found[i])
+		c.changed = c.changed || reason != r.Missing || r.Adopt || reason == "" && r.ID != c.found[i].ID
+		if r.Missing = reason; reason != "" && c.missing == nil {
+			c.missing = fsm.VolumeMissing(project, r)
+		}
+	}
+	return c, nil
+}
+
+// reportVolumes commits what a check found, if that is news.
+func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck) error {
+	if !c.changed || a.cfg.Replica.State().Level() < fsm.Level8 {
+		return nil
+	}
+	if err := fault.Point("volume.report.before"); err != nil {
+		return err
+	}
+	if err := a.propose(ctx, fsm.VolumesReport{Project: project, Node: a.cfg.Node, Volumes: c.found}); err != nil && !stale(err) {
+		return fmt.Errorf("report the volumes of project %s: %w", project, err)
+	}
+	return fault.Point("volume.report.after")
+}
+
+// requireVolumes returns an error if the deployment's container would get an empty volume in place of one that had data. It runs before
+// another container is stopped for it. The caller holds the project's start lock.
+func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
+	s := a.cfg.Replica.State()
+	if err := s.CheckVolumePlacement(d, a.cfg.Node); err != nil {
+		return err
+	}
+	all := a.recordsOf(s, d)
+	records := slices.DeleteFunc(slices.Clone(all), func(r fsm.VolumeRecord) bool { return s.RestoresTo(s.Project(d.Project), r.Node, r.Name) })
+	c, err := a.checkVolumes(ctx, d.Project, records)
+	if err != nil {
+		return err
+	}
+	if c.missing == nil {
+		if len(records) < len(all) { // no container may use a volume while it is restored
+			return a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d))
+		}
+		if slices.ContainsFunc(records, func(r fsm.VolumeRecord) bool { return r.Missing != "" }) {
+			return a.reportVolumes(ctx, d.Project, c)
+		}
+		return nil // a start does not wait for a leader; sweepVolumes reports the IDs
+	}
+	// The engine may have restarted an existing container on a re-created volume.
+	if err := a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d)); err != nil {
+		return fmt.Errorf("stop the container whose volume is missing: %w", err)
+	}
+	if err := a.reportVolumes(ctx, d.Project, c); err != nil {
+		return err
+	}
+	return c.missing
+}
+
+// restoreVolumes writes waiting backup data to the deployment's volumes, and returns an error if data that it needs is still waiting.
+func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
+	p := a.cfg.Replica.State().Project(d.Project)
+	if a.cfg.Apps.PutBack == nil || len(d.Spec.Container.Volumes) == 0 {
+		return nil
+	}
+	if err := a.cfg.Apps.PutBack(ctx, d); err != nil {
+		return fmt.Errorf("restore the volumes of project %s from a backup: %w", d.Project, err)
+	}
+	if p == nil || len(p.Kept) == 0 || len(p.Volumes) == 0 {
+		return nil
+	}
+	s := a.cfg.Replica.State()
+	for _, v := range d.Spec.Container.Volumes {
+		if p = s.Project(d.Project); p != nil && s.RestoresTo(p, a.cfg.Node, v.Name) {
+			return errs.New(errs.Conflict, "volume %q of project %q cannot be restored on node %s, which has other data under that name", v.Name, d.Project, a.cfg.Node).
+				WithHint("remove the old Docker volume there, or drain the node: kontiki node drain %s", a.cfg.Node)
+		}
+	}
+	return a.requireVolumes(ctx, d) // another node may have claimed the data first
+}
+
+// withoutVolume returns the status of a deployment's container if one of its volumes is missing, and nil otherwise. It lets the leader
+// order the repair that stops the container and records the loss.
+func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *inventory.Container) (*inventory.Container, error) {
+	records := a.recordsOf(a.cfg.Replica.State(), d)
+	if c.State == "running" { // an unidentified volume may still be an anonymous one that keepData has yet to take over
+		records = slices.DeleteFunc(records, func(r fsm.VolumeRecord) bool { return r.ID == "" || r.Missing != "" })
+	}
+	check, err := a.checkVolumes(ctx, d.Project, records)
+	if err != nil || check.missing == nil {
+		return nil, err
+	}
+	return &inventory.Container{Name: c.Name, State: stateMissing, Health: fsm.HealthUnhealthy, Reason: check.missing.Message}, nil
+}
+
+// sweepVolumes reports the IDs of this node's volumes that were recorded without one: new ones, and those adopted at Level8.
+func (a *Agent) sweepVolumes(ctx context.Context, s *fsm.State) {
+	if s.Level() < fsm.Level8 || a.cfg.Apps.FindVolumes == nil {
+		return
+	}
+	for d := range s.DeploymentsSince(a.identified) {
+		a.identified = d.ModifyIndex
+		if !d.Live() || !d.Serves(a.cfg.Node) || !d.HasVolumes() {
+			continue
+		}
+		known := slices.DeleteFunc(a.recordsOf(s, d), func(r fsm.VolumeRecord) bool { return r.ID == "" && r.Missing == "" })
+		if len(known) < len(d.Spec.Container.Volumes) {
+			a.start(ctx, jobKey{kind: jobIdentify, id: d.ID}, func(ctx context.Context) {
+				a.persist(ctx, "project "+d.Project, func() error { return a.identifyVolumes(ctx, d.Project, d.ID) })
+			})
+		}
+	}
+}
+
+func (a *Agent) identifyVolumes(ctx context.Context, project, deployment string) error {
+	unlock, err := a.locks.Shared(ctx, project, a.drains)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	release, err := a.starts.Alone(ctx, project, nil)
+	if err != nil {
+		return err
+	}
+	defer release()
+	s := a.cfg.Replica.State()
+	d := s.Deployment(deployment)
+	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
+		return nil
+	}
+	if err := a.keepData(ctx, d); err != nil {
+		return err
+	}
+	records := a.recordsOf(s, d)
+	for _, v := range d.Spec.Container.ImageData() { // ImageDescribe adds volumes to a deployment that is already live
+		if !slices.ContainsFunc(records, func(r fsm.VolumeRecord) bool { return r.Name == v.Name }) {
+			records = append(records, fsm.VolumeRecord{Name: v.Name, Node: a.cfg.Node})
+		}
+	}
+	c, err := a.checkVolumes(ctx, project, records)
+	if err != nil {
+		return err
+	}
+	return a.reportVolumes(ctx, project, c)
+}
+
+// checkVolumeChange refuses a new deployment whose volume paths lose sight of the live one's data, and logs such a change if it is allowed.
+func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
+	s := a.cfg.Replica.State()
+	active := s.ActiveOf(s.Project(d.Project))
+	if d.Status != fsm.StatusRunning || active == nil {
+		return nil
+	}
+	if err := s.CheckVolumeChange(d); err != nil {
+		return err
+	}
+	if change := fsm.VolumeChange(active, d); change != "" {
+		log.line("info", fmt.Sprintf("%s: the data of #%d is kept, but this deployment does not use it", change, active.Number))
+	}
+	return nil
+}

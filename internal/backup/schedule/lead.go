@@ -1,0 +1,71 @@
+package schedule
+
+import (
+	"context"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+)
+
+const (
+	planPause = 200 * time.Millisecond // between two plans at least
+	planEvery = 5 * time.Second        // for what only time makes due
+	stallsFor = 15 * time.Minute       // without progress, before another node is given the order
+)
+
+// Lead decides which backups are made and removed while this node leads in the term.
+func (s *Schedule) Lead(ctx context.Context, term uint64) {
+	var watch watch
+	for ctx.Err() == nil {
+		changed := s.cfg.Changed()
+		if err := s.leadOnce(ctx, term, &watch); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn("a backup is not ordered yet", "term", term, "error", err)
+		}
+		if backoff.For(ctx, planPause) != nil {
+			return
+		}
+		tick := time.NewTimer(planEvery)
+		select {
+		case <-changed:
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+		tick.Stop()
+	}
+}
+
+func (s *Schedule) leadOnce(ctx context.Context, term uint64, watch *watch) error {
+	order := Plan(s.cfg.State(), fsm.Now(), watch.stalled)
+	if order == nil {
+		return nil
+	}
+	if order.ID == "" {
+		order.ID = fsm.NewID()
+	}
+	if err := fault.Point("backup.order.before"); err != nil {
+		return err
+	}
+	cmd := s.command(*order)
+	cmd.Term = term
+	if _, err := s.cfg.Propose(ctx, cmd); err != nil && errs.CodeOf(err) != errs.StaleReport {
+		return err
+	}
+	return fault.Point("backup.order.after")
+}
+
+// watch knows for how long a backup has been as it is, by this leader's own clock.
+type watch struct {
+	id    string
+	index uint64
+	since time.Time
+}
+
+func (w *watch) stalled(b *fsm.Backup) bool {
+	if w.id != b.ID || w.index != b.ModifyIndex {
+		w.id, w.index, w.since = b.ID, b.ModifyIndex, time.Now()
+	}
+	return time.Since(w.since) >= stallsFor
+}

@@ -1,0 +1,142 @@
+package schedule
+
+import (
+	"slices"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+const (
+	firstRetry = time.Minute
+	mostRetry  = time.Hour
+	skewed     = 5 * time.Minute // between the clocks of nodes
+)
+
+// Plan gives the order that is to be committed now: a backup, or the removal of one that is too many; nil for none. stalled says that the node
+// which is at work on a backup has not got on for long. The ID of a new backup is left to whoever commits the order.
+func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
+	settings := s.Settings()
+	if settings.BackupTo == "" || len(settings.BackupRecipients) == 0 {
+		return nil
+	}
+	open := s.OpenBackup()
+	switch {
+	case open == nil:
+		if next := s.NextBackup(now); next == 0 || next > now {
+			return removal(s, now, stalled)
+		}
+		open = &fsm.Backup{At: now}
+	case open.State == fsm.BackupRunning && !lost(s, open) && !stalled(open), open.State == fsm.BackupFailed && !again(s, open, now):
+		return nil
+	}
+	if node := choose(s, open); node != "" {
+		return &fsm.BackupOrder{ID: open.ID, At: open.At, Node: node, Attempt: open.Attempt + 1}
+	}
+	return nil
+}
+
+// lost reports whether the node that is at work on a backup cannot be waited for.
+func lost(s *fsm.State, b *fsm.Backup) bool {
+	n := s.Node(b.Node)
+	return n == nil || n.State == fsm.NodeLost
+}
+
+// again reports whether what has failed is to be tried once more: after a while, or at once when somebody has changed what it may depend on.
+func again(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
+	if s.Cluster().ModifyIndex > b.ModifyIndex {
+		return true
+	}
+	if c := s.Credential(s.Settings().BackupCredential); c != nil && c.ModifyIndex > b.ModifyIndex {
+		return true
+	}
+	waited := fsm.Millis(now - b.FailedAt).Std()
+	return waited >= backoff.Doubled(firstRetry, b.Failures, mostRetry) || waited < -skewed
+}
+
+// choose gives the node that makes a backup, "" when there is none: the one that made the last, for its folder need not be a share, and after a
+// failure the next one.
+func choose(s *fsm.State, b *fsm.Backup) string {
+	var work, ready []string
+	for n := range s.Nodes() {
+		if n.State == fsm.NodeReady {
+			ready = append(ready, n.ID)
+		}
+		if n.TakesWork() {
+			work = append(work, n.ID)
+		}
+	}
+	if len(work) == 0 {
+		work = ready // all are drained: backups are needed all the same
+	}
+	if len(work) == 0 {
+		return ""
+	}
+	slices.Sort(work)
+	if b.Node != "" { // it has failed there, or the node is lost
+		i, _ := slices.BinarySearch(work, b.Node+"\x00")
+		return work[i%len(work)]
+	}
+	if last := s.LastBackup(); last != nil && slices.Contains(work, last.Node) {
+		return last.Node
+	}
+	return work[0]
+}
+
+// removal gives the order for the oldest backup that can go when there are more than are kept. Those at other places, and those of a cluster that this one
+// was restored from, stay.
+func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
+	settings := s.Settings()
+	var kept []*fsm.Backup
+	for b := range s.Backups() {
+		switch {
+		case !s.BackupHere(b):
+		case b.State == fsm.BackupRemoving:
+			if !lost(s, b) && !stalled(b) {
+				return nil
+			}
+			return remove(s, b)
+		default:
+			kept = append(kept, b)
+		}
+	}
+	if len(kept) <= settings.KeepsBackups() {
+		return nil
+	}
+	slices.SortFunc(kept, func(a, b *fsm.Backup) int { return int(a.CreateIndex) - int(b.CreateIndex) })
+	if old := oldest(kept); old != nil && (old.Failures == 0 || again(s, old, now)) {
+		return remove(s, old)
+	}
+	return nil
+}
+
+// oldest gives the one of sorted backups that can go first, nil for none. The newest one stays, and the newest one that lacks nothing: it may be
+// the last that has the data of a volume.
+func oldest(sorted []*fsm.Backup) *fsm.Backup {
+	newest := len(sorted) - 1
+	complete := newest
+	for complete >= 0 && sorted[complete].Missing > 0 {
+		complete--
+	}
+	for i, b := range sorted {
+		if i != complete && i != newest {
+			return b
+		}
+	}
+	return nil
+}
+
+// remove has the node remove a backup that has made it, and another one when that is no member any more.
+func remove(s *fsm.State, b *fsm.Backup) *fsm.BackupOrder {
+	node := b.Node
+	if n := s.Node(node); n == nil {
+		node = choose(s, b)
+	} else if n.State != fsm.NodeReady {
+		return nil
+	}
+	if node == "" {
+		return nil
+	}
+	return &fsm.BackupOrder{ID: b.ID, Node: node, Attempt: b.Attempt + 1, Remove: true}
+}

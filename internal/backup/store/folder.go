@@ -1,0 +1,165 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"kontiki/errs"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/fault"
+)
+
+// folder keeps files in a folder, such as a mounted share.
+type folder struct {
+	dir    string
+	known  []string
+	others []string
+	alive  func()
+	sync   func(*os.File) error
+}
+
+// half is what a file is called while it is written.
+func (f *folder) half(name string) string { return filepath.Join(f.dir, "."+name+".partial") }
+
+// check refuses a folder that is not there, or not the one that it was. It is never made: below the place where a share is mounted it would be
+// on the node's own disk.
+func (f *folder) check() error {
+	info, err := os.Stat(f.dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return errs.New(errs.Unavailable, "there is no folder %s", f.dir).WithHint("mount the share that it is on, or make it: mkdir -p %s && chown %s %s", f.dir, disk.Me(), f.dir)
+	case err != nil:
+		return f.explain("look at the folder", err)
+	case !info.IsDir():
+		return errs.New(errs.Unavailable, "%s is no folder", f.dir).WithHint("give a folder: kontiki settings set backup_to=…")
+	}
+	exists := func(name string) bool {
+		_, err := os.Stat(filepath.Join(f.dir, name))
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	const hint = "mount the share that it is on; if the files were removed on purpose, run kontiki backup forget --all"
+	switch {
+	case slices.ContainsFunc(f.known, exists), slices.ContainsFunc(f.others, exists):
+	case len(f.known) > 0:
+		return errs.New(errs.Unavailable, "%s has none of the %d backups that were written to it from here", f.dir, len(f.known)).WithHint(hint)
+	case len(f.others) > 0 && !exists(localMarker):
+		return errs.New(errs.Unavailable, "%s has none of the %d backups that other nodes wrote to it", f.dir, len(f.others)).
+			WithHint("%s; if each node has its own folder, run on this node: touch %s", hint, filepath.Join(f.dir, localMarker))
+	}
+	return nil
+}
+
+// localMarker is the file with which an operator declares that a folder is not shared with other nodes.
+const localMarker = ".kontiki-local"
+
+// Put implements Store.
+func (f *folder) Put(ctx context.Context, name string, _ int64, write func(io.Writer) error) (File, error) {
+	if err := f.check(); err != nil {
+		return File{}, err
+	}
+	for _, old := range append(slices.Clone(f.known), name) { // of a process that has died
+		if err := f.gone(f.half(old)); err != nil {
+			return File{}, err
+		}
+	}
+	written, err := f.write(ctx, name, write)
+	if err != nil {
+		return File{}, errors.Join(f.explain("write "+name, err), f.gone(f.half(name)))
+	}
+	return written, nil
+}
+
+func (f *folder) write(ctx context.Context, name string, write func(io.Writer) error) (File, error) {
+	if err := fault.Point("backup.file.before"); err != nil {
+		return File{}, err
+	}
+	out, err := os.OpenFile(f.half(name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return File{}, err
+	}
+	to := counting(out)
+	err = write(to)
+	if err == nil {
+		err = f.sync(out)
+	}
+	if err = errors.Join(err, out.Close()); err != nil {
+		return File{}, err
+	}
+	if err := fault.Point("backup.file.written"); err != nil {
+		return File{}, err
+	}
+	if err := f.verify(ctx, name, to.file()); err != nil {
+		return File{}, err
+	}
+	if err := os.Rename(f.half(name), filepath.Join(f.dir, name)); err != nil {
+		return File{}, err
+	}
+	if err := f.settle(); err != nil {
+		return File{}, err
+	}
+	return to.file(), fault.Point("backup.file.after")
+}
+
+func (f *folder) verify(ctx context.Context, name string, written File) error {
+	in, err := os.Open(f.half(name))
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	return same(ctx, in, f.alive, written, filepath.Join(f.dir, name))
+}
+
+// settle makes new names last.
+func (f *folder) settle() error {
+	dir, err := os.Open(f.dir)
+	if err != nil {
+		return err
+	}
+	err = f.sync(dir)
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // some shares know of no such thing
+		err = nil
+	}
+	return errors.Join(err, dir.Close())
+}
+
+// Remove implements Store.
+func (f *folder) Remove(_ context.Context, name string) error {
+	if err := f.check(); err != nil {
+		return err
+	}
+	if err := f.gone(f.half(name)); err != nil {
+		return err
+	}
+	return f.gone(filepath.Join(f.dir, name))
+}
+
+func (f *folder) gone(path string) error {
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return f.explain("remove "+filepath.Base(path), err)
+	}
+	return nil
+}
+
+// explain says what to do about an error of the disk.
+func (f *folder) explain(what string, err error) error {
+	if errs.CodeOf(err) != errs.Internal { // it says so itself
+		return err
+	}
+	hint := "look at the disk or the share that it is on"
+	switch {
+	case errors.Is(err, fault.ErrInjected):
+		return err
+	case errors.Is(err, fs.ErrPermission):
+		hint = fmt.Sprintf("give it to the user that this node runs as: chown %s %s", disk.Me(), f.dir)
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		hint = "make room there, or keep fewer backups: kontiki settings set backup_keep=…"
+	}
+	return errs.New(errs.Unavailable, "%s in %s: %w", what, f.dir, err).WithHint("%s", hint)
+}

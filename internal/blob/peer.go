@@ -1,0 +1,166 @@
+package blob
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/peer"
+)
+
+// blobPath is where a node serves its blobs to other nodes; the digest follows.
+const blobPath = "/blobs/"
+
+// Handler serves GET, HEAD and PUT of /blobs/<digest> to other nodes; who may ask is checked before it. A PUT is
+// answered when the content is verified and durable here.
+func Handler(store *Store) http.Handler { return &handler{store} }
+
+type handler struct{ store *Store }
+
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	digest, ok := strings.CutPrefix(r.URL.Path, blobPath)
+	if !ok {
+		peer.Refuse(w, errs.New(errs.NotFound, "no such path"))
+		return
+	}
+	switch r.Method {
+	case http.MethodHead: // from someone who wants it here or from here: whoever collects old blobs must see that
+		if err := h.store.touch(digest); err != nil {
+			peer.Refuse(w, err)
+			return
+		}
+		h.get(w, r, digest)
+	case http.MethodGet:
+		h.get(w, r, digest)
+	case http.MethodPut:
+		h.put(w, r, digest)
+	default:
+		w.Header().Set("Allow", "GET, HEAD, PUT")
+		peer.Refuse(w, errs.New(errs.MethodNotAllowed, "method %s is not for blobs", r.Method))
+	}
+}
+
+func (h *handler) get(w http.ResponseWriter, r *http.Request, digest string) {
+	f, err := h.store.Get(digest)
+	if err != nil {
+		peer.Refuse(w, err)
+		return
+	}
+	defer f.Close()
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("ETag", `"`+digest+`"`)
+	http.ServeContent(w, r, "", time.Time{}, f)
+}
+
+func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
+	if _, err := ParseDigest(digest); err != nil {
+		peer.Refuse(w, err)
+		return
+	}
+	// Not PutExpect: a sender that asked first and sends all the same replaces content that is damaged here.
+	ref, err := h.store.put(r.Context(), r.Body, want{digest: digest, size: r.ContentLength})
+	if err != nil {
+		peer.Refuse(w, err)
+		return
+	}
+	peer.Answer(w, ref)
+}
+
+// Fetch brings a blob from the node at baseURL to this one. What is here already is not asked for. NotFound: that
+// node does not have it; Digest: it sent something else; Unavailable: it could not be reached or broke off.
+func (s *Store) Fetch(ctx context.Context, client *http.Client, baseURL, digest string) (Ref, error) {
+	if ref, err := s.Stat(digest); err == nil || errs.CodeOf(err) != errs.NotFound {
+		return ref, err
+	}
+	if err := fault.Point("artifact.fetch.before"); err != nil {
+		return Ref{}, err
+	}
+	res, err := call(ctx, client, baseURL, peer.Call{Path: blobPath + digest})
+	if err != nil {
+		return Ref{}, fmt.Errorf("fetch blob: %w", err)
+	}
+	defer res.Body.Close()
+	ref, err := s.PutExpect(ctx, digest, res.ContentLength, res.Body)
+	if err != nil {
+		return Ref{}, fmt.Errorf("fetch blob: %w", err)
+	}
+	return ref, fault.Point("artifact.fetch.after")
+}
+
+// Push brings a blob of this node to the one at baseURL, unless it has it. When Push returns without an error the
+// content is verified and durable there.
+func (s *Store) Push(ctx context.Context, client *http.Client, baseURL, digest string) error {
+	f, err := s.Get(digest)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return fmt.Errorf("push blob: %w", err)
+	}
+	there, err := has(ctx, client, baseURL, Ref{Digest: digest, Size: info.Size()})
+	if err != nil || there {
+		return err
+	}
+	if err := fault.Point("artifact.push.before"); err != nil {
+		return err
+	}
+	res, err := call(ctx, client, baseURL, peer.Call{Method: http.MethodPut, Path: blobPath + digest, Body: io.NewSectionReader(f, 0, info.Size()), Size: info.Size()})
+	if err != nil {
+		return fmt.Errorf("push blob: %w", err)
+	}
+	peer.Discard(res)
+	return fault.Point("artifact.push.after")
+}
+
+// askTime is how long a node may take to say whether it holds a blob: one that was stopped accepts connections and never
+// answers.
+const askTime = time.Second
+
+// Size asks a node, briefly, how many bytes of a blob it holds. NotFound: it answers that it has none.
+func Size(ctx context.Context, client *http.Client, baseURL, digest string) (int64, error) {
+	short, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	res, err := call(short, client, baseURL, peer.Call{Method: http.MethodHead, Path: blobPath + digest})
+	if short.Err() != nil && ctx.Err() == nil {
+		return 0, errs.New(errs.Unavailable, "node %s did not answer within %s", baseURL, askTime)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("ask for blob: %w", err)
+	}
+	peer.Discard(res)
+	return res.ContentLength, nil
+}
+
+// has asks a node whether it holds a blob, whole.
+func has(ctx context.Context, client *http.Client, baseURL string, ref Ref) (bool, error) {
+	size, err := Size(ctx, client, baseURL, ref.Digest)
+	if errs.CodeOf(err) == errs.NotFound {
+		return false, nil
+	}
+	return size == ref.Size, err
+}
+
+// call asks a node; when ctx has ended its error is what counts.
+func call(ctx context.Context, client *http.Client, baseURL string, q peer.Call) (*http.Response, error) {
+	res, err := peer.Client{HTTP: client}.Open(ctx, baseURL, q)
+	if err != nil && ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	return res, err
+}
+
+// Read opens a blob of the node at baseURL, without keeping it here. Nobody has compared what comes with the digest.
+func Read(ctx context.Context, client *http.Client, baseURL, digest string) (io.ReadCloser, error) {
+	res, err := call(ctx, client, baseURL, peer.Call{Path: blobPath + digest})
+	if err != nil {
+		return nil, fmt.Errorf("read blob: %w", err)
+	}
+	return res.Body, nil
+}

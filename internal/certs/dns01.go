@@ -1,0 +1,116 @@
+package certs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/libdns/libdns"
+	"github.com/mholt/acmez/v3/acme"
+	"github.com/miekg/dns"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+const (
+	spreadLimit = 30 * time.Second // for the record to be seen by others
+	recordTTL   = time.Minute
+)
+
+// provider changes the records of DNS zones.
+type provider interface {
+	libdns.RecordAppender
+	libdns.RecordDeleter
+}
+
+// providers make one of a credential, whose kind names it.
+var providers = map[fsm.CredentialKind]func(server, username, secret string) (provider, error){
+	fsm.CredentialRFC2136: func(server, username, secret string) (provider, error) { return newRFC2136(server, username, secret) },
+}
+
+// publish makes the record that the authority looks for. done removes it.
+func (c *Certs) publish(ctx context.Context, challenge acme.Challenge) (done func(), err error) {
+	s := c.cfg.State()
+	name := s.Settings().DNSCredential
+	credential := s.Credential(name)
+	if credential == nil {
+		return nil, errs.New(errs.NotFound, "there is no credential %q for the domain's DNS server", name).
+			WithHint("store it with kontiki credential set, or name another one in the setting dns_credential")
+	}
+	open := providers[credential.Kind]
+	if open == nil {
+		return nil, errs.New(errs.Invalid, "the credential %q is of the kind %s, which no DNS server takes", name, credential.Kind).
+			WithHint("name one of the kind rfc2136 in the setting dns_credential")
+	}
+	server, username, secret, err := c.cfg.Secret(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("open the credential %q: %w", name, err)
+	}
+	at, err := open(server, username, secret)
+	if err != nil {
+		return nil, err
+	}
+	full := strings.TrimSuffix(challenge.DNS01TXTRecordName(), ".")
+	zone, err := zoneOf(ctx, withPort(server), full)
+	if err != nil {
+		return nil, err
+	}
+	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(full+".", zone), TTL: recordTTL, Text: challenge.DNS01KeyAuthorization()}}
+	if _, err := at.AppendRecords(ctx, zone, records); err != nil {
+		return nil, err
+	}
+	awaitRecord(ctx, s.Settings().Resolver, full, challenge.DNS01KeyAuthorization())
+	return func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		defer cancel()
+		if _, err := at.DeleteRecords(ctx, zone, records); err != nil {
+			c.cfg.Logger.Warn("a record for a certificate's order was not removed", "name", full, "error", err)
+		}
+	}, nil
+}
+
+// zoneOf asks a DNS server for the zone that a name lies in.
+func zoneOf(ctx context.Context, server, name string) (string, error) {
+	for domain := name; domain != ""; _, domain, _ = strings.Cut(domain, ".") {
+		answer, err := query(ctx, server, domain, dns.TypeSOA)
+		if err != nil {
+			return "", fmt.Errorf("ask the DNS server %s for the zone of %s: %w", server, name, err)
+		}
+		for _, rr := range slices.Concat(answer.Answer, answer.Ns) {
+			if soa, ok := rr.(*dns.SOA); ok && answer.Authoritative {
+				return soa.Hdr.Name, nil
+			}
+		}
+	}
+	return "", errs.New(errs.NotFound, "the DNS server %s has no zone for %s", server, name).
+		WithHint("name the credential of the domain's primary DNS server in the setting dns_credential")
+}
+
+// awaitRecord waits until others see the record, for some time: secondary servers get it a moment later than the primary one.
+func awaitRecord(ctx context.Context, resolver, name, value string) {
+	if resolver == "" {
+		config, err := dns.ClientConfigFromFile("/etc/resolv.conf")
+		if err != nil || len(config.Servers) == 0 {
+			return
+		}
+		resolver = withPort(config.Servers[0])
+	}
+	ctx, cancel := context.WithTimeout(ctx, spreadLimit)
+	defer cancel()
+	for {
+		if answer, err := query(ctx, resolver, name, dns.TypeTXT); err == nil {
+			for _, rr := range answer.Answer {
+				if txt, ok := rr.(*dns.TXT); ok && strings.Join(txt.Txt, "") == value {
+					return
+				}
+			}
+		}
+		if backoff.For(ctx, 2*time.Second) != nil {
+			return
+		}
+	}
+}

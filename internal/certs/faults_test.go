@@ -1,0 +1,56 @@
+package certs_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/certs/acmetest"
+)
+
+// All processes end at the point, that of the leader and that which orders; others go on.
+func TestAnOrderThatIsCutOffAnywhereCostsOneMoreAtMost(t *testing.T) {
+	points := []string{"certs.plan.before", "certs.plan.after", "certs.account.before", "certs.account.after", "certs.order.before", "certs.order.after",
+		"certs.challenge.before", "certs.challenge.after", "certs.finalize.before", "certs.finalize.after", "certs.report.before"}
+	r := newRig(t, 2, acmetest.Options{})
+	r.dns.Lead("*.example.org", "127.0.0.1")
+	r.order()
+	r.settings(func(s *fsm.Settings) { s.ACMEEmail = "" })
+	r.run()
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	for i, point := range points {
+		if !fullRun() && i%3 != 0 {
+			continue
+		}
+		dir, host := t.TempDir(), strings.ReplaceAll(point, ".", "-")+".example.org"
+		before := strings.Count(r.ca.Log(t), "Added order")
+		if err := fault.Arm(point+"=error", dir); err != nil {
+			t.Fatal(err)
+		}
+		r.settings(func(s *fsm.Settings) { // a new address takes a new account
+			s.APIDomain, s.ACMEEmail = host, "admin"+string(rune('a'+i))+"@example.org"
+		})
+		awaitFile(t, filepath.Join(dir, point+".fired"))
+		r.replace()
+		r.issued(host, 0)
+		if orders := strings.Count(r.ca.Log(t), "Added order") - before; orders > 2 {
+			t.Errorf("%s: %d orders were placed", point, orders)
+		}
+	}
+}
+
+func awaitFile(t *testing.T, path string) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(5 * time.Millisecond) {
+		if _, err := os.Stat(path); err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s was not reached", filepath.Base(path))
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package testca
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+
+	"github.com/miekg/dns"
+
+	"kontiki/internal/base/loopback"
+)
+
+// DNS is a server for any domain. A name that it was told nothing about does not exist. Its methods are safe for concurrent use.
+type DNS struct {
+	Addr string // host:port, for UDP and TCP
+
+	servers []*dns.Server
+	mu      sync.Mutex
+	hosts   map[string][]string // addresses by name
+}
+
+// ServeDNS runs a DNS server until it is closed.
+func ServeDNS() (*DNS, error) {
+	addr, err := loopback.Address()
+	if err != nil {
+		return nil, err
+	}
+	d := &DNS{Addr: addr, hosts: map[string][]string{}}
+	for _, network := range []string{"udp", "tcp"} {
+		started, failed := make(chan struct{}), make(chan error, 1)
+		s := &dns.Server{Addr: addr, Net: network, Handler: dns.HandlerFunc(d.answer), NotifyStartedFunc: func() { close(started) }}
+		go func() { failed <- s.ListenAndServe() }()
+		select {
+		case <-started:
+			d.servers = append(d.servers, s)
+		case err := <-failed:
+			return nil, errors.Join(fmt.Errorf("start a DNS server at %s: %w", addr, err), d.Close())
+		}
+	}
+	return d, nil
+}
+
+// Close ends the server.
+func (d *DNS) Close() error {
+	var failed []error
+	for _, s := range d.servers {
+		failed = append(failed, s.Shutdown())
+	}
+	return errors.Join(failed...)
+}
+
+// Lead has a name lead to addresses; none makes that it does not exist. *.<domain> stands for all names right below the domain.
+func (d *DNS) Lead(name string, addrs ...string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.hosts[name] = addrs
+}
+
+func (d *DNS) answer(w dns.ResponseWriter, q *dns.Msg) {
+	reply := new(dns.Msg)
+	reply.SetReply(q)
+	name := strings.ToLower(strings.TrimSuffix(q.Question[0].Name, "."))
+	d.mu.Lock()
+	addrs := d.hosts[name]
+	if _, parent, ok := strings.Cut(name, "."); ok && addrs == nil {
+		addrs = d.hosts["*."+parent]
+	}
+	d.mu.Unlock()
+	if len(addrs) == 0 {
+		reply.Rcode = dns.RcodeNameError
+	}
+	for _, addr := range addrs {
+		if ip := net.ParseIP(addr); q.Question[0].Qtype == dns.TypeA && ip.To4() != nil {
+			reply.Answer = append(reply.Answer, &dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 1}, A: ip})
+		}
+	}
+	_ = w.WriteMsg(reply) // who asked will ask again
+}

@@ -1,0 +1,278 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/lexer"
+	"github.com/goccy/go-yaml/parser"
+	"github.com/goccy/go-yaml/token"
+
+	"kontiki/errs"
+	"kontiki/internal/base/textfile"
+)
+
+// What a document may be, and come to when its aliases are followed. The library's parser takes time and memory by the
+// square of the tokens of some documents, so they are bounded before it sees them.
+const (
+	mostNodes   = 20_000
+	mostTokens  = 10_000
+	mostNested  = 32
+	largestFile = 64 << 10 // bytes
+)
+
+// form is what a part of a document is.
+type form string
+
+const (
+	scalar  form = "a single value"
+	mapping form = "keys and values"
+	list    form = "a list"
+	empty   form = "empty"
+)
+
+// item is a part of a document with its place.
+type item struct {
+	form    form
+	line    int
+	text    string  // of a scalar, as it was written
+	entries []entry // of a mapping, in the file's order
+	items   []*item // of a list
+}
+
+type entry struct {
+	key   string
+	line  int
+	value *item
+}
+
+func (it *item) get(key string) *item {
+	for _, e := range it.entries {
+		if e.key == key {
+			return e.value
+		}
+	}
+	return nil
+}
+
+// userOwn reports whether a key is one that Kontiki does not look at.
+func userOwn(key string) bool { return strings.HasPrefix(key, "x-") }
+
+// bad makes the error for a place in a file.
+func bad(file string, line int, key, hint, format string, args ...any) error {
+	where := fmt.Sprintf("%s:%d", file, line)
+	if key != "" {
+		where += ":" + key
+	}
+	e := errs.New(errs.Invalid, "%s: %w", where, fmt.Errorf(format, args...)).WithField(key)
+	e.Hint = hint
+	return e
+}
+
+// quoted is what the library's errors repeat of a document. It may be a secret.
+var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// parse reads a document of keys. An empty one has none.
+func parse(file string, content []byte, example string) (*item, error) {
+	hint := "see the example: " + example
+	if len(content) > largestFile {
+		return nil, bad(file, 1, "", "make it shorter", "the file is longer than %d bytes", largestFile)
+	}
+	content, err := textfile.Decode(file, content)
+	if err != nil {
+		return nil, err
+	}
+	tokens := lexer.Tokenize(string(content))
+	if line := tooMuch(tokens); line > 0 {
+		return nil, bad(file, line, "", "make it shorter and flatter", "the file has too many values")
+	}
+	if i := slices.IndexFunc(tokens, replaced); i >= 0 {
+		return nil, bad(file, tokens[i].Position.Line, "", "write the character itself", "an escape with \\u is not a valid character")
+	}
+	tree, err := parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
+	if err != nil {
+		var syntax *yaml.SyntaxError
+		if errors.As(err, &syntax) && syntax.Token != nil {
+			return nil, bad(file, syntax.Token.Position.Line, "", hint, "%s", quoted.ReplaceAllString(syntax.Message, "…"))
+		}
+		return nil, bad(file, 1, "", hint, "%w", err)
+	}
+	b := &builder{file: file, anchors: map[string]ast.Node{}, within: map[string]bool{}}
+	root := &item{form: mapping, line: 1}
+	seen := false
+	for _, doc := range tree.Docs {
+		if doc.Body == nil || doc.Body.Type() == ast.CommentType || doc.Body.Type() == ast.NullType {
+			continue
+		}
+		if seen {
+			return nil, bad(file, lineOf(doc.Body), "", "keep one", "the file has several documents")
+		}
+		seen = true
+		if root, err = b.build(doc.Body, 0); err != nil {
+			return nil, err
+		}
+		if root.form != mapping {
+			return nil, bad(file, root.line, "", "write it as key: value", "not a list of keys")
+		}
+	}
+	return root, nil
+}
+
+// replaced reports whether the library has put a replacement character where a text escapes half of a character, or none.
+func replaced(t *token.Token) bool {
+	return t.Type == token.DoubleQuoteType && strings.Count(t.Value, "\ufffd") > strings.Count(t.Origin, "\ufffd")
+}
+
+// tooMuch gives the line at which a document has more tokens or is nested deeper than the parser is given, 0 when it is
+// neither.
+func tooMuch(tokens token.Tokens) int {
+	brackets := 0
+	var columns []int // of the lists and keys that the token stands in
+	for i, t := range tokens {
+		at := t
+		switch t.Type {
+		case token.SequenceStartType, token.MappingStartType:
+			brackets++
+			at = nil
+		case token.SequenceEndType, token.MappingEndType:
+			brackets = max(0, brackets-1)
+			at = nil
+		case token.MappingValueType:
+			if i > 0 {
+				at = tokens[i-1] // the key
+			}
+		case token.SequenceEntryType, token.MappingKeyType:
+		default:
+			at = nil
+		}
+		if at != nil {
+			for len(columns) > 0 && columns[len(columns)-1] >= at.Position.Column {
+				columns = columns[:len(columns)-1]
+			}
+			columns = append(columns, at.Position.Column)
+		}
+		if i >= mostTokens || brackets > mostNested || len(columns) > mostNested {
+			return t.Position.Line
+		}
+	}
+	return 0
+}
+
+// builder makes items of the library's tree. What aliases refer to is built anew each time, and counted.
+type builder struct {
+	file    string
+	anchors map[string]ast.Node
+	within  map[string]bool // anchors that are being built
+	nodes   int
+}
+
+func lineOf(n ast.Node) int {
+	if t := n.GetToken(); t != nil && t.Position != nil {
+		return t.Position.Line
+	}
+	return 1
+}
+
+func (b *builder) build(n ast.Node, depth int) (*item, error) {
+	if b.nodes++; b.nodes > mostNodes || depth > mostNested {
+		return nil, bad(b.file, lineOf(n), "", "make it shorter and flatter", "the file has too many values")
+	}
+	it := &item{line: lineOf(n)}
+	switch n := n.(type) {
+	case *ast.TagNode: // which is a scalar to the library too
+	case ast.MapNode:
+		return b.mapping(it, n, depth)
+	case *ast.SequenceNode:
+		it.form = list
+		for _, v := range n.Values {
+			sub, err := b.build(v, depth+1)
+			if err != nil {
+				return nil, err
+			}
+			it.items = append(it.items, sub)
+		}
+		return it, nil
+	case *ast.AnchorNode:
+		b.anchors[n.Name.GetToken().Value] = n.Value
+		return b.build(n.Value, depth+1)
+	case *ast.AliasNode:
+		return b.alias(n, depth)
+	case *ast.NullNode:
+		it.form = empty
+		return it, nil
+	case *ast.LiteralNode:
+		it.form, it.text = scalar, n.Value.Value
+		return it, nil
+	case ast.ScalarNode:
+		it.form, it.text = scalar, n.GetToken().Value
+		return it, nil
+	}
+	return nil, bad(b.file, it.line, "", "write plain keys, values and lists", "%s is not read here", strings.ToLower(n.Type().String()))
+}
+
+func (b *builder) alias(n *ast.AliasNode, depth int) (*item, error) {
+	name := n.Value.GetToken().Value
+	value, ok := b.anchors[name]
+	if !ok || b.within[name] {
+		return nil, bad(b.file, lineOf(n), "", "put quotes around a text that begins with *, or write &name before what *name is to stand for", "a * refers to nothing")
+	}
+	b.within[name] = true
+	defer delete(b.within, name)
+	return b.build(value, depth+1)
+}
+
+func (b *builder) mapping(it *item, n ast.MapNode, depth int) (*item, error) {
+	it.form = mapping
+	var merged []*item
+	for entries := n.MapRange(); entries.Next(); {
+		kv := entries.KeyValue()
+		if kv.Key.Type() == ast.MappingKeyType {
+			return nil, bad(b.file, lineOf(kv), "", "write it as key: value", "the key is not a single value")
+		}
+		key, line := kv.Key.GetToken().Value, lineOf(kv.Key)
+		value, err := b.build(kv.Value, depth+1)
+		if err != nil {
+			return nil, err
+		}
+		if kv.Key.IsMergeKey() {
+			merged = append(merged, value)
+			continue
+		}
+		if i := slices.IndexFunc(it.entries, func(e entry) bool { return e.key == key }); i >= 0 {
+			return nil, bad(b.file, line, key, "keep one of the two", "stands twice, first at line %d", it.entries[i].line)
+		}
+		it.entries = append(it.entries, entry{key, line, value})
+	}
+	for _, m := range merged {
+		if err := b.merge(it, m); err != nil {
+			return nil, err
+		}
+	}
+	return it, nil
+}
+
+// merge adds what "<<" refers to and the mapping does not say itself.
+func (b *builder) merge(it, from *item) error {
+	if from.form == list {
+		for _, f := range from.items {
+			if err := b.merge(it, f); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if from.form != mapping {
+		return bad(b.file, from.line, "<<", "refer to keys and values", "is %s", from.form)
+	}
+	for _, e := range from.entries {
+		if it.get(e.key) == nil {
+			it.entries = append(it.entries, e)
+		}
+	}
+	return nil
+}

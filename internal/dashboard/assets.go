@@ -1,0 +1,116 @@
+package dashboard
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"encoding/hex"
+	"io/fs"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// asset is a file that all pages need.
+type asset struct {
+	kind         string // media type
+	whole, small []byte // small is compressed
+	version      string // changes with the content
+}
+
+var kinds = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
+
+// assets are those files by name. style.css is one for all stylesheets: first what all pages share, and then the others by name.
+var assets = readAssets()
+
+func readAssets() map[string]asset {
+	files, err := fs.Glob(web, "web/*")
+	if err != nil {
+		panic(err) // the pattern is a constant
+	}
+	const first = "web/style.css"
+	content := map[string][]byte{}
+	for _, f := range append([]string{first}, slices.DeleteFunc(files, func(f string) bool { return f == first || kinds[path.Ext(f)] == "" })...) {
+		part, err := web.ReadFile(f)
+		if err != nil {
+			panic(err) // it is in the program
+		}
+		name := path.Base(f)
+		if path.Ext(name) == ".css" {
+			name = path.Base(first)
+		}
+		content[name] = append(content[name], part...)
+	}
+	out := map[string]asset{}
+	for name, whole := range content {
+		sum := sha256.Sum256(whole)
+		var small bytes.Buffer
+		zip(&small, whole)
+		out[name] = asset{kind: kinds[path.Ext(name)], whole: whole, small: small.Bytes(), version: hex.EncodeToString(sum[:8])}
+	}
+	return out
+}
+
+// assetURL gives the URL of a file in the version that this node has.
+func assetURL(name string) string { return own + name + "?v=" + assets[name].version }
+
+// asset answers with a part of all pages. Browsers keep it when it is what the page wants: while a cluster is updated, another node may
+// have another version.
+func (s *site) asset(w http.ResponseWriter, r *http.Request) {
+	a, ok := assets[r.PathValue("file")]
+	if !ok {
+		s.api.ServeHTTP(w, r) // it says in its own way that there is none
+		return
+	}
+	h := w.Header()
+	h.Set("Content-Type", a.kind)
+	h.Set("Vary", "Accept-Encoding")
+	h.Set("Cache-Control", "no-cache")
+	if r.URL.Query().Get("v") == a.version {
+		h.Set("Cache-Control", "private, max-age=31536000, immutable")
+	}
+	content := a.whole
+	if takesGzip(r) {
+		h.Set("Content-Encoding", "gzip")
+		content = a.small
+	}
+	_, _ = w.Write(content) // an error here means that nobody listens any more
+}
+
+// takesGzip reports whether the browser does; all of today do.
+func takesGzip(r *http.Request) bool {
+	for kind := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+		if name, rank, _ := strings.Cut(strings.TrimSpace(kind), ";"); name == "gzip" {
+			return strings.TrimRight(strings.TrimSpace(rank), "0.") != "q="
+		}
+	}
+	return false
+}
+
+// zippers are writers to use again: a new one takes more memory than a page.
+var zippers = sync.Pool{New: func() any {
+	z, err := gzip.NewWriterLevel(nil, gzip.BestSpeed)
+	if err != nil {
+		panic(err) // the level is a constant
+	}
+	return z
+}}
+
+// send answers with a page, compressed when zips.
+func send(w http.ResponseWriter, content []byte, zips bool) {
+	if zips {
+		zip(w, content)
+		return
+	}
+	_, _ = w.Write(content) // an error here means that nobody listens any more
+}
+
+func zip(w interface{ Write([]byte) (int, error) }, content []byte) {
+	z := zippers.Get().(*gzip.Writer)
+	defer zippers.Put(z)
+	z.Reset(w)
+	_, _ = z.Write(content) // an error here means that nobody listens any more
+	_ = z.Close()
+}

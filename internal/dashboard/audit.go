@@ -1,0 +1,110 @@
+package dashboard
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// auditPage is who changed what.
+type auditPage struct {
+	Rows        []fsm.Audit
+	Older       string
+	First       bool
+	Who, Object string
+	What        string   // of auditKinds
+	Kinds       []choice // URL is the value
+	Span        string
+	Spans       []choice
+	CSV, Lines  string // where all of it can be had
+}
+
+// refusedOnly is the kind of change that was refused, whatever it was.
+const refusedOnly = "refused"
+
+// auditKinds are the changes that can be chosen, by what their commands begin with.
+var auditKinds = []choice{{Name: "Everything"}, {Name: "Deployments", URL: "deployment"}, {Name: "Projects and variables", URL: "project"}, {Name: "Nodes", URL: "node"},
+	{Name: "People", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Refused", URL: refusedOnly}}
+
+// orders says what somebody wanted, whether it was done or refused.
+var orders = map[fsm.Kind]string{
+	"access.refused": "Ask without the role", "alert.silence": "Silence alerts, or end that", "certificate.set": "Store a certificate", "certificate.remove": "Remove a certificate",
+	"channel.set": "Set a channel", "channel.delete": "Remove a channel", "cluster.init": "Make the cluster", "cluster.level": "Raise the cluster’s level",
+	"credential.set": "Store a credential", "credential.delete": "Remove a credential", "deployment.create": "Deploy", "deployment.rollback": "Roll back",
+	"deployment.cancel": "Cancel a deployment", "hook.push": "Push to the repository", "join_token.create": "Make a join token", "node.join": "Join the cluster",
+	"node.drain": "Drain the node, or end that", "node.remove": "Remove the node", "node.status": "Note the node’s state", "project.create": "Create the project",
+	"project.update": "Change the project", "project.delete": "Delete the project", "project.env": "Change variables", "project.hook": "Change the webhook",
+	"project.maintenance": "Begin or end maintenance", "removals.confirm": "Confirm removals", "repair.order": "Order a repair", "secret.key": "Make a new key for secrets", "session.begin": "Sign in",
+	"session.end": "Sign out", "settings.put": "Change settings", "token.create": "Make a token", "token.revoke": "Revoke a token",
+	"user.put": "Add or change a person", "user.password": "Set a password", "user.remove": "Remove a person",
+	"volume.accept_empty": "Accept an empty volume", "volume.accept_change": "Accept changed volume paths", "volume.adopt": "Confirm a manual volume restore",
+	"volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard data of volumes",
+}
+
+// orderOf gives the order of a kind; one that is seldom seen is said by its name.
+func orderOf(k fsm.Kind) string { return cmp.Or(orders[k], string(k)) }
+
+// auditQuery gives the API's query for what the page's own chooses.
+func auditQuery(page url.Values) url.Values {
+	q := url.Values{}
+	for name, value := range map[string]string{"who": page.Get("who"), "object": page.Get("object"), "since": page.Get("span"), "action": page.Get("what")} {
+		if value != "" {
+			q.Set(name, value)
+		}
+	}
+	if q.Get("action") == refusedOnly {
+		q.Del("action")
+		q.Set("refused", "true")
+	}
+	return q
+}
+
+func audit(v *visit) (view, error) {
+	own := v.URL.Query()
+	q, cursor := auditQuery(own), own.Get("cursor")
+	q.Set("limit", "100")
+	if cursor != "" {
+		q.Set("cursor", cursor)
+	}
+	var found api.Page[fsm.Audit]
+	if err := v.ask.get("/api/audit", q, &found); err != nil {
+		return view{}, err
+	}
+	own.Del("cursor")
+	p := auditPage{Rows: found.Items, First: cursor == "", Who: own.Get("who"), Object: own.Get("object"), What: own.Get("what"), Span: own.Get("span")}
+	if found.NextCursor != "" {
+		p.Older = withQuery(v.URL, "cursor", found.NextCursor)
+	}
+	for _, k := range auditKinds {
+		k.Chosen = k.URL == p.What
+		p.Kinds = append(p.Kinds, k)
+	}
+	at := &url.URL{Path: v.URL.Path, RawQuery: own.Encode()}
+	for _, s := range []choice{{Name: "1 d", URL: "1d"}, {Name: "7 d", URL: "7d"}, {Name: "30 d", URL: "30d"}, {Name: "All"}} {
+		p.Spans = append(p.Spans, choice{Name: s.Name, URL: withQuery(at, "span", s.URL), Chosen: s.URL == p.Span})
+	}
+	at.Path += "/export"
+	p.CSV, p.Lines = withQuery(at, "format", api.FormatCSV), withQuery(at, "format", api.FormatJSONLines)
+	return view{name: "audit", title: "Audit", data: p}, nil
+}
+
+// exportAudit hands the API's answer on as it comes.
+func (s *site) exportAudit(w http.ResponseWriter, r *http.Request) {
+	token := tokenOf(r)
+	if token == "" {
+		toSignIn(w, r)
+		return
+	}
+	q := auditQuery(r.URL.Query())
+	q.Set("format", r.URL.Query().Get("format"))
+	asked, err := s.visit(r, token).ask.request("/api/audit", q)
+	if err != nil {
+		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
+		return
+	}
+	s.api.ServeHTTP(w, asked)
+}

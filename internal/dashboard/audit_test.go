@@ -1,0 +1,39 @@
+package dashboard_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+func TestTheAuditCanBeSearchedAndExported(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	cmd := fsm.NewCommand(fsm.ProjectCreate{Name: "shop"}, hostile)
+	cmd.Caller = &fsm.Caller{Token: hostile, Address: "203.0.113.7", Request: "r-1"}
+	if _, err := c.Propose(t.Context(), cmd); err != nil {
+		t.Fatal(err)
+	}
+	c.Must(t, fsm.ProjectCreate{Name: "blog"})
+	if err := c.Try(fsm.ProjectCreate{Name: "blog"}); err == nil {
+		t.Fatal("it was not refused")
+	}
+	for path, want := range map[string][2]string{ // what it has, and what not
+		"/audit":                          {"203.0.113.7", "<img"},
+		"/audit?object=shop":              {">shop<", ">blog<"},
+		"/audit?who=203.0.113.7&span=7d":  {">shop<", ">blog<"},
+		"/audit?what=refused":             {"refused: already exists", ">shop<"},
+		"/audit?what=node&object=nothing": {"Nothing like that", ">shop<"},
+	} {
+		res, text := c.get(t, path)
+		if res.StatusCode != http.StatusOK || !strings.Contains(text, want[0]) || strings.Contains(text, want[1]) {
+			t.Errorf("%s answers %d, with %s: %t, with %s: %t", path, res.StatusCode, want[0], strings.Contains(text, want[0]), want[1], strings.Contains(text, want[1]))
+		}
+	}
+	res, text := c.get(t, "/audit/export?object=shop&format=csv")
+	if !strings.HasPrefix(res.Header.Get("Content-Disposition"), "attachment") || !strings.HasPrefix(text, "time,who") || strings.Count(text, "\n") != 2 {
+		t.Errorf("the export is %v %q", res.Header, text)
+	}
+}

@@ -1,0 +1,151 @@
+package dashboard
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// endsSoon is from when on it is said that a certificate ends: the cluster renews its own long before.
+const endsSoon = 14 * 24 * time.Hour
+
+// allCertificates gives what hosts are served with.
+func (v *visit) allCertificates() ([]api.Certificate, error) {
+	return v.site.certificates.get(v, func(a *asker) ([]api.Certificate, error) { return all[api.Certificate](a, "/api/certificates", nil) })
+}
+
+// certificates gives them by host.
+func (v *visit) certificates() (map[string]api.Certificate, error) {
+	found, err := v.allCertificates()
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string]api.Certificate, len(found))
+	for _, c := range found {
+		out[c.Host] = c
+	}
+	return out, nil
+}
+
+// hosts gives those of a project, its own first.
+func (v *visit) hosts(p fsm.Project, certificates map[string]api.Certificate) []hostRow {
+	names := []string{p.Name + "." + v.around.settings.BaseDomain}
+	names = append(names, p.Domains...)
+	out := make([]hostRow, len(names))
+	for i, name := range names {
+		c, known := certificates[name]
+		if wildcard, ok := certificates["*."+v.around.settings.BaseDomain]; !known && ok && i == 0 {
+			c = wildcard
+		}
+		out[i] = v.host(name, c)
+	}
+	return out
+}
+
+func (v *visit) host(name string, c api.Certificate) hostRow {
+	row := hostRow{Name: name, Certificate: c, URL: siteURL(name, &c, v.around.settings, v.around.health.Nodes)}
+	row.State, row.Says = certificateState(c, v.now)
+	return row
+}
+
+// certificateState says how a host's certificate is, as a class and in words.
+func certificateState(c api.Certificate, now time.Time) (state, says string) {
+	left := c.NotAfter.Std().Sub(now)
+	switch {
+	case c.From == "":
+		return "unknown", "unknown"
+	case c.From == api.CertificateNone && c.Order.Node != "":
+		return "issuing", "ordering, on " + c.Order.Node
+	case c.From == api.CertificateNone && c.Order.Message != "":
+		return "failed", "no certificate"
+	case c.From == api.CertificateNone:
+		return "none", "no certificate"
+	case left < 0:
+		return "failed", "ended " + c.NotAfter.Std().Format("2 Jan 2006")
+	case left < endsSoon:
+		return "expiring", "ends " + c.NotAfter.Std().Format("2 Jan 2006")
+	}
+	return "valid", "valid until " + c.NotAfter.Std().Format("2 Jan 2006")
+}
+
+// certificateList is the page of all hosts.
+type certificateList struct {
+	Rows    []hostRow
+	Search  string
+	Total   int
+	Pager   pager
+	Own     []string    // names of those that users stored
+	Lacking hostRow     // why several have none
+	Alerts  []api.Alert // of nodes whose port for HTTPS or HTTP another process has
+}
+
+// saidOnce takes the reason that most hosts without a certificate share from them, and gives a row that has it.
+func saidOnce(rows []hostRow) hostRow {
+	n, most := map[string]int{}, hostRow{}
+	for _, r := range rows {
+		if n[r.Reason]++; r.Reason != "" && n[r.Reason] > max(1, n[most.Reason]) {
+			most = r
+		}
+	}
+	if most.Reason == "" {
+		return most
+	}
+	for i := range rows {
+		if rows[i].Reason == most.Reason {
+			rows[i].Reason, rows[i].Hint = "", ""
+		}
+	}
+	return most
+}
+
+func certificates(v *visit) (view, error) {
+	found, err := v.allCertificates()
+	if err != nil {
+		return view{}, err
+	}
+	list := certificateList{Search: strings.TrimSpace(v.URL.Query().Get("q")), Total: len(found)}
+	for _, c := range found {
+		if c.From == api.CertificateOwn && !slices.Contains(list.Own, c.Name) {
+			list.Own = append(list.Own, c.Name)
+		}
+	}
+	found = slices.DeleteFunc(slices.Clone(found), func(c api.Certificate) bool {
+		return !strings.Contains(strings.ToLower(c.Host+"\n"+c.Project+"\n"+c.Issuer), strings.ToLower(list.Search))
+	})
+	some, p := paged(found, v.URL)
+	list.Pager = p
+	for _, c := range some {
+		list.Rows = append(list.Rows, v.host(c.Host, c))
+	}
+	list.Lacking = saidOnce(list.Rows)
+	for _, a := range v.around.health.Alerts {
+		if a.Kind == "port_taken" {
+			list.Alerts = append(list.Alerts, a)
+		}
+	}
+	return view{name: "certificates", title: "Certificates", data: list}, nil
+}
+
+// storeCertificate stores one of the user's own. Its key is sent on and kept nowhere here.
+func storeCertificate(v *visit) (string, error) {
+	name := strings.TrimSpace(v.PostForm.Get("name"))
+	if name == "" {
+		return "", errs.New(errs.Invalid, "no host is named").WithField("name").WithHint("give the host that the certificate is for, such as shop.example.org")
+	}
+	in := api.CertificateSet{Chain: v.PostForm.Get("chain"), Key: v.PostForm.Get("key")}
+	return "/certificates", v.ask.send(http.MethodPut, "/api/certificates/"+url.PathEscape(name), nil, in, nil)
+}
+
+func removeCertificate(v *visit) (string, error) {
+	name := v.PostForm.Get("name")
+	if name == "" {
+		return "", errs.New(errs.Invalid, "no certificate is named").WithField("name").WithHint("choose one")
+	}
+	return "/certificates", v.ask.send(http.MethodDelete, "/api/certificates/"+url.PathEscape(name), nil, nil, nil)
+}

@@ -1,0 +1,159 @@
+package dashboard
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/base64"
+	"net/url"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// channelsPage is where messages go, with one question about them at most.
+type channelsPage struct {
+	Rows  []channelRow
+	Pager pager
+	Tried string // the channel that a test message has just got to
+	Ask   *channelForm
+	Drop  *api.Channel // that is to be removed
+}
+
+type channelRow struct {
+	api.Channel
+	State, Says string
+	Where       string
+}
+
+// channelForm makes or changes a channel.
+type channelForm struct {
+	Name, Kind, Project, Where string
+	Exists                     bool
+	Key                        string // for signing, of a new webhook
+	Events                     []eventChoice
+}
+
+// Command does the same as the form.
+func (f channelForm) Command() string {
+	line := "kontiki channel set " + cmp.Or(f.Name, "ops")
+	switch fsm.ChannelKind(f.Kind) {
+	case fsm.ChannelEmail:
+		return line + " --email " + cmp.Or(strings.ReplaceAll(f.Where, " ", ""), "ops@example.org")
+	case fsm.ChannelWebhook:
+		return line + " --webhook URL"
+	}
+	return line + " --chat-file -"
+}
+
+type eventChoice struct {
+	Name, Says string
+	Chosen     bool
+}
+
+// whatEvents says what a channel can be told of.
+var whatEvents = []eventChoice{
+	{fsm.EventsAlerts, "Alerts, when they begin, get worse and are over", false},
+	{fsm.EventsDeployed, "New versions that serve, and when one keeps failing", false},
+	{fsm.EventsFailed, "Deployments that fail", false},
+}
+
+func channels(v *visit) (view, error) {
+	found, err := all[api.Channel](v.ask, "/api/channels", nil)
+	if err != nil {
+		return view{}, err
+	}
+	q := v.URL.Query()
+	p := channelsPage{Tried: q.Get("tried")}
+	some, pager := paged(found, v.URL)
+	p.Pager = pager
+	for _, c := range some {
+		p.Rows = append(p.Rows, rowOf(c))
+	}
+	named := func(name string) *api.Channel {
+		for i := range found {
+			if name != "" && found[i].Name == name {
+				return &found[i]
+			}
+		}
+		return nil
+	}
+	p.Drop = named(q.Get("remove"))
+	if c := named(q.Get("change")); c != nil {
+		p.Ask = &channelForm{Name: c.Name, Kind: string(c.Kind), Project: c.Project, Where: strings.Join(c.To, ", "), Exists: true, Events: choices(c.Events)}
+	} else if kind := fsm.ChannelKind(q.Get("new")); slices.Contains([]fsm.ChannelKind{fsm.ChannelEmail, fsm.ChannelWebhook, fsm.ChannelChat}, kind) {
+		p.Ask = &channelForm{Kind: string(kind), Events: choices(fsm.ChannelEvents)}
+		if kind == fsm.ChannelWebhook {
+			p.Ask.Key = signingKey()
+		}
+	}
+	return view{name: "channels", title: "Channels", data: p, events: own + "events"}, nil
+}
+
+// signingKey makes the key of a new webhook. The page shows it before it is stored, because nothing shows it afterwards.
+func signingKey() string {
+	key := make([]byte, 32)
+	_, _ = rand.Read(key) // never fails
+	return "whsec_" + base64.StdEncoding.EncodeToString(key)
+}
+
+func choices(chosen []string) []eventChoice {
+	out := slices.Clone(whatEvents)
+	for i := range out {
+		out[i].Chosen = slices.Contains(chosen, out[i].Name)
+	}
+	return out
+}
+
+// rowOf says how a channel is by its last messages.
+func rowOf(c api.Channel) channelRow {
+	row := channelRow{Channel: c, State: "none", Says: "not used yet", Where: cmp.Or(strings.Join(c.To, ", "), c.Host)}
+	switch {
+	case c.Delivery.Failures > 0:
+		row.State, row.Says = "failed", "failing"
+	case c.Waiting > 0:
+		row.State, row.Says = "pending", "sending"
+	case c.Delivery.LastAt != 0:
+		row.State, row.Says = "ok", "delivered"
+	}
+	return row
+}
+
+// channelActs are the forms of the page.
+func (s *site) channelActs() {
+	s.act("POST /channels", saveChannel)
+	s.act("POST /channels/{name}/test", func(v *visit) (string, error) {
+		name := v.PathValue("name")
+		var went api.ChannelTest
+		if err := v.ask.send("POST", "/api/channels/"+url.PathEscape(name)+"/test", nil, nil, &went); err != nil {
+			return "", err
+		}
+		if !went.Delivered {
+			return "", errs.New(errs.Conflict, "the test message was not delivered: %s", went.Error).WithHint("%s", went.Hint)
+		}
+		return "/channels?tried=" + url.QueryEscape(name), nil
+	})
+	s.act("POST /channels/{name}/remove", func(v *visit) (string, error) {
+		return "/channels", v.ask.send("DELETE", "/api/channels/"+url.PathEscape(v.PathValue("name")), nil, nil, nil)
+	})
+}
+
+func saveChannel(v *visit) (string, error) {
+	in := api.ChannelSet{Kind: fsm.ChannelKind(v.PostForm.Get("kind")), Project: strings.TrimSpace(v.PostForm.Get("project")), Events: v.PostForm["events"], SigningKey: v.PostForm.Get("signing_key")}
+	if len(in.Events) == 0 {
+		return "", errs.New(errs.Invalid, "the channel would be told of nothing").WithHint("choose what it is told of, or remove the channel")
+	}
+	where := strings.TrimSpace(v.PostForm.Get("where"))
+	if in.Kind == fsm.ChannelEmail {
+		in.To = strings.FieldsFunc(where, func(r rune) bool { return strings.ContainsRune(", ;\r\n", r) })
+	} else {
+		in.URL = where
+	}
+	name := strings.TrimSpace(v.PostForm.Get("name"))
+	if name == "" {
+		return "", errs.New(errs.Invalid, "the channel has no name").WithHint("give one, such as ops")
+	}
+	return "/channels", v.ask.send("PUT", "/api/channels/"+url.PathEscape(name), nil, in, nil)
+}

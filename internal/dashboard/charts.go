@@ -1,0 +1,118 @@
+package dashboard
+
+import (
+	"fmt"
+	"strings"
+
+	"kontiki/api"
+)
+
+// chart is a quantity with its last hour.
+type chart struct {
+	Now     string // "?" when it was not measured in the last minute
+	Highest string // of the hour, "" when it was never measured
+	Parts   []stretch
+}
+
+// stretch is a part of an hour that was measured throughout, or not at all.
+type stretch struct {
+	Gap      bool
+	From, To string // places on the chart
+	Width    string
+	Line     string // of a path, in the chart's 59 by 24 units
+}
+
+// high is the highest place of a chart, and wide the last minute's.
+const high, wide = 24, api.UsageMinutes - 1
+
+// draw makes a chart that ends at the value top, above which it is cut off.
+func draw(m api.Measured, top float64, say func(float64) string) chart {
+	c := chart{Now: "?"}
+	if m.Now != nil {
+		c.Now = say(*m.Now)
+	}
+	if m.Max != nil {
+		c.Highest = say(*m.Max)
+	}
+	for i := 0; i < len(m.Series); {
+		end := i
+		for end+1 < len(m.Series) && (m.Series[end+1] == nil) == (m.Series[i] == nil) {
+			end++
+		}
+		c.Parts = append(c.Parts, stretchOf(m.Series, i, end, top))
+		i = end + 1
+	}
+	return c
+}
+
+func stretchOf(series []*float64, first, last int, top float64) stretch {
+	if series[first] == nil { // from the last value before to the first one after
+		from, to := max(first-1, 0), min(last+1, wide)
+		return stretch{Gap: true, From: fmt.Sprint(from), To: fmt.Sprint(to), Width: fmt.Sprint(to - from)}
+	}
+	from, line := fmt.Sprint(first), ""
+	for i := first; i <= last; i++ {
+		y := high * (1 - min(*series[i]/top, 1))
+		if first == last { // a single minute is a short line
+			from = fmt.Sprint(max(float64(i)-0.5, 0))
+			line = fmt.Sprintf("%s %.1f", from, y)
+		}
+		line += fmt.Sprintf(" %d %.1f", i, y)
+	}
+	return stretch{From: from, To: fmt.Sprint(last), Line: strings.TrimSpace(line)}
+}
+
+// unmeasured is the chart of what nobody knows.
+func unmeasured() chart {
+	return draw(api.Measured{Series: make([]*float64, api.UsageMinutes)}, 1, nil)
+}
+
+// drawCPU draws per cent: up to the limit, or to all of a machine or one core without one.
+func drawCPU(m api.Measured) chart {
+	top := m.Limit
+	if top == 0 {
+		top = 100
+		if m.Max != nil {
+			top = max(top, *m.Max)
+		}
+	}
+	return draw(m, top, func(v float64) string { return fmt.Sprintf("%.0f %%", v) })
+}
+
+// drawMemory draws bytes up to the limit, or to a little above the highest without one.
+func drawMemory(m api.Measured) chart {
+	top := m.Limit
+	if top == 0 && m.Max != nil {
+		top = 1.25 * *m.Max
+	}
+	c := draw(m, max(top, 1), func(v float64) string { return room(v, 0) })
+	if m.Now != nil {
+		c.Now = room(*m.Now, m.Limit)
+	}
+	return c
+}
+
+// room says how much memory is used of how much, 0 for no limit, in the units in which limits are given.
+func room(used, limit float64) string {
+	number, unit := binary(used)
+	if limit == 0 {
+		return number + " " + unit
+	}
+	most, of := binary(limit)
+	if unit == of {
+		return number + " of " + most + " " + of
+	}
+	return number + " " + unit + " of " + most + " " + of
+}
+
+func binary(n float64) (number, unit string) {
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	i := 0
+	for n >= 1023.5 && i < len(units)-1 {
+		n, i = n/1024, i+1
+	}
+	if n >= 9.95 || i == 0 {
+		return fmt.Sprintf("%.0f", n), units[i]
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0"), units[i]
+}

@@ -1,0 +1,25 @@
+package dashboard
+
+import (
+	"testing"
+
+	"kontiki/fsm"
+)
+
+// Whether a variable was set between two versions is the log's to say: a version that was gone back to has those of its own time.
+func TestAVariableThatWasSetAnewBetweenTwoVersions(t *testing.T) {
+	version := func(made, env uint64) fsm.Deployment {
+		d := fsm.Deployment{Indexes: fsm.Indexes{CreateIndex: made}}
+		d.EnvIndex, d.Spec.Env = env, map[string]fsm.Sealed{"A": {Key: "k"}}
+		return d
+	}
+	changed := map[string]fsm.EnvChange{"A": {By: "vera", Index: 20}}
+	for _, tt := range []struct {
+		was, is fsm.Deployment
+		differ  int
+	}{{version(10, 0), version(30, 0), 1}, {version(30, 0), version(10, 0), 1}, {version(10, 0), version(40, 10), 0}, {version(30, 0), version(50, 0), 0}, {version(10, 0), version(15, 0), 0}} {
+		if got := envDiffers(tt.was, tt.is, changed); len(got) != tt.differ {
+			t.Errorf("between %+v and %+v there is %+v", tt.was.Indexes, tt.is.Indexes, got)
+		}
+	}
+}

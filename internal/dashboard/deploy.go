@@ -1,0 +1,205 @@
+package dashboard
+
+import (
+	"cmp"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Where a version comes from, as the form has it.
+const (
+	fromFolder = "folder" // or an archive
+	fromGit    = "git"
+	fromImage  = "image"
+)
+
+// deployForm is what the form says. Its fields are those of the command line, by the same names where both have one.
+type deployForm struct {
+	Project, From                  string
+	Git, Ref, Image, Port, Pull    string
+	Credential, Label, Environment string
+	Replicas, HealthPath           string
+	Preview, Submodules, LFS       bool
+	// Inherit is the deployment whose settings are kept, as in api.Deploy; "" to start from the defaults.
+	Inherit string
+	Name    string // of the folder or archive, as far as a script has told it
+}
+
+// field is one of the form's, as a page keeps it for the next.
+type field struct{ Name, Value string }
+
+func deployFormOf(q url.Values) deployForm {
+	text := func(name string) string { return strings.TrimSpace(q.Get(name)) }
+	f := deployForm{Project: text("project"), From: text("from"), Git: text("git"), Ref: text("ref"), Image: text("image"), Port: text("port"), Pull: text("pull"),
+		Credential: text("credential"), Label: text("label"), Environment: text("environment"), Replicas: text("replicas"), HealthPath: text("health-path"),
+		Preview: q.Get("preview") != "", Submodules: q.Get("submodules") != "", LFS: q.Get("lfs") != "", Name: text("name")}
+	if q.Get("reset") == "" {
+		f.Inherit = cmp.Or(text("inherit"), api.InheritLive)
+	}
+	if f.From != fromGit && f.From != fromImage {
+		f.From = fromFolder
+	}
+	return f
+}
+
+// Fields are those that say something, of the chosen source only.
+func (f deployForm) Fields() []field {
+	flag := map[bool]string{true: "true"}
+	all := []field{{"project", f.Project}, {"from", f.From}}
+	switch f.From {
+	case fromGit:
+		all = append(all, field{"git", f.Git}, field{"ref", f.Ref}, field{"submodules", flag[f.Submodules]}, field{"lfs", flag[f.LFS]}, field{"credential", f.Credential})
+	case fromImage:
+		all = append(all, field{"image", f.Image}, field{"port", f.Port}, field{"pull", f.Pull}, field{"credential", f.Credential})
+	default:
+		all = append(all, field{"name", f.Name})
+	}
+	all = append(all, field{"label", f.Label}, field{"environment", f.Environment}, field{"replicas", f.Replicas}, field{"health-path", f.HealthPath}, field{"preview", flag[f.Preview]},
+		field{"inherit", f.Inherit}, field{"reset", flag[f.Inherit == ""]})
+	var out []field
+	for _, one := range all {
+		if one.Value != "" {
+			out = append(out, one)
+		}
+	}
+	return out
+}
+
+// URL leads to a page of the form as it is.
+func (f deployForm) URL(path string) string {
+	q := url.Values{}
+	for _, one := range f.Fields() {
+		q.Set(one.Name, one.Value)
+	}
+	return path + "?" + q.Encode()
+}
+
+// Command is what does the same on the command line.
+func (f deployForm) Command() string {
+	words := []string{"kontiki deploy"}
+	if f.From == fromFolder {
+		words = append(words, quoted("./"+strings.TrimPrefix(f.Name, "./")))
+	}
+	for _, one := range f.Fields() {
+		switch one.Name {
+		case "from", "name", "reset":
+		case "preview", "submodules", "lfs":
+			words = append(words, "--"+one.Name)
+		default:
+			words = append(words, "--"+one.Name+" "+quoted(one.Value))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+var plainWord = regexp.MustCompile(`^[\p{L}\p{N}@%+=:,./_-]+$`)
+
+// quoted gives a word as a shell reads it.
+func quoted(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// request is what the form asks of the API. What only the cluster can judge is left to it.
+func (f deployForm) request() (api.Deploy, error) {
+	in := api.Deploy{Create: true, Label: f.Label, Preview: f.Preview, Environment: f.Environment, Inherit: f.Inherit}
+	if f.Project == "" {
+		return in, errs.New(errs.Invalid, "no project is named").WithField("project").WithHint("choose one, or write the name of a new one")
+	}
+	switch f.From {
+	case fromGit:
+		in.Git = &fsm.Git{URL: f.Git, Ref: f.Ref, Credential: f.Credential, Submodules: f.Submodules, LFS: f.LFS}
+		if f.Git == "" {
+			return in, errs.New(errs.Invalid, "no repository is named").WithField("git").WithHint("give one such as https://git.example.org/team/app.git")
+		}
+	case fromImage:
+		in.Image = &fsm.Image{Reference: f.Image, Credential: f.Credential, Pull: fsm.PullPolicy(f.Pull)}
+		if f.Image == "" {
+			return in, errs.New(errs.Invalid, "no image is named").WithField("image").WithHint("give one such as nginx:1.27")
+		}
+		if f.Port != "" {
+			port, err := strconv.Atoi(f.Port)
+			if err != nil || port < 1 || port > 65535 {
+				return in, errs.New(errs.Invalid, "port is %q", errs.Clip(f.Port)).WithField("port").WithHint("give a number from 1 to 65535")
+			}
+			in.Spec.Port = &port
+		}
+	}
+	if f.Replicas != "" {
+		n, err := fsm.ParseReplicas(f.Replicas)
+		if err != nil {
+			return in, err
+		}
+		in.Spec.Replicas = &n
+	}
+	if f.HealthPath != "" {
+		in.Spec.Health = &api.HealthSpec{Path: &f.HealthPath}
+	}
+	return in, in.Spec.Over(fsm.DefaultSpec()).Validate()
+}
+
+// again returns the form that redeploys from the source of d. It keeps the live settings, or those of d if d is a preview or
+// never went live.
+func again(d fsm.Deployment) deployForm {
+	f := deployForm{Project: d.Project, From: fromFolder, Environment: d.Environment, Preview: d.Preview, Inherit: api.InheritLive}
+	if d.Preview || d.Status.InVain() {
+		f.Inherit = d.ID
+	}
+	switch {
+	case d.Source.Git != nil:
+		f.From, f.Git, f.Ref, f.Credential = fromGit, d.Source.Git.URL, d.Source.Git.Ref, d.Source.Git.Credential
+		f.Submodules, f.LFS = d.Source.Git.Submodules, d.Source.Git.LFS
+	case d.Source.Image != nil:
+		f.From, f.Image, f.Credential, f.Pull = fromImage, d.Source.Image.Reference, d.Source.Image.Credential, string(d.Source.Image.Pull)
+		if port := d.Spec.Container.Port; port != 0 {
+			f.Port = strconv.Itoa(port)
+		}
+	}
+	return f
+}
+
+// deployPage is the form and, once that is known, what it will do.
+type deployPage struct {
+	Form     deployForm
+	Projects []string
+	Plan     *deployPlan
+}
+
+// deploy shows the form. Of a project that is named alone it begins with where its newest version came from.
+func deploy(v *visit) (view, error) {
+	q := v.URL.Query()
+	p := deployPage{Form: deployFormOf(q)}
+	found, err := all[api.Project](v.ask, "/api/projects", nil)
+	if err != nil {
+		return view{}, err
+	}
+	for _, one := range found {
+		p.Projects = append(p.Projects, one.Name)
+		if one.Name == p.Form.Project && !p.Form.Preview && fsm.ValidID(p.Form.Inherit) && p.Form.Inherit < one.Active { // IDs sort by time
+			p.Form.Inherit = api.InheritLive
+		}
+		if one.Name != p.Form.Project || q.Has("from") {
+			continue
+		}
+		var newest api.Page[fsm.Deployment]
+		if err := v.ask.get("/api/projects/"+url.PathEscape(one.Name)+"/deployments", url.Values{"limit": {"1"}}, &newest); err != nil {
+			return view{}, err
+		}
+		for _, d := range newest.Items {
+			p.Form = again(d)
+			p.Form.Preview = false
+			if one.Active != "" {
+				p.Form.Inherit = api.InheritLive
+			}
+		}
+	}
+	return view{name: "deploy", title: "Deploy " + cmp.Or(p.Form.Project, "a project"), data: p}, nil
+}

@@ -1,0 +1,266 @@
+package dashboard_test
+
+import (
+	"bytes"
+	"fmt"
+	"mime/multipart"
+	"net/http"
+	"net/http/httptest"
+	"net/textproto"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+// one is a field of a form, or a file with the name that a browser sends.
+type one struct{ name, file, value string }
+
+// post sends a form as a browser without script does.
+func (c *cluster) post(t *testing.T, token, path string, fields ...one) (*http.Response, string) {
+	t.Helper()
+	var b bytes.Buffer
+	form, kind := multipart.NewWriter(&b), ""
+	plain := url.Values{}
+	for _, f := range fields {
+		plain.Add(f.name, f.value)
+		said := fmt.Sprintf("form-data; name=%q", f.name)
+		if f.file != "" || f.name == "file" || f.name == "archive" {
+			said += `; filename="` + strings.ReplaceAll(f.file, `"`, "%22") + `"`
+		}
+		w, err := form.CreatePart(textproto.MIMEHeader{"Content-Disposition": {said}})
+		if err == nil {
+			_, err = w.Write([]byte(f.value))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := form.Close(); err != nil {
+		t.Fatal(err)
+	}
+	kind = form.FormDataContentType()
+	if path != "/deploy" {
+		b.Reset()
+		b.WriteString(plain.Encode())
+		kind = "application/x-www-form-urlencoded"
+	}
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "https://kontiki.example.org"+path, &b)
+	r.Header.Set("Accept", "text/html")
+	r.Header.Set("Content-Type", kind)
+	r.AddCookie(c.cookie(t, token))
+	return c.do(t, r)
+}
+
+func (c *cluster) cookie(t *testing.T, token string) *http.Cookie {
+	t.Helper()
+	if token == "" {
+		return &http.Cookie{Name: "__Host-kontiki-token", Value: "bm9uZQ"}
+	}
+	res, body := c.send(t, token, "/")
+	if len(res.Cookies()) != 1 {
+		t.Fatalf("signing in gave the status %d with %s", res.StatusCode, body)
+	}
+	return res.Cookies()[0]
+}
+
+// getAs is get for somebody with a role.
+func (c *cluster) getAs(t *testing.T, token, path string) (*http.Response, string) {
+	t.Helper()
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, http.NoBody)
+	r.Header.Set("Accept", "text/html")
+	r.AddCookie(c.cookie(t, token))
+	return c.do(t, r)
+}
+
+// made gives the deployment that an action led to.
+func (c *cluster) made(t *testing.T, res *http.Response, body string) *fsm.Deployment {
+	t.Helper()
+	d := c.State().Deployment(strings.TrimPrefix(res.Header.Get("Location"), "/deployments/"))
+	if res.StatusCode != http.StatusSeeOther || d == nil {
+		t.Fatalf("status %d to %q with\n%s", res.StatusCode, res.Header.Get("Location"), body)
+	}
+	return d
+}
+
+var hidden = regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)">`)
+
+// A repository and an image are deployed in two steps, without script: the form, and the plan with its button.
+func TestDeployingByTheFormAlone(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	admin := c.may(t, fsm.Admin)
+	for _, tt := range []struct{ query, says, command string }{
+		{"from=git&project=shop&git=https%3A%2F%2Fgit.example.org%2Fshop.git&ref=main&label=it%27s+new", "clone https://git.example.org/shop.git at main",
+			`kontiki deploy --project shop --git https://git.example.org/shop.git --ref main --label &#39;it&#39;\&#39;&#39;s new&#39;`},
+		{"from=image&project=api&image=registry.example.org%2Fapi%3Av3&port=8080&replicas=2&preview=true", "run preview #1 on n1, n2", "kontiki deploy --project api --image registry.example.org/api:v3 --port 8080 --replicas 2 --preview"},
+	} {
+		res, body := c.get(t, "/deploy/plan?"+tt.query)
+		check(t, tt.query, http.StatusOK, res, body)
+		if !strings.Contains(body, tt.says) || !strings.Contains(body, tt.command) {
+			t.Errorf("the plan lacks %q or %q:\n%s", tt.says, tt.command, body)
+		}
+		_, action, _ := strings.Cut(body, `action="/deploy"`)
+		var fields []one
+		for _, f := range hidden.FindAllStringSubmatch(action, -1) {
+			fields = append(fields, one{name: f[1], value: strings.ReplaceAll(f[2], "&#39;", "'")})
+		}
+		res, body = c.post(t, admin, "/deploy", fields...)
+		first := c.made(t, res, body)
+		res, body = c.post(t, admin, "/deploy", fields...)
+		if again := c.made(t, res, body); again.ID != first.ID {
+			t.Errorf("a form that is sent twice made %s and %s", first.ID, again.ID)
+		}
+	}
+	if _, body := c.get(t, "/deploy?project=shop"); !strings.Contains(body, `value="git" id="git" checked`) || !strings.Contains(body, `value="https://git.example.org/shop.git"`) {
+		t.Errorf("for a project that has come from a repository the form is\n%s", body)
+	}
+	if d := c.State().Project("api"); d == nil || d.NextNumber != 2 {
+		t.Errorf("the project is %+v", d)
+	}
+}
+
+func TestWhatIsTypedStaysText(t *testing.T) {
+	c := newCluster(t)
+	q := url.Values{"project": {"shop"}, "from": {"git"}, "git": {"https://git.example.org/" + hostile}, "ref": {hostile}, "label": {hostile}, "environment": {hostile}}
+	res, body := c.get(t, "/deploy?"+q.Encode())
+	check(t, "the form", http.StatusOK, res, body)
+	res, body = c.get(t, "/deploy/plan?"+q.Encode())
+	check(t, "the plan", http.StatusOK, res, body)
+}
+
+// What browsers send of a folder becomes an archive that has the same files, whether a script has named them or not.
+func TestAFolderBecomesAnArchive(t *testing.T) {
+	c := newCluster(t)
+	token := c.may(t, fsm.Deployer)
+	form := []one{{name: "once", value: "k1"}, {name: "from", value: "folder"}, {name: "project", value: "site"}, {name: "name", value: "site"}, {name: "label", value: hostile}}
+	want := []string{"a/ü \"x\".txt=2", "index.html=<p>hello"}
+
+	plain := append(slices.Clone(form), one{"archive", "", ""}, one{"file", "site/index.html", "<p>hello"}, one{"file", `site/a/ü "x".txt`, "2"}, one{"file", "site/.git/HEAD", "ref"})
+	res, body := c.post(t, token, "/deploy", plain...)
+	d := c.made(t, res, body)
+	if got := c.blobs.files(t, d.Source.Digest); !slices.Equal(got, want) || d.Source.Label != hostile || d.Actor != "deployer" {
+		t.Errorf("the archive of %+v has %q", d, got)
+	}
+	res, body = c.post(t, token, "/deploy", plain...)
+	if again := c.made(t, res, body); again.ID != d.ID {
+		t.Error("a double click deployed twice")
+	}
+
+	form[0].value = "k2"
+	scripted := append(slices.Clone(form), one{name: "files", value: `[{"path":"index.html","changed":1700000000000},{"path":"a/ü \"x\".txt","changed":1700000000000}]`},
+		one{"file", "index.html", "<p>hello"}, one{"file", "odd.txt", "2"})
+	res, body = c.post(t, token, "/deploy", scripted...)
+	if got := c.blobs.files(t, c.made(t, res, body).Source.Digest); !slices.Equal(got, want) {
+		t.Errorf("with their names in a field the archive has %q", got)
+	}
+	if res, body = c.getAs(t, token, "/deployments/"+d.ID); res.StatusCode != http.StatusOK {
+		t.Errorf("its page: status %d", res.StatusCode)
+	}
+	check(t, "its page", http.StatusOK, res, body)
+}
+
+func TestWhatCannotBeDeployed(t *testing.T) {
+	c := newCluster(t)
+	for _, tt := range []struct {
+		name, token string
+		status      int
+		says        string
+		fields      []one
+	}{
+		{"by a viewer", c.may(t, fsm.Viewer), http.StatusForbidden, "deployer", []one{{"file", "a/index.html", "x"}}},
+		{"by a stranger", "", http.StatusUnauthorized, "token", []one{{"file", "a/index.html", "x"}}},
+		{"nothing", c.may(t, fsm.Admin), http.StatusBadRequest, "No folder and no archive is chosen", []one{{"archive", "", ""}, {"file", "", ""}}},
+		{"a way out", c.may(t, fsm.Admin), http.StatusBadRequest, "leads out", []one{{"file", "a/../../x", "x"}}},
+		{"no archive", c.may(t, fsm.Admin), http.StatusUnprocessableEntity, "archive", []one{{"archive", "site.zip", "plain text"}}},
+		{"names that are none", c.may(t, fsm.Admin), http.StatusBadRequest, "cannot be read", []one{{name: "files", value: "{"}, {"file", "a", "x"}}},
+	} {
+		res, body := c.post(t, tt.token, "/deploy", append([]one{{name: "project", value: "site"}, {name: "from", value: "folder"}}, tt.fields...)...)
+		if res.StatusCode != tt.status || !strings.Contains(body, tt.says) {
+			t.Errorf("%s: status %d with\n%s", tt.name, res.StatusCode, body)
+		}
+	}
+	if c.State().Project("site") != nil {
+		t.Error("what was refused left a project behind")
+	}
+	for query, says := range map[string]string{"from=git&project=a": "No repository is named", "from=image&image=x": "No project is named", "from=image&image=x&project=a&port=x": "Port is",
+		"from=image&image=x&project=a&replicas=-3": "eplicas", "from=folder&project=..": "project"} {
+		if res, body := c.get(t, "/deploy/plan?"+query); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, says) {
+			t.Errorf("%s: status %d with\n%s", query, res.StatusCode, body)
+		}
+	}
+}
+
+// The plan of a folder says which files are deployed, by the rules that are in it.
+func TestThePlanOfAFolder(t *testing.T) {
+	c := newCluster(t)
+	admin := c.may(t, fsm.Admin)
+	c.bring(t, c.deploy(t, "shop", ""))
+	for _, tt := range []struct {
+		listing string
+		status  int
+		says    []string
+	}{
+		{`{"files":[{"path":".git/HEAD","size":9},{"path":"index.html","size":2000},{"path":"node_modules/x","size":9},{"path":"z.css","size":1}],
+			"texts":{".kontikiignore":"node_modules/","kontiki.yaml":"project: shop\nreplicas: 1\ndomains: www.example.org\nenv: {MODE: x}\n"}}`,
+			http.StatusOK, []string{"upload 2 files, 2.0 kB", `data-send="1-1,3-3"`, "replace #1", "add domain www.example.org", "add variable MODE", "run deployment #2 on n1<", `value="shop"`}},
+		{`{"size":12000000}`, http.StatusBadRequest, []string{"No project is named"}},
+		{`{"files":[{"path":"index.html","size":1}],"texts":{"kontiki.yaml":"project: shop\nenv_file: .env\n"}}`, http.StatusBadRequest, []string{"env_file is not read on a node"}},
+		{`{"files":[{"path":"a","size":1}],"texts":{"kontiki.yaml":"project: shop\nimage: nginx\n"}}`, http.StatusBadRequest, []string{"in place of the folder"}},
+		{`{"files":[]}`, http.StatusBadRequest, []string{"There is nothing to deploy in x"}},
+		{`{`, http.StatusBadRequest, []string{"cannot be read"}},
+	} {
+		res, body := c.post(t, admin, "/deploy/plan", one{name: "name", value: "x"}, one{name: "listing", value: tt.listing})
+		for _, has := range tt.says {
+			if res.StatusCode != tt.status || !strings.Contains(body, has) {
+				t.Errorf("%s: status %d, without %q:\n%s", tt.listing, res.StatusCode, has, body)
+			}
+		}
+	}
+}
+
+func TestAViewerSeesWhichRoleDeployingTakes(t *testing.T) {
+	c := newCluster(t)
+	_, running := c.fill(t)
+	viewer := c.may(t, fsm.Viewer)
+	for _, path := range []string{"/deploy/plan?from=image&image=x&project=shop", "/deployments/" + running} {
+		res, body := c.getAs(t, viewer, path)
+		check(t, path, http.StatusOK, res, body)
+		if !strings.Contains(body, "<button disabled>") || !strings.Contains(body, "takes the role deployer") {
+			t.Errorf("%s does not say who may:\n%s", path, body)
+		}
+	}
+	if res, _ := c.post(t, viewer, "/deployments/"+running+"/cancel"); res.StatusCode != http.StatusForbidden || c.State().Deployment(running).Status != fsm.StatusRunning {
+		t.Errorf("a viewer cancelled with status %d", res.StatusCode)
+	}
+}
+
+func TestCancellingAndRollingBack(t *testing.T) {
+	c := newCluster(t)
+	admin := c.may(t, fsm.Admin)
+	first := c.deploy(t, "shop", "one "+hostile)
+	c.bring(t, first)
+	second := c.deploy(t, "shop", "two")
+	c.bring(t, second)
+	running := c.deploy(t, "shop", "three")
+	res, body := c.post(t, admin, "/deployments/"+running+"/cancel", one{name: "once", value: "c1"})
+	if d := c.made(t, res, body); d.ID != running || d.Status != fsm.StatusCancelled {
+		t.Errorf("the cancelled one is %s and %s", d.ID, d.Status)
+	}
+	for id, leads := range map[string]string{second: "/projects/shop?back=before", first: "/projects/shop?back=1"} {
+		if _, body = c.get(t, "/deployments/"+id); !strings.Contains(body, `href="`+leads+`#back"`) {
+			t.Errorf("the page of %s does not lead to %s:\n%s", id, leads, body)
+		}
+		res, body = c.get(t, leads)
+		check(t, leads, http.StatusOK, res, body)
+		if !strings.Contains(body, "Back to #1?") || !strings.Contains(body, "Keep #2") || !strings.Contains(body, "kontiki rollback shop --to 1") {
+			t.Errorf("%s has the plan\n%s", leads, body)
+		}
+	}
+	if _, body = c.get(t, "/projects/shop?back=3"); !strings.Contains(body, "#3 cannot be gone back to") {
+		t.Errorf("one that never worked can be gone back to:\n%s", body)
+	}
+}

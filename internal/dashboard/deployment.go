@@ -1,0 +1,203 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// deploymentPage is one version on its way, or how that went.
+type deploymentPage struct {
+	fsm.Deployment
+	Steps   []phaseStep
+	Ended   fsm.Time // 0 while it is in progress
+	Took    time.Duration
+	Serves  *fsm.Deployment // the version that serves meanwhile
+	Failure *failure
+	Before  string // ID of the version to compare it with, "" for none
+	Again   string // URL that deploys from where it came
+	Command string // that does the same
+	Host    string // URL of its own, while it is kept
+	deploymentLog
+}
+
+// failure says what went wrong, in the order in which it helps.
+type failure struct {
+	*fsm.Failure
+	Says   string
+	Output []string // of what failed, the last lines
+}
+
+// output gives what a program wrote, of the log of the step that ran it. Without one it is what the step said beyond that it has begun.
+func output(log []string) []string {
+	var out []string
+	for _, line := range log {
+		if text, of := strings.CutPrefix(line, "| "); of {
+			text, _ = readable(text)
+			out = append(out, text)
+		}
+	}
+	if out == nil && (len(log) != 1 || !strings.HasPrefix(log[0], "started ")) {
+		return log
+	}
+	return out
+}
+
+// phaseStep is a phase with the work of its nodes.
+type phaseStep struct {
+	Phase           fsm.Phase
+	State           string // as the API's steps, or running, queued or off
+	Class           string // of its bar
+	Nodes           []string
+	Took            time.Duration
+	Attempt         int
+	Progress        int           // per cent of the whole way, of the phase at work
+	Usually         time.Duration // that it takes for the project, when this is much longer; 0 when it is not, or nobody knows
+	began, finished fsm.Time
+}
+
+func deployment(v *visit) (view, error) {
+	id := v.PathValue("id")
+	var p deploymentPage
+	if err := v.ask.get("/api/deployments/"+url.PathEscape(id), nil, &p.Deployment); err != nil {
+		return view{}, err
+	}
+	p.Steps = stepsOf(p.Deployment, fsm.Time(v.now.UnixMilli()))
+	p.Ended = p.EndedAt()
+	p.Took = fsm.Millis(cmp.Or(p.Ended, fsm.Time(v.now.UnixMilli())) - p.CreatedAt).Std()
+	if f := p.Deployment.Failure; f != nil {
+		p.Failure = &failure{Failure: f, Says: why(f), Output: output(f.LogTail)}
+	}
+	if err := v.servesMeanwhile(&p); err != nil {
+		return view{}, err
+	}
+	if !p.Status.Terminal() {
+		if err := v.findLate(&p); err != nil {
+			return view{}, err
+		}
+	}
+	if p.Before = p.Replaced; p.Before == "" && p.Serves != nil {
+		p.Before = p.Serves.ID
+	}
+	form := again(p.Deployment)
+	p.Again, p.Command, p.Host = form.URL("/deploy"), form.Command(), v.ownHost(p.Deployment)
+	if err := v.readLog(&p); err != nil {
+		return view{}, err
+	}
+	events := ""
+	if !p.Status.Terminal() || p.Status == fsm.StatusActive {
+		events = own + "events?" + url.Values{"project": {p.Project}}.Encode()
+	}
+	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + what(p.Deployment)), data: p, events: events}, nil
+}
+
+// servesMeanwhile finds what serves the project when this version does not.
+func (v *visit) servesMeanwhile(p *deploymentPage) error {
+	if p.Status == fsm.StatusActive || p.Preview {
+		return nil
+	}
+	var active api.Page[fsm.Deployment]
+	if err := v.ask.get("/api/deployments", url.Values{"project": {p.Project}, "status": {string(fsm.StatusActive)}}, &active); err != nil {
+		return err
+	}
+	if len(active.Items) > 0 {
+		p.Serves = &active.Items[0]
+	}
+	return nil
+}
+
+// stepsOf gives the way of a deployment: every phase, and at the last place the one of the two ends that it comes to.
+func stepsOf(d fsm.Deployment, now fsm.Time) []phaseStep {
+	var out []phaseStep
+	at := d.Phase
+	if d.Failure != nil && d.Failure.Phase != "" {
+		at = d.Failure.Phase
+	}
+	for _, phase := range fsm.Phases {
+		if phase == fsm.PhaseActive || phase == fsm.PhaseFailed {
+			continue
+		}
+		s := workIn(d, phase, now)
+		switch {
+		case d.Status == fsm.StatusFailed && phase == at:
+			s.State = "failed"
+		case s.State == string(fsm.StepSkipped):
+		case d.Status.InVain() && phase.Order() >= at.Order():
+			s.State = "cancelled"
+		case !d.Status.Terminal() && phase == d.Phase:
+			s.State = "running"
+			if phase == fsm.PhaseQueued {
+				s.State = "pending"
+			}
+			s.Progress = d.PhaseProgress
+		case phase.Order() < at.Order() || d.Status.Terminal() && !d.Status.InVain():
+			s.State = "done"
+		default:
+			s.State = "queued"
+		}
+		s.Class = map[string]string{"done": "done", "running": "now", "pending": "now", "failed": "x", "skipped": "off", "cancelled": "off"}[s.State]
+		out = append(out, s)
+	}
+	last := phaseStep{Phase: fsm.PhaseActive, State: "queued"}
+	switch {
+	case d.Status == fsm.StatusFailed:
+		last = phaseStep{Phase: fsm.PhaseFailed, State: "failed", Class: "x"}
+	case d.Status == fsm.StatusCancelled:
+		last = phaseStep{Phase: fsm.PhaseActive, State: "cancelled", Class: "off"}
+	case d.Status.Terminal():
+		last.State, last.Class = "done", "done"
+	}
+	return append(out, last)
+}
+
+// workIn sums up what the nodes did in a phase: of the last attempt who, of all of them how long.
+func workIn(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
+	s := phaseStep{Phase: phase}
+	now = cmp.Or(d.EndedAt(), now)
+	if phase == fsm.PhaseQueued {
+		s.began, s.finished = d.CreatedAt, cmp.Or(d.StartedAt, d.FinishedAt, now)
+	}
+	for _, step := range d.Steps {
+		if step.Phase != phase {
+			continue
+		}
+		if step.State == fsm.StepSkipped {
+			s.State = string(fsm.StepSkipped)
+			return s
+		}
+		if step.Attempt > s.Attempt {
+			s.Attempt, s.Nodes = step.Attempt, nil
+		}
+		if step.Attempt == s.Attempt && step.Node != "" && !slices.Contains(s.Nodes, step.Node) {
+			s.Nodes = append(s.Nodes, step.Node)
+		}
+		if s.began == 0 || step.StartedAt < s.began {
+			s.began = step.StartedAt
+		}
+		s.finished = max(s.finished, cmp.Or(step.FinishedAt, now))
+	}
+	slices.Sort(s.Nodes)
+	s.Took = time.Duration(s.finished-s.began) * time.Millisecond
+	return s
+}
+
+func cancelDeploy(v *visit) (string, error) {
+	id := url.PathEscape(v.PathValue("id"))
+	return "/deployments/" + id, v.ask.send(http.MethodPost, "/api/deployments/"+id+"/cancel", nil, nil, nil)
+}
+
+// ownHost gives the address of a version by its own host, "" when nobody serves it there.
+func (v *visit) ownHost(d fsm.Deployment) string {
+	served := d.Live() || d.Status == fsm.StatusSuperseded && !d.Collected && (!d.IsImage() || v.around.settings.OnDemand != "off")
+	if !served || d.Status != fsm.StatusSuperseded && !d.Listens() {
+		return ""
+	}
+	return siteURL(fmt.Sprintf("d%d--%s.%s", d.Number, d.Project, v.around.settings.BaseDomain), nil, v.around.settings, v.around.health.Nodes)
+}

@@ -1,0 +1,72 @@
+package dashboard
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// hookPart is the project's webhook.
+type hookPart struct {
+	api.Hook
+	URL    string // to enter at the git server
+	Public bool   // git servers trust the certificate there
+	Secret string // of a new one, shown this once
+}
+
+// readHook reads the project's webhook, if it has one.
+func (v *visit) readHook(p *projectPage) error {
+	if p.Project.Hook == nil {
+		return nil
+	}
+	var found api.Hook
+	err := v.ask.get(projectPath(v)+"/hook", nil, &found)
+	if errs.CodeOf(err) == errs.NotFound { // it was removed since
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	p.Hook = &hookPart{Hook: found}
+	p.Hook.URL, p.Hook.Public = v.hookURL(found.Path)
+	return nil
+}
+
+// hookURL gives the address of a webhook: at the cluster's own host, or else where the dashboard is.
+func (v *visit) hookURL(path string) (address string, public bool) {
+	if host := v.around.settings.APIDomain; host != "" {
+		return strings.TrimSuffix(withPort("https", host, v.around.settings.HTTPSPort, 443), "/") + path, true
+	}
+	u := url.URL{Scheme: "http", Host: v.Host, Path: path}
+	if encrypted(v.Request) {
+		u.Scheme = "https"
+	}
+	return u.String(), false
+}
+
+// Repository is where pushes come from, without what is the same in all addresses.
+func (h hookPart) Repository() string {
+	return strings.TrimSuffix(strings.TrimPrefix(h.Git.URL, "https://"), ".git")
+}
+
+func setHook(v *visit) (string, error) {
+	in := api.HookSet{Git: fsm.Git{URL: strings.TrimSpace(v.PostForm.Get("url")), Credential: v.PostForm.Get("credential")}, Branches: listed(v.PostForm.Get("branches")),
+		Environment: strings.TrimSpace(v.PostForm.Get("environment"))}
+	var made api.HookCreated
+	if err := v.ask.send(http.MethodPut, projectPath(v)+"/hook", nil, in, &made); err != nil {
+		return "", err
+	}
+	return "", v.showAgain(func(p *projectPage) {
+		if p.Hook != nil {
+			p.Hook.Secret = made.Secret
+		}
+	})
+}
+
+func removeHook(v *visit) (string, error) {
+	return pageOf(v), v.ask.send(http.MethodDelete, projectPath(v)+"/hook", nil, nil, nil)
+}

@@ -1,0 +1,53 @@
+package dashboard
+
+import (
+	"net/http"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/internal/auth"
+)
+
+// inviteForm is the page of a one-time link. The link's own part comes to it in the browser only.
+type inviteForm struct {
+	Name, Key string
+	Shortest  int // characters of a password
+	Problem   *errs.Error
+}
+
+func showInvite(w http.ResponseWriter, r *http.Request, status int, form inviteForm) {
+	form.Shortest = auth.Shortest
+	render(w, status, &frame{Theme: theme(r), Name: "invite", Title: "Choose a password", Data: form})
+}
+
+func (s *site) askPassword(w http.ResponseWriter, r *http.Request) {
+	showInvite(w, r, http.StatusOK, inviteForm{})
+}
+
+// setPassword sets a password with the key of a link, and signs the person in with it.
+func (s *site) setPassword(w http.ResponseWriter, r *http.Request) {
+	form := inviteForm{}
+	who, err := s.openForm(w, r)
+	if err == nil {
+		form.Name, form.Key = who.Name, strings.TrimSpace(r.PostFormValue("key"))
+		err = s.newPassword(w, r, api.PasswordSet{Name: form.Name, Key: form.Key})
+	}
+	if err != nil {
+		form.Problem = errs.From(err)
+		showInvite(w, r, errs.Status(form.Problem.Code), form)
+		return
+	}
+	http.Redirect(w, r, "/", http.StatusSeeOther)
+}
+
+// newPassword sets the password that the form has twice. That ends all sessions of the person, so it begins another one.
+func (s *site) newPassword(w http.ResponseWriter, r *http.Request, set api.PasswordSet) error {
+	if set.Password = r.PostFormValue("password"); set.Password != r.PostFormValue("again") {
+		return errs.New(errs.Invalid, "the two passwords differ").WithField("again").WithHint("type the same one twice")
+	}
+	if err := (&asker{api: s.api, of: r}).send(http.MethodPost, "/api/password", nil, set, nil); err != nil {
+		return err
+	}
+	return s.signInAs(w, r, set.Name, set.Password)
+}

@@ -1,0 +1,34 @@
+package dashboard_test
+
+import (
+	"crypto/sha256"
+	"net/http"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+// Who has a role for one project only is led to what that role shows, and to nothing that refuses.
+func TestLinksLeadNobodyToARefusal(t *testing.T) {
+	c := newCluster(t)
+	c.bring(t, c.deploy(t, "shop", ""))
+	hash := sha256.Sum256([]byte("one"))
+	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest},
+		fsm.TokenCreate{Token: fsm.Token{ID: "t2", Name: "one", Hash: hash[:], Role: fsm.TokenLimited, Grants: []fsm.Grant{{Role: fsm.Deployer, Projects: []string{"shop"}}}}})
+	for path, links := range map[string][2][]string{ // what it leads to, and what not
+		"/":         {{"/deploy", "/projects/shop", "/new"}, {"/nodes"}},
+		"/settings": {{"/certificates"}, {"/nodes", "/channels", "/settings/credentials", "/settings/upgrade"}},
+		"/people":   {{"/settings"}, {"/audit"}},
+	} {
+		res, body := c.getAs(t, "one", path)
+		check(t, path, http.StatusOK, res, body)
+		for i, hrefs := range links {
+			for _, href := range hrefs {
+				if leads := strings.Contains(body, `href="`+href+`"`); leads != (i == 0) {
+					t.Errorf("%s leads to %s: %t", path, href, leads)
+				}
+			}
+		}
+	}
+}

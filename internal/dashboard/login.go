@@ -1,0 +1,33 @@
+package dashboard
+
+import (
+	"net/http"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+)
+
+// loginPage asks whether a command line may act in the user's name. It sends the hash of a secret that it has made: the secret itself comes
+// to nobody.
+type loginPage struct {
+	Code, Hash, Name string
+	Done             bool
+}
+
+func askLogin(v *visit) (view, error) {
+	q := v.URL.Query()
+	p := loginPage{Hash: strings.ToLower(q.Get("hash")), Name: q.Get("name"), Done: q.Has("done")}
+	if p.Done {
+		return view{name: "login", title: "Signed in", data: p}, nil
+	}
+	if p.Code = api.LoginCode(p.Hash); p.Code == "" {
+		return view{}, errs.New(errs.Invalid, "the address is not one that kontiki login has made").WithField("hash").WithHint("run kontiki login again, and open the whole address")
+	}
+	return view{name: "login", title: "Let a command line in", data: p}, nil
+}
+
+func allowLogin(v *visit) (string, error) {
+	in := tokenForm{Name: v.PostFormValue("name"), Hash: v.PostFormValue("hash")}
+	return "/login?done", v.ask.send(http.MethodPost, "/api/tokens", nil, in, nil)
+}

@@ -1,0 +1,273 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+const (
+	shownLines = 500 // on a page
+	maxParts   = 50  // of the API's answers that one page looks through
+	inForm     = "2006-01-02T15:04"
+)
+
+// logPage is what a project's containers and steps have written.
+type logPage struct {
+	Project string
+	Search  string
+	Span    string // 15m, 1h, 24h, all or between
+	From    string // of between, as the form has it
+	To      string
+	Spans   []choice
+	Rows    []logRow
+	Cut     int // lines in the span before the shown ones
+	Cursor  string
+	Later   string // URL of what follows, when there is more than one page looks through
+	Silent  []silentNode
+	Follow  bool // new lines belong into the span
+	Text    string
+	Command string // that shows the same lines
+
+	// What the lines are of; "" for all.
+	Node, Version, By string
+	Nodes, Versions   []choice
+	Chosen            bool // any of the three
+}
+
+type choice struct {
+	Name, URL string
+	Chosen    bool
+}
+
+type silentNode struct{ Node, Why string }
+
+// logQuery is what a request wants of the logs.
+type logQuery struct {
+	project, search string
+	deployment      string // only its lines; "" for those of all
+	since           string // for the API
+	until           fsm.Time
+	cursor          string
+	node, version   string // ID, "" for all
+	by              string // byContainers, bySteps or ""
+}
+
+// Who may have written a line.
+const (
+	byContainers = "containers"
+	bySteps      = "builds"
+)
+
+// wants reports whether a line is among those that were asked for.
+func (q logQuery) wants(l api.LogLine) bool {
+	return (q.until == 0 || l.At <= q.until) && (q.node == "" || l.Node == q.node) && (q.by != bySteps || l.Phase != "") &&
+		strings.Contains(strings.ToLower(l.Line), strings.ToLower(q.search))
+}
+
+func (v *visit) logQuery() (logQuery, logPage, error) {
+	q := v.URL.Query()
+	in := logQuery{project: v.PathValue("project"), search: strings.TrimSpace(strings.ToValidUTF8(q.Get("q"), "\uFFFD")), cursor: q.Get("cursor"),
+		node: q.Get("node"), version: q.Get("version"), by: q.Get("by")}
+	p := logPage{Node: in.node, Version: in.version, By: in.by, Chosen: in.node+in.version+in.by != "", Project: in.project, Search: in.search, Span: q.Get("span"), From: q.Get("from"), To: q.Get("to"), Follow: true}
+	if p.From != "" || p.To != "" {
+		p.Span = "between"
+	}
+	switch p.Span {
+	case "15m", "24h":
+		in.since = p.Span
+	case "all":
+	case "between":
+		p.Follow = p.To == ""
+		for _, field := range []struct {
+			name, text string
+		}{{"from", p.From}, {"to", p.To}} {
+			if field.text == "" {
+				continue
+			}
+			at, err := time.Parse(inForm, field.text)
+			if err != nil {
+				return in, p, errs.New(errs.Invalid, "%s is %q, which is not a time", field.name, errs.Clip(field.text)).WithHint("write it as 2006-01-02T15:04, in UTC")
+			}
+			if field.name == "from" {
+				in.since = at.Format(time.RFC3339)
+			} else {
+				in.until = fsm.Time(at.UnixMilli())
+			}
+		}
+	default:
+		p.Span, in.since = "1h", "1h"
+	}
+	p.Command = in.command(p.Follow)
+	return in, p, nil
+}
+
+// command is the one of the command line that comes nearest.
+func (q logQuery) command(follow bool) string {
+	out := "kontiki logs " + cmp.Or(q.version, q.project)
+	if q.since != "" {
+		out += " --since " + q.since
+	}
+	if q.by == byContainers {
+		out += " --no-build"
+	}
+	if follow {
+		out += " --follow"
+	}
+	return out
+}
+
+func projectLogs(v *visit) (view, error) {
+	in, p, err := v.logQuery()
+	if err != nil {
+		return view{}, err
+	}
+	numbers, err := v.versions(in.project)
+	if err != nil {
+		return view{}, err
+	}
+	var lines []api.LogLine
+	silent, more := map[string]string{}, false
+	p.Cursor, more, err = v.readLogs(in, maxParts, func(part api.ProjectLogs) error {
+		lines = append(lines, part.Lines...)
+		if cut := len(lines) - shownLines; cut > 0 {
+			p.Cut += cut
+			lines = slices.Clone(lines[cut:])
+		}
+		silent = part.Silent
+		return nil
+	})
+	if err != nil {
+		return view{}, err
+	}
+	if more {
+		p.Later, p.Follow = withQuery(v.URL, "cursor", p.Cursor), false
+	}
+	for node, why := range silent {
+		p.Silent = append(p.Silent, silentNode{node, why})
+	}
+	slices.SortFunc(p.Silent, func(a, b silentNode) int { return strings.Compare(a.Node, b.Node) })
+	p.Rows = logRows(lines, numbers, in.search)
+	q := v.URL.Query()
+	q.Del("cursor")
+	p.Text = "/projects/" + url.PathEscape(in.project) + "/log.txt?" + q.Encode()
+	for _, n := range v.around.health.Nodes {
+		p.Nodes = append(p.Nodes, choice{Name: n.ID, URL: n.ID, Chosen: n.ID == in.node})
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(numbers), func(a, b string) int { return cmp.Compare(numbers[b], numbers[a]) }) {
+		p.Versions = append(p.Versions, choice{Name: "#" + itoa(numbers[id]), URL: id, Chosen: id == in.version})
+	}
+	for _, c := range []choice{{Name: "15 min", URL: "15m"}, {Name: "1 h", URL: "1h"}, {Name: "1 d", URL: "24h"}, {Name: "All", URL: "all"}} {
+		q := url.Values{"span": {c.URL}}
+		for name, value := range map[string]string{"q": in.search, "node": in.node, "version": in.version, "by": in.by} {
+			if value != "" {
+				q.Set(name, value)
+			}
+		}
+		p.Spans = append(p.Spans, choice{Name: c.Name, URL: v.URL.Path + "?" + q.Encode(), Chosen: p.Span == c.URL})
+	}
+	return view{name: "logs", title: "Logs of " + in.project, data: p}, nil
+}
+
+// versions gives the numbers of a project's newest versions by ID.
+func (v *visit) versions(project string) (map[string]uint64, error) {
+	var newest api.Page[fsm.Deployment]
+	if err := v.ask.get("/api/projects/"+url.PathEscape(project)+"/deployments", url.Values{"limit": {"50"}}, &newest); err != nil {
+		return nil, err
+	}
+	out := map[string]uint64{}
+	for _, d := range newest.Items {
+		out[d.ID] = d.Number
+	}
+	return out, nil
+}
+
+// readLogs reads what a query wants, part by part, and gives the cursor behind it; more says that it has not come to the end.
+func (v *visit) readLogs(in logQuery, parts int, take func(api.ProjectLogs) error) (cursor string, more bool, err error) {
+	cursor = in.cursor
+	for range parts {
+		q := url.Values{}
+		if in.deployment != "" {
+			q.Set("deployment", in.deployment)
+		}
+		if cursor != "" {
+			q.Set("cursor", cursor)
+		} else if in.since != "" {
+			q.Set("since", in.since)
+		}
+		if in.version != "" {
+			q.Set("deployment", in.version)
+		}
+		if in.by == byContainers {
+			q.Set("build", "false")
+		}
+		var part api.ProjectLogs
+		if err := v.ask.get("/api/projects/"+url.PathEscape(in.project)+"/logs", q, &part); err != nil {
+			return cursor, false, err
+		}
+		cursor = part.Cursor
+		over := in.until != 0 && slices.ContainsFunc(part.Lines, func(l api.LogLine) bool { return l.At > in.until })
+		part.Lines = slices.DeleteFunc(part.Lines, func(l api.LogLine) bool { return !in.wants(l) })
+		if err := take(part); err != nil {
+			return cursor, false, err
+		}
+		if !part.More || over {
+			return cursor, false, nil
+		}
+	}
+	return cursor, true, nil
+}
+
+// download sends the whole span as text, as far as it was written when the download began.
+func (s *site) download(w http.ResponseWriter, r *http.Request) {
+	token := tokenOf(r)
+	if token == "" {
+		toSignIn(w, r)
+		return
+	}
+	v := &visit{Request: r, site: s, ask: &asker{api: s.api, of: r, token: token}, now: time.Now()}
+	in, _, err := v.logQuery()
+	var numbers map[string]uint64
+	if err == nil {
+		numbers, err = v.versions(in.project)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
+		return
+	}
+	if in.until == 0 {
+		in.until = fsm.Time(v.now.UnixMilli())
+	}
+	h := w.Header()
+	h.Set("Content-Type", "text/plain; charset=utf-8")
+	h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", in.project+".log"))
+	conn, silent := http.NewResponseController(w), map[string]string{}
+	for more := true; more && err == nil; {
+		in.cursor, more, err = v.readLogs(in, 1, func(part api.ProjectLogs) error {
+			maps.Copy(silent, part.Silent)
+			for _, l := range part.Lines {
+				_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // the server's own is for short answers
+				if _, err := fmt.Fprintf(w, "%s %s %s %s\n", l.At.Std().Format("2006-01-02T15:04:05.000Z"), l.Node, strings.TrimSpace(writer(l, numbers)), l.Line); err != nil {
+					return fmt.Errorf("send the log: %w", err)
+				}
+			}
+			return nil
+		})
+	}
+	_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // the last matching line may have been written long ago
+	for _, node := range slices.Sorted(maps.Keys(silent)) {
+		_, _ = fmt.Fprintf(w, "# Lines of %s may be missing: %s\n", node, strings.Join(strings.Fields(silent[node]), " "))
+	}
+	if err != nil {
+		panic(http.ErrAbortHandler) // the browser is to see that something is missing
+	}
+}

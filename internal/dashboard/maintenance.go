@@ -1,0 +1,34 @@
+package dashboard
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"net/http"
+	"net/url"
+
+	"kontiki/api"
+	"kontiki/errs"
+)
+
+// beginMaintenance answers with the link that shows the project as it is. Its pass is made of what tells this form from others, which nobody
+// else knows: sent twice, the form gives one pass.
+func beginMaintenance(v *visit) (string, error) {
+	if len(v.PostForm.Get("once")) < minOnce {
+		return "", errs.New(errs.Invalid, "the form is not complete").WithHint("load the page again")
+	}
+	made := sha256.Sum256([]byte("pass " + v.ask.once))
+	pass := hex.EncodeToString(made[:16])
+	sum := sha256.Sum256([]byte(pass))
+	in := api.MaintenanceSet{Page: v.PostForm.Get("page"), Pass: hex.EncodeToString(sum[:])}
+	if err := v.ask.send(http.MethodPut, projectPath(v)+"/maintenance", nil, in, nil); err != nil {
+		return "", err
+	}
+	return "", v.showAgain(func(p *projectPage) { p.Pass = p.Hosts[0].URL + "?" + url.Values{"kontiki-pass": {pass}}.Encode() })
+}
+
+// minOnce is how many characters nobody guesses.
+const minOnce = 20
+
+func endMaintenance(v *visit) (string, error) {
+	return pageOf(v), v.ask.send(http.MethodDelete, projectPath(v)+"/maintenance", nil, nil, nil)
+}

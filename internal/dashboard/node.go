@@ -1,0 +1,175 @@
+package dashboard
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// nodePage is one machine: what it serves and uses, and what can be done with it.
+type nodePage struct {
+	nodeRow
+	Serves  []servedRow
+	Others  []box // containers of what it serves no more, or not yet
+	Plan    []destination
+	Removal *api.PeerRemoval // what its removal would mean, when that was asked for
+	Levels  []string
+	Level   string // of the log, when it was just set
+	Leaves  bool
+}
+
+// servedRow is a version that the node serves, with the container that does.
+type servedRow struct {
+	api.DrainMove
+	Box *box // nil for a site that the node serves itself, and when nothing is known
+}
+
+// destination is where several projects go, or why they stay.
+type destination struct {
+	Where string // such as "To n3"
+	Moves []api.DrainMove
+	Waits string // why that cannot be at once
+	Why   string
+}
+
+// logSpans are for how long a log level can be set here.
+var (
+	logLevels = []string{"debug", "info", "warn", "error"}
+	logSpans  = map[string]time.Duration{"10m": 10 * time.Minute, "1h": time.Hour, "": 0}
+)
+
+// nodeActions registers what can be done with a node.
+func (s *site) nodeActions() {
+	for what, do := range map[string]func(v *visit, at string) error{
+		"drain":   func(v *visit, at string) error { return v.ask.send(http.MethodPost, at+"/drain", nil, nil, nil) },
+		"undrain": func(v *visit, at string) error { return v.ask.send(http.MethodPost, at+"/undrain", nil, nil, nil) },
+		"removals": func(v *visit, at string) error {
+			count, err := strconv.Atoi(v.PostForm.Get("count"))
+			if err != nil {
+				return errs.New(errs.Invalid, "the form does not say how many removals it confirms").WithField("count").WithHint("load the page again")
+			}
+			return v.ask.send(http.MethodPost, at+"/removals", nil, api.RemovalsConfirm{Count: count}, nil)
+		},
+	} {
+		s.act("POST /nodes/{node}/"+what, func(v *visit) (string, error) {
+			id := url.PathEscape(v.PathValue("node"))
+			return "/nodes/" + id, do(v, "/api/cluster/peers/"+id)
+		})
+	}
+	s.act("POST /nodes/{node}/remove", func(v *visit) (string, error) {
+		if v.PostForm.Get("sure") == "" {
+			return "", errs.New(errs.Invalid, "a removal cannot be taken back").WithField("sure").WithHint("tick that you know what it means")
+		}
+		var q url.Values
+		if v.PostForm.Get("kept") != "" {
+			q = url.Values{"discard_kept_volumes": {"true"}}
+		}
+		return "/nodes", v.ask.send(http.MethodDelete, "/api/cluster/peers/"+url.PathEscape(v.PathValue("node")), q, nil, nil)
+	})
+	s.act("POST /nodes/{node}/log-level", func(v *visit) (string, error) {
+		span, known := logSpans[v.PostForm.Get("for")]
+		if !known {
+			return "", errs.New(errs.Invalid, "%q is not a time for a log level", errs.Clip(v.PostForm.Get("for"))).WithField("for").WithHint("give 10m, 1h or nothing")
+		}
+		id, level := url.PathEscape(v.PathValue("node")), v.PostForm.Get("level")
+		in := api.LogLevel{Level: level, For: fsm.Millis(span.Milliseconds())}
+		return "/nodes/" + id + "?" + url.Values{"level": {level}}.Encode(), v.ask.send(http.MethodPut, "/api/nodes/"+id+"/log-level", nil, in, nil)
+	})
+}
+
+func node(v *visit) (view, error) {
+	id := v.PathValue("node")
+	at := "/api/cluster/peers/" + url.PathEscape(id)
+	var plan api.DrainPlan
+	if err := v.ask.get(at+"/drain", nil, &plan); err != nil {
+		return view{}, err
+	}
+	var used api.Usage
+	_ = v.ask.get("/api/monitoring/usage", url.Values{"node": {id}}, &used) // what does not answer is shown as not known
+	n := v.node(id)
+	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Levels: logLevels, Leaves: n.State == fsm.NodeLeaving}
+	p.serve(plan.Moves, used.Containers)
+	if level := v.URL.Query().Get("level"); slices.Contains(logLevels, level) {
+		p.Level = level
+	}
+	if v.URL.Query().Has("remove") && v.around.Lacks("GET /api/cluster/peers/:id/removal", "") == "" {
+		p.Removal = new(api.PeerRemoval)
+		if err := v.ask.get(at+"/removal", nil, p.Removal); err != nil {
+			return view{}, err
+		}
+	}
+	return view{name: "node", title: id, data: p, events: own + "events"}, nil
+}
+
+// serve brings what the node serves together with the containers that do. The server of a project's sites serves all of its versions.
+func (p *nodePage) serve(moves []api.DrainMove, used []api.ContainerUsage) {
+	needed := map[string]bool{}
+	for _, m := range moves {
+		row := servedRow{DrainMove: m}
+		for _, u := range used {
+			if u.Deployment == m.Deployment || u.Deployment == "" && u.Project == m.Project && m.Kind != fsm.ArtifactImage {
+				b := boxOf(u)
+				row.Box, needed[u.Container] = &b, true
+			}
+		}
+		p.Serves = append(p.Serves, row)
+	}
+	for _, u := range busiest(used, false) {
+		if !needed[u.Container] {
+			p.Others = append(p.Others, boxOf(u))
+		}
+	}
+}
+
+// destinations says where what a node serves goes when it is drained, those together that go to the same place. What has to wait comes
+// last, with the reason.
+func (v *visit) destinations(plan api.DrainPlan) []destination {
+	var out []destination
+	add := func(d destination, m api.DrainMove) {
+		i := slices.IndexFunc(out, func(o destination) bool { return o.Where == d.Where && o.Why == d.Why })
+		if i < 0 {
+			i = len(out)
+			out = append(out, d)
+		}
+		out[i].Moves = append(out[i].Moves, m)
+	}
+	for _, m := range plan.Moves {
+		switch {
+		case m.Volumes:
+			add(destination{Where: "Stay on " + plan.Node, Waits: "They keep it draining:", Why: "their volumes are there, and do not move. To go on without it, save the data and remove the project or the node."}, m)
+		case len(m.To) > 0:
+			add(v.towards(m), m)
+		case len(m.Stay) > 0:
+			add(destination{Where: "Stay on " + strings.Join(m.Stay, ", ")}, m)
+		default:
+			add(destination{Where: "Wait on " + plan.Node, Waits: "They keep it draining:", Why: "no other node can run them now."}, m)
+		}
+	}
+	slices.SortStableFunc(out, func(a, b destination) int { return strings.Compare(a.Waits, b.Waits) })
+	return out
+}
+
+// towards says where a version moves, and that it waits when the engines there do not answer.
+func (v *visit) towards(m api.DrainMove) destination {
+	d := destination{Where: "To " + strings.Join(m.To, ", ")}
+	if m.Kind != fsm.ArtifactImage {
+		return d
+	}
+	var down []string
+	for _, to := range m.To {
+		if slices.ContainsFunc(v.around.health.Alerts, func(a api.Alert) bool { return a.Kind == "engine_down" && a.Object == to }) {
+			down = append(down, to)
+		}
+	}
+	if len(down) > 0 {
+		d.Waits, d.Why = "They wait", "until the engine of "+strings.Join(down, " and ")+" answers."
+	}
+	return d
+}

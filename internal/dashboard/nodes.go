@@ -1,0 +1,123 @@
+package dashboard
+
+import (
+	"slices"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// nodesPage is the machines of the cluster, with what they and their containers use.
+type nodesPage struct {
+	Leader string
+	Since  string // the day or the time of day, "" when it is not known
+	Exact  fsm.Time
+	Term   uint64
+	Voters int
+	Spare  int // voters in contact that may still be lost
+	Rows   []nodeRow
+	Boxes  []box
+	ByNode bool
+	Pager  pager
+	Silent map[string]string // nodes that do not say what they use, and why
+}
+
+// nodeRow is a node and what is wrong with it.
+type nodeRow struct {
+	api.Peer
+	State       string
+	Alerts      []api.Alert // about it
+	Engine      string      // a state, "" while it works
+	Runs        string      // the engine with its version
+	Disk        string      // the state of its disk
+	CPU, Memory chart
+}
+
+func nodes(v *visit) (view, error) {
+	status, err := v.site.cluster.get(v, answerTo[api.ClusterStatus]("/api/cluster"))
+	if err != nil {
+		return view{}, err
+	}
+	p := nodesPage{Leader: status.Leader, Term: status.Term, Since: since(status.LeaderSince, v.now), Exact: status.LeaderSince, ByNode: v.URL.Query().Get("by") == "node"}
+	used := v.usage()
+	p.Silent = used.Unknown
+	away := 0 // voters
+	for _, n := range v.around.health.Nodes {
+		if n.Role != api.RoleLearner {
+			p.Voters++
+			if !n.Reachable {
+				away++
+			}
+		}
+		p.Rows = append(p.Rows, v.nodeRow(n, used))
+	}
+	p.Spare = max(0, (p.Voters-1)/2-away)
+	slices.SortFunc(p.Rows, func(a, b nodeRow) int { return compareNodes(a.ID, b.ID) })
+	var shown []api.ContainerUsage
+	shown, p.Pager = paged(busiest(used.Containers, p.ByNode), v.URL)
+	for _, u := range shown {
+		p.Boxes = append(p.Boxes, boxOf(u))
+	}
+	if err := v.states(p.Boxes); err != nil {
+		return view{}, err
+	}
+	return view{name: "nodes", title: "Nodes", data: p, every: 10 * time.Second}, nil
+}
+
+// nodeRow puts together what is known of a node.
+func (v *visit) nodeRow(n api.Peer, used api.Usage) nodeRow {
+	row := nodeRow{Peer: n, State: string(n.Shown()), Runs: n.Engine, CPU: unmeasured(), Memory: unmeasured()}
+	if !n.Reachable && n.Shown() == fsm.NodeReady {
+		row.State = "unknown"
+	}
+	for _, u := range used.Nodes {
+		if u.Node == n.ID {
+			row.CPU, row.Memory = drawCPU(u.CPU), drawMemory(u.Memory)
+			if u.Engine != "" {
+				row.Runs = u.Engine
+			}
+		}
+	}
+	for _, a := range v.around.health.Alerts {
+		if a.Object != n.ID {
+			continue
+		}
+		row.Alerts = append(row.Alerts, a)
+		switch a.Kind {
+		case "engine_down":
+			row.Engine = "unknown"
+		case "disk_low":
+			row.Disk = a.Severity
+		}
+	}
+	return row
+}
+
+// since says from when on something is so: by the time of day when that was today.
+func since(t fsm.Time, now time.Time) string {
+	at, now := t.Std().UTC(), now.UTC()
+	switch {
+	case t == 0:
+		return ""
+	case at.Format(time.DateOnly) == now.Format(time.DateOnly):
+		return at.Format("15:04") + " UTC"
+	case at.Year() == now.Year():
+		return at.Format("2 January")
+	}
+	return at.Format("2 January 2006")
+}
+
+// compareNodes sorts n2 before n10.
+func compareNodes(a, b string) int {
+	if len(a) != len(b) {
+		return len(a) - len(b)
+	}
+	if a < b {
+		return -1
+	}
+	if a > b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,209 @@
+package dashboard
+
+import (
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/auth"
+)
+
+// peoplePages registers what is about people, tokens and the user's own sessions.
+func (s *site) peoplePages() {
+	s.pages.HandleFunc("GET /people", s.page(people))
+	s.pages.HandleFunc("GET /people/{name}", s.page(person))
+	s.pages.HandleFunc("GET /login", s.page(askLogin))
+	s.pages.HandleFunc("POST /password", s.changePassword)
+	s.reveal("POST /people", addPerson)
+	s.reveal("POST /people/{name}/invite", invitePerson)
+	s.reveal("POST /tokens", makeToken)
+	s.act("POST /people/{name}/roles", setRoles)
+	s.act("POST /people/{name}/sign-out", signOutPerson)
+	s.act("POST /people/{name}/remove", removePerson)
+	s.act("POST /tokens/{id}/revoke", revokeToken)
+	s.act("POST /sessions/end", endSessions)
+	s.act("POST /login", allowLogin)
+}
+
+// peoplePage is who may do what.
+type peoplePage struct {
+	Users    []fsm.User
+	Tokens   []fsm.Token
+	Sessions []api.Session
+	Roles    []roleRow
+	Grants   []grantRow // of the forms
+	Shortest int        // characters of a password
+}
+
+func people(v *visit) (view, error) {
+	p := peoplePage{Roles: roles(), Grants: []grantRow{{Role: string(fsm.Viewer)}}, Shortest: auth.Shortest}
+	var err error
+	if v.around.Lacks("GET /api/users", "") == "" {
+		if p.Users, err = all[fsm.User](v.ask, "/api/users", nil); err != nil {
+			return view{}, err
+		}
+	}
+	if v.around.Lacks("GET /api/tokens", "") == "" {
+		if p.Tokens, err = all[fsm.Token](v.ask, "/api/tokens", nil); err != nil {
+			return view{}, err
+		}
+		p.Tokens = slices.DeleteFunc(p.Tokens, func(t fsm.Token) bool { return t.Session || t.RevokedAt != 0 })
+	}
+	if p.Sessions, err = all[api.Session](v.ask, "/api/sessions", nil); err != nil {
+		return view{}, err
+	}
+	return view{name: "people", title: "People", data: p}, nil
+}
+
+// personPage is one person, as whoever may change that sees it.
+type personPage struct {
+	User   fsm.User
+	Grants []grantRow
+	Role   string // for the command
+}
+
+func person(v *visit) (view, error) {
+	name := v.PathValue("name")
+	users, err := all[fsm.User](v.ask, "/api/users", nil)
+	if err != nil {
+		return view{}, err
+	}
+	at := slices.IndexFunc(users, func(u fsm.User) bool { return u.Name == name })
+	if at < 0 {
+		return view{}, fsm.NotFound("user", name)
+	}
+	p := personPage{User: users[at], Grants: append(grantRows(users[at].Grants), grantRow{}), Role: roleFlags(users[at].Grants)}
+	return view{name: "person", title: name, data: p}, nil
+}
+
+// grantRow is a role in a form, with its projects as people type them.
+type grantRow struct{ Role, Projects string }
+
+func grantRows(grants []fsm.Grant) (rows []grantRow) {
+	for _, g := range grants {
+		rows = append(rows, grantRow{string(g.Role), strings.Join(g.Projects, ", ")})
+	}
+	return rows
+}
+
+// roleFlags writes roles as the command line takes them.
+func roleFlags(grants []fsm.Grant) string {
+	var flags []string
+	for _, g := range grants {
+		flag := "--role " + string(g.Role)
+		if len(g.Projects) > 0 {
+			flag += ":" + strings.Join(g.Projects, ",")
+		}
+		flags = append(flags, flag)
+	}
+	return strings.Join(flags, " ")
+}
+
+// grantsOf reads the roles of a form. A row without a role is none.
+func grantsOf(form url.Values) (grants []fsm.Grant) {
+	projects := form["projects"]
+	for i, role := range form["role"] {
+		if role == "" {
+			continue
+		}
+		g := fsm.Grant{Role: fsm.UserRole(role)}
+		if i < len(projects) {
+			g.Projects = strings.FieldsFunc(projects[i], func(r rune) bool { return r == ',' || r == ' ' })
+		}
+		grants = append(grants, g)
+	}
+	return grants
+}
+
+func personPath(v *visit) string { return "/api/users/" + url.PathEscape(v.PathValue("name")) }
+
+func addPerson(v *visit) (secret, error) {
+	in := api.UserAdd{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
+	var made api.Invited
+	err := v.ask.send(http.MethodPost, "/api/users", nil, in, &made)
+	return linkOf(made), err
+}
+
+func invitePerson(v *visit) (secret, error) {
+	var made api.Invited
+	err := v.ask.send(http.MethodPost, personPath(v)+"/invite", nil, nil, &made)
+	return linkOf(made), err
+}
+
+func linkOf(made api.Invited) secret {
+	return secret{What: "One-time link for " + made.User.Name, Value: made.Link, Until: made.User.InviteUntil, Back: "/people",
+		Advice: "Send it to the person only: whoever opens it first chooses the password."}
+}
+
+func setRoles(v *visit) (string, error) {
+	return "/people", v.ask.send(http.MethodPatch, personPath(v), nil, api.UserSet{Grants: grantsOf(v.PostForm)}, nil)
+}
+
+func signOutPerson(v *visit) (string, error) {
+	return "/people/" + url.PathEscape(v.PathValue("name")), v.ask.send(http.MethodDelete, personPath(v)+"/sessions", nil, nil, nil)
+}
+
+func removePerson(v *visit) (string, error) {
+	return "/people", v.ask.send(http.MethodDelete, personPath(v), nil, nil, nil)
+}
+
+// endSessions ends the user's sessions: the one that the form names, or all.
+func endSessions(v *visit) (string, error) {
+	q := url.Values{}
+	if id := v.PostFormValue("id"); id != "" {
+		q.Set("id", id)
+	}
+	return "/people#me", v.ask.send(http.MethodDelete, "/api/sessions", q, nil, nil)
+}
+
+// changePassword sets the user's own password in place of the old one.
+func (s *site) changePassword(w http.ResponseWriter, r *http.Request) {
+	token := tokenOf(r)
+	if token == "" {
+		toSignIn(w, r)
+		return
+	}
+	v := s.visit(r, token)
+	_, err := s.openForm(w, r)
+	var me api.Me
+	if err == nil {
+		err = v.ask.get("/api/me", nil, &me)
+	}
+	if err == nil && !me.User {
+		err = errs.New(errs.Conflict, "you have signed in with an API token, which has no password").WithHint("sign in by name")
+	}
+	if err == nil {
+		err = s.newPassword(w, r, api.PasswordSet{Name: me.Name, Old: r.PostFormValue("old")})
+	}
+	if err != nil {
+		answerForm(w, v, err)
+		return
+	}
+	http.Redirect(w, r, "/people#me", http.StatusSeeOther)
+}
+
+// roleRow is what a role may do that those before it may not, as commands.
+type roleRow struct {
+	Role, Does string
+	Commands   []string
+}
+
+// roles makes the table of api.Rules, by which the API goes too.
+func roles() []roleRow {
+	rows := []roleRow{{Role: string(fsm.Viewer), Does: "Sees states and logs."}, {Role: string(fsm.Deployer), Does: "Deploys, rolls back, sets variables."},
+		{Role: string(fsm.Operator), Does: "Works on nodes, settings, alerts and what all projects share."}, {Role: string(fsm.Admin), Does: "Gives others their roles."}}
+	for _, at := range slices.Sorted(maps.Keys(api.Rules)) {
+		if i := slices.Index(fsm.UserRoles, api.Rules[at].Role); i >= 0 {
+			rows[i].Commands = append(rows[i].Commands, api.Rules[at].Commands...)
+		}
+	}
+	for _, r := range rows {
+		slices.Sort(r.Commands)
+	}
+	return rows
+}

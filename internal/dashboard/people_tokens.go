@@ -1,0 +1,40 @@
+package dashboard
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// tokenForm is what a new token is asked for with; see api.TokenCreate.
+type tokenForm struct {
+	Name   string      `json:"name"`
+	Grants []fsm.Grant `json:"grants,omitempty"`
+	TTL    fsm.Millis  `json:"ttl,omitempty"`
+	Hash   string      `json:"hash,omitempty"`
+}
+
+// spans are for how long a token may be good, as the form has them.
+var spans = map[string]time.Duration{"": 0, "7d": 7 * 24 * time.Hour, "90d": 90 * 24 * time.Hour, "365d": 365 * 24 * time.Hour}
+
+func makeToken(v *visit) (secret, error) {
+	in := tokenForm{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
+	span, known := spans[v.PostFormValue("expires")]
+	if !known {
+		return secret{}, errs.New(errs.Invalid, "%q is not one of the times to choose from", errs.Clip(v.PostFormValue("expires"))).WithField("expires")
+	}
+	in.TTL = fsm.Millis(span.Milliseconds())
+	var made api.TokenCreated
+	err := v.ask.send(http.MethodPost, "/api/tokens", nil, in, &made)
+	return secret{What: "Token " + made.Token.Name, Value: made.Secret, Until: made.Token.ExpiresAt, Back: "/people#tokens",
+		Advice: "Keep it where only the program reads it that needs it."}, err
+}
+
+func revokeToken(v *visit) (string, error) {
+	return "/people#tokens", v.ask.send(http.MethodDelete, "/api/tokens/"+url.PathEscape(v.PathValue("id")), nil, nil, nil)
+}

@@ -1,0 +1,322 @@
+package dashboard
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// perPage is how many rows a page of a long list has.
+const perPage = 50
+
+// projectRow is a project with what serves it and what is on its way.
+type projectRow struct {
+	fsm.Project
+	State   string // its health; without a live deployment none, or failed when the newest one has
+	Active  *fsm.Deployment
+	Serving serving
+	Hosts   []hostRow
+	Running *fsm.Deployment // queued or at work
+	Failed  *fsm.Deployment // newer than what serves
+}
+
+// hostRow is a host that leads to a project.
+type hostRow struct {
+	Name, URL string
+	api.Certificate
+	State, Says string // of its certificate
+}
+
+// overview is the first page.
+type overview struct {
+	Rows   []projectRow
+	Counts map[string]int // by filter
+	Total  int
+	Search string
+	Show   string
+	Pager  pager
+	Stats  *api.Stats // nil for who sees some projects only
+	Nodes  []api.Peer
+	Ready  int
+	Leader string
+	// Replicas are those of all projects.
+	Replicas api.ReplicaCount
+	Lanes    bool // the nodes' names fit above the marks of their replicas
+}
+
+func projects(v *visit) (view, error) {
+	begun := v.beginReading()
+	defer begun.Wait()
+	q := v.URL.Query()
+	o := overview{Search: strings.TrimSpace(q.Get("q")), Show: q.Get("show"), Counts: map[string]int{}, Nodes: v.around.health.Nodes, Leader: v.around.health.Leader}
+	o.Lanes = len(o.Nodes) <= 8 && !slices.ContainsFunc(o.Nodes, func(n api.Peer) bool { return len(n.ID) > 3 })
+	for _, n := range o.Nodes {
+		if n.Shown() == fsm.NodeReady && n.Reachable {
+			o.Ready++
+		}
+	}
+	rows, err := v.rows()
+	if err != nil {
+		return view{}, err
+	}
+	o.Total = len(rows)
+	for _, p := range rows {
+		o.Replicas.Serving += p.Serving.Serving
+		o.Replicas.Unknown += p.Serving.Unknown
+		o.Replicas.Wanted += p.Serving.Wanted
+	}
+	rows = slices.DeleteFunc(rows, func(p projectRow) bool { return !p.matches(o.Search) })
+	for _, p := range rows {
+		for _, show := range []string{"", "attention", "deploying"} {
+			if p.in(show) {
+				o.Counts[show]++
+			}
+		}
+	}
+	rows = slices.DeleteFunc(rows, func(p projectRow) bool { return !p.in(o.Show) })
+	slices.SortStableFunc(rows, func(a, b projectRow) int { return cmp.Compare(a.urgency(), b.urgency()) })
+	o.Rows, o.Pager = paged(rows, v.URL)
+	begun.Wait()
+	if v.around.Lacks(routeStats, "") == "" {
+		stats, err := v.counted()
+		if err != nil {
+			return view{}, err
+		}
+		o.Stats = &stats
+	}
+	if err := v.complete(o.Rows); err != nil {
+		return view{}, err
+	}
+	return view{name: "projects", title: "Projects", data: o}, nil
+}
+
+const routeStats = "GET /api/monitoring/stats"
+
+// counted gives statistics of which only the deployments are as new as the page.
+func (v *visit) counted() (api.Stats, error) {
+	return v.site.counted.get(v, answerTo[api.Stats]("/api/monitoring/stats"))
+}
+
+// beginReading begins what takes long when something has changed in a large cluster, so that it is read while the projects are. Whoever
+// asks for it after that has it at once, or the error.
+func (v *visit) beginReading() *sync.WaitGroup {
+	var begun sync.WaitGroup
+	begun.Go(func() { _, _ = v.allCertificates() })
+	if v.around.Lacks(routeStats, "") == "" {
+		begun.Go(func() { _, _ = v.counted() })
+	}
+	return &begun
+}
+
+// deployed is all projects by name, with what serves them and what is on its way by the project's name.
+type deployed struct {
+	projects        []fsm.Project
+	active, running map[string]*fsm.Deployment
+	failed          map[string]*fsm.Deployment // of projects without a live deployment
+}
+
+func readDeployed(a *asker) (deployed, error) {
+	out := deployed{active: map[string]*fsm.Deployment{}, running: map[string]*fsm.Deployment{}, failed: map[string]*fsm.Deployment{}}
+	var err error
+	if out.projects, err = all[fsm.Project](a, "/api/projects", nil); err != nil {
+		return out, err
+	}
+	for _, status := range []fsm.Status{fsm.StatusActive, fsm.StatusQueued, fsm.StatusRunning} {
+		some, err := all[fsm.Deployment](a, "/api/deployments", url.Values{"status": {string(status)}})
+		if err != nil {
+			return out, err
+		}
+		for i := range some {
+			if status == fsm.StatusActive {
+				out.active[some[i].Project] = &some[i]
+			} else {
+				out.running[some[i].Project] = &some[i] // one that runs takes the place of those that wait for it
+			}
+		}
+	}
+	for _, p := range out.projects {
+		if p.Active != "" || p.NextNumber < 2 || out.running[p.Name] != nil {
+			continue
+		}
+		if out.failed[p.Name], err = lastFailed(a, p.Name); err != nil {
+			return out, err
+		}
+	}
+	return out, nil
+}
+
+// lastFailed returns the project's newest deployment if it has failed, otherwise nil.
+func lastFailed(a *asker, project string) (*fsm.Deployment, error) {
+	var newest api.Page[fsm.Deployment]
+	err := a.get("/api/projects/"+project+"/deployments", url.Values{"limit": {"1"}}, &newest)
+	switch {
+	case errs.CodeOf(err) == errs.NotFound: // the project was deleted meanwhile
+		return nil, nil
+	case err != nil || len(newest.Items) == 0 || newest.Items[0].Status != fsm.StatusFailed:
+		return nil, err
+	}
+	return &newest.Items[0], nil
+}
+
+// setFailed records the failure of the newest deployment, if any. A project that has nothing else to serve has failed.
+func (p *projectRow) setFailed(d *fsm.Deployment) {
+	if p.Failed = d; d != nil && p.Project.Active == "" {
+		p.State = string(fsm.StatusFailed)
+	}
+}
+
+// rows gives all projects by name, with what serves them and what is on its way.
+func (v *visit) rows() ([]projectRow, error) {
+	found, err := v.site.deployed.get(v, readDeployed)
+	if err != nil {
+		return nil, err
+	}
+	rows := make([]projectRow, len(found.projects))
+	for i, p := range found.projects {
+		rows[i] = projectRow{Project: p, State: stateOf(p), Active: found.active[p.Name], Running: found.running[p.Name]}
+		rows[i].setFailed(found.failed[p.Name])
+		if d := rows[i].Active; d != nil {
+			rows[i].Serving = servingOf(*d, v.around.health.Nodes)
+			rows[i].State = rows[i].Serving.confirm(rows[i].State)
+		}
+	}
+	return rows, nil
+}
+
+// complete adds to the rows that are shown what takes a question for each.
+func (v *visit) complete(rows []projectRow) error {
+	certificates, err := v.certificates()
+	if err != nil {
+		return err
+	}
+	for i := range rows {
+		p := &rows[i]
+		p.Hosts = v.hosts(p.Project, certificates)
+		if p.Failed != nil || p.Running != nil || p.NextNumber < 2 || p.Active != nil && p.Active.Number == p.NextNumber-1 {
+			continue
+		}
+		failed, err := lastFailed(v.ask, p.Name)
+		if err != nil {
+			return err
+		}
+		p.setFailed(failed)
+	}
+	return nil
+}
+
+func stateOf(p fsm.Project) string {
+	switch {
+	case p.Active == "":
+		return "none"
+	case p.Health.Status == "":
+		return string(fsm.HealthUnknown)
+	}
+	return string(p.Health.Status)
+}
+
+// matches reports whether the project's name, a host, its version or who deployed it has the text.
+func (p projectRow) matches(text string) bool {
+	in := append([]string{p.Name}, p.Domains...)
+	if p.Active != nil {
+		in = append(in, p.Active.Actor, what(*p.Active))
+	}
+	return text == "" || strings.Contains(strings.ToLower(strings.Join(in, "\n")), strings.ToLower(text))
+}
+
+// in reports whether the project belongs under a filter.
+func (p projectRow) in(show string) bool {
+	switch show {
+	case "attention":
+		return p.urgency() < len(urgent)
+	case "deploying":
+		return p.Running != nil
+	}
+	return true
+}
+
+// urgent are the states that need attention, the worst first.
+var urgent = []string{string(fsm.HealthUnhealthy), string(fsm.HealthStarting), string(fsm.StatusFailed), string(fsm.HealthDegraded), string(fsm.HealthUnknown)}
+
+// urgency puts first what somebody should look at.
+func (p projectRow) urgency() int {
+	i := slices.Index(urgent, p.State)
+	if i < 0 {
+		return len(urgent)
+	}
+	return i
+}
+
+// serving is on which nodes a deployment serves.
+type serving struct {
+	api.ReplicaCount
+	Nodes []lane
+}
+
+// lane is the place of a node among those of a deployment.
+type lane struct{ Node, State, Class string }
+
+// confirm returns the project's state as far as its replicas can be observed.
+func (s serving) confirm(state string) string { return string(s.Confirm(fsm.HealthStatus(state))) }
+
+// Says names the nodes with their states, for who does not see the marks.
+func (s serving) Says() string {
+	said := make([]string, len(s.Nodes))
+	for i, n := range s.Nodes {
+		said[i] = n.Node + " " + n.State
+	}
+	return strings.Join(said, ", ")
+}
+
+// laneClasses are the CSS classes of replicas by their health.
+var laneClasses = map[fsm.HealthStatus]string{fsm.HealthHealthy: "up", fsm.HealthDegraded: "warn", fsm.HealthStarting: "go", fsm.HealthUnhealthy: "x", fsm.HealthUnknown: "q"}
+
+func servingOf(d fsm.Deployment, nodes []api.Peer) serving {
+	s := serving{ReplicaCount: api.CountReplicas(d, nodes)}
+	for _, n := range nodes {
+		l := lane{Node: n.ID, State: "none", Class: "no"}
+		if i := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == n.ID }); i >= 0 {
+			health := api.ReplicaHealth(d.Instances[i], n)
+			l.State, l.Class = string(health), laneClasses[health]
+		}
+		s.Nodes = append(s.Nodes, l)
+	}
+	return s
+}
+
+// pager leads through a long list.
+type pager struct {
+	From, To, Of   int
+	Previous, Next string // URLs, "" for none
+}
+
+// paged gives the part of the list that the URL's parameter page asks for.
+func paged[T any](items []T, u *url.URL) ([]T, pager) {
+	last := max(0, (len(items)-1)/perPage)
+	n, err := strconv.Atoi(u.Query().Get("page"))
+	if err != nil || n < 1 {
+		n = 1
+	}
+	n = min(n-1, last)
+	from, to := n*perPage, min((n+1)*perPage, len(items))
+	p := pager{From: from + 1, To: to, Of: len(items)}
+	if n > 0 {
+		p.Previous = withQuery(u, "page", strconv.Itoa(n))
+	}
+	if n < last {
+		p.Next = withQuery(u, "page", strconv.Itoa(n+2))
+	}
+	return items[from:to], p
+}
+
+func withQuery(u *url.URL, name, value string) string {
+	q := u.Query()
+	q.Set(name, value)
+	return u.Path + "?" + q.Encode()
+}

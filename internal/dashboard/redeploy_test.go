@@ -1,0 +1,88 @@
+package dashboard_test
+
+import (
+	"html"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+var deployAgain = regexp.MustCompile(`href="/deploy\?([^"]+)">(Deploy again|Redeploy)`)
+
+// submitPlan opens the plan for a query and submits its form. It returns the plan's page and the queued deployment.
+func (c *cluster) submitPlan(t *testing.T, token, query string) (string, *fsm.Deployment) {
+	t.Helper()
+	_, plan := c.get(t, "/deploy/plan?"+query)
+	_, form, _ := strings.Cut(plan, `action="/deploy"`)
+	var fields []one
+	for _, f := range hidden.FindAllStringSubmatch(form, -1) {
+		fields = append(fields, one{name: f[1], value: html.UnescapeString(f[2])})
+	}
+	if strings.Contains(query, "from=folder") {
+		fields = append(fields, one{"file", "site/index.html", "hello"})
+	}
+	res, body := c.post(t, token, "/deploy", fields...)
+	return plan, c.made(t, res, body)
+}
+
+func TestDeployAgainKeepsEverySetting(t *testing.T) {
+	for _, spec := range fsmtest.FullSpecs(t) {
+		c := newCluster(t)
+		c.newest(t)
+		token := c.may(t, fsm.Deployer)
+		c.Must(t, fsmtest.FullSpecCredentials()...)
+		spec.Replicas = fsm.ReplicasAll
+		live := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Spec: spec,
+			Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}}
+		c.Must(t, live)
+		c.run(t, live.ID)
+		_, body := c.get(t, "/deployments/"+live.ID)
+		link := deployAgain.FindStringSubmatch(body)
+		if link == nil {
+			t.Fatalf("no link to deploy again:\n%s", body)
+		}
+		again := html.UnescapeString(link[1])
+		for _, query := range []string{again, "project=shop&from=folder", "project=shop&from=git&git=" + url.QueryEscape("https://git.example.org/shop.git")} {
+			plan, d := c.submitPlan(t, token, query)
+			if diff := cmp.Diff(spec, d.Spec); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", query, diff)
+			}
+			if strings.Contains(plan, "remove v") || strings.Contains(plan, "access") {
+				t.Errorf("%s warns:\n%s", query, plan)
+			}
+			c.Must(t, fsm.DeploymentCancel{ID: d.ID})
+		}
+		plan, d := c.submitPlan(t, token, again+"&reset=true")
+		if keys := d.Spec.ChangedKeys(fsm.DefaultSpec()); !slices.Equal(keys, []string{"port"}) || len(d.Spec.Env) > 0 {
+			t.Errorf("after a reset it has %v and %v", keys, d.Spec.Env)
+		}
+		for _, warning := range []string{"remove volume data", "remove variable DATABASE_URL", "the project will be public"} {
+			if !strings.Contains(plan, warning) {
+				t.Errorf("the plan of a reset lacks %q:\n%s", warning, plan)
+			}
+		}
+	}
+}
+
+func TestProjectPageShowsThePlansOfRollbackAndEnvApply(t *testing.T) {
+	c := newCluster(t)
+	c.newest(t)
+	c.image(t, "shop")
+	c.Must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{"DATABASE_URL": {Key: "k1", Box: []byte("sealed")}}})
+	c.image(t, "shop")
+	const warning = `<li class="warn"><span aria-hidden="true">!</span><bdi>remove variable DATABASE_URL</bdi>`
+	if _, body := c.get(t, "/projects/shop?back=1"); !strings.Contains(body, warning) || !strings.Contains(body, "run deployment #3 on n1") {
+		t.Errorf("the plan of the rollback is\n%s", body)
+	}
+	c.Must(t, fsm.ProjectEnv{Project: "shop", Unset: []string{"DATABASE_URL"}})
+	if _, body := c.get(t, "/projects/shop"); !strings.Contains(body, warning) {
+		t.Errorf("the plan of env apply is\n%s", body)
+	}
+}

@@ -1,0 +1,120 @@
+package dashboard_test
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
+	c := newCluster(t)
+	c.newest(t)
+	me := c.signIn(t)
+	_, body := c.get(t, "/settings")
+	for _, x := range api.AllSettings() {
+		if !strings.Contains(body, `name="`+x.Name+`"`) {
+			t.Errorf("the page lacks %s", x.Name)
+		}
+	}
+	for _, g := range api.SettingGroups { // as they are
+		res, body := c.submit(t, me, "/settings", "/settings/"+g.Name, nil)
+		done(t, g.Name, res, body, "/settings")
+	}
+	before := c.State().Cluster().ModifyIndex
+	if c.State().Cluster().Settings.Alerts != (fsm.AlertRules{}) {
+		t.Errorf("forms that change nothing have changed the settings: %+v", c.State().Settings())
+	}
+	res, body := c.submit(t, me, "/settings", "/settings/deployments", url.Values{"keep": {"7"}, "on_demand": {"off"}})
+	done(t, "deployments", res, body, "/settings")
+	res, body = c.submit(t, me, "/settings", "/settings/limits", url.Values{"deadlines.building": {"45m"}, "deadlines.health_check": {""}})
+	done(t, "time limits", res, body, "/settings")
+	res, body = c.submit(t, me, "/settings", "/settings/alerts", url.Values{"alerts.disk_low": {"20"}, "alerts.hold": {""}, "alerts.behind": {""}})
+	done(t, "alerts", res, body, "/settings")
+	s := c.State().Settings()
+	if want := fsm.DefaultAlertRules(); s.Alerts.DiskLow != 20 || s.Alerts.Hold != want.Hold || s.Alerts.Behind != want.Behind {
+		t.Errorf("the rules of alerts are %+v", s.Alerts)
+	}
+	if _, has := s.Deadlines[fsm.PhaseHealthCheck]; s.Keep != 7 || s.OnDemand != "off" || s.Deadlines[fsm.PhaseBuilding] != 45*60_000 || has || c.State().Cluster().ModifyIndex == before {
+		t.Errorf("the settings are %+v", s)
+	}
+}
+
+func TestARefusalIsBesideItsFieldAndLosesNothing(t *testing.T) {
+	c := newCluster(t)
+	c.newest(t)
+	me := c.signIn(t)
+	for _, row := range []struct{ group, name, typed, says string }{
+		{"deployments", "keep", "0", "Give at least 1"}, {"nodes", "node_lost", "5", "5s or 5m"}, {"alerts", "alerts.disk_low", "200", "1 to 99"}, {"addresses", "base_domain", hostile, "host name"},
+	} {
+		res, body := c.submit(t, me, "/settings", "/settings/"+row.group, url.Values{row.name: {row.typed}})
+		check(t, row.name, http.StatusBadRequest, res, body)
+		_, field, _ := strings.Cut(body, `id="`+row.name+`"`)
+		if near := field[:min(len(field), 700)]; !strings.Contains(near, `aria-invalid="true"`) || !strings.Contains(strings.ToLower(near), strings.ToLower(row.says)) {
+			t.Errorf("%s=%s: beside the field is\n%s", row.name, row.typed, near)
+		}
+	}
+}
+
+func TestSomebodyElsesChangeOfTheSameSettingIsNotLost(t *testing.T) {
+	c := newCluster(t)
+	me := c.signIn(t)
+	change := func(f func(*fsm.Settings)) {
+		s := c.State().Settings()
+		f(&s)
+		c.Must(t, fsm.SettingsPut{From: c.State().Cluster().ModifyIndex, Settings: s})
+	}
+	change(func(s *fsm.Settings) { s.Keep, s.Builds = 9, 3 })
+	form := url.Values{"was.keep": {"5"}, "keep": {"7"}, "was.builds": {"16"}, "builds": {"16"}, "was.max_attempts": {"5"}, "max_attempts": {"6"}}
+	res, body := c.order(t, me, "/settings/deployments", form)
+	check(t, "a conflict", http.StatusConflict, res, body)
+	if s := c.State().Settings(); s.Keep != 9 || s.Builds != 3 || s.MaxAttempts != 5 {
+		t.Errorf("half of it was done: %+v", s)
+	}
+	for _, has := range []string{`name="was.keep" value="9"`, `name="keep" value="7"`, `name="was.max_attempts" value="5"`, `name="max_attempts" value="6"`, "meanwhile"} {
+		if !strings.Contains(body, has) {
+			t.Errorf("the form lacks %q:\n%s", has, body)
+		}
+	}
+	form.Set("was.keep", "9") // as it was shown again
+	res, body = c.order(t, me, "/settings/deployments", form)
+	done(t, "sent again", res, body, "/settings")
+	if s := c.State().Settings(); s.Keep != 7 || s.Builds != 3 || s.MaxAttempts != 6 {
+		t.Errorf("the settings are %+v", s)
+	}
+}
+
+func TestCredentialsAreNeverShown(t *testing.T) {
+	c := newCluster(t)
+	c.newest(t)
+	me := c.signIn(t)
+	res, body := c.submit(t, me, "/settings/credentials", "/settings/credentials", url.Values{"name": {"hub"}, "kind": {"registry"}, "server": {"registry.example.org"}, "username": {hostile}, "secret": {"s3cr3t\r\n"}})
+	done(t, "a credential", res, body, "/settings/credentials")
+	if secret, err := (sealer{}).OpenSecret(t.Context(), "credential/hub", c.State().Credential("hub").Secret); secret != "s3cr3t" {
+		t.Errorf("its secret is %q, %v", secret, err)
+	}
+	res, body = c.get(t, "/settings/credentials")
+	check(t, "the list", http.StatusOK, res, body)
+	if !strings.Contains(body, "registry.example.org") || strings.Contains(body, "s3cr3t") {
+		t.Errorf("the list is\n%s", body)
+	}
+	res, body = c.submit(t, me, "/settings/credentials", "/settings/credentials", url.Values{"name": {"x"}, "kind": {"registry"}, "server": {"https://x"}, "secret": {"s3cr3t"}})
+	check(t, "a bad server", http.StatusBadRequest, res, body)
+	if strings.Contains(body, "s3cr3t") {
+		t.Error("a refusal has the secret in it")
+	}
+	res, body = c.submit(t, me, "/settings/credentials", "/settings/credentials/remove", url.Values{"name": {"hub"}})
+	done(t, "removing it", res, body, "/settings/credentials")
+	if c.State().Credential("hub") != nil {
+		t.Error("it is still there")
+	}
+}
+
+func TestUpgradePage(t *testing.T) {
+	c := newCluster(t)
+	res, body := c.get(t, "/settings/upgrade")
+	check(t, "the page", http.StatusOK, res, body)
+}

@@ -1,0 +1,199 @@
+package dashboard
+
+import (
+	"encoding/base64"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+)
+
+const (
+	cookieTheme = "kontiki-theme"
+	maxForm     = 8 << 10 // bytes of the forms of those who have not signed in
+	// knownFor is how long a browser is known to be that of somebody who has signed in.
+	knownFor = 365 * 24 * 60 * 60
+)
+
+// signInForm is what the sign-in page shows.
+type signInForm struct {
+	Back    string // where to go after it
+	Name    string
+	Token   bool // the problem is that of a token
+	Problem *errs.Error
+}
+
+func (s *site) askWho(w http.ResponseWriter, r *http.Request) {
+	showSignIn(w, r, http.StatusOK, signInForm{Back: localPath(r.URL.Query().Get("back"))})
+}
+
+func showSignIn(w http.ResponseWriter, r *http.Request, status int, form signInForm) {
+	render(w, status, &frame{Theme: theme(r), zips: takesGzip(r), Name: "sign-in", Title: "Sign in", Data: form})
+}
+
+// signIn signs somebody in by name and password, or by an API token.
+func (s *site) signIn(w http.ResponseWriter, r *http.Request) {
+	form, err := s.openForm(w, r)
+	if err == nil && form.Token {
+		err = s.signInWithToken(w, r, strings.TrimSpace(r.PostFormValue("token")))
+	} else if err == nil {
+		err = s.signInAs(w, r, form.Name, r.PostFormValue("password"))
+	}
+	if err != nil {
+		form.Problem = errs.From(err)
+		showSignIn(w, r, errs.Status(form.Problem.Code), form)
+		return
+	}
+	http.Redirect(w, r, form.Back, http.StatusSeeOther)
+}
+
+// openForm reads a form of somebody who has not signed in; only a page of this site may have sent it.
+func (s *site) openForm(w http.ResponseWriter, r *http.Request) (signInForm, error) {
+	if err := s.ownForm(r); err != nil {
+		return signInForm{Back: "/"}, err
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	return signInForm{Back: localPath(r.PostFormValue("back")), Name: strings.TrimSpace(r.PostFormValue("name")), Token: r.PostFormValue("token") != ""}, nil
+}
+
+// signInAs begins a session and keeps its secret in a cookie. Whatever the browser had before is no session any more.
+func (s *site) signInAs(w http.ResponseWriter, r *http.Request, name, password string) error {
+	a := &asker{api: s.api, of: r}
+	in := api.SignIn{Name: name, Password: password}
+	if c, err := r.Cookie(hostCookie(r, "kontiki-browser")); err == nil {
+		in.Browser = c.Value
+	}
+	var session api.SignedIn
+	if err := a.send(http.MethodPost, "/api/sessions", nil, in, &session); err != nil {
+		return err
+	}
+	s.replaceToken(w, r, session.Secret)
+	setCookie(w, r, hostCookie(r, "kontiki-browser"), session.Browser, knownFor)
+	keepIndex(w, r, a)
+	return nil
+}
+
+func (s *site) endSession(r *http.Request, secret string) error {
+	a := &asker{api: s.api, of: r, token: secret}
+	return a.send(http.MethodDelete, "/api/sessions", url.Values{"id": {api.ThisSession}}, nil, nil)
+}
+
+// signInWithToken exchanges an API token for a session. Only the session's secret is stored in the cookie.
+func (s *site) signInWithToken(w http.ResponseWriter, r *http.Request, token string) error {
+	a := &asker{api: s.api, of: r, token: token}
+	var session api.SignedIn
+	if err := a.send(http.MethodPost, "/api/sessions/token", nil, nil, &session); err != nil {
+		return err
+	}
+	s.replaceToken(w, r, session.Secret)
+	return nil
+}
+
+// replaceToken keeps the secret that the browser shows from now on, and ends the session that it had before.
+func (s *site) replaceToken(w http.ResponseWriter, r *http.Request, token string) {
+	if before := tokenOf(r); before != "" {
+		_ = s.endSession(r, before) // it may have ended already
+	}
+	setToken(w, r, encodeToken(token), 0)
+}
+
+func encodeToken(token string) string { return base64.RawURLEncoding.EncodeToString([]byte(token)) }
+
+// signOut ends the session on all nodes.
+func (s *site) signOut(w http.ResponseWriter, r *http.Request) {
+	if err := s.origin.Check(r); err != nil {
+		http.Error(w, "the form was sent by a page of another origin", http.StatusForbidden)
+		return
+	}
+	err := error(nil)
+	if secret := tokenOf(r); secret != "" {
+		err = s.endSession(r, secret)
+	}
+	forget(w, r)
+	switch errs.CodeOf(err) {
+	case "", errs.Conflict, errs.Unauthorized, errs.NotFound, errs.Forbidden: // it was no session, or is none any more
+		http.Redirect(w, r, "/sign-in", http.StatusSeeOther)
+		return
+	}
+	e := errs.From(err)
+	showSignIn(w, r, errs.Status(e.Code), signInForm{Back: "/", Problem: errs.New(e.Code, "this browser has forgotten the session, but the cluster could not end it: %s", e.Message).
+		WithHint("sign in again and end it under People, or wait: it ends by itself within seven days")})
+}
+
+func forget(w http.ResponseWriter, r *http.Request) { setToken(w, r, "", -1) }
+
+// hostCookie gives a cookie the prefix with which browsers take it from this very host only: pages of projects may set cookies for the whole
+// base domain.
+func hostCookie(r *http.Request, name string) string {
+	if encrypted(r) {
+		return "__Host-" + name
+	}
+	return name
+}
+
+func tokenCookie(r *http.Request) string { return hostCookie(r, "kontiki-token") }
+
+func setToken(w http.ResponseWriter, r *http.Request, value string, age int) {
+	setCookie(w, r, tokenCookie(r), value, age)
+}
+
+func setCookie(w http.ResponseWriter, r *http.Request, name, value string, age int) {
+	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: "/", MaxAge: age, HttpOnly: true, Secure: encrypted(r), SameSite: http.SameSiteStrictMode})
+}
+
+// encrypted reports whether the browser's connection is: all are but those within a machine, where a load balancer may have taken
+// the encryption off.
+func encrypted(r *http.Request) bool {
+	host := hostOf(r)
+	ip := net.ParseIP(host)
+	return r.TLS != nil || host != "localhost" && !strings.HasSuffix(host, ".localhost") && !(ip != nil && ip.IsLoopback())
+}
+
+// hostOf gives the host that the browser asks, without its port and the dot that a full name may end with.
+func hostOf(r *http.Request) string {
+	host := r.Host
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	return strings.TrimSuffix(strings.ToLower(strings.Trim(host, "[]")), ".")
+}
+
+// tokenOf returns the secret of the user's session, or "".
+func tokenOf(r *http.Request) string {
+	c, err := r.Cookie(tokenCookie(r))
+	if err != nil {
+		return ""
+	}
+	token, err := base64.RawURLEncoding.DecodeString(c.Value)
+	if err != nil {
+		return ""
+	}
+	return string(token)
+}
+
+func toSignIn(w http.ResponseWriter, r *http.Request) {
+	target := "/sign-in"
+	if back := r.URL.RequestURI(); back != "/" {
+		target += "?" + url.Values{"back": {back}}.Encode()
+	}
+	http.Redirect(w, r, target, http.StatusSeeOther)
+}
+
+// localPath gives a path of this site, "/" for everything else.
+func localPath(path string) string {
+	u, err := url.Parse(path)
+	if err != nil || u.Scheme != "" || u.Host != "" || !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") || strings.ContainsAny(path, "\\\r\n\t") {
+		return "/"
+	}
+	return path
+}
+
+func theme(r *http.Request) string {
+	if c, err := r.Cookie(cookieTheme); err == nil && (c.Value == "light" || c.Value == "dark") {
+		return c.Value
+	}
+	return ""
+}

@@ -1,0 +1,68 @@
+package dashboard
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/internal/config"
+)
+
+// Every field of a spec is told under a key that kontiki.yaml knows.
+func TestEveryFieldOfASpecIsCompared(t *testing.T) {
+	var at []int
+	specs := map[string]fsm.Spec{}
+	var walk func(typ reflect.Type, name string)
+	fill := func(v reflect.Value) {
+		switch v.Kind() {
+		case reflect.String:
+			v.SetString("x")
+		case reflect.Bool:
+			v.SetBool(true)
+		case reflect.Slice:
+			v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		case reflect.Map:
+			v.Set(reflect.MakeMap(v.Type()))
+			value := reflect.New(v.Type().Elem()).Elem()
+			if value.Kind() == reflect.String {
+				value.SetString("x")
+			}
+			v.SetMapIndex(reflect.ValueOf("x"), value)
+		default:
+			v.SetInt(7000)
+		}
+	}
+	walk = func(typ reflect.Type, name string) {
+		for i := range typ.NumField() {
+			at = append(at, i)
+			f := typ.Field(i)
+			if f.Type.Kind() == reflect.Struct {
+				walk(f.Type, name+f.Name+".")
+			} else {
+				spec := fsm.DefaultSpec()
+				fill(reflect.ValueOf(&spec).Elem().FieldByIndex(at))
+				specs[name+f.Name] = spec
+			}
+			at = at[:len(at)-1]
+		}
+	}
+	walk(reflect.TypeFor[fsm.Spec](), "")
+	delete(specs, "Env") // they are told by themselves
+	delete(specs, "Domains")
+	if len(specs) < 30 {
+		t.Fatalf("only %d fields were found", len(specs))
+	}
+	for name, spec := range specs {
+		differs := differ(specKeys(fsm.DefaultSpec()), specKeys(spec))
+		if len(differs) == 0 {
+			t.Errorf("%s makes no difference", name)
+		}
+		for _, d := range differs {
+			key, _, _ := strings.Cut(d.Name, ".")
+			if _, err := config.ReadProject([]byte(key+": {unheard-of: 1}\n"), config.Reading{File: "kontiki.yaml"}); err != nil && strings.Contains(err.Error(), key+": unknown key") {
+				t.Errorf("%s is told as %s, which is no key: %v", name, key, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package dashboard
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"sync"
+
+	"kontiki/api"
+)
+
+// events passes on the API's stream of deployments, with the pulse between its messages.
+func (s *site) events(w http.ResponseWriter, r *http.Request) {
+	ctx, leave := context.WithCancel(r.Context())
+	out := &stream{ResponseWriter: w, begun: make(chan struct{})}
+	var pulse sync.WaitGroup
+	pulse.Go(func() { s.beats(s.visit(r.WithContext(ctx), tokenOf(r)), out) })
+	defer pulse.Wait()
+	defer leave()
+	s.pass(out, r, "/api/events", nil)
+}
+
+// logEvents passes on the stream of a project's logs.
+func (s *site) logEvents(w http.ResponseWriter, r *http.Request) {
+	s.pass(w, r, "/api/projects/"+url.PathEscape(r.PathValue("project"))+"/logs", url.Values{"follow": {"true"}})
+}
+
+// pass has the API answer with a stream: a browser sends no token with one.
+func (s *site) pass(w http.ResponseWriter, r *http.Request, path string, query url.Values) {
+	q := r.URL.Query()
+	for name, v := range query {
+		q[name] = v
+	}
+	a := &asker{api: s.api, of: r, token: tokenOf(r)}
+	asked, err := a.request(path, q)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	asked.Method = r.Method // the API has no stream for HEAD, which would not end
+	if last := r.Header.Get(api.HeaderLastEvent); last != "" {
+		asked.Header.Set(api.HeaderLastEvent, last)
+	}
+	s.api.ServeHTTP(w, asked)
+}

@@ -1,0 +1,32 @@
+package dashboard_test
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+func TestAnEmptyVolumeIsAcceptedOnlyWithConfirmation(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level7}, fsm.ProjectCreate{Name: "shop"},
+		fsm.VolumesKeep{Project: "shop", Kept: []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("a", 64), Size: 1, Names: []string{"data"}, From: "old", Holder: "n1"}}},
+		fsm.ClusterLevel{Level: fsm.Level8}, fsm.VolumesKeep{Project: "shop"}) // the data of a restore is discarded
+	me := c.signIn(t)
+	_, body := c.get(t, "/projects/shop")
+	wants(t, "/projects/shop", body, "is missing on old", "kontiki volume restore shop", "Accept empty volume")
+
+	form := url.Values{"volume": {"data"}, "node": {"old"}, "confirm": {"yes"}}
+	if res, _ := c.submit(t, me, "/projects/shop", "/projects/shop/volumes/accept-empty", form); res.StatusCode == http.StatusSeeOther || len(c.State().Project("shop").Volumes) != 1 {
+		t.Fatalf("without confirmation: %s", res.Status)
+	}
+	form.Set("confirm", "shop")
+	form.Del("once")
+	res, body := c.submit(t, me, "/projects/shop", "/projects/shop/volumes/accept-empty", form)
+	done(t, "accept", res, body, "/projects/shop")
+	if left := c.State().Project("shop").Volumes; len(left) > 0 {
+		t.Errorf("%+v is still recorded", left)
+	}
+}

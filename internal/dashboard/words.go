@@ -1,0 +1,168 @@
+package dashboard
+
+import (
+	"crypto/rand"
+	"fmt"
+	"html/template"
+	"net"
+	"regexp"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// words are what templates say things with.
+var words = template.FuncMap{
+	"ago": func(t fsm.Time) string { return ago(time.Since(t.Std())) }, "iso": func(t fsm.Time) string { return t.Std().Format(time.RFC3339) },
+	"exact": func(t fsm.Time) string { return t.Std().Format("2006-01-02 15:04:05 UTC") },
+	"clock": func(t fsm.Time) string { return t.Std().Format("15:04:05") },
+	"day":   func(t fsm.Time) string { return t.Std().Format("2 Jan 2006") },
+	"now":   clock, "asset": assetURL,
+	"plain": func(s any) string { return strings.ReplaceAll(fmt.Sprint(s), "_", " ") },
+	"size":  size, "took": took, "lasted": func(m fsm.Millis) string { return took(m.Std()) }, "sentence": sentence, "what": what, "why": why, "source": origin, "number": number,
+	"lasts": func(from, to fsm.Time) string { return took(time.Duration(to-from) * time.Millisecond) },
+	"roles": func() []string {
+		return []string{"", string(fsm.Viewer), string(fsm.Deployer), string(fsm.Operator), string(fsm.Admin)}
+	},
+	"ahead": func(t fsm.Time) bool { return t > fsm.Now() },
+	"named": func(of string, c chart) map[string]any { return map[string]any{"Of": of, "Chart": c} },
+	"once":  rand.Text, // tells a form that is sent twice from two
+	"short": func(s string) string { return s[:min(len(s), 12)] },
+	"count": count, "next": next, "order": orderOf,
+	"section": func(title string, rows []difference, none string) map[string]any {
+		return map[string]any{"Title": title, "Rows": rows, "None": none}
+	},
+}
+
+func count(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// clock gives the time of day in UTC.
+func clock(t time.Time) string { return t.UTC().Format("15:04:05") }
+
+// ago says roughly how long something was ago.
+func ago(d time.Duration) string {
+	switch {
+	case d < 10*time.Second:
+		return "just now"
+	case d < time.Minute:
+		return fmt.Sprintf("%d s ago", int(d.Seconds()))
+	case d < time.Hour:
+		return fmt.Sprintf("%d min ago", int(d.Minutes()))
+	case d < 24*time.Hour:
+		return fmt.Sprintf("%d h ago", int(d.Hours()))
+	}
+	return fmt.Sprintf("%d d ago", int(d.Hours()/24))
+}
+
+// took says how long something lasted, as a clock does from one second on.
+func took(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return fmt.Sprintf("%d ms", max(d, 0).Milliseconds())
+	case d < time.Hour:
+		return fmt.Sprintf("%d:%02d", int(d.Minutes()), int(d.Seconds())%60)
+	}
+	return fmt.Sprintf("%d:%02d:%02d", int(d.Hours()), int(d.Minutes())%60, int(d.Seconds())%60)
+}
+
+func size(n int64) string {
+	unit, value := 0, float64(n)
+	for value >= 1000 && unit < 4 {
+		unit, value = unit+1, value/1000
+	}
+	if unit == 0 || value >= 10 {
+		return fmt.Sprintf("%.0f %s", value, []string{"B", "kB", "MB", "GB", "TB"}[unit])
+	}
+	return fmt.Sprintf("%.1f %s", value, []string{"B", "kB", "MB", "GB", "TB"}[unit])
+}
+
+// sentence makes one of a message.
+func sentence(s string) string {
+	s = strings.TrimSpace(s)
+	if s == "" {
+		return ""
+	}
+	if first, _, _ := strings.Cut(s, " "); s[0] >= 'a' && s[0] <= 'z' && !strings.ContainsAny(first, `."'-/:_0123456789`) {
+		s = strings.ToUpper(s[:1]) + s[1:]
+	}
+	if !strings.ContainsAny(s[len(s)-1:], ".!?") {
+		s += "."
+	}
+	return s
+}
+
+// hinted takes a hint apart: what to do, the commands at its end, if it has any, and what they lead to.
+var hinted = regexp.MustCompile("^((?s:.*?)(?:: | `)|`|)(kontiki [^;,`]+(?:; kontiki [^;,`]+)*)`?(?:; ([^;`]+))?$")
+
+// next says what to do. Commands at its end stand as all commands do, so that they can be copied.
+func next(hint string) template.HTML {
+	text, after, commands := strings.TrimSpace(hint), "", []string(nil)
+	if m := hinted.FindStringSubmatch(text); m != nil {
+		text, commands = strings.TrimRight(m[1], " `"), strings.Split(m[2], "; ")
+		if m[3] != "" {
+			after = " <bdi>" + template.HTMLEscapeString(sentence(m[3])) + "</bdi>"
+		}
+	} else if text != "" && !strings.ContainsAny(text[len(text)-1:], ".!?") {
+		text += "."
+	}
+	var out []string
+	if text != "" {
+		out = append(out, "<bdi>"+template.HTMLEscapeString(text)+"</bdi>")
+	}
+	for _, c := range commands {
+		out = append(out, `<code class="cmd">`+template.HTMLEscapeString(c)+"</code>")
+	}
+	return template.HTML(strings.Join(out, " ") + after)
+}
+
+// what names a version as its maker did: by its label or, without one, by its image.
+func what(d fsm.Deployment) string {
+	switch {
+	case d.Source.Label != "":
+		return d.Source.Label
+	case d.Source.Image != nil:
+		return strings.TrimPrefix(strings.TrimPrefix(d.Source.Image.Reference, "docker.io/"), "library/")
+	}
+	return ""
+}
+
+// origin says what a version was made from.
+func origin(d fsm.Deployment) string {
+	switch {
+	case d.Source.Git != nil:
+		return strings.TrimSpace(d.Source.Git.Ref + " " + d.Source.Git.Commit[:min(len(d.Source.Git.Commit), 7)])
+	case d.Source.Image != nil:
+		return "image"
+	}
+	return "upload"
+}
+
+// siteURL is where users reach a host: as far as the cluster knows, not what a load balancer makes of it.
+func siteURL(host string, certificate *api.Certificate, settings fsm.Settings, peers []api.Peer) string {
+	if certificate != nil && certificate.From != api.CertificateNone {
+		return withPort("https", host, settings.HTTPSPort, 443)
+	}
+	port := 80
+	for _, p := range peers {
+		if _, text, err := net.SplitHostPort(p.IngressAddr); err == nil {
+			if _, err := fmt.Sscan(text, &port); err == nil {
+				break
+			}
+		}
+	}
+	return withPort("http", host, port, 80)
+}
+
+func withPort(scheme, host string, port, usual int) string {
+	if port != 0 && port != usual {
+		host = net.JoinHostPort(host, fmt.Sprint(port))
+	}
+	return scheme + "://" + host + "/"
+}

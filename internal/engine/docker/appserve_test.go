@@ -1,0 +1,397 @@
+package docker
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+)
+
+// front serves the deployment's container as an ingress does.
+func (e *Engine) front(t *testing.T, d *fsm.Deployment) *httptest.Server {
+	t.Helper()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := e.ServeContainer(w, r, d.Project, d.ID, time.Minute); err != nil {
+			w.Header().Set("Failed", err.Error())
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s
+}
+
+func fetch(t *testing.T, url string) (int, string) {
+	t.Helper()
+	res, err := http.Get(url)
+	if err != nil {
+		t.Error(err)
+		return 0, ""
+	}
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	if err != nil {
+		t.Error(err)
+	}
+	return res.StatusCode, string(b) + res.Header.Get("Failed")
+}
+
+func TestRequestsAreFinishedBeforeAContainerIsStopped(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	s := e.front(t, d)
+	var all sync.WaitGroup
+	for range 3 {
+		all.Go(func() {
+			if code, body := fetch(t, s.URL+"/slow?ms=1500"); code != http.StatusOK || body != "slow but there" {
+				t.Errorf("answered %d %q", code, body)
+			}
+		})
+	}
+	eventually(t, "the requests are under way", func() bool { return strings.Count(e.output(t, d), "begun 1500") == 3 })
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	all.Wait()
+	if states, err := e.Containers(t.Context()); err != nil || len(states) != 0 {
+		t.Errorf("left are %+v, %v", states, err)
+	}
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Minute); err != nil {
+		t.Errorf("absent: %v", err)
+	}
+	rec, err := e.get(d, "/")
+	if errs.CodeOf(err) != errs.Unavailable || rec.Body.Len() != 0 || len(rec.Header()) != 0 {
+		t.Errorf("answered %d %q %v, %v", rec.Code, rec.Body, rec.Header(), err)
+	}
+}
+
+// output gives all that the deployment's container has written.
+func (e *Engine) output(t *testing.T, d *fsm.Deployment) string {
+	t.Helper()
+	var out strings.Builder
+	err := e.containerLogs(t.Context(), d.Project, d.ID, time.Time{}, false, func(_ time.Time, _ bool, line string) error {
+		out.WriteString(line + "\n")
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out.String()
+}
+
+func TestARequestWithoutEndHoldsAStopUpForGraceOnly(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	s := e.front(t, d)
+	var request sync.WaitGroup
+	request.Go(func() {
+		if code, _ := fetch(t, s.URL+"/slow?ms=60000"); code != http.StatusServiceUnavailable {
+			t.Errorf("answered %d", code)
+		}
+	})
+	eventually(t, "the request is under way", func() bool { return strings.Contains(e.output(t, d), "begun") })
+	began := time.Now()
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+		t.Fatal(err)
+	}
+	if took := time.Since(began); took < 2*time.Second || took >= time.Minute {
+		t.Errorf("it took %s: a second to drain and one to stop, and not the minute of the request", took)
+	}
+	request.Wait()
+}
+
+func TestOldAndNewContainerServeAtTheSameTime(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	old, fresh := e.deploy(t, serving), e.deploy(t, serving)
+	e.ensureApp(t, old, map[string]string{"VERSION": "one"})
+	e.ensureApp(t, fresh, map[string]string{"VERSION": "two"})
+	for d, want := range map[*fsm.Deployment]string{old: "one", fresh: "two"} {
+		if rec, err := e.get(d, "/"); err != nil || rec.Body.String() != want {
+			t.Errorf("answered %q, %v", rec.Body, err)
+		}
+	}
+	if err := e.StopContainer(t.Context(), old.Project, old.ID, time.Second); err != nil {
+		t.Fatal(err)
+	}
+	if rec, err := e.get(fresh, "/"); err != nil || rec.Body.String() != "two" {
+		t.Errorf("answered %q, %v", rec.Body, err)
+	}
+}
+
+func TestNoRequestIsLostWhileAContainerIsReplaced(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, map[string]string{"VERSION": "one"})
+	s := e.front(t, d)
+	stop, asked := make(chan struct{}), make(chan struct{}, 1)
+	var clients sync.WaitGroup
+	for range 4 {
+		clients.Go(func() {
+			for {
+				select {
+				case <-stop:
+					return
+				case asked <- struct{}{}:
+				default:
+				}
+				if code, body := fetch(t, s.URL+"/"); code != http.StatusOK || body != "one" && body != "two" {
+					t.Errorf("answered %d %q", code, body)
+				}
+			}
+		})
+	}
+	<-asked
+	if _, err := e.EnsureContainer(t.Context(), d, map[string]string{"VERSION": "two", "START_AFTER_MS": "300"}); err != nil {
+		t.Error(err)
+	}
+	for range 20 {
+		<-asked
+	}
+	close(stop)
+	clients.Wait()
+	if _, body := fetch(t, s.URL+"/"); body != "two" {
+		t.Errorf("answered %q", body)
+	}
+	e.onlyApp(t)
+}
+
+func TestAContainerThatMovedIsFound(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	inst := e.ensureApp(t, d, map[string]string{"VERSION": "one"})
+	e.limits.again = 0
+	grace := 0
+	if err := e.api.ContainerRestart(t.Context(), inst.Container, container.StopOptions{Timeout: &grace}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "answered after a restart by hand", func() bool {
+		rec, err := e.get(d, "/")
+		return err == nil && rec.Body.String() == "one"
+	})
+	fresh, err := Open(t.Context(), e.cfg) // a node that has just started
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fresh.Close()
+	if rec, err := fresh.get(d, "/"); err != nil || rec.Body.String() != "one" {
+		t.Errorf("answered %q, %v", rec.Body, err)
+	}
+}
+
+func TestStreamsArePassedOnAsTheyCome(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	s := e.front(t, d)
+	for _, query := range []string{"", "&length=8"} {
+		res, err := http.Get(s.URL + "/stream?ms=3000" + query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := bufio.NewReader(res.Body)
+		one, err := r.ReadString('\n')
+		if one != "one\n" || err != nil {
+			t.Errorf("read %q, %v", one, err)
+		}
+		came := time.Now()
+		if two, err := r.ReadString('\n'); two != "two\n" || err != nil || time.Since(came) < 500*time.Millisecond { // it is sent 3 s later
+			t.Errorf("read %q %s after the first line, %v", two, time.Since(came), err)
+		}
+		_ = res.Body.Close()
+	}
+}
+
+func TestAConnectionIsUpgraded(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	s := e.front(t, d)
+	req, err := http.NewRequest(http.MethodGet, s.URL+"/echo", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", "echo")
+	res, err := http.DefaultTransport.RoundTrip(req)
+	if err != nil || res.StatusCode != http.StatusSwitchingProtocols {
+		t.Fatalf("answered %v, %v", res, err)
+	}
+	conn := res.Body.(io.ReadWriteCloser)
+	defer conn.Close()
+	r := bufio.NewReader(conn)
+	for _, line := range []string{"a\n", "b\n"} {
+		fmt.Fprint(conn, line)
+		if got, err := r.ReadString('\n'); got != "echo "+line || err != nil {
+			t.Errorf("read %q, %v", got, err)
+		}
+	}
+}
+
+func TestALargeBodyArrives(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	s := e.front(t, d)
+	res, err := http.Post(s.URL+"/count", "text/plain", io.LimitReader(zeros{}, 8<<20))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if b, err := io.ReadAll(res.Body); string(b) != fmt.Sprint(8<<20) || err != nil {
+		t.Errorf("answered %s, %v", b, err)
+	}
+}
+
+type zeros struct{}
+
+func (zeros) Read(b []byte) (int, error) { return len(b), nil }
+
+func TestAnApplicationThatDoesNotAnswerIsGivenUp(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	rec := httptest.NewRecorder()
+	err := e.ServeContainer(rec, httptest.NewRequest(http.MethodGet, "/slow?ms=5000", nil), d.Project, d.ID, 200*time.Millisecond)
+	if errs.CodeOf(err) != errs.Timeout || rec.Body.Len() != 0 || !errors.As(err, new(slowError)) {
+		t.Errorf("answered %q, %v", rec.Body, err)
+	}
+}
+
+func TestAnUnknownContainerIsUnavailable(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop"}
+	if rec, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable || rec.Body.Len() != 0 || errors.As(err, new(sentError)) {
+		t.Errorf("answered %q, %v", rec.Body, err)
+	}
+	d.Project = "../x"
+	if _, err := e.get(d, "/"); errs.CodeOf(err) != errs.Invalid {
+		t.Errorf("a bad name: %v", err)
+	}
+}
+
+func TestWhatIsGoneIsForgotten(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	if len(e.parts) != 1 {
+		t.Fatalf("remembered are %v", e.parts)
+	}
+	var stops sync.WaitGroup
+	for range 3 { // those that wait see that another has forgotten it
+		stops.Go(func() {
+			if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	stops.Wait()
+	if err := e.SweepBuilds(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if err := e.RemoveServer(t.Context(), "shop"); err != nil {
+		t.Error(err)
+	}
+	if len(e.parts) != 0 {
+		t.Errorf("remembered are %v", e.parts)
+	}
+	if _, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable {
+		t.Errorf("gone: %v", err)
+	}
+	e.parts[application(d.Project, d.ID)].place.asked = time.Now().Add(-2 * absentFor)
+	other := application("shop", fsm.NewID())
+	if _, err := e.tracked(other); err != nil || len(e.parts) != 1 || e.parts[other] == nil {
+		t.Errorf("remembered are %v, %v", e.parts, err)
+	}
+}
+
+func TestTrafficIsQuiet(t *testing.T) {
+	const pause = 300 * time.Millisecond
+	for name, c := range map[string]struct {
+		play  func(*traffic) // what happens meanwhile
+		limit time.Duration
+		quiet bool
+		took  time.Duration
+	}{
+		"nothing ever": {play: func(*traffic) {}, limit: time.Minute, quiet: true, took: pause},
+		"one that ends": {play: func(tr *traffic) { tr.begin(); time.Sleep(time.Second); tr.end() }, limit: time.Minute, quiet: true,
+			took: time.Second + pause},
+		"one without end": {play: func(tr *traffic) { tr.begin() }, limit: 5 * time.Second, took: 5 * time.Second},
+		"one after the other": {play: func(tr *traffic) {
+			for range 10 {
+				tr.begin()
+				tr.end()
+				time.Sleep(200 * time.Millisecond)
+			}
+		}, limit: time.Minute, quiet: true, took: 1800*time.Millisecond + pause},
+		"no time": {play: func(*traffic) {}, limit: 0, took: 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				tr := &traffic{}
+				go c.play(tr)
+				synctest.Wait()
+				began := time.Now()
+				quiet, err := tr.quiet(t.Context(), pause, c.limit)
+				took := time.Since(began)
+				if quiet != c.quiet || err != nil || took < c.took || took > c.took+pause/5 {
+					t.Errorf("quiet %v after %s, %v; want %v after %s", quiet, took, err, c.quiet, c.took)
+				}
+				time.Sleep(time.Minute) // until the play is over
+			})
+		})
+	}
+}
+
+// A container that is paused answers the requests it has before it is stopped: they do not hold it up until its grace is over.
+func TestAPausedContainerIsStopped(t *testing.T) {
+	t.Parallel()
+	var log bytes.Buffer
+	e := open(t, func(c *engine.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	d := e.deploy(t, serving)
+	inst := e.ensureApp(t, d, nil)
+	s := e.front(t, d)
+	var request sync.WaitGroup
+	request.Go(func() {
+		if code, body := fetch(t, s.URL+"/slow?ms=300"); code != http.StatusOK || body != "slow but there" {
+			t.Errorf("answered %d %q", code, body)
+		}
+	})
+	eventually(t, "the request is under way", func() bool { return strings.Contains(e.output(t, d), "begun") })
+	if err := e.api.ContainerPause(t.Context(), inst.Container); err != nil {
+		t.Fatal(err)
+	}
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	request.Wait()
+	if got := log.String(); !strings.Contains(got, "was resumed") || strings.Contains(got, "before its requests are finished") {
+		t.Errorf("it says:\n%s", got)
+	}
+}

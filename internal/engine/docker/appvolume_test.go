@@ -1,0 +1,81 @@
+package docker
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/volume"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+)
+
+func TestVolumesOutliveContainers(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	volumes := func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} }
+	anonymous := serving
+	anonymous.Volumes = []string{"/scratch"}
+	d := e.deploy(t, anonymous, volumes)
+	e.ensureApp(t, d, nil)
+	if rec, err := e.get(d, "/write?path=/data/x&text=kept"); err != nil || rec.Code != http.StatusOK {
+		t.Fatalf("write: %d %s, %v", rec.Code, rec.Body, err)
+	}
+	var scratch string
+	for _, m := range e.onlyApp(t).Mounts {
+		if m.Destination == "/scratch" {
+			scratch = m.Name
+		}
+	}
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.api.VolumeInspect(t.Context(), scratch); scratch == "" || err == nil {
+		t.Errorf("the nameless volume %q is still there: %v", scratch, err)
+	}
+	next := e.deploy(t, serving, volumes)
+	e.ensureApp(t, next, nil)
+	if rec, err := e.get(next, "/read?path=/data/x"); err != nil || rec.Body.String() != "kept" {
+		t.Errorf("read %q, %v", rec.Body, err)
+	}
+	v, err := e.api.VolumeInspect(t.Context(), "kontiki-shop_data_n1_"+e.clusterMark())
+	if err != nil || v.Labels[labelProject] != "shop" || v.Labels[labelManaged] != "true" {
+		t.Errorf("the volume is %+v, %v", v, err)
+	}
+}
+
+func TestNoTwoProjectsHaveAVolumeInCommon(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	for _, v := range [][2]string{{"shop", "api-data"}, {"shop-api", "data"}} {
+		if _, err := e.createVolume(t.Context(), &fsm.Deployment{ID: fsm.NewID(), Project: v[0]}, v[1], ""); err != nil {
+			t.Errorf("%v: %v", v, err)
+		}
+	}
+	other := open(t, func(c *engine.Config) { c.ClusterID, c.NodeID = e.cfg.ClusterID, "a-n1" })
+	if one, two := e.volumeName("shop", "data-a"), other.volumeName("shop", "data"); one == two {
+		t.Errorf("of two nodes on one engine: %s", one)
+	}
+}
+
+func TestAForeignVolumeIsNotTaken(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	name := e.volumeName("shop", "data")
+	if _, err := e.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: name}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := e.api.VolumeRemove(context.Background(), name, false); err != nil {
+			t.Error(err)
+		}
+	})
+	if _, err := e.EnsureContainer(t.Context(), d, nil); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), name) || strings.Contains(errs.From(err).Hint, "volume rm") {
+		t.Errorf("ensure: %v", err)
+	}
+}

@@ -1,0 +1,154 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+
+	buildkit "github.com/moby/buildkit/solver/errdefs"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"kontiki/errs"
+	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+)
+
+var (
+	fromLine = regexp.MustCompile(`(?i)^(\[[^\]]*\] )?FROM([ \t]|$)`)
+	exitCode = regexp.MustCompile(`exit code: (\d+)`)
+	// ranInVain is how BuildKit, in its versions, says that a command failed. It has all of the command in it.
+	ranInVain = regexp.MustCompile(`(?s)^(?:executor failed running \[.*\]|process ".*" did not complete successfully): (exit code: \d+.*)$`)
+	notThere  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKits write a colon
+	stepPlace = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
+	// wrappers are what BuildKit puts before the cause.
+	wrappers = regexp.MustCompile(`^(rpc error: code = \w+ desc = |failed to solve: |failed to solve with frontend [^:]+: |failed to run Build function: |failed to compute cache key: |failed to calculate checksum of ref \S+: |dockerfile parse error on line \d+: )`)
+)
+
+// buildFailed tells what the user can correct from what the engine is at fault for.
+func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err error) error {
+	action := fmt.Sprintf("build the image of project %q", b.Project)
+	if ctx.Err() != nil {
+		return fmt.Errorf("%s: %w", action, context.Cause(ctx))
+	}
+	var hung *hangs
+	if errors.As(err, &hung) {
+		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("restart the Docker engine of this node: systemctl restart docker")
+	}
+	var refused refusedError
+	if errors.As(err, &refused) {
+		return fmt.Errorf("%s%w", placeOf(err), refused.error)
+	}
+	text := cause(err)
+	if strings.Contains(text, "syntax error in pattern") {
+		text = ".dockerignore cannot be read: " + text
+	}
+	step, at, last := output.failed()
+	if place := placeOf(err); place != "" {
+		at = place
+	}
+	if missing := notThere.FindStringSubmatch(text); missing != nil { // BuildKit may name a COPY that it looks at beside that one
+		text = fmt.Sprintf("%q not found", "/"+missing[1])
+		if place := output.placeOfFile(missing[1]); place != "" {
+			at = place
+		}
+	}
+	switch {
+	case strings.Contains(text, "no space left on device"):
+		return engineFailed(action, err)
+	case missesBase(text) && (step == "" || fromLine.MatchString(step) || internalStep.MatchString(step)):
+		return errs.New(errs.ImageMissing, "%s%s", at, text).
+			WithHint("check the base image's name and that this machine reaches its registry; for a private registry, set build.credential to a stored credential")
+	case ofEngine(err):
+		return engineFailed(action, err)
+	}
+	if ran := ranInVain.FindStringSubmatch(text); ran != nil && step != "" {
+		text = stepPlace.ReplaceAllString(step, "") + ": " + ran[1]
+	}
+	if len(last) > 0 {
+		text += "; last output: " + strings.Join(last, " | ")
+	}
+	failed := errs.New(errs.BuildFailed, "%s%s", at, text)
+	if hint := buildHint(text); hint != "" {
+		failed = failed.WithHint("%s", hint)
+	}
+	return failed
+}
+
+// cause gives the error's text without what it has been wrapped in on its way.
+func cause(err error) string {
+	text := strings.TrimRight(err.Error(), ": ")
+	for {
+		cut := wrappers.ReplaceAllString(text, "")
+		if cut == text {
+			return text
+		}
+		text = cut
+	}
+}
+
+// placeOf gives file and line of the instruction that an error is about, ready to be put before it.
+func placeOf(err error) string {
+	var wrong *engine.DockerfileError
+	if errors.As(err, &wrong) {
+		return wrong.Place
+	}
+	for _, s := range buildkit.Sources(err) {
+		if s.Info != nil && len(s.Ranges) > 0 {
+			return fmt.Sprintf("%s:%d: ", s.Info.Filename, s.Ranges[0].Start.Line)
+		}
+	}
+	return ""
+}
+
+// ofEngine reports whether it was the conversation with the engine that failed, and not the build.
+func ofEngine(err error) bool {
+	var wrong *engine.DockerfileError
+	if errors.As(err, &wrong) {
+		return false
+	}
+	var s interface{ GRPCStatus() *status.Status }
+	if errors.As(err, &s) {
+		return slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Unimplemented}, s.GRPCStatus().Code())
+	}
+	var net net.Error
+	return errors.As(err, &net) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.Canceled)
+}
+
+// missesBase reports whether the engine could not get an image.
+func missesBase(text string) bool {
+	text = strings.ToLower(text)
+	for _, part := range []string{"pull access denied", "manifest unknown", "blob unknown", "unknown blob", "not found", "repository does not exist", "dial tcp", "no such host",
+		"i/o timeout", "tls handshake", "unauthorized", "no basic auth credentials", "client.timeout", "toomanyrequests", "denied", "failed to do request", "failed with status code", "authorization failed"} {
+		if strings.Contains(text, part) {
+			return true
+		}
+	}
+	return false
+}
+
+// buildHint says what to do about a failure. Of what a program says of itself there is nothing to add.
+func buildHint(text string) string {
+	code := ""
+	if found := exitCode.FindStringSubmatch(text); found != nil {
+		code = found[1]
+	}
+	switch {
+	case strings.Contains(text, "not supported by build server"):
+		return "the Docker engine of this node does not support that: update the engine"
+	case strings.Contains(text, "failed to parse stage name"):
+		return "an ARG in it has no value: give it a default before the first FROM, or set it under build.args in kontiki.yaml"
+	case strings.Contains(text, `" not found`), strings.Contains(text, "no such file or directory") && code == "":
+		return "the source has no such file: add it, or check whether .dockerignore or .kontikiignore excludes it"
+	case code == "137":
+		return "the step was killed: it may need more memory than builds can use on this node"
+	case code == "127":
+		return "the image that the step runs in has no such program: install it in an earlier step"
+	}
+	return ""
+}

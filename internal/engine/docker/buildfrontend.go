@@ -1,0 +1,233 @@
+package docker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/containerd/platforms"
+	control "github.com/moby/buildkit/api/services/control"
+	"github.com/moby/buildkit/client/llb/sourceresolver"
+	"github.com/moby/buildkit/exporter/containerimage/exptypes"
+	"github.com/moby/buildkit/frontend/dockerfile/dockerfile2llb"
+	"github.com/moby/buildkit/frontend/dockerui"
+	"github.com/moby/buildkit/frontend/gateway/client"
+	"github.com/moby/buildkit/frontend/gateway/grpcclient"
+	bridge "github.com/moby/buildkit/frontend/gateway/pb"
+	"github.com/moby/buildkit/solver/pb"
+	ocispecs "github.com/opencontainers/image-spec/specs-go/v1"
+	"google.golang.org/grpc"
+
+	"kontiki/errs"
+	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+)
+
+const syntaxArgument = "build-arg:BUILDKIT_SYNTAX"
+
+// frontend works out what a Dockerfile means, as the image docker/dockerfile does for docker build.
+type frontend struct {
+	conn    *grpc.ClientConn
+	session string
+	opts    map[string]string
+	labels  map[string]string      // of the result
+	isDir   func(name string) bool // in the build context
+	bounds  bounds
+	work    func(f func(context.Context)) // does something until the build has ended
+	output  *buildOutput
+	guard   *imageGuard // nil for a build that may read any image
+}
+
+// cacheScope names the project's part of the build cache. A new project does not share it with a deleted one of the same name.
+func (e *Engine) cacheScope(b agent.Build) string {
+	return fmt.Sprintf("%s@%d", e.buildMark(b.Project), b.ProjectIndex)
+}
+
+// frontendOptions are what docker build gives a frontend.
+func (e *Engine) frontendOptions(b agent.Build) map[string]string {
+	opts := map[string]string{"filename": dockerfilePath(b.Spec)}
+	for k, v := range b.Spec.Args {
+		opts["build-arg:"+k] = v
+	}
+	opts["build-arg:BUILDKIT_CACHE_MOUNT_NS"] = e.cacheScope(b) // no project sees another's
+	if b.Spec.Target != "" {
+		opts["target"] = b.Spec.Target
+	}
+	if b.Spec.NoCache {
+		opts["no-cache"] = ""
+	}
+	maps.Copy(opts, e.bounds().options())
+	// What a step has made with a project's secrets is found again by the same step only, and the host's name is part of that.
+	opts["hostname"] = e.stepHost(b)
+	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // would go before it
+	return opts
+}
+
+// run has the Dockerfile read, its steps done and BuildKit told of the result or the error.
+func (f frontend) run(ctx context.Context) error {
+	found, err := control.NewControlClient(f.conn).ListWorkers(ctx, &control.ListWorkersRequest{})
+	if err != nil {
+		return fmt.Errorf("ask the engine's BuildKit for its platforms: %w", err)
+	}
+	var workers []client.WorkerInfo
+	for _, w := range found.Record {
+		info := client.WorkerInfo{ID: w.ID, Labels: w.Labels}
+		for _, p := range w.Platforms {
+			info.Platforms = append(info.Platforms, ocispecs.Platform{OS: p.OS, Architecture: p.Architecture, Variant: p.Variant, OSVersion: p.OSVersion, OSFeatures: p.OSFeatures})
+		}
+		workers = append(workers, info)
+	}
+	for {
+		c, err := grpcclient.New(ctx, f.opts, f.session, "kontiki", bridge.NewLLBBridgeClient(f.conn), workers)
+		if notYet(err) && ctx.Err() == nil {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("begin a build with the engine's BuildKit: %w", err)
+		}
+		return c.Run(ctx, f.build)
+	}
+}
+
+func (f frontend) build(ctx context.Context, c client.Client) (*client.Result, error) {
+	ui, err := dockerui.NewClient(c)
+	if err != nil {
+		return nil, err
+	}
+	src, err := ui.ReadEntrypoint(ctx, "Dockerfile")
+	if err != nil {
+		return nil, err
+	}
+	f.bound(c)
+	res, err := f.other(ctx, c, src.Data)
+	if res == nil && err == nil {
+		res, err = f.own(ctx, c, ui, src)
+	}
+	if err != nil {
+		return nil, engine.LocateInDockerfile(src.Filename, err)
+	}
+	return res, label(res, f.labels)
+}
+
+// bound has the steps of the build bounded by this process where the engine cannot.
+func (f frontend) bound(c client.Client) {
+	caps := c.BuildOpts().LLBCaps
+	if caps.Supports(pb.CapExecMetaLinuxResources) == nil {
+		return
+	}
+	if err := f.bounds.possible(); err != nil {
+		f.output.note(fmt.Sprintf("warning: this build can use any amount of memory and CPU: the engine has no limits for builds, and the node is not allowed to set them: %s", err))
+		return
+	}
+	f.work(f.bounds.keep)
+}
+
+// own builds by the Dockerfile as this program reads it.
+func (f frontend) own(ctx context.Context, c client.Client, ui *dockerui.Client, src *dockerui.Source) (*client.Result, error) {
+	convert := dockerfile2llb.ConvertOpt{Config: ui.Config, Client: ui, SourceMap: src.SourceMap, MetaResolver: f.resolver(c),
+		Warn: engine.DockerfileWarnings(src.Filename, func(warning string) { f.output.note("warning: " + warning) })}
+	built, err := ui.Build(ctx, func(ctx context.Context, platform *ocispecs.Platform, _ int) (*dockerui.BuildResult, error) {
+		convert := convert
+		convert.BuildArgs = maps.Clone(convert.BuildArgs)
+		convert.TargetPlatform = platform
+		steps, err := dockerfile2llb.Dockerfile2LLB(ctx, src.Data, convert)
+		if err != nil {
+			return nil, err
+		}
+		def, err := steps.State.Marshal(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("encode the build's steps: %w", err)
+		}
+		f.output.places(src.Filename, def)
+		todo := def.ToPB()
+		if caps := c.BuildOpts().LLBCaps; caps.Supports(pb.CapFileCopyIncludeExcludePatterns) != nil {
+			if err := filterContext(todo, f.isDir); err != nil {
+				return nil, err
+			}
+		}
+		res, err := c.Solve(ctx, client.SolveRequest{Definition: todo})
+		if err != nil {
+			return nil, err
+		}
+		ref, err := res.SingleRef()
+		return &dockerui.BuildResult{Reference: ref, Image: steps.Image, BaseImage: steps.BaseImage, Epoch: steps.Epoch}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return built.Finalize()
+}
+
+// other has the frontend build that the Dockerfile names with # syntax=, if it can be had. There is no result when it is the one
+// that this program has in it, or cannot be had.
+func (f frontend) other(ctx context.Context, c client.Client, dockerfile []byte) (*client.Result, error) {
+	name, command, found := engine.DockerfileSyntax(dockerfile)
+	if arg := f.opts[syntaxArgument]; arg != "" {
+		command, found = arg, true
+		name, _, _ = strings.Cut(strings.TrimSpace(arg), " ")
+	}
+	if !found || engine.StandardSyntax(name) {
+		return nil, nil
+	}
+	if f.guard != nil && engine.OfficialSyntax(name) {
+		f.output.note(fmt.Sprintf("# syntax=%s requires the deployer role for the whole cluster; the Dockerfile is built with docker/dockerfile:1 instead", name))
+		return nil, nil
+	}
+	platform := platforms.DefaultSpec()
+	if _, _, _, err := f.resolver(c).ResolveImageConfig(ctx, name, sourceresolver.Opt{ImageOpt: &sourceresolver.ResolveImageOpt{Platform: &platform}}); err != nil {
+		if ctx.Err() != nil || errors.As(err, new(refusedError)) {
+			return nil, err
+		}
+		f.output.note(fmt.Sprintf("# syntax=%s cannot be pulled; the Dockerfile is built with docker/dockerfile:1 instead: %s", name, cause(err)))
+		return nil, nil
+	}
+	if f.guard != nil {
+		return nil, refusedError{errs.New(errs.Policy, "the Dockerfile frontend %s requires the deployer role for the whole cluster: a custom frontend can read other projects' images", name).
+			WithHint("remove the # syntax= line or BUILDKIT_SYNTAX, or deploy with a token that is not limited to projects")}
+	}
+	opts := maps.Clone(f.opts)
+	opts["cmdline"], opts["source"] = command, name
+	return c.Solve(ctx, client.SolveRequest{Frontend: "gateway.v0", FrontendOpt: opts})
+}
+
+// label sets the labels of what was built. The instruction that is noted for them tells it from what others make of it. All else
+// of the image's configuration stays as it is, also what is not known here.
+func label(res *client.Result, labels map[string]string) error {
+	image, config, all := map[string]json.RawMessage{}, map[string]json.RawMessage{}, map[string]string{}
+	var history []json.RawMessage
+	for _, part := range []struct {
+		text func() json.RawMessage
+		into any
+	}{{func() json.RawMessage { return res.Metadata[exptypes.ExporterImageConfigKey] }, &image},
+		{func() json.RawMessage { return image["config"] }, &config}, {func() json.RawMessage { return config["Labels"] }, &all},
+		{func() json.RawMessage { return image["history"] }, &history}} {
+		if text := part.text(); len(text) > 0 && string(text) != "null" {
+			if err := json.Unmarshal(text, part.into); err != nil {
+				return fmt.Errorf("read the image's configuration: %w", err)
+			}
+		}
+	}
+	maps.Copy(all, labels)
+	note, err := json.Marshal(map[string]any{"created_by": labelLine(labels), "empty_layer": true, "comment": "kontiki"})
+	if err != nil {
+		return fmt.Errorf("encode the image's history: %w", err)
+	}
+	for _, part := range []struct {
+		in    map[string]json.RawMessage
+		key   string
+		value any
+	}{{config, "Labels", all}, {image, "config", config}, {image, "history", append(history, note)}} {
+		if part.in[part.key], err = json.Marshal(part.value); err != nil {
+			return fmt.Errorf("encode the image's configuration: %w", err)
+		}
+	}
+	text, err := json.Marshal(image)
+	if err != nil {
+		return fmt.Errorf("encode the image's configuration: %w", err)
+	}
+	res.AddMeta(exptypes.ExporterImageConfigKey, text)
+	return nil
+}

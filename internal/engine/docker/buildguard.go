@@ -1,0 +1,54 @@
+package docker
+
+import (
+	"context"
+
+	"github.com/moby/buildkit/client/llb/sourceresolver"
+	"github.com/opencontainers/go-digest"
+
+	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+)
+
+// imageGuard checks a build's access to images. The frontend resolves every image before it uses it, whether FROM, COPY --from,
+// RUN --mount or an ONBUILD trigger names it, and after it has expanded the arguments.
+type imageGuard struct {
+	sourceresolver.ImageMetaResolver
+	engine    *Engine
+	authorize func(ctx context.Context, name string, img agent.Image) error
+}
+
+// resolver returns next behind the build's guard, if it has one.
+func (f frontend) resolver(next sourceresolver.ImageMetaResolver) sourceresolver.ImageMetaResolver {
+	if f.guard == nil {
+		return next
+	}
+	g := *f.guard
+	g.ImageMetaResolver = next
+	return g
+}
+
+// ResolveImageConfig implements sourceresolver.ImageMetaResolver.
+func (g imageGuard) ResolveImageConfig(ctx context.Context, name string, opt sourceresolver.Opt) (string, digest.Digest, []byte, error) {
+	resolved, manifest, config, err := g.ImageMetaResolver.ResolveImageConfig(ctx, name, opt)
+	if err != nil {
+		return "", "", nil, err
+	}
+	named, err := engine.ParseImageName(resolved)
+	var img agent.Image
+	if err == nil {
+		img, err = g.engine.baseImage(ctx, named, manifest.String(), digest.FromBytes(config).String())
+	}
+	if err == nil {
+		err = g.authorize(ctx, name, img)
+	}
+	if err != nil {
+		return "", "", nil, refusedError{err}
+	}
+	return resolved, manifest, config, nil
+}
+
+// refusedError is an access check that did not pass. The build fails with its code and hint.
+type refusedError struct{ error }
+
+func (e refusedError) Unwrap() error { return e.error }

@@ -1,0 +1,188 @@
+package docker
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/tonistiigi/fsutil"
+	"github.com/tonistiigi/fsutil/types"
+	"golang.org/x/sys/unix"
+
+	"kontiki/errs"
+	"kontiki/internal/base/disk"
+)
+
+// buildTree is a source's tree as BuildKit asks for it: a list of what is in it, then file by file what a build needs. The files
+// are in one file without a name, which nothing has to be removed of, whenever the process ends.
+type buildTree struct {
+	content *os.File
+	entries []treeEntry // a folder before what is in it, names in order
+}
+
+type treeEntry struct {
+	stat *types.Stat
+	at   int64 // of the content
+}
+
+var _ fsutil.FS = (*buildTree)(nil)
+
+// readTree takes the plain tar that write writes. Its errors are given back as they are.
+func readTree(dir string, write func(io.Writer) error) (*buildTree, error) {
+	content, err := os.CreateTemp(dir, ".build-")
+	if err != nil {
+		return nil, fmt.Errorf("create a temporary file for the build context: %w", err)
+	}
+	t := &buildTree{content: content}
+	if err := os.Remove(content.Name()); err != nil {
+		return nil, errors.Join(fmt.Errorf("create a temporary file for the build context: %w", err), t.Close())
+	}
+	r, w := io.Pipe()
+	var failed error // what the tree says is nobody else's failure
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		failed = write(w)
+		_ = w.CloseWithError(failed) // of a pipe it always succeeds
+	}()
+	err = t.read(r, dir)
+	_ = r.CloseWithError(errStopped) // of a pipe it always succeeds
+	<-sent
+	if failed != nil && !errors.Is(failed, errStopped) {
+		err = failed
+	}
+	if err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
+	return t, nil
+}
+
+var errStopped = errors.New("the build context is not needed any more")
+
+// read takes what there is room for in dir, with what has to stay free there.
+func (t *buildTree) read(r io.Reader, dir string) error {
+	known, places := map[string]*types.Stat{}, map[string]int64{}
+	in, at := tar.NewReader(r), int64(0)
+	for {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return fmt.Errorf("read the build context: %w", err)
+		}
+		name := path.Clean(h.Name)
+		if name == "." {
+			continue
+		}
+		s := &types.Stat{Path: name, Mode: uint32(h.FileInfo().Mode()), ModTime: h.ModTime.UnixNano()}
+		if h.Typeflag == tar.TypeSymlink {
+			s.Linkname = h.Linkname
+		}
+		for dir := path.Dir(name); dir != "." && known[dir] == nil; dir = path.Dir(dir) {
+			t.add(known, &types.Stat{Path: dir, Mode: uint32(fs.ModeDir | 0o755), ModTime: s.ModTime}, 0)
+		}
+		if err := disk.Room(dir, h.Size); err != nil {
+			return fmt.Errorf("store the build context: %w", err)
+		}
+		if s.Size, err = io.Copy(t.content, in); errors.Is(err, unix.ENOSPC) {
+			return errs.New(errs.DiskFull, "store the build context: %w", err).WithHint("free disk space in the node's data directory")
+		} else if err != nil {
+			return fmt.Errorf("read the build context: %w", err)
+		}
+		place := at
+		if of := known[path.Clean(h.Linkname)]; h.Typeflag == tar.TypeLink && of != nil { // a further name of a file
+			s.Size, place = of.Size, places[of.Path]
+		} else {
+			at += s.Size
+		}
+		places[name] = place
+		t.add(known, s, place)
+	}
+	slices.SortFunc(t.entries, func(a, b treeEntry) int { return fsutil.ComparePath(a.stat.Path, b.stat.Path) })
+	_, err := io.Copy(io.Discard, r) // what pads the archive
+	return err
+}
+
+// add takes an entry; one that was there only because something is in it gets what the tree says of it.
+func (t *buildTree) add(known map[string]*types.Stat, s *types.Stat, at int64) {
+	if before := known[s.Path]; before != nil {
+		before.Mode, before.ModTime = s.Mode, s.ModTime
+		return
+	}
+	known[s.Path] = s
+	t.entries = append(t.entries, treeEntry{s, at})
+}
+
+func (t *buildTree) find(name string) (treeEntry, bool) {
+	i, found := slices.BinarySearchFunc(t.entries, name, func(e treeEntry, name string) int { return fsutil.ComparePath(e.stat.Path, name) })
+	if !found {
+		return treeEntry{}, false
+	}
+	return t.entries[i], true
+}
+
+func (t *buildTree) has(name string) bool {
+	_, found := t.find(name)
+	return found
+}
+
+func (t *buildTree) isDir(name string) bool {
+	e, found := t.find(name)
+	return name == "" || found && fs.FileMode(e.stat.Mode).IsDir()
+}
+
+// Walk implements fsutil.FS.
+func (t *buildTree) Walk(ctx context.Context, target string, fn fs.WalkDirFunc) error {
+	target = strings.TrimPrefix(path.Clean("/"+target), "/")
+	if _, there := t.find(target); target != "" && !there {
+		err := fn(target, nil, &fs.PathError{Op: "lstat", Path: target, Err: fs.ErrNotExist})
+		if errors.Is(err, fs.SkipDir) || errors.Is(err, fs.SkipAll) || errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	}
+	skipped := "\x00"
+	for _, e := range t.entries {
+		name := e.stat.Path
+		if target != "" && name != target && !strings.HasPrefix(name, target+"/") || strings.HasPrefix(name, skipped) {
+			continue
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		err := fn(name, &fsutil.DirEntryInfo{Stat: e.stat.Clone()}, nil)
+		switch {
+		case errors.Is(err, fs.SkipAll):
+			return nil
+		case errors.Is(err, fs.SkipDir) && fs.FileMode(e.stat.Mode).IsDir():
+			skipped = name + "/"
+		case errors.Is(err, fs.SkipDir) && path.Dir(name) == ".":
+			return nil
+		case errors.Is(err, fs.SkipDir):
+			skipped = path.Dir(name) + "/"
+		case err != nil:
+			return err
+		}
+	}
+	return nil
+}
+
+// Open implements fsutil.FS.
+func (t *buildTree) Open(name string) (io.ReadCloser, error) {
+	e, found := t.find(path.Clean(name))
+	if !found {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
+	}
+	return io.NopCloser(io.NewSectionReader(t.content, e.at, e.stat.Size)), nil
+}
+
+// Close frees the room that the files take.
+func (t *buildTree) Close() error { return t.content.Close() }

@@ -1,0 +1,308 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/internal/base/fault"
+)
+
+// list gives our containers of the part, of the given health only unless that is "".
+func (e *Engine) list(ctx context.Context, p part, health string) ([]container.Summary, error) {
+	args := e.filter(p)
+	if health != "" {
+		args.Add("health", health)
+	}
+	var listed []container.Summary
+	err := call(ctx, e.limits.call, "look for "+p.String(), func(ctx context.Context) (err error) {
+		listed, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(listed, func(c container.Summary) bool { return !e.owned(c.Labels, c.ImageID, p) }), nil
+}
+
+// find gives our containers of the part, whatever their state.
+func (e *Engine) find(ctx context.Context, p part) ([]container.InspectResponse, error) {
+	listed, err := e.list(ctx, p, "")
+	if err != nil {
+		return nil, err
+	}
+	var found []container.InspectResponse
+	for _, l := range listed {
+		c, err := e.inspect(ctx, l.ID)
+		switch {
+		case cerrdefs.IsNotFound(err):
+			continue
+		case err != nil:
+			return nil, err
+		case e.owned(c.Config.Labels, c.Image, p):
+			found = append(found, c)
+		}
+	}
+	return found, nil
+}
+
+// inspect looks at a container by ID or name.
+func (e *Engine) inspect(ctx context.Context, id string) (c container.InspectResponse, err error) {
+	err = call(ctx, e.limits.call, "inspect container "+id, func(ctx context.Context) (err error) {
+		c, err = e.api.ContainerInspect(ctx, id)
+		if err == nil && (c.ContainerJSONBase == nil || c.State == nil || c.Config == nil || c.NetworkSettings == nil) {
+			err = errors.New("the engine's answer is incomplete")
+		}
+		return err
+	})
+	return c, err
+}
+
+// choose picks the container that is as it should be, running before stopped; nil when there is none.
+func choose(have []container.InspectResponse, want blueprint) (keep *container.InspectResponse, rest []container.InspectResponse) {
+	best := -1
+	for i, c := range have {
+		if !want.fit(c) {
+			continue
+		}
+		if best < 0 || c.State.Running && !have[best].State.Running {
+			best = i
+		}
+	}
+	for i, c := range have {
+		if i == best {
+			keep = &c
+			continue
+		}
+		rest = append(rest, c)
+	}
+	return keep, rest
+}
+
+// revivePause is between the two times that a container is started which the engine fails to start.
+const revivePause = time.Second
+
+// revive starts the container to keep, unless it runs. One that the engine cannot start, twice, is removed, and nil given: the
+// end of the engine in the middle of a start leaves some that it never can again, and whatever else the reason is, a new one is
+// as good. What it has in volumes without names stays there, for people: the new one does not get it.
+func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
+	if keep == nil || keep.State.Running {
+		return keep, nil
+	}
+	for again := false; ; again = true {
+		failed := e.start(ctx, keep.ID)
+		if failed != nil && !cerrdefs.IsInternal(failed) {
+			return nil, refused(p, failed)
+		}
+		c, err := e.inspect(ctx, keep.ID)
+		switch {
+		case err != nil:
+			return nil, err
+		case failed == nil || c.State.Running:
+			return &c, nil
+		case again:
+			e.cfg.Logger.Warn("a container cannot be started, so it is replaced; its volumes stay", p.attrs(e, "container", keep.ID, "error", failed)...)
+			return nil, e.removeWith(ctx, p, keep.ID, grace, false)
+		}
+		select {
+		case <-time.After(revivePause):
+		case <-ctx.Done():
+			return nil, failed
+		}
+	}
+}
+
+func nameOf(c container.Summary) string {
+	if len(c.Names) == 0 {
+		return ""
+	}
+	return strings.TrimPrefix(c.Names[0], "/")
+}
+
+// endpointOf gives the URL of a listed container. It publishes one port at most.
+func endpointOf(c container.Summary) string {
+	for _, p := range c.Ports {
+		if p.PublicPort != 0 {
+			return "http://" + net.JoinHostPort(p.IP, strconv.Itoa(int(p.PublicPort)))
+		}
+	}
+	return ""
+}
+
+// published gives the URL of a running container, "" when it publishes no port or has been cut off from its network.
+func published(c container.InspectResponse) string {
+	for _, bindings := range c.NetworkSettings.Ports {
+		for _, b := range bindings {
+			if b.HostPort != "" {
+				return "http://" + net.JoinHostPort(b.HostIP, b.HostPort)
+			}
+		}
+	}
+	return ""
+}
+
+// make makes a new container of the image with the blueprint's ID, not running yet. One that has its name gives it up and
+// runs on.
+func (e *Engine) make(ctx context.Context, want blueprint, old []container.InspectResponse) (string, error) {
+	for _, c := range old {
+		if strings.TrimPrefix(c.Name, "/") != want.name {
+			continue
+		}
+		if err := e.rename(ctx, c.ID, want.name+"-old-"+c.ID[:min(12, len(c.ID))]); err != nil {
+			return "", err
+		}
+	}
+	if err := fault.Point("docker.create.before"); err != nil {
+		return "", err
+	}
+	want.config.Labels[labelImage] = want.config.Image
+	config := *want.config
+	config.Env = slices.Concat(config.Env, want.besides)
+	var made container.CreateResponse
+	err := call(ctx, e.limits.call, "create container "+want.name, func(ctx context.Context) (err error) {
+		return despiteRemovals(func() error {
+			made, err = e.api.ContainerCreate(ctx, &config, want.host, nil, nil, want.name)
+			return err
+		})
+	})
+	if err != nil {
+		made.ID, err = e.adopt(ctx, want, err)
+	}
+	if err != nil {
+		return "", err
+	}
+	e.cfg.Logger.Info("container created", want.part.attrs(e, "container", want.name)...)
+	return made.ID, fault.Point("docker.create.after")
+}
+
+// adopt takes the container that is there under the name after a create that failed: the reply may have been lost. It
+// is ours only by its labels.
+func (e *Engine) adopt(ctx context.Context, want blueprint, failed error) (string, error) {
+	c, err := e.inspect(ctx, want.name)
+	switch {
+	case err != nil:
+		return "", failed
+	case !e.owned(c.Config.Labels, c.Image, want.part):
+		return "", errs.New(errs.Conflict, "the name %s, which %s needs, is taken by a container that is not Kontiki's", want.name, want.part).
+			WithHint("rename it: docker rename %s another-name", want.name)
+	case !want.fit(c):
+		return "", failed
+	}
+	return c.ID, nil
+}
+
+func (e *Engine) rename(ctx context.Context, id, name string) error {
+	if err := fault.Point("docker.rename.before"); err != nil {
+		return err
+	}
+	err := call(ctx, e.limits.call, "rename container "+id, func(ctx context.Context) error {
+		return e.api.ContainerRename(ctx, id, name)
+	})
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		return err
+	}
+	return fault.Point("docker.rename.after")
+}
+
+func (e *Engine) start(ctx context.Context, id string) error {
+	if err := fault.Point("docker.start.before"); err != nil {
+		return err
+	}
+	err := call(ctx, e.limits.call, "start container "+id, func(ctx context.Context) error {
+		return e.api.ContainerStart(ctx, id, container.StartOptions{})
+	})
+	if err != nil {
+		return err
+	}
+	return fault.Point("docker.start.after")
+}
+
+// unpause lets those of a part's containers go on that somebody has paused, with the requests that they had. One that does
+// not counts as paused still.
+func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectResponse) error {
+	for _, c := range all {
+		if !c.State.Paused {
+			continue
+		}
+		if err := fault.Point("docker.unpause.before"); err != nil {
+			return err
+		}
+		err := call(ctx, e.limits.call, "unpause container "+c.ID, func(ctx context.Context) error { return e.api.ContainerUnpause(ctx, c.ID) })
+		if err != nil {
+			e.cfg.Logger.Warn("a paused container cannot be resumed", p.attrs(e, "container", c.ID, "error", err)...)
+			continue
+		}
+		c.State.Paused = false
+		e.cfg.Logger.Info("a paused container was resumed", p.attrs(e, "container", c.ID)...)
+		if err := fault.Point("docker.unpause.after"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// remove stops a container, which may finish what it does for as long as grace, and removes it with the volumes that
+// have no name; one that is gone is success. What an application wrote last is kept first.
+func (e *Engine) remove(ctx context.Context, p part, id string, grace time.Duration) error {
+	return e.removeWith(ctx, p, id, grace, true)
+}
+
+// removeWith is remove, with the volumes that have no name or without. Those that were taken over for the project stay in any case.
+func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.Duration, volumes bool) error {
+	if volumes && p.role == roleApp {
+		holds, err := e.holdsData(ctx, p, id)
+		if err != nil {
+			return err
+		}
+		volumes = !holds
+	}
+	if err := fault.Point("docker.remove.before"); err != nil {
+		return err
+	}
+	seconds := wholeSeconds(grace)
+	err := call(ctx, e.limits.call+grace, "stop container "+id, func(ctx context.Context) error {
+		return e.api.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
+	})
+	if err == nil {
+		e.keepOutput(ctx, p, id, grace)
+		err = call(ctx, e.limits.call, "remove container "+id, func(ctx context.Context) error {
+			return e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: volumes})
+		})
+	}
+	if cerrdefs.IsConflict(err) { // somebody else removes it at this moment
+		err = e.gone(ctx, id, err)
+	}
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		return err
+	}
+	e.cfg.Logger.Info("container removed", p.attrs(e, "container", id)...)
+	return fault.Point("docker.remove.after")
+}
+
+// wholeSeconds rounds up: the engine knows no smaller unit.
+func wholeSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
+
+// gone waits until the engine has the container no more.
+func (e *Engine) gone(ctx context.Context, id string, conflict error) error {
+	ctx, cancel := context.WithTimeout(ctx, e.limits.call)
+	defer cancel()
+	for {
+		if _, err := e.inspect(ctx, id); err != nil {
+			return err
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-ctx.Done():
+			return errs.New(errs.DockerTimeout, "container %s was not removed in time: %w", id, fmt.Errorf("%w: %w", conflict, ctx.Err()))
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package docker
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/inventory"
+)
+
+// What a node has is taken down by who knows its name only, by its labels; its volumes stay until somebody gives them up, and another
+// node's things on the same engine are not touched.
+func TestWhatANodeHasIsTakenDown(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	e.release(t, "blog", "r1")
+	e.ensure(t, "blog")
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	e.ensureApp(t, d, nil)
+	elsewhere := e.labels(application("shop", d.ID))
+	elsewhere[labelNode] = "n2"
+	other := dockertest.Create(t, "", "neighbour-"+tail(d.ID, 10), d.Artifact.Image.ID, elsewhere)
+
+	leaver, err := Open(t.Context(), engine.Config{ClusterID: e.cfg.ClusterID, NodeID: "n1", Leave: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer leaver.Close()
+	has, err := leaver.Belongings(t.Context())
+	if err != nil || len(has.Containers) != 2 || len(has.Volumes) != 1 || has.Volumes[0].Name != "data" || has.Volumes[0].Project != "shop" {
+		t.Fatalf("it has %+v, %v", has, err)
+	}
+	present, err := e.Belongings(t.Context())
+	if err != nil || len(has.Without(present).Containers)+len(has.Without(present).Volumes) != 0 {
+		t.Errorf("the same engine by another client has %+v, %v", present, err)
+	}
+	if err := leaver.Discard(t.Context(), has.Volumes); errs.CodeOf(err) != errs.Unavailable {
+		t.Errorf("a volume in use: %v", err)
+	}
+	foreign := inventory.Belonging{ID: other}
+	for _, want := range []int{2, 0} { // what is gone is success
+		if gone, err := leaver.TakeDown(t.Context(), append(slices.Clone(has.Containers), foreign)); err != nil || len(gone) != want {
+			t.Fatalf("gone is %v, %v", gone, err)
+		}
+	}
+	if c, err := e.inspect(t.Context(), other); err != nil || c.State.Status != container.StateRunning {
+		t.Errorf("another node's container: %v", err)
+	}
+	if has, err = leaver.Belongings(t.Context()); err != nil || len(has.Containers) != 0 || len(has.Volumes) != 1 {
+		t.Fatalf("it still has %+v, %v", has, err)
+	}
+	if err := leaver.Discard(t.Context(), has.Volumes); err != nil {
+		t.Fatal(err)
+	}
+	if has, err = leaver.Belongings(t.Context()); err != nil || len(has.Volumes) != 0 {
+		t.Errorf("it still has %+v, %v", has, err)
+	}
+}

@@ -1,0 +1,75 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/internal/engine"
+)
+
+// OutputOf is containerLogs, without following, of one container by its ID.
+func (e *Engine) OutputOf(ctx context.Context, id string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
+	err := e.readLogs(ctx, id, logsOptions(since), &logLines{since: since, fn: fn})
+	if cerrdefs.IsNotFound(err) {
+		return errs.New(errs.NotFound, "container %s does not exist: %w", id, err)
+	}
+	return err
+}
+
+// keepOutput hands the end of what a stopped container wrote to who keeps it. That can be tried again and holds up the removal
+// for a moment at most: an engine that cannot give the output, or a disk that cannot take it, is no reason to leave a container.
+func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.Duration) {
+	if e.cfg.Keep == nil || p.role != roleApp {
+		return
+	}
+	limit := e.limits.output
+	if grace == 0 { // a cancel takes no more than a second
+		limit = min(limit, e.limits.hasty)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var last lastLines
+	opts := logsOptions(time.Time{})
+	opts.Tail = strconv.Itoa(engine.KeptLines)
+	err := e.readLogs(ctx, id, opts, &logLines{fn: last.add})
+	if cerrdefs.IsNotFound(err) {
+		return
+	}
+	if err == nil && len(last.lines) > 0 {
+		err = e.cfg.Keep(ctx, engine.Ending{Project: p.project, Deployment: p.deployment, Container: id, Lines: last.lines})
+	}
+	if err != nil {
+		e.cfg.Logger.Warn("the last output of a removed container could not be saved", p.attrs(e, "container", id, "error", err)...)
+	}
+}
+
+// lastLines gathers lines and lets go of the first ones when there are too many.
+type lastLines struct {
+	lines []engine.Line
+	bytes int
+}
+
+func (l *lastLines) add(at time.Time, stderr bool, text string) error {
+	l.lines, l.bytes = append(l.lines, engine.Line{At: at, Stderr: stderr, Text: text}), l.bytes+len(text)
+	for len(l.lines) > engine.KeptLines || l.bytes > engine.KeptBytes {
+		l.bytes -= len(l.lines[0].Text)
+		l.lines[0].Text = ""
+		l.lines = l.lines[1:]
+	}
+	return nil
+}
+
+// logsOptions asks for both streams with the time of each line.
+func logsOptions(since time.Time) container.LogsOptions {
+	opts := container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true}
+	if !since.IsZero() {
+		opts.Since = strconv.FormatInt(since.Unix(), 10) + fmt.Sprintf(".%09d", since.Nanosecond())
+	}
+	return opts
+}

@@ -1,0 +1,140 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+// What a container wrote to its end is handed over before it is removed, and again when the removal is.
+func TestTheEndOfTheOutputIsKept(t *testing.T) {
+	t.Parallel()
+	var kept []engine.Ending
+	there := 0
+	var e *Engine
+	e = open(t, func(c *engine.Config) {
+		c.Keep = func(ctx context.Context, last engine.Ending) error {
+			if c, err := e.inspect(ctx, last.Container); err == nil && !c.State.Running {
+				there++
+			}
+			kept = append(kept, last)
+			return nil
+		}
+	})
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"say", "one", "two", "three"}})
+	e.ensureApp(t, d, nil)
+	eventually(t, "all is written", func() bool { return len(e.logs(t, d, time.Time{})) == 3 })
+	id := e.onlyApp(t).ID
+	want := e.logs(t, d, time.Time{})
+	for range 2 {
+		if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(kept) != 1 || there != 1 || kept[0].Container != id || kept[0].Deployment != d.ID || kept[0].Project != d.Project {
+		t.Fatalf("kept %+v, %d of them of a stopped container", kept, there)
+	}
+	for i, line := range kept[0].Lines {
+		if !line.At.Equal(want[i].at) || line.Stderr != want[i].stderr || line.Text != want[i].text {
+			t.Errorf("line %d is %+v, want %+v", i, line, want[i])
+		}
+	}
+}
+
+// Whatever hinders the keeping, the container goes.
+func TestAContainerGoesWhoseOutputCannotBeKept(t *testing.T) {
+	t.Parallel()
+	for name, keep := range map[string]func(context.Context) error{
+		"refused": func(context.Context) error { return errors.New("no space left") },
+		"hanging": func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := open(t, func(c *engine.Config) {
+				c.Keep = func(ctx context.Context, _ engine.Ending) error { return keep(ctx) }
+			})
+			e.limits.output = 100 * time.Millisecond
+			d := e.deploy(t, serving)
+			e.ensureApp(t, d, nil)
+			if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
+				t.Fatal(err)
+			}
+			if left, err := e.Containers(t.Context()); err != nil || len(left) != 0 {
+				t.Errorf("left are %+v, %v", left, err)
+			}
+		})
+	}
+}
+
+// A container that is to go at once, as after a cancel, goes at once: who keeps its output has less time than usual.
+func TestACancelDoesNotWaitLongForTheOutput(t *testing.T) {
+	t.Parallel()
+	const hasty, usual = 10 * time.Second, time.Minute
+	for grace, want := range map[time.Duration]time.Duration{0: hasty, time.Second: usual} {
+		var given time.Duration
+		e := open(t, func(c *engine.Config) {
+			c.Keep = func(ctx context.Context, _ engine.Ending) error {
+				end, _ := ctx.Deadline()
+				given = time.Until(end)
+				return nil
+			}
+		})
+		e.limits.hasty, e.limits.output = hasty, usual
+		d := e.deploy(t, serving)
+		e.ensureApp(t, d, nil)
+		eventually(t, "it has written", func() bool { return len(e.logs(t, d, time.Time{})) > 0 })
+		if err := e.StopContainer(t.Context(), d.Project, d.ID, grace); err != nil {
+			t.Fatal(err)
+		}
+		if given <= 0 || given > want || grace > 0 && given <= hasty {
+			t.Errorf("with a grace of %s there are %s to keep the output, want %s", grace, given, want)
+		}
+	}
+}
+
+func TestOutputOfOneContainer(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	e.ensureApp(t, d, nil)
+	id := e.onlyApp(t).ID
+	read := func() (lines []string, err error) {
+		return lines, e.OutputOf(t.Context(), id, time.Time{}, func(_ time.Time, _ bool, line string) error {
+			lines = append(lines, line)
+			return nil
+		})
+	}
+	eventually(t, "it has written", func() bool {
+		lines, err := read()
+		return err == nil && slices.Equal(lines, []string{"serving on 8080"})
+	})
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := read(); errs.CodeOf(err) != errs.NotFound {
+		t.Errorf("of one that is gone: %v", err)
+	}
+}
+
+func TestOnlyTheLastLinesAreKept(t *testing.T) {
+	var l lastLines
+	for i := range engine.KeptLines + 5 {
+		_ = l.add(time.Time{}, false, fmt.Sprint(i)) // gives no error
+	}
+	if len(l.lines) != engine.KeptLines || l.lines[0].Text != "5" {
+		t.Errorf("%d lines, the first one %+v", len(l.lines), l.lines[0])
+	}
+	for range 20 {
+		_ = l.add(time.Time{}, false, strings.Repeat("x", maxLine))
+	}
+	if len(l.lines) != engine.KeptBytes/maxLine || l.bytes > engine.KeptBytes {
+		t.Errorf("%d lines with %d bytes", len(l.lines), l.bytes)
+	}
+}

@@ -1,0 +1,94 @@
+package docker
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/image"
+
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+)
+
+// clusterTag matches the tags that any cluster on the engine creates, and captures their kind: see imagename.go.
+var clusterTag = regexp.MustCompile(`^kontiki/(app|pulled|own)-[0-9a-z]{1,6}[-:]`)
+
+// Provenance implements agent.Images. It reads only tags and labels that earlier versions wrote too.
+func (e *Engine) Provenance(ctx context.Context, ref fsm.ImageRef) (agent.Provenance, error) {
+	img, err := e.needImage(ctx, ref)
+	if err != nil {
+		return agent.Provenance{}, err
+	}
+	return e.provenance(ctx, img)
+}
+
+func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p agent.Provenance, err error) {
+	// An image that another project is pulling has no tag of ours yet, and would pass for an operator's.
+	if err := e.endPulls(ctx, img); err != nil {
+		return p, err
+	}
+	if img, err = e.inspectImage(ctx, img.ID); err != nil {
+		return p, err
+	}
+	if p.Names, err = e.knownBy(img); err != nil {
+		return p, err
+	}
+	for _, d := range img.RepoDigests {
+		if named, err := engine.ParseImageName(d); err == nil {
+			p.Digests = append(p.Digests, named.String())
+		}
+	}
+	var kinds []string
+	for _, tag := range img.RepoTags {
+		if match := clusterTag.FindStringSubmatch(tag); match != nil {
+			kinds = append(kinds, match[1])
+		} else {
+			p.Tagged = true
+		}
+	}
+	p.Managed = slices.Contains(kinds, "own")
+	if img.Config == nil || img.Config.Labels[labelBuild] == "" {
+		return p, nil
+	}
+	built, err := e.fromBuild(ctx, img.ID, img.Config.Labels)
+	if err != nil || !built {
+		return p, err
+	}
+	if mark := img.Config.Labels[labelBuild]; strings.HasPrefix(mark, e.cfg.ClusterID+"/") {
+		p.BuiltFor, p.BuiltBy = mark[strings.LastIndex(mark, "/")+1:], img.Config.Labels[labelDeployment]
+	}
+	p.Managed = p.Managed || p.BuiltFor != "" || slices.Contains(kinds, "app") // or another cluster built it here
+	return p, nil
+}
+
+// baseImage describes the image that BuildKit resolved a name to. digest is that of its manifest, or "" if BuildKit found the name
+// in the classic image store; configDigest is its ID in that store.
+func (e *Engine) baseImage(ctx context.Context, named engine.ImageName, digest, configDigest string) (base agent.Image, err error) {
+	if digest != "" {
+		base.Reference = named.Repository() + "@" + digest
+	}
+	for _, name := range []string{configDigest, digest, named.String()} {
+		if name == "" {
+			continue
+		}
+		img, err := e.inspectImage(ctx, name)
+		if cerrdefs.IsNotFound(err) {
+			continue
+		}
+		if err == nil {
+			base.ID = img.ID
+			base.Provenance, err = e.provenance(ctx, img)
+		}
+		if clusterTag.MatchString(strings.TrimPrefix(named.String(), "docker.io/")) {
+			base.Reference = "" // a local tag, which no registry has
+		}
+		return base, err
+	}
+	base.ID = configDigest
+	base.Provenance = agent.Provenance{Names: []string{digest}, Managed: true, BuildOnly: true, Resolved: digest != "" && named.Digest() == ""}
+	return base, nil
+}

@@ -1,0 +1,222 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/image"
+	"github.com/docker/docker/api/types/registry"
+	"github.com/opencontainers/go-digest"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+)
+
+// Pull makes the engine have the image as its policy says, and takes lines and the share of the work that is done, in per
+// cent or -1, to say. A name is resolved to a digest first and pulled by that, so that the machine's own names stay as
+// they are. Not to be had is errs.ImageMissing, which wraps errs.Unavailable when it is because the registry cannot be
+// reached: trying again may help.
+func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential, say agent.Say) (fsm.ImageRef, error) {
+	if engine.IsImageID(src.Reference) {
+		return e.FindImage(ctx, src.Reference)
+	}
+	named, err := engine.ParseImageName(src.Reference)
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	if src.Pull != fsm.PullAlways {
+		img, err := e.findImage(ctx, named.String())
+		if err == nil {
+			say("the engine already has "+named.String(), 100)
+			return refTo(img, byDigest(img, named))
+		}
+		if errs.CodeOf(err) != errs.ImageMissing || src.Pull == fsm.PullNever {
+			return fsm.ImageRef{}, err
+		}
+	}
+	shown, err := encodeAuth(auth, named, say)
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	found, err := e.resolve(ctx, named, shown)
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	exact := named.Repository() + "@" + found.Digest.String()
+	p := part{role: rolePull, deployment: exact}
+	lock, err := e.hold(ctx, p) // two at a time would take each other's mark for their own
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	defer lock.release()
+	defer e.drop(p, lock)
+	img, err := e.inspectImage(ctx, exact)
+	switch {
+	case cerrdefs.IsNotFound(err) || err == nil && e.intent(exact).open():
+		img, err = e.pull(ctx, named, exact, shown, say)
+	case err == nil:
+		say(fmt.Sprintf("the engine already has %s, which is %s", named, exact), 100)
+	}
+	if err != nil {
+		return fsm.ImageRef{}, err
+	}
+	ref, err := refTo(img, exact)
+	ref.Platforms = found.platforms
+	return ref, err
+}
+
+// refTo names an image for the cluster. exact is the digest that a registry gives it by, "" for none: then it can be had for the
+// platform of this engine only.
+func refTo(img image.InspectResponse, exact string) (fsm.ImageRef, error) {
+	same, err := identityOf(img)
+	ref := fsm.ImageRef{ID: img.ID, Reference: exact, Bytes: img.Size, Identity: same}
+	if platform := platformOf(img.Os, img.Architecture); exact == "" && platform != "" {
+		ref.Platforms = []string{platform}
+	}
+	return ref, err
+}
+
+// encodeAuth gives what the engine passes on to the registry of the image, "" when the credential is for another.
+func encodeAuth(auth agent.Credential, named engine.ImageName, say func(string, int)) (string, error) {
+	if auth == (agent.Credential{}) {
+		return "", nil
+	}
+	at := named.Registry()
+	if !auth.IsFor(at) {
+		say(fmt.Sprintf("the credential is for %s and is not sent to %s", auth.Server, at), -1)
+		return "", nil
+	}
+	text, err := registry.EncodeAuthConfig(registry.AuthConfig{Username: auth.Username, Password: auth.Secret, ServerAddress: at})
+	if err != nil {
+		return "", fmt.Errorf("encode the credential: %w", err)
+	}
+	return text, nil
+}
+
+// resolved is what a registry has under a name.
+type resolved struct {
+	digest.Digest
+	platforms []string // nil when they are not known
+}
+
+// resolve gives what the registry has under the name.
+func (e *Engine) resolve(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
+	if exact := named.Digest(); exact != "" {
+		return resolved{Digest: digest.Digest(exact)}, nil
+	}
+	if err := fault.Point("docker.resolve.before"); err != nil {
+		return resolved{}, err
+	}
+	return e.askRegistry(ctx, named, shown)
+}
+
+// askRegistry gives what the registry has under the name or digest.
+func (e *Engine) askRegistry(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
+	var found registry.DistributionInspect
+	err := call(ctx, e.limits.registry, "ask the registry for "+named.String(), func(ctx context.Context) (err error) {
+		found, err = e.api.DistributionInspect(ctx, named.String(), shown)
+		return err
+	})
+	if err != nil {
+		return resolved{}, notToBeHad(named, err)
+	}
+	r := resolved{Digest: found.Descriptor.Digest}
+	for _, p := range found.Platforms {
+		if name := platformOf(p.OS, p.Architecture); name != "" && !slices.Contains(r.platforms, name) {
+			r.platforms = append(r.platforms, name)
+		}
+	}
+	return r, nil
+}
+
+// AskRegistry says why the engine could not pull the image that the reference names, nil when the registry has it. The errors
+// are those of Pull; nothing is pulled. The platforms are those it can be had for, nil when that is not known.
+func (e *Engine) AskRegistry(ctx context.Context, image string, auth agent.Credential) (platforms []string, err error) {
+	named, err := engine.ParseImageName(image)
+	if err != nil {
+		return nil, err
+	}
+	shown, err := encodeAuth(auth, named, func(string, int) {})
+	if err != nil {
+		return nil, err
+	}
+	found, err := e.askRegistry(ctx, named, shown)
+	return found.platforms, err
+}
+
+// pull has the engine get the image by digest.
+func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown string, say func(string, int)) (img image.InspectResponse, err error) {
+	before, err := e.imageIDs(ctx)
+	if err != nil {
+		return img, err
+	}
+	intent := e.intent(exact)
+	if before, err = intent.begin(before); err != nil {
+		return img, err
+	}
+	if err := fault.Point("docker.pull.before"); err != nil {
+		return img, err
+	}
+	err = e.transfer(ctx, "pull "+exact, func(ctx context.Context, dog *watchdog) error {
+		r, err := e.api.ImagePull(ctx, exact, image.PullOptions{RegistryAuth: shown})
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		return messages(dog.reader(r), (&pulling{say: say}).message)
+	})
+	if err != nil { // the engine may yet come to have it, so the mark stays a while: see settlePulls
+		return img, errors.Join(notToBeHad(named, err), intent.touch())
+	}
+	if err := fault.Point("docker.pull.after"); err != nil {
+		return img, err
+	}
+	ctx = context.WithoutCancel(ctx) // without its names nobody would find the image any more; each call has its limit
+	img, err = e.inspectImage(ctx, exact)
+	if err != nil {
+		return img, err
+	}
+	if !slices.Contains(before, img.ID) {
+		if err := e.nameImage(ctx, img.ID, e.ownTag(img.ID)); err != nil {
+			return img, err
+		}
+	}
+	if err := e.nameImage(ctx, img.ID, e.pulledTag(named)); err != nil {
+		return img, err
+	}
+	return img, intent.end()
+}
+
+// notToBeHad tells the reasons for which a registry does not give an image apart.
+func notToBeHad(named engine.ImageName, err error) error {
+	at := named.Registry()
+	if c := errs.CodeOf(err); c == errs.DiskFull {
+		return err
+	}
+	text := strings.ToLower(err.Error())
+	has := func(parts ...string) bool {
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
+	}
+	switch {
+	case cerrdefs.IsUnauthorized(err) || cerrdefs.IsPermissionDenied(err) ||
+		has("unauthorized", "denied", "authentication required", "no basic auth", "incorrect username or password", "forbidden"):
+		return errs.New(errs.ImageMissing, "the registry %s denies access to %s: %w", at, named, err).
+			WithHint("check the name: some registries say this of an image that does not exist; for a private image, store a credential for %s and deploy with it", at)
+	case has("dial tcp", "no such host", "i/o timeout", "connection refused", "connection reset", "tls handshake", "network is unreachable",
+		"no route to host", "client.timeout", "deadline exceeded", "request canceled", "unexpected eof", "toomanyrequests", "server error", "bad gateway",
+		"service unavailable", "no answer within", "certificate", "server gave http response"):
+		return errs.New(errs.ImageMissing, "the registry %s cannot be reached: %w", at,
+			errs.New(errs.Unavailable, "%w", err)).WithHint("check that this machine reaches %s, then deploy again", at)
+	case cerrdefs.IsNotFound(err) || has("manifest unknown", "blob unknown", "unknown blob", "not found", "name unknown", "does not exist"):
+		return errs.New(errs.ImageMissing, "the registry %s does not have %s: %w", at, named, err).
+			WithHint("check the name and the tag")
+	}
+	return err
+}

@@ -1,0 +1,476 @@
+package docker
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/image"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+func TestPull(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	digest, id := r.Push(t, "team/app", "1", own())
+	e.forget(t, id)
+	ref := r.Host + "/team/app:1"
+	exact := r.Host + "/team/app@" + digest
+	var said lines
+	got, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, agent.Credential{}, said.say)
+	if err != nil || got.ID != id || got.Reference != exact || got.Bytes <= 0 {
+		t.Fatalf("pulled %+v, %v: %s", got, err, said.String())
+	}
+	if !strings.Contains(said.String(), "Status: Downloaded newer image") || said.percents[len(said.percents)-1] != 100 || !slices.IsSorted(said.percents) {
+		t.Errorf("said at %v:\n%s", said.percents, said.String())
+	}
+	if names := e.names(t, id); !slices.Contains(names, e.ownTag(id)) || slices.Contains(names, ref) {
+		t.Errorf("its names are %q", names)
+	}
+	if found, err := e.FindImage(t.Context(), ref); found.ID != id || err != nil {
+		t.Errorf("found %+v, %v", found, err)
+	}
+	_, before := r.Shown()
+	newer, newID := r.Push(t, "team/app", "1", own())
+	e.forget(t, newID)
+	if again, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullMissing}, agent.Credential{}, said.say); err != nil || again.ID != got.ID || again.Reference != exact {
+		t.Errorf("missing: %+v, %v", again, err)
+	}
+	if again, err := e.Pull(t.Context(), fsm.Image{Reference: exact}, agent.Credential{}, said.say); err != nil || again.ID != got.ID || again.Reference != exact {
+		t.Errorf("by digest: %+v, %v", again, err)
+	}
+	if _, after := r.Shown(); after != before {
+		t.Errorf("%d blobs were fetched for what was there", after-before)
+	}
+	next, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullAlways}, agent.Credential{}, said.say)
+	if err != nil || next.ID != newID || next.Reference != r.Host+"/team/app@"+newer {
+		t.Errorf("always: %+v, %v", next, err)
+	}
+	for _, image := range []string{id, newID} {
+		d := of(image)
+		if err := e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: image}); err != nil {
+			t.Fatal(err)
+		}
+		if err := e.RemoveImages(t.Context(), d, none); err != nil || e.names(t, image) != nil {
+			t.Errorf("%s is left as %q, %v", image, e.names(t, image), err)
+		}
+	}
+}
+
+// usersOwn makes the engine have the image under its tag, as that which the registry has as team/app:1. What is loaded is another image
+// than what is pulled where images are kept in containerd: there the user has pulled it from another repository.
+func (e *Engine) usersOwn(t *testing.T, r *dockertest.Registry, img dockertest.Image) {
+	t.Helper()
+	if !dockertest.InContainerd(t, e.cfg.Host) {
+		dockertest.Load(t, e.cfg.Host, img)
+		return
+	}
+	r.Push(t, "team/users", "1", img)
+	name := r.Host + "/team/users:1"
+	got, err := e.api.ImagePull(t.Context(), name, image.PullOptions{})
+	if err == nil {
+		_, err = io.Copy(io.Discard, got)
+		_ = got.Close()
+	}
+	if err == nil {
+		err = e.api.ImageTag(t.Context(), name, img.Tag)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.forget(t, name)
+	e.forget(t, img.Tag)
+}
+
+func TestAnImageThatWasThereIsNotOursAfterAPull(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	img := own()
+	_, id := r.Push(t, "team/app", "1", img)
+	img.Tag = "users-own-" + strings.ToLower(e.cfg.ClusterID) + ":1"
+	e.usersOwn(t, r, img)
+	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, agent.Credential{}, (&lines{}).say); err != nil {
+		t.Fatal(err)
+	}
+	d := of(id)
+	if err := e.RemoveImages(t.Context(), d, none); err != nil {
+		t.Fatal(err)
+	}
+	if names := e.names(t, id); !slices.Contains(names, img.Tag) || slices.Contains(names, e.ownTag(id)) {
+		t.Errorf("its names are %q", names)
+	}
+}
+
+func TestAnImageThatWasPulledAndNotReportedIsRemoved(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	_, id := r.Push(t, "team/app", "1", own())
+	e.forget(t, id)
+	src := fsm.Image{Reference: r.Host + "/team/app:1"}
+	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Source: fsm.Source{Type: fsm.SourceImage, Image: &src}}
+	for _, claim := range []bool{false, true} {
+		if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); err != nil {
+			t.Fatal(err)
+		}
+		if claim {
+			if err := e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: id}); err != nil {
+				t.Fatal(err)
+			}
+			if err := e.removeImage(t.Context(), e.pulledTag(mustParse(t, src.Reference))); err != nil { // the name has gone to a newer image
+				t.Fatal(err)
+			}
+		}
+		if err := e.RemoveImages(t.Context(), d, all); err != nil || e.names(t, id) == nil {
+			t.Errorf("needed by another: its names are %q, %v", e.names(t, id), err)
+		}
+		if claim {
+			if err := e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: id}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := e.RemoveImages(t.Context(), d, none); err != nil || e.names(t, id) != nil {
+			t.Errorf("claimed %v: its names are %q, %v", claim, e.names(t, id), err)
+		}
+	}
+}
+
+func mustParse(t *testing.T, ref string) engine.ImageName {
+	t.Helper()
+	named, err := engine.ParseImageName(ref)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return named
+}
+
+func TestOneImageIsPulledByManyAtATime(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	_, id := r.Push(t, "team/app", "1", own())
+	e.forget(t, id)
+	var all sync.WaitGroup
+	for range 6 {
+		all.Go(func() {
+			got, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}, agent.Credential{}, (&lines{}).say)
+			if err != nil || got.ID != id {
+				t.Errorf("pulled %+v, %v", got, err)
+			}
+		})
+	}
+	all.Wait()
+	if left, err := os.ReadDir(filepath.Join(e.cfg.DataDir, "docker", "pulling")); err != nil || len(left) != 0 {
+		t.Errorf("left are %v, %v", left, err)
+	}
+	if len(e.parts) != 0 {
+		t.Errorf("remembered are %v", e.parts)
+	}
+	if err := e.intent("what has ended").end(); err != nil {
+		t.Errorf("one that another has ended: %v", err)
+	}
+}
+
+func TestTheUsualPortOfARegistryNeedNotBeNamed(t *testing.T) {
+	t.Parallel()
+	for at, server := range map[string]string{
+		"registry.example.org/a": "registry.example.org:443", "registry.example.org:443/a": "registry.example.org",
+		"registry.example.org:443/b": "https://Registry.example.org:443/", "nginx": "index.docker.io:443",
+	} {
+		named, err := engine.ParseImageName(at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if shown, err := encodeAuth(agent.Credential{Username: "u", Secret: "s", Server: server}, named, (&lines{}).say); err != nil || shown == "" {
+			t.Errorf("%s is not shown the credential for %s: %v", at, server, err)
+		}
+		for _, other := range []string{"registry.example.org:5000", "other.example.org"} {
+			if shown, err := encodeAuth(agent.Credential{Username: "u", Secret: "s", Server: other}, named, (&lines{}).say); err != nil || shown != "" {
+				t.Errorf("%s is shown the credential for %s: %v", at, other, err)
+			}
+		}
+	}
+}
+
+func TestCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	r.Require("alice", "s3cret")
+	_, id := r.Push(t, "team/app", "1", own())
+	e.forget(t, id)
+	ref := r.Host + "/team/app:1"
+	for name, auth := range map[string]agent.Credential{"none": {}, "wrong": {Username: "alice", Secret: "wr0ng", Server: r.Host},
+		"of another registry": {Username: "alice", Secret: "s3cret", Server: "registry.example.com"}} {
+		_, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, auth, (&lines{}).say)
+		if errs.CodeOf(err) != errs.ImageMissing || !strings.Contains(err.Error(), "store a credential") || errors.Is(err, errs.New(errs.Unavailable, "")) {
+			t.Errorf("%s: %v", name, err)
+		}
+		if strings.Contains(err.Error(), "wr0ng") || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%s: the secret is in %v", name, err)
+		}
+	}
+	secret := base64.StdEncoding.EncodeToString([]byte("alice:s3cret"))
+	if shown, _ := r.Shown(); slices.ContainsFunc(shown, func(h string) bool { return strings.Contains(h, secret) }) {
+		t.Errorf("shown were %q", shown)
+	}
+	got, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, agent.Credential{Username: "alice", Secret: "s3cret", Server: "http://" + r.Host + "/"}, (&lines{}).say)
+	if err != nil || got.ID != id {
+		t.Errorf("the right one: %+v, %v", got, err)
+	}
+}
+
+func TestWhatCannotBePulled(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	r.Push(t, "team/app", "1", own())
+	r.Push(t, "team/torn", "1", own())
+	r.LoseConfig("team/torn", "1") // what an engine meets that still has the manifest of an image its registry has deleted
+	for ref, c := range map[string]struct {
+		text      string
+		transient bool
+	}{
+		r.Host + "/team/app:2":   {text: "does not have"},
+		r.Host + "/team/other:1": {text: "does not have"},
+		r.Host + "/team/torn:1":  {text: "does not have"},
+		"127.0.0.1:1/team/app:1": {text: "cannot be reached", transient: true},
+	} {
+		_, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, agent.Credential{}, (&lines{}).say)
+		if errs.CodeOf(err) != errs.ImageMissing || !strings.Contains(err.Error(), c.text) || errs.From(err).Hint == "" ||
+			errors.Is(err, errs.New(errs.Unavailable, "")) != c.transient {
+			t.Errorf("%s: %v", ref, err)
+		}
+	}
+}
+
+func TestPullCutOffAtEveryPointAndRunAgain(t *testing.T) {
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	for _, point := range []string{"docker.resolve.before", "docker.pull.before", "docker.pull.after", "docker.tag.before", "docker.tag.after"} {
+		digest, id := r.Push(t, "team/app", "1", own())
+		e.forget(t, id)
+		dir := t.TempDir()
+		if err := fault.Arm(point+"=error", dir); err != nil {
+			t.Fatal(err)
+		}
+		src := fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}
+		if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+			t.Errorf("%s: %v", point, err)
+		}
+		if _, err := os.Stat(filepath.Join(dir, point+".fired")); err != nil {
+			t.Errorf("the fault did not fire: %v", err)
+		}
+		got, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say)
+		if err != nil || got.ID != id || got.Reference != r.Host+"/team/app@"+digest {
+			t.Errorf("%s: %+v, %v", point, got, err)
+		}
+		if err := e.RemoveImages(t.Context(), of(id), none); err != nil || e.names(t, id) != nil {
+			t.Errorf("%s: left as %q, %v", point, e.names(t, id), err)
+		}
+	}
+}
+
+// Regression: a node was killed when its engine had pulled an image and Kontiki had not named it. When it was back it found the
+// image there and went on, and nobody removed it when no deployment needed it any more.
+func TestAPullThatWasCutOffIsKontikis(t *testing.T) {
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	killed := func() (id string) {
+		_, id = r.Push(t, "team/app", "1", own())
+		e.forget(t, id)
+		if err := fault.Arm("docker.pull.after=error", t.TempDir()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+			t.Fatalf("the pull ends with %v", err)
+		}
+		if err := fault.Arm("", ""); err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+	gone := func(what, id string) {
+		t.Helper()
+		if names := e.names(t, id); names != nil {
+			t.Errorf("%s: left as %q", what, names)
+		}
+		if begun, err := os.ReadDir(e.pulls()); err != nil || len(begun) != 0 {
+			t.Errorf("%s: pulls that are open: %v, %v", what, begun, err)
+		}
+	}
+
+	id := killed()
+	if there, err := e.Has(t.Context(), fsm.ImageRef{ID: id}); err != nil || !there {
+		t.Fatalf("it is there: %v, %v", there, err)
+	}
+	d := of(id)
+	if err := errors.Join(e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: id}), e.RemoveImages(t.Context(), d, none)); err != nil {
+		t.Fatal(err)
+	}
+	gone("looked for and kept", id)
+
+	id = killed()
+	if err := e.RemoveImages(t.Context(), of(id), none); err != nil {
+		t.Fatal(err)
+	}
+	gone("known by its ID", id)
+
+	id = killed()
+	unreported := &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: r.Host + "/team/app:1"}}}
+	if err := e.RemoveImages(t.Context(), unreported, none); err != nil {
+		t.Fatal(err)
+	}
+	gone("known by its reference", id)
+}
+
+// Regression: the engine had made the image and not given it its digest yet when the node was killed.
+func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	id := dockertest.Load(t, e.cfg.Host, own()) // without any name
+	e.forget(t, id)
+	d := of(id)
+	keeps := func() error {
+		if there, err := e.Has(t.Context(), fsm.ImageRef{ID: id}); err != nil || !there {
+			t.Fatalf("it is there: %v, %v", there, err)
+		}
+		return errors.Join(e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: id}), e.RemoveImages(t.Context(), d, none))
+	}
+	if err := keeps(); err != nil || len(e.names(t, id)) != 1 {
+		t.Fatalf("somebody's own image is left as %q, %v", e.names(t, id), err)
+	}
+	if _, err := e.api.ImageRemove(t.Context(), id, removeForced); err != nil {
+		t.Fatal(err)
+	}
+	exact := "registry.example.org/team/app@sha256:" + strings.Repeat("1", 64)
+	if _, err := e.intent(exact).begin(nil); err != nil {
+		t.Fatal(err)
+	}
+	// Regression: the node was back before its engine had the image, took it that nothing would come, and forgot the pull.
+	if err := e.SweepPulls(t.Context(), none); err != nil || !e.intent(exact).open() {
+		t.Fatalf("the pull is forgotten before its engine has ended it, %v", err)
+	}
+	id = dockertest.Load(t, e.cfg.Host, own())
+	e.forget(t, id)
+	d = of(id)
+	if err := keeps(); err != nil || e.names(t, id) != nil {
+		t.Errorf("it is left as %q, %v", e.names(t, id), err)
+	}
+}
+
+// Whether a registry has an image is told without pulling it.
+func TestAskRegistry(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	digest, id := r.Push(t, "team/app", "1", own())
+	e.forget(t, id)
+	exact := r.Host + "/team/app@" + digest
+	ask := func(name, reference string, auth agent.Credential, missing, outOfReach bool) {
+		t.Helper()
+		platforms, err := e.AskRegistry(t.Context(), reference, auth)
+		if !missing && !slices.Equal(platforms, []string{"linux/amd64"}) {
+			t.Errorf("%s: it is for %q", name, platforms)
+		}
+		if (errs.CodeOf(err) == errs.ImageMissing) != missing || errors.Is(err, errs.New(errs.Unavailable, "")) != outOfReach || (err != nil) != missing {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	ask("there", exact, agent.Credential{}, false, false)
+	ask("by its tag", r.Host+"/team/app:1", agent.Credential{}, false, false)
+	ask("another digest", r.Host+"/team/app@sha256:"+strings.Repeat("1", 64), agent.Credential{}, true, false)
+	r.Require("robot", "hunter2")
+	ask("nothing shown", exact, agent.Credential{}, true, false)
+	ask("shown to another registry", exact, agent.Credential{Username: "robot", Secret: "hunter2", Server: "example.org"}, true, false)
+	ask("shown", exact, agent.Credential{Username: "robot", Secret: "hunter2", Server: r.Host}, false, false)
+	r.Require("", "")
+	r.Down(true)
+	ask("down", exact, agent.Credential{}, true, true)
+	r.Down(false)
+	r.Forget("team/app", "1")
+	ask("gone", exact, agent.Credential{}, true, false)
+	if there, err := e.Has(t.Context(), fsm.ImageRef{ID: id}); err != nil || there {
+		t.Errorf("it was pulled: %v, %v", there, err)
+	}
+	if _, err := e.AskRegistry(t.Context(), "not a reference", agent.Credential{}); errs.CodeOf(err) != errs.Invalid {
+		t.Errorf("no reference: %v", err)
+	}
+}
+
+func TestACancelledPullEnds(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	_, id := r.Push(t, "team/app", "1", own())
+	e.forget(t, id)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var begun, hungUp sync.WaitGroup
+	begun.Add(1)
+	hungUp.Add(1)
+	r.Slow(func(downloads int) {
+		if downloads > 0 {
+			begun.Done()
+		} else {
+			hungUp.Done()
+		}
+	})
+	var from time.Time
+	go func() {
+		begun.Wait() // the engine has half of the layer
+		from = time.Now()
+		cancel()
+	}()
+	_, err := e.Pull(ctx, fsm.Image{Reference: r.Host + "/team/app:1"}, agent.Credential{}, (&lines{}).say)
+	if err == nil || ctx.Err() == nil {
+		t.Fatalf("error is %v", err)
+	}
+	t.Logf("it takes %s", time.Since(from)) // held to a second by make faults, in a whole cancel
+	hungUp.Wait()                           // the engine has ended it too
+	if names := e.names(t, id); names != nil {
+		t.Errorf("the engine has the image as %q", names)
+	}
+}
+
+func TestThePercentOfAPull(t *testing.T) {
+	t.Parallel()
+	var said lines
+	p := &pulling{say: said.say}
+	step := func(id, status string, done, total int64) int {
+		m := message{ID: id, Status: status}
+		m.Progress.Current, m.Progress.Total = done, total
+		p.message(m)
+		return p.percent()
+	}
+	for i, got := range []int{
+		step("", "Pulling from team/app", 0, 0), step("a", "Pulling fs layer", 0, 0), step("b", "Already exists", 0, 0),
+		step("a", "Downloading", 50, 100), step("a", "Downloading", 51, 100), step("a", "Download complete", 0, 0),
+		step("a", "Extracting", 20, 40), step("c", "Download complete", 0, 0),
+		step("a", "Pull complete", 0, 0), step("", "Status: Downloaded newer image for team/app:1", 0, 0)} {
+		if want := []int{0, 0, 50, 68, 69, 87, 93, 87, 91, 100}[i]; got != want {
+			t.Errorf("step %d gave %d %%, want %d", i, got, want)
+		}
+	}
+	if strings.Count(said.String(), "a: Downloading") != 1 {
+		t.Errorf("said %s", said.String())
+	}
+}

@@ -1,0 +1,175 @@
+package docker
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+// pullCutOff begins a pull that ends at the point as if the process had been killed, and gives the image's ID and the
+// reference it was pulled by.
+func (e *Engine) pullCutOff(t *testing.T, r *dockertest.Registry, point string) (id, exact string) {
+	t.Helper()
+	digest, id := r.Push(t, "team/app", "1", own())
+	e.forget(t, id)
+	if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+		t.Fatalf("%s: %v", point, err)
+	}
+	return id, r.Host + "/team/app@" + digest
+}
+
+// age makes the mark of a pull one of long ago, and the process as old.
+func (e *Engine) age(t *testing.T, exact string) {
+	t.Helper()
+	e.opened = time.Now().Add(-2 * pullsEnd)
+	then := time.Now().Add(-2 * pullsEnd)
+	if err := os.Chtimes(string(e.intent(exact)), then, then); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// It runs beside no other test of the package: faults are the whole process's.
+func TestInterruptedPullsAreSettled(t *testing.T) {
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	if err := e.SweepPulls(t.Context(), none); err != nil {
+		t.Errorf("with nothing to settle: %v", err)
+	}
+	for _, point := range []string{"docker.pull.before", "docker.pull.after", "docker.tag.before", "docker.tag.after"} {
+		id, exact := e.pullCutOff(t, r, point)
+		if point == "docker.pull.before" {
+			e.age(t, exact)
+		}
+		if err := e.SweepPulls(t.Context(), none); err != nil || e.names(t, id) != nil || e.intent(exact).open() {
+			t.Errorf("%s: left as %q, %v", point, e.names(t, id), err)
+		}
+	}
+
+	id, exact := e.pullCutOff(t, r, "docker.pull.after")
+	d := of(id)
+	if err := e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: id}); err != nil {
+		t.Fatal(err)
+	}
+	err := e.SweepPulls(t.Context(), none)
+	if names := e.names(t, id); err != nil || !slices.Contains(names, e.ownTag(id)) || !slices.Contains(names, e.appTag(d.Project, d.ID)) || e.intent(exact).open() {
+		t.Errorf("one that a deployment uses is called %q, %v", names, err)
+	}
+	if err := e.RemoveImages(t.Context(), d, none); err != nil || e.names(t, id) != nil {
+		t.Errorf("and then left as %q, %v", e.names(t, id), err)
+	}
+}
+
+// What a pull brings that was cut off is settled while the node runs too: when its engine has ended it, and nobody pulls the
+// same just now.
+func TestPullsAreSettledLater(t *testing.T) {
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	settle := func() {
+		t.Helper()
+		if err := e.settlePulls(t.Context(), pullsEnd, none); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, exact := e.pullCutOff(t, r, "docker.pull.before")
+	if settle(); !e.intent(exact).open() {
+		t.Error("it is forgotten while its engine may go on with it")
+	}
+	e.age(t, exact)
+	if settle(); e.intent(exact).open() {
+		t.Error("a pull that has brought nothing is not forgotten")
+	}
+
+	id, exact := e.pullCutOff(t, r, "docker.pull.after")
+	e.age(t, exact)
+	lock, err := e.hold(t.Context(), part{role: rolePull, deployment: exact})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if settle(); !e.intent(exact).open() || slices.Contains(e.names(t, id), e.ownTag(id)) {
+		t.Errorf("it is pulled just now, and is called %q", e.names(t, id))
+	}
+	lock.release()
+	if settle(); e.intent(exact).open() || e.names(t, id) != nil {
+		t.Errorf("one that nobody uses is left as %q", e.names(t, id))
+	}
+
+	id, exact = e.pullCutOff(t, r, "docker.pull.after")
+	e.age(t, exact)
+	if err := e.settlePulls(t.Context(), pullsEnd, func(names []string) bool { return slices.Contains(names, id) }); err != nil {
+		t.Fatal(err)
+	}
+	if names := e.names(t, id); e.intent(exact).open() || !slices.Contains(names, e.ownTag(id)) {
+		t.Errorf("one that a deployment is about to use is left as %q", names)
+	}
+	if err := e.RemoveImages(t.Context(), of(id), none); err != nil || e.names(t, id) != nil {
+		t.Errorf("and then as %q, %v", e.names(t, id), err)
+	}
+
+	// A pull that took long before its process was killed was cut off just now.
+	_, exact = e.pullCutOff(t, r, "docker.pull.before")
+	e.age(t, exact)
+	e.opened = time.Now()
+	if settle(); !e.intent(exact).open() {
+		t.Error("a pull that was begun long ago and cut off just now is forgotten")
+	}
+}
+
+// What the engine had before a pull was begun stays its owner's, though the pull was cut off and is made again.
+func TestAPullThatIsMadeAgainClaimsNothing(t *testing.T) {
+	e := open(t)
+	r := dockertest.NewRegistry(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	image := own()
+	image.Tag = "users/image:1"
+	digest, id := r.Push(t, "team/app", "1", image)
+	e.usersOwn(t, r, image)
+	if err := fault.Arm("docker.pull.after=error", t.TempDir()); err != nil {
+		t.Fatal(err)
+	}
+	src := fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}
+	if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+		t.Fatal(err)
+	}
+	if err := fault.Arm("", ""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); err != nil {
+		t.Fatal(err)
+	}
+	if names := e.names(t, id); slices.Contains(names, e.ownTag(id)) || e.intent(r.Host+"/team/app@"+digest).open() {
+		t.Errorf("it is called %q", names)
+	}
+	if err := e.RemoveImages(t.Context(), of(id), none); err != nil || !slices.Contains(e.names(t, id), "users/image:1") {
+		t.Errorf("its owner's image is left as %q, %v", e.names(t, id), err)
+	}
+}
+
+// A node that has built the image before another one was made the builder does not keep its own.
+func TestABuildThatWasGivenToAnotherNodeGoes(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	b := tree(t, "FROM scratch\nCOPY app /app\nENV VERSION=mine\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n", nil)
+	mine, err := e.Build(t.Context(), b, (&lines{}).say)
+	if err != nil {
+		t.Fatal(err)
+	}
+	theirs := dockertest.Load(t, "", own())
+	d := &fsm.Deployment{ID: b.Deployment, Project: b.Project, Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceUpload},
+		Placement: fsm.Placement{Builder: "n2", Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: theirs}}}}
+	e.ensureApp(t, d, nil)
+	if there, err := e.Has(t.Context(), fsm.ImageRef{ID: mine.ID}); err != nil || there || len(e.left(t)) != 0 {
+		t.Errorf("the image built here is there: %v, left are %q, %v", there, e.left(t), err)
+	}
+}

@@ -1,0 +1,203 @@
+package docker
+
+import (
+	"archive/tar"
+	"context"
+	"crypto/sha256"
+	"debug/elf"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/image"
+
+	"kontiki/errs"
+	"kontiki/internal/agent"
+	"kontiki/internal/base/fault"
+)
+
+const (
+	repository  = "kontiki/server"
+	binaryPath  = "/kontiki" // in the image
+	labelBinary = "kontiki.binary"
+	importedAs  = "kontiki's project server" // what the engine notes of the image, and of none that others make of it
+)
+
+// binary is the program the image holds.
+type binary struct {
+	path   string
+	digest string // hex SHA-256
+}
+
+// tag names the image of this binary.
+func (b binary) tag() string { return repository + ":" + b.digest[:16] }
+
+// readBinary checks that the file can run in an image that holds nothing else, and takes its digest.
+func readBinary(path string) (binary, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return binary{}, fmt.Errorf("open the server's binary: %w", err)
+	}
+	defer f.Close()
+	exe, err := elf.NewFile(f)
+	if err != nil {
+		return binary{}, errs.New(errs.Invalid, "the server's binary %s is not a Linux program: %w", path, err)
+	}
+	for _, p := range exe.Progs {
+		if p.Type == elf.PT_INTERP {
+			return binary{}, errs.New(errs.Invalid, "the server's binary %s needs shared libraries, which its image does not have", path).
+				WithHint("build kontiki with CGO_ENABLED=0")
+		}
+	}
+	h := sha256.New()
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return binary{}, fmt.Errorf("read the server's binary: %w", err)
+	}
+	if _, err := io.Copy(h, f); err != nil {
+		return binary{}, fmt.Errorf("read the server's binary: %w", err)
+	}
+	return binary{path: path, digest: hex.EncodeToString(h.Sum(nil))}, nil
+}
+
+// making is the step in which the server's image is made. That takes seconds, on a slow disk a minute.
+const making = "[1/1] make the image of the server for sites, which this engine does not have yet"
+
+// unsaid is for work whose progress nobody follows.
+func unsaid(string, int) {}
+
+// ensureImage makes the engine have the image of this binary under its tag, and gives its ID. An image of that name with
+// other content loses the name.
+func (e *Engine) ensureImage(ctx context.Context, say agent.Say) (id string, err error) {
+	if e.making.Load() {
+		say(making, -1) // for another project
+	}
+	if err := acquire(ctx, e.image); err != nil {
+		return "", err
+	}
+	defer func() { <-e.image }()
+	if id, err = e.serverImage(ctx); err != nil || id != "" {
+		return id, err
+	}
+	if err := fault.Point("docker.image.before"); err != nil {
+		return "", err
+	}
+	e.making.Store(true)
+	defer e.making.Store(false)
+	say(making, 0)
+	began := time.Now()
+	err = call(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, say) })
+	if err == nil {
+		err = e.dropNameless(ctx)
+	}
+	if err != nil {
+		return "", err
+	}
+	say(fmt.Sprintf("%s: took %s", making, time.Since(began).Round(100*time.Millisecond)), 100)
+	e.cfg.Logger.Info("server image created", "image", e.binary.tag(), "node", e.cfg.NodeID)
+	if err := fault.Point("docker.image.after"); err != nil {
+		return "", err
+	}
+	if id, err = e.serverImage(ctx); err == nil && id == "" {
+		err = errs.New(errs.DockerError, "the engine reported the image %s as imported, but does not have it", e.binary.tag())
+	}
+	return id, err
+}
+
+// serverImage gives the ID of the image of this binary, "" when the engine has none under its tag.
+func (e *Engine) serverImage(ctx context.Context) (string, error) {
+	found, err := e.inspectImage(ctx, e.binary.tag())
+	if cerrdefs.IsNotFound(err) {
+		return "", nil
+	}
+	if err != nil || found.Config == nil || found.Config.Labels[labelBinary] != e.binary.digest {
+		return "", err
+	}
+	return found.ID, nil
+}
+
+// dropServerImage removes the image of a server that is gone, unless a container has it yet, of whichever node. It is made again
+// when it is needed. One that somebody has named or made something of stays.
+func (e *Engine) dropServerImage(ctx context.Context, id string) {
+	img, err := e.inspectImage(ctx, id)
+	named := func(tag string) bool { return !strings.HasPrefix(tag, repository+":") }
+	if err == nil && img.Comment == importedAs && !slices.ContainsFunc(img.RepoTags, named) {
+		for _, name := range append(img.RepoTags, id) {
+			_, failed := e.removeStage(ctx, name)
+			err = errors.Join(err, failed)
+		}
+	}
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		e.cfg.Logger.Warn("an unused server image cannot be removed", "image", id, "error", err)
+	}
+}
+
+// dropNameless removes the images of this binary that have lost the name to another one: nodes that start together each make one.
+func (e *Engine) dropNameless(ctx context.Context) error {
+	found, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("dangling", "true"),
+		filters.Arg("label", labelBinary+"="+e.binary.digest))})
+	for _, img := range found {
+		e.dropServerImage(ctx, img.ID)
+	}
+	return err
+}
+
+// importImage sends the engine a file system that holds the binary alone, and says how much of that it has taken.
+func (e *Engine) importImage(ctx context.Context, say agent.Say) error {
+	r, w := io.Pipe()
+	packed := make(chan struct{})
+	go func() {
+		defer close(packed)
+		_ = w.CloseWithError(pack(w, e.binary.path, say)) // of a pipe it always succeeds
+	}()
+	defer func() { <-packed }()
+	defer r.CloseWithError(errors.New("the engine stopped reading"))
+	answer, err := e.api.ImageImport(ctx, image.ImportSource{Source: r, SourceName: "-"}, e.binary.tag(),
+		image.ImportOptions{Message: importedAs, Changes: []string{"LABEL " + labelBinary + "=" + e.binary.digest}})
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	return messages(answer, func(message) {})
+}
+
+// pack writes a tar archive with the file as /kontiki.
+func pack(w io.Writer, path string, say agent.Say) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return fmt.Errorf("open the server's binary: %w", err)
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return fmt.Errorf("look at the server's binary: %w", err)
+	}
+	t := tar.NewWriter(w)
+	if err := t.WriteHeader(&tar.Header{Name: binaryPath[1:], Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
+		return fmt.Errorf("pack the server's binary: %w", err)
+	}
+	if _, err := io.Copy(t, &told{r: f, size: info.Size(), say: say}); err != nil {
+		return fmt.Errorf("pack the server's binary: %w", err)
+	}
+	return t.Close()
+}
+
+// told says how much of a file has been read.
+type told struct {
+	r          io.Reader
+	read, size int64
+	say        agent.Say
+}
+
+func (t *told) Read(b []byte) (int, error) {
+	n, err := t.r.Read(b)
+	t.read += int64(n)
+	t.say("", int(t.read*100/max(t.size, 1)))
+	return n, err
+}

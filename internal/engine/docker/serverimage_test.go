@@ -1,0 +1,94 @@
+package docker
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/image"
+
+	"kontiki/internal/engine"
+)
+
+// binaryImages gives the images that hold the engine's binary, named or not.
+func (e *Engine) binaryImages(t *testing.T) []image.Summary {
+	t.Helper()
+	found, err := e.listImages(t.Context(), image.ListOptions{Filters: filters.NewArgs(filters.Arg("label", labelBinary+"="+e.binary.digest))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
+// An update leaves no image of the old binary behind, nor does the end of the last site.
+func TestTheServersImageGoesWithTheLastServer(t *testing.T) {
+	t.Parallel()
+	old := open(t)
+	old.release(t, "shop", "r1")
+	old.ensure(t, "shop")
+	old.ensure(t, "blog")
+	updated := open(t, func(c *engine.Config) {
+		c.Binary, c.ClusterID, c.DataDir = ownBinary(t, c.ClusterID), old.cfg.ClusterID, old.cfg.DataDir
+	})
+	updated.ensure(t, "shop")
+	if n := len(old.binaryImages(t)); n != 1 {
+		t.Errorf("there are %d images of the old binary, which still serves", n)
+	}
+	updated.ensure(t, "blog")
+	if n := len(old.binaryImages(t)); n != 0 {
+		t.Errorf("there are %d images of the old binary", n)
+	}
+	for _, c := range []struct {
+		project string
+		left    int
+	}{{"shop", 1}, {"blog", 0}} {
+		if err := updated.RemoveServer(t.Context(), c.project); err != nil {
+			t.Fatal(err)
+		}
+		if n := len(updated.binaryImages(t)); n != c.left {
+			t.Errorf("without %s there are %d images", c.project, n)
+		}
+	}
+}
+
+// Nodes of one engine that start together each make the image; one of them keeps the name.
+func TestImagesThatLostTheirNameGo(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	for range 2 {
+		if err := e.importImage(t.Context(), unsaid); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := e.dropNameless(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if found := e.binaryImages(t); len(found) != 1 || len(found[0].RepoTags) != 1 {
+		t.Errorf("there are %+v", found)
+	}
+}
+
+// Who waits for the first site of an engine is told what takes so long.
+func TestMakingTheServersImageIsSaid(t *testing.T) {
+	t.Parallel()
+	e := open(t, func(c *engine.Config) { c.Binary = ownBinary(t, c.ClusterID) })
+	var lines []string
+	percent := -1
+	say := func(line string, at int) {
+		if line != "" {
+			lines = append(lines, line)
+		}
+		if at < percent {
+			t.Errorf("it goes back from %d to %d %%", percent, at)
+		}
+		percent = at
+	}
+	for range 2 {
+		if _, err := e.ensureImage(t.Context(), say); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(lines) != 2 || lines[0] != making || !strings.HasPrefix(lines[1], making+": took ") || percent != 100 {
+		t.Errorf("at %d %% it has said %q", percent, lines)
+	}
+}

@@ -1,0 +1,158 @@
+package docker
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/image"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+// An image gets from each store to the other and is the same there, whatever the engine calls it. When its deployments are gone it is
+// removed, and a user's own image stays with its names.
+func TestAnImageIsTheSameInBothStores(t *testing.T) {
+	t.Parallel()
+	in := func(d *dockertest.Daemon) *Engine { return open(t, func(c *engine.Config) { c.Host = d.Host }) }
+	engines := []*Engine{in(dockertest.StartOf(t, dockertest.Forky, true)), open(t)}
+	for i, from := range engines {
+		to := engines[1-i]
+		user := own()
+		user.Tag = "users-own-" + strings.ToLower(fsm.NewID()) + ":1"
+		dockertest.Load(t, from.cfg.Host, user)
+		ref, err := from.Pull(t.Context(), fsm.Image{Reference: user.Tag, Pull: fsm.PullMissing}, agent.Credential{}, (&lines{}).say)
+		if err != nil || ref.Reference != "" || ref.Identity == "" || !slices.Equal(ref.Platforms, []string{"linux/amd64"}) {
+			t.Fatalf("an image that no registry has is %+v, %v", ref, err)
+		}
+		var saved bytes.Buffer
+		if err := from.Save(t.Context(), ref, &saved); err != nil {
+			t.Fatal(err)
+		}
+		earlier := ref // as it is known below fsm.Level4
+		earlier.Identity = ""
+		for _, ref := range []fsm.ImageRef{ref, earlier} {
+			d := of(ref.ID)
+			d.Artifact.Image = &ref
+			if there, err := to.Has(t.Context(), ref); there || err != nil {
+				t.Fatalf("it is there: %v, %v", there, err)
+			}
+			wrong := fsm.ImageRef{ID: "sha256:" + strings.Repeat("1", 64), Identity: ref.Identity + "0"}
+			if err := to.Load(t.Context(), bytes.NewReader(saved.Bytes()), wrong); errs.CodeOf(err) != errs.Digest {
+				t.Errorf("another image: %v", err)
+			}
+			if err := to.Load(t.Context(), bytes.NewReader(saved.Bytes()), ref); err != nil {
+				t.Fatal(err)
+			}
+			here, err := to.imageBy(t.Context(), ref)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if same, err := identityOf(here); err != nil || ref.Identity != "" && same != ref.Identity {
+				t.Errorf("it is %s there and %s here, %v", ref.Identity, same, err)
+			}
+			if err := to.Tag(t.Context(), d.Project, d.ID, ref); err != nil {
+				t.Fatal(err)
+			}
+			if err := to.RemoveImages(t.Context(), of(ref.ID), func(names []string) bool { return slices.ContainsFunc(names, ref.Is) }); err != nil || len(to.names(t, here.ID)) != 2 {
+				t.Errorf("needed by another deployment it has the names %q, %v", to.names(t, here.ID), err)
+			}
+			if err := to.RemoveImages(t.Context(), d, none); err != nil || to.names(t, here.ID) != nil {
+				t.Errorf("it is left as %q, %v", to.names(t, here.ID), err)
+			}
+			if err := from.RemoveImages(t.Context(), d, none); err != nil || !slices.Equal(from.names(t, ref.ID), []string{user.Tag}) {
+				t.Errorf("the user's own image is left as %q, %v", from.names(t, ref.ID), err)
+			}
+		}
+	}
+}
+
+// An image that a user has by its digest only stays after a deployment whose image, the same, came from an engine with another store.
+func TestAUsersNamelessImageStaysInBothStores(t *testing.T) {
+	t.Parallel()
+	newer := dockertest.StartOf(t, dockertest.Forky, true)
+	from, to := open(t, func(c *engine.Config) { c.Host = newer.Host }), open(t)
+	img, r := own(), dockertest.NewRegistry(t)
+	digest, id := r.Push(t, "team/users", "1", img)
+	name := r.Host + "/team/users@" + digest
+	got, err := to.api.ImagePull(t.Context(), name, image.PullOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _ = io.Copy(io.Discard, got) // what went wrong is seen below
+	_ = got.Close()
+	to.forget(t, name)
+	img.Tag = "users-own:1"
+	dockertest.Load(t, newer.Host, img)
+	ref, err := from.FindImage(t.Context(), img.Tag)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var saved bytes.Buffer
+	if err := from.Save(t.Context(), ref, &saved); err != nil {
+		t.Fatal(err)
+	}
+	apart, err := to.copiesLayers(t.Context()) // the engine takes the two for two images
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := of(ref.ID)
+	d.Artifact.Image = &ref
+	for range 2 {
+		if err := to.Load(t.Context(), bytes.NewReader(saved.Bytes()), ref); err != nil {
+			t.Fatal(err)
+		}
+		if err := to.Tag(t.Context(), d.Project, d.ID, ref); err != nil || !apart && len(to.names(t, id)) < 3 {
+			t.Fatalf("its names are %q, %v", to.names(t, id), err)
+		}
+		if err := to.RemoveImages(t.Context(), d, none); err != nil || !slices.Equal(to.names(t, id), []string{name}) {
+			t.Errorf("it is left as %q, %v", to.names(t, id), err)
+		}
+	}
+}
+
+func TestAPlatformHasOneName(t *testing.T) {
+	for of, want := range map[[2]string]string{{"linux", "x86_64"}: "linux/amd64", {"linux", "aarch64"}: "linux/arm64", {"linux", "arm"}: "linux/arm", {"unknown", "unknown"}: ""} {
+		if got := platformOf(of[0], of[1]); got != want {
+			t.Errorf("%q is %q, not %s", of, got, want)
+		}
+	}
+}
+
+// The tests of images, on the engines that people install today. The full run has each with both stores.
+func TestImagesOnNewerEngines(t *testing.T) {
+	if os.Getenv("KONTIKI_OTHER_ENGINE") != "" {
+		return // it is one of those runs
+	}
+	type kind struct {
+		release    string
+		containerd bool
+	}
+	kinds, tests := []kind{{dockertest.Forky, true}}, "^(TestPull|TestAUsersImageKeepsItsNames|TestImagesGoWithTheirLastDeployment|TestADockerfileIsBuilt|TestRemainsAndTheirRemoval|TestTheBuildCacheIsBounded.*|TestAnImageIsWholeWithoutTheBuildCache)$"
+	if os.Getenv("KONTIKI_FAULTS") == "all" {
+		kinds = []kind{{dockertest.Forky, true}, {dockertest.Forky, false}, {dockertest.Trixie, true}, {dockertest.Trixie, false}}
+		tests = "Image|Pull|Build|Built|Remains|Container"
+	}
+	for _, k := range kinds {
+		name := k.release
+		if k.containerd {
+			name += " with images in containerd"
+		}
+		t.Run(name, func(t *testing.T) {
+			engine := dockertest.StartOf(t, k.release, k.containerd)
+			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", tests, "-test.timeout", "20m")
+			cmd.Env = append(os.Environ(), "DOCKER_HOST="+engine.Host, "KONTIKI_OTHER_ENGINE=yes")
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Errorf("%v:\n%s", err, out)
+			}
+		})
+	}
+}

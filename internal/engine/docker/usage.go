@@ -1,0 +1,99 @@
+package docker
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/internal/engine"
+)
+
+// measuredAtOnce is how many containers are measured at the same time. Older engines, such as Docker 20.10, answer with their next round
+// over all containers that are asked about, up to a second later: that is waiting, not work.
+const measuredAtOnce = 32
+
+// Usage tells what this node's containers use that run. One that does not tell in time is among them all the same, without figures.
+func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
+	var out engine.Usage
+	err := call(ctx, e.limits.call, "ask the engine for its version", func(ctx context.Context) error {
+		v, err := e.api.ServerVersion(ctx)
+		out.Engine = strings.TrimSpace("docker " + v.Version)
+		return err
+	})
+	if err != nil {
+		return out, err
+	}
+	listed, err := e.allOwn(ctx)
+	if err != nil {
+		return out, err
+	}
+	for _, c := range listed {
+		if c.State == container.StateRunning || c.State == container.StateRestarting {
+			out.Containers = append(out.Containers, engine.Use{Project: c.Labels[labelProject], Deployment: c.Labels[labelDeployment], Container: c.ID})
+		}
+	}
+	byID := map[string]container.Summary{}
+	for _, c := range listed {
+		byID[c.ID] = c
+	}
+	slots := make(chan struct{}, measuredAtOnce)
+	var wg sync.WaitGroup
+	for i := range out.Containers {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			e.measure(ctx, byID[out.Containers[i].Container], &out.Containers[i])
+		})
+	}
+	wg.Wait()
+	return out, nil
+}
+
+// measure fills in what a container uses. It leaves it as it is when the engine does not tell.
+func (e *Engine) measure(ctx context.Context, listed container.Summary, use *engine.Use) {
+	ctx, cancel := context.WithTimeout(ctx, e.limits.stats)
+	defer cancel()
+	looked, err := e.lookAll(ctx, []container.Summary{listed})
+	if err != nil || len(looked) == 0 {
+		return
+	}
+	stats, err := e.stats(ctx, listed.ID)
+	if err != nil || stats.Read.IsZero() || stats.MemoryStats.Usage == 0 { // it has just ended
+		return
+	}
+	use.Started, _ = time.Parse(time.RFC3339Nano, looked[0].State.StartedAt) // it runs, and so it has one
+	use.Read, use.CPU = stats.Read, time.Duration(stats.CPUStats.CPUUsage.TotalUsage)
+	use.Memory = withoutCache(stats.MemoryStats)
+	if h := looked[0].HostConfig; h != nil {
+		use.MemoryLimit, use.Cores = h.Memory, float64(h.NanoCPUs)/1e9
+	}
+}
+
+func (e *Engine) stats(ctx context.Context, id string) (out container.StatsResponse, err error) {
+	err = call(ctx, e.limits.stats, "ask what container "+id+" uses", func(ctx context.Context) error {
+		res, err := e.api.ContainerStatsOneShot(ctx, id)
+		if err != nil {
+			return err
+		}
+		defer res.Body.Close()
+		return json.NewDecoder(res.Body).Decode(&out)
+	})
+	return out, err
+}
+
+// withoutCache gives the memory that `docker stats` shows: files that are only cached are given back when something needs the room. The
+// name of their sum depends on the version of cgroups.
+func withoutCache(m container.MemoryStats) int64 {
+	cached, v1 := m.Stats["total_inactive_file"]
+	if !v1 {
+		cached = m.Stats["inactive_file"]
+	}
+	if cached >= m.Usage {
+		return int64(m.Usage)
+	}
+	return int64(m.Usage - cached)
+}

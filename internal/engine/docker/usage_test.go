@@ -1,0 +1,156 @@
+package docker
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+func TestWhatContainersUse(t *testing.T) {
+	t.Parallel()
+	e, other := open(t), open(t)
+	limits := func(s *fsm.Spec) { s.Container.Resources.Memory, s.Container.Resources.MilliCPU = 200<<20, 500 }
+	busy := e.deploy(t, dockertest.Image{Cmd: []string{"burn"}}, limits)
+	full := e.deploy(t, dockertest.Image{Cmd: []string{"hold", "64"}})
+	e.ensureApp(t, busy, nil)
+	e.ensureApp(t, full, nil)
+	other.ensureApp(t, other.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}), nil)
+	look := func() (burns, holds engine.Use) {
+		told, err := e.Usage(t.Context())
+		if err != nil || len(told.Containers) != 2 || !strings.HasPrefix(told.Engine, "docker ") {
+			t.Fatalf("%+v, %v", told, err)
+		}
+		for _, u := range told.Containers {
+			switch u.Deployment {
+			case busy.ID:
+				burns = u
+			case full.ID:
+				holds = u
+			}
+		}
+		return burns, holds
+	}
+	first, _ := look()
+	eventually(t, "one container has used a core, and the other one memory", func() bool {
+		burns, holds := look()
+		return burns.CPU > first.CPU+200*time.Millisecond && burns.Read.After(first.Read) && holds.Memory > 64<<20
+	})
+	burns, holds := look()
+	if burns.Cores != 0.5 || burns.MemoryLimit != 200<<20 || burns.Memory <= 0 || burns.Memory > 40<<20 || burns.Project != "shop" || burns.Started.IsZero() {
+		t.Errorf("what burns is told as %+v", burns)
+	}
+	if holds.MemoryLimit != appMemory || holds.Memory > 100<<20 || holds.CPU >= burns.CPU {
+		t.Errorf("what holds is told as %+v, and what burns as %+v", holds, burns)
+	}
+	if err := e.StopContainer(t.Context(), busy.Project, busy.ID, 0); err != nil {
+		t.Fatal(err)
+	}
+	if told, err := e.Usage(t.Context()); err != nil || len(told.Containers) != 1 || told.Containers[0].Deployment != full.ID {
+		t.Errorf("after one has stopped there are %+v, %v", told, err)
+	}
+}
+
+// One container of which the engine tells nothing is no reason to tell nothing of the others.
+func TestOneContainerIsNotTold(t *testing.T) {
+	t.Parallel()
+	real := realEngine(t)
+	hangs := make(chan string, 1)
+	free := make(chan struct{})
+	t.Cleanup(func() { close(free) })
+	f := newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case id := <-hangs:
+			hangs <- id
+			if strings.HasSuffix(r.URL.Path, id+"/stats") {
+				select {
+				case <-r.Context().Done():
+				case <-free:
+				}
+				return
+			}
+		default:
+		}
+		real.ServeHTTP(w, r)
+	})
+	e := open(t, func(c *engine.Config) { c.Host = f.host() })
+	one, two := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}), e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}})
+	hangs <- e.ensureApp(t, one, nil).Container
+	e.ensureApp(t, two, nil)
+	e.limits.stats = time.Second
+	told, err := e.Usage(t.Context())
+	if err != nil || len(told.Containers) != 2 {
+		t.Fatalf("%+v, %v", told, err)
+	}
+	for _, u := range told.Containers {
+		if u.Read.IsZero() != (u.Deployment == one.ID) {
+			t.Errorf("%+v is told, and %s hangs", u, one.ID)
+		}
+	}
+}
+
+// A hundred containers take a bounded number of questions, a bounded number of them at a time.
+func TestManyContainersAreMeasuredWithFewQuestions(t *testing.T) {
+	t.Parallel()
+	const many = 100
+	labels := map[string]string{labelCluster: "c", labelNode: "n1", labelRole: roleApp, labelManaged: "true", labelProject: "shop"}
+	var now, most, asked atomic.Int64
+	f := newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
+		asked.Add(1)
+		at := now.Add(1)
+		defer now.Add(-1)
+		for seen := most.Load(); at > seen && !most.CompareAndSwap(seen, at); seen = most.Load() {
+		}
+		var out any
+		switch path := r.URL.Path; {
+		case strings.HasSuffix(path, "/version"):
+			out = map[string]string{"Version": "28.5.1"}
+		case strings.HasSuffix(path, "/containers/json"):
+			var all []container.Summary
+			for i := range many {
+				all = append(all, container.Summary{ID: fmt.Sprint("id", i), Labels: labels, State: container.StateRunning})
+			}
+			out = all
+		case strings.HasSuffix(path, "/stats"):
+			out = map[string]any{"read": time.Now(), "memory_stats": map[string]any{"usage": 1 << 20}}
+		default:
+			out = map[string]any{"Id": "id", "State": map[string]any{"Running": true, "StartedAt": "2025-01-02T03:04:05Z"}, "Config": map[string]any{"Labels": labels}, "NetworkSettings": map[string]any{}}
+		}
+		if err := json.NewEncoder(w).Encode(out); err != nil {
+			t.Error(err)
+		}
+	})
+	told, err := openAt(t, f).Usage(t.Context())
+	if err != nil || len(told.Containers) != many || told.Containers[many-1].Memory != 1<<20 || told.Engine != "docker 28.5.1" {
+		t.Fatalf("%+v, %v", told, err)
+	}
+	if asked.Load() > 2*many+3 || most.Load() > measuredAtOnce {
+		t.Errorf("%d questions, %d at a time", asked.Load(), most.Load())
+	}
+}
+
+func TestMemoryIsWithoutTheCache(t *testing.T) {
+	t.Parallel()
+	for _, row := range []struct {
+		stats container.MemoryStats
+		want  int64
+	}{
+		{container.MemoryStats{Usage: 100, Stats: map[string]uint64{"inactive_file": 30}}, 70},
+		{container.MemoryStats{Usage: 100, Stats: map[string]uint64{"inactive_file": 1, "total_inactive_file": 40}}, 60},
+		{container.MemoryStats{Usage: 100}, 100},
+		{container.MemoryStats{Usage: 100, Stats: map[string]uint64{"inactive_file": 200}}, 100},
+	} {
+		if got := withoutCache(row.stats); got != row.want {
+			t.Errorf("%+v is %d, want %d", row.stats, got, row.want)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package docker
+
+import (
+	"context"
+	"maps"
+	"strconv"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/volume"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/base/fault"
+)
+
+// The labels of volumes beside those of the project and of the deployment that they were made for.
+const (
+	labelVolume = "kontiki.volume" // the name that specs call it by
+	labelIndex  = "kontiki.index"  // of the log entry that created the deployment
+)
+
+func (e *Engine) volumeLabels(project string) map[string]string {
+	return map[string]string{labelCluster: e.cfg.ClusterID, labelNode: e.cfg.NodeID, labelProject: project, labelManaged: "true"}
+}
+
+// RemoveVolumes removes those of the project's volumes on this node that keep refuses, with what is in them. Those that do
+// not say what they were made for stay. One that a container has is errs.Unavailable. Absent is success.
+func (e *Engine) RemoveVolumes(ctx context.Context, project string, keep func(v agent.Volume) bool) error {
+	if err := fsm.CheckName("project", project); err != nil {
+		return err
+	}
+	all, err := e.volumesOf(ctx, project)
+	if err != nil {
+		return err
+	}
+	for _, l := range all {
+		name := l.Labels[labelVolume]
+		index, err := strconv.ParseUint(l.Labels[labelIndex], 10, 64)
+		if err != nil || l.Name != e.volumeName(project, name) || keep(agent.Volume{Project: project, Deployment: l.Labels[labelDeployment], Index: index, Name: name}) {
+			continue
+		}
+		if err := e.removeVolume(ctx, project, l.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// volumesOf lists the project's volumes on this node.
+func (e *Engine) volumesOf(ctx context.Context, project string) ([]*volume.Volume, error) {
+	var listed volume.ListResponse
+	err := call(ctx, e.limits.call, "look for volumes of project "+project, func(ctx context.Context) (err error) {
+		listed, err = e.api.VolumeList(ctx, volume.ListOptions{Filters: labelled(e.volumeLabels(project))})
+		return err
+	})
+	return listed.Volumes, err
+}
+
+// createVolume makes the project's volume be there and gives it as it is. data names another one whose data it is to stand for, "" for
+// none; one that is there stays what it was made for.
+func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data string) (volume.Volume, error) {
+	if err := fault.Point("docker.volume.before"); err != nil {
+		return volume.Volume{}, err
+	}
+	full, ours := e.volumeName(d.Project, name), e.volumeLabels(d.Project)
+	labels := maps.Clone(ours)
+	labels[labelVolume], labels[labelDeployment], labels[labelIndex] = name, d.ID, strconv.FormatUint(d.CreateIndex, 10)
+	labels[labelVolumeID] = fsm.NewID()
+	if data != "" {
+		labels[labelData] = data
+	}
+	var v volume.Volume
+	err := call(ctx, e.limits.call, "create volume "+full, func(ctx context.Context) (err error) {
+		v, err = e.api.VolumeCreate(ctx, volume.CreateOptions{Name: full, Labels: labels}) // gives the one that is there
+		return err
+	})
+	if err != nil {
+		return v, err
+	}
+	for k, want := range ours {
+		if v.Labels[k] != want {
+			return v, errs.New(errs.Conflict, "the name %s, which project %q needs, is taken by a volume that is not Kontiki's", full, d.Project).
+				WithHint("remove that Docker volume, or give the volume another name in the project file")
+		}
+	}
+	return v, fault.Point("docker.volume.after")
+}
+
+// removeVolume removes a volume with what is in it, and before it the one whose data it stands for.
+func (e *Engine) removeVolume(ctx context.Context, project, name string) error {
+	var v volume.Volume
+	err := call(ctx, e.limits.call, "inspect volume "+name, func(ctx context.Context) (err error) {
+		v, err = e.api.VolumeInspect(ctx, name)
+		return err
+	})
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		return err
+	}
+	if of := v.Labels[labelData]; of != "" {
+		if err := e.dropVolume(ctx, project, of); err != nil {
+			return err
+		}
+	}
+	return e.dropVolume(ctx, project, name)
+}
+
+func (e *Engine) dropVolume(ctx context.Context, project, name string) error {
+	if err := fault.Point("docker.discard.before"); err != nil {
+		return err
+	}
+	err := call(ctx, e.limits.call, "remove volume "+name, func(ctx context.Context) error { return e.api.VolumeRemove(ctx, name, false) })
+	switch {
+	case cerrdefs.IsConflict(err):
+		return errs.New(errs.Unavailable, "volume %s of project %q is in use by a container that is to be removed: %w", name, project, err)
+	case err != nil && !cerrdefs.IsNotFound(err):
+		return err
+	}
+	e.cfg.Logger.Info("volume removed", "project", project, "node", e.cfg.NodeID, "volume", name)
+	return fault.Point("docker.discard.after")
+}

@@ -1,0 +1,91 @@
+package docker
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/volume"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/base/fault"
+)
+
+func TestVolumesAreRemovedByProject(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	d.CreateIndex = 7
+	e.ensureApp(t, d, nil)
+	other := *d
+	other.Project = "shop-2"
+	for _, v := range []*fsm.Deployment{&other, d} {
+		for _, name := range []string{"data", "cache"} {
+			if _, err := e.createVolume(t.Context(), v, name, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	foreign := e.volumeName("shop", "by-hand")
+	if _, err := e.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: foreign, Labels: e.volumeLabels("shop")}); err != nil {
+		t.Fatal(err)
+	}
+	all := func(agent.Volume) bool { return false }
+	if err := e.RemoveVolumes(t.Context(), "shop", all); errs.CodeOf(err) != errs.Unavailable {
+		t.Errorf("a volume that is in use: %v", err)
+	}
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.createVolume(t.Context(), d, "cache", ""); err != nil {
+		t.Fatal(err)
+	}
+	err := e.RemoveVolumes(t.Context(), "shop", func(v agent.Volume) bool {
+		if v.Project != "shop" || v.Deployment != d.ID || v.Index != 7 {
+			t.Errorf("volume %+v", v)
+		}
+		return v.Name == "cache"
+	})
+	if err != nil {
+		t.Error(err)
+	}
+	for name, want := range map[string]bool{e.volumeName("shop", "data"): false, e.volumeName("shop", "cache"): true, foreign: true,
+		e.volumeName("shop-2", "data"): true, e.volumeName("shop-2", "cache"): true} {
+		if _, err := e.api.VolumeInspect(t.Context(), name); (err == nil) != want {
+			t.Errorf("volume %s: %v", name, err)
+		}
+	}
+	if err := e.RemoveVolumes(t.Context(), "../x", all); errs.CodeOf(err) != errs.Invalid {
+		t.Errorf("a bad name: %v", err)
+	}
+}
+
+func TestARemovalOfVolumesThatIsCutOff(t *testing.T) {
+	e := open(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop"}
+	all := func(agent.Volume) bool { return false }
+	for _, point := range []string{"docker.discard.before", "docker.discard.after"} {
+		for _, name := range []string{"data", "cache"} {
+			if _, err := e.createVolume(t.Context(), d, name, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
+			t.Fatal(err)
+		}
+		if err := e.RemoveVolumes(t.Context(), "shop", all); !errors.Is(err, fault.ErrInjected) {
+			t.Errorf("%s: %v", point, err)
+		}
+		if err := e.RemoveVolumes(t.Context(), "shop", all); err != nil {
+			t.Errorf("%s, again: %v", point, err)
+		}
+		for _, name := range []string{"data", "cache"} {
+			if _, err := e.api.VolumeInspect(t.Context(), e.volumeName("shop", name)); err == nil {
+				t.Errorf("%s: volume %s is still there", point, name)
+			}
+		}
+	}
+}

@@ -1,0 +1,190 @@
+package docker
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+)
+
+// wholeBinary is kontiki itself, which copies the data of volumes in containers.
+var wholeBinary = sync.OnceValues(func() (string, error) {
+	dir, err := os.MkdirTemp("", "kontiki-docker-test")
+	if err != nil {
+		return "", err
+	}
+	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(dir, "kontiki"), "kontiki/cmd/kontiki")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", errors.Join(err, errors.New(string(out)))
+	}
+	return filepath.Join(dir, "kontiki"), nil
+})
+
+func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
+	bin, err := wholeBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(filepath.Dir(bin)) })
+	from := open(t, func(c *engine.Config) { c.Binary = bin })
+	volumes := func(s *fsm.Spec) {
+		s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "cache", Path: "/cache"}}
+	}
+	d := from.deploy(t, serving, volumes)
+	from.ensureApp(t, d, nil)
+	from.write(t, d, "/data/x", "one")
+	from.write(t, d, "/cache/x", "two")
+	if names, err := from.ReadVolumes(t.Context(), "blog", io.Discard); err != nil || names != nil {
+		t.Errorf("a project without volumes has %v: %v", names, err)
+	}
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	if err := fault.Arm("docker.volumes.read"+"=error,"+"docker.volumes.filled"+"=error", t.TempDir()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := from.ReadVolumes(t.Context(), "shop", io.Discard); !errors.Is(err, fault.ErrInjected) {
+		t.Errorf("the fault did not fire: %v", err)
+	}
+	from.reads(t, d, "/data/x", "one") // it goes on
+	var archive bytes.Buffer
+	paused := false
+	names, err := from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) {
+		if all, err := from.Containers(t.Context()); err != nil || len(all) != 1 || !all[0].Copied {
+			t.Errorf("while it is copied its container is %+v: %v", all, err)
+		}
+		paused = paused || from.onlyApp(t).State.Paused
+		return archive.Write(b)
+	}))
+	if err != nil || !slices.Equal(names, []string{"cache", "data"}) || !paused {
+		t.Fatalf("%v, paused: %t: %v", names, paused, err)
+	}
+	if all, err := from.Containers(t.Context()); err != nil || len(all) != 1 || all[0].Copied {
+		t.Errorf("after the copy its container is %+v: %v", all, err)
+	}
+	from.reads(t, d, "/cache/x", "two")
+	if _, err := from.ReadVolumes(t.Context(), "shop", writer(func([]byte) (int, error) { return 0, errors.New("gone") })); err == nil {
+		t.Error("what nobody takes is read")
+	}
+	// An engine forgets what nobody has taken two seconds after a container's end: so that waits, however long the last bytes take.
+	taken := 0
+	if _, err := from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) {
+		if taken += len(b); taken == archive.Len() {
+			if c := from.copiers(t); len(c) != 1 || c[0].State != container.StateRunning {
+				t.Errorf("before the end is taken there is %+v", c)
+			}
+		}
+		return len(b), nil
+	})); err != nil || taken != archive.Len() {
+		t.Errorf("%d of %d bytes were read: %v", taken, archive.Len(), err)
+	}
+	if c := from.copiers(t); len(c) > 0 {
+		t.Errorf("after the copy there is %+v", c)
+	}
+	from.reads(t, d, "/data/x", "one")
+
+	// A copy is discarded if its container was resumed: by hand, or because the lease expired.
+	once := sync.OnceValue(func() error { return from.api.ContainerUnpause(t.Context(), from.onlyApp(t).ID) })
+	if _, err := from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) { return len(b), once() })); !errors.Is(err, errPauseEnded) {
+		t.Errorf("a copy of a container that was resumed by hand: %v", err)
+	}
+	usual := pauseLease
+	pauseLease = time.Second
+	_, err = from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) {
+		eventually(t, "the container is resumed while the copy is stalled", func() bool { return !from.onlyApp(t).State.Paused })
+		return len(b), nil
+	}))
+	if pauseLease = usual; !errors.Is(err, errPauseEnded) || !strings.Contains(err.Error(), "no progress for 1s") {
+		t.Errorf("a copy whose lease expired: %v", err)
+	}
+	from.reads(t, d, "/data/x", "one")
+
+	// With the process that has a container copy the container goes, whatever it does. What has not been started stays, and paused applications do.
+	image, err := from.ensureImage(t.Context(), unsaid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, what := range []string{"pack", "unpack"} {
+		id, err := from.createCopier(t.Context(), "shop", image, what, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		at, err := from.api.ContainerAttach(t.Context(), id, container.AttachOptions{Stream: true, Stdin: true, Stdout: true, Stderr: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		gone := from.exitOf(t.Context(), id)
+		if err := from.start(t.Context(), id); err != nil {
+			t.Fatal(err)
+		}
+		at.Close()
+		if end := <-gone; end.err != nil {
+			t.Errorf("%s: %v", what, end.err)
+		}
+	}
+	if c := from.copiers(t); len(c) > 0 {
+		t.Errorf("of processes that are gone there is %+v", c)
+	}
+	labels := from.labels(part{role: roleCopy, project: "shop"})
+	labels[labelProcess] = "another"
+	left, err := from.api.ContainerCreate(t.Context(), &container.Config{Image: image, Labels: labels, Entrypoint: []string{binaryPath}}, &container.HostConfig{}, nil, nil, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := from.api.ContainerPause(t.Context(), from.onlyApp(t).ID); err != nil {
+		t.Fatal(err)
+	}
+	if err := from.SweepCopies(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if _, err := from.api.ContainerInspect(t.Context(), left.ID); !cerrdefs.IsNotFound(err) {
+		t.Errorf("the container that copied: %v", err)
+	}
+	from.reads(t, d, "/data/x", "one")
+
+	to := open(t, func(c *engine.Config) { c.Binary, c.NodeID = bin, "n2" })
+	d = to.deploy(t, serving, volumes)
+	if err := to.FillVolumes(t.Context(), d, names, bytes.NewReader(archive.Bytes()[:archive.Len()/2])); errs.CodeOf(err) != errs.DockerError {
+		t.Errorf("data that are cut off: %v", err)
+	}
+	if err := to.FillVolumes(t.Context(), d, names, bytes.NewReader(archive.Bytes())); !errors.Is(err, fault.ErrInjected) {
+		t.Errorf("the fault did not fire: %v", err)
+	}
+	if err := to.FillVolumes(t.Context(), d, names, &archive); err != nil {
+		t.Fatal(err)
+	}
+	to.ensureApp(t, d, nil)
+	to.reads(t, d, "/data/x", "one")
+	to.reads(t, d, "/cache/x", "two")
+	if err := to.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+		t.Error(err)
+	}
+}
+
+// copiers lists the containers that copy volumes.
+func (e *Engine) copiers(t *testing.T) []container.Summary {
+	t.Helper()
+	found, err := e.listed(t.Context(), part{role: roleCopy})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
+type writer func([]byte) (int, error)
+
+func (w writer) Write(b []byte) (int, error) { return w(b) }

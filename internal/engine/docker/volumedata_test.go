@@ -1,0 +1,173 @@
+package docker
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/inventory"
+)
+
+// declaring is an image with two VOLUMEs, one of which it fills itself.
+var declaring = dockertest.Image{Ports: []string{"8080/tcp"}, Volumes: []string{"/data/", "/data/deep"}, Files: map[string][]byte{"data/seed": []byte("of the image")}}
+
+// keeps gives the deployment with volumes for what its image declares, as the state machine does.
+func (e *Engine) keeps(t *testing.T, d *fsm.Deployment) *fsm.Deployment {
+	t.Helper()
+	declared, err := e.Volumes(t.Context(), *d.Artifact.Image)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d.WithImageData(fsm.Declared(declared).Volumes)
+}
+
+func (e *Engine) write(t *testing.T, d *fsm.Deployment, path, text string) {
+	t.Helper()
+	if rec, err := e.get(d, "/write?path="+path+"&text="+text); err != nil || rec.Code != http.StatusOK {
+		t.Fatalf("write %s: %d %s, %v", path, rec.Code, rec.Body, err)
+	}
+}
+
+func (e *Engine) reads(t *testing.T, d *fsm.Deployment, path, want string) {
+	t.Helper()
+	if rec, err := e.get(d, "/read?path="+path); err != nil || rec.Body.String() != want {
+		t.Errorf("%s has %q (%v), want %q", path, rec.Body, err, want)
+	}
+}
+
+func (e *Engine) stopApp(t *testing.T, d *fsm.Deployment) {
+	t.Helper()
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestWhatAnImageKeepsOutlivesContainers(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.keeps(t, e.deploy(t, declaring))
+	e.ensureApp(t, d, nil)
+	e.reads(t, d, "/data/seed", "of the image")
+	e.write(t, d, "/data/x", "one")
+	e.write(t, d, "/data/deep/x", "two")
+	e.stopApp(t, d)
+	next := e.keeps(t, e.deploy(t, declaring))
+	e.ensureApp(t, next, nil)
+	e.reads(t, next, "/data/x", "one")
+	e.reads(t, next, "/data/deep/x", "two")
+	before := e.onlyApp(t).ID
+	if e.ensureApp(t, next, nil); e.onlyApp(t).ID != before {
+		t.Error("a container that is as it should be was replaced")
+	}
+}
+
+// A container from before there were volumes for an image's data has them in nameless ones. They are taken over whole, whatever is cut
+// off in between, for a new version and for another container of the same one, and go with the project.
+func TestNamelessDataAreTakenOver(t *testing.T) {
+	e := open(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	for _, point := range []string{"docker.volume.after", "docker.remove.before", "docker.remove.after"} {
+		d := e.deploy(t, declaring)
+		e.ensureApp(t, d, nil)
+		e.write(t, d, "/data/x", "one")
+		e.write(t, d, "/data/deep/x", "two")
+		var nameless []string
+		for _, m := range e.onlyApp(t).Mounts {
+			if m.Type == mount.TypeVolume {
+				nameless = append(nameless, m.Name)
+			}
+		}
+		kept, next := e.keeps(t, d), e.keeps(t, e.deploy(t, declaring))
+		if e.ensureApp(t, kept, nil); len(nameless) != 2 {
+			t.Fatalf("its volumes are %v", nameless)
+		}
+		replace := func() error {
+			if err := e.KeepData(t.Context(), kept); err != nil {
+				return err
+			}
+			if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
+				return err
+			}
+			_, err := e.EnsureContainer(t.Context(), next, nil)
+			return err
+		}
+		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
+			t.Fatal(err)
+		}
+		if err := replace(); !errors.Is(err, fault.ErrInjected) {
+			t.Errorf("%s: %v", point, err)
+		}
+		if err := replace(); err != nil {
+			t.Fatalf("%s: %v", point, err)
+		}
+		e.ensureApp(t, next, nil)
+		e.reads(t, next, "/data/x", "one")
+		e.reads(t, next, "/data/deep/x", "two")
+		e.reads(t, next, "/data/seed", "of the image")
+		e.stopApp(t, next)
+		e.ensureApp(t, kept, nil) // it is brought back
+		e.reads(t, kept, "/data/x", "one")
+		e.stopApp(t, kept)
+		if err := e.RemoveVolumes(t.Context(), "shop", func(agent.Volume) bool { return false }); err != nil {
+			t.Error(err)
+		}
+		for _, name := range nameless {
+			if _, err := e.api.VolumeInspect(t.Context(), name); err == nil {
+				t.Errorf("%s: the nameless volume is still there", point)
+			}
+		}
+	}
+}
+
+// Who takes a node out is told where such data are, not only of the volume that stands for them, and can discard both in any order.
+func TestNamelessDataAreAmongTheBelongings(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, declaring)
+	e.ensureApp(t, d, nil)
+	if err := e.KeepData(t.Context(), e.keeps(t, d)); err != nil {
+		t.Fatal(err)
+	}
+	mounts := e.onlyApp(t).Mounts
+	has, err := e.Belongings(t.Context())
+	if err != nil || len(mounts) != 2 || len(has.Volumes) != 4 {
+		t.Fatalf("it has %+v, %v", has.Volumes, err)
+	}
+	for _, m := range mounts {
+		if !slices.ContainsFunc(has.Volumes, func(b inventory.Belonging) bool { return b.ID == m.Name && b.Project == "shop" && b.Name != "" }) {
+			t.Errorf("volume %s for %s is not among %+v", m.Name, m.Destination, has.Volumes)
+		}
+	}
+	e.stopApp(t, d)
+	if err := e.Discard(t.Context(), has.Volumes); err != nil {
+		t.Error(err)
+	}
+	if has, err = e.Belongings(t.Context()); err != nil || len(has.Volumes) != 0 {
+		t.Errorf("it still has %+v, %v", has.Volumes, err)
+	}
+}
+
+// A container that has to be replaced in its place hands over what it has, after it has stopped.
+func TestAReplacedContainerHandsOverItsData(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, declaring)
+	e.ensureApp(t, d, nil)
+	e.write(t, d, "/data/x", "one")
+	before := e.onlyApp(t).ID
+	d.Spec.Container.Command = []string{"serve", "-again"} // as if it were made differently
+	kept := e.keeps(t, d)
+	e.ensureApp(t, kept, nil)
+	if e.onlyApp(t).ID == before {
+		t.Fatal("it was not replaced")
+	}
+	e.reads(t, kept, "/data/x", "one")
+}

@@ -1,0 +1,102 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/volume"
+
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+)
+
+// A volume is identified by its labels, not by its name: the engine creates an empty, unlabeled volume whenever a container mounts a name
+// that does not exist. Labels also survive a copy of the engine's data directory, which the creation time does not.
+const (
+	labelVolumeID  = "kontiki.volume-id"           // random; volumes from before Level8 are identified by labelDeployment
+	labelAnonymous = "com.docker.volume.anonymous" // set by the engine, and absent if it has re-created the volume by name
+	standInPrefix  = "data:"                       // begins the ID of a volume whose data is in an anonymous one; see labelData
+)
+
+// FindVolumes implements containers.Engine.
+func (e *Engine) FindVolumes(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error) {
+	out := make([]fsm.FoundVolume, len(names))
+	for i, name := range names {
+		var err error
+		if out[i], err = e.findVolume(ctx, project, name); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+func (e *Engine) findVolume(ctx context.Context, project, name string) (fsm.FoundVolume, error) {
+	found, full := fsm.FoundVolume{Name: name}, e.volumeName(project, name)
+	v, err := e.lookUpVolume(ctx, full)
+	if err != nil || v == nil {
+		return found, err
+	}
+	if !e.marked(v.Labels) || v.Labels[labelProject] != project {
+		found.Problem = fmt.Sprintf("the Docker volume %s was re-created without Kontiki's labels and must be removed", full)
+		return found, nil
+	}
+	if dataOf(*v) == full {
+		found.ID = cmp.Or(v.Labels[labelVolumeID], v.Labels[labelDeployment], "unidentified")
+		return found, nil
+	}
+	data, err := e.lookUpVolume(ctx, dataOf(*v))
+	switch {
+	case err != nil:
+		return found, err
+	case data == nil:
+		found.Problem = fmt.Sprintf("the Docker engine does not have the anonymous volume %s, which held its data", dataOf(*v))
+	default:
+		found.ID = standInPrefix + data.Name
+		if _, ok := data.Labels[labelAnonymous]; ok {
+			found.ID += ":anonymous"
+		}
+	}
+	return found, nil
+}
+
+// lookUpVolume returns nil only if the engine says that there is no such volume.
+func (e *Engine) lookUpVolume(ctx context.Context, name string) (*volume.Volume, error) {
+	var v volume.Volume
+	err := call(ctx, e.limits.call, "inspect volume "+name, func(ctx context.Context) (err error) {
+		v, err = e.api.VolumeInspect(ctx, name)
+		return err
+	})
+	if err == nil {
+		return &v, nil
+	}
+	if cerrdefs.IsNotFound(err) && strings.Contains(strings.ToLower(err.Error()), "no such volume") { // not a 404 of a proxy or a driver
+		return nil, nil
+	}
+	return nil, err
+}
+
+// ManualVolume returns the engine's name for a project's volume on a node, and the command that creates it there so that an operator can
+// copy the data of a missing volume into it.
+func ManualVolume(clusterID, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
+	e := &Engine{cfg: engine.Config{ClusterID: clusterID, NodeID: node}}
+	name = e.volumeName(p.Name, r.Name)
+	if data, ok := strings.CutPrefix(r.ID, standInPrefix); ok && node == r.Node {
+		if data, _, _ = strings.Cut(data, ":"); strings.Contains(r.Missing, data) { // the project's volume still refers to it
+			return data, "docker volume create " + data
+		}
+	}
+	labels := e.volumeLabels(p.Name)
+	labels[labelVolume], labels[labelIndex] = r.Name, strconv.FormatUint(p.CreateIndex, 10)
+	labels[labelVolumeID] = fmt.Sprintf("manual-%d", r.MissingAt) // differs from the record, so nothing starts before the copy is confirmed
+	create = "docker volume create"
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		create += " --label " + key + "=" + labels[key]
+	}
+	return name, create + " " + name
+}

@@ -1,0 +1,218 @@
+package docker
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+
+	"kontiki/errs"
+	"kontiki/internal/base/backoff"
+)
+
+// The node never pauses a container itself: if it were killed or frozen, nothing would resume the container. It starts a watchdog
+// process (HoldPaused) and holds a lease on the pause, which it renews while the copy makes progress.
+
+// pauseLease is how long containers stay paused while a copy makes no progress. Tests shorten it.
+var pauseLease = 30 * time.Second
+
+// errPauseEnded marks a copy during which a container may have written to its volumes.
+var errPauseEnded = errors.New("the copy was discarded because the pause ended early")
+
+// HoldPaused pauses containers, writes one line to out, and resumes them when in is closed, when nothing is read from in for the
+// duration of the lease, or when ctx is canceled. It returns nil only if in was closed and no container ran in the meantime.
+func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Reader, out io.Writer) (err error) {
+	signal.Ignore(syscall.SIGPIPE) // writing to a dead node must not end this process
+	api, err := newClient("")
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	e := &Engine{api: api, limits: usualLimits}
+	defer func() { err = errors.Join(err, e.resume(ctx, ids...)) }()
+	for _, id := range ids {
+		err := call(context.WithoutCancel(ctx), e.limits.call, "pause container "+id, func(ctx context.Context) error { return api.ContainerPause(ctx, id) })
+		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // not running
+			return err
+		}
+	}
+	before, err := e.startTimes(ctx, ids)
+	if err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(out, "paused"); err != nil {
+		return err
+	}
+	if err := awaitRelease(ctx, lease, in); err != nil {
+		return err
+	}
+	after, err := e.startTimes(ctx, ids)
+	if err == nil && !slices.Equal(before, after) {
+		err = errors.New("a container was restarted or removed")
+	}
+	return err
+}
+
+// awaitRelease returns nil when in is closed. Anything read from it renews the lease.
+func awaitRelease(ctx context.Context, lease time.Duration, in io.Reader) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	expiry := time.AfterFunc(lease, func() { cancel(fmt.Errorf("the copy made no progress for %s", lease)) })
+	defer expiry.Stop()
+	go func() {
+		_, _ = io.Copy(writerFunc(func(b []byte) (int, error) { expiry.Reset(lease); return len(b), nil }), in) // an error releases too
+		cancel(io.EOF)
+	}()
+	<-ctx.Done()
+	if err := context.Cause(ctx); !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
+
+// startTimes returns when each container last started, "" for one that does not exist. It fails if one is running and not paused.
+func (e *Engine) startTimes(ctx context.Context, ids []string) ([]string, error) {
+	times := make([]string, len(ids))
+	for i, id := range ids {
+		switch c, err := e.inspect(ctx, id); {
+		case cerrdefs.IsNotFound(err):
+		case err != nil:
+			return nil, err
+		case c.State.Running && !c.State.Paused && !c.State.Restarting:
+			return nil, fmt.Errorf("container %s is not paused", strings.TrimPrefix(c.Name, "/"))
+		default:
+			times[i] = c.State.StartedAt
+		}
+	}
+	return times, nil
+}
+
+// resume unpauses those of the containers that are paused, even if ctx is canceled. It retries for the time limit of one call.
+func (e *Engine) resume(ctx context.Context, ids ...string) error {
+	ctx = context.WithoutCancel(ctx)
+	retry, cancel := context.WithTimeout(ctx, e.limits.call)
+	defer cancel()
+	for {
+		var failed error
+		for _, id := range ids {
+			c, err := e.inspect(ctx, id)
+			if err == nil && c.State.Paused {
+				err = call(ctx, e.limits.call, "resume container "+id, func(ctx context.Context) error { return e.api.ContainerUnpause(ctx, id) })
+			}
+			if !cerrdefs.IsNotFound(err) {
+				failed = errors.Join(failed, err)
+			}
+		}
+		if failed == nil || backoff.For(retry, time.Second) != nil {
+			return failed
+		}
+	}
+}
+
+// whilePaused calls read while the containers are paused. Writes to the writer that read receives go to w and renew the lease.
+// If the pause ends early, read's context is canceled and the error wraps errPauseEnded.
+func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, read func(context.Context, io.Writer) error) error {
+	if len(ids) == 0 {
+		return read(ctx, w)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var stderr bytes.Buffer
+	paused, ready := context.WithCancel(ctx)
+	defer ready()
+	cmd := exec.Command(e.binary.path, append([]string{"volume-data", "pause", "--lease", pauseLease.String()}, ids...)...)
+	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host())
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // signals to the node's process group do not reach it
+	cmd.Stdout, cmd.Stderr = writerFunc(func(b []byte) (int, error) { ready(); return len(b), nil }), &stderr
+	lease, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return fmt.Errorf("start the process that pauses containers: %w", err)
+	}
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait(); cancel() }()
+	<-paused.Done()
+	if err = ctx.Err(); err == nil {
+		var renewed time.Time
+		err = read(ctx, writerFunc(func(b []byte) (int, error) {
+			if time.Since(renewed) > pauseLease/10 {
+				renewed = time.Now()
+				_, _ = lease.Write([]byte{'\n'}) // the exit status reports an expired lease
+			}
+			return w.Write(b)
+		}))
+	}
+	_ = lease.Close() // Wait may have closed it
+	if failed := <-exited; failed != nil {
+		reason, _, _ := strings.Cut(strings.TrimPrefix(stderr.String(), "kontiki: "), "\n")
+		ended := errs.New(errs.DockerError, "%w: %s", errPauseEnded, errs.Line(cmp.Or(reason, failed.Error()))).WithHint("check the node's Docker engine and network, then run the backup again")
+		return errors.Join(ended, e.resume(ctx, ids...)) // the watchdog itself may have been killed
+	}
+	return err
+}
+
+// lockUsers returns the project's containers that mount one of the volumes. Nothing else on this node changes them until unlock
+// is called, which is required after an error too.
+func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount) (ids []string, unlock func(), err error) {
+	held := map[part]*tracked{}
+	unlock = func() {
+		for _, t := range held {
+			t.copied.Store(0)
+			t.release()
+		}
+	}
+	var found []container.Summary
+	labels := e.volumeLabels(project)
+	labels[labelRole] = roleApp
+	err = call(ctx, e.limits.call, "look for the containers of project "+project, func(ctx context.Context) (err error) {
+		found, err = e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(labels)})
+		return err
+	})
+	for _, c := range found {
+		if !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
+			return slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Name })
+		}) {
+			continue
+		}
+		if p := application(project, c.Labels[labelDeployment]); held[p] == nil {
+			t, err := e.hold(ctx, p)
+			if err != nil {
+				return nil, unlock, err
+			}
+			t.copied.Store(time.Now().Unix())
+			held[p] = t
+		}
+		ids = append(ids, c.ID)
+	}
+	return ids, unlock, err
+}
+
+// longCopy is how long a container may be paused for a copy before it is reported as unhealthy.
+const longCopy = 10 * time.Minute
+
+// pausedForCopy reports whether a container has been paused for a copy of its volumes for less than longCopy.
+func (e *Engine) pausedForCopy(p part) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	t := e.parts[p]
+	return t != nil && t.copied.Load() > time.Now().Add(-longCopy).Unix()
+}

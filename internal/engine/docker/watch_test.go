@@ -1,0 +1,146 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+// heard is what a watch has told.
+type heard struct {
+	mu  sync.Mutex
+	all []engine.Change
+}
+
+func (h *heard) tell(c engine.Change) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.all = append(h.all, c)
+}
+
+// has reports whether something was told since it was asked last, and forgets it.
+func (h *heard) has(match func(engine.Change) bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	found := slices.ContainsFunc(h.all, match)
+	if found {
+		h.all = nil
+	}
+	return found
+}
+
+// watch watches until the test is over.
+func (e *Engine) watchAll(t *testing.T) *heard {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	done, h := make(chan struct{}), &heard{}
+	go func() { defer close(done); e.Watch(ctx, h.tell) }()
+	t.Cleanup(func() { cancel(); <-done })
+	eventually(t, "the events come", func() bool {
+		e.looks.mu.Lock()
+		defer e.looks.mu.Unlock()
+		return e.looks.watching
+	})
+	return h
+}
+
+// What is done to a container of ours is told, with whose it is; what is done to others is not. While events come a container
+// that nothing has happened to is not looked at twice, and one that something has happened to is.
+func TestWatchTellsWhatHappensToContainers(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	inst := e.ensureApp(t, d, nil)
+	h := e.watchAll(t)
+	other := dockertest.Create(t, "", "other-"+strings.ToLower(d.ID), d.Artifact.Image.ID, map[string]string{labelProject: "shop", labelCluster: e.cfg.ClusterID})
+	dockertest.Kill(t, "", other)
+	for what, harm := range map[string]func(){
+		"die":        func() { dockertest.Kill(t, "", inst.Container) },
+		"rename":     func() { dockertest.Rename(t, "", inst.Container, "by-hand-"+strings.ToLower(d.ID)) },
+		"disconnect": func() { dockertest.Disconnect(t, "", inst.Container) },
+		"pause":      func() { dockertest.Pause(t, "", inst.Container) },
+		"destroy":    func() { dockertest.Remove(t, "", inst.Container) },
+	} {
+		inst = e.ensureApp(t, d, nil)
+		if _, err := e.Containers(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		h.has(func(engine.Change) bool { return true })
+		harm()
+		eventually(t, what+" is told", func() bool {
+			return h.has(func(c engine.Change) bool { return c.Project == "shop" && c.Deployment == d.ID && c.What == what })
+		})
+		if what == "die" {
+			if states, err := e.Containers(t.Context()); err != nil || len(states) != 1 || states[0].Running {
+				t.Errorf("after it was killed it is %+v, %v", states, err)
+			}
+		}
+	}
+	if h.has(func(c engine.Change) bool { return c.All || c.Deployment != d.ID }) {
+		t.Error("more was told than what happened to ours")
+	}
+}
+
+// ensureSoon is ensureApp on an engine of the test's own, which may choose ports that the machine's has taken.
+func (e *Engine) ensureSoon(t *testing.T, d *fsm.Deployment) {
+	t.Helper()
+	eventually(t, "the container is started", func() bool {
+		_, err := e.EnsureContainer(t.Context(), d, nil)
+		return err == nil
+	})
+	e.ensureApp(t, d, nil)
+}
+
+// An engine that goes away is told of, and so is its return; where containers were is forgotten with it.
+func TestWatchOfAnEngineThatRestarts(t *testing.T) {
+	daemon := dockertest.Start(t)
+	e := open(t, func(c *engine.Config) { c.Host = daemon.Host })
+	d := e.deploy(t, serving)
+	e.ensureSoon(t, d)
+	h := e.watchAll(t)
+	daemon.Stop()
+	eventually(t, "the engine's end is told", func() bool {
+		return h.has(func(c engine.Change) bool {
+			return c.All && !c.Back && strings.Contains(c.What, "cannot be reached")
+		})
+	})
+	if tr, err := e.tracked(application(d.Project, d.ID)); err != nil || tr.place.endpoint() != "" {
+		t.Errorf("it is still known where the container was: %v", err)
+	}
+	if found, err := e.Containers(t.Context()); err == nil {
+		t.Errorf("an engine that is gone has %v", found)
+	}
+	if err := e.ping(t.Context()); err == nil {
+		t.Error("an engine that is gone is healthy")
+	}
+	daemon.Again(t)
+	eventually(t, "its return is told", func() bool {
+		return h.has(func(c engine.Change) bool { return c.All && c.Back && strings.Contains(c.What, "again") })
+	})
+	_, err := e.CheckContainer(t.Context(), d) // it ended with the engine, without an error
+	if stopped := new(interruptedError); !errors.As(err, stopped) || !errs.Transient(err) {
+		t.Errorf("when the engine is back the check says %v", err)
+	}
+	e.ensureSoon(t, d)
+	if rec, err := e.get(d, "/"); err != nil || rec.Code != http.StatusOK {
+		t.Errorf("it answers %d, %v", rec.Code, err)
+	}
+	if c := e.onlyApp(t); c.State.Status != container.StateRunning {
+		t.Errorf("it is %s", c.State.Status)
+	}
+	dockertest.Stop(t, daemon.Host, e.onlyApp(t).ID)
+	if _, err := e.CheckContainer(t.Context(), d); !errors.As(err, new(endedError)) {
+		t.Errorf("when it ends beside its engine the check says %v", err)
+	}
+}

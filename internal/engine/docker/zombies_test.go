@@ -1,0 +1,68 @@
+package docker
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/inventory"
+)
+
+// What is ours by its labels is listed, and removed when it still is what it was said to be. What has some of the labels and
+// not all of them, or is another node's or cluster's, is neither.
+func TestRemainsAndTheirRemoval(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	e.release(t, "blog", "r1")
+	e.ensure(t, "blog")
+	d := e.deploy(t, serving)
+	inst := e.ensureApp(t, d, nil)
+	serverID := e.only(t).ID
+	partly := dockertest.Create(t, "", "partly-"+strings.ToLower(d.ID), d.Artifact.Image.ID,
+		map[string]string{labelCluster: e.cfg.ClusterID, labelProject: "shop", labelDeployment: d.ID, labelRole: roleApp, labelNode: "n1"})
+	elsewhere := e.labels(application("shop", d.ID))
+	elsewhere[labelNode] = "n2"
+	others := dockertest.Create(t, "", "others-"+strings.ToLower(d.ID), d.Artifact.Image.ID, elsewhere)
+
+	want := []inventory.Zombie{
+		{Kind: inventory.ZombieContainer, ID: inst.Container, Project: "shop", Deployment: d.ID},
+		{Kind: inventory.ZombieServer, ID: serverID, Project: "blog"},
+	}
+	got, err := e.Remains(t.Context())
+	if err != nil || !reflect.DeepEqual(got[:min(2, len(got))], want) {
+		t.Fatalf("there is %+v, %v", got, err)
+	}
+	for _, wrong := range []inventory.Zombie{
+		{Kind: inventory.ZombieContainer, ID: partly, Project: "shop", Deployment: d.ID},
+		{Kind: inventory.ZombieContainer, ID: others, Project: "shop", Deployment: d.ID},
+		{Kind: inventory.ZombieContainer, ID: inst.Container, Project: "shop", Deployment: fsm.NewID()},
+		{Kind: inventory.ZombieContainer, ID: inst.Container, Project: "shop"},
+		{Kind: inventory.ZombieContainer, ID: strings.TrimPrefix(e.name(application("shop", d.ID)), "/"), Project: "shop", Deployment: d.ID},
+		{Kind: inventory.ZombieServer, ID: inst.Container, Project: "shop"},
+	} {
+		if err := e.RemoveZombie(t.Context(), wrong, 0); errs.CodeOf(err) != errs.Conflict {
+			t.Errorf("%+v: %v", wrong, err)
+		}
+	}
+	for range 2 { // what is gone is success
+		for _, x := range want {
+			if err := e.RemoveZombie(t.Context(), x, 0); err != nil {
+				t.Errorf("%+v: %v", x, err)
+			}
+		}
+	}
+	for _, id := range []string{partly, others} {
+		if c, err := e.inspect(t.Context(), id); err != nil || c.State.Status != container.StateRunning {
+			t.Errorf("a foreign one is gone: %v", err)
+		}
+	}
+	if got, err := e.Remains(t.Context()); err != nil || slices.ContainsFunc(got, func(x inventory.Zombie) bool { return x.Kind != inventory.ZombieImage }) {
+		t.Errorf("there still is %+v, %v", got, err)
+	}
+}

@@ -1,0 +1,98 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/distribution/reference"
+	"github.com/moby/buildkit/frontend/dockerfile/instructions"
+	"github.com/moby/buildkit/frontend/dockerfile/parser"
+
+	"kontiki/errs"
+)
+
+// CheckDockerfile reports what no build can make sense of in a Dockerfile with this name, as BuildKit does: errs.BuildFailed, with
+// the line. A Dockerfile in another syntax, which it names with # syntax=, is not checked.
+func CheckDockerfile(name string, text []byte) error {
+	if syntax, _, found := DockerfileSyntax(text); found && !StandardSyntax(syntax) {
+		return nil
+	}
+	parsed, err := parser.Parse(bytes.NewReader(text))
+	if err == nil {
+		_, _, err = instructions.Parse(parsed.AST, nil)
+	}
+	if err == nil {
+		return nil
+	}
+	err = LocateInDockerfile(name, err)
+	place := ""
+	var wrong *DockerfileError
+	if errors.As(err, &wrong) {
+		place = wrong.Place
+	}
+	said := parserPrefix.ReplaceAllString(strings.TrimRight(err.Error(), ": "), "")
+	return errs.New(errs.BuildFailed, "%s%s", place, said).WithHint("correct that line")
+}
+
+// parserPrefix is what the parser writes before a message, which has the line already.
+var parserPrefix = regexp.MustCompile(`^dockerfile parse error on line \d+: `)
+
+// DockerfileSyntax gives the image that a Dockerfile names with # syntax=, and all that stands there.
+func DockerfileSyntax(text []byte) (image, command string, found bool) {
+	image, command, _, found = parser.DetectSyntax(text)
+	return image, command, found
+}
+
+// StandardSyntax reports whether an image that is named with # syntax= stands for the syntax that this program knows: that of a stable
+// version of docker/dockerfile.
+func StandardSyntax(image string) bool {
+	named, err := reference.ParseNormalizedNamed(image)
+	if err != nil || named.Name() != "docker.io/docker/dockerfile" {
+		return false
+	}
+	tag := "latest"
+	if tagged, ok := named.(reference.Tagged); ok {
+		tag = tagged.Tag()
+	}
+	return tag == "latest" || tag == "1" || strings.HasPrefix(tag, "1.") && !strings.Contains(tag, "-")
+}
+
+// DockerfileError is what is wrong with a Dockerfile before any step is done.
+type DockerfileError struct {
+	Place string // such as "Dockerfile:3: "
+	err   error
+}
+
+func (e *DockerfileError) Error() string { return e.err.Error() }
+func (e *DockerfileError) Unwrap() error { return e.err }
+
+// LocateInDockerfile makes a DockerfileError of an error that BuildKit's reader of Dockerfiles gave with a line. Any other error stays
+// as it is.
+func LocateInDockerfile(name string, err error) error {
+	var at *parser.LocationError
+	if errors.As(err, &at) && len(at.Locations) > 0 {
+		return &DockerfileError{Place: placeIn(name, at.Locations[0]), err: err}
+	}
+	return err
+}
+
+// DockerfileWarnings gives the function that BuildKit's reader of Dockerfiles tells its warnings. note gets each with its line.
+func DockerfileWarnings(name string, note func(string)) func(rule, about, url, message string, location []parser.Range) {
+	return func(_, _, _, message string, location []parser.Range) { note(placeIn(name, location) + message) }
+}
+
+func placeIn(name string, at []parser.Range) string {
+	if len(at) == 0 || at[0].Start.Line == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s:%d: ", name, at[0].Start.Line)
+}
+
+// OfficialSyntax reports whether a frontend is any version of Docker's own, including the labs channel.
+func OfficialSyntax(image string) bool {
+	named, err := reference.ParseNormalizedNamed(image)
+	return err == nil && (named.Name() == "docker.io/docker/dockerfile" || named.Name() == "docker.io/docker/dockerfile-upstream")
+}

@@ -1,0 +1,236 @@
+// Package fence keeps the nodes that `kontiki recover` left behind from operating as a second cluster.
+//
+// The leader of the recovered cluster checks their addresses and orders those that respond to fence themselves. A fenced node refuses
+// changes through the API and does everything else as before.
+//
+// Both sides keep what they know in a file, which each member pushes to the others. It is deliberately not part of the replicated state:
+// a backup does not contain it, so a restored copy never fences anything, and it works at every level and without a quorum.
+//
+// A Service is safe for concurrent use.
+package fence
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/peer"
+	"kontiki/pki"
+)
+
+// Paths on the cluster port. Earlier versions respond with 404.
+const (
+	pathOrder  = "/fence/order"
+	pathRecord = "/fence/record"
+)
+
+const (
+	pushInterval   = time.Second
+	requestTimeout = 3 * time.Second
+)
+
+// Config connects a Service to its node.
+type Config struct {
+	DataDir, Node, Incarnation string
+	State                      func() *fsm.State
+	Bundle                     func() *pki.Bundle
+	HasLeader                  func() bool
+	// Ask sends a request to another member.
+	Ask    func(ctx context.Context, node string, q peer.Call, out any) error
+	Logger *slog.Logger
+}
+
+// Service is one node's part in fencing, on either side.
+type Service struct {
+	cfg    Config
+	record atomic.Pointer[record]
+	saving sync.Mutex // serializes updates of record
+
+	mu     sync.Mutex
+	pushed map[string]*record        // the record that each member last acknowledged
+	seen   map[string]api.FormerNode // results of the leader's last check
+}
+
+// Open reads the node's record. The error is errs.StateCorrupt if the file cannot be decoded.
+func Open(cfg Config) (*Service, error) {
+	r, err := load(cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	s := &Service{cfg: cfg, pushed: map[string]*record{}}
+	s.record.Store(&r)
+	return s, nil
+}
+
+// update merges a change into the record, on disk first.
+func (s *Service) update(change record) error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	old, before := s.record.Load(), s.Fence()
+	next := old.merge(change)
+	if next.equal(*old) {
+		return nil
+	}
+	if err := next.save(s.cfg.DataDir); err != nil {
+		return err
+	}
+	s.record.Store(&next)
+	switch now := s.Fence(); {
+	case before == nil && now != nil:
+		s.cfg.Logger.Warn("this node is fenced and refuses changes: the cluster was recovered on another node", "recovered_on", now.RecoveredOn)
+	case before != nil && now == nil:
+		s.cfg.Logger.Warn("the fence was lifted: this node accepts changes again")
+	}
+	return nil
+}
+
+// Fence returns the most recent fence that is in effect on this node, or nil.
+func (s *Service) Fence() (f *api.Fence) {
+	for _, o := range s.record.Load().Orders {
+		if !o.Lifted && (f == nil || o.Recovery.At > f.RecoveredAt) {
+			f = &api.Fence{RecoveredOn: o.Recovery.Survivor, RecoveredAt: o.Recovery.At}
+		}
+	}
+	return f
+}
+
+// Removed reports whether a recovery removed a node from this cluster. Unlike the state, it knows this before the log is replayed.
+func (s *Service) Removed(node string) bool {
+	_, ok := s.record.Load().Former[node]
+	return ok
+}
+
+// SplitFrom reports whether a member has left to form a recovered cluster while this cluster continued without it. Such a member
+// claims that this node was removed, which is no reason to stop.
+func (s *Service) SplitFrom(node string) bool {
+	for _, o := range s.record.Load().Orders {
+		if o.Split && o.Recovery.Survivor == node {
+			return true
+		}
+	}
+	return false
+}
+
+// Lift permanently lifts the fences on this cluster, and returns the members that have not received the change yet.
+// The error is errs.Conflict if this node was never fenced.
+func (s *Service) Lift(ctx context.Context) (pending []string, err error) {
+	r := s.record.Load()
+	if len(r.Orders) == 0 {
+		return nil, errs.New(errs.Conflict, "node %q is not fenced", s.cfg.Node).WithHint("send the request to a fenced node: kontiki fence lift --server https://<node>:7400")
+	}
+	if err := s.update(r.lifted()); err != nil {
+		return nil, err
+	}
+	return s.push(ctx), nil
+}
+
+// Forget permanently stops watching a former node, and returns the members that have not received the change yet.
+// The error is errs.NotFound if there is no such former node.
+func (s *Service) Forget(ctx context.Context, node string) (pending []string, err error) {
+	f, ok := s.record.Load().Former[node]
+	if !ok {
+		return nil, errs.New(errs.NotFound, "there is no former node %q", errs.Clip(node)).WithHint("list former nodes: kontiki fence")
+	}
+	f.Forgotten = true
+	if err := s.update(record{Former: map[string]former{node: f}}); err != nil {
+		return nil, err
+	}
+	return s.push(ctx), nil
+}
+
+// Serve registers the handlers for other nodes. mux must be reachable only with a node certificate.
+func (s *Service) Serve(mux *http.ServeMux) {
+	mux.HandleFunc("POST "+pathOrder, peer.Take(10_000, s.receiveOrder))
+	mux.HandleFunc("POST "+pathRecord, peer.Take(1<<20, s.receiveRecord))
+}
+
+// orderRequest orders one node to fence itself. It names the node's data directory, so it has no effect on any other.
+type orderRequest struct {
+	Recovery    recovery `json:"recovery"`
+	Incarnation string   `json:"incarnation"`
+}
+
+type orderResponse struct {
+	Lifted bool `json:"lifted"`
+}
+
+func (s *Service) receiveOrder(_ *http.Request, in orderRequest) (out orderResponse, err error) {
+	if in.Incarnation != s.cfg.Incarnation {
+		return out, errs.New(errs.IdentityMismatch, "the fence is for a different node named %q", s.cfg.Node)
+	}
+	// A cluster that has removed the survivor has knowingly continued without it, and may be a recovered cluster itself.
+	if survivor := in.Recovery.Survivor; survivor == s.cfg.Node || s.cfg.State().Removed(survivor) {
+		return out, errs.New(errs.RemovedPeer, "node %q is not a peer of node %q", errs.Clip(survivor), s.cfg.Node)
+	}
+	key := in.Recovery.key()
+	if err := s.update(record{Orders: map[string]order{key: {Recovery: in.Recovery, Split: s.cfg.HasLeader()}}}); err != nil {
+		return out, err
+	}
+	return orderResponse{Lifted: s.record.Load().Orders[key].Lifted}, nil
+}
+
+// recordRequest carries a member's record. Both clusters may have a node with the sender's ID; the incarnation tells them apart.
+type recordRequest struct {
+	Record      record `json:"record"`
+	Incarnation string `json:"incarnation"`
+}
+
+func (s *Service) receiveRecord(r *http.Request, in recordRequest) (peer.None, error) {
+	id := pki.NodeID(*r.TLS)
+	if sender := s.cfg.State().Node(id); sender == nil || sender.Incarnation != in.Incarnation {
+		return peer.None{}, errs.New(errs.Forbidden, "node %q is not a member of this cluster", id)
+	}
+	return peer.None{}, s.update(in.Record)
+}
+
+// Run pushes the record to members that do not have it, until ctx is done.
+func (s *Service) Run(ctx context.Context) {
+	tick := time.NewTicker(pushInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			s.push(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// push sends the record to the members that have not acknowledged it, and returns those that still have not, sorted.
+func (s *Service) push(ctx context.Context) (pending []string) {
+	r := s.record.Load()
+	if r.equal(record{}) {
+		return nil
+	}
+	var wg sync.WaitGroup
+	for n := range s.cfg.State().Nodes() {
+		s.mu.Lock()
+		current := s.pushed[n.ID] == r
+		s.mu.Unlock()
+		if current || n.ID == s.cfg.Node || s.SplitFrom(n.ID) {
+			continue
+		}
+		wg.Go(func() {
+			q := peer.Call{Method: http.MethodPost, Path: pathRecord, In: recordRequest{*r, s.cfg.Incarnation}, Within: requestTimeout}
+			err := s.cfg.Ask(ctx, n.ID, q, nil)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if err != nil {
+				pending = append(pending, n.ID)
+				return
+			}
+			s.pushed[n.ID] = r
+		})
+	}
+	wg.Wait()
+	slices.Sort(pending)
+	return pending
+}

@@ -1,0 +1,125 @@
+package ingress
+
+import (
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/ingress/rules"
+)
+
+// place is what the committed state says of a host: where it leads, and what is done with requests on the way.
+type place struct {
+	Route
+	found  bool             // the host leads somewhere
+	name   string           // the host in lower case, without port; "" when it cannot be one
+	moved  string           // the host below the present base domain, for one below a former one
+	api    bool             // the host is the cluster's own
+	https  fsm.HTTPSMode    // of the project
+	until  fsm.Time         // when the last certificate that is good for the host ends; 0 without one
+	hsts   *rules.Rules     // tell browsers to use HTTPS only; nil for saying nothing
+	closed *fsm.Maintenance // of the project
+	rules  *rules.Rules     // nil without any
+	limits fsm.EdgeLimits
+}
+
+// sameRules reports whether a request that was admitted to the one may go on to the other.
+func (p *place) sameRules(o *place) bool {
+	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits
+}
+
+// mostPlaces are remembered, of the hosts that lead somewhere: each can be written in many ways.
+const mostPlaces = 10_000
+
+// places remembers what the state says of hosts, until the next entry is applied.
+type places struct {
+	mu    sync.RWMutex
+	as    <-chan struct{} // closed when what is known may not hold any more
+	known map[string]*place
+}
+
+// place looks a host up in the state as it is now. The channel is closed when the next entry has been applied.
+func (g *Ingress) place(host string) (*place, <-chan struct{}) {
+	changed := g.cfg.States.Changed()
+	g.places.mu.RLock()
+	var p *place
+	if g.places.as == changed {
+		p = g.places.known[host]
+	}
+	g.places.mu.RUnlock()
+	if p != nil {
+		return p, changed
+	}
+	p = g.look(g.cfg.States.State(), host)
+	select {
+	case <-changed:
+	default:
+		if p.found {
+			g.places.remember(host, p, changed)
+		}
+	}
+	return p, changed
+}
+
+func (c *places) remember(host string, p *place, as <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.as != as {
+		c.as, c.known = as, map[string]*place{}
+	}
+	if len(c.known) < mostPlaces {
+		c.known[strings.Clone(host)] = p
+	}
+}
+
+func (g *Ingress) look(s *fsm.State, host string) *place {
+	p := &place{}
+	p.name, _ = normalize(host)
+	if p.name == "" {
+		return p
+	}
+	settings := s.Settings()
+	if p.name == settings.APIDomain && g.cfg.API != nil {
+		p.found, p.api, p.https, p.until = true, true, fsm.HTTPSOnly, certified(s, p.name)
+		return p
+	}
+	if p.Route, p.found = Resolve(s, host); !p.found {
+		p.moved = movedTo(s, p.name, settings.BaseDomain)
+		return p
+	}
+	d, project := s.Deployment(p.Deployment), s.Project(p.Project)
+	active := s.ActiveOf(project)
+	if active == nil {
+		active = d
+	}
+	p.https, p.until, p.closed, p.limits = active.Spec.Edge.HTTPS.Effective(), certified(s, p.name), project.Maintenance, d.Spec.Edge.Limits
+	if age := d.Spec.Edge.HSTS; age > 0 {
+		p.hsts = rules.New(fsm.Edge{Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{
+			"Strict-Transport-Security": "max-age=" + strconv.FormatInt(int64(age.Std()/time.Second), 10)}}}})
+	}
+	p.rules = g.rules.of(s, d, active)
+	return p
+}
+
+// certified says until when some certificate is good for a host, 0 without one.
+func certified(s *fsm.State, host string) (until fsm.Time) {
+	for c := range s.CertificatesFor(host) {
+		until = max(until, c.NotAfter)
+	}
+	return until
+}
+
+// movedTo gives the host that one below a former base domain is now, "" when it is none or leads nowhere.
+func movedTo(s *fsm.State, host, base string) string {
+	former := s.FormerBase(host)
+	if former == "" {
+		return ""
+	}
+	now := strings.TrimSuffix(host, former) + base
+	if _, ok := Resolve(s, now); !ok {
+		return ""
+	}
+	return now
+}

@@ -1,0 +1,58 @@
+package ingress
+
+import (
+	"reflect"
+	"sync"
+
+	"kontiki/fsm"
+	"kontiki/internal/ingress/rules"
+)
+
+// mostRules is from how many versions on it is looked which of them are still there.
+const mostRules = 1000
+
+// rulebook keeps the rules of versions ready for use: they remember passwords that they have checked.
+type rulebook struct {
+	mu   sync.Mutex
+	made map[ruled]*rules.Rules
+	most int // look again from here on
+}
+
+// ruled identifies a deployment and the live one, whose access rules apply to it too.
+type ruled struct{ version, live string }
+
+// of returns the rules of a deployment, nil if there are none. A preview or an old deployment must not be a way around the
+// project's current access rules, so a request has to pass those as well as its own. A request carries only one password:
+// where both have users, the current ones replace its own.
+func (b *rulebook) of(s *fsm.State, d, active *fsm.Deployment) *rules.Rules {
+	e, who := d.Spec.Edge, ruled{d.ID, active.ID}
+	var current fsm.Access
+	if d.ID != active.ID {
+		current = active.Spec.Edge.Access
+	}
+	if len(e.Access.Users) > 0 && len(current.Users) > 0 {
+		e.Access.Users = current.Users
+	}
+	if !current.Restricted() && reflect.ValueOf(e).IsZero() {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if r := b.made[who]; r != nil {
+		return r
+	}
+	if b.made == nil {
+		b.made, b.most = map[ruled]*rules.Rules{}, mostRules
+	}
+	if len(b.made) >= b.most {
+		for x := range b.made {
+			if d := s.Deployment(x.version); d == nil || !d.Routable() || x.live != x.version && s.Project(d.Project).Active != x.live {
+				delete(b.made, x)
+			}
+		}
+		b.most = max(mostRules, 2*len(b.made))
+	}
+	r := rules.New(e, current)
+	b.made[who] = r
+	return r
+}

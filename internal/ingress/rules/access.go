@@ -1,0 +1,91 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// access says who may use a version.
+type access struct {
+	users    map[string]string // hashes of passwords
+	nobody   string            // the hash that an unknown user's password is compared with
+	networks []netip.Prefix
+}
+
+func newAccess(a fsm.Access) access {
+	out := access{users: a.Users}
+	for _, name := range slices.Sorted(maps.Keys(a.Users)) {
+		out.nobody = a.Users[name]
+	}
+	for _, n := range a.Networks {
+		if p, err := netip.ParsePrefix(n); err == nil {
+			out.networks = append(out.networks, p.Masked())
+		} else if addr, err := netip.ParseAddr(n); err == nil {
+			out.networks = append(out.networks, netip.PrefixFrom(addr, addr.BitLen()))
+		}
+	}
+	return out
+}
+
+// admitsAll reports whether every set of rules admits the request, and answers it otherwise. It removes a password that
+// one of them accepted.
+func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
+	used := false
+	for _, a := range all {
+		admitted, byPassword := a.admits(w, req, host, client)
+		if !admitted {
+			return false
+		}
+		used = used || byPassword
+	}
+	if used {
+		req.Header.Del("Authorization")
+	}
+	return true
+}
+
+// admits reports whether the request may proceed, and answers it otherwise.
+func (a access) admits(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) (admitted, byPassword bool) {
+	client = client.Unmap().WithZone("")
+	inside := slices.ContainsFunc(a.networks, func(n netip.Prefix) bool { return n.Contains(client) })
+	name, password, given := req.BasicAuth()
+	hash, known := a.users[name]
+	if given && len(a.users) > 0 && (known || !inside) { // in an allowed network it may be for the application
+		if !known {
+			hash = a.nobody
+		}
+		right, err := passwords.check(req.Context(), client, name, hash, password)
+		switch {
+		case err != nil:
+			refuse(w, req, busy(err))
+			return false, false
+		case right && known:
+			return true, true
+		}
+	}
+	switch {
+	case inside:
+		return true, false
+	case len(a.users) == 0:
+		refuse(w, req, errs.New(errs.Forbidden, "%s is not open to your address, %s", host, client).WithHint("connect from an allowed network"))
+	default:
+		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Basic realm=%q, charset="UTF-8"`, host))
+		refuse(w, req, errs.New(errs.Unauthorized, "%s asks for a user name and a password", host).WithHint("check both, and try again"))
+	}
+	return false, false
+}
+
+func busy(err error) *errs.Error {
+	e := errs.New(errs.TooMany, "too many passwords are being checked").WithHint("try again in a moment")
+	if !errors.Is(err, errCrowded) {
+		e.Message = "the password could not be checked in time"
+	}
+	return e
+}

@@ -1,0 +1,154 @@
+package rules
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/netip"
+	"runtime"
+	"sync"
+	"time"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"kontiki/errs"
+	"kontiki/internal/base/lock"
+)
+
+const (
+	rememberFor   = 5 * time.Minute
+	mostKnown     = 10_000 // passwords that are remembered
+	mostWaiting   = 200    // requests of one client with passwords to be checked: a page and all that it loads
+	checkPatience = 10 * time.Second
+)
+
+// HashPassword gives the hash of a password as access.users in a project file has it. The error is of code Invalid.
+func HashPassword(password string) (string, error) {
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
+	if errors.Is(err, bcrypt.ErrPasswordTooLong) {
+		return "", errs.New(errs.Invalid, "the password has %d bytes, and bcrypt takes 72", len(password)).WithHint("choose a shorter one")
+	}
+	if err != nil {
+		return "", fmt.Errorf("hash the password: %w", err)
+	}
+	return string(hash), nil
+}
+
+var errCrowded = errors.New("too many passwords of one client wait for their check")
+
+// passwords is shared by the rules of all versions, so that users of one need not be checked again for the next.
+var passwords = newChecker()
+
+// checker compares passwords with hashes, which takes long on purpose. So it remembers for some minutes what it found, as a digest
+// that only this process can make, and compares few at a time, of one client only one: guessing takes neither all cores nor the
+// others' turn.
+type checker struct {
+	key   [32]byte
+	locks lock.Locks
+	room  *lock.Room
+
+	mu      sync.Mutex
+	known   map[[sha256.Size]byte]verdict
+	waiting map[string]int // by client
+}
+
+type verdict struct {
+	right bool
+	until time.Time
+}
+
+func newChecker() *checker {
+	c := &checker{known: map[[sha256.Size]byte]verdict{}, waiting: map[string]int{}}
+	_, _ = rand.Read(c.key[:]) // never fails
+	c.room = c.locks.Room(max(1, runtime.GOMAXPROCS(0)/2))
+	return c
+}
+
+// check reports whether it is the password that the hash is of. An error says that it is not known.
+func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, password string) (bool, error) {
+	digest := c.digest(name, hash, password)
+	if v, known := c.recall(digest); known {
+		return v, nil
+	}
+	who := origin(client)
+	if !c.wait(who, 1) {
+		return false, errCrowded
+	}
+	defer c.wait(who, -1)
+	ctx, cancel := context.WithTimeout(ctx, checkPatience)
+	defer cancel()
+	release, err := c.locks.Alone(ctx, who, c.room)
+	if err != nil {
+		return false, err
+	}
+	defer release()
+	if v, known := c.recall(digest); known { // a request beside it had the same
+		return v, nil
+	}
+	right := bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) == nil
+	c.remember(digest, right)
+	return right, nil
+}
+
+// origin tells clients apart. One has a whole network of 64 bits in IPv6.
+func origin(client netip.Addr) string {
+	if client.Is6() {
+		if p, err := client.Prefix(64); err == nil {
+			return p.String()
+		}
+	}
+	return client.String()
+}
+
+func (c *checker) digest(name, hash, password string) (d [sha256.Size]byte) {
+	m := hmac.New(sha256.New, c.key[:])
+	fmt.Fprintf(m, "%d %d %s%s%s", len(name), len(hash), name, hash, password)
+	m.Sum(d[:0])
+	return d
+}
+
+func (c *checker) recall(digest [sha256.Size]byte) (right, known bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v, known := c.known[digest]
+	return v.right, known && time.Now().Before(v.until)
+}
+
+// remember makes room where there is none: first what is old, then what was wrong, then anything.
+func (c *checker) remember(digest [sha256.Size]byte, right bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	for _, dispensable := range []func(verdict) bool{
+		func(v verdict) bool { return !now.Before(v.until) },
+		func(v verdict) bool { return !v.right },
+		func(verdict) bool { return true },
+	} {
+		if len(c.known) < mostKnown {
+			break
+		}
+		for d, v := range c.known {
+			if dispensable(v) {
+				delete(c.known, d)
+			}
+		}
+	}
+	c.known[digest] = verdict{right, now.Add(rememberFor)}
+}
+
+// wait counts a client's requests; it refuses one more than there may be.
+func (c *checker) wait(who string, more int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.waiting[who] + more
+	if n > mostWaiting {
+		return false
+	}
+	if c.waiting[who] = n; n == 0 {
+		delete(c.waiting, who)
+	}
+	return true
+}

@@ -1,0 +1,225 @@
+package logs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/httpapi"
+	"kontiki/internal/agent"
+	"kontiki/internal/peer"
+)
+
+// mostLogLines bounds the lines of one answer, whatever is asked for.
+const mostLogLines = 5000
+
+// ReadLogs gives lines of a project's logs that a node has; see httpapi.ProjectLogs.
+func (l *Logs) ReadLogs(ctx context.Context, node string, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+	if node == l.cfg.Node {
+		return l.own(ctx, q)
+	}
+	var lines []httpapi.NodeLine
+	return lines, l.cfg.Ask(ctx, node, peer.Call{Method: http.MethodPost, Path: "/project-logs", In: q, Within: 5 * time.Second}, &lines)
+}
+
+// own merges this node's streams by time.
+func (l *Logs) own(ctx context.Context, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+	q.Limit = min(cmp.Or(q.Limit, mostLogLines), mostLogLines)
+	there, err := l.withContainer(ctx, q.Project)
+	if err != nil {
+		return nil, err
+	}
+	all := []httpapi.NodeLine{}
+	for d := range l.cfg.State().DeploymentsOf(q.Project, 0) {
+		if q.Deployment != "" && d.ID != q.Deployment {
+			continue
+		}
+		if q.Build {
+			lines, err := l.stepLines(d, q)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, lines...)
+		}
+		if !d.IsImage() {
+			continue
+		}
+		lines, err := l.outputLines(ctx, d, q, there[d.ID])
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, lines...)
+	}
+	slices.SortStableFunc(all, func(a, b httpapi.NodeLine) int { return cmp.Compare(a.At, b.At) })
+	return all[:min(len(all), q.Limit)], nil
+}
+
+// withContainer gives the containers that are here of each deployment, so that nobody asks for the output of others.
+func (l *Logs) withContainer(ctx context.Context, project string) (map[string][]string, error) {
+	engine := l.cfg.Engine()
+	if engine == nil {
+		return nil, nil
+	}
+	found, err := engine.Containers(ctx, project)
+	if err != nil {
+		return nil, fmt.Errorf("look for the containers: %w", err)
+	}
+	there := map[string][]string{}
+	for _, c := range found {
+		there[c.Deployment] = append(there[c.Deployment], c.Container)
+	}
+	return there, nil
+}
+
+// stepLines gives what the deployment's steps wrote on this node; a line's place is where it ends in the file, so that
+// what has been told is not read again.
+func (l *Logs) stepLines(d *fsm.Deployment, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+	stream := "s:" + d.ID
+	place, known := q.After[stream]
+	from := int64(0)
+	if known {
+		var err error
+		if from, err = strconv.ParseInt(place, 10, 64); err != nil || from < 0 {
+			return nil, errs.New(errs.Invalid, "%q is not a position in a step log", place)
+		}
+	}
+	since := q.Since
+	if known {
+		since = 0
+	}
+	var lines []httpapi.NodeLine
+	newest := fsm.Time(0)
+	err := l.readFrom(d.ID, from, since, func(l api.LogLine, end int64) bool {
+		newest = max(newest, l.At) // steps that ran side by side may have written a moment out of turn
+		l.At = newest
+		if l.At < since {
+			return true
+		}
+		l.Deployment, l.Stream = d.ID, api.StreamBuild
+		lines = append(lines, httpapi.NodeLine{LogLine: l, Stream: stream, Place: strconv.FormatInt(end, 10)})
+		return len(lines) < q.Limit
+	})
+	return lines, err
+}
+
+var errEnoughLines = errors.New("enough lines")
+
+// outputLines gives what the deployment's containers on this node wrote: those that are there, and those of which only that
+// is kept. One that is removed at this moment was kept before.
+func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q httpapi.LogQuery, there []string) ([]httpapi.NodeLine, error) {
+	dir, err := l.outputs(d.ID)
+	if err != nil {
+		return nil, err
+	}
+	var all []httpapi.NodeLine
+	live := map[string]bool{}
+	for _, id := range there {
+		mask, err := l.maskFor(ctx, d)
+		if err != nil {
+			return nil, err
+		}
+		lines, err := l.containerLines(d, q, id, func(since time.Time, fn lineFunc) error {
+			return l.cfg.Engine().OutputOf(ctx, id, since, func(at time.Time, stderr bool, text string) error { return fn(at, stderr, mask(text)) })
+		})
+		if errs.CodeOf(err) == errs.NotFound {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		live[outputName(id)] = true
+		all = append(all, lines...)
+	}
+	kept, err := outputsIn(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range kept {
+		if live[name] {
+			continue
+		}
+		lines, err := l.containerLines(d, q, name, func(since time.Time, fn lineFunc) error { return readOutput(dir, name, since, fn) })
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, lines...)
+	}
+	return all, nil
+}
+
+// lineFunc takes a line that a container wrote.
+type lineFunc func(at time.Time, stderr bool, text string) error
+
+// containerLines gives what a container wrote, as read tells of it; a line's place is its time and its number among those
+// of that time. It is the same while the container is there and when only its output is.
+func (l *Logs) containerLines(d *fsm.Deployment, q httpapi.LogQuery, container string, read func(since time.Time, fn lineFunc) error) ([]httpapi.NodeLine, error) {
+	stream := "c:" + d.ID + ":" + outputName(container)
+	since, skip := q.Since.Std(), 0
+	if place, known := q.After[stream]; known {
+		var err error
+		if since, skip, err = parsePlace(place); err != nil {
+			return nil, err
+		}
+	}
+	at, nth := time.Time{}, 0
+	var lines []httpapi.NodeLine
+	err := read(since, func(t time.Time, stderr bool, text string) error {
+		if nth++; !t.Equal(at) {
+			at, nth = t, 1
+		}
+		if t.Before(since) || t.Equal(since) && nth <= skip {
+			return nil
+		}
+		l := api.LogLine{At: fsm.Time(t.UnixMilli()), Node: l.cfg.Node, Deployment: d.ID, Stream: api.StreamStdout, Line: text}
+		if stderr {
+			l.Stream = api.StreamStderr
+		}
+		lines = append(lines, httpapi.NodeLine{LogLine: l, Stream: stream, Place: fmt.Sprintf("%d.%d", t.UnixNano(), nth)})
+		if len(lines) == q.Limit {
+			return errEnoughLines
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, errEnoughLines) {
+		return nil, err
+	}
+	return lines, nil
+}
+
+// parsePlace reads a place in a container's output.
+func parsePlace(place string) (at time.Time, nth int, err error) {
+	nanos, number, _ := strings.Cut(place, ".")
+	n, err1 := strconv.ParseInt(nanos, 10, 64)
+	nth, err2 := strconv.Atoi(number)
+	if err1 != nil || err2 != nil {
+		return time.Time{}, 0, errs.New(errs.Invalid, "%q is not a position in a container's output", place)
+	}
+	return time.Unix(0, n), nth, nil
+}
+
+// maskFor hides the values of the deployment's environment, which its application may have written. Masks are kept, for
+// followed logs are looked at again and again.
+func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) string, error) {
+	if len(d.Spec.Env) == 0 {
+		return func(line string) string { return line }, nil
+	}
+	if mask, ok := l.masks.Load(d.ID); ok {
+		return mask.(func(string) string), nil
+	}
+	env, err := l.cfg.Env(ctx, d.Spec.Env)
+	if err != nil {
+		return nil, fmt.Errorf("read the output of deployment %s: %w", d.ID, err)
+	}
+	mask := l.cfg.Mask(agent.SecretsOf(env))
+	l.masks.Store(d.ID, mask)
+	return mask, nil
+}

@@ -1,0 +1,92 @@
+package mirror
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"kontiki/errs"
+	"kontiki/internal/mirror/postgrestest"
+)
+
+// Through PgBouncer as it is installed, but for pool_mode=session, the mirror is what it is without.
+func TestThroughAPoolerOfSessions(t *testing.T) {
+	s := postgrestest.Start(t, postgrestest.Options{})
+	db, pooler := s.Schema(t), s.Pooler(t, "session")
+	m := newMachine(t)
+	mirror := newMirror(t, m, db.DSNThrough(pooler.Dir), often)
+	stop := running(t, mirror, 1)
+	m.deploy(1, "blog")
+	caught(t, mirror, m)
+	next := 1
+	for what, harm := range map[string]func(){
+		"the pooler": func() { pooler.Stop(t); pooler.Start(t) },
+		"the server": func() { s.Kill(); s.Again(t) },
+	} {
+		failures := mirror.Status().Failures
+		harm()
+		until(t, what+" was started again, and the mirror notices", func() bool { return mirror.Status().Failures > failures })
+		next++
+		m.fail(m.begin(next, "shop"))
+		caught(t, mirror, m)
+	}
+	if found, err := mirror.Verify(t.Context()); err != nil || found.Mended() != 0 {
+		t.Errorf("compared: %+v, %v", found, err)
+	}
+	if past, err := mirror.History(t.Context(), HistoryQuery{Project: "shop"}); err != nil || len(past) != 2 {
+		t.Errorf("history: %d deployments, %v", len(past), err)
+	}
+	stop()
+	second := newMirror(t, m, db.DSNThrough(pooler.Dir))
+	running(t, second, 2) // the next leader
+	m.deploy(9, "blog")
+	caught(t, second, m)
+	agree(t, m, db.DSN())
+}
+
+// A pooler of transactions would mix up what is the mirror's session's, such as its temporary tables and its patience, with
+// others'. Whether it gives out the process that was used last or the one that was not for longest, it is known.
+func TestAPoolerOfTransactionsIsRefused(t *testing.T) {
+	s := postgrestest.Start(t, postgrestest.Options{})
+	for name, setting := range map[string]string{"the last": "server_round_robin=0", "by turns": "server_round_robin=1"} {
+		t.Run(name, func(t *testing.T) {
+			db, pooler := s.Database(t), s.Pooler(t, "transaction", setting)
+			busy(t, db.DSNThrough(pooler.Dir), 3)
+			m := newMachine(t)
+			mirror := newMirror(t, m, db.DSNThrough(pooler.Dir), func(c *Config) { c.Rest = 10 * time.Millisecond })
+			running(t, mirror, 1)
+			failed(t, mirror, errs.Unavailable)
+			if e := mirror.Status().LastError; !strings.Contains(e.Message, "each transaction another session") || !strings.Contains(e.Hint, "pool_mode=session") {
+				t.Errorf("it says %q (%s)", e.Message, e.Hint)
+			}
+			pooler.Stop(t) // the database goes with the test
+			if made := db.Exec(t, "SELECT count(*) FROM pg_class WHERE relnamespace = current_schema()::regnamespace"); made != "0" {
+				t.Errorf("%s relations were made", made)
+			}
+		})
+	}
+}
+
+// busy makes a pooler open so many connections to its server, and leaves them idle.
+func busy(t *testing.T, dsn string, connections int) {
+	t.Helper()
+	var open []*pgx.Conn
+	for _, do := range []string{"BEGIN", "COMMIT"} {
+		for i := range connections {
+			if do == "BEGIN" {
+				conn, err := pgx.Connect(t.Context(), dsn)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close(context.Background())
+				open = append(open, conn)
+			}
+			if _, err := open[i].PgConn().Exec(t.Context(), do).ReadAll(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package postgrestest
+
+import (
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"kontiki/internal/mirror/pgserver"
+)
+
+// shared is the server that a package's tests have in common.
+var shared struct {
+	once   sync.Once
+	server *Server
+	err    error
+}
+
+// Options are those of pgserver.
+type Options = pgserver.Options
+
+// Server is a PostgreSQL server of a test's own.
+type Server struct{ *pgserver.Server }
+
+// Start starts a server that ends with the test.
+func Start(t testing.TB, o Options) *Server {
+	t.Helper()
+	s, err := pgserver.New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return &Server{s}
+}
+
+// Main runs a package's tests and then ends the server they have shared: TestMain calls it.
+func Main(m *testing.M) int {
+	code := m.Run()
+	if shared.server != nil && shared.err == nil {
+		if err := shared.server.Close(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+	}
+	return code
+}
+
+// Shared gives the server that the package's tests share, starting it the first time; nobody may stop, pause or restore it.
+func Shared(t testing.TB) *Server {
+	t.Helper()
+	shared.once.Do(func() {
+		var s *pgserver.Server
+		s, shared.err = pgserver.New(Options{})
+		shared.server = &Server{s}
+	})
+	if shared.err != nil {
+		t.Fatal(shared.err)
+	}
+	return shared.server
+}
+
+// databases counts the databases of this process.
+var databases atomic.Int64
+
+// Database makes a fresh, empty database, which goes with the test.
+func (s *Server) Database(t testing.TB) *Database {
+	t.Helper()
+	d := &Database{Server: s, Name: fmt.Sprintf("test%d", databases.Add(1))}
+	d.create(t)
+	t.Cleanup(func() {
+		if _, err := s.Query("postgres", "DROP DATABASE IF EXISTS "+d.Name+" WITH (FORCE)"); err != nil && s.Running() {
+			t.Error(err)
+		}
+	})
+	return d
+}
+
+// Schema makes a fresh, empty schema in a database that others use too; it goes with the test. It is made faster than a
+// database.
+func (s *Server) Schema(t testing.TB) *Database {
+	t.Helper()
+	d := &Database{Server: s, Name: "postgres", schema: fmt.Sprintf("test%d", databases.Add(1))}
+	d.Exec(t, "CREATE SCHEMA "+d.schema)
+	t.Cleanup(func() {
+		if _, err := s.Query("postgres", "SET client_min_messages = warning; DROP SCHEMA "+d.schema+" CASCADE"); err != nil && s.Running() {
+			t.Error(err)
+		}
+	})
+	return d
+}
+
+// Database is a database in a Server, or a schema in one.
+type Database struct {
+	Server *Server
+	Name   string
+	schema string // "" for a whole database
+}
+
+func (d *Database) create(t testing.TB) {
+	t.Helper()
+	if _, err := d.Server.Create(d.Name); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// DSN gives the way to the database through the server's own socket, DSNThrough through one in another folder.
+func (d *Database) DSN() string { return d.DSNThrough(d.Server.Dir()) }
+
+// DSNThrough gives the way to the database through a socket in the folder.
+func (d *Database) DSNThrough(dir string) string {
+	dsn := d.Server.DSN(dir, d.Name)
+	if d.schema != "" {
+		dsn += " search_path=" + d.schema
+	}
+	return dsn
+}
+
+// Exec runs SQL as the superuser and gives its rows: one a line, columns separated by "|".
+func (d *Database) Exec(t testing.TB, sql string) string {
+	t.Helper()
+	if d.schema != "" {
+		sql = "SET search_path = " + d.schema + "; " + sql
+	}
+	out, err := d.Server.Query(d.Name, sql)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+// Wipe replaces the database or schema by an empty one of the same name, whoever is connected to it.
+func (d *Database) Wipe(t testing.TB) {
+	t.Helper()
+	if d.schema != "" {
+		d.Exec(t, "SET client_min_messages = warning; DROP SCHEMA "+d.schema+" CASCADE; CREATE SCHEMA "+d.schema)
+		return
+	}
+	if _, err := d.Server.Query("postgres", "DROP DATABASE IF EXISTS "+d.Name+" WITH (FORCE)"); err != nil {
+		t.Fatal(err)
+	}
+	d.create(t)
+}

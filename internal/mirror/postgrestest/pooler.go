@@ -1,0 +1,98 @@
+package postgrestest
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"kontiki/internal/mirror/pgserver"
+)
+
+// poolers counts those of this process.
+var poolers atomic.Int64
+
+// Pooler is a PgBouncer before a server. It ends with its test.
+type Pooler struct {
+	Dir    string // of its socket: Database.DSNThrough leads through it
+	server *Server
+	cmd    *exec.Cmd
+	log    string
+}
+
+// Pooler starts a PgBouncer with the settings that it comes with but for its pool_mode, session or transaction, and those given.
+func (s *Server) Pooler(t testing.TB, mode string, more ...string) *Pooler {
+	t.Helper()
+	program, err := exec.LookPath("pgbouncer")
+	if err != nil {
+		if program, err = exec.LookPath("/usr/sbin/pgbouncer"); err != nil {
+			t.Fatal("PgBouncer is not found: scripts/setup postgres installs it")
+		}
+	}
+	p := &Pooler{Dir: filepath.Join(s.Dir(), fmt.Sprintf("pooler%d", poolers.Add(1))), server: s}
+	p.log = filepath.Join(p.Dir, "log")
+	if out, err := s.other("/bin/mkdir", p.Dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	settings := fmt.Sprintf("[databases]\n* = host=%s port=5432 user=%s\n[pgbouncer]\nlisten_port=5432\nunix_socket_dir=%s\nauth_type=any\n"+
+		"pool_mode=%s\nserver_login_retry=1\n%s\n", s.Dir(), pgserver.Superuser, p.Dir, mode, strings.Join(more, "\n"))
+	if err := os.WriteFile(filepath.Join(p.Dir, "pgbouncer.ini"), []byte(settings), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	p.cmd = s.other(program, filepath.Join(p.Dir, "pgbouncer.ini"))
+	p.Start(t)
+	t.Cleanup(func() { p.Stop(t) })
+	return p
+}
+
+// other gives a program that is none of PostgreSQL's, as the server's user.
+func (s *Server) other(program string, args ...string) *exec.Cmd {
+	cmd := s.Command("psql")
+	cmd.Path, cmd.Args = program, append([]string{filepath.Base(program)}, args...)
+	return cmd
+}
+
+// Start starts the pooler, once more when it was stopped, and waits until it listens.
+func (p *Pooler) Start(t testing.TB) {
+	t.Helper()
+	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := p.server.other(p.cmd.Path, p.cmd.Args[1:]...)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // nobody else would end it
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p.cmd = cmd
+	for range 6000 { // a minute
+		conn, err := net.Dial("unix", filepath.Join(p.Dir, ".s.PGSQL.5432"))
+		if err == nil {
+			_ = conn.Close() // it listens
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	said, _ := os.ReadFile(p.log) // whatever there is
+	t.Fatalf("PgBouncer does not listen: %s", said)
+}
+
+// Stop ends the pooler and all connections through it.
+func (p *Pooler) Stop(t testing.TB) {
+	t.Helper()
+	if p.cmd.ProcessState != nil {
+		return
+	}
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Error(err)
+	}
+	_ = p.cmd.Wait() // however it ends
+}

@@ -1,0 +1,134 @@
+package mirror
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kontiki/internal/mirror/postgrestest"
+)
+
+// proxy is a way to a server that can be cut where it hurts most, and made slow.
+type proxy struct {
+	t      testing.TB
+	dir    string // of its socket
+	server string
+	slow   atomic.Int64 // nanoseconds that each piece of a request takes longer
+	cut    atomic.Int32 // what happens to the next COMMIT or COPY
+	cuts   atomic.Int32 // how many there were
+	mu     sync.Mutex
+	open   map[net.Conn]bool
+}
+
+// What happens to the next COMMIT, or to the next COPY.
+const (
+	cutNot    = iota
+	cutBefore // it does not reach the server
+	cutAfter  // it does, and the answer does not come back
+	cutCopy   // it begins, and nothing more reaches the server, not even that the client has gone
+)
+
+func newProxy(t testing.TB, s *postgrestest.Server) *proxy {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "kpx-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &proxy{t: t, dir: dir, server: filepath.Join(s.Dir(), ".s.PGSQL.5432"), open: map[net.Conn]bool{}}
+	l, err := net.Listen("unix", filepath.Join(dir, ".s.PGSQL.5432"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			wg.Go(func() { p.serve(c) })
+		}
+	})
+	t.Cleanup(func() {
+		l.Close()
+		p.reset()
+		wg.Wait()
+		os.RemoveAll(dir)
+	})
+	return p
+}
+
+// reset cuts all connections.
+func (p *proxy) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for c := range p.open {
+		c.Close()
+	}
+}
+
+func (p *proxy) track(c net.Conn, open bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if open {
+		p.open[c] = true
+	} else {
+		delete(p.open, c)
+	}
+}
+
+func (p *proxy) serve(client net.Conn) {
+	defer client.Close()
+	server, err := net.Dial("unix", p.server)
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	for _, c := range []net.Conn{client, server} {
+		p.track(c, true)
+		defer p.track(c, false)
+	}
+	answers := make(chan struct{})
+	go func() {
+		defer close(answers)
+		_, _ = io.Copy(client, server) // until one of the two is gone
+		client.Close()
+	}()
+	defer func() {
+		server.Close()
+		<-answers
+	}()
+	buffer := make([]byte, 64<<10)
+	for {
+		n, err := client.Read(buffer)
+		if err != nil {
+			return
+		}
+		time.Sleep(time.Duration(p.slow.Load()))
+		how := p.cut.Load()
+		if at := bytes.Index(buffer[:n], []byte("COPY ")); how == cutCopy && at >= 0 {
+			p.cut.Store(cutNot)
+			_, _ = server.Write(buffer[:at+bytes.IndexByte(buffer[at:n], 0)+1]) // the test waits for what comes of it
+			_, _ = io.Copy(io.Discard, client)
+			<-answers // until the server has ended it
+			return
+		}
+		if how != cutNot && how != cutCopy && bytes.Contains(buffer[:n], []byte("COMMIT\x00")) {
+			p.cut.Store(cutNot)
+			p.cuts.Add(1)
+			client.Close() // nobody hears of the answer
+			if how == cutBefore {
+				return
+			}
+		}
+		if _, err := server.Write(buffer[:n]); err != nil {
+			return
+		}
+	}
+}

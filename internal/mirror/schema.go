@@ -1,0 +1,181 @@
+package mirror
+
+import (
+	"context"
+	"embed"
+	"io/fs"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/pressly/goose/v3"
+
+	"kontiki/errs"
+	"kontiki/internal/base/fault"
+)
+
+//go:embed migrations/*.sql
+var migrations embed.FS
+
+// shape is what the catalog says of the tables and views as the migrations make them: a line each.
+//
+//go:embed migrations/shape.txt
+var shape string
+
+// versions is the table in which the applied migrations are noted. Whoever has it has tables that Kontiki made.
+const versions = "kontiki_schema_version"
+
+// migrating is the key of the lock that whoever migrates has, in SQL.
+const migrating = "hashtextextended('kontiki mirror ' || current_schema(), 0)"
+
+// newest is the version of the last migration.
+const newest = 2
+
+// ours are the names of all tables and views.
+var ours = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate"}
+
+// prepare makes the schema of the database that of this version, or says why it must not be touched.
+func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {
+	looking, cancel := context.WithTimeout(ctx, m.cfg.Patience)
+	defer cancel()
+	if err := m.checkEncoding(looking, conn); err != nil {
+		return err
+	}
+	version, err := m.version(looking, conn)
+	if err != nil {
+		return err
+	}
+	if version < newest {
+		making, cancel := context.WithTimeout(ctx, 10*m.cfg.Patience) // of many statements
+		defer cancel()
+		if err := m.migrate(making, conn); err != nil {
+			return err
+		}
+	}
+	return m.checkShape(ctx, conn)
+}
+
+// checkEncoding refuses a database that cannot have every character.
+func (m *Mirror) checkEncoding(ctx context.Context, conn *pgx.Conn) error {
+	var encoding, schema string
+	if err := conn.QueryRow(ctx, "SELECT current_setting('server_encoding'), coalesce(current_schema(), '')").Scan(&encoding, &schema); err != nil {
+		return m.failure("look at", err)
+	}
+	switch {
+	case encoding != "UTF8":
+		return errs.New(errs.SchemaMismatch, "database %s has the encoding %s", m.where(), encoding).
+			WithHint("make it with ENCODING 'UTF8' TEMPLATE template0")
+	case schema == "":
+		return errs.New(errs.SchemaMismatch, "database %s has none of the schemas in the role's search_path", m.where()).
+			WithHint("make the schema, or set search_path in the connection string")
+	}
+	return nil
+}
+
+// version gives the version of the schema, 0 for none. Tables with our names that Kontiki did not make are an error.
+func (m *Mirror) version(ctx context.Context, conn *pgx.Conn) (int64, error) {
+	var mine bool
+	var taken string
+	err := conn.QueryRow(ctx, `SELECT coalesce(bool_or(relname = $1), false), coalesce(min(relname) FILTER (WHERE relname = ANY($2)), '')
+		FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND (relname = $1 OR relname = ANY($2))`,
+		versions, ours).Scan(&mine, &taken)
+	if err != nil {
+		return 0, m.failure("look at", err)
+	}
+	if !mine {
+		if taken == "" {
+			return 0, nil
+		}
+		return 0, errs.New(errs.SchemaMismatch, "database %s has a table %q that Kontiki did not make: it is left as it is", m.where(), taken).
+			WithHint("give the mirror a database or a schema of its own")
+	}
+	var version int64
+	err = conn.QueryRow(ctx, "SELECT coalesce(max(version_id), 0) FROM "+versions+" WHERE is_applied").Scan(&version)
+	return version, m.failure("look at", err)
+}
+
+// migrate applies what is missing. Of several nodes that do so at once, one does, and the others find it done.
+func (m *Mirror) migrate(ctx context.Context, conn *pgx.Conn) (err error) {
+	if err := fault.Point("mirror.migrate.before"); err != nil {
+		return err
+	}
+	if _, err := conn.Exec(ctx, "SELECT pg_advisory_lock("+migrating+")"); err != nil {
+		return err // it is looked at
+	}
+	defer func() {
+		if _, failed := conn.Exec(ctx, "SELECT pg_advisory_unlock("+migrating+")"); err == nil {
+			err = m.failure("migrate", failed)
+		}
+	}()
+	if version, err := m.version(ctx, conn); err != nil || version >= newest {
+		return err
+	}
+	files, err := fs.Sub(migrations, "migrations")
+	if err != nil {
+		return err
+	}
+	db := stdlib.OpenDB(*conn.Config())
+	defer db.Close()
+	provider, err := goose.NewProvider(goose.DialectPostgres, db, files, goose.WithTableName(versions), goose.WithLogger(goose.NopLogger()))
+	if err != nil {
+		return m.failure("migrate", err)
+	}
+	if _, err := provider.Up(ctx); err != nil {
+		return m.failure("migrate", err)
+	}
+	m.cfg.Logger.Info("the mirror's schema is made", "database", m.where(), "version", newest)
+	return fault.Point("mirror.migrate.after")
+}
+
+// shapeQuery gives the lines of shape for what is there.
+const shapeQuery = `
+WITH ours AS (SELECT oid, relname, relkind FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND relname = ANY($1))
+SELECT 'column ' || o.relname || '.' || a.attname || ' ' || format_type(a.atttypid, a.atttypmod) ||
+       CASE WHEN a.attnotnull AND NOT a.atthasdef THEN ' not null' ELSE '' END ||
+       CASE WHEN a.attcollation = 'pg_catalog."C"'::regcollation THEN ' C' ELSE '' END AS line
+FROM ours o JOIN pg_attribute a ON a.attrelid = o.oid WHERE a.attnum > 0 AND NOT a.attisdropped
+UNION ALL
+SELECT 'constraint ' || o.relname || ' ' || pg_get_constraintdef(c.oid)
+FROM ours o JOIN pg_constraint c ON c.conrelid = o.oid WHERE c.contype IN ('c', 'p')
+UNION ALL
+SELECT 'index ' || regexp_replace(pg_get_indexdef(i.indexrelid), ' ON \S+\.', ' ON ')
+FROM ours o JOIN pg_index i ON i.indrelid = o.oid WHERE i.indisvalid AND NOT i.indisprimary
+UNION ALL
+SELECT CASE relkind WHEN 'v' THEN 'view ' WHEN 'r' THEN 'table ' ELSE 'another kind of ' END || relname FROM ours`
+
+// checkShape compares what is there with what the migrations make. What somebody has added is theirs, but for a column that
+// rows cannot do without; what is missing or changed is not guessed about.
+func (m *Mirror) checkShape(ctx context.Context, conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.Patience)
+	defer cancel()
+	rows, err := conn.Query(ctx, shapeQuery, ours)
+	if err != nil {
+		return m.failure("look at", err)
+	}
+	lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return m.failure("look at", err)
+	}
+	there := map[string]bool{}
+	for _, l := range lines {
+		there[l] = true
+	}
+	var wrong string
+	for want := range strings.Lines(shape) {
+		if want = strings.TrimSpace(want); !there[want] {
+			wrong = "no " + want
+			break
+		}
+		delete(there, want)
+	}
+	for extra := range there {
+		if wrong == "" && strings.HasPrefix(extra, "column ") && strings.Contains(extra, " not null") {
+			wrong = "a " + extra
+		}
+	}
+	if wrong == "" {
+		return nil
+	}
+	return errs.New(errs.SchemaMismatch, "the schema of database %s is not as the mirror made it: there is %s", m.where(), wrong).
+		WithHint("change it back, or give the mirror an empty database or schema: it writes itself anew; see docs/MIRROR.md")
+}

@@ -1,0 +1,303 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+// stream writes what is committed, compares what is there in between, and does what it is asked to, until something fails.
+func (s *session) stream(ctx context.Context) error {
+	if s.fresh || s.applied < s.m.cfg.Source.State().TombstonesFrom() {
+		s.m.update(func(p *progress) { p.State = StateCatchingUp })
+		if _, err := s.whole(ctx); err != nil {
+			return err
+		}
+	}
+	s.m.update(func(p *progress) { p.State = StateStreaming })
+	s.m.cfg.Logger.Info("the mirror is written", "database", s.m.where(), "term", s.term, "applied", s.applied)
+	if s.pass.began.IsZero() {
+		s.pass.begin(time.Now())
+	}
+	for {
+		changed := s.m.cfg.Source.Changed()
+		if err := s.advance(ctx); err != nil {
+			return err
+		}
+		if err := s.rest(ctx, changed); err != nil {
+			return err
+		}
+	}
+}
+
+// rest waits until there is something to write and it is time for it, comparing meanwhile.
+func (s *session) rest(ctx context.Context, changed <-chan struct{}) error {
+	var due <-chan time.Time
+	for {
+		compare := time.NewTimer(time.Until(s.pass.next))
+		select {
+		case <-changed:
+			changed = nil
+			s.m.noticed()
+			timer := time.NewTimer(time.Until(s.last.Add(s.m.cfg.Interval)))
+			defer timer.Stop()
+			due = timer.C
+		case <-due:
+			compare.Stop()
+			return nil
+		case <-compare.C:
+			if err := s.compare(ctx); err != nil {
+				return err
+			}
+		case j := <-s.m.jobs:
+			if err := s.do(ctx, j); err != nil {
+				compare.Stop()
+				return err
+			}
+		case <-ctx.Done():
+			compare.Stop()
+			return ctx.Err()
+		}
+		compare.Stop()
+	}
+}
+
+// advance brings the mirror to the state as it is now.
+func (s *session) advance(ctx context.Context) error {
+	taken := time.Now()
+	state := s.m.cfg.Source.State()
+	if state.Index == s.applied {
+		s.state = state
+		return nil
+	}
+	s.last = taken
+	c := s.changes(state)
+	err := s.transact(ctx, func() error { return s.write(ctx, c, false) })
+	if stateOf(err) == stateUnique && !s.conn.IsClosed() { // a row is there that is none of the mirror's
+		err = s.transact(ctx, func() error { return s.write(ctx, c, true) })
+	}
+	if err != nil {
+		return s.m.failure("write to", err)
+	}
+	s.applied, s.state = state.Index, state
+	s.m.written(s.applied, c.rows, taken)
+	return nil
+}
+
+// changes is what moves the mirror from one index to another.
+type changes struct {
+	after   uint64
+	state   *fsm.State
+	made    map[*table][]object // new since then
+	changed map[*table][]object
+	gone    map[*table][]stone
+	events  []*fsm.Deployment // with events since then
+	audit   []record
+	lossy   bool // something that came and went in between is not known
+	rows    int  // how many were written
+}
+
+// stone is an object that is gone.
+type stone struct {
+	key   string
+	index uint64
+	last  *object // as it was, when the mirror does not have that
+}
+
+// changes gathers what is different between the mirror and the state: pointers to what the state has anyway.
+func (s *session) changes(state *fsm.State) *changes {
+	source := s.m.cfg.Source
+	c := &changes{after: s.applied, state: state, made: map[*table][]object{}, changed: map[*table][]object{}}
+	for _, t := range tables {
+		for o := range t.since(state, s.applied) {
+			if o.CreateIndex > s.applied {
+				c.made[t] = append(c.made[t], o)
+			} else {
+				c.changed[t] = append(c.changed[t], o)
+			}
+			if o.deployment != nil {
+				c.events = append(c.events, o.deployment)
+			}
+		}
+	}
+	stones := s.stones(c)
+	c.audit = recordsOf(source.AuditSince(s.applied), state.Index)
+	mirrored := state.Mirror()
+	// What nobody kept for a mirror that is where this one is: what was removed, and the middle of long timelines.
+	shortened := stones > 0 || slices.ContainsFunc(c.events, func(d *fsm.Deployment) bool { return !d.WholeTimeline() })
+	c.lossy = s.applied < state.TombstonesFrom() || s.applied < source.AuditFrom() ||
+		shortened && (mirrored == nil || max(mirrored.Freed, mirrored.Applied) > s.applied) || mirrored != nil && mirrored.OverflowIndex > s.applied
+	return c
+}
+
+// since visits the objects changed after the index.
+func (t *table) since(state *fsm.State, index uint64) func(yield func(object) bool) {
+	if t == deployments {
+		return from(state.DeploymentsSince(index), "", deploymentObject)
+	}
+	return func(yield func(object) bool) {
+		for o := range t.page(state, "") {
+			if o.ModifyIndex > index && !yield(o) {
+				return
+			}
+		}
+	}
+}
+
+// stones gathers what is gone, and says how many tombstones there are.
+func (s *session) stones(c *changes) (n int) {
+	c.gone = map[*table][]stone{}
+	at := map[string]int{} // places in gone, by table and key; -1 for what was made again: its row is that of what is there now
+	for _, t := range tables {
+		for _, o := range c.made[t] {
+			at[t.name+"/"+o.key] = -1
+		}
+	}
+	for x := range c.state.TombstonesSince(c.after) {
+		t := tableOf(x.Table)
+		if t == nil {
+			continue // the mirror has no such rows
+		}
+		n++
+		place, seen := at[t.name+"/"+x.Key]
+		g := stone{key: x.Key, index: x.ModifyIndex}
+		if place >= 0 {
+			g.last = s.lastOf(x)
+		}
+		if seen && place >= 0 {
+			c.gone[t][place] = g
+			continue
+		}
+		if c.gone[t] = append(c.gone[t], g); !seen {
+			at[t.name+"/"+x.Key] = len(c.gone[t]) - 1
+		}
+	}
+	return n
+}
+
+// lastOf gives what the object of a tombstone was last, nil when the mirror has that or nobody has it any more.
+func (s *session) lastOf(x *fsm.Tombstone) *object {
+	removed, err := x.Removed()
+	if removed == nil && err == nil {
+		return nil
+	}
+	o, failed := objectOf(removed)
+	if err := errors.Join(err, failed); err != nil {
+		s.m.cfg.Logger.Error("what was removed cannot be mirrored", "table", x.Table, "key", x.Key, "error", err)
+		return nil
+	}
+	return &o
+}
+
+// write writes the changes. careful goes through the staging tables with everything: what is there already is replaced.
+func (s *session) write(ctx context.Context, c *changes, careful bool) error {
+	if err := fault.Point("mirror.write.before"); err != nil {
+		return err
+	}
+	c.rows = 0
+	events := slices.Clone(c.events)
+	for _, t := range tables {
+		more, err := s.bury(ctx, c, t)
+		if err != nil {
+			return err
+		}
+		events = append(events, more...)
+		if err := s.writeObjects(ctx, c, t, careful); err != nil {
+			return err
+		}
+	}
+	if careful {
+		if err := s.clear(ctx, c.after, events); err != nil {
+			return err
+		}
+	}
+	n, err := s.copyEvents(ctx, "deployment_events", eventColumns, events, c.after, nil)
+	if err != nil {
+		return err
+	}
+	c.rows += n
+	if n, err = s.copyAudit(ctx, "audit", c.audit); err != nil {
+		return err
+	}
+	c.rows += n
+	return s.move(ctx, c.state, c.lossy)
+}
+
+func (s *session) writeObjects(ctx context.Context, c *changes, t *table, careful bool) error {
+	made, changed := c.made[t], c.changed[t]
+	if careful {
+		made, changed = nil, append(slices.Clone(changed), made...)
+	}
+	if err := s.copyObjects(ctx, t.name, t, made); err != nil {
+		return err
+	}
+	c.rows += len(made) + len(changed)
+	_, _, err := s.merge(ctx, t, changed)
+	return err
+}
+
+// bury notes that objects are gone, with what they were last where the mirror does not have that; it gives the deployments
+// among those.
+func (s *session) bury(ctx context.Context, c *changes, t *table) (last []*fsm.Deployment, err error) {
+	gone := c.gone[t]
+	if len(gone) == 0 {
+		return nil, nil
+	}
+	var known []object
+	keys, indexes := make([]string, len(gone)), make([]int64, len(gone))
+	for i, g := range gone {
+		keys[i], indexes[i] = g.key, int64(g.index)
+		if g.last != nil {
+			known = append(known, *g.last)
+			if g.last.deployment != nil {
+				last = append(last, g.last.deployment)
+			}
+		}
+	}
+	if _, _, err := s.merge(ctx, t, known); err != nil {
+		return nil, err
+	}
+	n, err := s.affected(ctx, "UPDATE "+t.name+" t SET gone_index = g.index, checksum = "+t.sum("t", "g.index")+
+		" FROM unnest($1::text[], $2::bigint[]) g (key, index) WHERE t."+t.key+" = g.key AND t.gone_index IS NULL", keys, indexes)
+	c.rows += n
+	return last, err
+}
+
+// clear makes room for events and audit records that are about to be written: what is there of them was not written by the
+// mirror.
+func (s *session) clear(ctx context.Context, after uint64, events []*fsm.Deployment) error {
+	ids := make([]string, len(events))
+	for i, d := range events {
+		ids[i] = d.ID
+	}
+	if err := s.exec(ctx, "DELETE FROM deployment_events WHERE deployment = ANY($1) AND index > $2", ids, after); err != nil {
+		return err
+	}
+	return s.exec(ctx, "DELETE FROM audit WHERE index > $1", after)
+}
+
+// move is the last statement of a transaction that changes where the mirror is.
+func (s *session) move(ctx context.Context, state *fsm.State, lossy bool) error {
+	if err := fault.Point("mirror.write.after"); err != nil {
+		return err
+	}
+	if state.Index < s.applied {
+		return errs.New(errs.Internal, "the mirror at log index %d was to be set back to %d", s.applied, state.Index)
+	}
+	sql := "UPDATE mirror_state SET applied_index = $1, log_time = to_timestamp($2::double precision / 1000), updated_at = now()"
+	if lossy {
+		sql += ", history_from = $1"
+	}
+	if err := s.exec(ctx, sql, state.Index, int64(bounded(state.LogTime))); err != nil {
+		return err
+	}
+	if lossy {
+		s.m.update(func(p *progress) { p.HistoryFrom = state.Index })
+	}
+	return nil
+}

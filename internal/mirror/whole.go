@@ -1,0 +1,148 @@
+package mirror
+
+import (
+	"context"
+	"iter"
+	"math"
+	"slices"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+// whole writes everything that the state has, in one transaction, whatever is there: afterwards the mirror is at the state's
+// index. Rows of what the cluster has forgotten stay.
+func (s *session) whole(ctx context.Context) (int, error) {
+	taken := time.Now()
+	state := s.m.cfg.Source.State()
+	total := 0
+	err := s.transact(ctx, func() error {
+		empty, err := s.empty(ctx)
+		if err != nil {
+			return err
+		}
+		c := s.changes(state)
+		if empty {
+			total, err = s.fill(ctx, c)
+		} else {
+			total, err = s.replace(ctx, c)
+		}
+		if err != nil {
+			return err
+		}
+		return s.move(ctx, state, c.lossy || s.fresh)
+	})
+	if err != nil {
+		return 0, s.m.failure("write to", err)
+	}
+	s.applied, s.state, s.fresh, s.last = state.Index, state, false, taken
+	s.m.written(s.applied, total, taken)
+	return total, nil
+}
+
+// empty reports whether the tables have no rows.
+func (s *session) empty(ctx context.Context) (empty bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	defer cancel()
+	err = s.conn.QueryRow(ctx, `SELECT NOT (EXISTS (SELECT FROM projects) OR EXISTS (SELECT FROM nodes) OR EXISTS (SELECT FROM repairs) OR
+		EXISTS (SELECT FROM deployments) OR EXISTS (SELECT FROM deployment_events) OR EXISTS (SELECT FROM audit))`).Scan(&empty)
+	return empty, s.m.failure("look at", err)
+}
+
+// fill copies everything into empty tables.
+func (s *session) fill(ctx context.Context, c *changes) (total int, err error) {
+	for _, t := range tables {
+		next, stop := iter.Pull(iter.Seq[object](t.page(c.state, "")))
+		n, err := s.copy(ctx, t.name, t.columns, func(l *line) bool {
+			o, ok := next()
+			if ok {
+				o.write(l)
+			}
+			return ok
+		})
+		stop()
+		if err != nil {
+			return total, err
+		}
+		total += n
+		if err := wroteWhole(t.name); err != nil {
+			return total, err
+		}
+	}
+	var of []*fsm.Deployment
+	for d := range c.state.Deployments("") {
+		of = append(of, d)
+	}
+	n, err := s.copyEvents(ctx, "deployment_events", eventColumns, of, 0, nil)
+	if err != nil {
+		return total, err
+	}
+	total += n
+	records, _ := s.records(c.state, 0)
+	n, err = s.copyAudit(ctx, "audit", records)
+	return total + n, err
+}
+
+// wroteWhole is the fault point after a table is written whole. Each has its literal, as that is how they are listed.
+func wroteWhole(table string) error {
+	switch table {
+	case "projects":
+		return fault.Point("mirror.whole.projects")
+	case "nodes":
+		return fault.Point("mirror.whole.nodes")
+	case "deployments":
+		return fault.Point("mirror.whole.deployments")
+	case "repairs":
+		return fault.Point("mirror.whole.repairs")
+	}
+	return nil
+}
+
+// records gives the audit records after an index, or after a later one, from: so that every one of them is remembered.
+func (s *session) records(state *fsm.State, after uint64) (records []record, from uint64) {
+	all := s.m.cfg.Source.AuditSince(after)
+	from = max(after, s.m.cfg.Source.AuditFrom()) // after the look: what was forgotten in between is not all there
+	first := slices.IndexFunc(all, func(a fsm.Audit) bool { return a.Index > from })
+	if first < 0 {
+		return nil, from
+	}
+	return recordsOf(all[first:], state.Index), from
+}
+
+// replace makes tables that have rows those of the state, part by part.
+func (s *session) replace(ctx context.Context, c *changes) (total int, err error) {
+	for _, t := range tables {
+		last, err := s.bury(ctx, c, t)
+		if err != nil {
+			return total, err
+		}
+		if err := s.clear(ctx, c.after, last); err != nil {
+			return total, err
+		}
+		if _, err := s.copyEvents(ctx, "deployment_events", eventColumns, last, c.after, nil); err != nil {
+			return total, err
+		}
+		for cursor, more := "", true; more; {
+			part := t.chunk(c.state, cursor)
+			if _, err := s.settle(ctx, part, c.state, true); err != nil {
+				return total, err
+			}
+			total += len(part.objects)
+			for _, o := range part.objects {
+				if o.deployment != nil {
+					total += len(o.deployment.Events)
+				}
+			}
+			cursor, more = part.next, part.next != ""
+		}
+		if err := wroteWhole(t.name); err != nil {
+			return total, err
+		}
+	}
+	records, _ := s.records(c.state, 0)
+	if _, err := s.settleAudit(ctx, records, int64(c.after), math.MaxInt64); err != nil {
+		return total, err
+	}
+	return total + len(records), nil
+}

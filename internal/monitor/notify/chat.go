@@ -1,0 +1,206 @@
+package notify
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/discord"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/googlechat"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/matrix"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/mattermost"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/rocketchat"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/slack"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/teams"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/telegram"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/incident/opsgenie"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/incident/pagerduty"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/gotify"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/pushover"
+	"github.com/nicholas-fedor/shoutrrr/pkg/types"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/secret"
+)
+
+// service is how one chat service is written to.
+type service struct {
+	make func() types.Service
+	// text writes what users wrote so that the service takes it as text.
+	text func(string) string
+	// params go with a message. They come before what the URL says, so that no URL turns markup on.
+	params func(m message) types.Params
+	most   int // bytes of a message
+}
+
+// services are the chat services that a URL can be of, by its scheme.
+var services = map[string]service{
+	"discord":    {func() types.Service { return &discord.Service{} }, code, discordParams, 1900},
+	"googlechat": {func() types.Service { return &googlechat.Service{} }, code, nil, 3900},
+	"gotify":     {func() types.Service { return &gotify.Service{} }, bare, gotifyParams, 8000},
+	"matrix":     {func() types.Service { return &matrix.Service{} }, bare, nil, 8000},
+	"mattermost": {func() types.Service { return &mattermost.Service{} }, code, titled, 3900},
+	"ntfy":       {func() types.Service { return &ntfy.Service{} }, bare, ntfyParams, 3900},
+	"opsgenie":   {func() types.Service { return &opsgenie.Service{} }, bare, titled, 8000},
+	"pagerduty":  {func() types.Service { return &pagerduty.Service{} }, bare, pagerdutyParams, 1000},
+	"pushover":   {func() types.Service { return &pushover.Service{} }, bare, titled, 1000},
+	"rocketchat": {func() types.Service { return &rocketchat.Service{} }, code, nil, 3900},
+	"slack":      {func() types.Service { return &slack.Service{} }, slackCode, titled, 3900},
+	"teams":      {func() types.Service { return &teams.Service{} }, markdown, titled, 8000},
+	"telegram":   {func() types.Service { return &telegram.Service{} }, htmlCode, telegramParams, 3900},
+}
+
+// ChatServices are the schemes of URLs that a chat channel can have, sorted.
+func ChatServices() []string { return slices.Sorted(maps.Keys(services)) }
+
+func titled(m message) types.Params { return types.Params{types.TitleKey: m.title} }
+
+// discordParams has all lines in one message.
+func discordParams(m message) types.Params {
+	return types.Params{types.TitleKey: m.title, "splitlines": "no"}
+}
+
+func gotifyParams(m message) types.Params {
+	return types.Params{types.TitleKey: m.title, "extras": `{"client::display":{"contentType":"text/plain"}}`}
+}
+
+func ntfyParams(m message) types.Params {
+	return types.Params{types.TitleKey: m.title, "markdown": "no"}
+}
+
+func telegramParams(m message) types.Params {
+	return types.Params{types.TitleKey: m.title, "parsemode": "HTML", "preview": "no"}
+}
+
+// pagerdutyParams open an incident for an alert, and resolve it when the alert is over.
+func pagerdutyParams(m message) types.Params {
+	p := types.Params{"severity": m.worst, "action": "trigger"}
+	if len(m.notices) == 1 && m.notices[0].Kind != "" {
+		n := m.notices[0]
+		p["dedup_key"] = digest(n.Kind, n.Object)
+		if n.Event == fsm.NoticeOver {
+			p["action"] = "resolve"
+		}
+	}
+	return p
+}
+
+// errNotSent keeps the check of a URL from reaching any server.
+var errNotSent = errors.New("only the URL is checked")
+
+// checkChat refuses a URL that is none of a chat service, or lacks something that the service needs, and gives the service's name. It asks
+// nobody. No error repeats the URL.
+func checkChat(raw string) (string, error) {
+	u, s, err := chatURL(raw)
+	if err != nil {
+		return "", err
+	}
+	call, made := &caller{refuse: errNotSent}, s.make()
+	if begin(made, u, call) == nil {
+		_ = made.Send("test", nil) // it comes as far as to the caller when nothing is wrong with the URL
+	}
+	if !call.asked {
+		return "", badChat("the URL is not complete, or not as %s needs it", u.Scheme)
+	}
+	return u.Scheme, nil
+}
+
+func badChat(format string, args ...any) error {
+	return errs.New(errs.Invalid, format, args...).WithField("url").WithHint("see how the URL of each service is made: https://shoutrrr.nickfedor.com/services/overview/")
+}
+
+func chatURL(raw string) (*url.URL, service, error) {
+	u, err := url.Parse(raw)
+	if err != nil {
+		return nil, service{}, badChat("that is no URL")
+	}
+	s, known := services[u.Scheme]
+	if !known {
+		return nil, service{}, errs.New(errs.Invalid, "there is no chat service %q", errs.Clip(u.Scheme)).WithField("url").WithHint("give a URL that begins with one of %s", strings.Join(ChatServices(), "://, ")+"://")
+	}
+	if u.Scheme == "discord" && (u.Path != "" || strings.Contains(strings.ToLower(u.RawQuery), "json")) {
+		return nil, service{}, badChat("the URL asks for messages in a form of its own")
+	}
+	return u, s, nil
+}
+
+// begin makes a service ready. Some ask their server already then, and some forget the client that they were given before.
+func begin(s types.Service, u *url.URL, call *caller) error {
+	client, takes := s.(types.HTTPClientSetter)
+	if !takes {
+		return errNotSent // none of services is like that
+	}
+	client.SetHTTPClient(call)
+	err := s.Initialize(u, nil)
+	client.SetHTTPClient(call)
+	return err
+}
+
+// chat sends the message to a chat service. Whether it got there the caller knows: the library takes some failures for successes.
+func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
+	raw, err := n.secret(ctx, c, "url")
+	if err != nil {
+		return err
+	}
+	u, s, err := chatURL(raw)
+	if err != nil {
+		return err
+	}
+	call, made := n.caller(ctx, c), s.make()
+	err = begin(made, u, call)
+	if err == nil {
+		var params types.Params
+		if s.params != nil {
+			params = s.params(m)
+		}
+		call.asked = false // a login is no message
+		err = made.Send(s.write(m), &params)
+	}
+	switch {
+	case call.failed != nil:
+		return masked(call.failed, raw, call.answer)
+	case err != nil && call.answer != "":
+		return masked(errs.New(errs.Unavailable, "%s does not take the message", u.Scheme), raw, call.answer)
+	case err != nil || !call.asked:
+		return errs.New(errs.Invalid, "%s cannot be asked with the channel's URL", u.Scheme).WithHint("set it again: kontiki channel set %s --chat-file -", c.Name)
+	}
+	return nil
+}
+
+// mostReason is how many bytes of a service's own words are repeated.
+const mostReason = 200
+
+// masked adds what the service says, without any part of the URL.
+func masked(err error, raw, answer string) error {
+	e := errs.From(err)
+	if answer = errs.ClipTo(errs.Line(secret.NewMasker(parts(raw)).Mask(answer)), mostReason); answer == "" {
+		return e
+	}
+	return errs.New(e.Code, "%s: %s", e.Message, answer).WithHint("%s", e.Hint)
+}
+
+// longWord is from how many bytes on a word in a URL may be a secret by itself. Passwords are at any length.
+const longWord = 8
+
+// parts are what may be secret in a URL, also in one that is a value within it.
+func parts(raw string) []string {
+	all := []string{raw}
+	if u, err := url.Parse(raw); err == nil {
+		password, _ := u.User.Password()
+		all = append(all, u.User.Username(), password)
+	}
+	if clear, err := url.QueryUnescape(raw); err == nil {
+		raw = clear
+	}
+	for _, word := range strings.FieldsFunc(raw, func(r rune) bool { return strings.ContainsRune(":/?#[]@&=,;.-% ", r) }) {
+		if len(word) >= longWord {
+			all = append(all, word)
+		}
+	}
+	return all
+}

@@ -1,0 +1,96 @@
+package reconcile
+
+import (
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+const (
+	// forgetAfter is how long a part of an instance must stay healthy before its failures are forgotten.
+	forgetAfter = 10 * time.Minute
+	// firstPause is the pause between the first and the second repair of a part. It doubles up to longestPause.
+	firstPause   = time.Second
+	longestPause = 5 * time.Minute
+	// healthyFor is the least time that a part must stay healthy before its next failure is repaired at once again.
+	healthyFor = 30 * time.Second
+	// manyFailures is how many failures, none of them forgotten, make a restart loop.
+	manyFailures = 5
+)
+
+// pause is how long a part waits for its next repair after so many failures in a row.
+func (f Failures) pause() time.Duration {
+	if f.Row == 0 {
+		return 0
+	}
+	return backoff.Doubled(firstPause, f.Row, longestPause)
+}
+
+// resetAfter is how long a part must stay healthy before its next failure counts as the first.
+func (f Failures) resetAfter() time.Duration { return min(max(healthyFor, 4*f.pause()), forgetAfter) }
+
+// record has the failures and repairs of an instance.
+type record struct {
+	parts   map[string]*part
+	ordered time.Time // the last repair, of any part
+}
+
+// part has the failures and repairs of a part of an instance.
+type part struct {
+	Failures
+	last    time.Time // when it was last unhealthy or under repair
+	ordered time.Time // the last repair
+	wrong   bool      // whether the node said last that it is unhealthy
+}
+
+// failed counts n failures of a part at time now.
+func (f *record) failed(name string, n int, now time.Time) *part {
+	if f.parts == nil {
+		f.parts = map[string]*part{}
+	}
+	p := f.parts[name]
+	if p == nil {
+		p = &part{}
+		f.parts[name] = p
+	}
+	p.expire(now)
+	p.Count, p.Row, p.last = p.Count+n, p.Row+n, now
+	return p
+}
+
+// repaired counts a repair of a part that was ordered at time now. It is for a failure.
+func (f *record) repaired(name string, now time.Time) { f.failed(name, 1, now).ordered = now }
+
+// found notes which part a node has just reported as unhealthy, "" for none.
+func (f *record) found(name string, now time.Time) {
+	for of, p := range f.parts {
+		if p.wrong = of == name; p.wrong {
+			p.last = now
+		}
+	}
+}
+
+// expire forgets old failures.
+func (p *part) expire(now time.Time) {
+	healthy := now.Sub(p.last)
+	if healthy > forgetAfter {
+		p.Count = 0
+	}
+	if healthy > p.resetAfter() {
+		p.Row = 0
+	}
+}
+
+// partOf gives the part of an instance that a repair is for, "" when the repair is not for a failure.
+func partOf(kind fsm.RepairKind, object string) string {
+	switch {
+	case kind == fsm.RepairRestart:
+		return fsm.ObjectContainer
+	case kind != fsm.RepairPlace:
+		return ""
+	case object == fsm.ObjectDeep:
+		return fsm.ObjectRelease
+	}
+	return object
+}

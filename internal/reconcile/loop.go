@@ -1,0 +1,305 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/inventory"
+)
+
+// Replica is this node's view of the committed state.
+type Replica interface {
+	State() *fsm.State
+	Changed() <-chan struct{}
+}
+
+// Proposer commits commands.
+type Proposer interface {
+	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+}
+
+// Config is what a Loop needs.
+type Config struct {
+	Node     string // this node's ID
+	Term     uint64 // in which it leads: what it decides takes effect in this term only
+	Replica  Replica
+	Proposer Proposer
+	// Silence gives for how long each member has been without contact, 0 for those in contact.
+	Silence func() map[string]time.Duration
+	// Voters gives the members that vote. May be nil: then none is waited for.
+	Voters func() []string
+	// Inventory asks a node what it has. An error means that nothing is known; nil asks nobody.
+	Inventory func(ctx context.Context, node string, q inventory.Query) (inventory.Report, error)
+	// Hints gives nodes' word that something changed there: they are asked about it at once. May be nil.
+	Hints <-chan inventory.Hint
+	// EngineHint says how a node gets an engine where none has one; "" for the usual way.
+	EngineHint string
+	// Passed, when it is there, is told of every pass, and whether it was a full one.
+	Passed func(took time.Duration, full bool)
+	Logger *slog.Logger
+	// Tick is how often time alone is looked at (default 200 ms), Full how often everything is (default as the settings say).
+	Tick, Full time.Duration
+}
+
+// Loop is the leader's loop. It is run by one goroutine; Status and Trigger may be called by any.
+type Loop struct {
+	cfg     Config
+	watch   Watch
+	windows windows
+	survey  survey
+	heard   map[string]inventory.Report // for the next pass
+	rounds
+	looks
+	account account
+	asks    chan *ask
+	done    chan struct{}
+}
+
+// rounds is when what was looked at last.
+type rounds struct {
+	seen  uint64 // deployments changed up to here have had their placement planned
+	nodes string // the nodes and their states at the last full pass
+	hosts string // which of them can be given anything, when the placement of all was planned last
+	full  time.Time
+	deep  time.Time
+}
+
+// NewLoop makes a loop; a fresh one is made for every term, so that nothing observed under another leader counts.
+func NewLoop(cfg Config) *Loop {
+	if cfg.Tick == 0 {
+		cfg.Tick = 200 * time.Millisecond
+	}
+	return &Loop{cfg: cfg, survey: newSurvey(&cfg), heard: map[string]inventory.Report{}, asks: make(chan *ask), done: make(chan struct{})}
+}
+
+// Run makes passes until ctx ends: after every change of the state and, for what only time changes, every tick. When
+// something was not committed it waits for the tick: a refusal is a log entry too, and would lead to the next one at once.
+func (l *Loop) Run(ctx context.Context) {
+	defer close(l.done)
+	tick := time.NewTicker(l.cfg.Tick)
+	defer tick.Stop()
+	defer l.survey.wg.Wait()
+	l.watch.inherit(l.cfg.Replica.State(), time.Now())
+	l.deep = time.Now()
+	for ctx.Err() == nil {
+		changed, answers := l.cfg.Replica.Changed(), l.survey.answers
+		if !l.Pass(ctx) {
+			changed, answers = nil, nil
+		}
+		select {
+		case <-changed:
+		case <-tick.C:
+		case a := <-answers:
+			l.answered(ctx, a)
+		case h := <-l.cfg.Hints:
+			l.look(h.Node, h.Project, time.Now())
+		case a := <-l.asks:
+			a.answer(l.told(ctx, a))
+		case <-ctx.Done():
+		}
+	}
+}
+
+// answered takes an answer, and those that are there by now.
+func (l *Loop) answered(ctx context.Context, a answer) {
+	for {
+		l.survey.ended(ctx, a)
+		if a.err == nil {
+			l.hear(a.node, a.report, a.asked)
+			a.report = l.watch.withRestarts(a.node, a.report)
+		} else if a.lane == laneAgain || a.lane == laneFull {
+			l.engine(a.node, a.err.Error(), time.Now()) // nobody knows that it is healthy, or what it has
+			l.watch.unanswered(a.node, time.Now())
+		}
+		l.account.answered(a)
+		select {
+		case a = <-l.survey.answers:
+		default:
+			return
+		}
+	}
+}
+
+// hear keeps what a node has said for the next pass, beside what it has said since the last one.
+func (l *Loop) hear(node string, r inventory.Report, asked time.Time) {
+	if r.Engine != "" || len(r.Projects) == 0 { // one that is healthy again is asked for everything before that counts
+		l.engine(node, r.Engine, time.Now())
+	}
+	r = l.watch.answered(node, r, asked, time.Now())
+	l.lookForRest(l.cfg.Replica.State(), node, r, time.Now())
+	if before, ok := l.heard[node]; ok {
+		newer := map[string]bool{}
+		for i := range r.Holdings {
+			newer[r.Holdings[i].Project] = true
+		}
+		for _, h := range before.Holdings {
+			if !newer[h.Project] {
+				r.Holdings = append(r.Holdings, h)
+			}
+		}
+		r.Zombies, r.Damaged, r.Deep = append(r.Zombies, before.Zombies...), append(r.Damaged, before.Damaged...), r.Deep || before.Deep
+	}
+	l.heard[node] = r
+}
+
+// Pass plans once and waits until what it proposed is committed or refused. It reports whether all was committed.
+func (l *Loop) Pass(ctx context.Context) bool {
+	s, began := l.cfg.Replica.State(), time.Now()
+	o, everything := l.observe(s, began)
+	if everything {
+		l.watch.forget(s)
+		l.prune(s)
+		l.account.began(began, l.survey.begin(ctx, s))
+	}
+	l.askAround(ctx, s, began)
+	o.Failing = l.windows.failing(s, began, o.Inventories)
+	o.InWindow = l.windows.open()
+	bodies := l.debounce(s, Plan(s, o), began)
+	ok := l.commit(ctx, bodies)
+	l.lookAgain(s, o, began)
+	l.heard = map[string]inventory.Report{}
+	took := time.Since(began)
+	l.account.passed(o)
+	if l.cfg.Passed != nil {
+		l.cfg.Passed(took, everything)
+	}
+	return ok
+}
+
+// observe gives what a pass goes by, and whether everything is to be asked for.
+func (l *Loop) observe(s *fsm.State, now time.Time) (o Observation, everything bool) {
+	o = l.known(&l.watch, s, now)
+	o.Scope, everything = l.scope(s, now)
+	o.Inventories = l.heard
+	return o, everything
+}
+
+// known gives what a watch knows, and the cluster of its members: every pass goes by that, one that was asked for too.
+func (l *Loop) known(w *Watch, s *fsm.State, now time.Time) Observation {
+	o := w.Observe(s, now)
+	o.Silent, o.EngineHint = l.cfg.Silence(), l.cfg.EngineHint
+	if l.cfg.Voters != nil {
+		o.Voters = l.cfg.Voters()
+	}
+	return o
+}
+
+// askAround asks nodes for what is due besides everything: single projects, and once in a while all of it thoroughly.
+func (l *Loop) askAround(ctx context.Context, s *fsm.State, now time.Time) {
+	for _, d := range l.windows.due(s, now) {
+		for _, i := range d.Instances {
+			l.look(i.Node, d.Project, now)
+		}
+	}
+	l.askSick(ctx, s, now)
+	for node, projects := range l.dueLooks(s, now) {
+		if len(projects) > 0 && l.survey.ask(ctx, node, laneLook, inventory.Query{Projects: projects}) {
+			l.looked(node, projects)
+		}
+	}
+	if now.Sub(l.deep) < s.Settings().DeepPass.Std() {
+		return
+	}
+	l.deep = now
+	for n := range s.Nodes() {
+		if n.State == fsm.NodeReady {
+			l.survey.ask(ctx, n.ID, laneDeep, inventory.Query{Deep: true})
+		}
+	}
+}
+
+// scope limits the pass to projects whose deployments changed, unless nodes changed or a full pass is due: then everything is
+// to be asked for too. What nodes say of their disks and engines has the placement of all projects planned by what is known: an
+// engine that comes and goes is no reason to ask everybody for everything each time.
+func (l *Loop) scope(s *fsm.State, now time.Time) (scope map[string]bool, everything bool) {
+	var nodes, hosts string
+	lost := s.Settings().NodeLost.Std()
+	for n := range s.Nodes() {
+		h := l.watch.hosts[n.ID]
+		nodes += fmt.Sprintln(n.ID, n.State, n.Drain)
+		since, failing := l.watch.failing[n.ID]
+		hosts += fmt.Sprintln(n.ID, h.full(), h.Engine != "", h.dead(lost), failing && now.Sub(since) >= lost)
+	}
+	first := l.seen == 0
+	scope = map[string]bool{}
+	for d := range s.DeploymentsSince(l.seen) {
+		l.windows.note(s, d, now, first)
+		l.seen = d.ModifyIndex
+		l.lookAfter(d, now)
+		l.lookAtEngines(d, now)
+		scope[d.Project] = true
+	}
+	l.dueNotes(scope, now)
+	every := l.cfg.Full
+	if every == 0 {
+		every = s.Settings().FullPass.Std()
+	}
+	everything = nodes != l.nodes || now.Sub(l.full) >= every
+	if everything {
+		l.nodes, l.full = nodes, now
+	}
+	if everything || hosts != l.hosts {
+		l.hosts = hosts
+		return nil, everything
+	}
+	return scope, false
+}
+
+// commit proposes the commands together, so that they share log entries.
+func (l *Loop) commit(ctx context.Context, bodies []fsm.Body) bool {
+	if len(bodies) == 0 {
+		return true
+	}
+	if fault.Point("reconcile.commit.before") != nil {
+		return false
+	}
+	at := make([]uint64, len(bodies)) // log index, 0 for what was not committed
+	var refused atomic.Bool
+	var wg sync.WaitGroup
+	for i, b := range bodies {
+		wg.Go(func() {
+			if at[i] = l.propose(ctx, b); at[i] == 0 {
+				refused.Store(true)
+			}
+		})
+	}
+	wg.Wait()
+	_ = fault.Point("reconcile.commit.after") // the commands are committed: there is nothing left to fail
+	for i, b := range bodies {
+		if at[i] > 0 {
+			l.watch.ordered(b, time.Now())
+			l.noted(b, at[i])
+			l.account.committed(b)
+		}
+	}
+	return !refused.Load()
+}
+
+// propose gives the log index at which the command took effect, 0 when it did not.
+func (l *Loop) propose(ctx context.Context, b fsm.Body) uint64 {
+	if r, ok := b.(fsm.DeploymentRollback); ok {
+		r.ID = fsm.NewID() // a plan is made of what it is given, and gives no new names
+		b = r
+	}
+	cmd := fsm.NewCommand(b, fsm.NodeActor(l.cfg.Node))
+	cmd.Term = l.cfg.Term
+	r, err := l.cfg.Proposer.Propose(ctx, cmd)
+	switch {
+	case ctx.Err() != nil:
+	case err != nil && errs.CodeOf(err) != errs.StaleReport && errs.CodeOf(err) != errs.Exists:
+		l.cfg.Logger.Warn("a command of the leader was not committed", "command", b.Kind(), "error", err)
+	case err == nil:
+		l.cfg.Logger.Debug("decided", "command", b.Kind(), "index", r.Index)
+	}
+	if err != nil {
+		return 0
+	}
+	return r.Index
+}

@@ -1,0 +1,173 @@
+package secret
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"kontiki/errs"
+	"kontiki/internal/base/disk"
+)
+
+// KeySize is the length of a key in bytes.
+const KeySize = 32
+
+const suffix = ".key"
+
+// Keyring is the keys that one node has.
+type Keyring struct {
+	dir string
+
+	write sync.Mutex // held while files change
+	mu    sync.RWMutex
+	keys  map[string][]byte // by ID; never changed, only replaced
+}
+
+// IDOf gives the ID of a key: 32 lower-case hex digits.
+func IDOf(key []byte) string {
+	sum := sha256.Sum256(append([]byte("kontiki secret key\x00"), key...))
+	return hex.EncodeToString(sum[:16])
+}
+
+// ValidID reports whether id has the form of a key's ID.
+func ValidID(id string) bool {
+	return len(id) == 32 && strings.Trim(id, "0123456789abcdef") == ""
+}
+
+// Create makes a keyring with a first key in dir, and gives that key's ID.
+func Create(dir string) (*Keyring, string, error) {
+	k, err := Open(dir)
+	if err != nil {
+		return nil, "", err
+	}
+	id, err := k.Make()
+	return k, id, err
+}
+
+// Open loads the keys in dir; a directory that is not there is made and holds none. A damaged file is an error of code
+// StateCorrupt that names it: what is sealed with its key must not be taken for lost.
+func Open(dir string) (*Keyring, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make the folder for keys: %w", err)
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("list the keys: %w", err)
+	}
+	k := &Keyring{dir: dir, keys: map[string][]byte{}}
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		if strings.HasPrefix(e.Name(), disk.NewPrefix) {
+			if err := os.Remove(path); err != nil {
+				return nil, fmt.Errorf("remove a key that was not written to its end: %w", err)
+			}
+			continue
+		}
+		id, ours := strings.CutSuffix(e.Name(), suffix)
+		if !ours {
+			continue
+		}
+		if k.keys[id], err = readKey(path, id); err != nil {
+			return nil, err
+		}
+	}
+	return k, nil
+}
+
+// Make makes a key, keeps it and gives its ID.
+func (k *Keyring) Make() (string, error) {
+	key := make([]byte, KeySize)
+	_, _ = rand.Read(key) // never fails
+	id := IDOf(key)
+	return id, k.Add(id, key)
+}
+
+// Add keeps a key that another node made; one that is there already is a success. A key that does not have that ID is
+// refused as Invalid. When Add returns without an error the key survives a crash of the machine.
+func (k *Keyring) Add(id string, key []byte) error {
+	if len(key) != KeySize || IDOf(key) != id {
+		return errs.New(errs.Invalid, "the key does not have the ID %q", errs.Clip(id)).WithField("key").WithHint("send the %d bytes of that key", KeySize)
+	}
+	k.write.Lock()
+	defer k.write.Unlock()
+	if k.Has(id) {
+		return nil
+	}
+	if err := writeKey(k.path(id), key); err != nil {
+		return err
+	}
+	k.change(func(keys map[string][]byte) { keys[id] = slices.Clone(key) })
+	return nil
+}
+
+// Drop forgets a key for good; absent is a success.
+func (k *Keyring) Drop(id string) error {
+	k.write.Lock()
+	defer k.write.Unlock()
+	if !k.Has(id) {
+		return nil
+	}
+	if err := removeKey(k.path(id)); err != nil {
+		return err
+	}
+	k.change(func(keys map[string][]byte) { delete(keys, id) })
+	return nil
+}
+
+// change replaces the map, so that readers need no copy.
+func (k *Keyring) change(f func(keys map[string][]byte)) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	keys := maps.Clone(k.keys)
+	f(keys)
+	k.keys = keys
+}
+
+// all gives the keys by ID, which are not to be changed.
+func (k *Keyring) all() map[string][]byte {
+	k.mu.RLock()
+	defer k.mu.RUnlock()
+	return k.keys
+}
+
+// Has reports whether the key is here.
+func (k *Keyring) Has(id string) bool { return k.all()[id] != nil }
+
+// IDs lists the keys, sorted.
+func (k *Keyring) IDs() []string { return slices.Sorted(maps.Keys(k.all())) }
+
+// Key gives a key itself, for another node of the cluster; errs.KeyMissing.
+func (k *Keyring) Key(id string) ([]byte, error) {
+	key := k.all()[id]
+	if key == nil {
+		return nil, missing(id)
+	}
+	return slices.Clone(key), nil
+}
+
+// Keys gives all keys by ID, for a node that joins the cluster.
+func (k *Keyring) Keys() map[string][]byte {
+	out := map[string][]byte{}
+	for id, key := range k.all() {
+		out[id] = slices.Clone(key)
+	}
+	return out
+}
+
+func (k *Keyring) path(id string) string { return filepath.Join(k.dir, id+suffix) }
+
+func missing(id string) error {
+	return errs.New(errs.KeyMissing, "the key %q is not on this node", errs.Clip(id)).
+		WithHint("start a node that has it, or set the value again")
+}
+
+func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) }

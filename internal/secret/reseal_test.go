@@ -1,0 +1,194 @@
+package secret
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/secret/secrettest"
+)
+
+func TestRotationResealsEverythingAndTheOldKeyGoes(t *testing.T) {
+	l := newLone(t, true)
+	first := l.presentID()
+	secrettest.Plant(t, l, somewhere, func(b ...fsm.Body) { l.f.Must(t, b...) })
+	l.f.Must(t, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "hello", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("0", 64)}})
+	if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{first}) {
+		t.Fatalf("sealed with %v", keys)
+	}
+	r, err := l.Rotate(t.Context(), "root")
+	if err != nil || r.Resealed != 6 || r.Key == first || l.presentID() != r.Key {
+		t.Fatalf("%+v %v", r, err)
+	}
+	if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{r.Key}) {
+		t.Fatalf("sealed with %v, not %s", keys, r.Key)
+	}
+	now := time.Now()
+	for i, step := range []struct {
+		after time.Duration
+		has   bool
+	}{{0, true}, {59 * time.Minute, true}, {time.Hour, false}} {
+		l.keepOnce(t.Context(), now.Add(step.after))
+		if l.cfg.Keys.Has(first) != step.has || !l.cfg.Keys.Has(r.Key) {
+			t.Fatalf("look %d: keys %v", i, l.cfg.Keys.IDs())
+		}
+	}
+	secrettest.Check(t, l, l.f.State(), somewhere)
+	if n, err := l.resealAll(t.Context(), r.Key, 0); n != 0 || err != nil {
+		t.Errorf("sealing anew what is under the present key: %d %v", n, err)
+	}
+}
+
+// A value that was sealed before the key changed and committed after it is taken up by the leader, and until then keeps
+// the old key.
+func TestAValueThatWasOnItsWayIsSealedAnew(t *testing.T) {
+	l := newLone(t, true)
+	first := l.presentID()
+	l.f.Must(t, fsm.ProjectCreate{Name: "p"})
+	late, err := l.SealEnv(t.Context(), map[string]string{"A": "late"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := l.Rotate(t.Context(), "root")
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := time.Now()
+	l.keepOnce(t.Context(), now)
+	l.f.Must(t, fsm.ProjectEnv{Project: "p", Set: late})
+	l.keepOnce(t.Context(), now.Add(30*time.Minute))
+	if l.keepOnce(t.Context(), now.Add(90*time.Minute)); !l.cfg.Keys.Has(first) {
+		t.Fatal("a key that is needed was dropped")
+	}
+	if err := l.leadOnce(t.Context(), 2); errs.CodeOf(err) == "" || l.f.State().Project("p").Env["A"].Key != first {
+		t.Fatalf("a leader of another term takes effect: %v", err)
+	}
+	if err := l.leadOnce(t.Context(), 1); err != nil {
+		t.Fatal(err)
+	}
+	env := l.f.State().Project("p").Env
+	if got, err := l.Env(t.Context(), env); err != nil || got["A"] != "late" || env["A"].Key != r.Key {
+		t.Fatalf("%v %v under %s", got, err, env["A"].Key)
+	}
+	// From here on the key is unneeded anew: what was seen before does not count.
+	l.keepOnce(t.Context(), now.Add(91*time.Minute))
+	if l.keepOnce(t.Context(), now.Add(92*time.Minute)); !l.cfg.Keys.Has(first) {
+		t.Error("the key was dropped at once")
+	}
+}
+
+// A value that does not open holds up no other, and is told.
+func TestResealingGoesOnPastDamage(t *testing.T) {
+	l := newLone(t, true)
+	l.f.Must(t, fsm.ProjectCreate{Name: "p"}, fsm.ProjectCreate{Name: "q"})
+	env, err := l.SealEnv(t.Context(), map[string]string{"A": "a", "B": "b"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	env["A"] = fsm.Sealed{Key: env["A"].Key, Box: env["B"].Box}
+	l.f.Must(t, fsm.ProjectEnv{Project: "p", Set: env}, fsm.ProjectEnv{Project: "q", Set: map[string]fsm.Sealed{"B": env["B"]}})
+	before := l.presentID()
+	r, err := l.Rotate(t.Context(), "root")
+	if err != nil || r.Resealed != 2 {
+		t.Fatalf("%+v %v", r, err)
+	}
+	if _, err := l.resealAll(t.Context(), r.Key, 0); errs.CodeOf(err) != errs.Invalid || !strings.Contains(err.Error(), "project:p") {
+		t.Error(err)
+	}
+	s := l.f.State()
+	if s.Project("p").Env["A"].Key != before || s.Project("p").Env["B"].Key != r.Key || s.Project("q").Env["B"].Key != r.Key {
+		t.Errorf("%+v %+v", s.Project("p").Env, s.Project("q").Env)
+	}
+}
+
+// Many and large values go into many commands, each of which the log takes.
+func TestResealingIsBounded(t *testing.T) {
+	l := newLone(t, true)
+	want := map[string]string{}
+	for i := range 8 {
+		want[fmt.Sprintf("LARGE_%d", i)] = strings.Repeat(fmt.Sprint(i), 30<<10)
+	}
+	for i := range 3 * resealBatch {
+		name := fmt.Sprintf("p%d", i)
+		part := map[string]string{"A": name}
+		if i == 0 {
+			part = want
+		}
+		env, err := l.SealEnv(t.Context(), part)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.f.Must(t, fsm.ProjectCreate{Name: name}, fsm.ProjectEnv{Project: name, Set: env})
+	}
+	var mu sync.Mutex
+	commands, largest := 0, 0
+	l.cfg.Propose = func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+		mu.Lock()
+		commands, largest = commands+1, max(largest, len(cmd.Encode()))
+		mu.Unlock()
+		return l.f.Propose(ctx, cmd)
+	}
+	r, err := l.Rotate(t.Context(), "root")
+	if err != nil || r.Resealed != 8+3*resealBatch-1 {
+		t.Fatalf("%+v %v", r, err)
+	}
+	if largest > 128<<10 || commands < 3*resealBatch+8 {
+		t.Errorf("%d commands, the largest of %d bytes", commands, largest)
+	}
+	if got, err := l.Env(t.Context(), l.f.State().Project("p0").Env); err != nil || !maps.Equal(got, want) {
+		t.Errorf("%d values: %v", len(got), err)
+	}
+}
+
+// Wherever a rotation breaks off, what is sealed can be opened, and the next one or the leader ends what was begun.
+func TestRotationCutOffAtEveryPoint(t *testing.T) {
+	for _, point := range []string{"secret.key.spread.before", "secret.key.spread.after", "secret.rotate.before", "secret.rotate.after",
+		"secret.reseal.before", "secret.reseal.after", "secret.key.fetch.before", "secret.key.fetch.after"} {
+		t.Run(point, func(t *testing.T) {
+			l := newLone(t, true)
+			first := l.presentID()
+			secrettest.Plant(t, l, somewhere, func(b ...fsm.Body) { l.f.Must(t, b...) })
+			marks := t.TempDir()
+			if err := fault.Arm(point+"=error", marks); err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = fault.Arm("", "") }() // nothing to refuse
+			if strings.Contains(point, "fetch") {
+				l.loseKey(t, first)
+				if _, err := l.Credential(t.Context(), "forge"); !errors.Is(err, fault.ErrInjected) {
+					t.Fatal(err)
+				}
+			} else if _, err := l.Rotate(t.Context(), "root"); (err == nil) != strings.Contains(point, "reseal") {
+				t.Fatalf("the leader goes on with resealing, nothing else: %v", err)
+			}
+			if _, err := os.Stat(filepath.Join(marks, point+".fired")); err != nil {
+				t.Fatal(err)
+			}
+			secrettest.Check(t, l, l.f.State(), somewhere)
+			if err := l.leadOnce(t.Context(), 1); err != nil {
+				t.Fatal(err)
+			}
+			if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{l.presentID()}) {
+				t.Errorf("the present key is %s, values are under %v", l.presentID(), keys)
+			}
+			// Keys that came to nothing go too.
+			now := time.Now()
+			l.keepOnce(t.Context(), now)
+			if l.keepOnce(t.Context(), now.Add(time.Hour)); !slices.Equal(l.cfg.Keys.IDs(), []string{l.presentID()}) {
+				t.Errorf("keys %v, needed is %s", l.cfg.Keys.IDs(), l.presentID())
+			}
+		})
+	}
+}

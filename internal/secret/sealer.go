@@ -1,0 +1,144 @@
+package secret
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/peer"
+)
+
+var _ agent.Secrets = (*Sealer)(nil)
+
+// Config is what a Sealer takes from its node. The functions are called while it works, none by NewSealer.
+type Config struct {
+	Node    string // ID
+	Keys    *Keyring
+	State   func() *fsm.State
+	Voters  func() int
+	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	Ask     func(ctx context.Context, node string, q peer.Call, out any) error // of another node
+	Logger  *slog.Logger
+}
+
+// Sealer opens and closes what is sealed in the cluster's state, with its node's keys and, where that lacks one, the others'.
+type Sealer struct {
+	cfg      Config
+	asking   chan struct{}        // holds a value while others are asked for a key
+	unneeded map[string]time.Time // since when nothing has referred to a key; Keep's own
+}
+
+// NewSealer makes the Sealer of a node.
+func NewSealer(cfg Config) *Sealer {
+	return &Sealer{cfg: cfg, asking: make(chan struct{}, 1), unneeded: map[string]time.Time{}}
+}
+
+// The scopes of sealed values: what is sealed for one does not open as another.
+func scopeEnv(name string) string        { return "env/" + name }
+func scopeCredential(name string) string { return "credential/" + name }
+func scopeHook(project string) string    { return "hook/" + project }
+
+// ScopeCertificate is the scope of a certificate's key.
+func ScopeCertificate(name string) string { return "certificate/" + name }
+
+// ScopeChannel gives the scope of a channel's URL and key.
+func ScopeChannel(name string) string { return "channel/" + name }
+
+// ScopeACME is the scope of the account's key.
+const ScopeACME = "acme"
+
+// ScopeAuthority is the scope of the keys of the cluster's own authorities.
+const ScopeAuthority = "authority"
+
+// SealSecret closes one value for a scope with the present key. errs.KeyMissing, errs.Unavailable.
+func (s *Sealer) SealSecret(ctx context.Context, scope, value string) (fsm.Sealed, error) {
+	key, err := s.present(ctx)
+	if err != nil {
+		return fsm.Sealed{}, err
+	}
+	return s.seal(key, scope, value)
+}
+
+func (s *Sealer) seal(key, scope, value string) (fsm.Sealed, error) {
+	box, err := s.cfg.Keys.Seal(key, []byte(value), scope)
+	if err != nil {
+		return fsm.Sealed{}, fmt.Errorf("seal the secret of %s: %w", scope, err)
+	}
+	return fsm.Sealed{Key: key, Box: box}, nil
+}
+
+// SealEnv closes the values of an environment with the present key. errs.KeyMissing, errs.Unavailable.
+func (s *Sealer) SealEnv(ctx context.Context, env map[string]string) (map[string]fsm.Sealed, error) {
+	if len(env) == 0 {
+		return nil, nil
+	}
+	key, err := s.present(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string]fsm.Sealed, len(env))
+	for name, value := range env {
+		if out[name], err = s.seal(key, scopeEnv(name), value); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// OpenSecret opens what SealSecret closed for the same scope. errs.KeyMissing; errs.Invalid when it does not open.
+func (s *Sealer) OpenSecret(ctx context.Context, scope string, sealed fsm.Sealed) (string, error) {
+	if err := s.need(ctx, sealed.Key); err != nil {
+		return "", fmt.Errorf("open the secret of %s: %w", scope, err)
+	}
+	plain, err := s.cfg.Keys.Open(sealed.Key, sealed.Box, scope)
+	if err != nil {
+		return "", fmt.Errorf("open the secret of %s: %w", scope, err)
+	}
+	return string(plain), nil
+}
+
+// Env implements agent.Secrets.
+func (s *Sealer) Env(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) {
+	out := make(map[string]string, len(sealed))
+	for _, name := range slices.Sorted(maps.Keys(sealed)) {
+		value, err := s.OpenSecret(ctx, scopeEnv(name), sealed[name])
+		if err != nil {
+			return nil, err
+		}
+		out[name] = value
+	}
+	return out, nil
+}
+
+// Credential implements agent.Secrets.
+func (s *Sealer) Credential(ctx context.Context, name string) (agent.Credential, error) {
+	if name == "" {
+		return agent.Credential{}, nil
+	}
+	c := s.cfg.State().Credential(name)
+	if c == nil {
+		return agent.Credential{}, errs.New(errs.NotFound, "there is no credential %q", name).WithField("credential").
+			WithHint("see which there are: kontiki credential list; or store it: kontiki credential set")
+	}
+	value, err := s.OpenSecret(ctx, scopeCredential(name), c.Secret)
+	if err != nil {
+		return agent.Credential{}, err
+	}
+	return agent.Credential{Server: c.Server, Username: c.Username, Secret: value, KnownHosts: c.KnownHosts}, nil
+}
+
+// present gives the key to seal with, which is then here.
+func (s *Sealer) present(ctx context.Context) (string, error) {
+	c := s.cfg.State().Cluster()
+	if c == nil || c.SecretKey == "" {
+		return "", errs.New(errs.Unavailable, "the cluster has no key for encrypting values yet").
+			WithHint("wait: the leader makes one as soon as every node runs this version")
+	}
+	return c.SecretKey, s.need(ctx, c.SecretKey)
+}

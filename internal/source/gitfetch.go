@@ -1,0 +1,244 @@
+package source
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/object"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp/sideband"
+	"github.com/go-git/go-git/v5/storage/filesystem"
+
+	"kontiki/errs"
+	"kontiki/internal/base/disk"
+)
+
+// remote is a conversation with a git server.
+type remote interface {
+	// refs asks what there is. It may be asked again after a fetch that failed.
+	refs(ctx context.Context) (*packp.AdvRefs, error)
+	// fetch asks for objects and gives what the server sends, in a sideband or not as the request says.
+	fetch(ctx context.Context, req *packp.UploadPackRequest) (io.ReadCloser, error)
+	// lfs says where the large files of the repository are.
+	lfs(ctx context.Context) (lfsServer, error)
+	Close() error
+}
+
+// repo is a repository of which one commit is here.
+type repo struct {
+	url     gitURL
+	storage *filesystem.Storage
+	commit  plumbing.Hash
+	when    time.Time // of the commit
+	tree    *object.Tree
+	lfs     lfsSource
+}
+
+// repository gets one commit, over the network or from this node's disk.
+func (c *clone) repository(u gitURL, ref string) (*repo, error) {
+	if u.scheme == "file" {
+		return c.openLocal(u, ref)
+	}
+	remote, err := c.connect(u)
+	if err != nil {
+		return nil, err
+	}
+	defer remote.Close()
+	dir, err := c.folder("git")
+	if err != nil {
+		return nil, err
+	}
+	commit, storage, err := c.get(remote, dir, ref)
+	if err != nil {
+		return nil, err
+	}
+	r, err := found(u, storage, commit)
+	if err == nil && c.LFS {
+		r.lfs = &lfsRemote{clone: c, url: u}
+	}
+	return r, err
+}
+
+func found(u gitURL, s *filesystem.Storage, commit *object.Commit) (*repo, error) {
+	tree, err := commit.Tree()
+	if err != nil {
+		return nil, fmt.Errorf("tree of commit %s: %w", commit.Hash, err)
+	}
+	return &repo{url: u, storage: s, commit: commit.Hash, when: commit.Committer.When, tree: tree}, nil
+}
+
+func (c *clone) connect(u gitURL) (remote, error) {
+	c.say("connecting to %s", u)
+	cred := c.credentialFor(u)
+	if u.scheme == "ssh" {
+		return c.connectSSH(u, cred)
+	}
+	return c.connectHTTP(u, cred), nil
+}
+
+// credentialFor gives what is shown to a server, which is nothing when the credential is another one's: submodules and
+// large files may be elsewhere.
+func (c *clone) credentialFor(u gitURL) GitCredential {
+	if !u.isServer(c.Credential.Server) || c.Credential.isKey() != (u.scheme == "ssh") {
+		return GitCredential{}
+	}
+	return c.Credential
+}
+
+// isKey tells a deploy key from a password; a key is never sent to anybody.
+func (c GitCredential) isKey() bool {
+	return strings.HasPrefix(strings.TrimSpace(c.Secret), "-----BEGIN")
+}
+
+// fits refuses a credential that is not for the repository that was asked for.
+func (c *clone) fits(u gitURL) error {
+	cred := c.Credential
+	switch {
+	case cred.Secret == "" || u.scheme == "file":
+		return nil
+	case !u.isServer(cred.Server):
+		return gitFailed("the credential is for the server %s, and the repository is at %s", cred.Server, u).WithField("git.credential").
+			WithHint("name a credential for this server; if the server has an unusual port, the credential's server is host:port")
+	case cred.isKey() && u.scheme == "https":
+		return gitFailed("the credential is a deploy key, which needs an ssh address, and the repository is at %s", u).WithField("git.credential").
+			WithHint("give the ssh address, or a credential with a token")
+	}
+	return nil
+}
+
+// folder makes a folder within the clone's own.
+func (c *clone) folder(what string) (string, error) {
+	c.made++
+	dir := filepath.Join(c.dir, fmt.Sprintf("%s-%d", what, c.made))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", disk.Error(err, "make a folder for the clone")
+	}
+	return dir, nil
+}
+
+// get fetches the commit alone if the server allows that, else everything.
+func (c *clone) get(r remote, dir, ref string) (*object.Commit, *filesystem.Storage, error) {
+	adv, err := r.refs(c.ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	w, err := resolve(ref, adv)
+	if err != nil {
+		return nil, nil, err
+	}
+	if w.prefix == "" && givesBySHA(w, adv.Capabilities) {
+		commit, s, err := c.getExactly(r, dir, adv, w)
+		if err == nil || w.tip || !c.worthAll(err) {
+			return commit, s, err
+		}
+		if adv, err = r.refs(c.ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	c.say("the server does not give %s by its name: getting all branches and tags", w.what)
+	commit, s, err := c.getAll(r, dir, adv, w)
+	if errors.Is(err, plumbing.ErrObjectNotFound) {
+		err = noSuchCommit(w.what)
+	}
+	return commit, s, err
+}
+
+func (c *clone) getExactly(r remote, dir string, adv *packp.AdvRefs, w want) (*object.Commit, *filesystem.Storage, error) {
+	req, err := request(adv, &w)
+	if err != nil {
+		return nil, nil, err
+	}
+	return c.receive(r, dir, req, w)
+}
+
+func (c *clone) getAll(r remote, dir string, adv *packp.AdvRefs, w want) (*object.Commit, *filesystem.Storage, error) {
+	req, err := request(adv, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(req.Wants) == 0 {
+		return nil, nil, noSuchCommit(w.what)
+	}
+	return c.receive(r, dir, req, w)
+}
+
+// worthAll reports whether an error is the server's refusal to give an object by name, and not something that asking
+// for more would only repeat.
+func (c *clone) worthAll(err error) bool {
+	var coded *errs.Error
+	return c.ctx.Err() == nil && c.guard.refusal() == nil && !errors.As(err, &coded) && !isDiskFull(err)
+}
+
+// receive stores what the server sends and finds the commit in it.
+func (c *clone) receive(r remote, dir string, req *packp.UploadPackRequest, w want) (*object.Commit, *filesystem.Storage, error) {
+	body, err := r.fetch(c.ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer body.Close()
+	s, err := c.store(dir, c.demux(body, req.Capabilities))
+	if err != nil {
+		return nil, nil, err
+	}
+	commit, err := commitIn(s, w)
+	if err != nil {
+		return nil, nil, err
+	}
+	c.say("%s is commit %s; %s received", w.what, commit.Hash, sizeText(c.guard.received()))
+	return commit, s, nil
+}
+
+// demux separates the pack from what the server says beside it.
+func (c *clone) demux(body io.Reader, caps *capability.List) io.Reader {
+	kind := sideband.Sideband64k
+	switch {
+	case caps.Supports(capability.Sideband64k):
+	case caps.Supports(capability.Sideband):
+		kind = sideband.Sideband
+	default:
+		return body
+	}
+	d := sideband.NewDemuxer(kind, body)
+	d.Progress = &remoteLines{clone: c}
+	return d
+}
+
+// remoteLines passes on the whole lines of a server's progress, not each of its percentages.
+type remoteLines struct {
+	clone *clone
+	rest  []byte
+	lines int
+}
+
+const (
+	mostRemoteLines = 200
+	longestLine     = 8 << 10
+)
+
+func (l *remoteLines) Write(p []byte) (int, error) {
+	l.rest = append(l.rest, p...)
+	for {
+		i := bytes.IndexAny(l.rest, "\r\n")
+		if i < 0 {
+			break
+		}
+		if line := errs.Line(string(l.rest[:i])); l.rest[i] == '\n' && line != "" && l.lines < mostRemoteLines {
+			l.lines++
+			l.clone.say("remote: %s", line)
+		}
+		l.rest = l.rest[i+1:]
+	}
+	if len(l.rest) > longestLine {
+		l.rest = nil
+	}
+	return len(p), nil
+}

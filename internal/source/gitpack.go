@@ -1,0 +1,288 @@
+package source
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"github.com/klauspost/compress/zstd"
+
+	"kontiki/errs"
+	"kontiki/internal/base/disk"
+)
+
+// mostSaid is how many dangling links are named.
+const mostSaid = 20
+
+// mostFollowed is how many links may be followed on all paths of a tree: a link whose path leads through links to others again
+// multiplies them.
+const mostFollowed = 1 << 20
+
+// placed is a file at its place in the archive.
+type placed struct {
+	path string
+	node *treeNode
+}
+
+// layout finds out which files a tree comes to, links replaced by what they lead to.
+type layout struct {
+	clone *clone
+	rules ignores
+	names *tree
+	files []placed
+	dirs  int
+	bytes int64
+
+	dangling int
+	followed int // links, on all paths
+}
+
+func (c *clone) layout(root *treeNode) (*layout, error) {
+	l := &layout{clone: c, names: newTree(math.MaxInt)}
+	if file := l.settings(root, ignoreFile); file != nil {
+		content, err := file.read(smallFile)
+		if err != nil {
+			return nil, err
+		}
+		if l.rules, err = parseIgnores(content); err != nil {
+			return nil, err
+		}
+	}
+	if err := l.keepOutput(root); err != nil {
+		return nil, err
+	}
+	if err := l.directory("", root, []*treeNode{root}); err != nil {
+		return nil, err
+	}
+	if len(l.files) == 0 {
+		return nil, gitFailed("the commit has no files").WithField("git.ref").WithHint("name a commit that has files")
+	}
+	if l.dangling > mostSaid {
+		l.clone.say("left out: %d links in all that lead to nothing", l.dangling)
+	}
+	slices.SortFunc(l.files, func(a, b placed) int { return cmp.Compare(a.path, b.path) })
+	return l, nil
+}
+
+// keepOutput drops the rules that leave out what the tree's project file publishes.
+func (l *layout) keepOutput(root *treeNode) error {
+	for _, name := range []string{ProjectFile, ProjectFileShort} {
+		file := l.settings(root, name)
+		if l.clone.Output == nil || file == nil {
+			continue
+		}
+		content, err := file.read(smallFile)
+		if err != nil {
+			return err
+		}
+		if output := l.clone.Output(content); output != "" {
+			l.rules = l.rules.without(output)
+		}
+	}
+	return nil
+}
+
+// settings gives a file at the top, be it over links, or nil.
+func (l *layout) settings(root *treeNode, name string) *treeNode {
+	file, err := follow(root, name, new(int))
+	if err != nil || file.dir {
+		return nil
+	}
+	return file
+}
+
+// directory lays out a directory's files. within are the directories that led here, by whatever name.
+func (l *layout) directory(at string, dir *treeNode, within []*treeNode) error {
+	for _, n := range dir.kids {
+		name := path.Join(at, n.name)
+		if name == ignoreFile {
+			continue
+		}
+		target := n
+		if n.link != "" {
+			if l.rules.match(name, false) && l.rules.match(name, true) {
+				continue // wherever it leads
+			}
+			var err error
+			if target, err = l.follow(n); errors.Is(err, errLinkToNothing) {
+				if l.dangling++; l.dangling <= mostSaid {
+					l.clone.say("left out: the link %q leads to nothing", name)
+				}
+				continue
+			} else if err != nil {
+				return err
+			}
+		}
+		if l.rules.match(name, target.dir) {
+			continue
+		}
+		if err := l.place(name, target, within); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *layout) place(name string, n *treeNode, within []*treeNode) error {
+	if err := checkName(name); err != nil {
+		return badTree(name, err.Error())
+	}
+	if n.dir {
+		if slices.Contains(within, n) {
+			return badTree(name, "it is a link to a directory that contains the link")
+		}
+		if l.dirs++; l.dirs > l.clone.Limits.Files {
+			return l.tooMany()
+		}
+		return l.directory(name, n, append(slices.Clip(within), n))
+	}
+	if err := l.names.add(name, false); err != nil {
+		return badTree(name, err.Error())
+	}
+	limits := l.clone.Limits
+	if l.bytes += n.size; l.bytes > limits.Bytes {
+		return errs.New(errs.TooLarge, "the commit's files have more than %s in total", sizeText(limits.Bytes)).
+			WithHint("deploy from a smaller repository, or leave files out with %s", ignoreFile)
+	}
+	if l.files = append(l.files, placed{name, n}); len(l.files) > limits.Files {
+		return l.tooMany()
+	}
+	return nil
+}
+
+func (l *layout) tooMany() error {
+	return errs.New(errs.TooLarge, "the commit has more than %d files and directories, including those that its links lead to", l.clone.Limits.Files).
+		WithHint("deploy from a smaller repository, or leave files out with %s", ignoreFile)
+}
+
+// follow gives what a link leads to, errLinkToNothing when that is nothing.
+func (l *layout) follow(n *treeNode) (*treeNode, error) {
+	if err := l.clone.ctx.Err(); err != nil {
+		return nil, err
+	}
+	hops := 0
+	to, err := follow(n.parent, n.name, &hops)
+	if l.followed += hops; l.followed > mostFollowed {
+		return nil, badTree(n.path(), "too many links of the tree lead to other links")
+	}
+	switch {
+	case errors.Is(err, errLinkLeadsOut):
+		return nil, badTree(to.path(), fmt.Sprintf("it is a symbolic link to a path outside the tree, %+q", errs.Clip(to.link)))
+	case errors.Is(err, errLinkCircle):
+		return nil, badTree(to.path(), err.Error())
+	}
+	return to, err
+}
+
+// pack writes the tree's archive. It is compressed unless that would be so dense that readers take it for a bomb.
+func (c *clone) pack(root *treeNode) (*GitTree, error) {
+	l, err := c.layout(root)
+	if err != nil {
+		return nil, err
+	}
+	for _, format := range []Format{TarZstd, Tar} {
+		f, err := os.Create(filepath.Join(c.dir, "tree."+string(format)))
+		if err != nil {
+			return nil, disk.Error(err, "pack the clone")
+		}
+		err = l.write(f, format)
+		var size int64
+		if err == nil {
+			size, err = f.Seek(0, io.SeekCurrent)
+		}
+		if err == nil {
+			_, err = f.Seek(0, io.SeekStart)
+		}
+		if err != nil {
+			_ = f.Close()
+			return nil, err
+		}
+		if raw := l.bytes + int64(len(l.files))*entryOverhead; format == Tar || raw < freeRatio || raw/(maxRatio/2) <= size {
+			return &GitTree{File: f, Format: format, Files: len(l.files), Bytes: l.bytes}, nil
+		}
+		if err := errors.Join(f.Close(), os.Remove(f.Name())); err != nil {
+			return nil, fmt.Errorf("pack the clone: %w", err)
+		}
+	}
+	panic("unreachable: a plain tar is always taken")
+}
+
+func (l *layout) write(w io.Writer, format Format) error {
+	stream := io.WriteCloser(struct {
+		io.Writer
+		io.Closer
+	}{w, io.NopCloser(nil)})
+	if format == TarZstd {
+		z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+		if err != nil {
+			return fmt.Errorf("pack the clone: %w", err)
+		}
+		stream = z
+	}
+	out := tar.NewWriter(stream)
+	buf := make([]byte, copySize)
+	for _, f := range l.files {
+		if err := l.file(out, f, buf); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(out.Close(), stream.Close()); err != nil {
+		return disk.Error(err, "pack the clone")
+	}
+	return nil
+}
+
+func (l *layout) file(out *tar.Writer, f placed, buf []byte) error {
+	in, err := f.node.content()
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	h := &tar.Header{Typeflag: tar.TypeReg, Name: f.path, Size: f.node.size, Mode: int64(f.node.mode), ModTime: f.node.repo.when}
+	if from := f.node.path(); from != f.path {
+		h.PAXRecords = map[string]string{paxOrigin: from}
+	}
+	if err := out.WriteHeader(h); err != nil {
+		return disk.Error(err, "pack %q", f.path)
+	}
+	n, err := io.CopyBuffer(struct{ io.Writer }{out}, contextReader{l.clone.ctx, in}, buf)
+	if err != nil {
+		return disk.Error(err, "pack %q", f.path)
+	}
+	if n != f.node.size {
+		return fmt.Errorf("pack %q: it has %d bytes, not %d", f.path, n, f.node.size)
+	}
+	return nil
+}
+
+func (n *treeNode) content() (io.ReadCloser, error) {
+	if n.file != "" {
+		f, err := os.Open(n.file)
+		if err != nil {
+			return nil, fmt.Errorf("read %q: %w", n.path(), err)
+		}
+		return f, nil
+	}
+	return n.open()
+}
+
+// contextReader ends with its context.
+type contextReader struct {
+	ctx context.Context
+	r   io.Reader
+}
+
+func (r contextReader) Read(p []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return r.r.Read(p)
+}

@@ -1,0 +1,255 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/go-git/go-git/v5/plumbing/format/pktline"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
+	"github.com/go-git/go-git/v5/plumbing/transport"
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/crypto/ssh/knownhosts"
+
+	"kontiki/errs"
+	"kontiki/internal/base/disk"
+)
+
+// sshRemote is a git server over ssh. One session serves one fetch.
+type sshRemote struct {
+	client *ssh.Client
+	url    gitURL
+	guard  *guard
+	stop   func() bool // forgets to end the connection with the context
+
+	session *sshSession
+}
+
+type sshSession struct {
+	*ssh.Session
+	in   io.WriteCloser
+	out  io.Reader
+	said *lockedHead
+}
+
+// connectSSH wants both a key and the server's: nobody is there to be asked whether a host key is the right one.
+func (c *clone) connectSSH(u gitURL, cred GitCredential) (*sshRemote, error) {
+	if cred.Secret == "" {
+		return nil, gitFailed("%s: ssh needs a deploy key", u).WithField("git.credential").
+			WithHint("store one for the server %s and give the credential's name", u.host)
+	}
+	key, err := ssh.ParsePrivateKey([]byte(strings.TrimSpace(cred.Secret) + "\n"))
+	var locked *ssh.PassphraseMissingError
+	if errors.As(err, &locked) {
+		return nil, gitFailed("the deploy key for %s is protected by a passphrase", u.host).WithField("git.credential").
+			WithHint("store a key without one, made for this purpose only")
+	}
+	if err != nil {
+		return nil, gitFailed("the deploy key for %s cannot be read", u.host).WithField("git.credential").
+			WithHint("store a private key in PEM, as ssh-keygen writes it")
+	}
+	check, algorithms, err := c.knownHosts(u, cred)
+	if err != nil {
+		return nil, err
+	}
+	user := u.user
+	if user == "" {
+		user = basicUser(cred)
+	}
+	return c.dialSSH(u, &ssh.ClientConfig{User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: check,
+		HostKeyAlgorithms: algorithms, ClientVersion: "SSH-2.0-kontiki", Timeout: connectTime})
+}
+
+func (c *clone) dialSSH(u gitURL, cfg *ssh.ClientConfig) (*sshRemote, error) {
+	address := net.JoinHostPort(u.host, u.port)
+	conn, err := c.guard.dial(c.ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(c.ctx, func() { _ = conn.Close() })
+	if err := conn.SetDeadline(time.Now().Add(2 * connectTime)); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	sc, channels, requests, err := ssh.NewClientConn(conn, address, cfg)
+	if err != nil {
+		stop()
+		_ = conn.Close()
+		return nil, c.sshFault(u, err)
+	}
+	if err := conn.SetDeadline(time.Time{}); err != nil {
+		return nil, errors.Join(err, sc.Close())
+	}
+	return &sshRemote{client: ssh.NewClient(sc, channels, requests), url: u, guard: c.guard, stop: stop}, nil
+}
+
+// sshFault judges why no connection came about.
+func (c *clone) sshFault(u gitURL, err error) error {
+	var key *knownhosts.KeyError
+	var revoked *knownhosts.RevokedError
+	switch {
+	case errors.As(err, &key), errors.As(err, &revoked):
+		return gitFailed("%s has a host key that is not in the credential's known hosts", u.host).WithField("git.credential").
+			WithHint("if the key was changed on purpose, store the new one; ssh-keyscan %s shows it", u.host)
+	case strings.Contains(err.Error(), "unable to authenticate"):
+		return gitFailed("%s does not accept the deploy key", u.host).WithField("git.credential").
+			WithHint("add the key's public half to the repository's deploy keys")
+	case strings.Contains(err.Error(), "no common algorithm"):
+		return gitFailed("%s: %s", u.host, errs.Line(err.Error())).WithField("git.credential").
+			WithHint("the known hosts may have a key of another type than the server's: ssh-keyscan %s shows them", u.host)
+	}
+	return err
+}
+
+// knownHosts makes the check of the server's key, and says which types of keys to ask it for: those that are known.
+func (c *clone) knownHosts(u gitURL, cred GitCredential) (ssh.HostKeyCallback, []string, error) {
+	hint := fmt.Sprintf("store the credential with the lines that ssh-keyscan %s prints, after checking them", u.host)
+	unknown := func(why string) error {
+		return gitFailed("%s: %s", u, why).WithField("git.credential").WithHint("%s", hint)
+	}
+	if strings.TrimSpace(cred.KnownHosts) == "" {
+		return nil, nil, unknown("the credential has no known hosts")
+	}
+	file := filepath.Join(c.dir, "known_hosts")
+	if err := os.WriteFile(file, []byte(cred.KnownHosts+"\n"), 0o600); err != nil {
+		return nil, nil, disk.Error(err, "check the git server's key")
+	}
+	check, err := knownhosts.New(file)
+	if err != nil {
+		return nil, nil, unknown("the credential's known hosts cannot be read: " + strings.ReplaceAll(err.Error(), file, "line"))
+	}
+	algorithms := knownTypes(check, net.JoinHostPort(u.host, u.port))
+	if len(algorithms) == 0 {
+		return nil, nil, unknown("the server is not among the credential's known hosts")
+	}
+	return check, algorithms, nil
+}
+
+// knownTypes finds the known keys of a host by showing one that cannot be right.
+func knownTypes(check ssh.HostKeyCallback, address string) []string {
+	var wrong *knownhosts.KeyError
+	if err := check(address, &net.TCPAddr{}, noKey{}); !errors.As(err, &wrong) {
+		return nil
+	}
+	var types []string
+	for _, known := range wrong.Want {
+		if t := known.Key.Type(); t == ssh.KeyAlgoRSA {
+			types = append(types, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256)
+		} else {
+			types = append(types, t)
+		}
+	}
+	return types
+}
+
+type noKey struct{}
+
+func (noKey) Type() string                        { return "none" }
+func (noKey) Marshal() []byte                     { return []byte("none") }
+func (noKey) Verify([]byte, *ssh.Signature) error { return errors.New("no key") }
+
+// run starts a git command for the repository on the server.
+func (r *sshRemote) run(command, path, argument string) (*sshSession, error) {
+	s, err := r.client.NewSession()
+	if err != nil {
+		return nil, err
+	}
+	session := &sshSession{Session: s, said: new(lockedHead)}
+	s.Stderr = session.said
+	session.in, err = s.StdinPipe()
+	if err == nil {
+		session.out, err = s.StdoutPipe()
+	}
+	if err == nil {
+		err = s.Start(strings.TrimSpace(command + " " + shellQuote(path) + " " + argument))
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return session, nil
+}
+
+// shellQuote quotes as git does: servers take it apart the same way.
+func shellQuote(s string) string {
+	return "'" + strings.NewReplacer("'", `'\''`, "!", `'\!'`).Replace(s) + "'"
+}
+
+func (r *sshRemote) refs(context.Context) (*packp.AdvRefs, error) {
+	if r.session != nil {
+		_ = r.session.Close()
+	}
+	var err error
+	if r.session, err = r.run("git-upload-pack", r.url.path, ""); err != nil {
+		return nil, err
+	}
+	adv := packp.NewAdvRefs()
+	err = adv.Decode(r.guard.refs(r.session.out))
+	switch {
+	case errors.Is(err, packp.ErrEmptyAdvRefs), err == nil && adv.IsEmpty():
+		return nil, transport.ErrEmptyRemoteRepository
+	case errors.Is(err, packp.ErrEmptyInput):
+		return nil, r.session.refused()
+	case err != nil:
+		return nil, err
+	}
+	return adv, nil
+}
+
+// refused says what the server said in place of an answer.
+func (s *sshSession) refused() error {
+	_ = s.Wait()
+	said := errs.Line(s.said.String())
+	if said == "" {
+		said = "the server ends the conversation without a word"
+	}
+	return fmt.Errorf("%w: %s", transport.ErrRepositoryNotFound, said)
+}
+
+func (r *sshRemote) fetch(_ context.Context, req *packp.UploadPackRequest) (io.ReadCloser, error) {
+	s := r.session
+	if err := req.UploadRequest.Encode(s.in); err != nil {
+		return nil, err
+	}
+	if err := pktline.NewEncoder(s.in).EncodeString("done\n"); err != nil {
+		return nil, err
+	}
+	if err := s.in.Close(); err != nil {
+		return nil, err
+	}
+	res := packp.NewUploadPackResponse(req)
+	if err := res.Decode(io.NopCloser(s.out)); err != nil {
+		return nil, fmt.Errorf("%w (%s)", err, errs.Line(s.said.String()))
+	}
+	return res, nil
+}
+
+// Close ends the connection.
+func (r *sshRemote) Close() error {
+	r.stop()
+	return r.client.Close()
+}
+
+// lockedHead keeps the beginning of what a server says.
+type lockedHead struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (h *lockedHead) Write(p []byte) (int, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.text = append(h.text, p[:min(len(p), longestLine-len(h.text))]...)
+	return len(p), nil
+}
+
+func (h *lockedHead) String() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return string(h.text)
+}

@@ -1,0 +1,242 @@
+package source
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/internal/base/textfile"
+)
+
+// ignoreFile, at the top of a tree, says by git's rules what of it is not deployed.
+const ignoreFile = ".kontikiignore"
+
+// unpublished are the rules of every site, before those of its ignore file, which can take them back with "!": what holds
+// secrets or settings, and what editors and systems leave behind.
+var unpublished = mustParse(".env*", ".git", ignoreFile, ".dockerignore", ".gitignore", "kontiki*.yml",
+	"docker-compose*.yml", "docker-compose*.yaml", "/compose*.yml", "/compose*.yaml", ".npmrc", ".netrc", ".htpasswd", ".DS_Store", "__MACOSX", "._*", "Thumbs.db")
+
+// The bounds of an ignore file.
+const (
+	mostRules = 1000
+	mostRule  = 4 << 10 // bytes
+)
+
+// rule is one line of an ignore file.
+type rule struct {
+	elements []element // patterns for the elements of a path
+	negate   bool      // "!": deploy it after all
+	dirOnly  bool      // a trailing slash
+	anywhere bool      // the pattern has no slash: the last element of a path decides
+}
+
+// ignores is the rules of a tree; the last that matches decides. The zero value has none.
+type ignores struct {
+	rules []rule
+	exact map[string][]int // rules that match one name only, by that name, ascending
+	other []int            // the rest, ascending
+}
+
+func newIgnores(rules []rule) ignores {
+	all := ignores{rules: rules, exact: map[string][]int{}}
+	for i, r := range rules {
+		if last := r.elements[len(r.elements)-1]; last.exact() {
+			all.exact[last.text] = append(all.exact[last.text], i)
+		} else {
+			all.other = append(all.other, i)
+		}
+	}
+	return all
+}
+
+// and gives these rules with others behind them.
+func (all ignores) and(more ignores) ignores { return newIgnores(slices.Concat(all.rules, more.rules)) }
+
+// without gives these rules but for those that leave out a folder, one that it is in, or whatever is in it: what is built is left out of
+// repositories, and published all the same.
+func (all ignores) without(folder string) ignores {
+	return newIgnores(slices.DeleteFunc(slices.Clone(all.rules), func(r rule) bool {
+		anything := folder + "/\x00"
+		for i, c := range anything {
+			if c == '/' && !r.negate && r.match(anything[:i], path.Base(anything[:i])) {
+				return true
+			}
+		}
+		return !r.negate && !r.dirOnly && r.match(anything, "\x00")
+	}))
+}
+
+func loadIgnores(dir string) (ignores, error) {
+	b, err := os.ReadFile(filepath.Join(dir, ignoreFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return ignores{}, nil
+	}
+	if err != nil {
+		return ignores{}, fmt.Errorf("read %s: %w", ignoreFile, err)
+	}
+	return parseIgnores(b)
+}
+
+func mustParse(lines ...string) ignores {
+	rules, err := parseIgnores([]byte(strings.Join(lines, "\n")))
+	if err != nil {
+		panic(err) // constants of this package
+	}
+	return rules
+}
+
+func parseIgnores(b []byte) (ignores, error) {
+	if len(b) > largestText {
+		return ignores{}, errs.New(errs.Invalid, "%s is longer than %s", ignoreFile, sizeText(largestText)).WithField(ignoreFile).WithHint("make it shorter")
+	}
+	b, err := textfile.Decode(ignoreFile, b)
+	if err != nil {
+		return ignores{}, errs.From(err).WithField(ignoreFile)
+	}
+	var rules []rule
+	for i, line := range bytes.Split(b, []byte("\n")) {
+		if len(rules) >= mostRules || len(line) > mostRule {
+			return ignores{}, errs.New(errs.Invalid, "%s:%d: the file has more than %d rules, or a line of more than %d bytes", ignoreFile, i+1, mostRules, mostRule).
+				WithField(ignoreFile).WithHint("name folders in place of files")
+		}
+		r, ok, err := parseRule(string(line))
+		if err != nil {
+			return ignores{}, errs.New(errs.Invalid, "%s:%d: %q: %w", ignoreFile, i+1, line, err).WithField(ignoreFile).
+				WithHint("write patterns as for .gitignore")
+		}
+		if ok {
+			rules = append(rules, r)
+		}
+	}
+	return newIgnores(rules), nil
+}
+
+// parseRule reads one line; ok is false for an empty one or a comment.
+func parseRule(line string) (r rule, ok bool, err error) {
+	line = trimSpaces(line)
+	if line == "" || line[0] == '#' {
+		return rule{}, false, nil
+	}
+	if line, r.negate = strings.CutPrefix(line, "!"); line == "" {
+		return rule{}, false, errors.New("the ! has no pattern behind it")
+	}
+	line, r.dirOnly = strings.CutSuffix(line, "/")
+	anchored := strings.Contains(line, "/")
+	line = strings.TrimPrefix(line, "/")
+	if line == "" {
+		return rule{}, false, errors.New("a slash alone names nothing")
+	}
+	if !anchored {
+		r.elements = []element{anyDepth}
+	}
+	for part := range strings.SplitSeq(line, "/") {
+		e, err := parseElement(part)
+		if err != nil {
+			return rule{}, false, err
+		}
+		r.elements = append(r.elements, e)
+	}
+	if last := len(r.elements) - 1; last > 0 && r.elements[last] == anyDepth {
+		r.elements = append(r.elements, anyName) // "a/**" is what is in a, not a itself
+	}
+	r.anywhere = !anchored && len(r.elements) == 2
+	return r, true, nil
+}
+
+// trimSpaces cuts trailing spaces but one behind a backslash.
+func trimSpaces(line string) string {
+	end := 0
+	for i := 0; i < len(line); i++ {
+		if line[i] == '\\' && i+1 < len(line) {
+			i++
+			end = i + 1
+		} else if line[i] != ' ' {
+			end = i + 1
+		}
+	}
+	return line[:end]
+}
+
+// match reports whether a path is left out, when nothing above it is.
+func (all ignores) match(name string, dir bool) bool {
+	if len(all.rules) == 0 {
+		return false
+	}
+	base := name[strings.LastIndexByte(name, '/')+1:]
+	exact := all.last(all.exact[base], -1, name, base, dir)
+	if i := all.last(all.other, exact, name, base, dir); i >= 0 {
+		return !all.rules[i].negate
+	}
+	return false
+}
+
+// last gives the last of the rules that matches, or after when none behind that one does.
+func (all ignores) last(rules []int, after int, name, base string, dir bool) int {
+	for _, i := range slices.Backward(rules) {
+		if i < after {
+			break
+		}
+		if r := &all.rules[i]; (dir || !r.dirOnly) && r.match(name, base) {
+			return i
+		}
+	}
+	return after
+}
+
+// match reports whether the pattern is that of the path, whose last element is base.
+func (r *rule) match(name, base string) bool {
+	if r.anywhere {
+		return r.elements[1].match(base)
+	}
+	return matchElements(r.elements, strings.Split(name, "/"))
+}
+
+// leaveOut reports whether a path is left out, by itself or with a directory that it is in.
+func (all ignores) leaveOut(name string, dir bool) bool { return all.sieve().leaveOut(name, dir) }
+
+// sieve goes through the paths of one tree, in any order, and remembers what becomes of its directories.
+type sieve struct {
+	ignores
+	dirs map[string]bool // that were looked at: whether they are left out
+}
+
+func (all ignores) sieve() sieve { return sieve{all, map[string]bool{}} }
+
+func (s sieve) leaveOut(name string, dir bool) bool {
+	if out, known := s.dirs[name]; known && dir {
+		return out
+	}
+	above := strings.LastIndexByte(name, '/')
+	out := above >= 0 && s.leaveOut(name[:above], true) || s.match(name, dir)
+	if dir {
+		s.dirs[name] = out
+	}
+	return out
+}
+
+// matchElements works through the pattern once, keeping which lengths of the path it matches so far, so that no
+// pattern takes longer than pattern times path.
+func matchElements(pattern []element, elements []string) bool {
+	reach := make([]bool, len(elements)+1)
+	reach[0] = true
+	for _, p := range pattern {
+		next := make([]bool, len(reach))
+		for i := range reach {
+			switch {
+			case p == anyDepth:
+				next[i] = reach[i] || i > 0 && next[i-1]
+			case i > 0 && reach[i-1]:
+				next[i] = p.match(elements[i-1])
+			}
+		}
+		reach = next
+	}
+	return reach[len(elements)]
+}
