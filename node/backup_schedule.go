@@ -69,7 +69,8 @@ func (n *Node) makeBackup(ctx context.Context, b *fsm.Backup, alive func(size in
 	return schedule.Made{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), Lacks: lacks(p.Manifest)}, errors.Join(err, p.release())
 }
 
-// lacks says in words what a backup lacks, the data of volumes first, also those that nobody asked for.
+// lacks describes what a backup does not contain, volumes first, including those that were not requested. Retention in package schedule
+// reads this text from backups of all versions, so its format must not change.
 func lacks(m backup.Manifest) string {
 	var words []string
 	for _, volumes := range m.DataMissing {

@@ -111,22 +111,6 @@ func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Ba
 	return nil
 }
 
-// oldest gives the one of sorted backups that can go first, nil for none. The newest one stays, and the newest one that lacks nothing: it may be
-// the last that has the data of a volume.
-func oldest(sorted []*fsm.Backup) *fsm.Backup {
-	newest := len(sorted) - 1
-	complete := newest
-	for complete >= 0 && sorted[complete].Missing > 0 {
-		complete--
-	}
-	for i, b := range sorted {
-		if i != complete && i != newest {
-			return b
-		}
-	}
-	return nil
-}
-
 // remove has the node remove a backup that has made it, and another one when that is no member any more.
 func remove(s *fsm.State, b *fsm.Backup) *fsm.BackupOrder {
 	node := b.Node

@@ -1,0 +1,47 @@
+package schedule
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"kontiki/fsm"
+)
+
+// lackedVolumes matches the entries of fsm.Backup.Lacks that name a project's volumes on one node.
+var lackedVolumes = regexp.MustCompile(`the volumes of project \S+ on node \S+:`)
+
+// oldest returns the first of the sorted backups that retention may remove, or nil. It keeps the newest backup, the newest complete one,
+// and for volumes that later backups lack, the newest one that has them.
+func oldest(sorted []*fsm.Backup) *fsm.Backup {
+	keep := map[*fsm.Backup]bool{}
+	keepNewest := func(match func(*fsm.Backup) bool) {
+		for _, b := range slices.Backward(sorted) {
+			if match(b) {
+				keep[b] = true
+				return
+			}
+		}
+	}
+	keepNewest(func(*fsm.Backup) bool { return true })
+	keepNewest(func(b *fsm.Backup) bool { return b.Missing == 0 })
+	keepNewest(listsAllVolumes)
+	lacked := map[string]bool{}
+	for _, b := range sorted {
+		for _, volumes := range lackedVolumes.FindAllString(b.Lacks, -1) {
+			lacked[volumes] = true
+		}
+	}
+	for volumes := range lacked {
+		keepNewest(func(b *fsm.Backup) bool { return listsAllVolumes(b) && !strings.Contains(b.Lacks, volumes) })
+	}
+	if i := slices.IndexFunc(sorted, func(b *fsm.Backup) bool { return !keep[b] }); i >= 0 {
+		return sorted[i]
+	}
+	return nil
+}
+
+// listsAllVolumes reports whether b.Lacks names every volume that b lacks. A long text is truncated, and blobs come last in it.
+func listsAllVolumes(b *fsm.Backup) bool {
+	return b.Missing == 0 || !strings.HasSuffix(b.Lacks, "…") || strings.Contains(b.Lacks, "the blob ")
+}
