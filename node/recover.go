@@ -27,7 +27,7 @@ type Recovery struct {
 	Projects int      `json:"projects"` // in the state
 	Missing  []string `json:"missing"`  // digests of blobs that only other nodes had
 	Leave    []string `json:"leave"`    // nodes that are no members afterwards, and are refused
-	// Volumes are those that have data on nodes that are given up. From Level8 on, their projects stay stopped until an operator decides.
+	// Volumes are those that have data on nodes that are given up. Their projects stay stopped until an operator decides.
 	Volumes []LostVolumes `json:"volumes"`
 	// Running are those of them that answer, and have no majority.
 	Running []Survivor `json:"running"`
@@ -143,14 +143,18 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 	})
 }
 
-// goOnAlone gives the commands after which a node that was recovered is the only member. The others may come back as a majority, and go on as the
-// cluster of before: so its backups are left alone, as after a restore.
-func goOnAlone(s *fsm.State, id string) []fsm.Body {
+// goOnAlone returns the commands that make a recovered node the only member. The other nodes may return as a majority and continue as
+// the former cluster, so its backups are left alone, as after a restore.
+func goOnAlone(s *fsm.State, id string) (out []fsm.Body) {
 	leave := leaveBehind(s, id, "the majority of the cluster was lost for good")
-	if len(leave) == 0 || s.Level() < fsm.Level7 {
-		return leave
+	if len(leave) > 0 && s.Level() >= fsm.Level7 {
+		out = append(out, fsm.BackupDisown{})
 	}
-	return append([]fsm.Body{fsm.BackupDisown{}}, leave...)
+	if s.Level() < fsm.Level8 && len(whatIsLeft(s, Identity{NodeID: id}).Volumes) > 0 {
+		// Level 8 records the volumes while their nodes are still members. Otherwise their services would start with empty ones.
+		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
+	}
+	return append(out, leave...)
 }
 
 // copyLog copies the Raft log and its snapshots, whole or not at all, for this user only.

@@ -164,7 +164,10 @@ func (s sources) removals(found agent.Found, d *fsm.Deployment) []string {
 		next.Spec = *found.Spec
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
 	}
-	return plantext.Warnings(plantext.Changes(s.state(), &next))
+	changes := plantext.Changes(s.state(), &next)
+	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess} // first, because the deployment stores only the beginning of the list
+	slices.SortStableFunc(changes, func(a, b api.PlanChange) int { return slices.Index(urgent, b.Kind) - slices.Index(urgent, a.Kind) })
+	return plantext.Warnings(changes)
 }
 
 // checkCredential refuses that a tree chooses a stored credential for its build: who may push to what is deployed may not have
