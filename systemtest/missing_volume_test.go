@@ -109,6 +109,13 @@ func TestAMissingVolumeStopsItsService(t *testing.T) {
 	if d := c.ends(t, c.image(t, "db", image, spec), fsm.StatusFailed); !strings.Contains(d.Failure.Message, `volume "data" of project "db" is missing`) {
 		t.Errorf("a redeploy fails with %+v", d.Failure)
 	}
+	applied, err := c.client(t).ApplyEnv(t.Context(), "db")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if d := c.ends(t, applied, fsm.StatusFailed); !strings.Contains(d.Failure.Message, `volume "data" of project "db" is missing`) {
+		t.Errorf("env apply fails with %+v", d.Failure)
+	}
 	restore := []string{"volume", "restore", "db", file, "--identity-file", key, "--yes"}
 	n.arm(t, staged)
 	interrupted := n.command(t, append(restore, "--server", c.url(n), "--token", c.token)...)
