@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/base/lock"
 )
 
-// Config is what an Agent needs.
+// Config configures an Agent.
 type Config struct {
 	Node        string // this node's ID
 	Replica     Replica
@@ -26,15 +26,15 @@ type Config struct {
 	Inspector   Inspector
 	Apps        Apps
 	Logger      *slog.Logger
-	// Hint tells the leader that something of a project has changed here, or with "" of the node as a whole; nil for nobody.
+	// Hint notifies the leader of a local change to a project, or to the whole node if project is "". It may be nil.
 	Hint func(project, what string)
-	// Heartbeat is how often a running step shows that it lives (default 15 s).
+	// Heartbeat is the interval between the heartbeats of a running step (default 15 s).
 	Heartbeat time.Duration
-	// Jobs is how many jobs run at a time (default 32).
+	// Jobs is the maximum number of concurrent jobs (default 32).
 	Jobs int
 }
 
-// Apps is what it takes to run applications in containers, and to deploy what was not uploaded.
+// Apps holds the dependencies for running containers and for deploying from git or an image.
 type Apps struct {
 	Sources    Sources
 	Images     Images
@@ -42,37 +42,39 @@ type Apps struct {
 	Output     Output
 	Secrets    Secrets
 	Peers      Peers
-	// PutBack puts the data into the deployment's volumes that a restored cluster has kept for them, before its first container starts here;
-	// nil for none.
+	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It
+	// may be nil.
 	PutBack func(ctx context.Context, d *fsm.Deployment) error
-	// FindVolumes returns what the engine has under each of the names of a project's volumes, in their order; nil without an engine.
+	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil
+	// without an engine.
 	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
-	// Mask makes a function that takes the secret values out of a text; without one such a text is left out whole.
+	// Mask returns a function that redacts the given secret values from a text. If Mask is nil, the whole text is
+	// redacted.
 	Mask func(values []string) func(text string) string
-	// Builds is how many images are built at a time (default 1).
+	// Builds is the maximum number of concurrent image builds (default 1).
 	Builds int
 }
 
-// Agent carries out what the committed state asks of one node.
+// Agent runs the work that the committed state assigns to one node.
 type Agent struct {
 	cfg     Config
-	slots   *lock.Room    // for deployments' work
-	upkeep  *lock.Room    // for repairs, which never hold up deployments
-	fetches *lock.Room    // for repairs that place here what has to be fetched first
-	copies  *lock.Room    // for blobs that are copied here or dropped
-	drains  *lock.Room    // for containers that finish what they have, and for their data: they hold up nothing
-	builds  chan struct{} // for builds of images
-	done    chan struct{} // a job has ended
+	slots   *lock.Room    // for deployment steps
+	upkeep  *lock.Room    // for repairs, so that they never block deployments
+	fetches *lock.Room    // for repairs that must fetch an artifact first
+	copies  *lock.Room    // for fetching and dropping blobs
+	drains  *lock.Room    // for draining containers and preserving their data, so that these block nothing else
+	builds  chan struct{} // for image builds
+	done    chan struct{} // signals that a job has ended
 
-	locks   *lock.Locks // of projects: shared by work on them, alone for removals
-	starts  lock.Locks  // of projects, held while one of a project's containers is started
+	locks   *lock.Locks // per project: shared for normal work, exclusive for removals
+	starts  lock.Locks  // per project: held while one of its containers is started
 	copied  copied
 	jobs    map[jobKey]*job
-	current map[string]placing // project → what its current link is known to name
-	seen    uint64             // active deployments changed up to here have been looked at
-	// described is up to where the images of deployments have been looked at.
+	current map[string]placing // project → the placement that its current symlink points to
+	seen    uint64             // log index up to which sweepActive has examined deployments
+	// described is the log index up to which sweepImages has examined deployments.
 	described uint64
-	kept      map[string]string // project → the deployment whose container's data have been looked after
+	kept      map[string]string // project → the deployment whose image volumes have been preserved
 	settled   settled
 	backOff   backOff
 
@@ -84,18 +86,18 @@ type Agent struct {
 	zombies  zombies
 }
 
-// The jobs that end by themselves, whatever the state asks for by then.
+// These jobs run to completion and are not canceled by state changes.
 const (
 	jobSwitch = "switch"
 	jobResume = "resume"
-	// jobDescribe is for an image, jobKeep for a project whose container has data of its own image.
+	// jobDescribe reports the volumes that an image declares. jobKeep preserves a container's data in such volumes.
 	jobDescribe = "describe"
 	jobKeep     = "keep"
 	jobIdentify = "identify" // for the volumes of a deployment
 )
 
-// jobKey names one piece of work. For a step: deployment, phase and attempt; for a switch and a resume the project; for a
-// repair its ID and attempt.
+// jobKey identifies a job: a step by deployment, phase and attempt; a switch or resume by project; a repair by ID and
+// attempt.
 type jobKey struct {
 	kind    string
 	id      string
@@ -109,7 +111,7 @@ type job struct {
 	needed bool
 }
 
-// New makes an agent.
+// New returns a new agent.
 func New(cfg Config) *Agent {
 	if cfg.Heartbeat == 0 {
 		cfg.Heartbeat = 15 * time.Second
@@ -117,8 +119,8 @@ func New(cfg Config) *Agent {
 	if cfg.Jobs == 0 {
 		cfg.Jobs = 32
 	}
-	if cfg.Apps.Mask == nil { // where nobody says how, nothing that stands beside a secret is shown
-		cfg.Apps.Mask = func([]string) func(string) string { return func(string) string { return "(left out)" } }
+	if cfg.Apps.Mask == nil { // without a masker, redact any text that may contain a secret
+		cfg.Apps.Mask = func([]string) func(string) string { return func(string) string { return "(redacted)" } }
 	}
 	few := max(1, cfg.Jobs/8)
 	locks := new(lock.Locks)
@@ -127,7 +129,7 @@ func New(cfg Config) *Agent {
 		jobs: map[jobKey]*job{}, current: map[string]placing{}, kept: map[string]string{}}
 }
 
-// Run works until ctx ends, then waits for its jobs.
+// Run works until ctx is done, then waits for its jobs.
 func (a *Agent) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer a.drain()
@@ -144,7 +146,7 @@ func (a *Agent) Run(ctx context.Context) {
 	}
 }
 
-// EngineAnswers is to be called when the node's engine answers again: repairs that failed for want of it are tried at once.
+// EngineAnswers tells the agent that the Docker engine has recovered, so that failed repairs are retried immediately.
 func (a *Agent) EngineAnswers() { a.backOff.ease() }
 
 func (a *Agent) drain() {
@@ -154,8 +156,8 @@ func (a *Agent) drain() {
 	}
 }
 
-// sweep starts what the state asks of this node and is not under way, and cancels what it no longer asks for. Jobs that
-// have ended are forgotten first: what they stood in the way of begins now, not with the next change of the state.
+// sweep starts the jobs that the state assigns to this node and cancels those that are no longer needed. It removes
+// finished jobs first, so that work they blocked starts now instead of at the next state change.
 func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	for key, j := range a.jobs {
 		j.needed = false
@@ -196,7 +198,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 				return
 			}
 			switch r.Kind {
-			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // take a slot with the project: they may wait long for that
+			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these take their slot together with the project lock, which may be a long wait
 				a.runRepair(ctx, r)
 			case fsm.RepairRetire:
 				if a.awaitAnswers(ctx, r.Project, r.Deployment) != nil {
@@ -210,22 +212,23 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// placing is a deployment that was placed here. One that is retired and placed again is another placing.
+// placing identifies one placement of a deployment on this node. Retiring it and placing it again yields a different
+// value.
 type placing struct {
 	deployment string
 	at         uint64 // log index
 }
 
-// placingOf gives that of a deployment that serves here.
+// placingOf returns the placement of a deployment that this node serves.
 func (a *Agent) placingOf(d *fsm.Deployment) placing {
 	at := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == a.cfg.Node })
 	return placing{d.ID, d.Instances[at].PlacedIndex}
 }
 
-// sweepActive lets the current links follow the routes: they switch with the log entry, current a moment later. For a
-// container the route is all there is.
+// sweepActive updates the current symlinks to match the routes. Routes switch with the log entry, and the symlink a
+// moment later. Containers have only a route.
 func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
-	waits := uint64(0) // the first log index of which something is to be looked at again
+	waits := uint64(0) // the first log index that must be examined again
 	for d := range s.DeploymentsSince(a.seen) {
 		if d.Status == fsm.StatusActive && d.Serves(a.cfg.Node) && !a.sweepCurrent(ctx, d) && waits == 0 {
 			waits = d.ModifyIndex
@@ -237,8 +240,8 @@ func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// sweepCurrent starts the switch to an active deployment that serves here, unless that was done; it reports false when another
-// switch of the project is under way: then it is to be called again when that has ended.
+// sweepCurrent starts the switch to an active deployment on this node, unless that is already done. It returns false if
+// another switch of the project is in progress, and must then be called again after that one ends.
 func (a *Agent) sweepCurrent(ctx context.Context, d *fsm.Deployment) bool {
 	placed, project := a.placingOf(d), d.Project
 	if d.IsImage() {
@@ -255,7 +258,7 @@ func (a *Agent) sweepCurrent(ctx context.Context, d *fsm.Deployment) bool {
 	return true
 }
 
-// start runs fn unless a job of that key is there already, and reports whether it did.
+// start runs fn as a job unless one with that key exists, and reports whether it did.
 func (a *Agent) start(ctx context.Context, key jobKey, fn func(context.Context)) bool {
 	if j, ok := a.jobs[key]; ok {
 		j.needed = true
@@ -280,25 +283,25 @@ func (a *Agent) wake() {
 	}
 }
 
-// propose commits a report, under one ID, until the state machine has answered or nobody wants it any more.
+// propose commits a report. It retries with the same command ID until the state machine responds or ctx is done.
 func (a *Agent) propose(ctx context.Context, b fsm.Body) error {
 	cmd := fsm.NewCommand(b, fsm.NodeActor(a.cfg.Node))
 	for {
 		r, err := a.cfg.Proposer.Propose(ctx, cmd)
 		if r.Err != nil {
-			return r.Err // the state machine's answer, and final
+			return r.Err // the state machine's result is final
 		}
 		if err == nil || ctx.Err() != nil || !errs.Transient(err) && errs.CodeOf(err) != errs.TooMany {
 			return err
 		}
-		a.cfg.Logger.Debug("a report waits until there is a leader", "command", b.Kind(), "error", err)
+		a.cfg.Logger.Debug("waiting for a leader to accept a report", "command", b.Kind(), "error", err)
 		if err := backoff.For(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}
 }
 
-// stale reports whether an error only says that the work is no longer asked for.
+// stale reports whether an error only means that the work is no longer needed.
 func stale(err error) bool {
 	return errs.CodeOf(err) == errs.StaleReport || errs.CodeOf(err) == errs.NotFound || errors.Is(err, context.Canceled)
 }

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	aheadFor  = time.Second // that a phase may take when it is done ahead: its beginning is not to be told late
-	aheadMost = 8 << 20     // bytes of an upload that is looked through ahead
+	aheadFor  = time.Second // time limit for running a phase early, so that the previous report is not delayed
+	aheadMost = 8 << 20     // size limit in bytes for inspecting an upload early
 )
 
-// errLater is why a phase is left for its own time.
-var errLater = errs.New(errs.Unavailable, "it may take long")
+// errLater means that a phase is too slow to run early.
+var errLater = errs.New(errs.Unavailable, "an image build needs a build slot")
 
-// goOn does the work of the phase that follows as well when that is sure to be quick, and adds it to the report: a static
-// deployment takes fewer log entries so. What fails or takes long is not told of: it is done in its own phase, by the same
-// functions, and fails there.
+// goOn also runs the next phase if that is known to be quick, and adds its result to the report. This saves log entries
+// for static deployments. If the phase fails or takes too long, nothing is reported: it runs again in its own turn and
+// fails there.
 func (st *step) goOn(ctx context.Context, report *fsm.StepReport) {
 	phase := st.a.cfg.Replica.State().Level().Next(st.key.Phase)
 	work := st.ahead(phase)
@@ -37,14 +37,14 @@ func (st *step) goOn(ctx context.Context, report *fsm.StepReport) {
 	defer cancel()
 	r, err := next.run(ctx, func(ctx context.Context) (fsm.StepReport, error) { return work(next, ctx) })
 	if err != nil {
-		next.log.line("info", fmt.Sprintf("left for later: %v", err))
+		next.log.line("info", fmt.Sprintf("deferred: %v", err))
 		return
 	}
 	next.sign(&r)
 	report.Then = &r
 }
 
-// ahead gives the work of the phase that follows if that may be done ahead, or nil.
+// ahead returns the work of the next phase if it may run early, or nil.
 func (st *step) ahead(next fsm.Phase) func(*step, context.Context) (fsm.StepReport, error) {
 	target := func(ensure func(context.Context, *fsm.Deployment, *stepLog) error) func(*step, context.Context) (fsm.StepReport, error) {
 		return func(next *step, ctx context.Context) (fsm.StepReport, error) {
@@ -71,7 +71,7 @@ func (st *step) ahead(next fsm.Phase) func(*step, context.Context) (fsm.StepRepo
 // early reports whether the step's phase has not begun.
 func (st *step) early() bool { return st.key.Phase != st.d.Phase }
 
-// ensureHealthyNow is ensureHealthy with one try.
+// ensureHealthyNow is ensureHealthy with a single attempt.
 func (a *Agent) ensureHealthyNow(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	once := *d
 	once.Spec.Health.Retries = 1

@@ -8,8 +8,8 @@ import (
 	"kontiki/internal/base/lock"
 )
 
-// ensureAnswers makes sure that a release that is placed here passes its health check, as a deployment's own phases do: from
-// the report on, users are sent here, and the node that served until then may leave. The slot that is held is not while it starts.
+// ensureAnswers waits until a newly placed replica passes its health check, as in a deployment. Once it is reported,
+// traffic is routed here and the previous node may leave. The caller's slot is released during the wait.
 func (a *Agent) ensureAnswers(ctx context.Context, slots *lock.Room, d *fsm.Deployment, log *stepLog) error {
 	work, stop := a.whileLive(ctx, d.ID)
 	defer stop()
@@ -18,13 +18,13 @@ func (a *Agent) ensureAnswers(ctx context.Context, slots *lock.Room, d *fsm.Depl
 		err = slots.Yield(func() error { return a.ensureHealthy(work, d, log) })
 	}
 	if work.Err() != nil && ctx.Err() == nil {
-		return errs.New(errs.Conflict, "deployment %s was replaced before it ran", d.ID)
+		return errs.New(errs.Conflict, "deployment %s was replaced before it started", d.ID)
 	}
 	return err
 }
 
-// whileLive gives a context that ends when the deployment is no longer to serve: a health check may take as long as the spec
-// says, and what is to remove the deployment waits for it.
+// whileLive returns a context that is canceled when the deployment is no longer live. Otherwise the deployment's
+// removal would wait for a health check, which can take as long as the spec allows.
 func (a *Agent) whileLive(ctx context.Context, deployment string) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})

@@ -10,22 +10,22 @@ import (
 )
 
 const (
-	// dropDelay keeps a blob for a moment after its removal is ordered. An upload is stored before the deployment that refers
-	// to it is committed, and may be of content that nothing refers to any more: by then the agent sees that it is needed.
+	// dropDelay delays the removal of a blob. An upload is stored before its deployment is committed, and may have the
+	// same content as a blob that is being dropped. After the delay, the agent sees that the blob is needed.
 	dropDelay = 15 * time.Second
 
 	firstBackOff = 250 * time.Millisecond
 	mostBackOff  = 30 * time.Second
 )
 
-// backOff spaces the attempts of repairs. The zero value is ready to use.
+// backOff delays the retries of repairs. The zero value is ready to use.
 type backOff struct {
 	mu    sync.Mutex
-	eased time.Time     // when the cause of many failures went away, such as an engine that did not answer
-	again chan struct{} // closed and replaced then
+	eased time.Time     // when a common cause of failures, such as an engine outage, last ended
+	again chan struct{} // closed and replaced at that time
 }
 
-// ease says that repairs which have failed may work now: those that wait for their next attempt begin with it.
+// ease signals that failed repairs may succeed now, and wakes those that are waiting for a retry.
 func (b *backOff) ease() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -44,7 +44,8 @@ func (b *backOff) look() (eased time.Time, again <-chan struct{}) {
 	return b.eased, b.again
 }
 
-// wait is what an attempt of a repair does first: a failed one is ordered again by its report.
+// wait blocks until the repair's attempt may start. A failure report orders the next attempt immediately, so the
+// backoff happens here.
 func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 	if r.Kind == fsm.RepairDropBlob {
 		return backoff.For(ctx, dropDelay)
@@ -68,8 +69,8 @@ func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 	}
 }
 
-// pauseBefore is how long after its order an attempt begins: the pauses double up to half a minute. Once the cause of
-// failures has gone they grow from the beginning again: none is longer than the cause has been gone.
+// pauseBefore returns the delay before an attempt, which doubles up to half a minute. After ease, the delays start
+// small again: none is longer than the time since then.
 func pauseBefore(attempt int, began, eased time.Time) time.Duration {
 	if attempt <= 1 {
 		return 0

@@ -14,22 +14,21 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// mostWarning is how many bytes of warnings are reported: metadata takes 1,024.
+// mostWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024.
 const mostWarning = 1000
 
-// ensureBuilt looks at the source's tree, as safely as if nobody had before, and makes the artifact of it that the tree is
-// for.
+// ensureBuilt inspects the source tree, without trusting any earlier validation, and builds a site or an image from it.
 func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	if err := fault.Point("agent.building.before"); err != nil {
 		return fsm.StepReport{}, err
 	}
 	src := st.d.Source
 	if err := st.a.cfg.Blobs.Ensure(ctx, src.Digest); err != nil {
-		return fsm.StepReport{}, fmt.Errorf("get the source's archive: %w", err)
+		return fsm.StepReport{}, fmt.Errorf("fetch the source archive: %w", err)
 	}
 	archive, err := st.a.cfg.Blobs.Open(src.Digest)
 	if err != nil {
-		return fsm.StepReport{}, fmt.Errorf("open the source's archive: %w", err)
+		return fsm.StepReport{}, fmt.Errorf("open the source archive: %w", err)
 	}
 	defer archive.Close()
 	found, err := st.a.cfg.Apps.Sources.Inspect(ctx, archive, st.d)
@@ -42,7 +41,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	if found.Kind == fsm.ArtifactImage && st.early() {
 		return fsm.StepReport{}, errLater
 	}
-	if err := st.followed(found.Later); err != nil { // whichever node builds it next
+	if err := st.followed(found.Later); err != nil { // a retry may build on any node
 		return fsm.StepReport{}, err
 	}
 	report := fsm.StepReport{}
@@ -50,7 +49,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	if found.Spec != nil {
 		spec, report.SetBy = *found.Spec, found.SetBy
 		if needs, has := spec.Needs(), st.a.cfg.Replica.State().Level(); needs > has {
-			return fsm.StepReport{}, fsm.UpgradePending(needs, has, nil).WithHint("the source's project file needs a newer version on all nodes: see `kontiki upgrade`")
+			return fsm.StepReport{}, fsm.UpgradePending(needs, has, nil).WithHint("the project file requires a newer Kontiki version on all nodes: see `kontiki upgrade`")
 		}
 		if report.Spec, err = st.sealed(ctx, found); err != nil {
 			return fsm.StepReport{}, err
@@ -64,13 +63,13 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	if err != nil {
 		return fsm.StepReport{}, err
 	}
-	if len(found.Warnings) > 0 { // for who follows the deployment and sees no log
+	if len(found.Warnings) > 0 { // for clients that follow the deployment without its log
 		report.Metadata["warning"] = errs.ClipTo(strings.Join(found.Warnings, "; "), mostWarning)
 	}
 	return report, fault.Point("agent.building.after")
 }
 
-// sealed gives the spec that was found, with its environment as it may enter the log.
+// sealed returns the spec from the source, with its environment encrypted for the log.
 func (st *step) sealed(ctx context.Context, found Found) (*fsm.Spec, error) {
 	spec := *found.Spec
 	if len(found.Env) == 0 {
@@ -79,13 +78,13 @@ func (st *step) sealed(ctx context.Context, found Found) (*fsm.Spec, error) {
 	st.log.hide(st.a.cfg.Apps.Mask, slices.Collect(maps.Values(found.Env))...)
 	env, err := st.a.cfg.Apps.Secrets.SealEnv(ctx, found.Env)
 	if err != nil {
-		return nil, fmt.Errorf("seal the project file's environment: %w", err)
+		return nil, fmt.Errorf("encrypt the project file's variables: %w", err)
 	}
 	spec.Env = env
 	return &spec, nil
 }
 
-// followed refuses what nodes of an earlier version in the cluster do not take.
+// followed returns an error if the source uses a feature that older nodes in the cluster do not support.
 func (st *step) followed(l Later) error {
 	has := st.a.cfg.Replica.State().Level()
 	if has >= l.Level {
@@ -94,8 +93,8 @@ func (st *step) followed(l Later) error {
 	return fsm.UpgradePending(l.Level, has, nil).WithHint("nodes with an older version cannot use %s: see `kontiki upgrade`", l.What)
 }
 
-// buildImage builds the image, one of few at a time, and saves it into a blob: what a node built no registry gives.
-// Its steps may ask for the environment, of which that of the tree's project file is given.
+// buildImage builds the image in a build slot and saves it as a blob, because no registry has it. Build steps can read
+// the deployment's variables and env, the variables from the project file, as secrets.
 func (st *step) buildImage(ctx context.Context, archive *os.File, spec fsm.Spec, env map[string]string, report *fsm.StepReport) error {
 	ref, err := st.build(ctx, archive, spec.Build, env)
 	if err != nil {
@@ -156,8 +155,8 @@ func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, en
 	return ref, fault.Point("agent.build.after")
 }
 
-// baseCredential opens the credential for the registry of base images. It was named at the door, for this version or for one before
-// it; it may have been changed since, so it is looked at here.
+// baseCredential decrypts the registry credential for base images. The API checked it when this or an earlier
+// deployment was submitted, but it may have changed since, so it is checked again.
 func (st *step) baseCredential(ctx context.Context, build fsm.Build) (Credential, error) {
 	if err := st.a.cfg.Replica.State().CheckBuild(st.d.Project, build); err != nil {
 		return Credential{}, err
@@ -165,18 +164,18 @@ func (st *step) baseCredential(ctx context.Context, build fsm.Build) (Credential
 	return st.a.credential(ctx, st.d.Project, build.Credential, st.log)
 }
 
-// takeBuild waits until fewer images are built here than may be.
+// takeBuild waits for a free build slot on this node.
 func (st *step) takeBuild(ctx context.Context) error {
 	select {
 	case st.a.builds <- struct{}{}:
 		return nil
 	default:
 	}
-	st.log.line("info", fmt.Sprintf("waiting for another build to end: this node runs %d at a time", cap(st.a.builds)))
+	st.log.line("info", fmt.Sprintf("waiting for a build slot: this node runs %d at a time", cap(st.a.builds)))
 	select {
 	case st.a.builds <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for another build to end: %w", ctx.Err())
+		return fmt.Errorf("wait for a build slot: %w", ctx.Err())
 	}
 }

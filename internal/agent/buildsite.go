@@ -9,14 +9,14 @@ import (
 	"kontiki/fsm"
 )
 
-// buildSite writes the manifest and stores it on a majority. The archive itself is the content: with the manifest it gives
-// the same release on every node.
+// buildSite writes the manifest and stores it on a majority of nodes. The source archive serves as the content:
+// together with the manifest, it produces the same release on every node.
 func (st *step) buildSite(ctx context.Context, archive *os.File, found Found, root string, report *fsm.StepReport) error {
 	src, m := st.d.Source, found.Site
 	if m == nil {
 		read, err := st.a.cfg.Sites.Manifest(ctx, archive, src.Format, root)
 		if err != nil {
-			return fmt.Errorf("read the source's archive: %w", err)
+			return fmt.Errorf("read the source archive: %w", err)
 		}
 		m = &read
 	}
@@ -27,9 +27,9 @@ func (st *step) buildSite(ctx context.Context, archive *os.File, found Found, ro
 	if m.Dated != nil && level >= fsm.Level4 {
 		before := st.manifestBefore(ctx)
 		encoded = m.Dated(before, st.d.CreatedAt.Std())
-		_ = before.Close() // only read
+		_ = before.Close() // opened read-only
 	}
-	st.log.line("info", fmt.Sprintf("a static site of %d files, %d bytes", m.Files, m.Bytes))
+	st.log.line("info", fmt.Sprintf("static site: %d files, %d bytes", m.Files, m.Bytes))
 	held, err := st.a.cfg.Blobs.Put(ctx, bytes.NewReader(encoded))
 	if err != nil {
 		return fmt.Errorf("store the manifest: %w", err)
@@ -41,8 +41,8 @@ func (st *step) buildSite(ctx context.Context, archive *os.File, found Found, ro
 	return nil
 }
 
-// manifestBefore opens the manifest of the version that serves the project, nil when it is no site or its manifest cannot be had:
-// files that have not changed are then as young as the source says.
+// manifestBefore opens the manifest of the project's active deployment. It returns nil if that is not a site or its
+// manifest is unavailable; unchanged files then do not keep their earlier modification times.
 func (st *step) manifestBefore(ctx context.Context) *os.File {
 	s := st.a.cfg.Replica.State()
 	active := s.ActiveOf(s.Project(st.d.Project))

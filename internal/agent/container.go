@@ -10,11 +10,11 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// errReplaced is given for a container that must not be started, or not any more: another deployment takes its place.
-var errReplaced = errs.New(errs.StaleReport, "another deployment of the project replaces it")
+// errReplaced is returned for a container that must not start because another deployment replaces it.
+var errReplaced = errs.New(errs.StaleReport, "replaced by another deployment of the project")
 
-// ensureApp makes the deployment's container run. What is started in a project is started one at a time, so that of two
-// that must not run together one sees the other.
+// ensureApp ensures that the deployment's container is running. A project's containers start one at a time, so that two
+// that must not overlap always detect each other.
 func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) (inst fsm.Instance, held []fsm.Held, err error) {
 	if held, err = a.ensureImage(ctx, d, log); err != nil {
 		return inst, nil, err
@@ -67,8 +67,8 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	return inst, held, fault.Point("agent.container.after")
 }
 
-// refuseDeaf refuses a new version that has no port beside one that has: most often its image has lost its EXPOSE, and every
-// request would fail. A rollback was such a version before, and is what somebody wants back.
+// refuseDeaf rejects a deployment without a port if the active one has a port. Usually the image has lost its EXPOSE,
+// and every request would fail. Rollbacks are exempt, because the user asked for that earlier deployment.
 func (a *Agent) refuseDeaf(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	active := s.ActiveOf(s.Project(d.Project))
@@ -79,12 +79,12 @@ func (a *Agent) refuseDeaf(ctx context.Context, d *fsm.Deployment) error {
 	if err != nil || o.Listens {
 		return err
 	}
-	return errs.New(errs.Invalid, "the image exposes no port: users of the active version could not reach the new one").WithField("port").
-		WithHint("set the port that it listens on, such as port: 8080, or EXPOSE it in the Dockerfile; deploy a worker without a port as a project of its own")
+	return errs.New(errs.Invalid, "the image exposes no port, but the live deployment does: requests would not reach the new one").WithField("port").
+		WithHint("set the port that it listens on, such as port: 8080, or EXPOSE it in the Dockerfile; deploy a worker without a port as a separate project")
 }
 
-// supplanted reports whether the deployment must not be started here: it came to an end meanwhile, or it works and one
-// that is under way needs the volumes for itself.
+// supplanted reports whether the deployment must not start here: it has ended, or it is live and a running deployment
+// needs exclusive use of its volumes.
 func (a *Agent) supplanted(d *fsm.Deployment) bool {
 	s := a.cfg.Replica.State()
 	now := s.Deployment(d.ID)
@@ -95,7 +95,8 @@ func (a *Agent) supplanted(d *fsm.Deployment) bool {
 	return under && now.Live() && !apart(other, now)
 }
 
-// exclusive finds the deployment of the project that is being brought up here and must be the only one that runs.
+// exclusive returns the project's deployment that is starting on this node and must not overlap with others, if there
+// is one.
 func (a *Agent) exclusive(s *fsm.State, project string) (*fsm.Deployment, bool) {
 	for d := range s.DeploymentsIn(fsm.StatusRunning) {
 		if d.Project == project && d.IsImage() && d.Spec.Exclusive() && d.Phase.Order() >= fsm.PhaseCopyingFiles.Order() &&
@@ -106,17 +107,18 @@ func (a *Agent) exclusive(s *fsm.State, project string) (*fsm.Deployment, bool) 
 	return nil, false
 }
 
-// apart reports whether two deployments may run at the same time although one is exclusive: one of them serves its own host
-// only, and they share no volume.
+// apart reports whether two deployments may overlap even though one is exclusive: one of them serves only its own
+// hostname, and they share no volume.
 func apart(d, other *fsm.Deployment) bool {
 	return other != nil && (d.OwnHostOnly() || other.OwnHostOnly()) && !d.Spec.SharesVolume(other.Spec)
 }
 
-// stopOthers stops the project's other containers on this node that have volumes: those are the project's, and so the same.
+// stopOthers stops the project's other containers on this node that have volumes, because all its deployments share
+// them.
 func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {
-		return fmt.Errorf("look for containers with the same volumes: %w", err)
+		return fmt.Errorf("list containers that use the same volumes: %w", err)
 	}
 	for _, c := range all {
 		other := a.cfg.Replica.State().Deployment(c.Deployment)
@@ -127,7 +129,7 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 			return errs.New(errs.Conflict, "the preview needs volumes that deployment %s is using", c.Deployment).
 				WithHint("set overlap: true if the application can share its volumes, or deploy the preview without volumes")
 		}
-		log.line("info", fmt.Sprintf("the container of deployment %s is stopped first, because both use the project's volumes", c.Deployment))
+		log.line("info", fmt.Sprintf("stopping the container of deployment %s first, because both use the project's volumes", c.Deployment))
 		if err := fault.Point("agent.container.stop.before"); err != nil {
 			return err
 		}

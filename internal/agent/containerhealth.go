@@ -13,13 +13,14 @@ import (
 	"kontiki/inventory"
 )
 
-// mostTries is how many checks in a row a container fails before it is unhealthy. The leader waits for the answer.
+// mostTries is the maximum number of consecutive failed checks before a container is unhealthy. It is low because the
+// leader is waiting for the response.
 const mostTries = 3
 
-const stateMissing = "missing" // of a container that is not there
+const stateMissing = "missing" // state of a container that does not exist
 
-// best gives the container that serves a part, among those of that part: one that runs before others, then one that has
-// the name. nil when there is none.
+// best returns the container that serves the given project and deployment, or nil. Among duplicates it prefers a
+// running one, then one with the expected name.
 func best(all []inventory.ContainerState, project, deployment, name string) *inventory.ContainerState {
 	var found *inventory.ContainerState
 	rank := func(c *inventory.ContainerState) int {
@@ -42,7 +43,7 @@ func best(all []inventory.ContainerState, project, deployment, name string) *inv
 	return found
 }
 
-// asOrdered fills in what can be told of a container without asking it anything.
+// asOrdered compares a container with its expected state, without running a health check.
 func asOrdered(c *inventory.ContainerState, o inventory.ContainerOrder) *inventory.Container {
 	if c == nil {
 		return &inventory.Container{Name: o.Name, State: stateMissing, Health: fsm.HealthUnhealthy, Reason: "it does not exist"}
@@ -61,7 +62,7 @@ func asOrdered(c *inventory.ContainerState, o inventory.ContainerOrder) *invento
 		what  string
 	}{
 		{o.Name == "" || c.Name == o.Name, "its name is " + c.Name},
-		{o.Image == "" || c.Image == o.Image, "it runs another image"},
+		{o.Image == "" || c.Image == o.Image, "it runs a different image"},
 		{o.Config == "" || c.Config == o.Config, "its configuration differs"},
 		{!c.CutOff, "it is disconnected from its network"},
 	} {
@@ -79,19 +80,19 @@ func asOrdered(c *inventory.ContainerState, o inventory.ContainerOrder) *invento
 	return out
 }
 
-// serverHealth gives the health status of the server of the deployment's project.
+// serverHealth returns the health of the project's web server container.
 func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) *inventory.Container {
 	o, err := a.cfg.SiteServers.ServerOrder(d.Project, d.Spec.Health)
 	if err != nil {
-		a.cfg.Logger.Warn("the expected state of a server is not known", "project", d.Project, "error", err)
+		a.cfg.Logger.Warn("cannot determine the expected state of a site server", "project", d.Project, "error", err)
 	}
 	found := best(all, d.Project, "", o.Name)
 	c := asOrdered(found, o)
 	switch {
 	case found == nil || !found.Running || found.CutOff:
 	case found.Unhealthy:
-		c.Reason = "its health check fails"
-	case found.Starting && a.cfg.Prober.Probe(ctx, d) != nil: // the engine checks for the first time an interval after the start
+		c.Reason = "health check failed"
+	case found.Starting && a.cfg.Prober.Probe(ctx, d) != nil: // the engine's first check runs one interval after the start
 		c.Health = fsm.HealthStarting
 	default:
 		c.Health = fsm.HealthHealthy
@@ -99,12 +100,13 @@ func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inven
 	return c
 }
 
-// appHealth gives the health status of a deployment's container, false when it cannot be checked, as while its volumes are
-// copied. A container that fails its checks within the start period, and has not passed one since its start, is starting.
+// appHealth returns the health of a deployment's container, or false if it cannot be checked, for example while its
+// volumes are copied. A container that fails its checks within the start period, and has not passed one since it
+// started, is starting.
 func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) (*inventory.Container, bool) {
 	o, err := a.cfg.Apps.Containers.ContainerOrder(ctx, d)
 	if err != nil && errs.CodeOf(err) != errs.ImageMissing {
-		a.cfg.Logger.Warn("the expected state of a container is not known", "project", d.Project, "deployment", d.ID, "error", err)
+		a.cfg.Logger.Warn("cannot determine the expected state of a container", "project", d.Project, "deployment", d.ID, "error", err)
 	}
 	if o.Image == "" && d.Artifact != nil && d.Artifact.Image != nil {
 		o.Image = d.Artifact.Image.ID
@@ -119,10 +121,10 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	}
 	var failed error
 	if found.Unhealthy {
-		failed = errs.New(errs.Unhealthy, "its health check fails")
+		failed = errs.New(errs.Unhealthy, "health check failed")
 	} else if failed, err = a.checkTimes(ctx, d); err != nil {
 		if ctx.Err() == nil {
-			a.cfg.Logger.Warn("a container cannot be inspected", "project", d.Project, "deployment", d.ID, "error", err)
+			a.cfg.Logger.Warn("cannot inspect a container", "project", d.Project, "deployment", d.ID, "error", err)
 		}
 		return nil, false
 	}
@@ -137,8 +139,8 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	return c, true
 }
 
-// checkTimes checks a container until it passes or has failed often enough; what it failed with last is given first. The
-// error says that it cannot be looked at.
+// checkTimes checks a container until it passes or runs out of retries. failed is the last check's failure. err is set
+// if the container cannot be checked at all.
 func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment) (failed, err error) {
 	for try := 1; ; try++ {
 		switch failed = a.checkApp(ctx, d); {
@@ -155,17 +157,17 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment) (failed, err 
 	}
 }
 
-// maskedFor hides the values of the deployment's environment in what a check said; when they cannot be opened nothing of it
-// is told.
+// maskedFor redacts the deployment's variables from a check's output. If they cannot be decrypted, it returns a generic
+// message instead.
 func (a *Agent) maskedFor(ctx context.Context, d *fsm.Deployment, text string) string {
 	log := &stepLog{logger: a.cfg.Logger}
 	if _, err := a.openEnv(ctx, d, log); err != nil {
-		return "its health check fails"
+		return "health check failed"
 	}
 	return log.masked(text)
 }
 
-// passed remembers when containers passed a check. The zero value is ready.
+// passed records when each container last passed a check. The zero value is ready to use.
 type passed struct {
 	mu sync.Mutex
 	at map[string]time.Time // by deployment
@@ -180,7 +182,7 @@ func (p *passed) note(deployment string) {
 	p.at[deployment] = time.Now()
 }
 
-// within reports whether the deployment's container passed a check at most that long ago.
+// within reports whether the deployment's container passed a check within the last d.
 func (p *passed) within(deployment string, d time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -188,7 +190,7 @@ func (p *passed) within(deployment string, d time.Duration) bool {
 	return ok && time.Since(at) <= d
 }
 
-// isOf reports whether any of the containers is the one.
+// isOf reports whether all contains the container with that ID.
 func isOf(all []inventory.ContainerState, id string) bool {
 	return slices.ContainsFunc(all, func(c inventory.ContainerState) bool { return c.Container == id })
 }

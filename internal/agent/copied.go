@@ -7,13 +7,13 @@ import (
 	"kontiki/fsm"
 )
 
-// copied remembers the releases that this process has made ready for deployments under way. The zero value is ready.
+// copied caches the instances that this process has prepared for running deployments. The zero value is ready to use.
 type copied struct {
 	mu    sync.Mutex
 	ready map[string]fsm.Instance // by deployment
 }
 
-// maxCopied bounds what is remembered: more deployments than that are not under way at a time.
+// maxCopied bounds the cache. Far fewer deployments run at the same time.
 const maxCopied = 1024
 
 func (c *copied) get(deployment string) (fsm.Instance, bool) {
@@ -32,8 +32,8 @@ func (c *copied) put(deployment string, i fsm.Instance) {
 	c.ready[deployment] = i
 }
 
-// ensureCopied does the work of the phase copying_files, with which every later phase begins too. A later phase skips it when this
-// process has just done it. A second attempt does not skip it, nor does a process that was started since.
+// ensureCopied runs the copying_files phase, which is also the first part of every later phase. A later phase skips it
+// if this process has already done it, but not on a retry or after a restart.
 func (st *step) ensureCopied(ctx context.Context) (fsm.Instance, []fsm.Held, error) {
 	if st.d.Phase != fsm.PhaseCopyingFiles && st.key.Attempt == 1 {
 		if i, ok := st.a.copied.get(st.d.ID); ok {

@@ -11,8 +11,8 @@ import (
 	"kontiki/internal/base/lock"
 )
 
-// ensureCopied makes the release complete on this node: a static site on its disk with its server running, an image with
-// its container started.
+// ensureCopied installs the deployment on this node: it extracts a static site and starts its server, or starts an
+// image's container.
 func (a *Agent) ensureCopied(ctx context.Context, d *fsm.Deployment, log *stepLog) (inst fsm.Instance, held []fsm.Held, err error) {
 	if d.Artifact == nil {
 		return inst, nil, errs.New(errs.Internal, "deployment %s has no artifact in %s", d.ID, d.Phase)
@@ -44,12 +44,12 @@ func (a *Agent) ensureSite(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	return inst, []fsm.Held{{Digest: d.Artifact.Content, Nodes: me}, {Digest: d.Artifact.Manifest, Nodes: me}}, nil
 }
 
-// ensureRelease gives the artifact and its manifest to ensure.
+// ensureRelease fetches and opens the artifact and its manifest, and passes them to ensure.
 func (a *Agent) ensureRelease(ctx context.Context, d *fsm.Deployment,
 	ensure func(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error) error {
 	for _, digest := range []string{d.Artifact.Manifest, d.Artifact.Content} {
 		if err := a.cfg.Blobs.Ensure(ctx, digest); err != nil {
-			return fmt.Errorf("get the artifact: %w", err)
+			return fmt.Errorf("fetch the artifact: %w", err)
 		}
 	}
 	manifest, err := a.cfg.Blobs.Open(d.Artifact.Manifest)
@@ -68,8 +68,8 @@ func (a *Agent) ensureRelease(ctx context.Context, d *fsm.Deployment,
 	return nil
 }
 
-// slotsFor gives those for placing a deployment here: what has to be fetched first may take long, and what only has to be started
-// again must not wait for it.
+// slotsFor returns the slot pool for placing a deployment. Fetching an artifact can be slow, so it uses a separate pool
+// and does not delay simple restarts.
 func (a *Agent) slotsFor(ctx context.Context, deployment string) *lock.Room {
 	d := a.cfg.Replica.State().Deployment(deployment)
 	if d == nil || d.Artifact == nil || a.hasArtifact(ctx, d.Artifact) {
@@ -78,7 +78,7 @@ func (a *Agent) slotsFor(ctx context.Context, deployment string) *lock.Room {
 	return a.fetches
 }
 
-// hasArtifact reports whether this node is known to have what the release is made from.
+// hasArtifact reports whether the artifact is known to be on this node.
 func (a *Agent) hasArtifact(ctx context.Context, art *fsm.Artifact) bool {
 	if art.Image != nil {
 		here, err := a.cfg.Apps.Images.Has(ctx, *art.Image)
@@ -94,7 +94,7 @@ func (a *Agent) hasArtifact(ctx context.Context, art *fsm.Artifact) bool {
 	return true
 }
 
-// ensureLinked makes the project's webroot link; a container has none.
+// ensureLinked creates the project's webroot symlink. Containers have none.
 func (a *Agent) ensureLinked(ctx context.Context, d *fsm.Deployment, _ *stepLog) error {
 	if d.IsImage() {
 		return nil
@@ -108,14 +108,14 @@ func (a *Agent) ensureLinked(ctx context.Context, d *fsm.Deployment, _ *stepLog)
 	return fault.Point("agent.creating_symlinks.after")
 }
 
-// ensureRouted makes sure that this node's ingress leads the release's own host to it. The route itself is a function of
-// the committed state, in force since the phase was entered.
+// ensureRouted verifies that this node's ingress routes the deployment's own hostname to it. The route is derived from
+// the committed state and has been in effect since the phase began.
 func (a *Agent) ensureRouted(ctx context.Context, d *fsm.Deployment, _ *stepLog) error {
 	if err := fault.Point("agent.updating_routes.before"); err != nil {
 		return err
 	}
 	if err := a.cfg.Prober.Routed(ctx, d); err != nil {
-		return fmt.Errorf("route the candidate: %w", err)
+		return fmt.Errorf("check the route to the new deployment: %w", err)
 	}
 	return fault.Point("agent.updating_routes.after")
 }

@@ -1,11 +1,11 @@
-// Package agent is one node's hands. It watches this node's replica of the committed state and does what that names
-// this node for: the steps of running deployments, the switch to what became active, and repairs. It decides nothing.
+// Package agent runs the work that the committed state assigns to this node: the steps of running deployments, the
+// switch to a newly active deployment, and repairs. It makes no decisions.
 //
-// Every effect is an idempotent Ensure: look at what is there, act on the difference, verify. So resuming is running: an
-// agent that starts finds the steps that are ordered and not reported, and does them, whatever a killed predecessor
-// had done of them. A report is bound to deployment, phase, attempt and node; one that comes too late is refused by the
-// state machine and dropped here.
+// Every effect is an idempotent Ensure: inspect, apply the difference, verify. Resuming therefore needs no special
+// code: a starting agent runs the steps that are assigned and not yet reported, however far a killed process got with
+// them. A report is bound to a deployment, phase, attempt and node. The state machine rejects a late one, and the agent
+// drops it.
 //
-// Concurrency: one goroutine watches the state and starts a goroutine per job; a job's context ends when the state no
-// longer asks for it. Run returns when all of them have.
+// Concurrency: one goroutine watches the state and starts a goroutine per job. A job's context is canceled when the
+// state no longer needs the job. Run returns when all jobs have returned.
 package agent

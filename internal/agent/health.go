@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	firstPause = 10 * time.Millisecond  // between the first checks of a container: what starts fast is seen fast
-	mostPause  = 500 * time.Millisecond // to which the pauses grow
-	outputTime = 3 * time.Second        // for asking what a container wrote
-	exitTime   = 10 * time.Second       // for asking how a container exited
-	outputTail = 10                     // lines of a container's output that go into the log of a failed check
+	firstPause = 10 * time.Millisecond  // initial delay between checks, so that a fast start is detected quickly
+	mostPause  = 500 * time.Millisecond // maximum delay between checks
+	outputTime = 3 * time.Second        // timeout for reading a container's output
+	exitTime   = 10 * time.Second       // timeout for reading a container's exit status
+	outputTail = 10                     // lines of container output that are logged for a failed check
 )
 
-// ensureHealthy checks the release through the real serving path until it passes.
+// ensureHealthy checks the deployment through the real serving path until it passes.
 func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	if err := fault.Point("agent.health_check.before"); err != nil {
 		return err
@@ -35,8 +35,8 @@ func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	return fault.Point("agent.health_check.after")
 }
 
-// ensureSiteHealthy tries at most as often as the spec says. It gives no start period: the server runs before, and a
-// static release has nothing to start.
+// ensureSiteHealthy checks a site up to the spec's number of retries. There is no start period, because the server is
+// already running and a static release has nothing to start.
 func (a *Agent) ensureSiteHealthy(ctx context.Context, d *fsm.Deployment, _ *stepLog) error {
 	h := d.Spec.Health
 	for try := 1; ; try++ {
@@ -53,13 +53,13 @@ func (a *Agent) ensureSiteHealthy(ctx context.Context, d *fsm.Deployment, _ *ste
 	}
 }
 
-// ensureAppHealthy tries until the container passes, often, so that one that starts fast serves soon. Within the start period
-// failures do not count; after that one counts for each interval, and as many as the spec says end it. A container that has
-// ended does at once.
+// ensureAppHealthy checks the container frequently until it passes, so that a fast start goes live quickly. Failures
+// within the start period do not count. After it, one failure counts per interval, up to the spec's number of retries.
+// A container that has exited fails immediately.
 func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	h, began := d.Spec.Health, time.Now()
 	failures, counts := 0, began.Add(h.StartPeriod.Std())
-	var ended error // how it ended last, when its policy has started it again
+	var ended error // the last exit, if the restart policy has restarted the container
 	for try := 0; ; try++ {
 		err := a.checkApp(ctx, d)
 		if isRestarting(err) {
@@ -76,19 +76,19 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		}
 		if now := time.Now(); !now.Before(counts) && !isYoung(err) {
 			failures++
-			if errs.CodeOf(err) == errs.Unhealthy { // an engine that fails says nothing of the application: the step is tried again
+			if errs.CodeOf(err) == errs.Unhealthy { // an engine error says nothing about the application, so the step is retried
 				counts = now.Add(h.Interval.Std())
 			}
 		}
 		if hasEnded(err) {
 			a.tellOutput(ctx, d, log)
-			return &finalError{fmt.Errorf("the container has ended: %w", err)}
+			return &finalError{fmt.Errorf("the container stopped: %w", err)}
 		}
 		if failures >= h.Retries {
 			a.tellOutput(ctx, d, log)
-			err = fmt.Errorf("health check %d, %s after the start: %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, err))
+			err = fmt.Errorf("health check %d failed, %s after start: %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, err))
 			if errs.CodeOf(err) == errs.Unhealthy {
-				return &finalError{err} // it had all the time its spec gives
+				return &finalError{err} // it has had all the time that its spec allows
 			}
 			return err
 		}
@@ -140,13 +140,13 @@ func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *step
 	return err
 }
 
-// pauseAfter is how long to wait after a failed check, counted from 0. The pauses grow with the time that has passed, and
-// stay short beside it.
+// pauseAfter returns the delay after a failed check; try counts from 0. The delay grows with the elapsed time but stays
+// a small fraction of it.
 func pauseAfter(try int, interval time.Duration) time.Duration {
 	return min(firstPause<<min(try/2, 10), mostPause, interval)
 }
 
-// checkApp makes one check of the deployment's container, of the kind its spec says.
+// checkApp runs one health check of the deployment's container, of the type in its spec.
 func (a *Agent) checkApp(ctx context.Context, d *fsm.Deployment) error {
 	http, err := a.cfg.Apps.Containers.CheckContainer(ctx, d)
 	if err == nil && http {
@@ -158,42 +158,42 @@ func (a *Agent) checkApp(ctx context.Context, d *fsm.Deployment) error {
 	return err
 }
 
-// hasEnded reports whether a check says that the container has ended.
+// hasEnded reports whether a check found that the container has exited.
 func hasEnded(err error) bool {
 	var e interface{ Ended() bool }
 	return errors.As(err, &e) && e.Ended()
 }
 
-// wasInterrupted reports whether a check says that the container was stopped with its engine.
+// wasInterrupted reports whether a check found that the container was stopped by an engine shutdown.
 func wasInterrupted(err error) bool {
 	var e interface{ Interrupted() bool }
 	return errors.As(err, &e) && e.Interrupted()
 }
 
-// isRestarting reports whether a check says that the container has ended and is about to be started again.
+// isRestarting reports whether a check found that the container has exited and is about to be restarted.
 func isRestarting(err error) bool {
 	var e interface{ Restarting() bool }
 	return errors.As(err, &e) && e.Restarting()
 }
 
-// isYoung reports whether a check says that the container has not run for long enough to tell.
+// isYoung reports whether a check found that the container has not run long enough to be judged.
 func isYoung(err error) bool {
 	var e interface{ Young() bool }
 	return errors.As(err, &e) && e.Young()
 }
 
-// tellOutput puts the last lines that the container wrote into the step's log, and so into its failure. They are asked for
-// also when the step has no time left: that is when somebody wants to know.
+// tellOutput copies the container's last output lines to the step's log, and thus to its failure. It does so even after
+// the step has timed out, because that is when users need them.
 func (a *Agent) tellOutput(ctx context.Context, d *fsm.Deployment, log *stepLog) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outputTime)
 	defer cancel()
 	if _, err := a.openEnv(ctx, d, log); err != nil {
-		log.line("error", "the container's output is left out, because its secrets cannot be masked: "+err.Error())
+		log.line("error", "container output omitted because its secrets cannot be masked: "+err.Error())
 		return
 	}
 	lines, err := a.cfg.Apps.Output.Tail(ctx, d.Project, d.ID, outputTail)
 	if err != nil {
-		log.line("error", "the container's output cannot be read: "+err.Error())
+		log.line("error", "cannot read the container's output: "+err.Error())
 	}
 	for _, l := range lines {
 		log.line("info", "| "+l)

@@ -13,17 +13,17 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// keepsArtifact reports whether the deployment may still come to serve, or to be rolled back to.
+// keepsArtifact reports whether the deployment may still go live or be the target of a rollback.
 func keepsArtifact(d *fsm.Deployment) bool {
 	return d.Artifact != nil && !d.GivenUp()
 }
 
-// ensureImage makes this node's engine have the deployment's image: pulled by its digest, loaded from its blob, or fetched
-// from another node's engine, whichever works first.
+// ensureImage ensures that this node's engine has the deployment's image. It tries, in order, a pull by digest, the
+// stored blob and another node's engine.
 func (a *Agent) ensureImage(ctx context.Context, d *fsm.Deployment, log *stepLog) (held []fsm.Held, err error) {
 	img := d.Artifact.Image
 	if img == nil {
-		return nil, errs.New(errs.Internal, "the artifact of deployment %s names no image", d.ID)
+		return nil, errs.New(errs.Internal, "the artifact of deployment %s has no image", d.ID)
 	}
 	here, err := a.cfg.Apps.Images.Has(ctx, *img)
 	if err != nil || here {
@@ -44,39 +44,40 @@ func (a *Agent) ensureImage(ctx context.Context, d *fsm.Deployment, log *stepLog
 		}
 		err := way.try()
 		if err == nil {
-			log.line("info", fmt.Sprintf("got image %s from %s", img.ID, way.name))
+			log.line("info", fmt.Sprintf("fetched image %s from %s", img.ID, way.name))
 			if d.Artifact.Content != "" && way.name == "the stored blob" {
 				held = []fsm.Held{{Digest: d.Artifact.Content, Nodes: []string{a.cfg.Node}}}
 			}
 			return held, nil
 		}
 		if ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull || errs.CodeOf(err) == errs.NoEngine {
-			return nil, fmt.Errorf("get image %s of %d bytes from %s: %w", img.ID, d.Artifact.Bytes, way.name, err)
+			return nil, fmt.Errorf("fetch image %s (%d bytes) from %s: %w", img.ID, d.Artifact.Bytes, way.name, err)
 		}
-		log.line("info", fmt.Sprintf("cannot get image %s from %s: %v", img.ID, way.name, err))
+		log.line("info", fmt.Sprintf("cannot fetch image %s from %s: %v", img.ID, way.name, err))
 		tried = append(tried, fmt.Errorf("%s: %w", way.name, err))
 	}
 	return nil, missing(img.ID, tried)
 }
 
-// outOfReach reports whether what is missing may only be out of reach for now: a registry, a node, an engine. A blob that
-// nobody has is not, when all that could have it have answered.
+// outOfReach reports whether err may only mean that a registry, node or engine is temporarily unreachable. A blob is
+// definitely missing once every node that could have it has responded.
 func outOfReach(err error) bool {
 	return errs.CodeOf(err) != errs.BlobMissing && errs.Transient(err) || errors.Is(err, errs.New(errs.Unavailable, ""))
 }
 
-// missing says what was tried for an image; where something may only be out of reach for now, trying again may help.
+// missing returns an error that lists the failed attempts to get an image. It is retryable if a source may be
+// temporarily unreachable.
 func missing(id string, tried []error) error {
 	code := errs.ImageMissing
 	if slices.ContainsFunc(tried, outOfReach) {
 		code = errs.Unavailable
 	}
-	return errs.New(code, "no node and no registry has the image %s: %w", id, errs.Join(tried...)).
-		WithHint("bring back a node or the registry that has it, or deploy again")
+	return errs.New(code, "image %s was not found on any node or registry: %w", id, errs.Join(tried...)).
+		WithHint("bring back a node or registry that has it, or redeploy")
 }
 
-// Obtainable says why this node could not get the image of a deployment, nil when its engine has it or the image's registry
-// does. Code ImageMissing is certain; any other is not.
+// Obtainable returns nil if this node's engine or the registry has the deployment's image, and otherwise why it is
+// unavailable. Only the code ImageMissing is definitive.
 func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 	img := *d.Artifact.Image
 	here, err := a.cfg.Apps.Images.Has(ctx, img)
@@ -84,12 +85,12 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 		return uncertain(err)
 	}
 	if img.Reference == "" {
-		return errs.New(errs.ImageMissing, "the engine of node %q does not have image %s", a.cfg.Node, img.ID)
+		return errs.New(errs.ImageMissing, "the Docker engine of node %q does not have image %s", a.cfg.Node, img.ID)
 	}
 	var c Credential
 	if src := d.Source.Image; src != nil && src.Credential != "" {
 		if c, err = a.cfg.Apps.Secrets.Credential(ctx, src.Credential); err != nil {
-			return uncertain(fmt.Errorf("open the credential %s: %w", src.Credential, err))
+			return uncertain(fmt.Errorf("read the credential %s: %w", src.Credential, err))
 		}
 	}
 	_, err = a.cfg.Apps.Images.AskRegistry(ctx, img.Reference, c)
@@ -97,13 +98,13 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 		if c.Secret == "" {
 			return err
 		}
-		said := a.cfg.Apps.Mask([]string{c.Secret})(err.Error()) // it goes into the log, and the registry was shown the secret
+		said := a.cfg.Apps.Mask([]string{c.Secret})(err.Error()) // the error is logged, and the registry may have echoed the secret
 		return errs.New(errs.ImageMissing, "%s", said)
 	}
 	return uncertain(err)
 }
 
-// uncertain makes of what went wrong an error that says nothing about what there is.
+// uncertain wraps err as errs.Unavailable, so that it is not taken as proof that the image is missing.
 func uncertain(err error) error {
 	if err == nil {
 		return nil
@@ -111,7 +112,7 @@ func uncertain(err error) error {
 	return errs.New(errs.Unavailable, "%w", err)
 }
 
-// pullExact pulls the image by its digest; a registry that gives another one is not believed.
+// pullExact pulls the image by its digest and fails if the registry returns a different image.
 func (a *Agent) pullExact(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	img := d.Artifact.Image
 	src := fsm.Image{Reference: img.Reference, Pull: fsm.PullMissing}
@@ -137,8 +138,8 @@ func (a *Agent) pullExact(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	return fault.Point("agent.fetch.after")
 }
 
-// claim names an image that is here for the deployment: by that it is found when the deployment ends before anybody is told
-// which image it is. So it is done also when the step is cut off at this moment.
+// claim tags an image for the deployment, so that cleanup can find it if the deployment ends before the image is
+// reported. For that reason it runs even if the step has just been canceled.
 func (a *Agent) claim(ctx context.Context, d *fsm.Deployment, img fsm.ImageRef) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 	defer cancel()
@@ -162,7 +163,7 @@ func (a *Agent) loadBlob(ctx context.Context, digest string, img fsm.ImageRef) e
 
 func (a *Agent) loadFromPeer(ctx context.Context, img fsm.ImageRef) error {
 	_, archive, err := a.cfg.Apps.Peers.FetchImage(ctx, img.ID)
-	if errs.CodeOf(err) == errs.ImageMissing && img.Reference != "" { // an engine with another store may know it by this one only
+	if errs.CodeOf(err) == errs.ImageMissing && img.Reference != "" { // an engine with a different image store may know it only by its reference
 		_, archive, err = a.cfg.Apps.Peers.FetchImage(ctx, img.Reference)
 	}
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 // Provenance describes how an image got onto an engine. The zero value describes an image that an operator put there.
 type Provenance struct {
-	Names    []string `json:"names,omitempty"`     // everything it may be known by: see fsm.ImageRef.Is
+	Names    []string `json:"names,omitempty"`     // all its names and IDs; see fsm.ImageRef.Is
 	Digests  []string `json:"digests,omitempty"`   // repository@digest of each repository it was pulled from
 	BuiltFor string   `json:"built_for,omitempty"` // project that this cluster built it for
 	BuiltBy  string   `json:"built_by,omitempty"`  // deployment that built it
@@ -42,7 +42,7 @@ type imageUsers struct {
 	built      bool     // it was built for a project
 	private    bool     // it was built for a project or pulled with a credential
 	shared     bool     // a project has deployed it without a credential
-	references []string // repository@digest that it was pulled by
+	references []string // each repository@digest that it was pulled by
 	registries []string // where it is private
 }
 

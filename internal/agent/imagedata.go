@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// declare adds to the artifact what its image declares of its containers' data, and says in the step's log what that means.
+// declare records the image's VOLUME paths in the artifact, and explains in the step's log what happens to their data.
 func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) error {
 	if st.a.cfg.Replica.State().Level() < fsm.Level4 {
 		return nil
@@ -30,7 +30,7 @@ func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) e
 	return nil
 }
 
-// aboutData says what becomes of the data that the deployment's image declares, nothing where it declares none.
+// aboutData returns log lines that explain what happens to the data in the image's volumes, or nil if it declares none.
 func aboutData(d *fsm.Deployment) []string {
 	declared := d.Artifact.Image.Declares.Volumes
 	if len(declared) == 0 {
@@ -42,19 +42,20 @@ func aboutData(d *fsm.Deployment) []string {
 	}
 	switch {
 	case len(kept) == 0 && d.KeepsImageData():
-		return nil // the project says itself where they are
+		return nil // the project configures these volumes itself
 	case len(kept) == 0:
-		return []string{fmt.Sprintf("the image has volumes at %s: each container starts with the files of the image", strings.Join(declared, ", "))}
+		return []string{fmt.Sprintf("the image declares volumes at %s: each container starts with fresh data from the image", strings.Join(declared, ", "))}
 	}
-	stays := fmt.Sprintf("the image has volumes at %s: their data stays with the project", strings.Join(kept, ", "))
+	stays := fmt.Sprintf("the image declares volumes at %s: their data is kept across deployments", strings.Join(kept, ", "))
 	if !d.Spec.Container.Overlap {
-		stays += fmt.Sprintf("; an old container is stopped before the new one starts, within stop_grace (%s)", d.Spec.Container.StopGrace.Std())
+		stays += fmt.Sprintf("; the old container is stopped before the new one starts, within stop_grace (%s)", d.Spec.Container.StopGrace.Std())
 	}
-	return []string{stays, "new files that a later image has there are hidden; if containers need them, set image_volumes: fresh"}
+	return []string{stays, "files that later images add at these paths are hidden by the volumes; if containers need them, set image_volumes: fresh"}
 }
 
-// sweepImages has those images looked at of which the state does not know what they declare, because they were deployed below Level4.
-// When it knows, the data that a container has here become the project's at once: who takes the node out is told of them.
+// sweepImages reports the declared volumes of images that were deployed below Level4. Once they are known, a
+// container's data on this node is moved into project volumes immediately, so that an operator who removes the node is
+// warned about it.
 func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 	if s.Level() < fsm.Level4 || !a.hasEngine() {
 		return
@@ -76,22 +77,23 @@ func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// persist does something about the data of images until it is done or not asked for any more.
+// persist retries a volume job until it succeeds or is no longer needed.
 func (a *Agent) persist(ctx context.Context, of string, do func() error) {
 	for try := 1; ; try++ {
 		err := do()
 		if err == nil || stale(err) {
 			return
 		}
-		a.cfg.Logger.Warn("the data of an image's volumes cannot be cleaned up yet", "of", of, "error", err)
+		a.cfg.Logger.Warn("volume maintenance failed", "of", of, "error", err)
 		if errs.CodeOf(err) == errs.BadCommand || backoff.For(ctx, backoff.Doubled(time.Second, try, time.Minute)) != nil {
-			return // the state machine would refuse it again
+			return // the state machine would reject it again
 		}
 	}
 }
 
-// describe reports what an image declares. One that is not here another node describes. Only the engine's part takes a place, where
-// all others need the engine too: one that hangs must not keep blobs from being copied.
+// describe reports the volumes that an image declares. If the image is not on this node, another node reports it. Only
+// the engine call takes a slot, from a pool whose jobs all need the engine, so that a hung engine cannot block blob
+// transfers.
 func (a *Agent) describe(ctx context.Context, img fsm.ImageRef) error {
 	var volumes []string
 	var err error
@@ -105,7 +107,7 @@ func (a *Agent) describe(ctx context.Context, img fsm.ImageRef) error {
 	return a.propose(ctx, fsm.ImageDescribe{ID: img.ID, Declares: *fsm.Declared(volumes)})
 }
 
-// keepActive is keepData for what serves here of a project.
+// keepActive runs keepData for the project's active deployment, if this node serves it.
 func (a *Agent) keepActive(ctx context.Context, project string) error {
 	unlock, err := a.locks.Shared(ctx, project, a.drains)
 	if err != nil {
@@ -119,14 +121,14 @@ func (a *Agent) keepActive(ctx context.Context, project string) error {
 	return nil
 }
 
-// told gives the deployment as it is with volumes for its image's data. Where the state is still to hear what the image declares, the
-// engine says it: a container from before Level4 may have to stop or to be replaced before that.
+// told returns the deployment with its image's volumes added to the spec. If the state does not record them yet, it
+// asks the engine, because a container from before Level4 may have to be stopped or replaced first.
 func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
 	if a.cfg.Replica.State().Level() < fsm.Level4 || !d.Undescribed() {
 		return d.Keeping(), nil
 	}
 	volumes, err := a.cfg.Apps.Images.Volumes(ctx, *d.Artifact.Image)
-	if errs.CodeOf(err) == errs.ImageMissing { // so there is no container of it either
+	if errs.CodeOf(err) == errs.ImageMissing { // so it has no container here either
 		return d, nil
 	}
 	if err != nil {
@@ -137,7 +139,7 @@ func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, e
 	return c.Keeping(), nil
 }
 
-// mending gives the deployment as its containers are to be made here and now: one that serves goes on with its image's data.
+// mending returns the deployment to create containers from. An active deployment keeps the data in its image's volumes.
 func (a *Agent) mending(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
 	if d.Status != fsm.StatusActive {
 		return d, nil
@@ -145,8 +147,9 @@ func (a *Agent) mending(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment
 	return a.told(ctx, d)
 }
 
-// keepData makes what a deployment's container has in nameless volumes the project's. Those go with the container, so it comes before
-// whatever stops that. What serves comes first: of two that have such data, it is the one that the next version goes on with.
+// keepData turns the anonymous volumes of a deployment's container into project volumes. Anonymous volumes are removed
+// with the container, so this must run before it is stopped. The active deployment goes first: if two have such data,
+// its data is the one that is kept.
 func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
 	if d == nil {
 		return nil
@@ -162,19 +165,20 @@ func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
 
 func (a *Agent) keepDataOf(ctx context.Context, d *fsm.Deployment) error {
 	if !d.IsImage() || d.Status != fsm.StatusActive && d.Status != fsm.StatusSuperseded {
-		return nil // it has not served
+		return nil // it was never live
 	}
 	d, err := a.told(ctx, d)
 	if err == nil && len(d.Spec.Container.ImageData()) > 0 {
 		err = a.cfg.Apps.Containers.KeepData(ctx, d)
 	}
 	if err != nil {
-		return fmt.Errorf("keep the data that a container has in the volumes of its image: %w", err)
+		return fmt.Errorf("preserve the data in the image's volumes: %w", err)
 	}
 	return nil
 }
 
-// stopApp stops a deployment's container. The data of its image stay with the project; d is nil when the state knows it no more.
+// stopApp stops a deployment's container and preserves the data in its image's volumes. d is nil if the deployment is
+// no longer in the state.
 func (a *Agent) stopApp(ctx context.Context, project, deployment string, d *fsm.Deployment, grace time.Duration) error {
 	if err := a.keepData(ctx, d); err != nil {
 		return err

@@ -16,174 +16,182 @@ type Replica interface {
 	Changed() <-chan struct{}
 }
 
-// Proposer commits commands, through the leader wherever it is.
+// Proposer commits commands through the current leader.
 type Proposer interface {
 	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 }
 
-// Blobs is the node's content-addressed store and its way to the other nodes'.
+// Blobs is the node's content-addressed store, with access to those of other nodes.
 type Blobs interface {
-	// Ensure makes the blob present here, fetched from another node if need be. Nobody has it: errs.BlobMissing.
+	// Ensure fetches the blob from another node unless it is already here. It returns errs.BlobMissing if no node has
+	// it.
 	Ensure(ctx context.Context, digest string) error
-	// Open gives a blob that is present; absent: errs.NotFound.
+	// Open opens a local blob. It returns errs.NotFound if the blob is absent.
 	Open(digest string) (*os.File, error)
-	// Put stores what r gives on this node and on others until a majority has it, and says who has.
+	// Put stores r's content on a majority of nodes, including this one, and returns which nodes have it.
 	Put(ctx context.Context, r io.Reader) (fsm.Held, error)
-	// Drop removes the blob here; absent is success.
+	// Drop removes the local blob. A missing blob is not an error.
 	Drop(ctx context.Context, digest string) error
-	// Verify compares the blob here with its digest, no faster than pace lets it: errs.NotFound when it is not here,
-	// errs.Digest when it is damaged. Any other error says nothing about it.
+	// Verify checks the local blob against its digest at the rate that pace allows. It returns errs.NotFound if the
+	// blob is absent and errs.Digest if it is corrupt. Any other error is inconclusive.
 	Verify(ctx context.Context, digest string, pace Pace) error
-	// Replace puts another node's copy in the place of a damaged one, which stays until then. Nobody has it: errs.BlobMissing.
+	// Replace replaces a corrupt blob with another node's copy, keeping the old one until then. It returns
+	// errs.BlobMissing if no other node has it.
 	Replace(ctx context.Context, digest string) error
 }
 
-// Pace is told how many bytes were read and returns when more may be.
+// Pace limits a read rate. It is called with the number of bytes read and blocks until more may be read.
 type Pace func(ctx context.Context, bytes int) error
 
-// Sites prepares and keeps static releases on this node's disk.
+// Sites manages static releases on this node's disk.
 type Sites interface {
-	// Manifest reads an archive of the given format and says what a release of it holds, as the bytes to store. root is the
-	// directory of the tree that is the site, "" for where index.html is.
+	// Manifest reads an archive of the given format and returns the manifest of its release. root is the site's
+	// directory in the tree; if it is "", the directory with index.html is used.
 	Manifest(ctx context.Context, archive *os.File, format, root string) (Manifest, error)
-	// EnsureRelease makes the release's directory complete and durable, from the archive as the manifest says.
+	// EnsureRelease extracts the files in the manifest from the archive, so that the release's directory is complete
+	// and durable.
 	EnsureRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error
-	// RepairRelease is EnsureRelease with every byte that is there compared, for a release that may have been altered.
+	// RepairRelease is like EnsureRelease but compares every existing byte, for a release that may have been modified.
 	RepairRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error
-	// EnsureWebroot makes the project's webroot link.
+	// EnsureWebroot creates the project's webroot symlink.
 	EnsureWebroot(ctx context.Context, project string) error
-	// EnsureCurrent makes the project's current link name the deployment, atomically.
+	// EnsureCurrent atomically points the project's current symlink to the deployment.
 	EnsureCurrent(ctx context.Context, project, deployment string) error
-	// LeaveCurrent removes the link when it names the deployment.
+	// LeaveCurrent removes the current symlink if it points to the deployment.
 	LeaveCurrent(ctx context.Context, project, deployment string) error
-	// Prune removes the project's releases that keep refuses, and with the last one all of the project.
+	// Prune removes the project's releases for which keep returns false. The project's directory is removed with the
+	// last one.
 	Prune(ctx context.Context, project string, keep func(deployment string) bool) error
 }
 
-// Manifest is what Sites.Manifest found.
+// Manifest is the result of Sites.Manifest.
 type Manifest struct {
 	Encoded []byte
 	Files   int
 	Bytes   int64
 	Later   Later
-	Rules   bool // the site brings rules for how it is served, which count from Level5 on
-	// Dated gives Encoded with the files' times, as it is written from Level4 on, for a version made at that time. before is the
-	// manifest of the version that serves, nil for none.
+	Rules   bool // whether the site has serving rules, which apply from Level5
+	// Dated returns Encoded with modification times, the format used from Level4, for a deployment created at made.
+	// before is the manifest of the active deployment, or nil.
 	Dated func(before *os.File, made time.Time) []byte
 }
 
-// Later is something of a source that nodes of earlier versions cannot build or serve.
+// Later describes a feature of a source that older nodes cannot build or serve.
 type Later struct {
-	What  string    // for people
-	Level fsm.Level // that every node has to follow, 0 for any
+	What  string    // user-facing name of the feature
+	Level fsm.Level // minimum cluster level, or 0 for any
 }
 
 // SiteServers runs the servers of static sites on this node.
 type SiteServers interface {
-	// EnsureServer makes the project's server run and gives where this node reaches it, for people to see. It says what takes long.
+	// EnsureServer ensures that the project's server is running and returns its local address, for display. It reports
+	// the progress of slow operations.
 	EnsureServer(ctx context.Context, project string, health fsm.Health, say Say) (endpoint string, err error)
-	// RemoveServer removes the project's server; absent is success.
+	// RemoveServer removes the project's server. A missing server is not an error.
 	RemoveServer(ctx context.Context, project string) error
-	// Servers tells how the servers are, those of the given projects or all. itself: there are none, for the node itself
-	// serves. An error says nothing about them.
+	// Servers returns the state of the given projects' servers, or of all servers. itself is true if there are none
+	// because the node serves sites directly. After an error their state is unknown.
 	Servers(ctx context.Context, projects ...string) (found []inventory.ContainerState, itself bool, err error)
-	// ServerOrder says how the project's server should be.
+	// ServerOrder returns the expected state of the project's server.
 	ServerOrder(project string, health fsm.Health) (inventory.ContainerOrder, error)
 }
 
-// Inspector looks at what this node has on its disk and changes nothing.
+// Inspector inspects this node's disk without changing it.
 type Inspector interface {
-	// Inspect fills in a Holding but for Server; of the release it says only that it is there. An error says nothing about
-	// what is there.
+	// Inspect fills in every field of a Holding except Server. It checks only that the release exists, not its content.
+	// After an error the state is unknown.
 	Inspect(ctx context.Context, project, deployment string) (inventory.Holding, error)
-	// Verify compares a release with its manifest, by names, sizes and modes, and with a pace byte by byte too, no faster than
-	// that: errs.Digest when it differs, errs.NotFound when it is not there. Any other error says nothing about it.
+	// Verify compares a release with its manifest by name, size and mode. If pace is set, it also compares the content
+	// at that rate. It returns errs.Digest for a difference and errs.NotFound for a missing release. Any other error is
+	// inconclusive.
 	Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace Pace) error
-	// Releases gives the deployments that have a release on the disk, by project.
+	// Releases returns the deployments that have a release on disk, by project.
 	Releases(ctx context.Context) (map[string][]string, error)
-	// Disk tells how much room there is for the node's data.
+	// Disk returns the total and free space for the node's data.
 	Disk() (inventory.Disk, error)
 }
 
-// Prober looks at a release the way its users do.
+// Prober checks a deployment through the same path that its users take.
 type Prober interface {
-	// Routed reports that this node's ingress leads the release's own host here; errs.Unhealthy when it does not.
+	// Routed returns errs.Unhealthy unless this node's ingress routes the deployment's own hostname to this node.
 	Routed(ctx context.Context, d *fsm.Deployment) error
-	// Probe makes one health check of the release on this node; errs.Unhealthy when it does not pass.
+	// Probe runs one health check of the deployment on this node. It returns errs.Unhealthy if the check fails.
 	Probe(ctx context.Context, d *fsm.Deployment) error
 }
 
-// Logs keeps what is written about each step.
+// Logs stores the log of each step.
 type Logs interface {
 	// Create opens the log of one attempt of a phase for appending.
 	Create(deployment string, phase fsm.Phase, attempt int) (io.WriteCloser, error)
 }
 
-// Credential is what is shown to a registry or a git server. The zero value shows nothing.
+// Credential authenticates to a registry or a git server. The zero value means anonymous access.
 type Credential struct {
-	Server     string // host, or host:port: shown to no other
+	Server     string // host or host:port; the credential is sent to no other server
 	Username   string
 	Secret     string // password, token or private key
 	KnownHosts string
 }
 
-// Secrets opens what is sealed in the state.
+// Secrets encrypts and decrypts the secrets in the state.
 type Secrets interface {
-	// Env opens the values of an environment. A key that no reachable node has: errs.KeyMissing.
+	// Env decrypts variables. It returns errs.KeyMissing if no reachable node has the key.
 	Env(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
-	// SealEnv closes the values of an environment with the present key.
+	// SealEnv encrypts variables with the current key.
 	SealEnv(ctx context.Context, env map[string]string) (map[string]fsm.Sealed, error)
-	// Credential opens a stored credential; "" gives the zero value, one that is gone errs.NotFound.
+	// Credential decrypts a stored credential. It returns the zero value for the name "", and errs.NotFound for an
+	// unknown name.
 	Credential(ctx context.Context, name string) (Credential, error)
 }
 
-// Say takes a line for the step's log, and how far the work is in per cent, or -1 where nobody knows.
+// Say receives a line for the step's log and the progress in percent, or -1 if the progress is unknown.
 type Say func(line string, percent int)
 
-// Tree is what a clone has given.
+// Tree is the result of a clone.
 type Tree struct {
-	Archive io.ReadCloser // the packed tree; closing it frees what the clone took
+	Archive io.ReadCloser // the packed tree; closing it releases the clone's resources
 	Format  string
 	Commit  string // SHA
 }
 
-// Found is what a source's tree says about how to make something of it.
+// Found is the result of inspecting a source tree: what to build from it, and how.
 type Found struct {
 	Kind fsm.ArtifactKind
-	// Spec is the deployment's with the tree's project file; nil when there is none or it is not asked for.
+	// Spec is the deployment's spec merged with the tree's project file. It is nil if there is no such file or it is
+	// not used.
 	Spec *fsm.Spec
 	// SetBy records where the settings in Spec came from; nil below fsm.Level8.
 	SetBy fsm.SetBy
-	// Later is of a tree that is built into an image; of a site Site has it.
+	// Later applies to a tree that is built into an image. For a site, see Site.Later.
 	Later Later
-	// Env is the project file's environment, in clear.
+	// Env holds the project file's variables in plain text.
 	Env map[string]string
-	// Warnings are for who deploys it: what is deployed as it is, and hardly meant so.
+	// Warnings describe likely mistakes that do not stop the deployment.
 	Warnings []string
-	// Site is what Sites.Manifest would find of a static tree, where looking at it has shown that already.
+	// Site is the result of Sites.Manifest for a static tree, if the inspection has already produced it.
 	Site *Manifest
 }
 
-// Sources reads what is deployed.
+// Sources fetches and reads deployment sources.
 type Sources interface {
-	// Clone gets the tree of a commit. errs.GitFailed, errs.Policy, errs.TooLarge.
+	// Clone fetches the tree of a commit. It may return errs.GitFailed, errs.Policy or errs.TooLarge.
 	Clone(ctx context.Context, g fsm.Git, c Credential, say Say) (Tree, error)
-	// Inspect looks through a source's archive: a Dockerfile makes an image, index.html or an output directory a site.
-	// Neither: errs.NoIndex, naming what was looked for.
+	// Inspect determines what a source archive builds: an image if it has a Dockerfile, a site if it has index.html or
+	// an output directory. Otherwise it returns errs.NoIndex with the names that it searched for.
 	Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (Found, error)
-	// Context writes the archive's tree as the plain tar that a build reads.
+	// Context writes the archive's tree as an uncompressed tar, for use as a build context.
 	Context(ctx context.Context, archive *os.File, format string, w io.Writer) error
 }
 
-// Build is an image to be built.
+// Build describes an image build.
 type Build struct {
 	Project, Deployment string
-	ProjectIndex        uint64 // log index at which the project was created; a new project of the same name has another
+	ProjectIndex        uint64 // log index at which the project was created, which distinguishes projects that reuse a name
 	Source              string // digest of the tree's archive
 	Spec                fsm.Build
 	Credential          Credential        // for the registry of its base images
-	Key                 string            // private one that its steps may use, "" for none
-	Secrets             map[string]string // what its steps may ask for, by ID: the deployment's environment
+	Key                 string            // private SSH key for build steps, or ""
+	Secrets             map[string]string // build secrets by ID: the deployment's variables
 	// Authorize is called for each image that the build reads, and fails the build with its error. It is nil for a build that may
 	// read any image. Only such a build may run a custom frontend, whose use of images and cache mounts cannot be checked.
 	Authorize func(ctx context.Context, name string, img Image) error
@@ -191,85 +199,89 @@ type Build struct {
 	Context func(w io.Writer) error
 }
 
-// Images is what this node's engine has of images. Without an engine every method gives errs.NoEngine.
+// Images manages the images of this node's engine. Without an engine, every method returns errs.NoEngine.
 type Images interface {
-	// Pull makes the engine have the image as its policy says. Not to be had: errs.ImageMissing.
+	// Pull pulls the image according to its pull policy. It returns errs.ImageMissing if the image is unavailable.
 	Pull(ctx context.Context, src fsm.Image, c Credential, say Say) (fsm.ImageRef, error)
-	// AskRegistry says why the engine could not pull what the reference names, nil when its registry has it: the errors of
-	// Pull. Nothing is pulled. The platforms are those it can be had for, none when that is not known.
+	// AskRegistry checks that the registry has the image, without pulling it, and returns the same errors as Pull.
+	// platforms lists the platforms that it is available for, and is empty if they are unknown.
 	AskRegistry(ctx context.Context, reference string, c Credential) (platforms []string, err error)
-	// Build builds the image, or finds it built: errs.BuildFailed. What a build that fails or is cancelled leaves behind is
-	// removed.
+	// Build builds the image unless it is already built. It returns errs.BuildFailed if the build fails, and cleans up
+	// after a failed or canceled build.
 	Build(ctx context.Context, b Build, say Say) (fsm.ImageRef, error)
-	// Has reports whether the engine has the image, whatever it calls it.
+	// Has reports whether the engine has the image under any name.
 	Has(ctx context.Context, img fsm.ImageRef) (bool, error)
-	// Provenance reports how the image got onto the engine. Not here: errs.ImageMissing.
+	// Provenance reports how the image got onto the engine. It returns errs.ImageMissing if the image is absent.
 	Provenance(ctx context.Context, img fsm.ImageRef) (Provenance, error)
-	// Volumes gives the paths that an image declares as VOLUME. Not here: errs.ImageMissing.
+	// Volumes returns the paths that an image declares with VOLUME. It returns errs.ImageMissing if the image is
+	// absent.
 	Volumes(ctx context.Context, img fsm.ImageRef) ([]string, error)
 	// Save writes the image as an archive of the format FormatImage.
 	Save(ctx context.Context, img fsm.ImageRef, w io.Writer) error
-	// Tag gives an image the name by which RemoveImages finds it for the deployment.
+	// Tag tags an image for the deployment, so that RemoveImages can find it.
 	Tag(ctx context.Context, project, deployment string, img fsm.ImageRef) error
-	// Load reads what Save wrote; when the image is not in it, errs.Digest.
+	// Load reads an archive written by Save. It returns errs.Digest if the archive does not contain the image.
 	Load(ctx context.Context, r io.Reader, img fsm.ImageRef) error
 }
 
-// Containers runs applications on this node. Without an engine every method gives errs.NoEngine.
+// Containers runs applications on this node. Without an engine, every method returns errs.NoEngine.
 type Containers interface {
-	// EnsureContainer makes the deployment's container be there as its spec says, and run. The image is there.
+	// EnsureContainer ensures that the deployment's container exists, matches its spec and is running. The image must
+	// be present.
 	EnsureContainer(ctx context.Context, d *fsm.Deployment, env map[string]string) (fsm.Instance, error)
-	// KeepData makes what the deployment's container has in nameless volumes the project's, where its spec has volumes for the data
-	// of its image.
+	// KeepData turns the container's anonymous volumes into project volumes, for the image volumes listed in the spec.
 	KeepData(ctx context.Context, d *fsm.Deployment) error
-	// CheckContainer makes one check of the container: that it runs and, by the spec's type, the image's own check, a
-	// command or a TCP connection. It fails with errs.Unhealthy; when the container has ended, the error, or one that it
-	// wraps, has a method Ended that reports true, and when it was started too lately to tell, a method Young. One that
-	// was stopped with its engine is an error of the engine that has a method Interrupted. http reports that the spec
-	// wants HTTP, which is not checked here.
+	// CheckContainer checks once that the container is running and, depending on the spec, runs the image's health
+	// check, a command or a TCP check. http is true if the spec requires an HTTP check, which the caller must run.
+	//
+	// A failed check is errs.Unhealthy. An error in its chain has an Ended method that returns true if the container
+	// has exited, or a Young method if it started too recently to be judged. If the container was stopped by an engine
+	// shutdown, the error is an engine error with an Interrupted method.
 	CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error)
-	// Busy reports whether the deployment's container on this node has requests that it has not answered yet.
+	// Busy reports whether the deployment's container on this node has requests in flight.
 	Busy(project, deployment string) bool
-	// StopContainer lets the deployment's container finish the requests it has, at most for grace, then stops and removes
-	// it; absent is success.
+	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
+	// container is not an error.
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
-	// RemoveImages removes the images of a deployment that nothing else uses: what was built for it, and the image itself
-	// unless keep, asked with all that it may be known by, says that another deployment needs it. A deployment without an
-	// ID stands for all of its project. Absent is success.
+	// RemoveImages removes a deployment's unused images: its build results, and the image itself unless keep, called
+	// with all the image's names, returns true. A deployment without an ID means all deployments of its project. A
+	// missing image is not an error.
 	RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(names []string) bool) error
-	// RemoveVolumes removes those of a project's volumes on this node that keep refuses, with what is in them; the project's
-	// containers that have them are gone. Absent is success.
+	// RemoveVolumes removes the project's volumes on this node for which keep returns false, including their data and
+	// any of the project's containers that use them. A missing volume is not an error.
 	RemoveVolumes(ctx context.Context, project string, keep func(v Volume) bool) error
-	// Containers tells how the application containers of this node are, those of the given projects or all. An error says
-	// nothing about them.
+	// Containers returns the state of this node's application containers, for the given projects or for all. After an
+	// error their state is unknown.
 	Containers(ctx context.Context, projects ...string) ([]inventory.ContainerState, error)
-	// ContainerOrder says how the deployment's container should be; an image that is not here is errs.ImageMissing.
+	// ContainerOrder returns the expected state of the deployment's container. It returns errs.ImageMissing if the
+	// image is absent.
 	ContainerOrder(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error)
-	// Remains lists what the engine has of Kontiki's own for this node, needed or not. An image is listed once for each project
-	// whose deployments gave it a name.
+	// Remains lists all objects in the engine that this node owns, whether needed or not. An image is listed once for
+	// each project that has tagged it.
 	Remains(ctx context.Context) ([]inventory.Zombie, error)
-	// RemoveZombie removes a container or what builds have left, as Remains lists it; what is not this node's own by now is
-	// errs.Conflict. Absent is success.
+	// RemoveZombie removes a container or build leftover listed by Remains. It returns errs.Conflict if this node no
+	// longer owns the object. A missing object is not an error.
 	RemoveZombie(ctx context.Context, s inventory.Zombie, grace time.Duration) error
 }
 
-// Output gives what applications wrote.
+// Output reads the output of applications.
 type Output interface {
-	// Tail gives the last lines that a deployment's container on this node wrote, oldest first; none without a container.
+	// Tail returns the last output lines of a deployment's container on this node, oldest first, or none if there is no
+	// container.
 	Tail(ctx context.Context, project, deployment string, lines int) ([]string, error)
 }
 
 // Volume is a volume of a project on this node.
 type Volume struct {
 	Project    string
-	Deployment string // ID of the one it was made for
-	Index      uint64 // of the log entry that created that one
-	Name       string // as specs call it
+	Deployment string // ID of the deployment that it was created for
+	Index      uint64 // log index at which that deployment was created
+	Name       string // its name in the spec
 }
 
-// Peers reaches what only other nodes have.
+// Peers fetches images from other nodes.
 type Peers interface {
-	// FetchImage gives the image that a node's engine has under that reference or ID, and its archive, as Images.Save
-	// writes it. No node has it: errs.ImageMissing.
+	// FetchImage returns the image with that reference or ID from another node's engine, with its archive in the format
+	// of Images.Save. It returns errs.ImageMissing if no node has it.
 	FetchImage(ctx context.Context, reference string) (img Image, archive io.ReadCloser, err error)
 }

@@ -13,20 +13,20 @@ import (
 	"kontiki/inventory"
 )
 
-// sight is what was seen outside the committed state, before that is looked at: so the state knows whatever was ordered
-// by then.
+// sight is a snapshot of the engine and the disk. It is taken before the state is read, so that the state accounts for
+// everything in it.
 type sight struct {
 	servers  []inventory.ContainerState
 	itself   bool // the node itself serves sites
 	apps     []inventory.ContainerState
-	engine   error               // why the engine could not be asked; what it has is not known then
-	remains  []inventory.Zombie  // of the engine
-	releases map[string][]string // on the disk; nil when that could not be looked at
+	engine   error               // why the engine could not be queried; its contents are then unknown
+	remains  []inventory.Zombie  // objects that this node owns in the engine
+	releases map[string][]string // releases on disk; nil if they could not be listed
 }
 
-// Inventory reports what this node has of all that it is to serve in the given projects. For all projects it reports zombies
-// too. What is not in the report is not known: a project that cannot be looked at, or that the agent is still working on after
-// its start or a switch, is left out, and so is what only the engine could tell while it does not answer. The error is the
+// Inventory reports the status of everything that this node should serve in the given projects. A query for all
+// projects also reports orphans. Anything omitted has an unknown status: a project that cannot be inspected, one that
+// the agent is still resuming or switching, and containers while the engine is not responding. The error is the
 // context's, or Unavailable before the agent runs.
 func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	r := inventory.Report{Projects: q.Projects, Holdings: []inventory.Holding{}}
@@ -34,7 +34,7 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 		return r, errs.New(errs.Unavailable, "node %q is catching up", a.cfg.Node)
 	}
 	var differ differences
-	if q.Deep { // first, for it may take long and what follows is to be of now
+	if q.Deep { // first, because it is slow and the rest of the report must be current
 		differ = a.verify(ctx, q.Projects)
 		r.Deep, r.Damaged = differ.whole, differ.blobs
 	}
@@ -53,7 +53,7 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 			sites = append(sites, d)
 		}
 	}
-	told := map[string]bool{} // projects whose server a release has told of
+	told := map[string]bool{} // projects whose server has already been reported
 	for _, d := range sites {
 		if h, ok := a.inspectSite(ctx, d, &seen, len(q.Projects) > 0); ok {
 			h.Release = h.Release && !differ.releases[d.ID]
@@ -72,15 +72,15 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 	}
 	var err error
 	if r.Disk, err = a.cfg.Inspector.Disk(); err != nil {
-		a.cfg.Logger.Warn("the free disk space is not known", "error", err)
+		a.cfg.Logger.Warn("cannot determine free disk space", "error", err)
 	}
 	if ctx.Err() != nil {
-		return inventory.Report{}, fmt.Errorf("list what this node has: %w", ctx.Err())
+		return inventory.Report{}, fmt.Errorf("collect the node's inventory: %w", ctx.Err())
 	}
 	return r, nil
 }
 
-// serving gives the deployments that this node is to serve, of the projects or of all, those that are active first.
+// serving returns the deployments that this node should serve, for the given projects or for all, active ones first.
 func (a *Agent) serving(s *fsm.State, projects []string) (out []*fsm.Deployment) {
 	add := func(d *fsm.Deployment) {
 		if d.Live() && d.Serves(a.cfg.Node) {
@@ -105,17 +105,18 @@ func (a *Agent) serving(s *fsm.State, projects []string) (out []*fsm.Deployment)
 	return out
 }
 
-// engineLimit is for the engine to tell: what is on the disk is to be told in time, whatever the engine does.
+// engineLimit is the timeout for querying the engine, so that the disk's status is reported in time even if the engine
+// hangs.
 const engineLimit = 8 * time.Second
 
-// look asks the engine and the disk. Of single projects nothing is looked for that should not be there.
+// look queries the engine and the disk. It searches for orphans only when no projects are given.
 func (a *Agent) look(ctx context.Context, projects []string) (seen sight) {
 	began := time.Now()
 	limited, cancel := context.WithTimeout(ctx, engineLimit)
 	defer cancel()
 	a.lookAtEngine(limited, projects, &seen)
 	if seen.engine != nil && time.Since(began) < time.Second && backoff.For(ctx, 200*time.Millisecond) == nil {
-		seen = sight{} // it may have been the one call
+		seen = sight{} // retry once: a single call may have failed
 		a.lookAtEngine(limited, projects, &seen)
 	}
 	if len(projects) > 0 {
@@ -123,7 +124,7 @@ func (a *Agent) look(ctx context.Context, projects []string) (seen sight) {
 	}
 	var err error
 	if seen.releases, err = a.cfg.Inspector.Releases(ctx); err != nil {
-		a.cfg.Logger.Warn("the releases cannot be listed", "error", err)
+		a.cfg.Logger.Warn("cannot list releases", "error", err)
 		seen.releases = nil
 	}
 	return seen
@@ -139,8 +140,8 @@ func (a *Agent) lookAtEngine(ctx context.Context, projects []string, seen *sight
 	}
 }
 
-// inspectSite looks at a site on the disk and at its project's server. A server whose engine does not answer is reported as
-// healthy, so that nothing is repaired for that. The engine's failure is in the report.
+// inspectSite inspects a site on disk and its project's server. While the engine is not responding, the server is
+// reported as healthy, so that no repair is ordered. The engine's failure is reported separately.
 func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *sight, close bool) (inventory.Holding, bool) {
 	h, err := a.cfg.Inspector.Inspect(ctx, d.Project, d.ID)
 	if err == nil && close && h.Release {
@@ -148,12 +149,12 @@ func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *sight,
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			a.cfg.Logger.Warn("a project cannot be checked", "project", d.Project, "deployment", d.ID, "error", err)
+			a.cfg.Logger.Warn("cannot inspect a project", "project", d.Project, "deployment", d.ID, "error", err)
 		}
 		return h, false
 	}
 	if d.Status != fsm.StatusActive {
-		h.Current, h.Webroot = true, true // they are for what is active
+		h.Current, h.Webroot = true, true // the symlinks apply only to the active deployment
 	}
 	if seen.itself || seen.engine != nil {
 		h.Server = true
@@ -164,7 +165,7 @@ func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *sight,
 	return h, true
 }
 
-// Amiss gives those of the projects whose sites are not on the disk as they are to be, without asking the engine.
+// Amiss returns those of the projects whose release or symlinks are damaged. It does not query the engine.
 func (a *Agent) Amiss(ctx context.Context, projects []string) (out []string) {
 	seen := sight{itself: true}
 	for _, d := range a.serving(a.cfg.Replica.State(), projects) {
@@ -183,7 +184,7 @@ func serves(c *inventory.Container) bool {
 	return c.Health == fsm.HealthHealthy || c.Health == fsm.HealthStarting
 }
 
-// matches reports whether the release is as its manifest says; without its manifest nobody knows, and it counts as right.
+// matches reports whether the release matches its manifest. Without a manifest it is assumed to match.
 func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Pace) (bool, error) {
 	if d.Artifact == nil {
 		return true, nil
@@ -198,13 +199,13 @@ func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Pace) (bool
 	defer manifest.Close()
 	err = a.cfg.Inspector.Verify(ctx, d, manifest, pace)
 	if code := errs.CodeOf(err); code == errs.Digest || code == errs.NotFound {
-		a.cfg.Logger.Warn("a release differs from its manifest", "project", d.Project, "deployment", d.ID, "error", err)
+		a.cfg.Logger.Warn("release does not match its manifest", "project", d.Project, "deployment", d.ID, "error", err)
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// inspectApps looks at the containers of active deployments, several at a time.
+// inspectApps inspects the containers of the deployments concurrently.
 func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *sight) []inventory.Holding {
 	found := make([]*inventory.Holding, len(apps))
 	var wg sync.WaitGroup
@@ -226,8 +227,8 @@ func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *s
 	return out
 }
 
-// inspectApp says how the container of an active deployment is. It is nil when that is not for the leader to know: another
-// deployment has stopped it to take its volumes over, or it cannot be looked at.
+// inspectApp returns the status of a deployment's container. It returns nil if the container cannot be inspected, or if
+// another deployment has stopped it to take over its volumes.
 func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) *inventory.Holding {
 	if _, under := a.exclusive(a.cfg.Replica.State(), d.Project); under {
 		return nil
@@ -237,17 +238,17 @@ func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []invento
 		return nil
 	}
 	if stopped, err := a.withoutVolume(ctx, d, c); err != nil {
-		a.cfg.Logger.Warn("volumes cannot be checked", "project", d.Project, "deployment", d.ID, "error", err)
+		a.cfg.Logger.Warn("cannot check volumes", "project", d.Project, "deployment", d.ID, "error", err)
 	} else if stopped != nil {
 		c = stopped
 	}
 	return &inventory.Holding{Project: d.Project, Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: serves(c), Container: c}
 }
 
-// The rate at which releases and blobs are read to be verified: users are served from the same disk.
-const verifyRate = 48 << 20 // bytes a second
+// verifyRate limits how fast releases and blobs are read for verification, because users are served from the same disk.
+const verifyRate = 48 << 20 // bytes per second
 
-// newPace makes a pace of that many bytes a second.
+// newPace returns a Pace that allows rate bytes per second.
 func newPace(rate int) Pace {
 	var mu sync.Mutex
 	var next time.Time
@@ -267,13 +268,14 @@ func newPace(rate int) Pace {
 	}
 }
 
-// verified remembers when what was compared byte by byte, so that one look goes on where the last one had to end.
+// verified records when each release and blob was last verified, so that a deep poll continues where the previous one
+// stopped.
 type verified struct {
 	mu sync.Mutex
 	at map[string]time.Time
 }
 
-// order gives the keys, those that were never compared first, then those of longest ago.
+// order sorts the keys by their last verification, oldest first, starting with those never verified.
 func (v *verified) order(keys []string) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -17,9 +17,9 @@ var (
 	_ Output     = NoEngine{}
 )
 
-// NoEngine is what a node has of images and containers that has no Docker engine: every method gives errs.NoEngine.
+// NoEngine stands in for the Docker engine on a node that has none. Its methods return errs.NoEngine.
 type NoEngine struct {
-	Hint string // how the node gets one; "" for the usual way
+	Hint string // how to add an engine to the node; "" for the default hint
 }
 
 func (n NoEngine) err() error {

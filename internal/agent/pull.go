@@ -14,8 +14,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// ensurePulled makes the source present: the archive of its tree on a majority of the nodes, or the image on the builder's
-// engine.
+// ensurePulled fetches the source: it stores a tree's archive on a majority of nodes, or pulls an image to the
+// builder's engine.
 func (st *step) ensurePulled(ctx context.Context) (report fsm.StepReport, err error) {
 	if err := fault.Point("agent.pulling_source.before"); err != nil {
 		return report, err
@@ -37,13 +37,13 @@ func (st *step) ensurePulled(ctx context.Context) (report fsm.StepReport, err er
 func (st *step) pullUpload(ctx context.Context) (fsm.StepReport, error) {
 	src := st.d.Source
 	if err := st.a.cfg.Blobs.Ensure(ctx, src.Digest); err != nil {
-		return fsm.StepReport{}, fmt.Errorf("get the uploaded archive: %w", err)
+		return fsm.StepReport{}, fmt.Errorf("fetch the uploaded archive: %w", err)
 	}
-	st.log.line("info", fmt.Sprintf("got the archive %s, %d bytes", src.Digest, src.Size))
+	st.log.line("info", fmt.Sprintf("fetched archive %s, %d bytes", src.Digest, src.Size))
 	return fsm.StepReport{Held: []fsm.Held{{Digest: src.Digest, Size: src.Size, Nodes: []string{st.a.cfg.Node}}}}, nil
 }
 
-// pullGit makes an archive of the commit's tree; what was cloned before is not cloned again.
+// pullGit archives the commit's tree. It reuses the archive of an earlier clone.
 func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
 	src := st.d.Source
 	if src.Digest != "" {
@@ -74,8 +74,8 @@ func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
 	return report, fault.Point("agent.clone.after")
 }
 
-// pullImage makes this node's engine have the image, and the image be there for the other nodes: by its digest in the
-// registry, or where no registry gives it as a blob.
+// pullImage gets the image onto this node's engine and makes it available to other nodes: by its registry digest, or as
+// a blob if no registry has it.
 func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 	img, err := st.obtain(ctx)
 	if err != nil {
@@ -83,7 +83,7 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 	}
 	_, digest, _ := strings.Cut(img.Reference, "@")
 	st.log.line("info", fmt.Sprintf("%s is image %s, %s", st.d.Source.Image.Reference, img.ID,
-		cmp.Or(digest, "which no registry has")))
+		cmp.Or(digest, "not from a registry")))
 	report := fsm.StepReport{Metadata: map[string]string{"kind": "image", "image": img.ID}, Resolved: &fsm.Resolved{ImageDigest: digest}}
 	if digest != "" {
 		report.Metadata["image_digest"] = digest
@@ -104,13 +104,13 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 	return report, nil
 }
 
-// obtained is an image that this node's engine has, and what is known of the blob it is in.
+// obtained is an image on this node's engine, with the blob that contains it, if known.
 type obtained struct {
 	fsm.ImageRef
-	held fsm.Held // of the blob it came in, if it did
+	held fsm.Held // the blob that it was loaded from, if any
 }
 
-// artifact is the image as the log of a cluster at that level takes it.
+// artifact returns the image as an artifact, with only the fields that the cluster level allows.
 func (o obtained) artifact(level fsm.Level) *fsm.Artifact {
 	ref := o.ImageRef
 	if level < fsm.Level4 {
@@ -119,7 +119,8 @@ func (o obtained) artifact(level fsm.Level) *fsm.Artifact {
 	return &fsm.Artifact{Kind: fsm.ArtifactImage, Bytes: o.Bytes, Image: &ref}
 }
 
-// obtain pulls the image as its policy says; what neither the engine nor the registry has another node's engine may have.
+// obtain pulls the image according to its pull policy. If neither the engine nor the registry has it, it tries the
+// other nodes' engines.
 func (st *step) obtain(ctx context.Context) (obtained, error) {
 	src := *st.d.Source.Image
 	c, err := st.a.credential(ctx, st.d.Project, src.Credential, st.log)
@@ -149,8 +150,8 @@ func (st *step) obtain(ctx context.Context) (obtained, error) {
 	return obtained{ImageRef: ref}, fault.Point("agent.pull.after")
 }
 
-// platforms gives those that a registry's image can be had for, also when the engine had it already, in a cluster where that matters. When
-// the registry does not tell soon it is this node's: there the image is.
+// platforms returns the platforms that a registry image is available for. In a mixed-platform cluster it asks the
+// registry even if the engine already had the image. Without a prompt response it returns this node's platform.
 func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c Credential) []string {
 	s := st.a.cfg.Replica.State()
 	own := s.Node(st.a.cfg.Node)
@@ -167,9 +168,9 @@ func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c Credential) [
 	return found
 }
 
-// obtainFromPeer brings an image here that another node's engine has; pulled is why it cannot be pulled.
+// obtainFromPeer fetches an image from another node's engine. pulled is the error of the failed pull.
 func (st *step) obtainFromPeer(ctx context.Context, reference string, c Credential, pulled error) (obtained, error) {
-	st.log.line("info", fmt.Sprintf("%s; asking the other nodes' engines", errs.From(pulled).Message))
+	st.log.line("info", fmt.Sprintf("%s; looking for it on other nodes", errs.From(pulled).Message))
 	found, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)
 	if errs.CodeOf(err) == errs.ImageMissing {
 		code := errs.ImageMissing
@@ -179,7 +180,7 @@ func (st *step) obtainFromPeer(ctx context.Context, reference string, c Credenti
 		return obtained{}, errs.New(code, "%w; %v", pulled, err).WithHint("%s", errs.From(pulled).Hint)
 	}
 	if err != nil {
-		return obtained{}, fmt.Errorf("get %s from another node: %w", reference, err)
+		return obtained{}, fmt.Errorf("fetch %s from another node: %w", reference, err)
 	}
 	defer archive.Close()
 	if st.restricted() {
@@ -206,8 +207,8 @@ func (st *step) obtainFromPeer(ctx context.Context, reference string, c Credenti
 	return obtained{ImageRef: img, held: held}, err
 }
 
-// stored finds the blob that an image was saved in for an earlier deployment of the project, and the image's size; saving
-// it again would give the same image. The zero value says that there is none.
+// stored returns the blob in which an earlier deployment of the project saved the image, and the image's size, so that
+// it need not be saved again. It returns the zero value if there is none.
 func (a *Agent) stored(d *fsm.Deployment, img fsm.ImageRef) (fsm.Held, int64) {
 	s := a.cfg.Replica.State()
 	for e := range s.DeploymentsOf(d.Project, 0) {
@@ -221,7 +222,7 @@ func (a *Agent) stored(d *fsm.Deployment, img fsm.ImageRef) (fsm.Held, int64) {
 	return fsm.Held{}, 0
 }
 
-// ensureSaved puts the blob of an image into the artifact, and saves it first unless it is stored already.
+// ensureSaved adds the image's blob to the artifact, saving the image first unless it is already stored.
 func (st *step) ensureSaved(ctx context.Context, art *fsm.Artifact, img *obtained, report *fsm.StepReport) error {
 	held := img.held
 	if held.Digest == "" {
@@ -233,9 +234,9 @@ func (st *step) ensureSaved(ctx context.Context, art *fsm.Artifact, img *obtaine
 			return fmt.Errorf("save image %s: %w", img.ID, err)
 		}
 		report.Held = append(report.Held, held)
-		st.log.line("info", fmt.Sprintf("the image is saved as %s, %d bytes", held.Digest, held.Size))
+		st.log.line("info", fmt.Sprintf("saved the image as %s, %d bytes", held.Digest, held.Size))
 	} else {
-		st.log.line("info", fmt.Sprintf("the image is stored as %s", held.Digest))
+		st.log.line("info", fmt.Sprintf("the image is already stored as %s", held.Digest))
 		report.Held = append(report.Held, held)
 	}
 	art.Content, art.Format = held.Digest, fsm.FormatImage
@@ -251,10 +252,10 @@ func (st *step) save(ctx context.Context, img fsm.ImageRef) (fsm.Held, error) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = w.CloseWithError(st.a.cfg.Apps.Images.Save(ctx, img, w)) // of a pipe it always succeeds
+		_ = w.CloseWithError(st.a.cfg.Apps.Images.Save(ctx, img, w)) // never fails for a pipe
 	}()
 	held, err := st.a.cfg.Blobs.Put(ctx, r)
-	_ = r.CloseWithError(errs.New(errs.Unavailable, "the blob store stopped reading")) // of a pipe it always succeeds
+	_ = r.CloseWithError(errs.New(errs.Unavailable, "the blob store stopped reading")) // never fails for a pipe
 	<-ended
 	if err != nil {
 		return fsm.Held{}, err

@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/base/lock"
 )
 
-// runRepair carries out one attempt of a repair and reports.
+// runRepair runs one attempt of a repair and reports the result.
 func (a *Agent) runRepair(ctx context.Context, r *fsm.Repair) {
 	logger := a.cfg.Logger.With("repair", r.ID, "kind", r.Kind, "project", r.Project, "deployment", r.Deployment)
 	report := fsm.RepairReport{ID: r.ID, Node: a.cfg.Node, Attempt: r.Attempt}
@@ -25,14 +25,14 @@ func (a *Agent) runRepair(ctx context.Context, r *fsm.Repair) {
 	}
 	if err != nil {
 		report.Failed, report.Message = true, errs.ClipTo(withCode(log.masked(err.Error()), err), 1000)
-		logger.Warn("a repair failed", "error", report.Message, "last", log.lines())
+		logger.Warn("repair failed", "error", report.Message, "last", log.lines())
 	}
 	if err := a.propose(ctx, report); err != nil && ctx.Err() == nil && !stale(err) {
-		logger.Error("a repair's report was refused", "error", err)
+		logger.Error("repair report was rejected", "error", err)
 	}
 }
 
-// withCode puts the error's code before what it says: a repair has no other place for it.
+// withCode prefixes text with the error's code, because a repair report has no field for it.
 func withCode(text string, err error) string {
 	if code := errs.CodeOf(err); code != errs.Internal {
 		return string(code) + ": " + text
@@ -63,7 +63,7 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 	case fsm.RepairDropBlob:
 		err = a.dropBlob(ctx, r, report)
 	default:
-		err = errs.New(errs.UnknownCommand, "this version of kontiki does not know the repair %q", r.Kind).WithHint("update this node's kontiki")
+		err = errs.New(errs.UnknownCommand, "this version of kontiki does not support the repair %q", r.Kind).WithHint("upgrade kontiki on this node")
 	}
 	if err != nil {
 		return err
@@ -71,28 +71,28 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 	return fault.Point("agent.repair.after")
 }
 
-// place makes this node serve a live deployment: the same Ensures as a deployment's own phases. Where it serves already,
-// and something of it was found missing, current is put right too; elsewhere it follows the report. When the deployment
-// was replaced meanwhile, what an earlier try has made of it is removed.
+// place makes this node serve a live deployment, using the same steps as the deployment's phases. If the node already
+// serves it, the current symlink is fixed too; otherwise the symlink switches after the report. If the deployment has
+// been replaced in the meantime, place removes what earlier attempts created.
 func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
 	slots := a.slotsFor(ctx, r.Deployment)
 	unlock, err := a.locks.Shared(ctx, r.Project, slots)
 	if err != nil {
 		return err
 	}
-	d := a.cfg.Replica.State().Deployment(r.Deployment) // as it is now: a removal may have had the project first
+	d := a.cfg.Replica.State().Deployment(r.Deployment) // read under the lock, because a removal may have run first
 	if d == nil || !d.Live() {
 		unlock()
 		report.Message = "no longer active"
 		if d != nil && d.Serves(a.cfg.Node) {
 			return nil
 		}
-		if d != nil && d.IsImage() && keepsArtifact(d) { // its image stays: there may be a way back to it
+		if d != nil && d.IsImage() && keepsArtifact(d) { // keep its image for a rollback
 			return a.endApp(ctx, r.Project, r.Deployment)
 		}
 		return a.cleanup(ctx, r)
 	}
-	if d.IsImage() && !a.hasEngine() { // it was started without since that was ordered; trying again would not help
+	if d.IsImage() && !a.hasEngine() { // the node has since been restarted without Docker, so a retry would not help
 		unlock()
 		report.Message = "not placed: this node has no Docker engine"
 		return nil
@@ -100,7 +100,7 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	inst, held, err := a.ensureServed(ctx, slots, d, log)
 	unlock()
 	if errors.Is(err, errReplaced) {
-		report.Message = "not placed: another deployment replaces it"
+		report.Message = "not placed: replaced by another deployment"
 		return nil
 	}
 	if err != nil {
@@ -113,12 +113,12 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	if err := a.follow(ctx, r.Project); err != nil || d.IsImage() || r.Object != fsm.ObjectDeep {
 		return err
 	}
-	return a.mendRelease(ctx, d) // last, for what serves has to be back soon and a large release takes its time to read
+	return a.mendRelease(ctx, d) // last, because service must be restored quickly and a large release is slow to read
 }
 
-// ensureServed makes all that this node has of a live deployment be as it must. A container of a deployment that was
-// replaced while it started is stopped again: the order to retire it may have been carried out before it was there. One of the
-// slots is held.
+// ensureServed brings this node's instance of a live deployment to its expected state. If the deployment was replaced
+// while its container started, the container is stopped again, because the retire repair may have run before it
+// existed. The caller holds one of the slots.
 func (a *Agent) ensureServed(ctx context.Context, slots *lock.Room, d *fsm.Deployment, log *stepLog) (fsm.Instance, []fsm.Held, error) {
 	inst, held, err := a.ensureCopied(ctx, d, log)
 	if err != nil {
@@ -136,9 +136,9 @@ func (a *Agent) ensureServed(ctx context.Context, slots *lock.Room, d *fsm.Deplo
 	return inst, held, a.ensureAnswers(ctx, slots, d, log)
 }
 
-// cleanup removes what this node has of a deployment that does not serve here; what serves is never removed. It waits
-// for work on the project to end, or a cancelled step could bring back what was removed. A container ends before that: while it
-// does, work on the project goes on.
+// cleanup removes this node's files, container and images of a deployment, unless the node serves it. It waits for
+// other work on the project, because a canceled step could otherwise recreate what was removed. The container is
+// stopped before that, so that its grace period does not block the project.
 func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endApp(ctx, r.Project, r.Deployment); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	defer unlock()
 	s := a.cfg.Replica.State()
 	if d := s.Deployment(r.Deployment); d != nil && d.Live() && d.Serves(a.cfg.Node) {
-		return errs.New(errs.Conflict, "deployment %s is %s and stays", r.Deployment, d.Status)
+		return errs.New(errs.Conflict, "deployment %s is %s and cannot be removed", r.Deployment, d.Status)
 	}
 	if err := a.removeApp(ctx, s, r.Project, r.Deployment); err != nil {
 		return err
@@ -167,8 +167,8 @@ func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	return nil
 }
 
-// leave makes current name another release, or none, when this node no longer serves the project's active one from its disk:
-// nothing would ever move it away from the one that is to be removed.
+// leave points the current symlink to another release, or removes it, if this node no longer serves the project's
+// active deployment from disk. Nothing else would move the symlink away from the release that is being removed.
 func (a *Agent) leave(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
 	if active := s.ActiveOf(s.Project(r.Project)); active != nil && active.Serves(a.cfg.Node) && !active.IsImage() {
 		return nil
@@ -177,22 +177,22 @@ func (a *Agent) leave(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
 		if d.ID != r.Deployment && !d.IsImage() && d.Serves(a.cfg.Node) && d.Status == fsm.StatusSuperseded {
 			err := a.cfg.Sites.EnsureCurrent(ctx, r.Project, d.ID)
 			if errs.CodeOf(err) == errs.NotFound {
-				continue // somebody has removed it, and nobody looks after what was replaced
+				continue // removed externally; superseded releases are not repaired
 			}
 			if err != nil {
-				return fmt.Errorf("point current to release %s: %w", d.ID, err)
+				return fmt.Errorf("point the current symlink to release %s: %w", d.ID, err)
 			}
 			return nil
 		}
 	}
 	if err := a.cfg.Sites.LeaveCurrent(ctx, r.Project, r.Deployment); err != nil {
-		return fmt.Errorf("remove current, which points to release %s: %w", r.Deployment, err)
+		return fmt.Errorf("remove the current symlink to release %s: %w", r.Deployment, err)
 	}
 	return nil
 }
 
-// usesServer reports whether the project's server has something to serve on this node besides what is to be removed, now
-// or when work under way is done. Whatever that comes to, this node gets to know of its end by another cleanup.
+// usesServer reports whether the project's server is still needed on this node after the removal, now or by work in
+// progress. If that work fails, its own cleanup removes the server.
 func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 	removed := map[string]bool{r.Deployment: true}
 	for open := range s.PendingRepairs(a.cfg.Node) {
@@ -200,12 +200,12 @@ func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 			continue
 		}
 		switch open.Kind {
-		case fsm.RepairPlace: // one that has come to nothing cleans up itself: two of them must not leave the server to each other
+		case fsm.RepairPlace: // an obsolete placement cleans up after itself; counting it would let two of them leave the server to each other
 			if d := s.Deployment(open.Deployment); d != nil && d.Live() && !d.IsImage() {
 				return true
 			}
 		case fsm.RepairCleanup:
-			removed[open.Deployment] = true // and its report may be on its way
+			removed[open.Deployment] = true // it may be done already, with its report in flight
 		}
 	}
 	for d := range s.DeploymentsOf(r.Project, 0) {
@@ -216,14 +216,15 @@ func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 	return false
 }
 
-// prepares reports whether this node has begun to prepare the release.
+// prepares reports whether this node has started work on the deployment as a target.
 func (a *Agent) prepares(d *fsm.Deployment) bool {
 	return slices.ContainsFunc(d.Steps, func(s fsm.Step) bool {
 		return s.Node == a.cfg.Node && d.RoleIn(s.Phase) == fsm.RoleTarget
 	})
 }
 
-// forget removes all this node has of a deleted project; what a new project of the same name has made since stays.
+// forget removes everything of a deleted project from this node. It keeps what belongs to a new project of the same
+// name.
 func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endGone(ctx, r.Project); err != nil {
 		return err
@@ -248,7 +249,7 @@ func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	return nil
 }
 
-// dropBlob removes a blob. When something has come to need it since, it stays, and the report says that it is held.
+// dropBlob removes a blob. If a deployment has started to use it since, the blob is kept and reported as held.
 func (a *Agent) dropBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	if d := a.needing(r.Digest); d != nil {
 		report.Message, report.Digests = "deployment "+d.ID+" needs it", []string{r.Digest}
@@ -257,7 +258,7 @@ func (a *Agent) dropBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairR
 	return a.cfg.Blobs.Drop(ctx, r.Digest)
 }
 
-// needing finds a deployment that needs the blob, nil when there is none.
+// needing returns a deployment that needs the blob, or nil.
 func (a *Agent) needing(digest string) *fsm.Deployment {
 	for d := range a.cfg.Replica.State().Deployments("") {
 		if slices.Contains(d.Blobs(), digest) {
@@ -267,19 +268,19 @@ func (a *Agent) needing(digest string) *fsm.Deployment {
 	return nil
 }
 
-// tellAfter is how many times a switch fails before the leader may know of it: what has come to the release meanwhile is the
-// leader's to mend, and the switch goes on failing until it is.
+// tellAfter is the number of failed switches after which the leader is notified. Only the leader can order the repair
+// of a damaged release, and the switch keeps failing until then.
 const tellAfter = 3
 
-// runSwitch makes the project's current link name the active deployment, trying until it does or that is no longer the
-// active one here.
+// runSwitch points the project's current symlink to the active deployment. It retries until it succeeds or this node no
+// longer serves the project.
 func (a *Agent) runSwitch(ctx context.Context, project string) {
 	for try := 0; ; try++ {
 		err := a.follow(ctx, project)
 		if err == nil {
 			return
 		}
-		a.cfg.Logger.Warn("current cannot be switched yet", "project", project, "error", err)
+		a.cfg.Logger.Warn("cannot switch the current symlink; retrying", "project", project, "error", err)
 		if try >= tellAfter-1 {
 			a.tellOfSwitch(project)
 		}
@@ -289,7 +290,7 @@ func (a *Agent) runSwitch(ctx context.Context, project string) {
 	}
 }
 
-// tellOfSwitch lets the inventory say how a project is whose switch does not end.
+// tellOfSwitch includes a project whose switch keeps failing in the inventory, and notifies the leader.
 func (a *Agent) tellOfSwitch(project string) {
 	s := a.cfg.Replica.State()
 	d := s.ActiveOf(s.Project(project))
@@ -302,8 +303,8 @@ func (a *Agent) tellOfSwitch(project string) {
 	}
 }
 
-// follow makes current name the deployment that is active here. It looks again afterwards: of two at the same time, the
-// one that comes last has seen the newest.
+// follow points the current symlink to the active deployment. It checks the state again afterwards, so that the last of
+// two concurrent calls leaves the newest deployment.
 func (a *Agent) follow(ctx context.Context, project string) error {
 	for {
 		s := a.cfg.Replica.State()
@@ -316,7 +317,7 @@ func (a *Agent) follow(ctx context.Context, project string) error {
 			return nil
 		}
 		if err := a.switchTo(ctx, d); err != nil {
-			return fmt.Errorf("point current to release %s: %w", d.ID, err)
+			return fmt.Errorf("point the current symlink to release %s: %w", d.ID, err)
 		}
 		if now := a.cfg.Replica.State().Project(project); now == nil || now.Active == d.ID {
 			a.settled.follows(d)

@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// mendRelease compares a release that served here before with its manifest byte by byte, and replaces it when it was altered.
+// mendRelease compares a release with its manifest byte by byte, and replaces it if it was modified.
 func (a *Agent) mendRelease(ctx context.Context, d *fsm.Deployment) error {
 	unlock, err := a.locks.Shared(ctx, d.Project, nil)
 	if err != nil {
@@ -23,7 +23,7 @@ func (a *Agent) mendRelease(ctx context.Context, d *fsm.Deployment) error {
 	return a.ensureRelease(ctx, d, a.cfg.Sites.RepairRelease)
 }
 
-// restart replaces an unhealthy server or container. One that is healthy by now stays: an order is carried out again when its
+// restart replaces an unhealthy server or container. It leaves a healthy one alone, because a repair runs again if its
 // report was lost.
 func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
 	unlock, err := a.locks.Shared(ctx, r.Project, a.upkeep)
@@ -33,7 +33,7 @@ func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report
 	defer unlock()
 	d := a.cfg.Replica.State().Deployment(r.Deployment)
 	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
-		report.Message = "it no longer serves on this node"
+		report.Message = "no longer running on this node"
 		return nil
 	}
 	if d.IsImage() {
@@ -41,9 +41,9 @@ func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report
 			return err
 		}
 	}
-	inst, _, err := a.ensureServed(ctx, a.upkeep, d, log) // which replaces an unhealthy server
+	inst, _, err := a.ensureServed(ctx, a.upkeep, d, log) // this also replaces an unhealthy site server
 	if errors.Is(err, errReplaced) {
-		report.Message = "not restarted: another deployment replaces it"
+		report.Message = "not restarted: replaced by another deployment"
 		return nil
 	}
 	report.Instance = inst
@@ -63,7 +63,7 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	}
 	c, known := a.appHealth(ctx, d, all)
 	if !known {
-		return errs.New(errs.Unavailable, "the container of deployment %s cannot be inspected", d.ID)
+		return errs.New(errs.Unavailable, "cannot inspect the container of deployment %s", d.ID)
 	}
 	if serves(c) || c.State == stateMissing {
 		return nil
@@ -71,15 +71,15 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if err := fault.Point("agent.restart.before"); err != nil {
 		return err
 	}
-	log.line("info", "the container is unhealthy and is replaced: "+c.Reason)
+	log.line("info", "replacing the unhealthy container: "+c.Reason)
 	if err := a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("stop the unhealthy container of deployment %s: %w", d.ID, err)
 	}
 	return fault.Point("agent.restart.after")
 }
 
-// fetchBlob makes this node hold a copy of a blob. What cannot be had is given up when nothing needs it any more: an order without a
-// project is not withdrawn with one.
+// fetchBlob copies a blob to this node. It gives up on an unavailable blob once nothing needs it, because the repair
+// has no project and so is not withdrawn when a project is deleted.
 func (a *Agent) fetchBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	err := a.ensureBlob(ctx, r)
 	if err != nil && ctx.Err() == nil && a.needing(r.Digest) == nil {
@@ -90,7 +90,8 @@ func (a *Agent) fetchBlob(ctx context.Context, r *fsm.Repair, report *fsm.Repair
 	return err
 }
 
-// ensureBlob compares a blob that is said to be damaged with its digest first, and replaces it by another node's.
+// ensureBlob fetches the blob. If it was reported as corrupt, ensureBlob verifies it first and then replaces it with
+// another node's copy.
 func (a *Agent) ensureBlob(ctx context.Context, r *fsm.Repair) error {
 	if r.Object != fsm.ObjectDamaged {
 		return a.cfg.Blobs.Ensure(ctx, r.Digest)

@@ -9,8 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// resumeAll makes sure, once, of what this node is to serve: a machine that was rebooted has its files and no container
-// running. What cannot be mended is left to the leader, which finds it in the inventory.
+// resumeAll restores, once at startup, everything that this node should serve: after a reboot the files exist but no
+// containers run. What it cannot fix is left to the leader, which sees it in the inventory.
 func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	var projects []string
 	ownHost := map[string]string{} // deployment → project
@@ -40,11 +40,11 @@ func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// resume makes sure of the deployment that find gives by the time the project is free.
+// resume takes the project's lock and restores the deployment that find then returns.
 func (a *Agent) resume(ctx context.Context, project string, find func(*fsm.State) *fsm.Deployment) {
 	unlock, err := a.locks.Shared(ctx, project, nil)
 	if err != nil {
-		return // the node stops
+		return // the node is shutting down
 	}
 	defer unlock()
 	d := find(a.cfg.Replica.State())
@@ -54,6 +54,6 @@ func (a *Agent) resume(ctx context.Context, project string, find func(*fsm.State
 	log := &stepLog{logger: a.cfg.Logger}
 	_, _, err = a.ensureServed(ctx, a.upkeep, d, log)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errReplaced) {
-		a.cfg.Logger.Warn("a release that was served before the start is damaged", "project", project, "deployment", d.ID, "error", log.masked(err.Error()))
+		a.cfg.Logger.Warn("cannot resume a deployment after startup", "project", project, "deployment", d.ID, "error", log.masked(err.Error()))
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// graceOf is how long a deployment's container may take to end; of one that the state knows no more the usual time.
+// graceOf returns the stop grace period of a deployment's container, or the default if d is nil.
 func (a *Agent) graceOf(d *fsm.Deployment) time.Duration {
 	if d == nil {
 		return fsm.DefaultSpec().Container.StopGrace.Std()
@@ -19,11 +19,11 @@ func (a *Agent) graceOf(d *fsm.Deployment) time.Duration {
 	return d.Spec.Container.StopGrace.Std()
 }
 
-// quietTime is how long the other nodes may take to learn that they need not send requests here any more.
+// quietTime is how long other nodes may take to stop routing requests to this node.
 const quietTime = 500 * time.Millisecond
 
-// awaitAnswers lets a container that was replaced finish what it was asked, for as long as its project says. It holds up nothing,
-// and ends when the deployment serves here again or is forgotten.
+// awaitAnswers waits for a replaced container to finish its requests, up to the project's drain timeout. It holds no
+// lock or slot, and returns early if the deployment is live here again or has been deleted.
 func (a *Agent) awaitAnswers(ctx context.Context, project, deployment string) error {
 	began := time.Now()
 	for a.cfg.Apps.Containers.Busy(project, deployment) {
@@ -32,7 +32,7 @@ func (a *Agent) awaitAnswers(ctx context.Context, project, deployment string) er
 			return nil
 		}
 		limit := d.Spec.DrainsFor()
-		if n := a.cfg.Replica.State().Node(a.cfg.Node); n != nil && n.Drain != "" { // somebody waits for it to be empty
+		if n := a.cfg.Replica.State().Node(a.cfg.Node); n != nil && n.Drain != "" { // an operator is waiting for the node to drain
 			limit = min(limit, a.graceOf(d))
 		}
 		if time.Since(began) >= limit {
@@ -45,13 +45,13 @@ func (a *Agent) awaitAnswers(ctx context.Context, project, deployment string) er
 	return nil
 }
 
-// retire lets the container of a deployment that was replaced, or that others serve by now, finish the requests it has, then
-// stops it. Its image stays: a rollback starts it again. A site goes from the disk.
+// retire drains and stops the container of a deployment that was replaced or moved to other nodes. Its image is kept
+// for a rollback. A site is removed from disk.
 func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	d := a.cfg.Replica.State().Deployment(r.Deployment)
 	if d != nil && d.Artifact != nil && !d.IsImage() {
 		if d.Serves(a.cfg.Node) {
-			report.Message = "it serves on this node"
+			report.Message = "still in use on this node"
 			return nil
 		}
 		if err := backoff.For(ctx, quietTime); err != nil {
@@ -65,7 +65,7 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	}
 	defer unlock()
 	if d = a.cfg.Replica.State().Deployment(r.Deployment); d != nil && d.Live() && d.Serves(a.cfg.Node) {
-		report.Message = "it serves again"
+		report.Message = "in use again"
 		return nil
 	}
 	if err := fault.Point("agent.retire.before"); err != nil {
@@ -77,14 +77,14 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	return fault.Point("agent.retire.after")
 }
 
-// hasEngine reports whether this node has an engine at all: without one it has no container and no image.
+// hasEngine reports whether this node has a Docker engine. Without one it has no containers or images.
 func (a *Agent) hasEngine() bool {
 	_, without := a.cfg.Apps.Containers.(NoEngine)
 	return !without
 }
 
-// removeApp removes the container and the images that this node has of a deployment. One that was cut off before anybody
-// knew what it is may have left a half of either.
+// removeApp removes a deployment's container and images from this node. It also runs for a deployment that was
+// interrupted before its artifact was known, which may have left part of either.
 func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment string) error {
 	d := s.Deployment(deployment)
 	if !a.hasEngine() || d != nil && d.Artifact != nil && !d.IsImage() {
@@ -94,7 +94,7 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
 	} else if d.Status.InVain() {
-		grace = 0 // nobody was ever sent there
+		grace = 0 // it never received traffic
 	}
 	if err := fault.Point("agent.app.remove.before"); err != nil {
 		return err
@@ -112,11 +112,11 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	return fault.Point("agent.app.remove.after")
 }
 
-// NeedsImage reports whether a deployment may still come to need the image that is known by these names; see fsm.ImageRef.
+// NeedsImage reports whether any deployment may still need the image with these names; see fsm.ImageRef.
 func (a *Agent) NeedsImage(names []string) bool { return a.needsImage(names, "") }
 
-// needsImage reports whether a deployment of any project, other than the given one, may still come to need the image. It
-// asks the state of now: of two that are removed at the same time, one has to see that the other needs it no more.
+// needsImage reports whether any deployment other than but may still need the image. It reads the latest state, so that
+// one of two concurrent removals sees that the other no longer needs the image.
 func (a *Agent) needsImage(names []string, but string) bool {
 	for d := range a.cfg.Replica.State().Deployments("") {
 		if d.ID != but && keepsArtifact(d) && d.Artifact.Image != nil && slices.ContainsFunc(names, d.Artifact.Image.Is) {
@@ -126,7 +126,7 @@ func (a *Agent) needsImage(names []string, but string) bool {
 	return false
 }
 
-// forgetApps removes the containers of a project whose deployments the state knows no more, their images and volumes.
+// forgetApps removes the containers, images and volumes of a project's deployments that are no longer in the state.
 func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
 	project := r.Project
 	if !a.hasEngine() {
@@ -142,8 +142,8 @@ func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) err
 	return a.removeVolumesBefore(ctx, project, r.CreateIndex)
 }
 
-// endApp stops the container of a deployment that serves no more, beside other work on the project: requests that are under
-// way may take as long as they are allowed to.
+// endApp stops the container of a deployment that no longer serves. It does not block other work on the project, so
+// requests in flight get their full grace period.
 func (a *Agent) endApp(ctx context.Context, project, deployment string) error {
 	look := func() (d *fsm.Deployment, ends bool) {
 		d = a.cfg.Replica.State().Deployment(deployment)
@@ -180,11 +180,11 @@ func (a *Agent) endGone(ctx context.Context, project string) error {
 	return a.stopGone(ctx, a.cfg.Replica.State(), project)
 }
 
-// stopGone stops the containers of a project whose deployments the state knows no more.
+// stopGone stops the project's containers whose deployments are no longer in the state.
 func (a *Agent) stopGone(ctx context.Context, s *fsm.State, project string) error {
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {
-		return fmt.Errorf("look for containers of project %s: %w", project, err)
+		return fmt.Errorf("list the containers of project %s: %w", project, err)
 	}
 	for _, c := range all {
 		if c.Project != project || s.Deployment(c.Deployment) != nil {

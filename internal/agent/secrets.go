@@ -12,14 +12,14 @@ import (
 	"kontiki/fsm"
 )
 
-// secrets are the values that must not be seen in what is said of a piece of work. The zero value has none.
+// secrets holds the values to redact from a job's logs and errors. The zero value has none.
 type secrets struct {
 	guard  sync.Mutex
 	values []string
 	mask   func(string) string
 }
 
-// hide adds values; those that are empty hide nothing.
+// hide adds values to redact. Empty values are ignored.
 func (s *secrets) hide(mask func(values []string) func(string) string, values ...string) {
 	s.guard.Lock()
 	defer s.guard.Unlock()
@@ -33,7 +33,7 @@ func (s *secrets) hide(mask func(values []string) func(string) string, values ..
 	}
 }
 
-// masked gives the text without the values, and in UTF-8: what goes into the log has to be.
+// masked returns the text with the secrets redacted and as valid UTF-8, which the Raft log requires.
 func (s *secrets) masked(text string) string {
 	s.guard.Lock()
 	mask := s.mask
@@ -44,14 +44,15 @@ func (s *secrets) masked(text string) string {
 	return strings.ToValidUTF8(text, "?")
 }
 
-// Names that a secret has, and values that are none under any other name: small numbers and the words of settings.
+// secretName matches variable names that suggest a secret. plainValue matches values that are harmless under any other
+// name: small numbers and common setting values.
 var (
 	secretName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|auth|cred|private|salt|hash|dsn|pin$|code$`)
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +
 		`development|preview|test|testing|local|localhost|debug|trace|info|notice|warn|warning|error|json|text|utf-8|utc|http|https)$`)
 )
 
-// SecretsOf gives the values of an environment that nobody is to see.
+// SecretsOf returns the values of the variables that must be redacted.
 func SecretsOf(env map[string]string) []string {
 	var out []string
 	for name, value := range env {
@@ -63,32 +64,32 @@ func SecretsOf(env map[string]string) []string {
 	return out
 }
 
-// openEnv opens the deployment's environment, and hides its values from the log.
+// openEnv decrypts the deployment's variables and redacts their values from the log.
 func (a *Agent) openEnv(ctx context.Context, d *fsm.Deployment, log *stepLog) (map[string]string, error) {
 	if len(d.Spec.Env) == 0 {
 		return nil, nil
 	}
 	env, err := a.cfg.Apps.Secrets.Env(ctx, d.Spec.Env)
 	if err != nil {
-		return nil, fmt.Errorf("open the environment of deployment %s: %w", d.ID, err)
+		return nil, fmt.Errorf("decrypt the variables of deployment %s: %w", d.ID, err)
 	}
 	log.hide(a.cfg.Apps.Mask, SecretsOf(env)...)
 	return env, nil
 }
 
-// credential opens a stored credential for a project, and hides its secret from the log; the name "" gives one that shows nothing. Whom the
-// credential is for may have changed since the deployment was taken.
+// credential decrypts a stored credential for a project and redacts its secret from the log. The name "" returns the
+// zero value. Access is checked again, because it may have changed since the deployment was accepted.
 func (a *Agent) credential(ctx context.Context, project, name string, log *stepLog) (Credential, error) {
 	if name == "" {
 		return Credential{}, nil
 	}
 	if known := a.cfg.Replica.State().Credential(name); known != nil && !known.Serves(project) {
-		return Credential{}, errs.New(errs.Policy, "the credential %q is no longer for project %q", name, project).
-			WithHint("name another one, or ask an operator: kontiki credential allow")
+		return Credential{}, errs.New(errs.Policy, "the credential %q is no longer allowed for project %q", name, project).
+			WithHint("use another credential, or ask an operator to run kontiki credential allow")
 	}
 	c, err := a.cfg.Apps.Secrets.Credential(ctx, name)
 	if err != nil {
-		return Credential{}, fmt.Errorf("open the credential %s: %w", name, err)
+		return Credential{}, fmt.Errorf("read the credential %s: %w", name, err)
 	}
 	log.hide(a.cfg.Apps.Mask, c.Secret)
 	return c, nil

@@ -6,16 +6,16 @@ import (
 	"kontiki/fsm"
 )
 
-// settled knows which projects the agent has come to the end with, so that nobody is told of something wrong that the
-// agent is just putting right. It is safe for concurrent use.
+// settled tracks which projects the agent has finished resuming or switching, so that it does not report a problem that
+// it is already fixing. It is safe for concurrent use.
 type settled struct {
 	mu       sync.Mutex
 	began    bool
-	resuming map[string]bool   // projects, and IDs of what serves its own host only, that are made sure of after the start
-	followed map[string]string // project → deployment that current was made to name
+	resuming map[string]bool   // projects, and IDs of previews and on-demand deployments, still being resumed after startup
+	followed map[string]string // project → deployment that its current symlink was switched to
 }
 
-// begin says that the agent runs, and what it makes sure of first.
+// begin marks the agent as running and records what it resumes first.
 func (s *settled) begin(what []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,7 +45,7 @@ func (s *settled) follows(d *fsm.Deployment) {
 	}
 }
 
-// behind says that current is to be made to name what is placed here now.
+// behind records that the project's current symlink has yet to be switched.
 func (s *settled) behind(project string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,15 +61,15 @@ func (s *settled) on(d *fsm.Deployment) bool {
 	return !s.resuming[d.Project] && s.followed[d.Project] == d.ID
 }
 
-// resumes reports whether the project is being made sure of after the start.
+// resumes reports whether the project is still being resumed after startup.
 func (s *settled) resumes(project string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.resuming[project]
 }
 
-// Settled reports whether the deployment is live and serves here, and the agent is not bringing that about just now: what happens
-// to it then is not the agent's own doing.
+// Settled reports whether the deployment is live on this node and the agent is not starting or switching to it. Any
+// change to it then has an external cause.
 func (a *Agent) Settled(project, deployment string) bool {
 	d := a.cfg.Replica.State().Deployment(deployment)
 	return d != nil && d.Project == project && d.Live() && d.Serves(a.cfg.Node) && a.settled.on(d)

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	tailLines = 20      // of a step's log go into its failure
-	mostLine  = 8 << 10 // bytes of a line; readers of logs take no longer ones
-	mostLog   = 4 << 20 // bytes one attempt writes: a build may say anything, and its log is read as a whole
+	tailLines = 20      // lines of a step's log that are included in its failure
+	mostLine  = 8 << 10 // maximum bytes per line that log readers accept
+	mostLog   = 4 << 20 // maximum bytes per attempt: build output is unbounded, and the log is read whole
 )
 
-// stepLog writes a step's log and remembers its last lines. A log that cannot be written fails no step. What is hidden
-// is in nothing that it writes or gives.
+// stepLog writes a step's log and keeps its last lines. A write error never fails the step. Secrets are redacted from
+// everything that it writes or returns.
 type stepLog struct {
 	secrets
 	percent atomic.Int32 // progress inside the phase
@@ -33,16 +33,16 @@ type stepLog struct {
 	written int
 }
 
-// openStepLog opens a step's log; when that fails the step goes on without, and the node's log says so.
+// openStepLog opens a step's log. If that fails, it logs a warning and the step continues without one.
 func openStepLog(logs Logs, key fsm.StepKey, logger *slog.Logger) *stepLog {
 	w, err := logs.Create(key.Deployment, key.Phase, key.Attempt)
 	if err != nil {
-		logger.Warn("a step's log cannot be written", "error", err)
+		logger.Warn("cannot write the step log", "error", err)
 	}
 	return &stepLog{w: w, logger: logger}
 }
 
-// say is the Say of this log; an empty line changes the progress only.
+// say implements Say for this log. An empty line only updates the progress.
 func (l *stepLog) say(line string, percent int) {
 	if percent >= 0 {
 		l.percent.Store(int32(min(percent, 100)))
@@ -52,7 +52,7 @@ func (l *stepLog) say(line string, percent int) {
 	}
 }
 
-// line adds a line of a level, "info" or "error".
+// line appends a message at the level "info" or "error".
 func (l *stepLog) line(level, message string) {
 	message = l.masked(message)
 	l.mu.Lock()
@@ -65,7 +65,7 @@ func (l *stepLog) line(level, message string) {
 	switch before := l.written; {
 	case before > mostLog:
 	case before+len(text) > mostLog:
-		l.write("error", fmt.Sprintf("the log ends here: it has reached its limit with %d bytes", before))
+		l.write("error", fmt.Sprintf("log truncated: size limit reached at %d bytes", before))
 		l.written = mostLog + 1
 	default:
 		l.write(level, text)
@@ -78,8 +78,8 @@ func (l *stepLog) write(level, text string) {
 	}
 	l.written += len(text)
 	if _, err := fmt.Fprintf(l.w, "%s %s %s\n", time.Now().UTC().Format(time.RFC3339Nano), level, text); err != nil {
-		l.logger.Warn("a step's log cannot be written", "error", err)
-		_ = l.w.Close() // it has failed already
+		l.logger.Warn("cannot write the step log", "error", err)
+		_ = l.w.Close() // the write error has been logged
 		l.w = nil
 	}
 }
@@ -90,7 +90,7 @@ func (l *stepLog) lines() []string {
 	return append([]string(nil), l.tail...)
 }
 
-// Close ends the log.
+// Close closes the log.
 func (l *stepLog) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,15 +98,15 @@ func (l *stepLog) Close() {
 		return
 	}
 	if err := l.w.Close(); err != nil {
-		l.logger.Warn("a step's log cannot be closed", "error", err)
+		l.logger.Warn("cannot close the step log", "error", err)
 	}
 	l.w = nil
 }
 
-// failure makes what is reported of an error: its code and hint, the chain of causes, the stack and the last log lines.
+// failure converts an error to a failure report with its code, hint, causes, stack and the last log lines.
 func (st *step) failure(err error) *fsm.Failure {
 	e := errs.From(err)
-	bare := func(err error) string { // the hint has a place of its own
+	bare := func(err error) string { // the hint has its own field
 		return st.log.masked(strings.ReplaceAll(err.Error(), " ("+e.Hint+")", ""))
 	}
 	f := &fsm.Failure{Phase: st.key.Phase, Node: st.key.Node, Code: e.Code, Message: errs.ClipTo(bare(err), 1000),
@@ -124,12 +124,12 @@ func (st *step) failure(err error) *fsm.Failure {
 		f.Transient = false
 	}
 	if f.Stack = e.Stack(); f.Stack == "" {
-		f.Stack = errs.New(e.Code, "%w", err).Stack() // it came from another node: where this one gave up
+		f.Stack = errs.New(e.Code, "%w", err).Stack() // the error came from another node, so record the local stack
 	}
 	return f
 }
 
-// finalError is a failure of a kind that another attempt usually mends, and here would not.
+// finalError marks a normally retryable error as permanent.
 type finalError struct{ error }
 
 func (e *finalError) Unwrap() error { return e.error }

@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// step is one attempt of this node's work in one phase, under way.
+// step is a running attempt of this node's work in one phase.
 type step struct {
 	a   *Agent
 	d   *fsm.Deployment
@@ -20,14 +20,14 @@ type step struct {
 	log *stepLog
 }
 
-// newStep makes a step whose log goes nowhere yet.
+// newStep returns a step whose log is not open yet.
 func (a *Agent) newStep(d *fsm.Deployment, attempt int) *step {
 	logger := a.cfg.Logger.With("project", d.Project, "deployment", d.ID, "phase", d.Phase, "attempt", attempt)
 	return &step{a: a, d: d, key: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: attempt, Node: a.cfg.Node}, log: &stepLog{logger: logger}}
 }
 
-// runInTurn runs the step when it has a slot. While it waits for that it shows that it lives: else it would be taken for stuck, and
-// another attempt would have to wait from the beginning.
+// runInTurn waits for a slot and runs the step. It sends heartbeats while it waits; otherwise the step would count as
+// stuck, and its retry would start at the back of the queue.
 func (a *Agent) runInTurn(ctx context.Context, st *step) {
 	stop := st.heartbeat(ctx)
 	defer stop()
@@ -37,33 +37,33 @@ func (a *Agent) runInTurn(ctx context.Context, st *step) {
 	})
 }
 
-// runStep does one attempt of a step and reports how it went.
+// runStep runs one attempt of a step and reports the result.
 func (a *Agent) runStep(ctx context.Context, st *step) {
 	logger := st.log.logger
 	st.log = openStepLog(a.cfg.Logs, st.key, logger)
 	defer st.log.Close()
 	if _, err := a.openEnv(ctx, st.d, st.log); err != nil {
-		logger.Warn("the environment variables cannot be decrypted", "error", err) // nor can they get into a log
+		logger.Warn("cannot decrypt the deployment's variables", "error", err) // so they cannot leak into a log either
 	}
 
 	report, err := st.attempt(ctx)
 	if ctx.Err() != nil || errors.Is(err, errNotAsked) {
-		return // the node stops, or the step is no longer asked for: nothing to say
+		return // the node is shutting down or the step is no longer needed: nothing to report
 	}
 	if err == nil {
 		if err = st.report(ctx, report); err != nil && !stale(err) && report.Then != nil {
-			report.Then = nil // what was done ahead is refused in its own phase, if it is that
+			report.Then = nil // if the early phase caused the rejection, it fails again in its own turn
 			err = st.report(ctx, report)
 		}
 		if err == nil || stale(err) || ctx.Err() != nil {
 			return
 		}
-		// A report that is refused for what it says makes the step a failed one: without any it would go on for ever.
+		// A rejected report fails the step, which would otherwise stay pending forever.
 	}
-	failure := st.failure(err) // before the log's last line, which says the same
+	failure := st.failure(err) // before the last log line, which repeats the error
 	st.log.line("error", "failed: "+err.Error())
 	if err := st.report(ctx, fsm.StepReport{Failure: failure}); err != nil && !stale(err) && ctx.Err() == nil {
-		logger.Error("a step's failure cannot be reported", "error", err)
+		logger.Error("cannot report a step failure", "error", err)
 	}
 }
 
@@ -75,11 +75,11 @@ func (st *step) report(ctx context.Context, r fsm.StepReport) error {
 	if err := st.a.propose(ctx, r); err != nil && (ctx.Err() == nil || st.asked()) {
 		return err
 	}
-	// What a report brings about ends its own step, on a follower often before the answer is here: that is no failure.
+	// A committed report cancels its own step, on a follower often before the response arrives. That is not a failure.
 	return fault.Point("agent.report.after")
 }
 
-// sign makes the report one of this step.
+// sign sets the report's step key and redacts its metadata.
 func (st *step) sign(r *fsm.StepReport) {
 	r.StepKey = st.key
 	for k, v := range r.Metadata {
@@ -87,7 +87,7 @@ func (st *step) sign(r *fsm.StepReport) {
 	}
 }
 
-// asked reports whether the state still asks for this attempt.
+// asked reports whether this attempt is still pending in the state.
 func (st *step) asked() bool {
 	d := st.a.cfg.Replica.State().Deployment(st.key.Deployment)
 	if d == nil || d.Status != fsm.StatusRunning || d.Phase != st.key.Phase {
@@ -99,7 +99,7 @@ func (st *step) asked() bool {
 
 var errNotAsked = errs.New(errs.StaleReport, "the step is no longer needed")
 
-// attempt does the work within the phase's deadline, showing by heartbeats that it lives.
+// attempt runs the step within the phase's deadline and sends heartbeats meanwhile.
 func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) {
 	work := ctx
 	if limit := st.a.cfg.Replica.State().Settings().Deadlines[st.d.Phase].Std(); limit > 0 {
@@ -108,18 +108,18 @@ func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) 
 		defer cancel()
 		defer func() {
 			if err != nil && work.Err() != nil && ctx.Err() == nil {
-				err = errs.New(errs.Deadline, "%s took longer than %s: %w", st.d.Phase, limit, err).WithHint("give the phase more time: kontiki settings set deadlines.<phase>=<duration>")
+				err = errs.New(errs.Deadline, "%s took longer than %s: %w", st.d.Phase, limit, err).WithHint("increase the phase's timeout: kontiki settings set deadlines.<phase>=<duration>")
 			}
 		}()
 	}
-	defer st.heartbeat(work)() // a removal in the project may take its time, and that is no sign of a dead node
+	defer st.heartbeat(work)() // a removal may hold the project's lock for long, which must not look like a dead node
 	unlock, err := st.a.locks.Shared(work, st.d.Project, nil)
 	if err != nil {
 		return report, err
 	}
 	defer unlock()
 	if !st.asked() {
-		return report, errNotAsked // a removal may have had the project first: nothing must come back
+		return report, errNotAsked // a removal may have run first, and nothing must be recreated
 	}
 	if report, err = st.run(work, st.ensure); err == nil {
 		st.goOn(work, &report)
@@ -127,7 +127,7 @@ func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) 
 	return report, err
 }
 
-// run does the work of a phase with what the phase's log says of it. A panic is a failure with its stack.
+// run runs the work of a phase and logs its start and end. A panic becomes a failure with its stack.
 func (st *step) run(ctx context.Context, work func(context.Context) (fsm.StepReport, error)) (report fsm.StepReport, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -150,7 +150,7 @@ type panicError struct {
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
 
-// heartbeat shows at intervals that the step lives and how far it is; the function it returns ends that.
+// heartbeat periodically reports the step's progress until stop is called.
 func (st *step) heartbeat(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
@@ -159,15 +159,15 @@ func (st *step) heartbeat(ctx context.Context) (stop func()) {
 		for backoff.For(ctx, st.a.cfg.Heartbeat) == nil {
 			p := fsm.StepProgress{StepKey: st.key, Percent: int(st.log.percent.Load())}
 			if err := st.a.propose(ctx, p); err != nil && !stale(err) {
-				st.log.logger.Warn("a heartbeat was refused", "error", err)
+				st.log.logger.Warn("step heartbeat was rejected", "error", err)
 			}
 		}
 	}()
 	return func() { cancel(); <-ended }
 }
 
-// ensure brings this node to where the phase must leave it. A target's phases build on each other and each begins by
-// making sure of those before, so a node that is assigned late, or lost something in between, catches up.
+// ensure brings this node to the state that the phase requires. Each target phase first repeats the earlier ones, so a
+// node that is assigned late, or has lost something in between, catches up.
 func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	switch st.d.Phase {
 	case fsm.PhasePullingSource:

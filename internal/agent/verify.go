@@ -10,18 +10,18 @@ import (
 	"kontiki/fsm"
 )
 
-// verifyMargin is how long before the end of its time a deep look stops, so that what it found still gets to the leader.
+// verifyMargin is how long before its deadline a deep poll stops, so that its results still reach the leader.
 const verifyMargin = 2 * time.Second
 
-// differences is what a deep look has found.
+// differences is the result of a deep poll.
 type differences struct {
-	releases map[string]bool // deployments whose releases are not what their manifests say
+	releases map[string]bool // deployments whose release does not match its manifest
 	blobs    []string        // digests
 	whole    bool            // everything was compared
 }
 
-// verify compares releases, and blobs when no projects are named, byte by byte. When the time does not suffice the next look
-// goes on with the rest.
+// verify checks releases byte by byte, and also blobs if no projects are given. If it runs out of time, the next call
+// continues with the rest.
 func (a *Agent) verify(ctx context.Context, projects []string) differences {
 	if end, ok := ctx.Deadline(); ok {
 		limited, cancel := context.WithDeadline(ctx, end.Add(-min(verifyMargin, time.Until(end)/4)))
@@ -38,7 +38,7 @@ func (a *Agent) verify(ctx context.Context, projects []string) differences {
 			break
 		}
 		if err != nil {
-			a.cfg.Logger.Warn("a release or blob cannot be verified", "what", k, "error", err)
+			a.cfg.Logger.Warn("cannot verify a release or blob", "what", k, "error", err)
 			out.whole = false
 			continue
 		}
@@ -47,7 +47,7 @@ func (a *Agent) verify(ctx context.Context, projects []string) differences {
 	return out
 }
 
-// toVerify gives what is to be compared, by a key that stays the same.
+// toVerify returns the verification tasks, each under a stable key.
 func (a *Agent) toVerify(projects []string, pace Pace, out *differences) map[string]func(context.Context) error {
 	work := map[string]func(context.Context) error{}
 	s := a.cfg.Replica.State()
@@ -74,8 +74,8 @@ func (a *Agent) toVerify(projects []string, pace Pace, out *differences) map[str
 	return work
 }
 
-// verifyBlob looks at a blob that the state says this node holds. One that is not here is as good as damaged, unless its
-// removal was ordered meanwhile.
+// verifyBlob verifies a blob that the state lists on this node. A missing blob counts as corrupt, unless its removal
+// has been ordered in the meantime.
 func (a *Agent) verifyBlob(ctx context.Context, digest string, pace Pace, out *differences) error {
 	err := a.cfg.Blobs.Verify(ctx, digest, pace)
 	switch errs.CodeOf(err) {
@@ -83,7 +83,7 @@ func (a *Agent) verifyBlob(ctx context.Context, digest string, pace Pace, out *d
 		if b := a.cfg.Replica.State().Blob(digest); b == nil || !slices.Contains(b.Nodes, a.cfg.Node) || a.drops(digest) {
 			return nil
 		}
-		a.cfg.Logger.Warn("a blob is damaged or missing", "digest", digest, "error", err)
+		a.cfg.Logger.Warn("blob is corrupt or missing", "digest", digest, "error", err)
 		out.blobs = append(out.blobs, digest)
 		return nil
 	}

@@ -31,7 +31,7 @@ func (a *Agent) recordsOf(s *fsm.State, d *fsm.Deployment) (out []fsm.VolumeReco
 	return out
 }
 
-// checkVolumes compares records with the engine. An error says nothing about the volumes.
+// checkVolumes compares records with the engine. After an error the state of the volumes is unknown.
 func (a *Agent) checkVolumes(ctx context.Context, project string, records []fsm.VolumeRecord) (c volumeCheck, err error) {
 	if len(records) == 0 {
 		return c, nil
@@ -53,7 +53,7 @@ func (a *Agent) checkVolumes(ctx context.Context, project string, records []fsm.
 	return c, nil
 }
 
-// reportVolumes commits what a check found, if that is news.
+// reportVolumes commits the result of a check if it differs from the records.
 func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck) error {
 	if !c.changed || a.cfg.Replica.State().Level() < fsm.Level8 {
 		return nil
@@ -99,7 +99,8 @@ func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	return c.missing
 }
 
-// restoreVolumes writes waiting backup data to the deployment's volumes, and returns an error if data that it needs is still waiting.
+// restoreVolumes restores pending backup data into the deployment's volumes. It returns an error if a volume that the
+// deployment needs could not be restored.
 func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 	p := a.cfg.Replica.State().Project(d.Project)
 	if a.cfg.Apps.PutBack == nil || len(d.Spec.Container.Volumes) == 0 {
@@ -186,7 +187,8 @@ func (a *Agent) identifyVolumes(ctx context.Context, project, deployment string)
 	return a.reportVolumes(ctx, project, c)
 }
 
-// checkVolumeChange refuses a new deployment whose volume paths lose sight of the live one's data, and logs such a change if it is allowed.
+// checkVolumeChange rejects a new deployment whose volume changes would leave the live deployment's data unused. If the
+// change is allowed, it logs a notice.
 func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
 	active := s.ActiveOf(s.Project(d.Project))

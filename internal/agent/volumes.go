@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// removeVolumes removes, with a deployment that has come to nothing, the volumes that were made for it, and those that others like
-// it have left because it had them.
+// removeVolumes removes the volumes created for a failed or canceled deployment, and those that earlier such
+// deployments left behind because this one was using them.
 func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if len(d.Spec.Container.Volumes) == 0 {
 		return nil
@@ -19,16 +19,16 @@ func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	})
 }
 
-// leftInVain reports whether the volume was made for a deployment that has come to nothing, so lately that none of those after it,
-// which may have had the volume too, is forgotten.
+// leftInVain reports whether the volume was created for a failed or canceled deployment, recently enough that all later
+// deployments, which may also have used it, are still in the state.
 func (a *Agent) leftInVain(v Volume) bool {
 	s := a.cfg.Replica.State()
 	p, maker := s.Project(v.Project), s.Deployment(v.Deployment)
 	return p != nil && maker != nil && maker.Status.InVain() && maker.Number+fsm.KeepDeployments >= p.NextNumber
 }
 
-// inUse reports whether a deployment of the project may have its data in the volume: one that names it and works, has worked or has
-// begun here.
+// inUse reports whether a deployment of the project may have data in the volume: one that lists it and is live, was
+// live or has started on this node.
 func (a *Agent) inUse(v Volume) bool {
 	for d := range a.cfg.Replica.State().DeploymentsOf(v.Project, 0) {
 		under := d.Status == fsm.StatusQueued || d.Status == fsm.StatusRunning
@@ -40,8 +40,9 @@ func (a *Agent) inUse(v Volume) bool {
 	return false
 }
 
-// removeVolumesBefore removes the volumes of a deleted project. They are told from those of one of the same name that was made
-// since by the log index: the state forgets a project's old deployments while their volumes are in use.
+// removeVolumesBefore removes the volumes of a deleted project. The log index distinguishes them from those of a new
+// project with the same name. Deployment IDs cannot, because old deployments are pruned while their volumes are still
+// in use.
 func (a *Agent) removeVolumesBefore(ctx context.Context, project string, index uint64) error {
 	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v Volume) bool { return v.Index >= index })
 	if err != nil {
@@ -50,7 +51,7 @@ func (a *Agent) removeVolumesBefore(ctx context.Context, project string, index u
 	return nil
 }
 
-// ensureOwnVolumes removes what an earlier project of the same name has left, before a container could get it.
+// ensureOwnVolumes removes the volumes of an earlier project with the same name, before a container can mount them.
 func (a *Agent) ensureOwnVolumes(ctx context.Context, d *fsm.Deployment) error {
 	p := a.cfg.Replica.State().Project(d.Project)
 	if len(d.Spec.Container.Volumes) == 0 || p == nil {

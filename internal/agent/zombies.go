@@ -14,19 +14,19 @@ import (
 	"kontiki/inventory"
 )
 
-// zombieAge is how long something has to be without a place in the state before the node reports it. What is just being
-// made, moved or removed is thus not reported.
+// zombieAge is how long an object must be unaccounted for before the node reports it as an orphan. This excludes
+// objects that are being created, moved or removed.
 const zombieAge = 30 * time.Second
 
-// zombies measures, on this node's monotonic clock, how long things have had no place in the state. The zero value is
-// ready.
+// zombies measures, on this node's monotonic clock, how long objects have been unaccounted for. The zero value is ready
+// to use.
 type zombies struct {
 	mu    sync.Mutex
 	first map[[3]string]time.Time // by object, project and deployment
 }
 
-// ripe gives those that are older than zombieAge, and whether there are younger ones. The age of one that goes and comes
-// back starts from zero.
+// ripe returns the orphans that are older than zombieAge, and whether there are younger ones. The age of an object that
+// disappears and returns starts from zero.
 func (s *zombies) ripe(found []inventory.Zombie) (out []inventory.Zombie, young bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,18 +48,18 @@ func (s *zombies) ripe(found []inventory.Zombie) (out []inventory.Zombie, young 
 	return out, young
 }
 
-// findZombies gives what was seen and has had no place in the state for zombieAge. For younger things it asks the leader to
-// look again when they are old enough.
+// findZombies returns the objects that have been unaccounted for since zombieAge ago. If there are younger ones, it
+// asks the leader to poll again when they are old enough.
 func (a *Agent) findZombies(s *fsm.State, seen *sight) []inventory.Zombie {
 	found := slices.DeleteFunc(a.unaccounted(s, seen), func(x inventory.Zombie) bool { return a.accounted(s, x, "") != "" })
 	out, young := a.zombies.ripe(found)
 	if young && a.cfg.Hint != nil {
-		time.AfterFunc(zombieAge+time.Second, func() { a.cfg.Hint("", "the node has zombies") })
+		time.AfterFunc(zombieAge+time.Second, func() { a.cfg.Hint("", "the node has orphans") })
 	}
 	return out
 }
 
-// unaccounted lists what was seen, except the containers of deployments that are to run here.
+// unaccounted lists the objects in seen, except the containers of deployments that should run on this node.
 func (a *Agent) unaccounted(s *fsm.State, seen *sight) (out []inventory.Zombie) {
 	for _, x := range seen.remains {
 		if x.Kind == inventory.ZombieContainer && a.runs(s, x.Deployment) && !a.twice(seen.apps, x) ||
@@ -77,20 +77,20 @@ func (a *Agent) unaccounted(s *fsm.State, seen *sight) (out []inventory.Zombie) 
 	return out
 }
 
-// runs reports whether the deployment is to have a container here.
+// runs reports whether the deployment should have a container on this node.
 func (a *Agent) runs(s *fsm.State, deployment string) bool {
 	d := s.Deployment(deployment)
 	return d != nil && d.Live() && d.Serves(a.cfg.Node)
 }
 
-// twice reports whether another container of the same part is there and the better one.
+// twice reports whether x is a duplicate of a better container for the same deployment or server.
 func (a *Agent) twice(all []inventory.ContainerState, x inventory.Zombie) bool {
 	c := best(all, x.Project, x.Deployment, "")
 	return c != nil && c.Container != x.ID && isOf(all, x.ID)
 }
 
-// accounted says why something has a place in the state or may get one soon, "" when it has none. The repair with the ID
-// but does not count: it is the one that asks.
+// accounted returns why the state accounts for an object or may do so soon, or "" if it is an orphan. It ignores the
+// repair with the ID but, which is the caller.
 func (a *Agent) accounted(s *fsm.State, x inventory.Zombie, but string) string {
 	if !hasDeployments(s) {
 		return "the state has no deployments"
@@ -100,19 +100,19 @@ func (a *Agent) accounted(s *fsm.State, x inventory.Zombie, but string) string {
 	}
 	for d := range s.DeploymentsIn(fsm.StatusRunning) {
 		if d.Project == x.Project {
-			return "deployment " + d.ID + " is under way"
+			return "deployment " + d.ID + " is in progress"
 		}
 	}
 	for r := range s.PendingRepairs(a.cfg.Node) {
 		if r.Project == x.Project && r.ID != but && !(r.Kind == fsm.RepairRemove && r.Object != objectOf(x)) {
-			return "repair " + r.ID + " of the project is open"
+			return "repair " + r.ID + " of the project is pending"
 		}
 	}
 	d := s.Deployment(x.Deployment)
 	switch x.Kind {
 	case inventory.ZombieRelease:
 		if d != nil && d.Project == x.Project && d.Serves(a.cfg.Node) {
-			return "deployment " + d.ID + " serves on this node"
+			return "deployment " + d.ID + " is in use on this node"
 		}
 	case inventory.ZombieImage:
 		if a.needsImage(append([]string{x.ID}, x.Also...), "") {
@@ -129,10 +129,10 @@ func hasDeployments(s *fsm.State) bool {
 	return false
 }
 
-// objectOf names a zombie as a repair does.
+// objectOf returns the name of an orphan in a repair.
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
-// removeZombie removes what a repair names, unless that has a place in the state by now.
+// removeZombie removes the orphan that a repair names, unless the state now accounts for it.
 func (a *Agent) removeZombie(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	kind, id, found := strings.Cut(r.Object, ":")
 	if !found || id == "" || fsm.CheckName("project", r.Project) != nil {
@@ -174,8 +174,8 @@ func (a *Agent) removeZombie(ctx context.Context, r *fsm.Repair, report *fsm.Rep
 	return fault.Point("agent.stray.after")
 }
 
-// needed says why what is to be removed has to stay, "" when nothing needs it: the state has a place for it, or it is the
-// only container of what is to run.
+// needed returns why an object must be kept, or "" if it can be removed. It is kept if the state accounts for it, or if
+// it is the only container of something that should run.
 func (a *Agent) needed(ctx context.Context, x inventory.Zombie, repair string) (string, error) {
 	s := a.cfg.Replica.State()
 	if why := a.accounted(s, x, repair); why != "" {
@@ -197,7 +197,8 @@ func (a *Agent) needed(ctx context.Context, x inventory.Zombie, repair string) (
 	return "no other container can replace it", nil
 }
 
-// removeRelease removes a release that does not serve here. The project's directory goes with its last release.
+// removeRelease removes a release that this node does not serve. The project's directory is removed with its last
+// release.
 func (a *Agent) removeRelease(ctx context.Context, r *fsm.Repair, x inventory.Zombie) error {
 	s := a.cfg.Replica.State()
 	if err := a.leave(ctx, s, &fsm.Repair{ID: r.ID, Project: x.Project, Deployment: x.ID}); err != nil {

@@ -11,21 +11,22 @@ const (
 	// removalWindow is how long an unexplained removal counts against the node's limit. Nodes report abandoned uploads once an
 	// hour; the window is shorter so that two of those reports do not add up.
 	removalWindow = 45 * time.Minute
-	// unexplained is the reason of every unexplained removal that no operator has confirmed. It identifies them among the repairs.
+	// unexplained is the reason of every unexplained removal that no operator has confirmed. The leader finds these
+	// repairs in the state by this text, so it must not change.
 	unexplained = "the cluster has no record of it"
 )
 
-// removals collects orders that remove something, so that the brake can look at all of a node's together.
+// removals collects removal commands, so that the removal limit applies to all of a node's removals together.
 //
-// A state that is empty or was restored from long ago knows nothing of most of what the nodes have: to it, all of that
-// is rubbish. What tells it from ordinary work is that the state knows why a blob is there: a deployment refers to it,
-// whatever became of that, or did until it was forgotten. Removals of those are spread over passes. Of the others, the
-// unexplained ones, no more than the limit are removed within removalWindow; the rest wait until an operator confirms.
+// A state that is empty or was restored from an old backup has no record of most of what the nodes hold, so all of it
+// looks like garbage. Ordinary garbage differs in that the state can explain it: a deployment refers to the blob,
+// whatever its status, or did until it was pruned. Explained removals are spread over several passes. Unexplained
+// removals are limited per removalWindow; beyond the limit they wait for an operator's confirmation.
 type removals struct {
 	p         *planner
 	byNode    map[string][]fsm.Body
 	strange   map[string][]fsm.RepairOrder
-	strangers bool // the strange ones of all nodes are known
+	strangers bool // whether the unexplained removals of all nodes have been collected
 }
 
 func (p *planner) removals() *removals {
@@ -38,8 +39,8 @@ func (r *removals) addStrange(node string, o fsm.RepairOrder) {
 	r.strange[node] = append(r.strange[node], o)
 }
 
-// flush lets through, per node, no more removals in one pass than the brake allows: the greater of 5 and a fifth of
-// what the node holds. The rest waits for the next pass, or for an operator.
+// flush emits at most the removal limit per node and pass: 5 or a fifth of the node's objects, whichever is greater.
+// The rest wait for the next pass or for an operator.
 func (r *removals) flush() {
 	held := slices.ContainsFunc(r.p.nodes, func(n *fsm.Node) bool { return n.Removals.Held > 0 })
 	if len(r.byNode) == 0 && (!r.strangers || len(r.strange) == 0 && !held) {
@@ -59,7 +60,7 @@ func (r *removals) flush() {
 	}
 }
 
-// holds counts what each node has: the blobs and instances that the state knows of, and the zombies.
+// holds counts each node's objects: the blobs and instances in the state, plus its orphans.
 func (r *removals) holds() map[string]int {
 	holds := map[string]int{}
 	for b := range r.p.s.Blobs() {
@@ -82,7 +83,7 @@ func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Bo
 	strange, was := r.strange[n.ID], n.Removals
 	stillHeld := was.Held > 0 && len(strange) >= was.Held // time alone does not release a hold
 	if len(strange) == 0 || !stillHeld && r.withRecent(n.ID, strange) <= limit {
-		if was.Held > 0 && r.p.ready(n.ID) { // of one that is away nothing would be removed either
+		if was.Held > 0 && r.p.ready(n.ID) { // nothing would be removed from an unreachable node anyway
 			r.p.emit(fsm.RemovalsHold{Node: n.ID})
 		}
 		for _, o := range strange {

@@ -1,7 +1,7 @@
-// Package reconcile decides what the leader does. Plan and its parts are pure functions: committed state and what the leader
-// has observed go in, commands come out, sorted, the same for the same input. They do no I/O, read no clock and compare no two
-// machines' clocks: all time in an Observation is how long this leader itself has seen something be so.
+// Package reconcile decides what the leader does. Plan and its helpers are pure functions: they take the committed
+// state and the leader's observations, and return commands in a deterministic order. They do no I/O, read no clock and
+// never compare the clocks of two machines: every duration in an Observation was measured by this leader.
 //
-// Loop is the thin part around them: it observes, plans and proposes while its context lives, which is as long as this
-// node leads. It has no side effects but proposals, so a deposed leader can do no harm.
+// Loop is a thin wrapper that observes, plans and proposes for as long as this node is the leader. Its only side
+// effects are proposals, so a deposed leader can do no harm.
 package reconcile

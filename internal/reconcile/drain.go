@@ -6,13 +6,14 @@ import (
 	"kontiki/fsm"
 )
 
-// counts reports whether what the node serves counts as a replica: not when it is lost, leaving or draining, nor when its engine
-// has failed for as long as makes a node lost.
+// counts reports whether the node's instances count as replicas. They do not if the node is lost, leaving or draining,
+// or if its Docker engine has been down for the node-lost timeout.
 func (p *planner) counts(n *fsm.Node) bool {
 	return stays(n) && n.Drain == "" && !p.o.Hosts[n.ID].dead(p.settings.NodeLost.Std())
 }
 
-// planDrains retires from drained nodes what others serve by now, and says when such a node serves nothing any more.
+// planDrains retires the instances of draining nodes once other nodes have taken over, and marks empty nodes as
+// drained.
 func (p *planner) planDrains(r *removals) {
 	for _, n := range p.nodes {
 		if n.Drain == "" || n.State != fsm.NodeReady {
@@ -26,13 +27,13 @@ func (p *planner) planDrains(r *removals) {
 			}
 		}
 		if !left && n.Drain == fsm.NodeDraining && !p.works(n.ID) {
-			p.emit(fsm.NodeStatus{ID: n.ID, State: fsm.NodeDrained, Reason: "it serves nothing any more"})
+			p.emit(fsm.NodeStatus{ID: n.ID, State: fsm.NodeDrained, Reason: "no replicas left on the node"})
 		}
 	}
 }
 
-// planEngines retires from nodes that were started without Docker what they cannot run any more, once others serve it. What
-// has volumes there stays and waits for the engine.
+// planEngines retires container instances from nodes that were started without Docker, once another node serves them.
+// Instances with volumes stay and wait for the engine.
 func (p *planner) planEngines(r *removals) {
 	for _, d := range p.examined() {
 		if !d.IsImage() || p.displaced(d.Project) {
@@ -49,9 +50,9 @@ func (p *planner) planEngines(r *removals) {
 	}
 }
 
-// Elsewhere says where what a node serves would go if it were drained, as the leader would decide it now: for each live
-// deployment the nodes that are to take it up, sorted, with those that are about to. None take up what enough
-// others serve, or nobody else can. Nodes that are not in hosts count as having room, and an engine that answers.
+// Elsewhere predicts where a node's replicas would move if it were drained now. For each live deployment it returns the
+// sorted nodes that would take over, including those already starting a replica. The list is empty if there are enough
+// other replicas or no node can take over. Nodes that are not in hosts count as having disk space and a working engine.
 func Elsewhere(s *fsm.State, node string, hosts map[string]Host) map[string][]string {
 	p := &planner{s: s, settings: s.Settings(), o: Observation{Known: Known{Hosts: hosts}}}
 	for n := range s.Nodes() {
@@ -71,7 +72,7 @@ func Elsewhere(s *fsm.State, node string, hosts map[string]Host) map[string][]st
 	return out
 }
 
-// taking gives the nodes that are about to serve the deployment, or are ordered to in this plan, sorted.
+// taking returns the sorted nodes that are starting a replica of the deployment, or are told to by this plan.
 func (p *planner) taking(d *fsm.Deployment) []string {
 	nodes := p.placing(d)
 	for _, b := range p.out {
@@ -83,7 +84,8 @@ func (p *planner) taking(d *fsm.Deployment) []string {
 	return nodes
 }
 
-// works reports whether the node has an order for what serves, or gets one with this plan, or takes part in a deployment.
+// works reports whether the node is busy: it has a pending instance repair, gets one from this plan, or takes part in a
+// running deployment.
 func (p *planner) works(node string) bool {
 	for id := range p.ended {
 		if p.s.Deployment(id).Serves(node) {
@@ -104,12 +106,12 @@ func (p *planner) works(node string) bool {
 	return false
 }
 
-// keeps reports whether what the node serves of the deployment counts as a replica of it.
+// keeps reports whether the deployment's instance on the node counts as a replica.
 func (p *planner) keeps(d *fsm.Deployment, n *fsm.Node) bool {
 	return n != nil && (p.counts(n) && fits(d, n) || bound(d, n))
 }
 
-// replicas counts the instances of a deployment that count.
+// replicas returns the number of the deployment's instances that count as replicas.
 func (p *planner) replicas(d *fsm.Deployment) int {
 	have := 0
 	for _, i := range d.Instances {
@@ -120,18 +122,19 @@ func (p *planner) replicas(d *fsm.Deployment) int {
 	return have
 }
 
-// move puts a deployment away on a node that is drained once as many others as can serve it do. One that has volumes there stays.
+// move retires the deployment from a draining node once all possible replacements are serving. An instance with volumes
+// stays.
 func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
 	if bound(d, n) || p.displaced(d.Project) || p.mending(n.ID, d.ID) || !p.servedBeside(d, n.ID) {
 		return
 	}
 	if p.replicas(d) >= want || len(p.placing(d)) == 0 && len(p.free(d)) == 0 {
-		p.retire(d, n.ID, "the node is drained", r)
+		p.retire(d, n.ID, "the node is being drained", r)
 	}
 }
 
-// servedBeside reports whether another node that takes work serves the deployment. One that has not said what it has since it
-// came back may have nothing running, and one that mends it has not.
+// servedBeside reports whether another schedulable node serves the deployment. It ignores nodes that are repairing the
+// deployment, and nodes that have not reported since they reconnected, which may have nothing running.
 func (p *planner) servedBeside(d *fsm.Deployment, node string) bool {
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n, was := p.node(i.Node), p.s.Node(i.Node)
@@ -140,7 +143,7 @@ func (p *planner) servedBeside(d *fsm.Deployment, node string) bool {
 	})
 }
 
-// retire ends that a node serves a deployment. An image stays there; a site is removed, at the pace that the brake allows.
+// retire stops a deployment on a node. An image is kept; a site is removed, subject to the removal limit.
 func (p *planner) retire(d *fsm.Deployment, node, reason string, r *removals) {
 	order := fsm.RepairOrder{Repair: fsm.RepairRetire, Node: node, Project: d.Project, Deployment: d.ID, Reason: reason}
 	if d.IsImage() {
@@ -151,8 +154,8 @@ func (p *planner) retire(d *fsm.Deployment, node, reason string, r *removals) {
 	r.add(node, order)
 }
 
-// planBalance retires surplus replicas, as when a node is back after others took over for it. It goes by what nodes report of
-// the other replicas: a node that has just come back may have nothing running.
+// planBalance retires surplus replicas, for example when a node returns after others took over for it. It relies on the
+// nodes' reports of the remaining replicas, because a node that has just returned may have nothing running.
 func (p *planner) planBalance(r *removals) {
 	if len(p.o.Inventories) == 0 {
 		return
@@ -168,8 +171,8 @@ func (p *planner) planBalance(r *removals) {
 	}
 }
 
-// trim puts surplus replicas away: of a node that serves much more than another one of them, else those that were placed
-// last. With volumes it is always those: the others have the older data.
+// trim retires surplus replicas, first from a node with a much higher load than another, otherwise the newest ones.
+// With volumes it always retires the newest, because the others hold the original data.
 func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 {
 		return
@@ -188,12 +191,12 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 	for range surplus {
 		i := p.least(all, d.HasVolumes())
 		p.serving()[all[i].Node]--
-		p.retire(d, all[i].Node, "more nodes serve it than are to", r)
+		p.retire(d, all[i].Node, "more replicas than desired", r)
 		all = slices.Delete(all, i, i+1)
 	}
 }
 
-// least gives the place of the instance that is best done without.
+// least returns the index of the best instance to retire.
 func (p *planner) least(all []fsm.Instance, volumes bool) int {
 	load, most, last, lowest := p.serving(), 0, 0, 0
 	for i, x := range all {

@@ -14,8 +14,8 @@ import (
 // fits reports whether the node can run the deployment.
 func fits(d *fsm.Deployment, n *fsm.Node) bool { return n.Runs(d) }
 
-// hopeless says why a deployment that waits can never run, nil when it can: its volumes cannot be had, or it is an image and no
-// member has an engine, or none for its platform. What a member has is known once it has started.
+// hopeless returns why a queued deployment can never run, or nil if it can. Either its volumes are unavailable, or it
+// is an image and no node has a Docker engine for its platform. A node's engine is unknown until the node has started.
 func (p *planner) hopeless(d *fsm.Deployment) *fsm.Failure {
 	if failure := p.bereft(d); failure != nil {
 		return failure
@@ -24,15 +24,15 @@ func (p *planner) hopeless(d *fsm.Deployment) *fsm.Failure {
 		return nil
 	}
 	if slices.ContainsFunc(p.nodes, (*fsm.Node).HasDocker) {
-		return &fsm.Failure{Phase: d.Phase, Code: errs.NoEngine, Message: "no node can run the image, which is for " + strings.Join(d.Artifact.Image.Platforms, ", "),
+		return &fsm.Failure{Phase: d.Phase, Code: errs.NoEngine, Message: "no node can run the image, which is built for " + strings.Join(d.Artifact.Image.Platforms, ", "),
 			Hint: "add a node with that platform, or deploy an image for the platform of your nodes"}
 	}
 	return &fsm.Failure{Phase: d.Phase, Code: errs.NoEngine, Message: "no node can run the image: none has a Docker engine",
-		Hint: cmp.Or(p.o.EngineHint, "install Docker on a node and restart its kontiki server; or deploy a static site")}
+		Hint: cmp.Or(p.o.EngineHint, "install Docker on a node and restart its kontiki server, or deploy a static site")}
 }
 
-// builders gives the ready nodes that may build a deployment. Nobody knows what a tree has to be made into before it is
-// looked at, so those with an engine do it as long as there are any.
+// builders returns the ready nodes that may build a deployment. Whether a source needs Docker is unknown until it is
+// inspected, so nodes with an engine are used whenever there are any.
 func (p *planner) builders(d *fsm.Deployment) []*fsm.Node {
 	var all, withEngine []*fsm.Node
 	for _, n := range p.nodes {
@@ -50,7 +50,7 @@ func (p *planner) builders(d *fsm.Deployment) []*fsm.Node {
 	return all
 }
 
-// wants is on how many of so many nodes the deployment is to run.
+// wants returns the deployment's desired number of replicas, given the number of eligible nodes.
 func wants(d *fsm.Deployment, nodes int) int {
 	switch {
 	case d.Spec.Replicas > 0:
@@ -61,8 +61,8 @@ func wants(d *fsm.Deployment, nodes int) int {
 	return nodes
 }
 
-// displaced reports whether a deployment under way has stopped the containers of the project's active one, or is about
-// to: they must not run at the same time. When it comes to nothing, Apply orders them back.
+// displaced reports whether a running deployment has stopped, or is about to stop, the containers of the project's
+// active deployment because the two must not overlap. If it fails, Apply orders those containers to be started again.
 func (p *planner) displaced(project string) bool {
 	for _, d := range p.running()[project] {
 		if d.IsImage() && d.Spec.Exclusive() && d.Phase.Order() > fsm.PhaseBuilding.Order() {
@@ -72,14 +72,14 @@ func (p *planner) displaced(project string) bool {
 	return false
 }
 
-// takes reports whether the node may be given something new: it is in contact, not drained, has room and an engine that
-// answers.
+// takes reports whether the node can accept new work: it is reachable, not drained, and has disk space and a working
+// engine.
 func (p *planner) takes(n *fsm.Node) bool {
 	h := p.o.Hosts[n.ID]
 	return n.TakesWork() && !h.full() && h.Engine == ""
 }
 
-// next gives what is known of a host when the node, asked at the one time, has said more at time now.
+// next returns the host's status after report r, which was requested at asked and received at now.
 func (h Host) next(r inventory.Report, asked, now time.Time) Host {
 	next := Host{Disk: r.Disk, Engine: r.Engine, Tight: h.full(), back: h.back, asked: asked}
 	if h.Engine != "" && r.Engine == "" {
@@ -94,11 +94,11 @@ func (h Host) next(r inventory.Report, asked, now time.Time) Host {
 	return next
 }
 
-// dead reports whether the engine has failed for so long.
+// dead reports whether the engine has been down for at least the given duration.
 func (h Host) dead(long time.Duration) bool { return h.Engine != "" && h.Down >= long }
 
-// full reports whether there is less room than a node needs to be given anything: a twentieth of the disk, and some more until
-// one that was full takes work again, so that it does not come and go with every file. A host whose room is not known is not.
+// full reports whether the node has too little disk space for new work: less than 5%. A full node needs 7% to recover,
+// so that its status does not flap. A host with unknown disk space is not full.
 func (h Host) full() bool {
 	least, share := int64(1<<30), int64(5)
 	if h.Tight {

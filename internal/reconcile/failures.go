@@ -10,16 +10,16 @@ import (
 const (
 	// forgetAfter is how long a part of an instance must stay healthy before its failures are forgotten.
 	forgetAfter = 10 * time.Minute
-	// firstPause is the pause between the first and the second repair of a part. It doubles up to longestPause.
+	// firstPause is the delay between the first and the second repair of a part. It doubles up to longestPause.
 	firstPause   = time.Second
 	longestPause = 5 * time.Minute
-	// healthyFor is the least time that a part must stay healthy before its next failure is repaired at once again.
+	// healthyFor is the minimum time that a part must stay healthy to reset its repair backoff.
 	healthyFor = 30 * time.Second
-	// manyFailures is how many failures, none of them forgotten, make a restart loop.
+	// manyFailures is the number of recent failures that makes a crash loop.
 	manyFailures = 5
 )
 
-// pause is how long a part waits for its next repair after so many failures in a row.
+// pause returns the delay before the next repair, based on the number of consecutive failures.
 func (f Failures) pause() time.Duration {
 	if f.Row == 0 {
 		return 0
@@ -30,18 +30,18 @@ func (f Failures) pause() time.Duration {
 // resetAfter is how long a part must stay healthy before its next failure counts as the first.
 func (f Failures) resetAfter() time.Duration { return min(max(healthyFor, 4*f.pause()), forgetAfter) }
 
-// record has the failures and repairs of an instance.
+// record tracks the failures and repairs of an instance.
 type record struct {
 	parts   map[string]*part
 	ordered time.Time // the last repair, of any part
 }
 
-// part has the failures and repairs of a part of an instance.
+// part tracks the failures and repairs of one part of an instance, such as its container or its release.
 type part struct {
 	Failures
 	last    time.Time // when it was last unhealthy or under repair
 	ordered time.Time // the last repair
-	wrong   bool      // whether the node said last that it is unhealthy
+	wrong   bool      // whether the latest report shows it as unhealthy
 }
 
 // failed counts n failures of a part at time now.
@@ -59,10 +59,10 @@ func (f *record) failed(name string, n int, now time.Time) *part {
 	return p
 }
 
-// repaired counts a repair of a part that was ordered at time now. It is for a failure.
+// repaired records a repair of a part, ordered at time now, and counts it as a failure.
 func (f *record) repaired(name string, now time.Time) { f.failed(name, 1, now).ordered = now }
 
-// found notes which part a node has just reported as unhealthy, "" for none.
+// found records which part a node has just reported as unhealthy; name is "" if none is.
 func (f *record) found(name string, now time.Time) {
 	for of, p := range f.parts {
 		if p.wrong = of == name; p.wrong {
@@ -82,7 +82,7 @@ func (p *part) expire(now time.Time) {
 	}
 }
 
-// partOf gives the part of an instance that a repair is for, "" when the repair is not for a failure.
+// partOf returns the part of an instance that a repair fixes, or "" if the repair was not caused by a failure.
 func partOf(kind fsm.RepairKind, object string) string {
 	switch {
 	case kind == fsm.RepairRestart:

@@ -8,26 +8,26 @@ import (
 	"kontiki/inventory"
 )
 
-// index is what a plan looks up again and again; each part is made when it is asked for first.
+// index caches the lookups that a plan repeats. Each field is computed on first use.
 type index struct {
 	pending *pending
 	byName  map[string][]*fsm.Deployment // running, by project
 	need    map[string]bool
-	pinned  map[string]bool // by rollbacks at work
+	pinned  map[string]bool // targets of rollbacks in progress
 	loads   map[string]int  // active deployments by node
 	serve   []*fsm.Deployment
 	held    map[InstanceID]*inventory.Holding
-	news    []*fsm.Deployment // live, of which something may have changed
-	ended   map[string]bool   // releases on demand that this plan stops
+	news    []*fsm.Deployment // live deployments whose status may have changed
+	ended   map[string]bool   // on-demand deployments that this plan stops
 }
 
-// pending is the open repairs.
+// pending indexes the pending repairs.
 type pending struct {
-	orders   map[order]int      // the attempt each is in
+	orders   map[order]int      // current attempt of each repair
 	projects map[[2]string]bool // node and project
 }
 
-// order is what tells one open repair from another. Of what is to be placed or fetched it makes no difference how.
+// order identifies a pending repair. Place and fetch repairs that differ only in their Object count as the same.
 type order struct {
 	node       string
 	kind       fsm.RepairKind
@@ -55,22 +55,23 @@ func (p *planner) orders() *pending {
 	return p.pending
 }
 
-// open reports whether the node has such an order that is not done yet; object is the digest of a blob, or a zombie.
+// open reports whether the node has a matching pending repair. object is a blob's digest or an orphan's name.
 func (p *planner) open(node string, kind fsm.RepairKind, deployment, object string) bool {
 	return p.orders().orders[order{node, kind, deployment, object}] > 0
 }
 
-// manyAttempts of an order take half a minute and more: nodes pause between them, ever longer.
+// manyAttempts is the number of attempts after which a repair is no longer waited for. With the nodes' backoff, they
+// take at least half a minute.
 const manyAttempts = 8
 
-// coming reports whether what such an order is to bring may be waited for: not when the node has too little room by now, or has
-// failed again and again. The order stays, and what it brings after all is one too many.
+// coming reports whether a matching repair is pending and likely to succeed. It is not if the node's disk is full or
+// the repair has failed repeatedly. Such a repair stays pending, and its result is surplus if it does succeed.
 func (p *planner) coming(node string, kind fsm.RepairKind, deployment, digest string) bool {
 	attempt := p.orders().orders[order{node, kind, deployment, digest}]
 	return attempt > 0 && attempt <= manyAttempts && !p.o.Hosts[node].full()
 }
 
-// running gives the running deployments by project.
+// running returns the running deployments by project.
 func (p *planner) running() map[string][]*fsm.Deployment {
 	if p.byName == nil {
 		p.byName = map[string][]*fsm.Deployment{}
@@ -81,12 +82,12 @@ func (p *planner) running() map[string][]*fsm.Deployment {
 	return p.byName
 }
 
-// active gives the active deployment of a project, nil when there is none.
+// active returns the project's active deployment, or nil.
 func (p *planner) active(project string) *fsm.Deployment {
 	return p.s.ActiveOf(p.s.Project(project))
 }
 
-// actives gives all active deployments.
+// actives returns all active deployments.
 func (p *planner) actives() []*fsm.Deployment {
 	if p.serve == nil {
 		p.serve = []*fsm.Deployment{}
@@ -97,10 +98,10 @@ func (p *planner) actives() []*fsm.Deployment {
 	return p.serve
 }
 
-// live reports whether the deployment is to serve, as far as this plan goes.
+// live reports whether the deployment is live and is not stopped by this plan.
 func (p *planner) live(d *fsm.Deployment) bool { return d.Live() && !p.ended[d.ID] }
 
-// ownHostOnly gives what serves its own host only: the previews that are kept, and the releases on demand.
+// ownHostOnly returns the live deployments that serve only their own hostname: previews and on-demand deployments.
 func (p *planner) ownHostOnly() (out []*fsm.Deployment) {
 	for d := range p.s.OwnHostOnly() {
 		if p.live(d) {
@@ -110,7 +111,7 @@ func (p *planner) ownHostOnly() (out []*fsm.Deployment) {
 	return out
 }
 
-// placed gives the active deployments whose placement is to be planned.
+// placed returns the active deployments whose placement this pass plans.
 func (p *planner) placed() (out []*fsm.Deployment) {
 	if p.o.Scope == nil {
 		return p.actives()

@@ -7,11 +7,12 @@ import (
 	"kontiki/fsm"
 )
 
-// leaveTime is how long a node stays at least that is being removed. The others relay nothing for it once it is out, so its users
-// have to be elsewhere by then: that is time for a load balancer to find it not ready three times in a row, asking every two seconds.
+// leaveTime is the minimum time that a node stays in the cluster after its removal begins. Other nodes stop relaying
+// for it once it has left, so its traffic must have moved by then. This allows a load balancer three failed readiness
+// checks, two seconds apart.
 const leaveTime = 7 * time.Second
 
-// planLeaving ends the removals of nodes that the cluster can do without.
+// planLeaving completes the removal of leaving nodes that are no longer needed.
 func (p *planner) planLeaving() {
 	for _, n := range p.nodes {
 		if n.State == fsm.NodeLeaving && p.dispensable(n) {
@@ -20,9 +21,9 @@ func (p *planner) planLeaving() {
 	}
 }
 
-// dispensable reports whether nothing is served and held by the leaving node alone, its users are gone, and it votes no
-// more: a group of two that loses a voter before that is done has no majority for doing it. One that is out of contact
-// serves nobody, and where no other node is ready there is nowhere to place anything: waiting would help nobody.
+// dispensable reports whether a leaving node can be removed: it has no sole replica or blob copy, its traffic has
+// moved, and it is no longer a voter (a cluster of two would otherwise lose the quorum that it needs to demote it).
+// Waiting is pointless if the node is unreachable, or if no other node is ready to take over.
 func (p *planner) dispensable(n *fsm.Node) bool {
 	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
 		return true
@@ -47,7 +48,7 @@ func (p *planner) dispensable(n *fsm.Node) bool {
 	return !p.holdsAlone(n)
 }
 
-// placeable reports whether a ready node could take the deployment up.
+// placeable reports whether any ready node could run the deployment.
 func (p *planner) placeable(d *fsm.Deployment) bool {
 	for _, n := range p.nodes {
 		if p.takes(n) && fits(d, n) && p.s.CheckVolumePlacement(d, n.ID) == nil {
@@ -57,7 +58,7 @@ func (p *planner) placeable(d *fsm.Deployment) bool {
 	return false
 }
 
-// serves reports whether a node that takes work, and has no engine that fails, serves the deployment.
+// serves reports whether a schedulable node with a working engine serves the deployment.
 func (p *planner) serves(d *fsm.Deployment) bool {
 	for _, i := range d.Instances {
 		if n := p.node(i.Node); n != nil && n.TakesWork() && p.o.Hosts[n.ID].Engine == "" {

@@ -10,30 +10,31 @@ import (
 	"kontiki/inventory"
 )
 
-// notePause is the pause between two health statuses of one deployment in the log, so that one that flaps does not flood it.
+// notePause is the minimum interval between two health updates of a deployment, so that flapping does not flood the
+// log.
 const notePause = time.Second
 
-// longestLook is between two looks at something that stays as it is, and is not all right; longestSick at a node whose
-// engine fails, which is given nothing meanwhile.
+// longestLook is the maximum polling interval for an instance that stays unhealthy. longestSick is the maximum for a
+// node whose engine is down, which gets no new work in the meantime.
 const (
 	longestLook = 30 * time.Second
 	longestSick = 8 * time.Second
 )
 
-// looks is what nodes are to be asked about soon, and which health statuses wait. The zero value is ready; it belongs to the
-// goroutine of the loop.
+// looks schedules polls of nodes and tracks delayed health updates. The zero value is ready to use. Only the loop's
+// goroutine may use it.
 type looks struct {
 	at        map[string]map[string]time.Time // node → project, or "" for all → when
-	notes     map[string]time.Time            // deployment → when its health was noted last
-	again     map[string]time.Time            // project → when its health status is due again
-	unhealthy row[InstanceID]                 // not all right
-	own       map[string]uint64               // deployment → log index of the last note of its health
-	sick      row[string]                     // nodes that say that their engines fail
-	heal      map[string]time.Time            // node whose engine fails → when it is asked for everything again
+	notes     map[string]time.Time            // deployment → time of its last health update
+	again     map[string]time.Time            // project → when its delayed health update is due
+	unhealthy row[InstanceID]                 // consecutive unhealthy polls
+	own       map[string]uint64               // deployment → log index of its last health update
+	sick      row[string]                     // consecutive reports of a failing engine, by node
+	heal      map[string]time.Time            // node with a failing engine → time of its next full poll
 }
 
-// engine takes what a node has said of its engine. One that fails keeps everything new off the node, so the node is asked
-// again soon, less and less often.
+// engine records the engine status that a node reported. A failing engine blocks new work on the node, so the node is
+// polled again soon, with exponential backoff.
 func (l *looks) engine(node, failing string, now time.Time) {
 	if failing == "" {
 		delete(l.sick, node)
@@ -48,12 +49,12 @@ func (l *looks) engine(node, failing string, now time.Time) {
 	}
 }
 
-// askSick asks nodes whose engines fail whether they still do.
+// askSick polls the nodes with failing engines to see whether they have recovered.
 func (l *Loop) askSick(ctx context.Context, s *fsm.State, now time.Time) {
 	for node, at := range l.heal {
 		n := s.Node(node)
 		switch {
-		case n == nil || n.State != fsm.NodeReady: // it is asked for everything when it is back
+		case n == nil || n.State != fsm.NodeReady: // it gets a full poll when it reconnects
 			l.engine(node, "", now)
 		case !at.After(now) && l.survey.ask(ctx, node, laneAgain, inventory.Query{}):
 			delete(l.heal, node)
@@ -61,7 +62,7 @@ func (l *Loop) askSick(ctx context.Context, s *fsm.State, now time.Time) {
 	}
 }
 
-// look has a node asked about a project, or everything.
+// look schedules a poll of a node for one project, or for everything if project is "".
 func (l *looks) look(node, project string, at time.Time) {
 	if l.at == nil {
 		l.at = map[string]map[string]time.Time{}
@@ -74,14 +75,14 @@ func (l *looks) look(node, project string, at time.Time) {
 	}
 }
 
-// dueLooks gives the projects that nodes in contact are to be asked about now, sorted. What is wanted of a node as a whole
-// is wanted of each project it serves.
+// dueLooks returns, for each reachable node, the sorted projects that are due to be polled. A poll for a whole node
+// triggers a full pass instead.
 func (l *Loop) dueLooks(s *fsm.State, now time.Time) map[string][]string {
 	var out map[string][]string
 	for node, projects := range l.at {
 		n := s.Node(node)
 		if n == nil || n.State != fsm.NodeReady {
-			delete(l.at, node) // it is asked for everything when it is back
+			delete(l.at, node) // it gets a full poll when it reconnects
 			continue
 		}
 		for project, at := range projects {
@@ -92,7 +93,7 @@ func (l *Loop) dueLooks(s *fsm.State, now time.Time) map[string][]string {
 				out = map[string][]string{}
 			}
 			if project == "" {
-				l.full = time.Time{} // which asks the others as well: a node has been started anew, or its engine
+				l.full = time.Time{} // the node or its engine has restarted; a full pass also polls the other nodes
 				delete(projects, project)
 				continue
 			}
@@ -103,7 +104,7 @@ func (l *Loop) dueLooks(s *fsm.State, now time.Time) map[string][]string {
 	return out
 }
 
-// looked notes that a node is being asked.
+// looked removes the scheduled polls that have been sent.
 func (l *looks) looked(node string, projects []string) {
 	for _, project := range projects {
 		delete(l.at[node], project)
@@ -113,8 +114,8 @@ func (l *looks) looked(node string, projects []string) {
 	}
 }
 
-// lookAgain has nodes asked again about what was not all right: whether it has been mended is not to wait for the next full
-// pass, nor is a repair that could not be ordered yet.
+// lookAgain schedules another poll of each unhealthy instance, so that neither its recovery nor a postponed repair has
+// to wait for the next full pass.
 func (l *Loop) lookAgain(s *fsm.State, o Observation, now time.Time) {
 	for node, r := range o.Inventories {
 		for i := range r.Holdings {
@@ -131,11 +132,11 @@ func (l *Loop) lookAgain(s *fsm.State, o Observation, now time.Time) {
 	}
 }
 
-// lookForRest has a node asked again about what it was asked about, serves and has left out: it was not through with that yet,
-// as after its start, and what is not told is not known.
+// lookForRest schedules another poll of the instances that a node left out of its report. The node was still working on
+// them, for example after a restart, so their status is unknown.
 func (l *Loop) lookForRest(s *fsm.State, node string, r inventory.Report, now time.Time) {
 	if r.Engine != "" {
-		return // it is asked again anyway
+		return // it is polled again anyway
 	}
 	told := map[string]bool{}
 	for i := range r.Holdings {
@@ -156,7 +157,7 @@ func (l *Loop) lookForRest(s *fsm.State, node string, r inventory.Report, now ti
 	}
 }
 
-// prune drops what is remembered of instances that are none any more.
+// prune drops the entries of instances that no longer exist.
 func (l *looks) prune(s *fsm.State) {
 	for id := range l.unhealthy {
 		if d := s.Deployment(id.Deployment); d == nil || !d.Live() || !d.Serves(id.Node) {
@@ -170,12 +171,13 @@ func (l *looks) prune(s *fsm.State) {
 	}
 }
 
-// lookPause gives how long it is until something is looked at again that is not all right, and counts that.
+// lookPause counts an unhealthy poll of the instance and returns the delay before the next one.
 func (l *looks) lookPause(id InstanceID) time.Duration {
 	return backoff.Doubled(firstPause, l.unhealthy.bad(id), longestLook)
 }
 
-// lookAfter has nodes asked about a deployment that was changed while it was not all right: it may have been mended.
+// lookAfter schedules a poll of the unhealthy instances of a deployment that has changed, because they may have been
+// repaired.
 func (l *looks) lookAfter(d *fsm.Deployment, now time.Time) {
 	if !d.Live() || l.own[d.ID] == d.ModifyIndex {
 		delete(l.own, d.ID)
@@ -189,7 +191,7 @@ func (l *looks) lookAfter(d *fsm.Deployment, now time.Time) {
 	}
 }
 
-// noted remembers a note that was committed: that a deployment was changed by it is no sign that it was mended.
+// noted records a committed health update, so that lookAfter does not mistake it for a repair.
 func (l *looks) noted(b fsm.Body, index uint64) {
 	note, ok := b.(fsm.HealthNote)
 	if !ok {
@@ -201,7 +203,7 @@ func (l *looks) noted(b fsm.Body, index uint64) {
 	l.own[note.Deployment] = index
 }
 
-// debounce holds back health statuses that follow too soon on another one, and has them made again later.
+// debounce drops health updates that come too soon after the previous one, and schedules them to be recomputed later.
 func (l *Loop) debounce(s *fsm.State, bodies []fsm.Body, now time.Time) []fsm.Body {
 	for id, at := range l.notes {
 		if now.Sub(at) >= notePause {
@@ -225,7 +227,7 @@ func (l *Loop) debounce(s *fsm.State, bodies []fsm.Body, now time.Time) []fsm.Bo
 	})
 }
 
-// checkAgain has the nodes of a deployment asked at a time for its health status.
+// checkAgain schedules a poll of the deployment's nodes and a health update at the given time.
 func (l *Loop) checkAgain(s *fsm.State, id string, at time.Time) {
 	d := s.Deployment(id)
 	if d == nil {
@@ -240,7 +242,7 @@ func (l *Loop) checkAgain(s *fsm.State, id string, at time.Time) {
 	l.again[d.Project] = at
 }
 
-// dueNotes adds the projects whose health status is due again.
+// dueNotes adds the projects with a due health update to scope.
 func (l *looks) dueNotes(scope map[string]bool, now time.Time) {
 	for project, at := range l.again {
 		if !at.After(now) {

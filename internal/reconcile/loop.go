@@ -25,30 +25,32 @@ type Proposer interface {
 	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 }
 
-// Config is what a Loop needs.
+// Config configures a Loop.
 type Config struct {
 	Node     string // this node's ID
-	Term     uint64 // in which it leads: what it decides takes effect in this term only
+	Term     uint64 // the leader's term; proposals take effect only in this term
 	Replica  Replica
 	Proposer Proposer
-	// Silence gives for how long each member has been without contact, 0 for those in contact.
+	// Silence returns how long each node has been unreachable, 0 for a reachable one.
 	Silence func() map[string]time.Duration
-	// Voters gives the members that vote. May be nil: then none is waited for.
+	// Voters returns the voting nodes. If it is nil, a removal does not wait for the node's demotion.
 	Voters func() []string
-	// Inventory asks a node what it has. An error means that nothing is known; nil asks nobody.
+	// Inventory requests a node's inventory. After an error the node's status is unknown. If it is nil, no node is
+	// polled.
 	Inventory func(ctx context.Context, node string, q inventory.Query) (inventory.Report, error)
-	// Hints gives nodes' word that something changed there: they are asked about it at once. May be nil.
+	// Hints delivers change notifications from nodes, each of which triggers an immediate poll. It may be nil.
 	Hints <-chan inventory.Hint
-	// EngineHint says how a node gets an engine where none has one; "" for the usual way.
+	// EngineHint tells users how to add a Docker engine when no node has one. If it is empty, a default is used.
 	EngineHint string
-	// Passed, when it is there, is told of every pass, and whether it was a full one.
+	// Passed, if set, is called after every pass.
 	Passed func(took time.Duration, full bool)
 	Logger *slog.Logger
-	// Tick is how often time alone is looked at (default 200 ms), Full how often everything is (default as the settings say).
+	// Tick is the interval for checking timeouts (default 200 ms). Full is the interval between full passes (default
+	// from the cluster settings).
 	Tick, Full time.Duration
 }
 
-// Loop is the leader's loop. It is run by one goroutine; Status and Trigger may be called by any.
+// Loop is the leader's reconciliation loop. One goroutine runs it; Status and Trigger are safe for concurrent use.
 type Loop struct {
 	cfg     Config
 	watch   Watch
@@ -62,16 +64,16 @@ type Loop struct {
 	done    chan struct{}
 }
 
-// rounds is when what was looked at last.
+// rounds records what the previous passes covered.
 type rounds struct {
-	seen  uint64 // deployments changed up to here have had their placement planned
+	seen  uint64 // log index up to which the placement of changed deployments has been planned
 	nodes string // the nodes and their states at the last full pass
-	hosts string // which of them can be given anything, when the placement of all was planned last
+	hosts string // which nodes could accept work when placement was last planned for all projects
 	full  time.Time
 	deep  time.Time
 }
 
-// NewLoop makes a loop; a fresh one is made for every term, so that nothing observed under another leader counts.
+// NewLoop returns a new loop. Each term gets its own, so that observations from an earlier term are never used.
 func NewLoop(cfg Config) *Loop {
 	if cfg.Tick == 0 {
 		cfg.Tick = 200 * time.Millisecond
@@ -79,8 +81,8 @@ func NewLoop(cfg Config) *Loop {
 	return &Loop{cfg: cfg, survey: newSurvey(&cfg), heard: map[string]inventory.Report{}, asks: make(chan *ask), done: make(chan struct{})}
 }
 
-// Run makes passes until ctx ends: after every change of the state and, for what only time changes, every tick. When
-// something was not committed it waits for the tick: a refusal is a log entry too, and would lead to the next one at once.
+// Run runs a pass after every state change and on every tick, until ctx is done. If a command was not committed it
+// waits for the next tick, because a rejected command is also a log entry and would trigger another pass immediately.
 func (l *Loop) Run(ctx context.Context) {
 	defer close(l.done)
 	tick := time.NewTicker(l.cfg.Tick)
@@ -107,7 +109,7 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// answered takes an answer, and those that are there by now.
+// answered processes a node's response and any others that are already waiting.
 func (l *Loop) answered(ctx context.Context, a answer) {
 	for {
 		l.survey.ended(ctx, a)
@@ -115,7 +117,7 @@ func (l *Loop) answered(ctx context.Context, a answer) {
 			l.hear(a.node, a.report, a.asked)
 			a.report = l.watch.withRestarts(a.node, a.report)
 		} else if a.lane == laneAgain || a.lane == laneFull {
-			l.engine(a.node, a.err.Error(), time.Now()) // nobody knows that it is healthy, or what it has
+			l.engine(a.node, a.err.Error(), time.Now()) // neither its health nor its inventory is known
 			l.watch.unanswered(a.node, time.Now())
 		}
 		l.account.answered(a)
@@ -127,9 +129,9 @@ func (l *Loop) answered(ctx context.Context, a answer) {
 	}
 }
 
-// hear keeps what a node has said for the next pass, beside what it has said since the last one.
+// hear merges a node's report into those received since the last pass.
 func (l *Loop) hear(node string, r inventory.Report, asked time.Time) {
-	if r.Engine != "" || len(r.Projects) == 0 { // one that is healthy again is asked for everything before that counts
+	if r.Engine != "" || len(r.Projects) == 0 { // an engine counts as recovered only after a full report
 		l.engine(node, r.Engine, time.Now())
 	}
 	r = l.watch.answered(node, r, asked, time.Now())
@@ -149,7 +151,7 @@ func (l *Loop) hear(node string, r inventory.Report, asked time.Time) {
 	l.heard[node] = r
 }
 
-// Pass plans once and waits until what it proposed is committed or refused. It reports whether all was committed.
+// Pass plans once and waits until each command is committed or rejected. It reports whether all were committed.
 func (l *Loop) Pass(ctx context.Context) bool {
 	s, began := l.cfg.Replica.State(), time.Now()
 	o, everything := l.observe(s, began)
@@ -173,7 +175,7 @@ func (l *Loop) Pass(ctx context.Context) bool {
 	return ok
 }
 
-// observe gives what a pass goes by, and whether everything is to be asked for.
+// observe returns the observation for a pass, and whether all nodes are due for a full poll.
 func (l *Loop) observe(s *fsm.State, now time.Time) (o Observation, everything bool) {
 	o = l.known(&l.watch, s, now)
 	o.Scope, everything = l.scope(s, now)
@@ -181,7 +183,8 @@ func (l *Loop) observe(s *fsm.State, now time.Time) (o Observation, everything b
 	return o, everything
 }
 
-// known gives what a watch knows, and the cluster of its members: every pass goes by that, one that was asked for too.
+// known combines the watch's observations with the cluster's membership status. Every pass uses it, including triggered
+// ones.
 func (l *Loop) known(w *Watch, s *fsm.State, now time.Time) Observation {
 	o := w.Observe(s, now)
 	o.Silent, o.EngineHint = l.cfg.Silence(), l.cfg.EngineHint
@@ -191,7 +194,8 @@ func (l *Loop) known(w *Watch, s *fsm.State, now time.Time) Observation {
 	return o
 }
 
-// askAround asks nodes for what is due besides everything: single projects, and once in a while all of it thoroughly.
+// askAround sends the polls that are due outside a full pass: those for single projects, and the periodic deep
+// verification.
 func (l *Loop) askAround(ctx context.Context, s *fsm.State, now time.Time) {
 	for _, d := range l.windows.due(s, now) {
 		for _, i := range d.Instances {
@@ -215,9 +219,9 @@ func (l *Loop) askAround(ctx context.Context, s *fsm.State, now time.Time) {
 	}
 }
 
-// scope limits the pass to projects whose deployments changed, unless nodes changed or a full pass is due: then everything is
-// to be asked for too. What nodes say of their disks and engines has the placement of all projects planned by what is known: an
-// engine that comes and goes is no reason to ask everybody for everything each time.
+// scope limits the pass to projects whose deployments changed. If nodes changed or a full pass is due, it covers all
+// projects and requests a full poll. A change in disk or engine status replans the placement of all projects without a
+// full poll, so that a flapping engine does not cause one each time.
 func (l *Loop) scope(s *fsm.State, now time.Time) (scope map[string]bool, everything bool) {
 	var nodes, hosts string
 	lost := s.Settings().NodeLost.Std()
@@ -282,10 +286,10 @@ func (l *Loop) commit(ctx context.Context, bodies []fsm.Body) bool {
 	return !refused.Load()
 }
 
-// propose gives the log index at which the command took effect, 0 when it did not.
+// propose returns the log index at which the command took effect, or 0 if it did not.
 func (l *Loop) propose(ctx context.Context, b fsm.Body) uint64 {
 	if r, ok := b.(fsm.DeploymentRollback); ok {
-		r.ID = fsm.NewID() // a plan is made of what it is given, and gives no new names
+		r.ID = fsm.NewID() // Plan is deterministic and cannot generate IDs
 		b = r
 	}
 	cmd := fsm.NewCommand(b, fsm.NodeActor(l.cfg.Node))
@@ -294,7 +298,7 @@ func (l *Loop) propose(ctx context.Context, b fsm.Body) uint64 {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil && errs.CodeOf(err) != errs.StaleReport && errs.CodeOf(err) != errs.Exists:
-		l.cfg.Logger.Warn("a command of the leader was not committed", "command", b.Kind(), "error", err)
+		l.cfg.Logger.Warn("reconciler command was not committed", "command", b.Kind(), "error", err)
 	case err == nil:
 		l.cfg.Logger.Debug("decided", "command", b.Kind(), "index", r.Index)
 	}

@@ -18,11 +18,11 @@ type finding struct {
 	part   string // one of the objects of fsm.RepairPlace
 }
 
-// assess gives the health status of what a node has of a project.
+// assess returns the health of an instance from its node's report.
 func assess(h *inventory.Holding) finding {
 	if words := wrong(h); words != "" && (h.Container == nil || !h.Release || !h.Current || !h.Webroot) {
 		status := fsm.HealthUnhealthy
-		if h.Release && h.Server { // only a link is not as it should be
+		if h.Release && h.Server { // only a symlink is wrong
 			status = fsm.HealthDegraded
 		}
 		return finding{status, words, fsm.RepairPlace, firstWrong(h)}
@@ -33,7 +33,7 @@ func assess(h *inventory.Holding) finding {
 	return assessContainer(h.Container, h.Server)
 }
 
-// firstWrong gives the part that the others lean on.
+// firstWrong returns the first broken part in dependency order.
 func firstWrong(h *inventory.Holding) string {
 	switch {
 	case !h.Release:
@@ -46,7 +46,7 @@ func firstWrong(h *inventory.Holding) string {
 	return fsm.ObjectWebroot
 }
 
-// assessContainer gives the health status of a container; works is the node's word that it is healthy or starting.
+// assessContainer returns the health of a container. works is whether the node reports it as healthy or starting.
 func assessContainer(c *inventory.Container, works bool) finding {
 	said := func(words string) string {
 		if c.Reason != "" {
@@ -61,22 +61,22 @@ func assessContainer(c *inventory.Container, works bool) finding {
 	switch c.State {
 	case "running":
 	case "restarting", "removing":
-		return finding{status: fsm.HealthUnhealthy, reason: stopped} // it becomes something else by itself
+		return finding{status: fsm.HealthUnhealthy, reason: stopped} // a transient state that needs no repair
 	default:
 		return finding{fsm.HealthUnhealthy, stopped, fsm.RepairPlace, fsm.ObjectContainer}
 	}
 	switch {
 	case c.Health == fsm.HealthUnhealthy || !works && c.Health != fsm.HealthStarting:
-		return finding{fsm.HealthUnhealthy, said("the container is ill"), fsm.RepairRestart, fsm.ObjectContainer}
+		return finding{fsm.HealthUnhealthy, said("the container is unhealthy"), fsm.RepairRestart, fsm.ObjectContainer}
 	case !c.AsSpec:
-		return finding{fsm.HealthDegraded, said("the container is not as it was ordered"), fsm.RepairPlace, fsm.ObjectContainer}
+		return finding{fsm.HealthDegraded, said("the container does not match its spec"), fsm.RepairPlace, fsm.ObjectContainer}
 	case c.Health == fsm.HealthStarting:
-		return finding{status: fsm.HealthStarting, reason: said("the container starts")}
+		return finding{status: fsm.HealthStarting, reason: said("the container is starting")}
 	}
 	return finding{status: fsm.HealthHealthy}
 }
 
-// wrong says in words what of a site's parts is not as it should be, "" when all is.
+// wrong describes the broken parts of a site, or returns "" if there are none.
 func wrong(h *inventory.Holding) string {
 	if h.Release && h.Server && h.Current && h.Webroot {
 		return ""
@@ -87,9 +87,9 @@ func wrong(h *inventory.Holding) string {
 		words string
 	}{
 		{h.Release, "the release is missing"},
-		{h.Server, "the project's server does not run or is ill"},
-		{h.Current, "the current link does not name it"},
-		{h.Webroot, "the webroot link is wrong"},
+		{h.Server, "the project's web server is stopped or unhealthy"},
+		{h.Current, "the current symlink points elsewhere"},
+		{h.Webroot, "the webroot symlink is wrong"},
 	} {
 		if !part.whole {
 			words = append(words, part.words)
@@ -98,8 +98,8 @@ func wrong(h *inventory.Holding) string {
 	return strings.Join(words, ", ")
 }
 
-// planRepairs orders repairs of what nodes report as unhealthy. What a node does not mention is not known to be unhealthy, and
-// reports of a deployment that was replaced meanwhile do not count.
+// planRepairs orders repairs for instances that nodes report as unhealthy. It ignores instances missing from a report,
+// and reports of deployments that have since been replaced.
 func (p *planner) planRepairs() {
 	for _, n := range p.nodes {
 		r, ok := p.o.Inventories[n.ID]
@@ -113,7 +113,7 @@ func (p *planner) planRepairs() {
 	}
 }
 
-// heldDeployment gives the deployment that a holding belongs to, nil when the node is not to serve it.
+// heldDeployment returns the deployment of a holding, or nil if the node should not serve it.
 func (p *planner) heldDeployment(n *fsm.Node, h *inventory.Holding) *fsm.Deployment {
 	d := p.s.Deployment(h.Deployment)
 	if d == nil || d.Project != h.Project || !p.live(d) || d.Artifact == nil || !d.Serves(n.ID) || p.displaced(d.Project) ||
@@ -123,7 +123,7 @@ func (p *planner) heldDeployment(n *fsm.Node, h *inventory.Holding) *fsm.Deploym
 	return d
 }
 
-// mend orders the repair of one instance, unless one is ordered already or the part has failed so often that it has to wait.
+// mend orders the repair of one instance, unless one is pending or the part is in backoff after repeated failures.
 func (p *planner) mend(n *fsm.Node, r *inventory.Report, h *inventory.Holding) {
 	v := assess(h)
 	if v.mend == "" {
@@ -134,7 +134,7 @@ func (p *planner) mend(n *fsm.Node, r *inventory.Report, h *inventory.Holding) {
 		return
 	}
 	if v.mend == fsm.RepairRestart && p.o.InWindow[d.ID] && p.wayBack(d) != nil {
-		return // a restart would hide for a start period what the next round is to tell
+		return // a restart would begin a new start period and hide the failure from the rollback check
 	}
 	if f := p.o.Failures[InstanceID{n.ID, d.ID}][v.part]; f.Since < f.pause() {
 		return
@@ -150,18 +150,18 @@ func (p *planner) mend(n *fsm.Node, r *inventory.Report, h *inventory.Holding) {
 	p.emit(order)
 }
 
-// words gives the reason of a finding for people.
+// words returns the user-facing reason for a finding.
 func (v finding) words(d *fsm.Deployment, h *inventory.Holding, deep bool) string {
 	switch {
 	case d.IsImage() && h.Container == nil && v.mend != "":
-		return "the container does not run or is ill"
+		return "the container is stopped or unhealthy"
 	case deep && !h.Release:
-		return errs.Line(strings.Replace(v.reason, "the release is missing", "the release is not as its manifest says", 1))
+		return errs.Line(strings.Replace(v.reason, "the release is missing", "the release does not match its manifest", 1))
 	}
 	return errs.Line(v.reason)
 }
 
-// mending reports whether the node has an order that changes what it has of the deployment.
+// mending reports whether the node has a pending repair that changes its instance of the deployment.
 func (p *planner) mending(node, deployment string) bool {
 	for _, kind := range []fsm.RepairKind{fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairRetire} {
 		if p.open(node, kind, deployment, "") {
@@ -171,8 +171,8 @@ func (p *planner) mending(node, deployment string) bool {
 	return false
 }
 
-// planDamaged has copies of blobs replaced whose content is not what their digest says, as long as another node has a
-// copy to replace them with: until then a damaged one does not count as one.
+// planDamaged replaces corrupt copies of blobs, provided that another node has an intact copy. The corrupt copy stops
+// counting as a copy until it is replaced.
 func (p *planner) planDamaged(n *fsm.Node, damaged []string) {
 	for _, digest := range damaged {
 		b := p.s.Blob(digest)
@@ -185,7 +185,7 @@ func (p *planner) planDamaged(n *fsm.Node, damaged []string) {
 		if another {
 			p.emit(fsm.BlobHeld{Digest: digest, Size: b.Size, Node: n.ID, Gone: true})
 			p.emit(fsm.RepairOrder{Repair: fsm.RepairFetchBlob, Node: n.ID, Digest: digest, Object: fsm.ObjectDamaged,
-				Reason: "its copy is not what its digest says"})
+				Reason: "the node's copy does not match its digest"})
 		}
 	}
 }

@@ -7,42 +7,42 @@ import (
 	"kontiki/inventory"
 )
 
-// Observation is what the leader has seen for itself, in durations on its own monotonic clock.
+// Observation is what the leader itself has observed. Durations are measured on its monotonic clock.
 type Observation struct {
 	// Now is the leader's wall clock. The log's time lags behind it while the cluster is idle.
 	Now fsm.Time
-	// Silent is for how long each node has been without contact, 0 for one in contact. A node that is missing has
-	// never been in contact.
+	// Silent is how long each node has been unreachable, 0 for a reachable one. A node without an entry has never been
+	// in contact.
 	Silent map[string]time.Duration
-	// Voters is the members that vote.
+	// Voters lists the voting nodes.
 	Voters []string
-	// Idle is for how long each running deployment has shown neither progress nor heartbeat.
+	// Idle is how long each running deployment has had no progress or heartbeat.
 	Idle map[string]time.Duration
-	// SinceRequest has the time since the last request for each release on demand.
+	// SinceRequest is the time since the last request to each on-demand deployment.
 	SinceRequest map[string]time.Duration
-	// Draining is for how long nodes that are draining have been.
+	// Draining is how long each draining node has been draining.
 	Draining map[string]time.Duration
-	// Leaving is for how long nodes that are being removed have been.
+	// Leaving is how long ago the removal of each leaving node began.
 	Leaving map[string]time.Duration
-	// InStep is for how long each step has been in its present attempt and state.
+	// InStep is how long each step has been in its current attempt and state.
 	InStep map[StepID]time.Duration
-	// Outages has what steps have lost to engines that were away, by deployment, phase and node.
+	// Outages records the attempts lost to engine outages, by deployment, phase and node.
 	Outages map[StepID]Outage
-	// Scope is the projects whose placement is to be planned; nil is for all of them, with retention and blobs.
+	// Scope lists the projects whose placement is planned. nil means all projects, plus retention and blobs.
 	Scope map[string]bool
-	// Inventories is what nodes have said since the last pass, by node. One that was not asked, or did not answer, is missing, and
-	// nothing is decided about it.
+	// Inventories holds the reports received since the last pass, by node. Nothing is decided about a node that was not
+	// polled or did not respond.
 	Inventories map[string]inventory.Report
-	// InWindow has the deployments whose rollback windows are open, except those whose rollback was refused for a while.
+	// InWindow holds the deployments with an open rollback window, except those whose rollback was rejected repeatedly.
 	InWindow map[string]bool
-	// Failing has the deployments that failed in their rollback windows, with the reason.
+	// Failing holds the deployments that failed within their rollback window, with the reason.
 	Failing map[string]string
-	// EngineHint is that of the Config.
+	// EngineHint is Config.EngineHint.
 	EngineHint string
 	Known
 }
 
-// Known is what the leader remembers of what the nodes have said, and of what it has ordered.
+// Known is what the leader remembers of earlier reports and repairs.
 type Known struct {
 	// Failures has the recent failures of instances by part (see fsm.RepairOrder). Parts without any are missing.
 	Failures map[InstanceID]map[string]Failures
@@ -50,35 +50,36 @@ type Known struct {
 	Restarts map[InstanceID]Restarts
 	// Unanswered has the nodes that have failed to report for as long as it takes a node to be lost.
 	Unanswered map[string]bool
-	// Whole is the instances that were all right when their nodes were asked last, by node and deployment.
+	// Whole holds the instances that were healthy at the last poll, by node and deployment.
 	Whole map[string]map[string]bool
-	// Zombies is by node what nothing has been ordered for yet, Hosts how the nodes themselves are.
+	// Zombies holds each node's orphans whose removal has not been ordered yet. Hosts holds each node's disk and engine
+	// status.
 	Zombies map[string][]inventory.Zombie
 	Hosts   map[string]Host
 }
 
-// InstanceID names a deployment on a node.
+// InstanceID identifies a deployment on a node.
 type InstanceID struct{ Node, Deployment string }
 
 // Failures counts the recent failures of a part of an instance.
 type Failures struct {
 	Count int           // repairs and restarts by the engine, without ten healthy minutes in between
-	Row   int           // those in a row, so soon after each other that the next repair has to wait
+	Row   int           // consecutive failures, which determine the repair backoff
 	Since time.Duration // since the last repair was ordered
 }
 
-// Host is how a node is.
+// Host is a node's disk and engine status.
 type Host struct {
 	Disk   inventory.Disk
 	Engine string        // why its engine cannot be used
-	Down   time.Duration // for how long that was so by its last answer, counted anew when it has been out of contact
-	Tight  bool          // it was full when it was asked before
-	since  time.Time     // what Down is counted from
-	back   time.Time     // when its engine answered again
-	asked  time.Time     // what it said last is of then
+	Down   time.Duration // how long the engine had been down at the last report; reset when the node is unreachable
+	Tight  bool          // whether the disk was full at the previous report
+	since  time.Time     // when Down started
+	back   time.Time     // when the engine last recovered
+	asked  time.Time     // when the last report was requested
 }
 
-// StepID names one attempt of a step in one state.
+// StepID identifies one attempt of a step in one state.
 type StepID struct {
 	Deployment string
 	Phase      fsm.Phase

@@ -6,16 +6,16 @@ import (
 	"kontiki/fsm"
 )
 
-// planOnDemand stops releases on demand that are idle, or all of them when the setting is off, and places those that do not
-// serve yet. Every pass looks at them, because users wait for them. They are few.
+// planOnDemand stops idle on-demand deployments (all of them if the setting is off) and places those that are not
+// serving yet. It runs in every pass, because users are waiting for them and there are few.
 func (p *planner) planOnDemand() {
 	for d := range p.s.OnDemand() {
 		if p.settings.OnDemand == "off" {
-			p.end(d, "no replaced version is to run on demand any more")
+			p.end(d, "on-demand deployments are turned off")
 			continue
 		}
 		if idle := p.settings.WantedIdle.Std(); p.o.SinceRequest[d.ID] >= idle {
-			p.end(d, fmt.Sprintf("nobody has asked for its own host for %s", idle))
+			p.end(d, fmt.Sprintf("no requests to its URL for %s", idle))
 			continue
 		}
 		p.replenish(d)

@@ -8,37 +8,37 @@ import (
 	"kontiki/fsm"
 )
 
-// justBack is for how long an engine that answers again may be too slow for work: it starts all its containers then.
+// justBack is how long a recovered engine may be too slow for work, because it is starting all its containers.
 const justBack = time.Minute
 
-// goingDown is for how long an engine that is being stopped may fail calls and still answer others.
+// goingDown is how long an engine that is shutting down may fail some calls while it still responds to others.
 const goingDown = 3 * time.Second
 
-// Outage is what a step has lost to an engine that was away.
+// Outage records the attempts that a step lost to an engine outage.
 type Outage struct {
-	Lost    int       // the last attempt that was lost: attempts are counted from there
-	Unclear bool      // nobody knows yet whether the step has just failed for that reason
+	Lost    int       // the last lost attempt; only later ones count against the limit
+	Unclear bool      // whether it is still unknown if an outage caused the latest failure
 	since   time.Time // when the first attempt was lost
 }
 
-// stepOf names a node's step in the phase at hand, whatever its attempt and state.
+// stepOf identifies a node's step in a phase, regardless of attempt and state.
 func stepOf(d *fsm.Deployment, step *fsm.Step) StepID {
 	return StepID{Deployment: d.ID, Phase: step.Phase, Node: step.Node}
 }
 
-// ofEngine reports whether the step's last failure says that the engine failed.
+// ofEngine reports whether the step's last failure was a Docker engine error.
 func ofEngine(step *fsm.Step) bool {
 	return step.Failure != nil && (step.Failure.Code == errs.DockerTimeout || step.Failure.Code == errs.DockerError)
 }
 
-// failedForNow reports whether the step waits for another attempt.
+// failedForNow reports whether the step failed with a transient error and is waiting for a retry.
 func failedForNow(step *fsm.Step) bool {
 	return step.State == fsm.StepFailed && step.Failure != nil && step.Failure.Transient
 }
 
-// outage gives what the step has lost by now. A failure counts as the engine's while that is away or just back, for as long as a
-// step may be silent: an engine that comes and goes must not keep a deployment for good. A new leader does not know how engines
-// were before: what failed there last has its attempts counted anew.
+// outage returns the step's lost attempts. A failure is blamed on the engine while that is down or has just recovered,
+// but only up to limit, so that a flapping engine cannot keep a deployment running forever. A new leader has no engine
+// history, so it restarts the attempt count of a step whose last failure was an engine error.
 func (w *Watch) outage(d *fsm.Deployment, step *fsm.Step, failed, now time.Time, limit time.Duration) Outage {
 	x, h := w.outages[stepOf(d, step)], w.hosts[step.Node]
 	x.Unclear = failedForNow(step) && ofEngine(step) && h.asked.Before(failed.Add(goingDown)) && now.Sub(failed) < surveyLimit
@@ -57,12 +57,13 @@ func (w *Watch) outage(d *fsm.Deployment, step *fsm.Step, failed, now time.Time,
 	return x
 }
 
-// unsteady reports whether the engine is away or just back.
+// unsteady reports whether the engine is down or has just recovered.
 func (h Host) unsteady(now time.Time) bool {
 	return h.Engine != "" || !h.back.IsZero() && now.Sub(h.back) < justBack
 }
 
-// lookAtEngines has nodes asked soon where an attempt has failed: whether their engines are away decides what follows.
+// lookAtEngines schedules a poll of the nodes where an attempt failed, because the next action depends on whether their
+// engine is down.
 func (l *looks) lookAtEngines(d *fsm.Deployment, now time.Time) {
 	if d.Status != fsm.StatusRunning {
 		return
@@ -74,28 +75,28 @@ func (l *looks) lookAtEngines(d *fsm.Deployment, now time.Time) {
 	}
 }
 
-// attempts is how many attempts of the step count.
+// attempts returns the number of the step's attempts that count against the limit.
 func (p *planner) attempts(d *fsm.Deployment, step *fsm.Step) int {
 	return step.Attempt - p.o.Outages[stepOf(d, step)].Lost
 }
 
-// follows says in words which attempt is next.
+// follows describes the next attempt. The CLI recognizes a retry by the suffix " follows".
 func (p *planner) follows(d *fsm.Deployment, step *fsm.Step) string {
 	lost := p.o.Outages[stepOf(d, step)].Lost
 	words := fmt.Sprintf("attempt %d of %d follows", step.Attempt+1, p.settings.MaxAttempts+lost)
 	if lost == step.Attempt {
-		words = "the engine answers again: " + words
+		words = "the Docker engine has recovered: " + words
 	}
 	return words
 }
 
-// waitsForEngine reports whether the step has failed and its node's engine is away: another attempt would fail as well.
+// waitsForEngine reports whether the step failed and its node's engine is down, so that a retry would fail too.
 func (p *planner) waitsForEngine(step *fsm.Step) bool {
 	return failedForNow(step) && p.o.Hosts[step.Node].Engine != ""
 }
 
-// able reports whether a participant of the phase at hand can go on with it: it is in contact, and does not wait for an engine
-// that counts as lost.
+// able reports whether a node can continue with the current phase: it is reachable and is not waiting for an engine
+// that has been down for the node-lost timeout.
 func (p *planner) able(d *fsm.Deployment, node string) bool {
 	step := d.Step(d.Phase, node)
 	return p.ready(node) && (step == nil || !p.waitsForEngine(step) || !p.o.Hosts[node].dead(p.settings.NodeLost.Std()))

@@ -6,10 +6,10 @@ import (
 	"kontiki/fsm"
 )
 
-// Placement predicts where a deployment would run if it started now, with the code that the leader and Apply use. outcomes
-// are the forms that it may have once its artifact is known; each has an Artifact, and an unknown image may be for the
-// platform of any builder. certain are the nodes used in every case and with any builder, possible those used in some; both are sorted.
-// Nodes that are not in hosts count as having disk space and a working engine.
+// Placement predicts where a deployment would run if it started now, using the same code as the leader and Apply.
+// outcomes are the forms that the deployment may take once its artifact is known. Each has an Artifact, and an unknown
+// image may be for the platform of any builder. certain lists the nodes used in every case, and possible those used in
+// at least one; both are sorted. Nodes that are not in hosts count as having disk space and a working engine.
 func Placement(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcomes ...*fsm.Deployment) (certain, possible []string) {
 	p := &planner{s: s, settings: s.Settings(), o: Observation{Known: Known{Hosts: hosts}}}
 	for n := range s.Nodes() {

@@ -10,11 +10,11 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// Plan gives the commands that bring the cluster nearer to what it should be. Equal input gives equal output, and when
-// the commands have been applied the same observation gives none of them again.
+// Plan returns the commands that move the cluster toward its desired state. It is deterministic, and once the commands
+// are applied, the same observation does not produce them again.
 func Plan(s *fsm.State, o Observation) []fsm.Body { return plan(s, o).out }
 
-// plan makes a planner that has planned.
+// plan runs all planning steps and returns the planner with their results.
 func plan(s *fsm.State, o Observation) *planner {
 	p := &planner{s: s, o: o, settings: s.Settings(), load: map[string]int{}}
 	for n := range s.Nodes() {
@@ -43,7 +43,7 @@ func plan(s *fsm.State, o Observation) *planner {
 	return p
 }
 
-// toldOfZombies reports whether a node has just named one.
+// toldOfZombies reports whether any new report lists an orphan.
 func (p *planner) toldOfZombies() bool {
 	for _, r := range p.o.Inventories {
 		if len(r.Zombies) > 0 {
@@ -53,8 +53,8 @@ func (p *planner) toldOfZombies() bool {
 	return false
 }
 
-// Targets gives the nodes a new deployment of the project with the spec would run on now, sorted; image says that it
-// runs containers. Before its source is looked at nobody may know, and what it comes to is decided then.
+// Targets returns the sorted nodes on which a new deployment of the project would run now. image is whether it runs
+// containers. That may be unknown until the source is inspected, and the final placement is decided then.
 func Targets(s *fsm.State, project string, spec fsm.Spec, image bool) []string {
 	p := &planner{s: s}
 	for n := range s.Nodes() {
@@ -72,7 +72,7 @@ type planner struct {
 	o        Observation
 	settings fsm.Settings
 	nodes    []*fsm.Node
-	load     map[string]int // deployments being built, by builder, with those being started
+	load     map[string]int // builds per node, including those that this plan starts
 	index
 	out    []fsm.Body
 	braked []fsm.RepairOrder // removals that wait for an operator
@@ -80,21 +80,21 @@ type planner struct {
 
 func (p *planner) emit(b fsm.Body) { p.out = append(p.out, b) }
 
-// stateOf gives the state of a node by its silence.
+// stateOf returns a node's state and the reason for it, based on how long the node has been unreachable.
 func (p *planner) stateOf(n *fsm.Node) (fsm.NodeState, string) {
 	silent, known := p.o.Silent[n.ID]
 	switch {
 	case n.State == fsm.NodeLeaving:
-		return n.State, n.Reason // that it is away lets it go, and does not bring it back
+		return n.State, n.Reason // an unreachable leaving node is removed; it never returns to another state
 	case !known && n.State == fsm.NodeReady:
-		return fsm.NodeAway, "it is not in contact yet"
+		return fsm.NodeAway, "no contact yet"
 	case !known:
 		return n.State, n.Reason
 	case silent >= p.settings.NodeLost.Std():
 		return fsm.NodeLost, fmt.Sprintf("no contact for %s", p.settings.NodeLost.Std())
 	case silent >= p.settings.NodeAway.Std():
 		if n.State == fsm.NodeLost {
-			return fsm.NodeLost, n.Reason // a new leader counts anew; lost stays lost until there is contact
+			return fsm.NodeLost, n.Reason // a new leader restarts the timer, but a lost node stays lost until it reconnects
 		}
 		return fsm.NodeAway, fmt.Sprintf("no contact for %s", p.settings.NodeAway.Std())
 	case silent > 0:
@@ -103,7 +103,7 @@ func (p *planner) stateOf(n *fsm.Node) (fsm.NodeState, string) {
 	return fsm.NodeReady, "in contact"
 }
 
-// planNodes commits changes of contact; what follows in this plan goes by the new state already.
+// planNodes commits changes in node reachability. The rest of the plan already uses the new states.
 func (p *planner) planNodes() {
 	for i, n := range p.nodes {
 		state, reason := p.stateOf(n)
@@ -131,7 +131,7 @@ func (p *planner) ready(id string) bool {
 	return n != nil && n.State == fsm.NodeReady
 }
 
-// planRunning looks at every running deployment: who works on it, what failed, what is stuck.
+// planRunning checks every running deployment for missing content, lost nodes, and failed or stuck steps.
 func (p *planner) planRunning() {
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
 		if failure := p.lacking(d); failure != nil {
@@ -139,7 +139,7 @@ func (p *planner) planRunning() {
 			continue
 		}
 		if d.RoleIn(d.Phase) == fsm.RoleBuilder {
-			p.load[d.Builder]++ // once it has built, a deployment takes no builder's room
+			p.load[d.Builder]++ // a deployment occupies a build slot only until it is built
 		}
 		if !p.reassign(d) {
 			p.planSteps(d)
@@ -147,9 +147,10 @@ func (p *planner) planRunning() {
 	}
 }
 
-// reassign replaces participants of the phase at hand that are gone and reports whether it did. A builder hands over at
-// once. Targets are left out while others remain (they get the release when they are back), replaced when none does. What
-// has taken as many nodes as there may be attempts fails: it may be what ends them, and would end every node in turn.
+// reassign replaces the unavailable nodes of the current phase and reports whether it did. A builder is replaced
+// immediately. Targets are dropped while others remain (they catch up when they return) and replaced when none does.
+// After MaxAttempts reassignments the deployment fails, because it may be what crashes the nodes and would crash each
+// in turn.
 func (p *planner) reassign(d *fsm.Deployment) bool {
 	builder, targets := d.Builder, d.Targets
 	switch d.RoleIn(d.Phase) {
@@ -165,7 +166,7 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 			return false
 		}
 		if p.s.Parted(d, targets...) {
-			targets = nil // who is left would go on with empty volumes
+			targets = nil // the remaining nodes would continue with empty volumes
 		}
 	}
 	if times := handovers(d); times >= p.settings.MaxAttempts && (d.RoleIn(d.Phase) == fsm.RoleBuilder || len(targets) == 0) {
@@ -174,8 +175,8 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 			last = d.Targets[0]
 		}
 		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Node: last, Code: errs.NodeLost,
-			Message: fmt.Sprintf("%s failed: the cluster gave it to other nodes %d times, and they were lost again: %s", d.Phase, times, p.gone(d)),
-			Hint:    "look at the logs of those nodes: the deployment itself may crash them"}})
+			Message: fmt.Sprintf("%s failed: it was reassigned %d times, and each time the new node was lost: %s", d.Phase, times, p.gone(d)),
+			Hint:    "check the logs of those nodes: the deployment itself may be crashing them"}})
 		return true
 	}
 	if len(targets) == 0 {
@@ -186,17 +187,17 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 		return true
 	}
 	if builder == "" || len(targets) == 0 {
-		return false // nobody is there to take over: wait for somebody
+		return false // no node can take over; wait for one
 	}
 	if p.node(builder) == nil {
-		builder = targets[0] // the builder has done its part and was removed since; the name must be a member's
+		builder = targets[0] // the builder finished and has since been removed; the command must name a current node
 	}
 	p.load[builder]++
 	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: builder, Targets: targets, Reason: p.gone(d)})
 	return true
 }
 
-// handovers counts how often nodes have been taken out of the phase at hand.
+// handovers returns how many times the current phase has been reassigned.
 func handovers(d *fsm.Deployment) int {
 	var attempts []int
 	for _, s := range d.Steps {
@@ -211,7 +212,7 @@ func (p *planner) only(nodes []string, keep func(string) bool) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return !keep(n) })
 }
 
-// gone says in words which participants are not there.
+// gone describes which of the deployment's nodes are unavailable.
 func (p *planner) gone(d *fsm.Deployment) string {
 	var away, engines []string
 	for _, id := range append([]string{d.Builder}, d.Targets...) {
@@ -226,12 +227,12 @@ func (p *planner) gone(d *fsm.Deployment) string {
 	slices.Sort(away)
 	slices.Sort(engines)
 	if len(engines) > 0 {
-		return fmt.Sprintf("no engine that answers: %v", engines)
+		return fmt.Sprintf("Docker engine not responding: %v", engines)
 	}
-	return fmt.Sprintf("not in contact: %v", away)
+	return fmt.Sprintf("unreachable: %v", away)
 }
 
-// planSteps retries or gives up the steps of the phase at hand that failed, took too long or went silent.
+// planSteps retries or fails the steps of the current phase that failed, timed out or stopped sending heartbeats.
 func (p *planner) planSteps(d *fsm.Deployment) {
 	for i := range d.Steps {
 		step := &d.Steps[i]
@@ -261,9 +262,9 @@ func (p *planner) planSteps(d *fsm.Deployment) {
 	}
 }
 
-// retryAfter orders another attempt once the back-off is over; it doubles with each attempt, up to a minute. While the
-// node's engine is away it waits for that. It says why there can be none when the node or its engine has been gone for as long as a
-// step may be silent, and nobody could take over.
+// retryAfter orders another attempt once the backoff is over; the delay doubles with each attempt, up to a minute. It
+// waits while the node's engine is down. It returns a failure if the step cannot be retried, which includes a node or
+// engine that has been down for the stuck timeout with no node to take over.
 func (p *planner) retryAfter(d *fsm.Deployment, step *fsm.Step) *fsm.Failure {
 	wait := backoff.Doubled(p.settings.RetryBackoff.Std(), step.Attempt, time.Minute)
 	since := p.o.InStep[StepID{d.ID, step.Phase, step.Node, step.Attempt, step.State}]
@@ -272,7 +273,7 @@ func (p *planner) retryAfter(d *fsm.Deployment, step *fsm.Step) *fsm.Failure {
 		return step.Failure
 	case p.attempts(d, step) >= p.settings.MaxAttempts:
 		if p.o.Outages[stepOf(d, step)].Unclear {
-			return nil // whether this attempt counts is known in a moment
+			return nil // the next poll shows whether this attempt counts
 		}
 		return step.Failure
 	case since < wait:
@@ -286,30 +287,30 @@ func (p *planner) retryAfter(d *fsm.Deployment, step *fsm.Step) *fsm.Failure {
 	case since >= p.settings.StuckAfter(d.Phase).Std():
 		return &fsm.Failure{Phase: d.Phase, Node: step.Node, Code: errs.NodeLost,
 			Message: fmt.Sprintf("node %s is lost and no other node can take over; its attempt %d had failed: %s", step.Node, step.Attempt, step.Failure.Message),
-			Hint:    "deploy again when the node is back, or when another node can run it"}
+			Hint:    "redeploy when the node is back or another node is available"}
 	}
 	return nil
 }
 
-// overdue says why a pending step must not go on as it is, nil when it may.
+// overdue returns a failure if a pending step has timed out or is stuck, and nil otherwise.
 func (p *planner) overdue(d *fsm.Deployment, step *fsm.Step) *fsm.Failure {
 	idle, stuck := p.o.Idle[d.ID], p.settings.StuckAfter(d.Phase).Std()
 	inStep := p.o.InStep[StepID{d.ID, step.Phase, step.Node, step.Attempt, step.State}]
 	if deadline := p.settings.Deadlines[d.Phase].Std(); deadline > 0 && inStep >= deadline+stuck {
 		return &fsm.Failure{Phase: d.Phase, Node: step.Node, Code: errs.Deadline,
 			Message: fmt.Sprintf("%s on node %s took longer than %s", d.Phase, step.Node, deadline),
-			Hint:    "give the phase more time: kontiki settings set deadlines.<phase>=<duration>"}
+			Hint:    "increase the phase's timeout: kontiki settings set deadlines.<phase>=<duration>"}
 	}
 	if idle < stuck || inStep < stuck {
 		return nil
 	}
 	return &fsm.Failure{Phase: d.Phase, Node: step.Node, Code: errs.Stuck,
 		Message: fmt.Sprintf("stuck: no progress or heartbeat from node %s for %s", step.Node, stuck),
-		Hint:    "look at the node's log"}
+		Hint:    "check the node's log"}
 }
 
-// pickBuilder chooses one of the builders with room for another build: one that holds the source, or is to run the
-// image, then the least loaded, then by name. "" when there is none.
+// pickBuilder chooses a builder with a free build slot, or returns "" if there is none. It prefers a node that has the
+// source or will run the image, then the lowest load, then the first name.
 func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	var held []string
 	if d.IsImage() {
@@ -325,14 +326,14 @@ func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	return room[0].ID
 }
 
-// withRoom gives the builders with room for another build.
+// withRoom returns the builders with a free build slot.
 func (p *planner) withRoom(d *fsm.Deployment) []*fsm.Node {
 	return slices.DeleteFunc(p.builders(d), func(n *fsm.Node) bool { return p.load[n.ID] >= p.settings.Builds })
 }
 
-// pickTargets chooses the ready nodes a deployment is to run on, sorted, as many as it wants replicas: those that have its
-// volumes, or serve the project now, stay, then others in an order that spreads projects over the nodes. There are none while
-// all that have its volumes are away.
+// pickTargets returns the sorted ready nodes for a deployment, one per desired replica. It prefers nodes that have its
+// volumes or already serve the project, then spreads projects over the others. It returns nil while all nodes with its
+// volumes are unavailable.
 func (p *planner) pickTargets(d *fsm.Deployment) []string {
 	stay := p.s.VolumeNodes(d)
 	if active := p.s.ActiveOf(p.s.Project(d.Project)); active != nil && len(stay) == 0 {

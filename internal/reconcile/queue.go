@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// startQueued starts what waits, project by project in their turns, no more on a builder than it may build.
+// startQueued starts queued deployments, round-robin by project, within each builder's build limit.
 func (p *planner) startQueued() {
 	for _, d := range p.turns() {
 		if failure := p.hopeless(d); failure != nil {
@@ -15,7 +15,7 @@ func (p *planner) startQueued() {
 			continue
 		}
 		if d.RollbackOf == "" && len(p.withRoom(d)) == 0 {
-			continue // the rest of a long queue costs no more than that
+			continue // keeps the rest of a long queue cheap to skip
 		}
 		targets := p.pickTargets(d)
 		builder := p.pickBuilder(d, targets)
@@ -32,7 +32,7 @@ func (p *planner) startQueued() {
 	}
 }
 
-// turns gives the oldest waiting deployment of each project that has nothing running, in the order of waiting.
+// turns returns the oldest queued deployment of each project that has none running, longest-waiting project first.
 func (p *planner) turns() []*fsm.Deployment {
 	type turn struct {
 		d     *fsm.Deployment
@@ -55,11 +55,10 @@ func (p *planner) turns() []*fsm.Deployment {
 	return out
 }
 
-// waiting gives the log index since which a project waits for its turn: since its last start, or since it asked, when that was
-// later. One with much to do is served once in a round, and nobody waits behind those who come later, as the first of all turns
-// for newcomers would have it.
+// waiting returns the log index since which a project has been waiting: its last start or the time it was queued,
+// whichever is later. A busy project thus gets one turn per round, and newcomers cannot starve those already waiting.
 func (p *planner) waiting(d *fsm.Deployment) uint64 {
-	for older := range p.s.DeploymentsOf(d.Project, d.Number) { // no more than are kept of a project
+	for older := range p.s.DeploymentsOf(d.Project, d.Number) { // bounded by the project's retained history
 		if began := older.Began(); began > 0 {
 			return max(d.Waits(), began)
 		}

@@ -9,10 +9,10 @@ import (
 	"kontiki/fsm"
 )
 
-// Mark is what tells nodes apart in a choice: the less, the better.
+// Mark scores a node for ranking. Lower is better.
 type Mark func(*fsm.Node) uint64
 
-// Rank sorts nodes, best first. The first mark in which two differ decides between them; without one they stay as they are.
+// Rank sorts nodes, best first, by the first mark in which they differ. The sort is stable.
 func Rank(nodes []*fsm.Node, marks ...Mark) {
 	slices.SortStableFunc(nodes, func(a, b *fsm.Node) int {
 		for _, mark := range marks {
@@ -24,7 +24,7 @@ func Rank(nodes []*fsm.Node, marks ...Mark) {
 	})
 }
 
-// Prefer marks the nodes for which so holds as better.
+// Prefer returns a Mark that ranks the nodes matching the predicate first.
 func Prefer(so func(*fsm.Node) bool) Mark {
 	return func(n *fsm.Node) uint64 {
 		if so(n) {
@@ -34,13 +34,13 @@ func Prefer(so func(*fsm.Node) bool) Mark {
 	}
 }
 
-// In marks the nodes with these IDs as better.
+// In returns a Mark that ranks the nodes with these IDs first.
 func In(ids []string) Mark {
 	return Prefer(func(n *fsm.Node) bool { return slices.Contains(ids, n.ID) })
 }
 
-// turnOf orders nodes differently for each project (rendezvous hashing), so that projects spread evenly and stay where
-// they are when nodes come and go. It takes a hash that mixes well: node names often differ in their last byte only.
+// turnOf orders nodes differently for each project (rendezvous hashing), so that projects spread evenly and stay in
+// place when nodes join or leave. The hash must mix well, because node names often differ only in their last byte.
 func turnOf(project string) Mark {
 	return func(n *fsm.Node) uint64 {
 		sum := sha256.Sum256([]byte(project + "\x00" + n.ID))
@@ -48,7 +48,7 @@ func turnOf(project string) Mark {
 	}
 }
 
-// idsOf gives nil for none, as the API does.
+// idsOf returns the IDs of the nodes, or nil if there are none, as the API does.
 func idsOf(nodes []*fsm.Node) (ids []string) {
 	for _, n := range nodes {
 		ids = append(ids, n.ID)

@@ -11,7 +11,7 @@ import (
 // own count is not enough: it is reset by every explicit start and is lost with the container.
 type Restarts struct {
 	Total int
-	Run   fsm.ContainerRun // that Total includes; zero when the container has not been observed
+	Run   fsm.ContainerRun // the last run included in Total; zero if the container has not been observed
 }
 
 // runOf returns the current or last start of a container. A missing container is identified by its name.
@@ -20,7 +20,7 @@ func runOf(c *inventory.Container) fsm.ContainerRun {
 	if c.State == "missing" {
 		run.Container = c.Name
 	}
-	if c.State == "restarting" { // the engine counts a restart before it makes it
+	if c.State == "restarting" { // the engine counts a restart before it happens
 		run.Restarts = max(0, run.Restarts-1)
 	}
 	return run

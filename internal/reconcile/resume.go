@@ -7,8 +7,8 @@ import (
 	"kontiki/fsm"
 )
 
-// lacking says why nobody can go on with a running deployment: what it is made of is known to be nowhere any more. Where
-// somebody may still have it the participants find out, and say so.
+// lacking returns a failure if no node has the source or artifact that a running deployment needs. If a node might
+// still have it, the deployment's own steps find out and report the result.
 func (p *planner) lacking(d *fsm.Deployment) *fsm.Failure {
 	what, gone := "", ""
 	switch a := d.Artifact; {
@@ -25,11 +25,11 @@ func (p *planner) lacking(d *fsm.Deployment) *fsm.Failure {
 	if gone == "" {
 		return nil
 	}
-	return &fsm.Failure{Phase: d.Phase, Code: errs.BlobMissing, Message: fmt.Sprintf("its %s is lost: no node has the blob %s", what, gone),
+	return &fsm.Failure{Phase: d.Phase, Code: errs.BlobMissing, Message: fmt.Sprintf("the deployment's %s is lost: no node has blob %s", what, gone),
 		Hint: "deploy it again"}
 }
 
-// nowhere gives the digest back when no member has the blob.
+// nowhere returns the digest if no node has the blob, and "" otherwise.
 func (p *planner) nowhere(digest string) string {
 	if digest == "" {
 		return ""

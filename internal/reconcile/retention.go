@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Collectable gives what retention would take now, all of it, each with its reason.
+// Collectable returns every deployment that retention would collect now, each with its reason.
 func Collectable(s *fsm.State) []fsm.DeploymentCollect {
 	p := &planner{s: s, settings: s.Settings()}
 	var out []fsm.DeploymentCollect
@@ -18,7 +18,7 @@ func Collectable(s *fsm.State) []fsm.DeploymentCollect {
 	return out
 }
 
-// Unneeded gives the blobs that are dropped wherever they are, by digest.
+// Unneeded returns the blobs that no deployment needs, sorted by digest.
 func Unneeded(s *fsm.State) []*fsm.Blob {
 	p := &planner{s: s}
 	var out []*fsm.Blob
@@ -31,8 +31,8 @@ func Unneeded(s *fsm.State) []*fsm.Blob {
 	return out
 }
 
-// planRetention takes the releases and previews beyond the number to keep. It counts as one removal of one of the nodes
-// that have something of it, for the brake.
+// planRetention collects the deployments and previews beyond the retention limit. Each counts against the removal limit
+// of one node that has its files.
 func (p *planner) planRetention(r *removals) {
 	for project := range p.s.Projects("") {
 		for _, c := range p.collectable(project) {
@@ -43,7 +43,7 @@ func (p *planner) planRetention(r *removals) {
 	}
 }
 
-// having gives the first of the members that worked on the deployment or serve it, else the first of all.
+// having returns the first node that worked on the deployment or serves it, or else the first node of the cluster.
 func (p *planner) having(d *fsm.Deployment) string {
 	for _, n := range p.nodes {
 		if d.Serves(n.ID) || slices.ContainsFunc(d.Steps, func(x fsm.Step) bool { return x.Node == n.ID }) {
@@ -56,15 +56,15 @@ func (p *planner) having(d *fsm.Deployment) string {
 	return ""
 }
 
-// collectable gives what is to be taken of a project: what worked, beyond the newest Keep, and the previews beyond as many
-// again. What serves, what a rollback is of and what an automatic rollback would go back to stays in any case.
+// collectable returns the project's successful deployments beyond the newest Keep, and likewise its previews. The
+// active deployment, the targets of rollbacks and the target of a possible automatic rollback are always kept.
 func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect) {
 	if project.NextNumber <= uint64(p.settings.Keep)+1 {
-		return nil // there have never been so many
+		return nil // the project has never had that many
 	}
 	kept, previews := 0, 0
 	for d := range p.s.DeploymentsOf(project.Name, 0) {
-		counter, what := &kept, "releases"
+		counter, what := &kept, "deployments"
 		switch {
 		case d.Collected:
 			continue
@@ -74,14 +74,14 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 			continue
 		}
 		if *counter++; *counter > p.settings.Keep && !p.spared(project, d) {
-			out = append(out, fsm.DeploymentCollect{ID: d.ID, Reason: fmt.Sprintf("more than %d newer %s are kept", p.settings.Keep, what)})
+			out = append(out, fsm.DeploymentCollect{ID: d.ID, Reason: fmt.Sprintf("retention keeps only the newest %d %s", p.settings.Keep, what)})
 		}
 	}
 	slices.SortFunc(out, func(a, b fsm.DeploymentCollect) int { return cmp.Compare(a.ID, b.ID) }) // the oldest first
 	return out
 }
 
-// spared reports whether a deployment is kept whatever its age.
+// spared reports whether a deployment is kept regardless of its age.
 func (p *planner) spared(project *fsm.Project, d *fsm.Deployment) bool {
 	if d.ID == project.Active || p.rollbacks()[d.ID] {
 		return true
@@ -96,7 +96,7 @@ func (p *planner) spared(project *fsm.Project, d *fsm.Deployment) bool {
 	return active.RollbackOf == d.ID
 }
 
-// rollbacks gives the deployments that rollbacks at work are of.
+// rollbacks returns the targets of the rollbacks in progress.
 func (p *planner) rollbacks() map[string]bool {
 	if p.pinned == nil {
 		p.pinned = map[string]bool{}
@@ -109,7 +109,7 @@ func (p *planner) rollbacks() map[string]bool {
 	return p.pinned
 }
 
-// needed gives the digests that deployments refer to which may still come to serve.
+// needed returns the digests of the blobs used by deployments that may still serve.
 func (p *planner) needed() map[string]bool {
 	if p.need != nil {
 		return p.need

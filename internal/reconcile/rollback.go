@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	// windowPause is how often nodes are asked about a deployment in its rollback window.
+	// windowPause is the polling interval for a deployment in its rollback window.
 	windowPause = time.Second
-	// unhealthyRounds is how often in a row a node has to report a deployment as unhealthy before it is rolled back.
+	// unhealthyRounds is the number of consecutive unhealthy reports from one node that triggers a rollback.
 	unhealthyRounds = 2
-	// refusedRounds is after how many such rounds it is restarted too. The rollback was refused by then, as by a full queue.
+	// refusedRounds is the number of unhealthy reports after which the container is also restarted. By then the
+	// rollback must have been rejected, for example by a full queue.
 	refusedRounds = 5
 )
 
-// windows holds the rollback windows of active deployments, by this leader's own clock. The zero value is ready. Only the
-// goroutine of the loop uses it.
+// windows tracks the rollback windows of active deployments on this leader's clock. The zero value is ready to use.
+// Only the loop's goroutine may use it.
 type windows struct {
 	of    map[string]*window // by deployment
 	asked time.Time
@@ -30,13 +31,13 @@ type windows struct {
 type window struct {
 	since     time.Time   // when this leader saw the deployment become active
 	over      bool        // the window is closed, and stays closed
-	unhealthy row[string] // rounds in a row that it was unhealthy, by node
+	unhealthy row[string] // consecutive unhealthy reports, by node
 	told      map[string]time.Time
 }
 
-// note opens the window of a deployment that became active. For one that was active before this leader's first look, the
-// window starts now, unless it is over by the log's time. Clocks that disagree can only close such a window early or give it
-// its full length again.
+// note opens the window of a deployment that became active. If it was active before this leader's first pass, the
+// window starts now, unless it has expired by the log's time. Clock skew can only close such a window early or restart
+// it.
 func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first bool) {
 	if d.Status != fsm.StatusActive || d.Spec.RollbackWindow <= 0 {
 		delete(t.of, d.ID)
@@ -52,7 +53,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 		over: first && s.LogTime-d.FinishedAt > fsm.Time(d.Spec.RollbackWindow)}
 }
 
-// due gives the deployments with open windows when it is time to ask their nodes again, and otherwise none.
+// due returns the deployments with open windows if it is time to poll their nodes, and nil otherwise.
 func (t *windows) due(s *fsm.State, now time.Time) (out []*fsm.Deployment) {
 	if now.Sub(t.asked) < windowPause {
 		return nil
@@ -66,7 +67,7 @@ func (t *windows) due(s *fsm.State, now time.Time) (out []*fsm.Deployment) {
 	return out
 }
 
-// open gives the deployments whose windows are open, except those whose rollback was refused for refusedRounds.
+// open returns the deployments with open windows, except those that have been unhealthy for refusedRounds.
 func (t *windows) open() map[string]bool {
 	out := map[string]bool{}
 	for id, x := range t.of {
@@ -81,7 +82,7 @@ func (t *windows) open() map[string]bool {
 	return out
 }
 
-// failing closes windows that are over, and gives the deployments to roll back with the reason for each.
+// failing closes expired windows and returns the deployments to roll back, each with its reason.
 func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]inventory.Report) map[string]string {
 	out := map[string]string{}
 	for id, x := range t.of {
@@ -98,8 +99,8 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 	return out
 }
 
-// round counts what the nodes report of one deployment, and says why it has to be rolled back, "" when it has not. A node
-// that does not mention the deployment changes nothing. Two reports within half a windowPause count as one.
+// round counts the nodes' reports of one deployment and returns the reason to roll it back, or "". A report that omits
+// the deployment changes nothing. Two reports within half a windowPause count as one.
 func (x *window) round(id string, now time.Time, inventories map[string]inventory.Report) (reason string) {
 	for _, node := range slices.Sorted(maps.Keys(inventories)) {
 		for _, h := range inventories[node].Holdings {
@@ -116,15 +117,15 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 				x.told[node] = now
 			}
 			if x.unhealthy[node] >= unhealthyRounds && reason == "" {
-				reason = fmt.Sprintf("it does not run or is ill on node %s, within its rollback window", node)
+				reason = fmt.Sprintf("stopped or unhealthy on node %s within its rollback window", node)
 			}
 		}
 	}
 	return reason
 }
 
-// planRollbacks orders one rollback for each active deployment that failed in its rollback window. The loop gives the new
-// deployment its ID.
+// planRollbacks orders one rollback for each active deployment that failed in its rollback window. The loop assigns the
+// new deployment's ID.
 func (p *planner) planRollbacks() {
 	for _, id := range slices.Sorted(maps.Keys(p.o.Failing)) {
 		d := p.s.Deployment(id)
@@ -137,8 +138,8 @@ func (p *planner) planRollbacks() {
 	}
 }
 
-// wayBack gives the target of an automatic rollback of the deployment, nil when there is to be none. A rollback is not rolled
-// back: that would return to the version that failed. Nor is a deployment that a newer one is about to replace.
+// wayBack returns the target for an automatic rollback of the deployment, or nil. A rollback is never rolled back,
+// because that would return to the deployment that failed. Nor is a deployment that a newer one is about to replace.
 func (p *planner) wayBack(d *fsm.Deployment) *fsm.Deployment {
 	if d == nil || d.Status != fsm.StatusActive || p.isRollback(d) || p.hasNewer(d) {
 		return nil
@@ -146,7 +147,7 @@ func (p *planner) wayBack(d *fsm.Deployment) *fsm.Deployment {
 	return p.s.RollbackTarget(p.s.Project(d.Project))
 }
 
-// isRollback reports whether the deployment goes back to one that was active before; promoting a preview is going on.
+// isRollback reports whether the deployment restores one that was active before. Promoting a preview is not a rollback.
 func (p *planner) isRollback(d *fsm.Deployment) bool {
 	if d.RollbackOf == "" {
 		return false
@@ -155,7 +156,7 @@ func (p *planner) isRollback(d *fsm.Deployment) bool {
 	return of == nil || of.Status != fsm.StatusPreview
 }
 
-// hasNewer reports whether a newer deployment of the project is on its way, or an automatic rollback has been tried.
+// hasNewer reports whether a newer deployment of the project is in progress, or an automatic rollback has been tried.
 func (p *planner) hasNewer(d *fsm.Deployment) bool {
 	for newer := range p.s.DeploymentsOf(d.Project, 0) {
 		if newer.Number <= d.Number {

@@ -1,9 +1,9 @@
 package reconcile
 
-// row counts how often in a row each of them was bad. The zero value is ready.
+// row counts consecutive failures by key. The zero value is ready to use.
 type row[K comparable] map[K]int
 
-// bad counts once more and gives the count.
+// bad records another failure and returns the count.
 func (r *row[K]) bad(k K) int {
 	if *r == nil {
 		*r = row[K]{}

@@ -12,21 +12,21 @@ import (
 	"kontiki/inventory"
 )
 
-// Status is what a leader can say of its own work. Times are of its clock.
+// Status describes the leader's reconciliation work. Times are from the leader's clock.
 type Status struct {
 	Term     uint64
-	Passes   uint64            // full ones, by this leader
-	Commands map[string]uint64 // committed, by kind; of repairs with which one, such as "repair.order place"
-	At       time.Time         // the last full pass that is over began
-	Took     time.Duration     // until the last node had answered, and the plan was made
-	Deep     time.Time         // a node has answered a thorough look
-	Silent   map[string]string // nodes that could not be asked in it, and why
+	Passes   uint64            // full passes completed by this leader
+	Commands map[string]uint64 // committed commands by kind; repairs include their type, as in "repair.order place"
+	At       time.Time         // start of the last completed full pass
+	Took     time.Duration     // its duration, including all responses and planning
+	Deep     time.Time         // when a node last responded to a deep poll
+	Silent   map[string]string // nodes that the pass could not poll, with the reason
 	Reports  map[string]Latest // by node
-	// Idle is for how long running deployments have shown neither progress nor heartbeat.
+	// Idle is how long each running deployment has had no progress or heartbeat.
 	Idle map[string]time.Duration
-	// Draining is for how long nodes that are draining have been, as this leader saw it.
+	// Draining is how long this leader has seen each node draining.
 	Draining map[string]time.Duration
-	Hosts    map[string]Host // by node, what new work goes by
+	Hosts    map[string]Host // disk and engine status used for scheduling, by node
 }
 
 // Latest is a node's last full report, updated with its later reports on single projects.
@@ -36,22 +36,22 @@ type Latest struct {
 	Report inventory.Report
 }
 
-// account keeps the numbers; Status may be asked for by any goroutine.
+// account collects the loop's statistics. It is safe for concurrent use.
 type account struct {
 	mu     sync.Mutex
 	status Status
 	start  time.Time
-	open   map[string]bool // nodes of the round under way that have not answered
+	open   map[string]bool // nodes that have not responded in the current round
 	silent map[string]string
-	ended  bool // all have; the next pass plans by it
+	ended  bool // all nodes have responded; the next pass completes the round
 }
 
-// began notes that a full pass begins, which asks the nodes.
+// began records the start of a full pass that polls the given nodes.
 func (a *account) began(at time.Time, nodes []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.open) > 0 && at.Sub(a.start) < surveyLimit {
-		for _, n := range nodes { // the round before goes on, and takes in who is new
+		for _, n := range nodes { // the previous round continues and includes any new nodes
 			a.open[n] = true
 		}
 		return
@@ -100,7 +100,7 @@ func merged(old, newer []inventory.Holding) []inventory.Holding {
 	return append(slices.DeleteFunc(slices.Clone(old), func(h inventory.Holding) bool { return replaced[h.Project] }), newer...)
 }
 
-// passed notes a pass, which is the end of a full one when all answers to it are there.
+// passed records a pass. It completes a full pass if all nodes have responded.
 func (a *account) passed(o Observation) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -124,7 +124,7 @@ func (a *account) committed(b fsm.Body) {
 	a.status.Commands[kind]++
 }
 
-// Status gives the numbers. What it points to is not changed any more.
+// Status returns a snapshot of the statistics. The loop does not modify it afterwards.
 func (l *Loop) Status() Status {
 	a := &l.account
 	a.mu.Lock()
@@ -134,16 +134,16 @@ func (l *Loop) Status() Status {
 	return s
 }
 
-// Result is what a pass that was asked for has found and ordered, or would order.
+// Result is what a triggered pass found and ordered, or would order in a dry run.
 type Result struct {
 	Took     time.Duration
 	Commands []fsm.Body
-	Held     []fsm.RepairOrder           // removals that wait for an operator's word
+	Held     []fsm.RepairOrder           // removals that wait for an operator's confirmation
 	Reports  map[string]inventory.Report // by node
-	Silent   map[string]string           // nodes that could not be asked, and why
+	Silent   map[string]string           // nodes that could not be polled, with the reason
 }
 
-// ask is a pass that was asked for, with what the nodes have said to it.
+// ask is a request for a pass, with the reports collected for it.
 type ask struct {
 	dry     bool
 	reports map[string]inventory.Report
@@ -151,16 +151,16 @@ type ask struct {
 	reply   chan reply
 }
 
-// reply has what a pass has ordered, or would order, and what it holds back.
+// reply holds the commands of a triggered pass and the removals that it held back.
 type reply struct {
 	bodies []fsm.Body
 	held   []fsm.RepairOrder
 }
 
-func (a *ask) answer(r reply) { a.reply <- r } // there is room for the one
+func (a *ask) answer(r reply) { a.reply <- r } // the channel is buffered
 
-// Trigger makes a full pass now: it asks the nodes and plans by what they say. A dry one commits nothing and leaves no trace
-// in the leader's memory. The error is of code NoLeader when this node leads no more, or the context's.
+// Trigger polls all nodes and runs a full pass now. A dry run commits nothing and does not change the leader's
+// observations. The error is errs.NoLeader if this node is no longer the leader, or the context's error.
 func (l *Loop) Trigger(ctx context.Context, dry bool) (Result, error) {
 	began := time.Now()
 	reports, silent := askAll(ctx, &l.cfg, l.cfg.Replica.State())
@@ -180,7 +180,7 @@ func (l *Loop) Trigger(ctx context.Context, dry bool) (Result, error) {
 	}
 }
 
-// told makes the pass that was asked for.
+// told runs a triggered pass.
 func (l *Loop) told(ctx context.Context, a *ask) reply {
 	s, now := l.cfg.Replica.State(), time.Now()
 	if a.dry {

@@ -9,24 +9,24 @@ import (
 	"kontiki/inventory"
 )
 
-// How long a node has to say what it has; a deep look reads everything, slowly.
+// Timeouts for inventory requests. A deep poll reads all content at a limited rate.
 const (
 	surveyLimit = 15 * time.Second
 	deepLimit   = time.Hour
 )
 
-// lane is what a question is for. One at a time is under way for each node and lane, so that a look at single projects
-// does not wait for the answer about all of them.
+// lane is the purpose of a poll. Each node has at most one poll in flight per lane, so that a poll of single projects
+// does not wait for a full one.
 type lane string
 
 const (
 	laneFull  lane = "full"
 	laneLook  lane = "look"
 	laneDeep  lane = "deep"
-	laneAgain lane = "again" // about everything, of one node
+	laneAgain lane = "again" // a repeated full poll of one node
 )
 
-// answer is what came of a question.
+// answer is the result of a poll.
 type answer struct {
 	node   string
 	lane   lane
@@ -35,19 +35,19 @@ type answer struct {
 	asked  time.Time
 }
 
-// asking names a question under way.
+// asking identifies a poll in flight.
 type asking struct {
 	node string
 	lane lane
 }
 
-// survey asks nodes what they have, beside the loop: one that does not answer holds up neither a pass nor the others' answers.
-// It belongs to the goroutine of the loop.
+// survey polls nodes in the background, so that an unresponsive node delays neither a pass nor the other nodes'
+// responses. Only the loop's goroutine may use it.
 type survey struct {
 	cfg     *Config
 	answers chan answer
 	busy    map[asking]bool
-	due     map[string]bool // nodes that are to be asked for everything once more when they have answered
+	due     map[string]bool // nodes that need another full poll after the one in flight
 	wg      sync.WaitGroup
 }
 
@@ -55,7 +55,7 @@ func newSurvey(cfg *Config) survey {
 	return survey{cfg: cfg, answers: make(chan answer), busy: map[asking]bool{}, due: map[string]bool{}}
 }
 
-// begin asks all nodes that are in contact for everything and gives them.
+// begin starts a full poll of every reachable node and returns their IDs.
 func (v *survey) begin(ctx context.Context, s *fsm.State) (asked []string) {
 	for n := range s.Nodes() {
 		if n.State == fsm.NodeReady && v.cfg.Inventory != nil {
@@ -68,7 +68,7 @@ func (v *survey) begin(ctx context.Context, s *fsm.State) (asked []string) {
 	return asked
 }
 
-// ask begins a question and reports false when one is under way already.
+// ask starts a poll. It returns false if one is already in flight.
 func (v *survey) ask(ctx context.Context, node string, l lane, q inventory.Query) bool {
 	id := asking{node, l}
 	if v.cfg.Inventory == nil || v.busy[id] {
@@ -92,11 +92,11 @@ func (v *survey) ask(ctx context.Context, node string, l lane, q inventory.Query
 	return true
 }
 
-// ended notes that a question was answered, and asks again where that was wanted meanwhile.
+// ended records a finished poll, and starts another if one was requested in the meantime.
 func (v *survey) ended(ctx context.Context, a answer) {
 	delete(v.busy, asking{a.node, a.lane})
 	if a.err != nil && ctx.Err() == nil {
-		v.cfg.Logger.Debug("a node does not say what it has", "peer", a.node, "lane", a.lane, "error", a.err)
+		v.cfg.Logger.Debug("inventory request failed", "peer", a.node, "lane", a.lane, "error", a.err)
 	}
 	if a.lane == laneFull && v.due[a.node] {
 		delete(v.due, a.node)
@@ -104,7 +104,7 @@ func (v *survey) ended(ctx context.Context, a answer) {
 	}
 }
 
-// askAll asks all nodes in contact at once and waits for them.
+// askAll polls all reachable nodes concurrently and waits for their responses.
 func askAll(ctx context.Context, cfg *Config, s *fsm.State) (reports map[string]inventory.Report, silent map[string]string) {
 	ctx, cancel := context.WithTimeout(ctx, surveyLimit)
 	defer cancel()
@@ -113,7 +113,7 @@ func askAll(ctx context.Context, cfg *Config, s *fsm.State) (reports map[string]
 	var wg sync.WaitGroup
 	for n := range s.Nodes() {
 		if n.State != fsm.NodeReady || cfg.Inventory == nil {
-			silent[n.ID] = "it is " + string(n.State)
+			silent[n.ID] = "the node is " + string(n.State)
 			continue
 		}
 		wg.Go(func() {

@@ -6,7 +6,8 @@ import (
 	"kontiki/fsm"
 )
 
-// stays reports whether what the node has counts: not when it is lost or leaving, but when it is merely away.
+// stays reports whether the node's replicas and blobs still count. They do while it is away, but not once it is lost or
+// leaving.
 func stays(n *fsm.Node) bool {
 	return n != nil && n.State != fsm.NodeLost && n.State != fsm.NodeLeaving
 }
@@ -22,7 +23,8 @@ func (p *planner) members() int {
 	return n
 }
 
-// membersFor counts those of them that can run the deployment, and are not drained, or have its volumes.
+// membersFor counts the nodes that are eligible for the deployment: those that can run it and are not leaving or
+// drained, and those that have its volumes.
 func (p *planner) membersFor(d *fsm.Deployment) int {
 	n := 0
 	for _, node := range p.nodes {
@@ -33,9 +35,9 @@ func (p *planner) membersFor(d *fsm.Deployment) int {
 	return n
 }
 
-// planPlacement orders nodes to take up active deployments that should run on more nodes than do, and previews that no
-// node serves. The replicas of a lost, leaving or draining node count as gone, and those of one whose engine has failed for as
-// long; those of one that is merely away do not, nor those that have volumes there.
+// planPlacement starts replicas for active deployments that have too few, and for previews that have none. A replica
+// counts as gone if its node is lost, leaving or draining, or its engine has been down for the node-lost timeout. It
+// still counts if the node is only away or has its volumes.
 func (p *planner) planPlacement() {
 	for _, d := range p.placed() {
 		p.replenish(d)
@@ -48,7 +50,7 @@ func (p *planner) planPlacement() {
 	}
 }
 
-// desired is how many replicas a deployment that serves is to have; one of what is not active is enough.
+// desired returns the desired number of replicas of a live deployment. One that is not active needs only one.
 func (p *planner) desired(d *fsm.Deployment) int {
 	if d.Status != fsm.StatusActive {
 		return 1
@@ -56,7 +58,7 @@ func (p *planner) desired(d *fsm.Deployment) int {
 	return wants(d, p.membersFor(d))
 }
 
-// replenish has as many further nodes take a deployment up as it lacks replicas.
+// replenish places the deployment's missing replicas.
 func (p *planner) replenish(d *fsm.Deployment) {
 	if d.Artifact == nil || p.displaced(d.Project) {
 		return
@@ -66,8 +68,8 @@ func (p *planner) replenish(d *fsm.Deployment) {
 	}
 }
 
-// placing gives the nodes that are about to serve the deployment: they have an open order to, and can. Users wait for a release
-// on demand, so for that a node that would not be given new work does not count.
+// placing returns the nodes that are starting a replica of the deployment and are likely to succeed. Users are waiting
+// for an on-demand deployment, so for those a node that cannot accept new work does not count.
 func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 	for _, n := range p.nodes {
 		if d.Serves(n.ID) || !p.counts(n) || d.OnDemand() && !p.takes(n) {
@@ -80,8 +82,8 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 	return nodes
 }
 
-// free gives the nodes that could take the deployment up, best first. One that still has to remove what it made of it
-// before is none until it has: the two orders would undo each other. The first replica goes where its volumes are.
+// free returns the nodes that could run another replica, best first. A node with a pending cleanup of the deployment is
+// excluded, because the two repairs would undo each other. The first replica goes to the node with its volumes.
 func (p *planner) free(d *fsm.Deployment) []string {
 	free := slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
 		return !p.takes(n) || !fits(d, n) || d.Serves(n.ID) || p.mending(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
@@ -91,15 +93,15 @@ func (p *planner) free(d *fsm.Deployment) []string {
 	return idsOf(free)
 }
 
-// place orders up to n further nodes to serve the deployment.
+// place orders up to n more nodes to serve the deployment.
 func (p *planner) place(d *fsm.Deployment, n int) {
 	if n <= 0 {
 		return
 	}
-	free, reason := p.free(d), "the active deployment is to run here and does not"
+	free, reason := p.free(d), "the live deployment needs a replica on this node"
 	switch {
 	case d.OnDemand() && len(d.Instances) == 0:
-		reason = "its own host is asked for"
+		reason = "started on demand by a request to its URL"
 	case d.OwnHostOnly():
 		reason = "its nodes are lost or drained"
 	}
@@ -108,7 +110,7 @@ func (p *planner) place(d *fsm.Deployment, n int) {
 	}
 }
 
-// planBlobs drops blobs that nothing needs and copies those that too few nodes hold.
+// planBlobs drops unneeded blobs and copies those that too few nodes hold.
 func (p *planner) planBlobs(r *removals) {
 	needed, remembered := p.needed(), map[string]bool(nil)
 	for b := range p.s.Blobs() {
@@ -120,7 +122,7 @@ func (p *planner) planBlobs(r *removals) {
 			if !p.ready(n) || p.open(n, fsm.RepairDropBlob, "", b.Digest) {
 				continue
 			}
-			order := fsm.RepairOrder{Repair: fsm.RepairDropBlob, Node: n, Digest: b.Digest, Reason: "nothing refers to it"}
+			order := fsm.RepairOrder{Repair: fsm.RepairDropBlob, Node: n, Digest: b.Digest, Reason: "no deployment uses it"}
 			if remembered == nil {
 				remembered = p.s.Remembered()
 			}
@@ -133,7 +135,7 @@ func (p *planner) planBlobs(r *removals) {
 	}
 }
 
-// copies orders further nodes to hold a blob until a majority of the nodes does, not counting lost and leaving ones.
+// copies orders more nodes to fetch a blob until a majority holds it, not counting lost and leaving nodes.
 func (p *planner) copies(b *fsm.Blob) {
 	have := 0
 	for _, n := range b.Nodes {
@@ -148,7 +150,7 @@ func (p *planner) copies(b *fsm.Blob) {
 	holds := func(n string) bool { return slices.Contains(b.Nodes, n) }
 	for _, n := range p.nodes {
 		if n.State == fsm.NodeReady && !holds(n.ID) && p.coming(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
-			have++ // it is on its way there
+			have++ // the node is already fetching it
 		}
 	}
 	for _, n := range p.nodes {
@@ -159,6 +161,6 @@ func (p *planner) copies(b *fsm.Blob) {
 			continue
 		}
 		have++
-		p.emit(fsm.RepairOrder{Repair: fsm.RepairFetchBlob, Node: n.ID, Digest: b.Digest, Reason: "too few nodes hold it"})
+		p.emit(fsm.RepairOrder{Repair: fsm.RepairFetchBlob, Node: n.ID, Digest: b.Digest, Reason: "too few nodes have a copy"})
 	}
 }

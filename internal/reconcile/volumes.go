@@ -7,13 +7,14 @@ import (
 	"kontiki/fsm"
 )
 
-// bound reports whether the deployment serves on the node with volumes. They stay there, so it does too for as long as the node is
-// a member, lost or drained as that may be: anywhere else it would begin with empty ones.
+// bound reports whether the deployment has volumes on the node. Volumes do not move, so the instance stays for as long
+// as the node is a member, even if it is lost or drained. On any other node it would start with empty volumes.
 func bound(d *fsm.Deployment, n *fsm.Node) bool {
 	return d.HasVolumes() && d.Serves(n.ID) && n.State != fsm.NodeLeaving
 }
 
-// trouble says what keeps the node from running containers for longer than a moment, and how those are that it has; "" for nothing.
+// trouble returns the lasting problem that keeps the node from running containers, and the health of its containers. It
+// returns "" if there is none.
 func (p *planner) trouble(n *fsm.Node) (string, fsm.HealthStatus) {
 	switch {
 	case n.State == fsm.NodeLost:
@@ -21,30 +22,31 @@ func (p *planner) trouble(n *fsm.Node) (string, fsm.HealthStatus) {
 	case n.Engine == fsm.EngineEmbedded:
 		return "was started without Docker", fsm.HealthUnhealthy
 	case p.o.Hosts[n.ID].dead(p.settings.NodeLost.Std()):
-		return "has an engine that does not answer", fsm.HealthUnknown // they may run on
+		return "its Docker engine is not responding", fsm.HealthUnknown // the containers may still be running
 	}
 	return "", ""
 }
 
-// waysOut is what can be done about that for what has volumes there.
+// waysOut returns the hint for a deployment whose volumes are on an unavailable node.
 func waysOut(node string) string {
-	return "bring it back, or remove it and restore its volumes on another node: kontiki peers remove " + node
+	return "bring the node back, or remove it and restore its volumes on another node: kontiki peers remove " + node
 }
 
-// bereft says why a deployment cannot have the volumes that it is to go on with, nil when it can, or may soon.
+// bereft returns a failure if the deployment's existing volumes are unavailable, and nil if they are available or may
+// be soon.
 func (p *planner) bereft(d *fsm.Deployment) *fsm.Failure {
 	var first *fsm.Failure
 	for _, id := range p.s.VolumeNodes(d) {
 		n, hint := p.node(id), waysOut(id)
 		words, _ := p.trouble(n)
 		if words == "" && n.Drain != "" {
-			words, hint = "is drained", "give it work again: kontiki node undrain "+id
+			words, hint = "is drained", "resume scheduling on the node: kontiki node undrain "+id
 		}
 		if words == "" {
 			return nil
 		}
 		if first == nil {
-			first = &fsm.Failure{Phase: d.Phase, Node: id, Code: errs.NodeLost, Message: fmt.Sprintf("node %s has its volumes and %s", id, words), Hint: hint}
+			first = &fsm.Failure{Phase: d.Phase, Node: id, Code: errs.NodeLost, Message: fmt.Sprintf("node %s has the project's volumes and %s", id, words), Hint: hint}
 		}
 	}
 	return first

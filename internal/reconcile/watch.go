@@ -10,15 +10,15 @@ import (
 	"kontiki/inventory"
 )
 
-// Watch measures for how long the leader has seen things be as they are, and remembers what nodes have said. The zero
-// value is ready; it is not safe for concurrent use.
+// Watch measures how long conditions have lasted and remembers the nodes' reports. The zero value is ready to use. It
+// is not safe for concurrent use.
 type Watch struct {
 	progress map[string]seen
 	steps    map[StepID]time.Time
 	outages  map[StepID]Outage
 	failures map[InstanceID]*record
 	restarts map[InstanceID]Restarts
-	failing  map[string]time.Time // by node: since when requests for its report fail
+	failing  map[string]time.Time // by node: when its inventory requests started to fail
 	whole    map[string]map[string]bool
 	zombies  map[string][]inventory.Zombie
 	hosts    map[string]Host
@@ -27,7 +27,7 @@ type Watch struct {
 	requests map[string]request
 }
 
-// request is the last request for a release on demand, and since when this leader counts.
+// request is the last request to an on-demand deployment, in log time and on this leader's clock.
 type request struct {
 	at    fsm.Time
 	since time.Time
@@ -38,7 +38,7 @@ type seen struct {
 	since time.Time
 }
 
-// Observe gives what is known at time now.
+// Observe returns the observation at time now.
 func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	o := Observation{Now: fsm.Time(now.UnixMilli()), Idle: map[string]time.Duration{}, InStep: map[StepID]time.Duration{}, Outages: map[StepID]Outage{}}
 	progress, steps, outages := map[string]seen{}, map[StepID]time.Time{}, map[StepID]Outage{}
@@ -71,7 +71,7 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	o.Leaving = lasting(s, &w.leaves, now, func(n *fsm.Node) bool { return n.State == fsm.NodeLeaving })
 	o.SinceRequest = w.sinceRequest(s, now)
 	for n := range s.Nodes() {
-		if n.State != fsm.NodeReady { // what it was like before it went says nothing of what it is like when it is back
+		if n.State != fsm.NodeReady { // a node's status before an outage says nothing about its status afterwards
 			delete(w.whole, n.ID)
 			delete(w.failing, n.ID)
 			if h, known := w.hosts[n.ID]; known {
@@ -88,7 +88,7 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	return o
 }
 
-// unanswered notes that a node has failed to report.
+// unanswered records that a node failed to report.
 func (w *Watch) unanswered(node string, now time.Time) {
 	if w.failing == nil {
 		w.failing = map[string]time.Time{}
@@ -98,7 +98,7 @@ func (w *Watch) unanswered(node string, now time.Time) {
 	}
 }
 
-// lasting gives the nodes that are so, and for how long, and keeps in seen since when.
+// lasting returns how long each matching node has matched the predicate. It keeps the start times in seen.
 func lasting(s *fsm.State, seen *map[string]time.Time, now time.Time, so func(*fsm.Node) bool) map[string]time.Duration {
 	all, out := map[string]time.Time{}, map[string]time.Duration{}
 	for n := range s.Nodes() {
@@ -115,8 +115,8 @@ func lasting(s *fsm.State, seen *map[string]time.Time, now time.Time, so func(*f
 	return out
 }
 
-// sinceRequest gives the time since the last request for each release on demand. A leader's first look takes it from the log,
-// and so compares the clocks of two nodes. Later looks use this leader's clock only.
+// sinceRequest returns the time since the last request to each on-demand deployment. A leader's first call takes it
+// from the log, and so compares the clocks of two nodes. Later calls use only this leader's clock.
 func (w *Watch) sinceRequest(s *fsm.State, now time.Time) map[string]time.Duration {
 	requests, out := map[string]request{}, map[string]time.Duration{}
 	for d := range s.OnDemand() {
@@ -133,8 +133,8 @@ func (w *Watch) sinceRequest(s *fsm.State, now time.Time) map[string]time.Durati
 	return out
 }
 
-// recentFailures gives the failures that count, and forgets old ones. Their age counts from when the part is healthy again and
-// its repair is over.
+// recentFailures returns the failures that still count and forgets old ones. A failure starts to age when the part is
+// healthy again and its repair has finished.
 func (w *Watch) recentFailures(s *fsm.State, now time.Time) map[InstanceID]map[string]Failures {
 	var out map[InstanceID]map[string]Failures
 	for id, f := range w.failures {
@@ -175,8 +175,8 @@ func (w *Watch) of(id InstanceID) *record {
 	return f
 }
 
-// inherit takes the recent repairs, by the log's own time, from before this leader: the pauses of a part that keeps failing go
-// on under the next one. The last repair of each part counts as ordered now.
+// inherit loads the recent repairs of earlier leaders from the state, so that the backoff of a failing part survives a
+// leader change. The last repair of each part counts as ordered now.
 func (w *Watch) inherit(s *fsm.State, now time.Time) {
 	var lately []*fsm.Repair
 	for r := range s.Repairs() {
@@ -207,8 +207,8 @@ func (w *Watch) inherit(s *fsm.State, now time.Time) {
 	}
 }
 
-// inheritInstance continues an instance's restart count and crash loop. The repairs do not show a crash loop that the engine's
-// restarts made up, and only this leader's own observations can end it.
+// inheritInstance carries over an instance's restart count and crash loop. A crash loop that consists of restarts by
+// the engine does not show in the repairs, and only this leader's own observations can end it.
 func (w *Watch) inheritInstance(id InstanceID, i fsm.Instance, now time.Time) {
 	if r := (Restarts{i.Restarts, i.Run}); r != (Restarts{}) {
 		w.restarts[id] = r
@@ -225,7 +225,7 @@ func (w *Watch) inheritInstance(id InstanceID, i fsm.Instance, now time.Time) {
 	f.failed(fsm.ObjectContainer, 0, now).Count = manyFailures
 }
 
-// ordered notes what has been committed.
+// ordered records a committed repair.
 func (w *Watch) ordered(b fsm.Body, now time.Time) {
 	o, ok := b.(fsm.RepairOrder)
 	if !ok {
@@ -244,8 +244,8 @@ func (w *Watch) ordered(b fsm.Body, now time.Time) {
 	}
 }
 
-// answered takes what a node has said to a question of the time asked, and gives the part of it that still holds: of an
-// instance for which a repair was ordered since, the node may have said how it was before.
+// answered records a report that was requested at time asked, and returns the part that is still valid. It drops
+// instances for which a repair has been ordered since, because the report may predate the repair.
 func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) inventory.Report {
 	delete(w.failing, node)
 	if len(w.failures) > 0 {
@@ -301,7 +301,7 @@ func (w *Watch) counted(node string, h *inventory.Holding, now time.Time) {
 	}
 }
 
-// forget drops what is remembered of instances that are none any more.
+// forget drops the entries of instances and nodes that no longer exist.
 func (w *Watch) forget(s *fsm.State) {
 	gone := func(id InstanceID) bool {
 		d := s.Deployment(id.Deployment)
@@ -319,7 +319,7 @@ func (w *Watch) forget(s *fsm.State) {
 	}
 }
 
-// copy gives a watch of its own that knows the same.
+// copy returns a deep copy of the watch.
 func (w *Watch) copy() *Watch {
 	c := &Watch{progress: maps.Clone(w.progress), steps: maps.Clone(w.steps), outages: maps.Clone(w.outages), failures: map[InstanceID]*record{},
 		whole: map[string]map[string]bool{}, zombies: map[string][]inventory.Zombie{}, hosts: map[string]Host{}}

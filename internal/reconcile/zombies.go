@@ -7,11 +7,12 @@ import (
 	"kontiki/inventory"
 )
 
-// objectOf is how a repair names a zombie.
+// objectOf returns the name of an orphan in a repair.
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
-// planZombies orders the removal of what nodes have with Kontiki's labels and without a place in the state. Zombies of
-// deployments that the state does not know count as strange: an empty or old state knows next to nothing of what is there.
+// planZombies orders the removal of orphans: objects with Kontiki's labels that the state does not account for. Orphans
+// of unknown deployments count as unexplained, because an empty or outdated state knows almost nothing that the nodes
+// have.
 func (p *planner) planZombies(r *removals) {
 	for range p.s.Projects("") {
 		for _, n := range p.nodes {
@@ -35,7 +36,7 @@ func (p *planner) planZombiesOf(n *fsm.Node, r *removals) {
 			continue
 		}
 		order := fsm.RepairOrder{Repair: fsm.RepairRemove, Node: n.ID, Project: x.Project, Deployment: x.Deployment, Object: objectOf(x),
-			Reason: "nothing wants this " + string(x.Kind)}
+			Reason: "orphaned " + string(x.Kind)}
 		if d != nil || x.Kind == inventory.ZombieServer && p.s.Project(x.Project) != nil || x.Kind == inventory.ZombieBuild {
 			r.add(n.ID, order)
 		} else {
@@ -44,8 +45,8 @@ func (p *planner) planZombiesOf(n *fsm.Node, r *removals) {
 	}
 }
 
-// deploymentOf gives the deployment that a zombie belongs to, nil when the state knows none. Several deployments may have the
-// same image: one that may still need it comes first.
+// deploymentOf returns the deployment that an orphan belongs to, or nil if the state has none. If several deployments
+// share an image, it prefers one that may still need it.
 func (p *planner) deploymentOf(x inventory.Zombie) (of *fsm.Deployment) {
 	if x.Kind != inventory.ZombieImage {
 		return p.s.Deployment(x.Deployment)
@@ -61,12 +62,12 @@ func (p *planner) deploymentOf(x inventory.Zombie) (of *fsm.Deployment) {
 	return of
 }
 
-// removable reports whether the present state agrees that a zombie is one. The node may have compared with an older state.
+// removable reports whether the current state confirms that x is an orphan. The node may have used an older state.
 func (p *planner) removable(n *fsm.Node, x inventory.Zombie, d *fsm.Deployment) bool {
 	live := d != nil && d.Live()
 	for _, h := range p.o.Inventories[n.ID].Holdings {
 		if h.Container != nil && h.Container.ID == x.ID {
-			return false // the node says itself that this one serves
+			return false // the node itself reports this container as the serving one
 		}
 	}
 	switch x.Kind {
@@ -83,10 +84,10 @@ func (p *planner) removable(n *fsm.Node, x inventory.Zombie, d *fsm.Deployment) 
 	case inventory.ZombieImage:
 		return d == nil || d.GivenUp()
 	}
-	return false // of a later version
+	return false // a kind added by a later version
 }
 
-// servesSite reports whether the node serves a site of the project, active or kept to go back to.
+// servesSite reports whether the node has a site of the project, either active or kept for rollback.
 func (p *planner) servesSite(node, project string) bool {
 	for d := range p.s.DeploymentsOf(project, 0) {
 		if !d.IsImage() && d.Serves(node) {
@@ -96,7 +97,7 @@ func (p *planner) servesSite(node, project string) bool {
 	return false
 }
 
-// involved reports whether a repair of the project is open on the node, or a deployment of it is under way there.
+// involved reports whether the node has a pending repair or a running deployment of the project.
 func (p *planner) involved(node, project string) bool {
 	if project == "" {
 		return false
