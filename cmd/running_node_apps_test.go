@@ -182,7 +182,7 @@ func garbage(t *testing.T, l live) {
 	want, collected := l.beyondOne()
 	for id, item := range due {
 		if want[id] == 0 || item.Number != want[id] || item.Project != "versions" || item.Kind != fsm.ArtifactStatic || item.Bytes <= 0 ||
-			len(item.Nodes) != 1 || item.Nodes[0] != "dev" || item.Reason != "more than 1 newer releases are kept" {
+			len(item.Nodes) != 1 || item.Nodes[0] != "dev" || item.Reason != "retention keeps only the newest 1 deployments" {
 			t.Errorf("it is to be collected: %+v", item)
 		}
 	}

@@ -54,7 +54,7 @@ func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
 				return errors.New("it was accepted")
 			}
 			if e := errs.From(err); e.Code != errs.Conflict || !strings.Contains(e.Message, "what deployment 1 was made of cannot be had any more") ||
-				!strings.Contains(e.Message, registry.Host) || !strings.Contains(e.Hint, "bring back a node or the registry that has the image") {
+				!strings.Contains(e.Message, registry.Host) || !strings.Contains(e.Hint, "bring back a node or registry that has the image") {
 				return err
 			}
 			return nil
@@ -71,7 +71,7 @@ func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
 	failed := c.ends(t, back, fsm.StatusFailed)
 	f := failed.Failure
 	if f == nil || f.Code != errs.ImageMissing || f.Phase != fsm.PhaseCopyingFiles || !strings.Contains(f.Message, first.Artifact.Image.ID) ||
-		!strings.Contains(f.Hint, "bring back a node or the registry that has it") {
+		!strings.Contains(f.Hint, "bring back a node or registry that has it") {
 		t.Errorf("the failure is %+v", f)
 	}
 	t.Logf("%d requests, none failed", users.check(t))

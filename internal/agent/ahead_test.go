@@ -59,7 +59,7 @@ func TestWhatFailsAheadIsDoneInItsPhase(t *testing.T) {
 					t.Errorf("%d reports, step %+v", n.Load(), step)
 				}
 				if log := peek(s.disk, s.disk.logs, id(1)+"/"+string(phase)+"-1").String(); strings.Count(log, "started "+string(phase)) != 2 ||
-					!strings.Contains(log, " info left for later: ") || !strings.Contains(log, "no room") {
+					!strings.Contains(log, " info deferred: ") || !strings.Contains(log, "no room") {
 					t.Errorf("log %q", log)
 				}
 			})
@@ -146,7 +146,7 @@ func TestABuildIsNotDoneAhead(t *testing.T) {
 		if d := s.get(1); d.Phase != fsm.PhaseBuilding || s.disk.count("Images.Build") != 1 {
 			t.Errorf("it is in %s", d.Phase)
 		}
-		if log := peek(s.disk, s.disk.logs, id(1)+"/building-1").String(); !strings.Contains(log, " info left for later: it may take long\n") {
+		if log := peek(s.disk, s.disk.logs, id(1)+"/building-1").String(); !strings.Contains(log, " info deferred: an image build needs a build slot\n") {
 			t.Errorf("log %q", log)
 		}
 	})

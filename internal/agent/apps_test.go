@@ -194,7 +194,7 @@ func TestBuildsAreLimited(t *testing.T) {
 		if s.disk.most != 1 {
 			t.Errorf("%d images were built at a time", s.disk.most)
 		}
-		s.wantLog(3, fsm.PhaseBuilding, "waiting for another build to end: this node runs 1 at a time")
+		s.wantLog(3, fsm.PhaseBuilding, "waiting for a build slot: this node runs 1 at a time")
 	})
 }
 
@@ -245,7 +245,7 @@ func TestExclusiveContainers(t *testing.T) {
 				}
 				pass(10 * time.Second)
 				s.wantRunning(2)
-				s.wantLog(2, fsm.PhaseCopyingFiles, "the container of deployment "+id(1)+" is stopped first")
+				s.wantLog(2, fsm.PhaseCopyingFiles, "stopping the container of deployment "+id(1)+" first")
 				if died == "" {
 					s.wantInventory() // what is stopped for another is not missing
 				}

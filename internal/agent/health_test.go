@@ -69,7 +69,7 @@ func TestHealthChecksThatFail(t *testing.T) {
 		s.want(1, fsm.StatusRunning)
 		pass(4 * time.Second)
 		f := s.failed(1, errs.Unhealthy)
-		if f.Transient || !strings.Contains(f.Message, "connection refused") || !strings.Contains(f.Message, "after the start") {
+		if f.Transient || !strings.Contains(f.Message, "connection refused") || !strings.Contains(f.Message, "after start") {
 			t.Errorf("failure %+v", f)
 		}
 		if tail := strings.Join(f.LogTail, "\n"); !strings.Contains(tail, "| listening nowhere") {
@@ -147,7 +147,7 @@ func TestContainerThatEnds(t *testing.T) {
 		s.run(1)
 		synctest.Wait()
 		f := s.failed(1, errs.Unhealthy)
-		if f.Transient || time.Since(began) > 0 || !strings.Contains(f.Message, "the container has ended: it exited with 2") ||
+		if f.Transient || time.Since(began) > 0 || !strings.Contains(f.Message, "the container stopped: it exited with 2") ||
 			!strings.Contains(strings.Join(f.LogTail, "\n"), "| panic: no database") {
 			t.Errorf("after %s: %+v", time.Since(began), f)
 		}

@@ -30,9 +30,9 @@ func TestTheNextVersionTakesOverTheImagesData(t *testing.T) {
 		pass(time.Minute)
 		s.wantRunning(2)
 		s.wantVolumes("shop/image.data of " + id(1))
-		s.wantLog(2, fsm.PhasePullingSource, "the image has volumes at /data: their data stays with the project; an old container is stopped before the new one starts, within stop_grace (10s)")
-		s.wantLog(2, fsm.PhasePullingSource, "new files that a later image has there are hidden; if containers need them, set image_volumes: fresh")
-		s.wantLog(2, fsm.PhaseCopyingFiles, "is stopped first")
+		s.wantLog(2, fsm.PhasePullingSource, "the image declares volumes at /data: their data is kept across deployments; the old container is stopped before the new one starts, within stop_grace (10s)")
+		s.wantLog(2, fsm.PhasePullingSource, "files that later images add at these paths are hidden by the volumes; if containers need them, set image_volumes: fresh")
+		s.wantLog(2, fsm.PhaseCopyingFiles, "stopping the container of deployment "+id(1)+" first")
 		s.disk.set(func() {
 			if s.disk.overlapped["shop"] {
 				t.Error("two containers had the data at a time")
@@ -41,7 +41,7 @@ func TestTheNextVersionTakesOverTheImagesData(t *testing.T) {
 		s.run(3, func(spec *fsm.Spec) { spec.Container.ImageVolumes = fsm.ImageVolumesFresh })
 		pass(time.Minute)
 		s.want(3, fsm.StatusActive)
-		s.wantLog(3, fsm.PhasePullingSource, "each container starts with the files of the image")
+		s.wantLog(3, fsm.PhasePullingSource, "each container starts with fresh data from the image")
 		s.wantVolumes("shop/image.data of " + id(1))
 		s.must(fsm.ProjectDelete{Name: "shop"})
 		pass(time.Minute)

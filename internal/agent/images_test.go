@@ -56,7 +56,7 @@ func TestImageOfThisEngineIsSavedOnce(t *testing.T) {
 		if n := s.disk.count("Images.Save"); n != 1 {
 			t.Errorf("it was saved %d times", n)
 		}
-		s.wantLog(2, fsm.PhasePullingSource, "the image is stored as ")
+		s.wantLog(2, fsm.PhasePullingSource, "the image is already stored as ")
 		s.create(3, "other", ofImage(reference), appSpec())
 		s.want(3, fsm.StatusActive)
 		if n := s.disk.count("Images.Save"); n != 2 {

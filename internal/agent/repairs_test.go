@@ -146,7 +146,7 @@ func TestCleanupLeavesTheActiveOne(t *testing.T) {
 			t.Errorf("the order is taken: %v", err)
 		}
 		err := s.agent.cleanup(t.Context(), &fsm.Repair{Kind: fsm.RepairCleanup, Project: "blog", Deployment: id(1)}) // nor by an older log
-		if errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "is active and stays") {
+		if errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "is active and cannot be removed") {
 			t.Errorf("cleanup: %v", err)
 		}
 		s.wantDisk(served(1, "blog")...)
@@ -310,7 +310,7 @@ func TestRefusedRepairReport(t *testing.T) {
 		s.f.Interrupt(func(cmd fsm.Command) error { s.f.Interrupt(nil, nil); return errs.New(errs.TooLarge, "no") }, nil)
 		pass(time.Second)
 		s.wantDone(r)
-		if !strings.Contains(s.log.String(), "a repair's report was refused") {
+		if !strings.Contains(s.log.String(), "repair report was rejected") {
 			t.Error("nothing is said")
 		}
 	})

@@ -97,7 +97,7 @@ func TestFailureThatCannotBeReported(t *testing.T) {
 		}, nil)
 		s.deploy(1, "blog")
 		s.want(1, fsm.StatusActive)
-		if !strings.Contains(s.log.String(), "a step's failure cannot be reported") {
+		if !strings.Contains(s.log.String(), "cannot report a step failure") {
 			t.Error("nothing is said")
 		}
 	})
@@ -111,7 +111,7 @@ func TestLogsThatFail(t *testing.T) {
 				s.disk.failing(call, 100, errors.New("no room"))
 				s.deploy(1, "blog")
 				s.want(1, fsm.StatusActive)
-				if !strings.Contains(s.log.String(), "a step's log cannot be") {
+				if !strings.Contains(s.log.String(), " the step log") {
 					t.Error("the node's log says nothing")
 				}
 			})

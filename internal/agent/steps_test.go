@@ -43,7 +43,7 @@ func TestUploadDeployment(t *testing.T) {
 				t.Errorf("%d logs, want one for each of six phases", len(s.disk.logs))
 			}
 		})
-		if log := peek(s.disk, s.disk.logs, id(1)+"/building-1").String(); !strings.Contains(log, " info a static site of 2 files, 20 bytes\n") {
+		if log := peek(s.disk, s.disk.logs, id(1)+"/building-1").String(); !strings.Contains(log, " info static site: 2 files, 20 bytes\n") {
 			t.Errorf("the log of building is %q", log)
 		}
 	})
@@ -214,7 +214,7 @@ func TestHeartbeat(t *testing.T) {
 		close(end)
 		synctest.Wait()
 		s.want(1, fsm.StatusActive)
-		if !strings.Contains(s.log.String(), "a heartbeat was refused") {
+		if !strings.Contains(s.log.String(), "step heartbeat was rejected") {
 			t.Error("nothing is said of refused heartbeats")
 		}
 	})

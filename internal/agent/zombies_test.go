@@ -97,7 +97,7 @@ func TestZombiesWaitForWork(t *testing.T) {
 		go func() { done <- s.agent.removeZombie(context.Background(), r, &report) }()
 		pass(time.Second)
 		s.stop() // the step lets go of the project
-		if err := <-done; err != nil || !strings.Contains(report.Message, "is under way") {
+		if err := <-done; err != nil || !strings.Contains(report.Message, "is in progress") {
 			t.Errorf("%v, %+v", err, report)
 		}
 		if !peek(s.disk, s.disk.releases, "blog/"+id(8)) {

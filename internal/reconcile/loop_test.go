@@ -317,7 +317,7 @@ func TestFailedProposalsAreMadeAgain(t *testing.T) {
 		pass(time.Second)
 		s.wantStatus("d1", fsm.StatusRunning)
 		s.stop()
-		if !strings.Contains(s.log.String(), "a command of the leader was not committed") {
+		if !strings.Contains(s.log.String(), "reconciler command was not committed") {
 			t.Error("nothing is logged")
 		}
 		s.stop = func() {}

@@ -87,7 +87,7 @@ func TestWhatIsNotWholeIsPlacedAgain(t *testing.T) {
 		pass(10 * time.Minute)
 		s.wantOrders("n2", 1)
 		r := s.places("n2")[0]
-		if r.Kind != fsm.RepairPlace || r.Deployment != s.id("d1") || r.Reason != "the project's server does not run or is ill" {
+		if r.Kind != fsm.RepairPlace || r.Deployment != s.id("d1") || r.Reason != "the project's web server is stopped or unhealthy" {
 			t.Errorf("order %+v", r)
 		}
 		s.do(fsm.RepairReport{ID: r.ID, Node: "n2", Attempt: 1, Instance: fsm.Instance{Node: "n2"}})

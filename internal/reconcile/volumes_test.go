@@ -54,7 +54,7 @@ func TestAServiceWithVolumesWaitsForItsNode(t *testing.T) {
 		if h := s.health("db"); h.Status != fsm.HealthUnhealthy || !strings.Contains(h.Reason, "kontiki peers remove "+at[0]) {
 			t.Errorf("the project is %s: %s", h.Status, h.Reason)
 		}
-		if f := s.deployment("d2").Failure; f == nil || f.Code != errs.NodeLost || f.Node != at[0] || !strings.Contains(f.Hint, "bring it back") {
+		if f := s.deployment("d2").Failure; f == nil || f.Code != errs.NodeLost || f.Node != at[0] || !strings.Contains(f.Hint, "bring the node back") {
 			t.Errorf("the next version: %+v", f)
 		}
 
