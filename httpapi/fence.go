@@ -31,7 +31,7 @@ func (s *server) fenceRoutes() []route {
 }
 
 // allowedWhileFenced lists the writes that a fenced node accepts: those needed to inspect it and to lift the fence.
-var allowedWhileFenced = []string{"POST /api/sessions", "DELETE /api/sessions", "PUT /api/nodes/:id/log-level", "POST /api/fence/lift"}
+var allowedWhileFenced = []string{"POST /api/sessions", "POST " + pathTokenSignIn, "DELETE /api/sessions", "PUT /api/nodes/:id/log-level", "POST /api/fence/lift"}
 
 // fenced returns an error if this node is fenced.
 func (s *server) fenced(code errs.Code) error {

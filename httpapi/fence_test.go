@@ -45,7 +45,7 @@ func TestAFencedNodeRefusesEveryChange(t *testing.T) {
 	// A plan changes nothing, whichever method requests it.
 	accepted = slices.DeleteFunc(accepted, func(at string) bool { return strings.HasSuffix(at, "/plan") })
 	slices.Sort(accepted)
-	if want := []string{"DELETE /api/sessions", "POST /api/backup", "POST /api/sessions", "PUT /api/nodes/:id/log-level"}; !slices.Equal(accepted, want) {
+	if want := []string{"DELETE /api/sessions", "POST /api/backup", "POST /api/sessions", "POST /api/sessions/token", "PUT /api/nodes/:id/log-level"}; !slices.Equal(accepted, want) {
 		t.Errorf("accepted %v, want %v", accepted, want)
 	}
 
