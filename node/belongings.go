@@ -155,9 +155,10 @@ func (n *Node) leaveEngine(ctx context.Context, host string, present engine.Engi
 // vacateLimit is for how long a node that was removed goes on to take down its containers after it was told to end.
 const vacateLimit = time.Minute
 
-// removed reports whether the node ended because it was taken out of the cluster.
+// removed reports whether the node ended because it was removed from the cluster. A node that a recovery removed keeps
+// its containers: nothing was moved off it, and the operator may still choose the old cluster.
 func (n *Node) removed(why error) bool {
-	return errs.CodeOf(why) == errs.RemovedPeer || n.fsm.State().Removed(n.ID())
+	return errs.CodeOf(why) == errs.RemovedPeer && errs.From(why).Field != fieldRecovery || n.fsm.State().Removed(n.ID())
 }
 
 // outlast gives a context that goes on for a while when ctx is done, and without an end before.

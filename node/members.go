@@ -76,10 +76,18 @@ func hostsOf(addrs ...string) []string {
 // CheckRemoval refuses the removal of a node that the group could not do without.
 func (n *Node) CheckRemoval(id string) error { return n.cluster.CheckRemoval(id) }
 
+// fieldRecovery marks the error for a node that a recovery removed.
+const fieldRecovery = "recovery"
+
 // authorize is asked for every connection between nodes: who was removed stays outside.
 func (n *Node) authorize(nodeID string) error {
 	// A recovered node applies its removals only once it leads. Until then, a leader among the old nodes could overwrite its log.
-	if n.fsm.State().Removed(nodeID) || n.fence.Removed(nodeID) {
+	if n.fence.Removed(nodeID) {
+		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster by kontiki recover", nodeID).WithField(fieldRecovery).
+			WithHint("save any data you need from its containers, remove them with `%s`, then join under a new ID, on an empty data directory",
+				CleanupLine(n.identity.ClusterID, nodeID))
+	}
+	if n.fsm.State().Removed(nodeID) {
 		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster", nodeID).WithHint("join under a new ID, on an empty data directory")
 	}
 	return nil
