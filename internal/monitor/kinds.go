@@ -101,16 +101,18 @@ func fromDisk(o View, a *fsm.Alert, _ time.Duration) bool {
 	return o.Leader.Nodes[a.Object].Disk.Total > 0 || o.State.Node(a.Object) == nil
 }
 
-// fromCertificate requires that the certificate has neither problem. The list of alerts names only the first few.
+// fromCertificate requires that the certificate has neither problem, or is listed with its new severity: the list of alerts names
+// only the first few.
 func fromCertificate(o View, a *fsm.Alert, _ time.Duration) bool {
 	if !certified(o.State) {
 		return true
 	}
 	ends, fails := o.hostAlerts()
+	same := func(x api.Alert) bool { return x.Object == a.Object }
 	if a.Kind == "certificate_ends" {
-		fails = nil
+		return !slices.ContainsFunc(ends, same) || slices.ContainsFunc(few(ends), same)
 	}
-	return !slices.ContainsFunc(append(ends, fails...), func(x api.Alert) bool { return x.Object == a.Object })
+	return !slices.ContainsFunc(append(ends, fails...), same)
 }
 
 // fromAuthority requires that a node has reported the current CA.

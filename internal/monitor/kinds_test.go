@@ -68,3 +68,39 @@ func TestACrashLoopIsOneOutage(t *testing.T) {
 	want(t, "it has served for minutes", x.looks(time.Minute, later), "over project_unhealthy hello")
 	becomes(fsm.HealthHealthy, "", "over project_degraded hello")
 }
+
+func TestAlertsAboutClocksBlobsAndTheCAAreResolved(t *testing.T) {
+	agree := func(o *View) { o.Leader.Clocks = map[string]fsm.Millis{"n2": 0, "n3": 0} }
+	for _, tt := range []struct{ kind, object string }{
+		{"clock_apart", "n2"}, {"clock_apart", ""}, {"clock_apart", "removed"}, {"blob_under_replicated", ""},
+		{"authority_ends", ""}, {"node_certificate_ends", "n2"}, {"certificate_fails", "removed.example.org"},
+	} {
+		l := atLevel6(t)
+		l.active("hello", "n1", "n2")
+		l.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{{ID: fsm.NewID(), Severity: api.SeverityWarning, Kind: tt.kind, Object: tt.object}}})
+		x := lead(l)
+		if tt.kind == "clock_apart" {
+			x.looks(0, nil)
+			want(t, "no clock was read", x.looks(time.Minute, nil))
+		}
+		x.looks(0, agree)
+		want(t, tt.kind, x.looks(time.Minute, agree), "over "+tt.kind+" "+tt.object)
+	}
+}
+
+func TestACertificateAlertFollowsItsReplacement(t *testing.T) {
+	const host = "www.example.org"
+	l := atLevel6(t)
+	l.Must(t, fsm.ProjectCreate{Name: "shop", Domains: []string{host}})
+	l.active("shop", "n1", "n2")
+	x := lead(l)
+	upload := func(validity fsm.Time, note string) {
+		t.Helper()
+		l.Must(t, fsm.CertificateSet{Name: host, Issued: issued(validity, host)})
+		x.looks(0, nil)
+		want(t, note, x.looks(time.Minute, nil), note+" certificate_ends "+host)
+	}
+	upload(hour, "new critical")
+	upload(9*day, "warning")
+	upload(90*day, "over")
+}
