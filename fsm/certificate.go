@@ -190,8 +190,7 @@ type WantedCertificate struct {
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }
-	reserved := s.reservedHosts()
-	served := func(host string) bool { return wanted(host) && !reserved.contains(host) } // by a project
+	served := func(host string) bool { return wanted(host) && host != settings.APIDomain } // by a project
 	return func(yield func(WantedCertificate) bool) {
 		if settings.APIDomain != "" && wanted(settings.APIDomain) && !yield(WantedCertificate{Name: settings.APIDomain}) {
 			return

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -292,7 +293,7 @@ func applyCertificateVouch(t *tx, _ Command, b CertificateVouch) (any, error) {
 		return nil, errs.New(errs.Exists, "%s is the cluster's own", b.Host)
 	}
 	if t.level() >= Level8 {
-		if err := s.CheckDomainClaim(b.Project, b.Host); err != nil {
+		if err := cmp.Or(s.checkReserved(b.Project, b.Host), s.CheckDomainClaim(b.Project, b.Host)); err != nil {
 			return nil, err
 		}
 	}

@@ -14,11 +14,6 @@ func (s *State) checkOwnHosts(now, old Settings) error {
 				WithHint("choose another host, or take it from that project first: kontiki projects domains %s", p.Name)
 		}
 	}
-	if s.Level() >= Level8 {
-		if err := s.CheckPublicAddresses(now.PublicAddresses); err != nil {
-			return err
-		}
-	}
 	if now.BaseDomain == old.BaseDomain {
 		return nil
 	}

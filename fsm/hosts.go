@@ -11,32 +11,24 @@ import (
 // ReservedHost reports whether host is an address of the cluster itself: an IP address, the host name of a node, one of
 // public_addresses, or api_domain. host is in lower case, without a port or a trailing dot.
 //
-// Users open the dashboard at these hosts, and browsers share a host's cookies between its ports. No request for a reserved host
-// is routed to a project, even if the project had the domain before the host was reserved.
-func (s *State) ReservedHost(host string) bool { return s.reservedHosts().contains(host) }
-
-// reservedHosts holds the host names that a cluster reserves.
-type reservedHosts []string
-
-func (s *State) reservedHosts() reservedHosts {
-	var hosts reservedHosts
-	if c := s.Cluster(); c != nil {
-		hosts = append(append(hosts, c.Settings.APIDomain), c.Settings.PublicAddresses...)
+// Users open the dashboard at these hosts, and nobody can sign in at a project's host. Giving one to a project therefore requires a
+// role for the whole cluster.
+func (s *State) ReservedHost(host string) bool {
+	if host == "" {
+		return false
+	}
+	// An IP address that reaches the ingress belongs to a node or a load balancer, whether or not the state lists it.
+	if settings := s.Settings(); isIPv4(host) || host == "localhost.localdomain" || host == settings.APIDomain || slices.Contains(settings.PublicAddresses, host) {
+		return true
 	}
 	for n := range s.Nodes() {
 		for _, addr := range [...]string{n.ClusterAddr, n.APIAddr, n.IngressAddr} {
-			if host, _, err := net.SplitHostPort(addr); err == nil {
-				hosts = append(hosts, strings.TrimSuffix(strings.ToLower(host), "."))
+			if name, _, err := net.SplitHostPort(addr); err == nil && strings.TrimSuffix(strings.ToLower(name), ".") == host {
+				return true
 			}
 		}
 	}
-	return hosts
-}
-
-// contains includes every IP address: one that reaches the ingress belongs to a node or a load balancer, whether or not the state
-// lists it.
-func (r reservedHosts) contains(host string) bool {
-	return host != "" && (isIPv4(host) || host == "localhost.localdomain" || slices.Contains(r, host))
+	return false
 }
 
 // isIPv4 reports whether host consists of numbers only, which browsers parse as an IPv4 address: 127.1 and 0x7f.0x1 are both
@@ -55,9 +47,9 @@ func isIPv4(host string) bool {
 }
 
 // HostOwner returns the name of the project that host belongs to, or "" if there is none. A project owns its domains, its
-// customers' hosts, and its default and deployment hosts below the current or a former base domain. It never owns a reserved host.
+// customers' hosts, and its default and deployment hosts below the current or a former base domain. It never owns api_domain.
 func (s *State) HostOwner(host string) string {
-	if s.ReservedHost(host) {
+	if host == s.Settings().APIDomain {
 		return ""
 	}
 	p := s.projectBelow(host, s.Settings().BaseDomain)
@@ -85,13 +77,8 @@ func (s *State) projectBelow(host, base string) *Project {
 	return s.Project(label)
 }
 
-// CheckDomainClaim returns an error if domain is a reserved host or belongs to a project other than the given one.
-// Apply enforces it from Level8 on.
+// CheckDomainClaim returns an error if domain belongs to a project other than the given one. Apply enforces it from Level8 on.
 func (s *State) CheckDomainClaim(project, domain string) error {
-	if s.ReservedHost(domain) {
-		return errs.New(errs.Exists, "%s is reserved: IP addresses and the host names of nodes, the load balancer and the API cannot be project domains", clip(domain)).
-			WithField("domains").WithHint("remove it from the project's domains, and use a host name of its own that resolves to the cluster")
-	}
 	if owner := s.HostOwner(domain); owner != "" && owner != project {
 		return errs.New(errs.Exists, "%s belongs to another project", clip(domain)).WithField("domains").
 			WithHint("use another domain, or ask a cluster operator, who can find its owner with: kontiki certificates")
@@ -99,14 +86,30 @@ func (s *State) CheckDomainClaim(project, domain string) error {
 	return nil
 }
 
-// CheckPublicAddresses returns an error if a new value of public_addresses would reserve a host that a project is served at.
-// Apply enforces it from Level8 on.
-func (s *State) CheckPublicAddresses(addresses []string) error {
-	for _, host := range addresses {
-		if owner := s.HostOwner(host); owner != "" {
-			return errs.New(errs.Exists, "%s belongs to project %q, which would no longer be served there", host, owner).WithField("public_addresses").
-				WithHint("use the load balancer's IP address, or remove the domain from the project first: kontiki projects domains %s", owner)
+// CheckNewDomains checks the domains that a request or a project file adds to a project, before they are proposed. clusterWide
+// reports whether the requester has the deployer role for the whole cluster, which Apply does not know.
+func (s *State) CheckNewDomains(project string, domains []string, clusterWide bool) error {
+	for _, domain := range domains {
+		if !clusterWide {
+			if err := s.checkReserved(project, domain); err != nil {
+				return err
+			}
 		}
+		// Apply decides where it can: this node may not have seen the domain's removal from another project yet.
+		if s.Level() < Level8 && s.ProjectByDomain(domain) == nil {
+			if err := s.CheckDomainClaim(project, domain); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkReserved returns an error if host is reserved and the project does not have it already.
+func (s *State) checkReserved(project, host string) error {
+	if s.ReservedHost(host) && s.HostOwner(host) != project {
+		return errs.New(errs.Exists, "%s is reserved: it is an IP address, or the host name of a node, the load balancer or the API", clip(host)).
+			WithField("domains").WithHint("use another host name, or ask a cluster deployer to add this one with: kontiki projects domains %s", project)
 	}
 	return nil
 }

@@ -26,16 +26,11 @@ func checkSignInHost(c *call, state *fsm.State) error {
 	return nil
 }
 
-// checkHostClaims makes the checks on hosts that Apply makes only from fsm.Level8 on.
-func checkHostClaims(state *fsm.State, body fsm.Body) error {
-	if state.Level() >= fsm.Level8 {
-		return nil
-	}
+// checkHostClaims checks the domains that a command gives to a project.
+func (c *call) checkHostClaims(state *fsm.State, body fsm.Body) error {
 	var project string
 	var domains []string
 	switch b := body.(type) {
-	case fsm.SettingsPut:
-		return state.CheckPublicAddresses(b.Settings.PublicAddresses)
 	case fsm.ProjectCreate:
 		project, domains = b.Name, b.Domains
 	case fsm.DeploymentCreate:
@@ -45,14 +40,5 @@ func checkHostClaims(state *fsm.State, body fsm.Body) error {
 			domains = *b.Domains
 		}
 	}
-	for _, domain := range domains {
-		// Apply decides whether a domain is another project's: this node may not have seen its removal yet.
-		if state.ProjectByDomain(domain) != nil && !state.ReservedHost(domain) {
-			continue
-		}
-		if err := state.CheckDomainClaim(project, domain); err != nil {
-			return err
-		}
-	}
-	return nil
+	return state.CheckNewDomains(project, domains, c.rights.Role("").Covers(fsm.Deployer))
 }

@@ -20,7 +20,7 @@ import (
 // brought, for telling a repetition from another request under the same key; nil for nothing. The error is the
 // command's own when it was refused.
 func (s *server) propose(c *call, body fsm.Body, content any) (fsm.Result, error) {
-	if err := checkHostClaims(s.Replica.State(), body); err != nil {
+	if err := c.checkHostClaims(s.Replica.State(), body); err != nil {
 		return fsm.Result{}, err
 	}
 	cmd := s.command(c, body)

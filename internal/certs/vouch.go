@@ -25,13 +25,10 @@ const (
 // project: its certificate is ordered then. errs.NotFound when nobody knows it, errs.TooMany when too many hosts are asked about.
 func (c *Certs) Vouch(ctx context.Context, host string) error {
 	host = hostName(host)
-	if c.cfg.State().ReservedHost(host) {
-		return unknownHost(host)
-	}
 	if c.cfg.State().ProjectOfHost(host) != nil {
 		return nil
 	}
-	if c.cfg.Ask == nil || fsm.CheckDomain(host) != nil {
+	if c.cfg.Ask == nil || fsm.CheckDomain(host) != nil || c.cfg.State().ReservedHost(host) {
 		return unknownHost(host)
 	}
 	return c.questions.ask(ctx, host, func(ctx context.Context) error { return c.vouch(ctx, host) })

@@ -10,13 +10,16 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-func TestAnExistingClaimDoesNotBlockSignInAtANode(t *testing.T) {
+// A project that is served at a node's address could read the dashboard's cookies there.
+func TestSignInAtANodeIsRefusedWhileAProjectHasItsAddress(t *testing.T) {
 	c := newCluster(t)
-	c.Must(t, fsm.ProjectCreate{Name: "shop", Domains: []string{"10.0.0.1", "127.0.0.1", "node2.example.org"}},
-		fsm.NodeUpdate{ID: "n2", APIAddr: "node2.example.org:7400"})
-	for _, host := range []string{"10.0.0.1:7400", "127.0.0.1:7400", "NODE2.example.org.:7400"} {
-		if res, body := c.send(t, fsmtest.Secret, "/", "Host", host); res.StatusCode != http.StatusSeeOther {
-			t.Errorf("signing in at %s: status %d\n%s", host, res.StatusCode, body)
+	c.Must(t, fsm.ProjectCreate{Name: "shop"}, fsm.NodeUpdate{ID: "n2", APIAddr: "node2.example.org:7400"})
+	for _, domains := range [][]string{{"10.0.0.1", "127.0.0.1", "node2.example.org"}, {}} {
+		c.Must(t, fsm.ProjectUpdate{Name: "shop", Domains: &domains})
+		for _, host := range []string{"10.0.0.1:7400", "127.0.0.1:7400", "NODE2.example.org.:7400"} {
+			if res, body := c.send(t, fsmtest.Secret, "/", "Host", host); (res.StatusCode == http.StatusSeeOther) != (len(domains) == 0) {
+				t.Errorf("signing in at %s with domains %v: status %d\n%s", host, domains, res.StatusCode, body)
+			}
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A project that was served at a host of the dashboard could set the cookies of its users.
-func TestReservedHostsLeadToNoProject(t *testing.T) {
+// An upgrade must not take down a site that is served at an address of the cluster.
+func TestAProjectIsServedAtAReservedHostThatItHas(t *testing.T) {
 	w := newWorld(t, "n1")
 	w.deploy("shop", fsm.PhaseActive, "n1")
 	w.apply(fsm.ProjectUpdate{Name: "shop", Domains: &[]string{"10.0.0.1", "node1.example.org"}})
@@ -16,7 +16,7 @@ func TestReservedHostsLeadToNoProject(t *testing.T) {
 	}
 	w.apply(fsm.NodeUpdate{ID: "n1", APIAddr: "node1.example.org:7400"})
 	for _, host := range []string{"10.0.0.1", "10.0.0.1:7480", "node1.example.org", "Node1.example.org.:443"} {
-		if route, ok := Resolve(w.fsm.State(), host); ok || route.Project != "" {
+		if route, ok := Resolve(w.fsm.State(), host); !ok || route.Project != "shop" {
 			t.Errorf("%s leads to %+v", host, route)
 		}
 	}

@@ -28,11 +28,10 @@ type Route struct {
 //	<deployment ID>--<project>.<base domain>  that deployment, while it is routable or can be started again
 //	d<number>--<project>.<base domain>        the same for the project's deployment of that number
 //
-// It reports false for every other host, and the route then still names the project when there is one. A reserved host
-// (fsm.State.ReservedHost) never leads to a project.
+// It reports false for every other host, and the route then still names the project when there is one.
 func Resolve(s *fsm.State, host string) (Route, bool) {
 	host, ok := normalize(host)
-	if !ok || s.ReservedHost(host) {
+	if !ok {
 		return Route{}, false
 	}
 	label, below := strings.CutSuffix(host, "."+s.Settings().BaseDomain)

@@ -84,10 +84,6 @@ func unordered(s *fsm.State, name string, p *fsm.Project) host {
 	if p != nil {
 		h.project = p.Name
 		switch d := s.ActiveOf(p); {
-		case s.ReservedHost(name):
-			h.unwanted = "the project is not served at this host, because it is an IP address or a host name of the cluster"
-			h.hint = "give the project another domain: kontiki projects domains " + p.Name
-			return h
 		case d == nil:
 			h.unwanted, h.hint = "its project serves nothing yet", "deploy it: kontiki deploy … --project "+p.Name
 			return h

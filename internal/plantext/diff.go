@@ -41,6 +41,11 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	}
 	before.Domains, after.Domains = project.Domains, s.DomainsAfter(project, next)
 	changes := Diff(before, after, unread...)
+	for i, c := range changes {
+		if c.Kind == api.ChangeDomain && c.Action == api.PlanAdd && s.ReservedHost(c.Name) {
+			changes[i].Warning, changes[i].Message = true, c.Message+": nobody can sign in to the dashboard at this host"
+		}
+	}
 	if live == nil {
 		return changes
 	}
