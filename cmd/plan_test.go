@@ -120,7 +120,7 @@ func TestRenderPlan(t *testing.T) {
 		{"a folder without its large files", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},
 			content{files: 3, bytes: 10, lacking: []string{"a.png", "b.png"}}, `Plan for project app:
   + upload 3 files, 10 B
-  ! 2 files are pointers of Git LFS, without the content: a.png, b.png; get it with ` + "`git lfs pull`" + ` before you deploy the folder
+  ! 2 files are Git LFS pointers, not the actual content: a.png, b.png; run ` + "`git lfs pull`" + ` before you deploy the folder
   + run deployment #1 on n1
 `},
 		{"an image without a registry", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},

@@ -38,7 +38,7 @@ func TestAPackageThatDoesNotServeGivesWay(t *testing.T) {
 	if code == 0 {
 		t.Errorf("it is installed:\n%s", out)
 	}
-	has(t, out, "the earlier binary is back")
+	has(t, out, "restored the previous binary")
 	awaitReady(t, m)
 	m.Run(t, "sha256sum -c sum")
 	if out, code := m.Try(t, "dpkg --configure kontiki 2>&1"); code == 0 || !strings.Contains(out, "install the package again") {

@@ -180,7 +180,7 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 	previous := filepath.Join(s.dir, "earlier")
 	for _, tt := range []struct {
 		binary, says string
-	}{{neverServes(t), "runs the earlier one again"}, {old, "the earlier binary is back"}} {
+	}{{neverServes(t), "rolled back to the previous one"}, {old, "restored the previous binary"}} {
 		if err := os.Link(s.installed, previous); err != nil {
 			t.Fatal(err)
 		}

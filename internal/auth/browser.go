@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// Mark makes what a browser keeps to show later that somebody has signed in with it: a number of its own, and the digest of that with
-// the account. digest is made with a key that every node has. It lets nobody in.
+// Mark returns a token that a browser stores to prove later that it has signed in to account: a random ID and a MAC of
+// the ID and the account. digest uses a cluster-wide key. The token does not grant access.
 func Mark(digest func([]byte) []byte, account string) string {
 	own := rand.Text()
 	return own + "." + sign(digest, account, own)
 }
 
-// Marked gives the browser's own number when the mark is of that account, "" for any other text.
+// Marked returns the browser's ID if mark is valid for account, and otherwise "".
 func Marked(digest func([]byte) []byte, account, mark string) string {
 	own, signature, _ := strings.Cut(mark, ".")
 	if own == "" || !hmac.Equal([]byte(signature), []byte(sign(digest, account, own))) {

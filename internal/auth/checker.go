@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	mostAtOnce  = 4  // hashes that are made at a time: 76 MiB
-	mostWaiting = 20 // requests of one client
+	mostAtOnce  = 4  // concurrent hashes: 76 MiB
+	mostWaiting = 20 // queued requests per client
 	patience    = 10 * time.Second
 )
 
-// Checker makes and compares hashes, few at a time and one of each client: a flood of sign-ins takes neither the node's memory nor
-// all its cores, and one client's do not keep others waiting.
+// Checker computes and verifies password hashes with limited concurrency, one at a time per client. A flood of sign-ins
+// therefore cannot exhaust the node's memory or cores, and one client cannot starve others.
 type Checker struct {
 	locks lock.Locks
 	room  *lock.Room
@@ -26,18 +26,18 @@ type Checker struct {
 	waiting map[string]int // by client
 }
 
-// NewChecker makes a Checker.
+// NewChecker returns a Checker.
 func NewChecker() *Checker {
 	c := &Checker{waiting: map[string]int{}}
 	c.room = c.locks.Room(min(mostAtOnce, max(1, runtime.GOMAXPROCS(0)/2)))
 	return c
 }
 
-// nobody is compared with where there is no hash: no password has a key of zeros.
+// nobody is the dummy hash used when an account has none. No password hashes to all zeros.
 var nobody = stored{cost: present, salt: make([]byte, saltSize), key: make([]byte, keySize)}
 
-// Check reports whether it is the password that the hash is of. Without a hash it takes as long as with one, and is false. An
-// error, of code TooMany, says that it is not known.
+// Check reports whether password matches hash. Without a valid hash it returns false, but takes just as long. A TooMany
+// error means that the password was not checked.
 func (c *Checker) Check(ctx context.Context, client, hash, password string) (right bool, err error) {
 	against, known := parse(hash)
 	if !known {
@@ -47,7 +47,7 @@ func (c *Checker) Check(ctx context.Context, client, hash, password string) (rig
 	return right, err
 }
 
-// Hash gives the hash of a new password. It fails as Check does.
+// Hash returns the hash of a new password. It can fail like Check.
 func (c *Checker) Hash(ctx context.Context, client, password string) (hash string, err error) {
 	err = c.turn(ctx, client, func() { hash = newHash(password) })
 	return hash, err
@@ -71,10 +71,10 @@ func (c *Checker) turn(ctx context.Context, client string, work func()) error {
 }
 
 func crowded() error {
-	return errs.New(errs.TooMany, "too many people sign in at this moment").WithHint("try again in some seconds")
+	return errs.New(errs.TooMany, "too many sign-in requests").WithHint("try again in a few seconds")
 }
 
-// wait counts a client's requests; it refuses one more than there may be.
+// wait adjusts a client's request count by more. It returns false if that would exceed the limit.
 func (c *Checker) wait(client string, more int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package auth keeps passwords as argon2id hashes, and makes guessing them slow.
+// Package auth hashes passwords with argon2id and throttles password guessing.
 //
-// A Checker compares few passwords at a time, for each takes 19 MiB of memory. A Guard counts the attempts that failed and
-// says how long the next one has to wait. Both may be used by any number of goroutines, and neither keeps anything on disk.
+// A Checker limits concurrent hashing, because each hash needs 19 MiB of memory. A Guard counts failed attempts and
+// delays the next ones. Both are safe for concurrent use and keep their state only in memory.
 package auth

@@ -10,55 +10,56 @@ import (
 )
 
 const (
-	// forgetAfter is how long after the last failure the count begins anew.
+	// forgetAfter is how long after the last failure a count is reset.
 	forgetAfter = 15 * time.Minute
-	// free is how many attempts may fail without a pause.
+	// free is the number of failed attempts allowed before delays start.
 	free = 5
-	// longestPause bounds the pause, which doubles from a second on: nobody is kept out for longer.
+	// longestPause caps the delay, which starts at one second and doubles.
 	longestPause = time.Minute
-	// besieged is how many attempts by strangers make an account one that somebody is guessing at.
+	// besieged is the number of failed attempts from unknown clients at which an account is considered under attack.
 	besieged = 20
-	// strangersWait is how long each stranger then waits before every attempt, the first one too.
+	// strangersWait is how long each unknown client must then wait before every attempt, including its first.
 	strangersWait = 20 * time.Second
-	// freeTokens is how many wrong API tokens a client may show: programs go on with one that was revoked.
+	// freeTokens is the number of invalid API tokens a client may send before it is throttled. It is high because
+	// programs keep using revoked tokens.
 	freeTokens = 100
-	// mostCounted bounds the memory.
+	// mostCounted limits the number of counters, and so memory use.
 	mostCounted = 100_000
 )
 
-// Guard counts attempts that failed, in memory: each node slows down what reaches it. An account is never locked: who signs in from a
-// browser or an address that the person has used before waits for one's own failures only, and a stranger a minute at most.
+// Guard throttles failed sign-in attempts. Its counts are in memory, per node. It never locks an account: a known
+// browser or address is delayed only by its own failures, and an unknown client by a minute at most.
 type Guard struct {
 	mu     sync.Mutex
 	counts map[string]*count
 }
 
-// count is what failed of one client, account, or both.
+// count tracks the failures of a client, an account, or a pair of them.
 type count struct {
 	failed int
-	last   time.Time // when something did
+	last   time.Time // of the last failure
 }
 
-// NewGuard makes a Guard.
+// NewGuard returns a Guard.
 func NewGuard() *Guard { return &Guard{counts: map[string]*count{}} }
 
-// Attempt is one to sign in.
+// Attempt is a sign-in attempt.
 type Attempt struct {
-	Client  string // the address, as Client gives it
+	Client  string // the address, as returned by Client
 	Account string
-	// Known tells the browser or the address when the person has signed in from there before; "" for a stranger.
+	// Known identifies the browser or address if the user has signed in from it before; otherwise it is "".
 	Known string
 }
 
-// Begin counts an attempt as failed, so that many at once count too, and Right takes that back. The error, of code TooMany, says
-// that it has to wait, and for how long.
+// Begin counts an attempt as failed in advance, so that concurrent attempts count too; Right undoes that. A TooMany
+// error says how long the client must wait.
 func (g *Guard) Begin(a Attempt) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
 	own := g.find(now, a.own()...)
 	if wait := own.last.Add(pause(own.failed)).Sub(now); wait > 0 {
-		return errs.New(errs.TooMany, "too many attempts to sign in have failed").WithHint("try again in %s", seconds(wait))
+		return errs.New(errs.TooMany, "too many failed sign-in attempts").WithHint("try again in %s", seconds(wait))
 	}
 	if a.Known == "" {
 		if err := g.stranger(a, now); err != nil {
@@ -69,7 +70,7 @@ func (g *Guard) Begin(a Attempt) error {
 	return nil
 }
 
-// own names what an attempt counts for: strangers' for their address, whichever account they try.
+// own returns the attempt's counter key. Unknown clients are counted by address, across all accounts.
 func (a Attempt) own() []string {
 	if a.Known != "" {
 		return []string{"known", a.Known, a.Account}
@@ -77,7 +78,7 @@ func (a Attempt) own() []string {
 	return []string{"client", a.Client}
 }
 
-// stranger counts an attempt for the account. When many have failed, each stranger waits.
+// stranger counts an unknown client's attempt against the account, and delays it if the account is under attack.
 func (g *Guard) stranger(a Attempt, now time.Time) error {
 	all := g.find(now, "account", a.Account)
 	if all.failed >= besieged {
@@ -86,8 +87,8 @@ func (g *Guard) stranger(a Attempt, now time.Time) error {
 			here.last = now
 		}
 		if wait := here.last.Add(strangersWait).Sub(now); wait > 0 {
-			return errs.New(errs.TooMany, "somebody is trying passwords for this name").
-				WithHint("try again in %s; a browser that has signed in before need not wait", seconds(wait))
+			return errs.New(errs.TooMany, "too many failed sign-in attempts for this user").
+				WithHint("try again in %s, or use a browser that has signed in before", seconds(wait))
 		}
 		here.last = now
 	}
@@ -95,8 +96,8 @@ func (g *Guard) stranger(a Attempt, now time.Time) error {
 	return nil
 }
 
-// Right says that an attempt that began was right. It takes back that one only: somebody with an account of one's own could guess at
-// others without a pause otherwise.
+// Right records that an attempt succeeded. For an unknown client it undoes only that attempt; otherwise an attacker
+// could reset the count by signing in to their own account.
 func (g *Guard) Right(a Attempt) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -111,7 +112,7 @@ func (g *Guard) Right(a Attempt) {
 	}
 }
 
-// pause is how long the next attempt waits after so many have failed.
+// pause returns the delay after that many failures.
 func pause(failed int) time.Duration {
 	if failed < free {
 		return 0
@@ -119,15 +120,15 @@ func pause(failed int) time.Duration {
 	return min(time.Second<<min(failed-free, 10), longestPause)
 }
 
-// WrongToken counts an API token that nobody has. The error says that the client is to show fewer of them. Good ones are not counted, and
-// never wait.
+// WrongToken counts an invalid API token and returns an error if the client has sent too many. Valid tokens are never
+// counted or delayed.
 func (g *Guard) WrongToken(client string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
 	c := g.find(now, "token", client)
 	if c.failed >= freeTokens && now.Sub(c.last) < time.Second {
-		return errs.New(errs.TooMany, "this address has sent %d wrong tokens", c.failed).WithHint("sign in again, or give a token that is good")
+		return errs.New(errs.TooMany, "this address has sent %d invalid tokens", c.failed).WithHint("sign in again, or use a valid token")
 	}
 	c.failed, c.last = c.failed+1, now
 	return nil
@@ -135,7 +136,7 @@ func (g *Guard) WrongToken(client string) error {
 
 func seconds(d time.Duration) time.Duration { return max(d+time.Second-1, 0).Truncate(time.Second) }
 
-// find gives what is counted under a key, from 0 on when that is long ago.
+// find returns the counter for a key, resetting it if it has expired.
 func (g *Guard) find(now time.Time, of ...string) *count {
 	k := key(of...)
 	c := g.counts[k]
@@ -152,7 +153,7 @@ func (g *Guard) find(now time.Time, of ...string) *count {
 
 func key(of ...string) string { return strings.Join(of, "\x00") }
 
-// makeRoom forgets what is old, then what has failed little, then anything.
+// makeRoom evicts expired counters, then those with few failures, then all.
 func (g *Guard) makeRoom(now time.Time) {
 	for _, dispensable := range []func(*count) bool{
 		func(c *count) bool { return now.Sub(c.last) >= forgetAfter },
@@ -170,7 +171,7 @@ func (g *Guard) makeRoom(now time.Time) {
 	}
 }
 
-// Client tells clients apart by their address. One has a whole network of 64 bits in IPv6.
+// Client returns the key that identifies a client by its address. An IPv6 /64 counts as one client.
 func Client(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if err != nil {

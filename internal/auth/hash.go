@@ -13,20 +13,20 @@ import (
 	"kontiki/errs"
 )
 
-// The fewest characters and the most bytes of a password.
+// The minimum length of a password in characters, and the maximum in bytes.
 const (
 	Shortest = 10
 	Longest  = 1024
 )
 
-// cost is what a hash takes to make. It is stored with each, so that it can be raised for new ones.
+// cost holds the argon2id parameters. They are stored with each hash, so they can be raised for new ones.
 type cost struct {
 	memory uint32 // KiB
 	passes uint32
 	lanes  uint8
 }
 
-// present is the cost of new hashes: what OWASP recommends at least. The others bound what a stored hash may ask for.
+// present is the cost of new hashes, OWASP's recommended minimum. least and most bound the cost of a stored hash.
 var (
 	present = cost{memory: 19 << 10, passes: 2, lanes: 1}
 	least   = cost{memory: 8, passes: 1, lanes: 1}
@@ -38,7 +38,7 @@ const (
 	keySize  = 32
 )
 
-// stored is a hash in parts. Its text is the PHC string $argon2id$v=19$m=19456,t=2,p=1$<salt>$<key>.
+// stored is a parsed hash. Its text form is the PHC string $argon2id$v=19$m=19456,t=2,p=1$<salt>$<key>.
 type stored struct {
 	cost
 	salt, key []byte
@@ -61,7 +61,7 @@ func newHash(password string) string {
 	return s.String()
 }
 
-// parse reads a hash as String writes it, and nothing else.
+// parse parses a hash in exactly the format that String writes.
 func parse(text string) (stored, bool) {
 	var s stored
 	parts := strings.Split(text, "$")
@@ -83,17 +83,17 @@ func parse(text string) (stored, bool) {
 // Accept returns an error of code Invalid if a new password is too short, too long or Guessable.
 func Accept(name, password string) error {
 	refused := func(format string, args ...any) error {
-		return errs.New(errs.Invalid, format, args...).WithField("password").WithHint("choose one of %d characters or more, such as four words", Shortest)
+		return errs.New(errs.Invalid, format, args...).WithField("password").WithHint("use at least %d characters, such as four words", Shortest)
 	}
 	switch {
 	case !utf8.ValidString(password) || strings.ContainsRune(password, 0):
-		return refused("the password is not text in UTF-8")
+		return refused("the password is not valid UTF-8 text")
 	case utf8.RuneCountInString(password) < Shortest:
-		return refused("the password has %d characters", utf8.RuneCountInString(password))
+		return refused("the password has only %d characters", utf8.RuneCountInString(password))
 	case len(password) > Longest:
-		return refused("the password has %d bytes, and at most %d are taken", len(password), Longest)
+		return refused("the password has %d bytes; the limit is %d", len(password), Longest)
 	case strings.EqualFold(password, name):
-		return refused("the password is the name")
+		return refused("the password is the same as the username")
 	case Guessable(name, password):
 		return errs.New(errs.Invalid, "the password is too easy to guess").WithField("password").
 			WithHint("use several unrelated words; avoid common passwords, your name, the product's name, sequences and repetitions")

@@ -10,14 +10,14 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// crowd is how many writers at a time sync each for itself; more of them share.
+// crowd is the number of concurrent writers above which they share syncs.
 const crowd = 2
 
-// ShareSyncs makes writers share the syncer's syncs while several are at work: a sync of the whole file system costs more
-// than that of one file, and less than those of many. It is called before the store is used.
+// ShareSyncs makes concurrent writers share syncer: one file system sync costs more than one fsync, but less than many.
+// It must be called before the store is used.
 func (s *Store) ShareSyncs(syncer *Syncer) { s.syncer = syncer }
 
-// sync makes what a writer wrote durable, by its own sync or by one that is shared.
+// sync makes a writer's data durable, by calling own or through the shared syncer.
 func (s *Store) sync(ctx context.Context, own func() error) error {
 	if s.syncer == nil || s.writers.Load() <= crowd {
 		return own()
@@ -25,8 +25,8 @@ func (s *Store) sync(ctx context.Context, own func() error) error {
 	return s.syncer.Sync(ctx)
 }
 
-// folder makes one of the 256 folders when it is first needed. A blob is only as durable as its folder's entry, which
-// an earlier process may have made without living to sync it.
+// folder creates one of the 256 shard directories on first use. It syncs the parent even if the directory exists,
+// because a previous process may have crashed before doing so.
 func (s *Store) folder(path string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

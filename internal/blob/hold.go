@@ -7,15 +7,15 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Hold keeps blobs of a store for a reader who takes his time: they stay in it when the store removes them. They take no room of their own,
-// but what was removed is free only after Release. It is a store itself: what the other one does not have can be put into it, and goes with it.
-// What a killed process has held the next Open lets go.
+// Hold pins blobs for a slow reader with hard links, so they stay readable if the store removes them. It uses no extra
+// space, but removed blobs are freed only on Release. A Hold is itself a Store: blobs that are put into it are deleted
+// with it. The next Open releases the holds of a killed process.
 type Hold struct {
 	*Store
 	from *Store
 }
 
-// Hold makes one that has nothing yet.
+// Hold returns a new, empty Hold.
 func (s *Store) Hold() (*Hold, error) {
 	dir, err := os.MkdirTemp(filepath.Join(s.dir, tempDir), "held-")
 	if err != nil {
@@ -27,7 +27,7 @@ func (s *Store) Hold() (*Hold, error) {
 	return &Hold{Store: &Store{dir: dir, durable: map[string]bool{}}, from: s}, nil
 }
 
-// Add holds a blob too. NotFound means that the store certainly does not have it.
+// Add pins a blob. NotFound means that the store definitely does not have it.
 func (h *Hold) Add(digest string) error {
 	from, err := h.from.path(digest)
 	if err != nil {
@@ -46,5 +46,5 @@ func (h *Hold) Add(digest string) error {
 	return nil
 }
 
-// Release lets all of them go.
+// Release unpins all blobs.
 func (h *Hold) Release() error { return os.RemoveAll(h.dir) }

@@ -16,8 +16,8 @@ import (
 // blobPath is where a node serves its blobs to other nodes; the digest follows.
 const blobPath = "/blobs/"
 
-// Handler serves GET, HEAD and PUT of /blobs/<digest> to other nodes; who may ask is checked before it. A PUT is
-// answered when the content is verified and durable here.
+// Handler serves GET, HEAD and PUT of /blobs/<digest> to other nodes. The caller must authenticate the requests. A PUT
+// responds once the content is verified and durable.
 func Handler(store *Store) http.Handler { return &handler{store} }
 
 type handler struct{ store *Store }
@@ -29,7 +29,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch r.Method {
-	case http.MethodHead: // from someone who wants it here or from here: whoever collects old blobs must see that
+	case http.MethodHead: // a node is about to use the blob, so protect it from garbage collection
 		if err := h.store.touch(digest); err != nil {
 			peer.Refuse(w, err)
 			return
@@ -41,7 +41,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.put(w, r, digest)
 	default:
 		w.Header().Set("Allow", "GET, HEAD, PUT")
-		peer.Refuse(w, errs.New(errs.MethodNotAllowed, "method %s is not for blobs", r.Method))
+		peer.Refuse(w, errs.New(errs.MethodNotAllowed, "method %s is not allowed for blobs", r.Method))
 	}
 }
 
@@ -62,7 +62,7 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 		peer.Refuse(w, err)
 		return
 	}
-	// Not PutExpect: a sender that asked first and sends all the same replaces content that is damaged here.
+	// Not PutExpect: a sender that checked first and still uploads is replacing a corrupt local copy.
 	ref, err := h.store.put(r.Context(), r.Body, want{digest: digest, size: r.ContentLength})
 	if err != nil {
 		peer.Refuse(w, err)
@@ -71,8 +71,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 	peer.Answer(w, ref)
 }
 
-// Fetch brings a blob from the node at baseURL to this one. What is here already is not asked for. NotFound: that
-// node does not have it; Digest: it sent something else; Unavailable: it could not be reached or broke off.
+// Fetch copies a blob from the node at baseURL, unless it is already stored here. It returns NotFound if that node
+// lacks it, Digest if the content is wrong, and Unavailable if the node is unreachable or the transfer is interrupted.
 func (s *Store) Fetch(ctx context.Context, client *http.Client, baseURL, digest string) (Ref, error) {
 	if ref, err := s.Stat(digest); err == nil || errs.CodeOf(err) != errs.NotFound {
 		return ref, err
@@ -92,8 +92,8 @@ func (s *Store) Fetch(ctx context.Context, client *http.Client, baseURL, digest 
 	return ref, fault.Point("artifact.fetch.after")
 }
 
-// Push brings a blob of this node to the one at baseURL, unless it has it. When Push returns without an error the
-// content is verified and durable there.
+// Push copies a blob to the node at baseURL, unless that node has it. On success the content is verified and durable
+// there.
 func (s *Store) Push(ctx context.Context, client *http.Client, baseURL, digest string) error {
 	f, err := s.Get(digest)
 	if err != nil {
@@ -119,26 +119,26 @@ func (s *Store) Push(ctx context.Context, client *http.Client, baseURL, digest s
 	return fault.Point("artifact.push.after")
 }
 
-// askTime is how long a node may take to say whether it holds a blob: one that was stopped accepts connections and never
-// answers.
+// askTime is the timeout for checking whether a node has a blob. A frozen node accepts connections but never responds.
 const askTime = time.Second
 
-// Size asks a node, briefly, how many bytes of a blob it holds. NotFound: it answers that it has none.
+// Size returns the size of a blob on another node, with a short timeout. It returns NotFound if the node lacks the
+// blob.
 func Size(ctx context.Context, client *http.Client, baseURL, digest string) (int64, error) {
 	short, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	res, err := call(short, client, baseURL, peer.Call{Method: http.MethodHead, Path: blobPath + digest})
 	if short.Err() != nil && ctx.Err() == nil {
-		return 0, errs.New(errs.Unavailable, "node %s did not answer within %s", baseURL, askTime)
+		return 0, errs.New(errs.Unavailable, "node %s did not respond within %s", baseURL, askTime)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("ask for blob: %w", err)
+		return 0, fmt.Errorf("check blob: %w", err)
 	}
 	peer.Discard(res)
 	return res.ContentLength, nil
 }
 
-// has asks a node whether it holds a blob, whole.
+// has reports whether a node has the complete blob.
 func has(ctx context.Context, client *http.Client, baseURL string, ref Ref) (bool, error) {
 	size, err := Size(ctx, client, baseURL, ref.Digest)
 	if errs.CodeOf(err) == errs.NotFound {
@@ -147,7 +147,7 @@ func has(ctx context.Context, client *http.Client, baseURL string, ref Ref) (boo
 	return size == ref.Size, err
 }
 
-// call asks a node; when ctx has ended its error is what counts.
+// call sends a request to a node. If ctx is done, its error takes precedence.
 func call(ctx context.Context, client *http.Client, baseURL string, q peer.Call) (*http.Response, error) {
 	res, err := peer.Client{HTTP: client}.Open(ctx, baseURL, q)
 	if err != nil && ctx.Err() != nil {
@@ -156,7 +156,7 @@ func call(ctx context.Context, client *http.Client, baseURL string, q peer.Call)
 	return res, err
 }
 
-// Read opens a blob of the node at baseURL, without keeping it here. Nobody has compared what comes with the digest.
+// Read opens a blob on the node at baseURL without storing it. The content is not verified.
 func Read(ctx context.Context, client *http.Client, baseURL, digest string) (io.ReadCloser, error) {
 	res, err := call(ctx, client, baseURL, peer.Call{Path: blobPath + digest})
 	if err != nil {

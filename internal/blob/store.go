@@ -1,11 +1,11 @@
-// Package blob keeps content by its digest on one node and moves it between nodes.
+// Package blob stores content by digest on one node and copies it between nodes.
 //
-// A blob lives at <dir>/sha256/<first two digits>/<64 hex digits> and is named "sha256:<64 hex digits>" everywhere
-// else. It appears under its name only when it is complete, verified and on stable storage, and it never changes
-// afterwards: a name that is there can be trusted up to damage of the disk, which Verify finds.
+// A blob is stored at <dir>/sha256/<first two digits>/<64 hex digits> and named "sha256:<64 hex digits>" elsewhere. It
+// appears under its name only once it is complete, verified and durable, and never changes afterwards. An existing blob
+// can therefore be trusted, except for disk corruption, which Verify detects.
 //
-// Everything here is safe for concurrent use by one process per directory. Writers of the same content do not wait
-// for one another: the last rename wins, with equal bytes. A file that Get handed out stays readable after Remove.
+// The package is safe for concurrent use by one process per directory. Writers of the same content do not wait for each
+// other: the last rename wins, with identical bytes. A file returned by Get stays readable after Remove.
 package blob
 
 import (
@@ -42,17 +42,17 @@ type Ref struct {
 	Size   int64  `json:"size"`   // bytes
 }
 
-// Store is the blobs of one node.
+// Store holds the blobs of one node.
 type Store struct {
 	dir     string
 	mu      sync.Mutex
-	durable map[string]bool // folders whose own entry is known to be on the disk
+	durable map[string]bool // shard directories known to be durable
 
 	syncer  *Syncer      // nil: each writer syncs for itself
-	writers atomic.Int32 // at work
+	writers atomic.Int32 // writes in progress
 }
 
-// Open makes dir ready and removes what writers that were killed left behind. The errors are of the file system.
+// Open prepares dir and removes the temporary files of killed writers. It returns only file system errors.
 func Open(dir string) (*Store, error) {
 	s := &Store{dir: dir, durable: map[string]bool{}}
 	if err := os.RemoveAll(filepath.Join(dir, tempDir)); err != nil {
@@ -73,7 +73,7 @@ func Open(dir string) (*Store, error) {
 	return s, nil
 }
 
-// ParseDigest checks a digest's form and gives its 64 hex digits; the error is of code Invalid.
+// ParseDigest validates a digest and returns its 64 hex digits, or an Invalid error.
 func ParseDigest(digest string) (string, error) {
 	digits, ok := strings.CutPrefix(digest, prefix)
 	if !ok || !isHex(digits) {
@@ -103,19 +103,18 @@ func (s *Store) path(digest string) (string, error) {
 	return filepath.Join(s.dir, algorithm, digits[:2], digits), nil
 }
 
-// Put stores everything r gives. More than limit bytes (0: no limit) are refused as TooLarge, a full disk is DiskFull,
-// a failing reader Unavailable unless its error has a code of its own; nothing is left behind then. When Put returns
-// without an error the content survives a crash of the machine.
+// Put stores the content of r durably. It returns TooLarge for more than limit bytes (0 means no limit), DiskFull if
+// the disk is full, and Unavailable if r fails with an error that has no code. On error nothing is left behind.
 func (s *Store) Put(ctx context.Context, r io.Reader, limit int64) (Ref, error) {
 	return s.put(ctx, r, want{limit: limit})
 }
 
-// PutExpect stores what r gives if it has the digest, else the error is of code Digest. Content that is there already
-// is a success, without reading r. The size, -1 when it is not known, is how much room there must be. The other errors are Put's.
+// PutExpect stores the content of r if it matches digest, and otherwise returns a Digest error. If the blob exists, it
+// succeeds without reading r. size is the disk space required, or -1 if unknown. Other errors are the same as Put's.
 func (s *Store) PutExpect(ctx context.Context, digest string, size int64, r io.Reader) (Ref, error) {
 	ref, err := s.Stat(digest)
 	if err == nil {
-		return ref, s.touch(digest) // whoever collects old blobs must see that this one was wanted just now
+		return ref, s.touch(digest) // protect it from garbage collection
 	}
 	if errs.CodeOf(err) != errs.NotFound {
 		return Ref{}, err
@@ -123,10 +122,10 @@ func (s *Store) PutExpect(ctx context.Context, digest string, size int64, r io.R
 	return s.put(ctx, r, want{digest: digest, size: size})
 }
 
-// want is what a writer is held to.
+// want holds the constraints on a write.
 type want struct {
 	digest string // "": any
-	size   int64  // bytes that will come; 0 or less when that is not known
+	size   int64  // expected bytes; 0 or less if unknown
 	limit  int64  // bytes, 0: any
 }
 
@@ -137,7 +136,7 @@ func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	s.writers.Add(1)
 	defer s.writers.Add(-1)
 	if err := disk.Room(s.dir, max(0, w.size)); err != nil {
-		return Ref{}, fmt.Errorf("no room for the blob: %w", err)
+		return Ref{}, fmt.Errorf("not enough disk space for the blob: %w", err)
 	}
 	temp, err := os.CreateTemp(filepath.Join(s.dir, tempDir), "put-")
 	if err != nil {
@@ -154,7 +153,7 @@ func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	return ref, fault.Point("artifact.put.after")
 }
 
-// roomy is a file that may not take the last of the room where a directory is.
+// roomy is a writer that fails instead of using the reserved space on dir's disk.
 type roomy struct {
 	io.Writer
 	dir string
@@ -167,7 +166,7 @@ func (r roomy) Write(b []byte) (int, error) {
 	return r.Writer.Write(b)
 }
 
-// fill writes r into temp, checks it and brings it to the disk. It closes temp.
+// fill writes r to temp, then verifies, syncs and closes it.
 func (s *Store) fill(ctx context.Context, temp *os.File, r io.Reader, w want) (ref Ref, err error) {
 	defer func() {
 		if cerr := temp.Close(); err == nil && cerr != nil {
@@ -182,7 +181,7 @@ func (s *Store) fill(ctx context.Context, temp *os.File, r io.Reader, w want) (r
 	ref = Ref{Digest: prefix + hex.EncodeToString(hash.Sum(nil)), Size: size}
 	if w.digest != "" && ref.Digest != w.digest {
 		return Ref{}, errs.New(errs.Digest, "content of %d bytes has digest %s, not %s", size, ref.Digest, w.digest).
-			WithHint("it was damaged on its way; send it again")
+			WithHint("it was corrupted in transit; upload it again")
 	}
 	if err := s.sync(ctx, temp.Sync); err != nil {
 		return Ref{}, disk.Error(err, "sync blob of %d bytes", size)
@@ -219,7 +218,7 @@ func copyLimited(ctx context.Context, w io.Writer, r io.Reader, limit int64) (in
 		size += int64(n)
 		if limit > 0 && size > limit {
 			return size, errs.New(errs.TooLarge, "content is over the limit of %d bytes", limit).
-				WithHint("send less, or raise the limit in the node's configuration")
+				WithHint("upload less, or raise the limit in the node's configuration")
 		}
 		if _, err := w.Write(buf[:n]); err != nil {
 			return size, disk.Error(err, "write blob after %d bytes", size)
@@ -238,16 +237,16 @@ func readError(err error, size int64) error {
 	if errors.As(err, &coded) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("read content: %w", err)
 	}
-	return errs.New(errs.Unavailable, "content broke off after %d bytes: %w", size, err).WithHint("send it again")
+	return errs.New(errs.Unavailable, "the transfer was interrupted after %d bytes: %w", size, err).WithHint("upload it again")
 }
 
-// Get opens a blob for reading; the caller closes it. NotFound means that it is certainly absent.
+// Get opens a blob for reading; the caller closes it. NotFound means that it definitely does not exist.
 func (s *Store) Get(digest string) (*os.File, error) {
 	path, err := s.path(digest)
 	if err != nil {
 		return nil, err
 	}
-	// A link or pipe put here by someone else is an error, never followed or waited for.
+	// Never follow a link or block on a FIFO that something else put here.
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, absent(err, digest)
@@ -257,13 +256,13 @@ func (s *Store) Get(digest string) (*os.File, error) {
 		err = regular(info, digest)
 	}
 	if err != nil {
-		_ = f.Close() // only read
+		_ = f.Close() // opened read-only
 		return nil, err
 	}
 	return f, nil
 }
 
-// Stat gives a blob's size. NotFound means that it is certainly absent.
+// Stat returns a blob's size. NotFound means that it definitely does not exist.
 func (s *Store) Stat(digest string) (Ref, error) {
 	info, err := s.lstat(digest)
 	if err != nil {
@@ -272,7 +271,7 @@ func (s *Store) Stat(digest string) (Ref, error) {
 	return Ref{Digest: digest, Size: info.Size()}, nil
 }
 
-// touch renews the time of a blob, which Stored gives.
+// touch updates the time that Stored returns.
 func (s *Store) touch(digest string) error {
 	path, err := s.path(digest)
 	if err != nil {
@@ -285,7 +284,7 @@ func (s *Store) touch(digest string) error {
 	return nil
 }
 
-// Stored gives when a blob was last put, by this machine's clock: what was put a moment ago may not be referenced yet.
+// Stored returns when a blob was last stored, by the local clock. A recent blob may not be referenced yet.
 func (s *Store) Stored(digest string) (time.Time, error) {
 	info, err := s.lstat(digest)
 	if err != nil {
@@ -306,7 +305,7 @@ func (s *Store) lstat(digest string) (fs.FileInfo, error) {
 	return info, regular(info, digest)
 }
 
-// Remove deletes a blob; one that is absent is a success.
+// Remove deletes a blob. Removing a missing blob succeeds.
 func (s *Store) Remove(digest string) error {
 	path, err := s.path(digest)
 	if err != nil {
@@ -321,7 +320,7 @@ func (s *Store) Remove(digest string) error {
 	return fault.Point("artifact.remove.after")
 }
 
-// List gives all blobs, sorted by digest. Files of other names are not ours and are left out.
+// List returns all blobs, sorted by digest. It ignores files with other names.
 func (s *Store) List() ([]Ref, error) {
 	folders, err := os.ReadDir(filepath.Join(s.dir, algorithm))
 	if err != nil {

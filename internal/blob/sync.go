@@ -12,26 +12,25 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Syncer makes written files durable for many writers at once. One syncfs(2) of the file system costs about as much
-// as a few fsyncs, however many files wait, so twenty small files are one wait and not twenty, and writers that come
-// together share it.
+// Syncer makes files durable for many writers at once. One syncfs(2) costs about as much as a few fsyncs, however many
+// files are pending, so concurrent writers share one call.
 type Syncer struct {
 	dir  *os.File
 	sync func(fd int) error
 
 	mu      sync.Mutex
-	waiting *round // callers that came since the running sync started; nil when none did
+	waiting *round // callers that arrived since the running sync started, or nil
 	running bool
 	idle    sync.WaitGroup
 }
 
-// round is one sync and those who wait for it.
+// round is one sync, shared by the callers that wait for it.
 type round struct {
 	done chan struct{}
 	err  error
 }
 
-// NewSyncer makes a Syncer for the file system of dir. Close it after its last caller.
+// NewSyncer returns a Syncer for the file system of dir. Close it after its last use.
 func NewSyncer(dir string) (*Syncer, error) {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -40,8 +39,8 @@ func NewSyncer(dir string) (*Syncer, error) {
 	return &Syncer{dir: d, sync: unix.Syncfs}, nil
 }
 
-// Sync returns when everything written to the file system before the call is durable, or when ctx ends. Callers that
-// come while a sync runs share the next one, for the running one may have passed their files already.
+// Sync returns when everything written before the call is durable, or when ctx is done. Callers that arrive during a
+// sync share the next one, because the running one may have missed their files.
 func (s *Syncer) Sync(ctx context.Context) error {
 	r := s.join()
 	select {
@@ -66,8 +65,8 @@ func (s *Syncer) join() *round {
 	return r
 }
 
-// run syncs for one round after the other until nobody waits. The kernel tells a failed write back once only, perhaps
-// to a round that started before the owner of the lost pages came: a failure is told to the round after it as well.
+// run performs rounds until no caller is waiting. The kernel reports a writeback error only once, possibly to a round
+// that started before the affected writer arrived, so a failure is also reported to the next round.
 func (s *Syncer) run() {
 	var before error
 	for {

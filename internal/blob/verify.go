@@ -13,8 +13,8 @@ import (
 	"kontiki/internal/peer"
 )
 
-// Verify reads a blob and compares its content with its name; damage is an error of code Digest. pace is told how many bytes
-// were read and returns when more may be; nil lets it read as fast as it can.
+// Verify reads a blob and returns a Digest error if its content does not match its digest. pace, if not nil, is called
+// with the size of each read and may block to limit the rate.
 func (s *Store) Verify(ctx context.Context, digest string, pace func(ctx context.Context, bytes int) error) error {
 	f, err := s.Get(digest)
 	if err != nil {
@@ -47,7 +47,7 @@ func (p paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Refetch is Fetch for a blob that is damaged here: the other node's copy takes its place when it is complete and verified.
+// Refetch replaces a corrupt local blob with another node's copy, once that is complete and verified.
 func (s *Store) Refetch(ctx context.Context, client *http.Client, baseURL, digest string) error {
 	if err := fault.Point("artifact.refetch.before"); err != nil {
 		return err

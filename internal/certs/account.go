@@ -19,9 +19,9 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-const scopeACME = "acme" // that the account's key is sealed for
+const scopeACME = "acme" // encryption scope of the account key
 
-// account gives the cluster's account at the authority, and makes it when there is none.
+// account returns the cluster's ACME account, registering one if necessary.
 func (c *Certs) account(ctx context.Context, ca *authority) (acme.Account, error) {
 	settings := c.cfg.State().Settings()
 	had := c.cfg.State().Cluster().ACME
@@ -64,8 +64,8 @@ func (c *Certs) openAccount(ctx context.Context, a *fsm.ACMEAccount) (acme.Accou
 	return acme.Account{Status: acme.StatusValid, Location: a.URL, PrivateKey: key}, err
 }
 
-// register gives the account of that key at the authority, a new one when there is none. The settings' acme_email says that the terms of
-// service are agreed to.
+// register returns the CA account for key, creating it if necessary. Setting acme_email implies agreeing to the terms
+// of service.
 func (c *Certs) register(ctx context.Context, ca *authority, key crypto.Signer) (acme.Account, error) {
 	settings := c.cfg.State().Settings()
 	account := acme.Account{Contact: []string{"mailto:" + settings.ACMEEmail}, TermsOfServiceAgreed: true, PrivateKey: key}
@@ -74,7 +74,7 @@ func (c *Certs) register(ctx context.Context, ca *authority, key crypto.Signer) 
 		if err != nil {
 			return account, fmt.Errorf("open the credential %q: %w", settings.ACMECredential, err)
 		}
-		// Authorities give the key in either alphabet, with padding or without.
+		// CAs provide the key in either base64 alphabet, with or without padding.
 		mac = strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(strings.TrimSpace(mac))
 		if err := account.SetExternalAccountBinding(ctx, ca.Client, acme.EAB{KeyID: id, MACKey: mac}); err != nil {
 			return account, err
@@ -85,7 +85,7 @@ func (c *Certs) register(ctx context.Context, ca *authority, key crypto.Signer) 
 	return account, err
 }
 
-// newKey makes a key, and gives it as PEM too.
+// newKey generates a key and also returns it as PEM.
 func newKey() (*ecdsa.PrivateKey, string, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -98,15 +98,15 @@ func newKey() (*ecdsa.PrivateKey, string, error) {
 func parseKey(text string) (crypto.Signer, error) {
 	block, _ := pem.Decode([]byte(text))
 	if block == nil {
-		return nil, errors.New("the account's key is no PEM")
+		return nil, errors.New("the ACME account key is not valid PEM")
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("read the account's key: %w", err)
+		return nil, fmt.Errorf("parse the ACME account key: %w", err)
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, errors.New("the account's key cannot sign")
+		return nil, errors.New("the ACME account key is not a signing key")
 	}
 	return signer, nil
 }

@@ -14,22 +14,22 @@ import (
 	"kontiki/fsm"
 )
 
-// authority talks to a certificate authority for one order.
+// authority is the ACME client for one order.
 type authority struct {
 	*acme.Client
 	transport *http.Transport
-	wait      atomic.Int64 // the latest Retry-After of a refusal, a time.Duration
-	down      atomic.Bool  // the latest request had no answer, or the one that the server does not work
+	wait      atomic.Int64 // Retry-After of the latest error response, as a time.Duration
+	down      atomic.Bool  // the latest request got no response, or a 5xx
 }
 
-// authorityOf makes the client for the authority that the settings name.
+// authorityOf returns a client for the CA in the settings.
 func authorityOf(s fsm.Settings) (*authority, error) {
 	roots, err := x509.SystemCertPool()
 	if err != nil {
-		roots = x509.NewCertPool() // a machine without authorities of its own: those of acme_ca are left
+		roots = x509.NewCertPool() // no system roots: trust only acme_ca
 	}
 	if s.ACMECA != "" && !roots.AppendCertsFromPEM([]byte(s.ACMECA)) {
-		return nil, errors.New("acme_ca has no certificate that can be read")
+		return nil, errors.New("acme_ca contains no valid certificate")
 	}
 	a := &authority{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
 		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}}
@@ -37,12 +37,12 @@ func authorityOf(s fsm.Settings) (*authority, error) {
 	return a, nil
 }
 
-// RoundTrip implements http.RoundTripper: it notes for how long the authority wants to be left alone, which acme.Client tells nobody.
+// RoundTrip implements http.RoundTripper. It records Retry-After, which acme.Client does not expose.
 func (a *authority) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := a.transport.RoundTrip(r)
 	a.down.Store(err != nil || resp.StatusCode >= 500)
 	if err == nil && resp.StatusCode >= 400 {
-		now, err := http.ParseTime(resp.Header.Get("Date")) // a date is by the authority's clock
+		now, err := http.ParseTime(resp.Header.Get("Date")) // a Retry-After date is relative to the CA's clock
 		if err != nil {
 			now = time.Now()
 		}
@@ -53,7 +53,7 @@ func (a *authority) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func (a *authority) close() { a.transport.CloseIdleConnections() }
 
-// retryAfter reads the header of that name: seconds or a date; 0 when there is none.
+// retryAfter parses a Retry-After header, in seconds or as a date. It returns 0 if there is none.
 func retryAfter(value string, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseUint(value, 10, 31); err == nil {
 		return time.Duration(seconds) * time.Second

@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Config is what Certs takes from its node. Everything is required but Renew, Ask and Logger.
+// Config holds the dependencies of Certs. All fields are required except Renew, Ask and Logger.
 type Config struct {
 	Node    string // ID
 	State   func() *fsm.State
@@ -15,17 +15,17 @@ type Config struct {
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	Seal    func(ctx context.Context, scope, value string) (fsm.Sealed, error)
 	Open    func(ctx context.Context, scope string, sealed fsm.Sealed) (string, error)
-	// Secret opens a stored credential: its server, user name and secret.
+	// Secret decrypts a stored credential and returns its server, username and secret.
 	Secret func(ctx context.Context, name string) (server, username, secret string, err error)
-	// Renew returns when the committed state is here that was committed when it was called.
+	// Renew is a read barrier: it returns once everything committed before the call has been applied locally.
 	Renew func(ctx context.Context) error
-	// Ask has a project answer a GET request for a path with a query, and gives the answer's status.
+	// Ask sends a GET request for path, which includes a query, to a project and returns the response status.
 	Ask     func(ctx context.Context, project, path string) (status int, err error)
-	Tickets []byte // a secret that all nodes have, for the keys of session tickets
+	Tickets []byte // cluster-wide secret from which session ticket keys are derived
 	Logger  *slog.Logger
 }
 
-// Certs serves the cluster's certificates on one node, and gets those that the leader has this node order.
+// Certs serves the cluster's certificates on one node and places the orders that the leader assigns to it.
 type Certs struct {
 	cfg       Config
 	ready     cache
@@ -33,7 +33,7 @@ type Certs struct {
 	questions questions
 }
 
-// New makes a node's Certs.
+// New returns the Certs for a node.
 func New(cfg Config) *Certs {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()

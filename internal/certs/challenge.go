@@ -19,11 +19,11 @@ import (
 
 const (
 	challengePath = "/.well-known/acme-challenge/"
-	leaderWait    = 5 * time.Second // for a leader that can say whether there is an order; authorities wait for about 10 s
+	leaderWait    = 5 * time.Second // for a leader to confirm whether an order exists; CAs time out after about 10 s
 )
 
-// ServeChallenge answers a certificate authority that asks for a token over plain HTTP, and reports whether it has. Any other request is
-// left alone, one for a token of which the cluster knows nothing too: it may be a project's own.
+// ServeChallenge responds to an HTTP-01 challenge and reports whether it did. It ignores all other requests, including
+// those for unknown tokens, which may belong to a project's own ACME client.
 func (c *Certs) ServeChallenge(w http.ResponseWriter, r *http.Request) bool {
 	token, asks := strings.CutPrefix(r.URL.Path, challengePath)
 	if !asks || token == "" || r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -34,18 +34,20 @@ func (c *Certs) ServeChallenge(w http.ResponseWriter, r *http.Request) bool {
 		return false
 	}
 	w.Header().Set("Content-Type", "text/plain")
-	_, _ = io.WriteString(w, answer) // who asked may be gone
+	_, _ = io.WriteString(w, answer) // the client may have disconnected
 	return true
 }
 
-// Challenge gives what a host answers to a certificate authority that asks for a token, on every node; false when no order asks for it.
+// Challenge returns the key authorization for a host and token. It works on every node. ok is false if no order uses
+// the token.
 func (c *Certs) Challenge(ctx context.Context, host, token string) (keyAuthorization string, ok bool) {
 	host = hostName(host)
 	c.certain(ctx, func(s *fsm.State) bool { keyAuthorization, ok = s.Challenge(host, token); return ok })
 	return keyAuthorization, ok
 }
 
-// challengeCertificate answers a certificate authority that asks over TLS (RFC 8737). errs.NotFound when no order asks for the host.
+// challengeCertificate returns the certificate for a TLS-ALPN-01 challenge (RFC 8737), or errs.NotFound if the host has
+// no order.
 func (c *Certs) challengeCertificate(ctx context.Context, host string) (*tls.Certificate, error) {
 	var asked []fsm.Challenge
 	c.certain(ctx, func(s *fsm.State) bool {
@@ -60,7 +62,8 @@ func (c *Certs) challengeCertificate(ctx context.Context, host string) (*tls.Cer
 	return acmez.TLSALPN01ChallengeCert(acme.Challenge{KeyAuthorization: asked[0].KeyAuthorization, Identifier: acme.Identifier{Type: "dns", Value: host}})
 }
 
-// certain looks into the state until found says that it is there, or a leader has confirmed that it is not: a wrong no would cost an order.
+// certain checks the state until found returns true or a leader confirms that the state is current. A false negative
+// would fail the order.
 func (c *Certs) certain(ctx context.Context, found func(*fsm.State) bool) {
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
@@ -78,12 +81,12 @@ func (c *Certs) certain(ctx context.Context, found func(*fsm.State) bool) {
 	}
 }
 
-// renewed looks into the state, and once more when found says that it is not there and the leader had more.
+// renewed checks the state with found and, if that fails, checks again after a read barrier.
 func (c *Certs) renewed(ctx context.Context, found func(*fsm.State) bool) bool {
 	return found(c.cfg.State()) || c.cfg.Renew != nil && c.cfg.Renew(ctx) == nil && found(c.cfg.State())
 }
 
-// hostName gives the name of a Host header or of a TLS client's: in lower case, without port and trailing dot.
+// hostName normalises a Host header or SNI name: lower case, without port or trailing dot.
 func hostName(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

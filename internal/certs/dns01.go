@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	spreadLimit = 30 * time.Second // for the record to be seen by others
+	spreadLimit = 30 * time.Second // for the record to propagate
 	recordTTL   = time.Minute
 )
 
@@ -27,24 +27,24 @@ type provider interface {
 	libdns.RecordDeleter
 }
 
-// providers make one of a credential, whose kind names it.
+// providers maps a credential kind to the constructor of its DNS provider.
 var providers = map[fsm.CredentialKind]func(server, username, secret string) (provider, error){
 	fsm.CredentialRFC2136: func(server, username, secret string) (provider, error) { return newRFC2136(server, username, secret) },
 }
 
-// publish makes the record that the authority looks for. done removes it.
+// publish creates the TXT record for a DNS-01 challenge. done removes it.
 func (c *Certs) publish(ctx context.Context, challenge acme.Challenge) (done func(), err error) {
 	s := c.cfg.State()
 	name := s.Settings().DNSCredential
 	credential := s.Credential(name)
 	if credential == nil {
-		return nil, errs.New(errs.NotFound, "there is no credential %q for the domain's DNS server", name).
-			WithHint("store it with kontiki credential set, or name another one in the setting dns_credential")
+		return nil, errs.New(errs.NotFound, "DNS credential %q not found", name).
+			WithHint("store it with kontiki credential set, or change the setting dns_credential")
 	}
 	open := providers[credential.Kind]
 	if open == nil {
-		return nil, errs.New(errs.Invalid, "the credential %q is of the kind %s, which no DNS server takes", name, credential.Kind).
-			WithHint("name one of the kind rfc2136 in the setting dns_credential")
+		return nil, errs.New(errs.Invalid, "the credential %q has kind %s, which cannot be used for DNS updates", name, credential.Kind).
+			WithHint("set dns_credential to a credential of kind rfc2136")
 	}
 	server, username, secret, err := c.cfg.Secret(ctx, name)
 	if err != nil {
@@ -68,17 +68,17 @@ func (c *Certs) publish(ctx context.Context, challenge acme.Challenge) (done fun
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
 		if _, err := at.DeleteRecords(ctx, zone, records); err != nil {
-			c.cfg.Logger.Warn("a record for a certificate's order was not removed", "name", full, "error", err)
+			c.cfg.Logger.Warn("failed to remove the DNS challenge record", "name", full, "error", err)
 		}
 	}, nil
 }
 
-// zoneOf asks a DNS server for the zone that a name lies in.
+// zoneOf queries a DNS server for the zone that contains name.
 func zoneOf(ctx context.Context, server, name string) (string, error) {
 	for domain := name; domain != ""; _, domain, _ = strings.Cut(domain, ".") {
 		answer, err := query(ctx, server, domain, dns.TypeSOA)
 		if err != nil {
-			return "", fmt.Errorf("ask the DNS server %s for the zone of %s: %w", server, name, err)
+			return "", fmt.Errorf("query the DNS server %s for the zone of %s: %w", server, name, err)
 		}
 		for _, rr := range slices.Concat(answer.Answer, answer.Ns) {
 			if soa, ok := rr.(*dns.SOA); ok && answer.Authoritative {
@@ -87,10 +87,10 @@ func zoneOf(ctx context.Context, server, name string) (string, error) {
 		}
 	}
 	return "", errs.New(errs.NotFound, "the DNS server %s has no zone for %s", server, name).
-		WithHint("name the credential of the domain's primary DNS server in the setting dns_credential")
+		WithHint("set dns_credential to the credential for the domain's primary DNS server")
 }
 
-// awaitRecord waits until others see the record, for some time: secondary servers get it a moment later than the primary one.
+// awaitRecord waits up to spreadLimit for the record to resolve, because secondary servers lag behind the primary.
 func awaitRecord(ctx context.Context, resolver, name, value string) {
 	if resolver == "" {
 		config, err := dns.ClientConfigFromFile("/etc/resolv.conf")

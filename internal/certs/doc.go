@@ -1,5 +1,6 @@
-// Package certs gets certificates from an authority, by ACME, and serves them.
+// Package certs obtains TLS certificates from a CA through ACME and serves them.
 //
-// The leader decides which certificate is ordered and by which node (Plan); that node places the order, and every node answers the
-// authority's challenges from the committed state. Keys and accounts are sealed before they enter the log.
+// The leader decides which certificates to order and on which node (Plan). That node places the order, and every node
+// responds to the CA's challenges from the committed state. Certificate and account keys are encrypted before they
+// enter the log.
 package certs

@@ -40,12 +40,12 @@ func TestAWrongRecordIsToldAndMendedWithoutTheAuthority(t *testing.T) {
 	r.dns.Lead("lb.example.org", "198.51.100.2")
 	r.order()
 	r.run()
-	if o := r.failed("shop.example.org"); o.Message != "shop.example.org does not exist in the DNS, or has no address there" || !strings.Contains(o.Hint, "198.51.100.1 or lb.example.org") {
+	if o := r.failed("shop.example.org"); o.Message != "shop.example.org does not exist in DNS, or has no address" || !strings.Contains(o.Hint, "198.51.100.1 or lb.example.org") {
 		t.Errorf("without a record the order is %+v", o)
 	}
 	r.dns.Lead("shop.example.org", "203.0.113.9")
 	r.await("the record is found to be wrong", 20*time.Second, func(s *fsm.State) error {
-		if o := s.Certificate("shop.example.org").Order; o.Message != "shop.example.org leads to 203.0.113.9, which is none of this cluster's nodes or public_addresses" {
+		if o := s.Certificate("shop.example.org").Order; o.Message != "shop.example.org resolves to 203.0.113.9, which is not one of this cluster's nodes or public_addresses" {
 			return errors.New(o.Message)
 		}
 		return nil
@@ -69,7 +69,7 @@ func TestARefusalByCAARecordsIsTold(t *testing.T) {
 	r.settings(func(s *fsm.Settings) { s.ACMEDirectory = directory })
 	r.run()
 	o := r.failed("shop.example.org")
-	if o.Message != "127.0.0.1 refuses a certificate for shop.example.org: CAA record for example.org prevents issuance" || !strings.Contains(o.Hint, "add a CAA record") || o.Retry < fsm.Now()+60_000 {
+	if o.Message != "127.0.0.1 refused to issue a certificate for shop.example.org: CAA record for example.org prevents issuance" || !strings.Contains(o.Hint, "add a CAA record") || o.Retry < fsm.Now()+60_000 {
 		t.Errorf("the order is %+v", o)
 	}
 }
@@ -111,7 +111,7 @@ func TestAnAuthorityThatIsAwayLeavesWhatServes(t *testing.T) {
 	first, roots := r.issued("shop.example.org", 0), r.ca.Roots(t)
 	r.ca.Stop()
 	o := r.failed("shop.example.org")
-	if !strings.Contains(o.Message, "127.0.0.1 does not work at present: ") || o.Failures != 1 {
+	if !strings.Contains(o.Message, "127.0.0.1 is unavailable: ") || o.Failures != 1 {
 		t.Errorf("the order is %+v", o)
 	}
 	if now := r.State().Certificate("shop.example.org"); now.NotAfter != first.NotAfter {
@@ -227,7 +227,7 @@ func TestAWrongRecordIsToldWithoutPublicAddressesToo(t *testing.T) {
 	r.settings(func(s *fsm.Settings) { s.APIDomain = "shop.example.org" })
 	r.order()
 	r.run()
-	if o := r.failed("shop.example.org"); !strings.HasPrefix(o.Message, "shop.example.org leads to 127.0.0.77, which is none of this cluster's nodes or public_addresses; ") || !strings.Contains(o.Hint, "public_addresses") {
+	if o := r.failed("shop.example.org"); !strings.HasPrefix(o.Message, "shop.example.org resolves to 127.0.0.77, which is not one of this cluster's nodes or public_addresses; ") || !strings.Contains(o.Hint, "public_addresses") {
 		t.Errorf("the order is %+v", o)
 	}
 	r.dns.Lead("shop.example.org", "127.0.0.1")

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	planPause = 100 * time.Millisecond // between two plans at least
-	planEvery = 2 * time.Second        // for what only time makes due
-	planShare = 20                     // a plan takes one part in so many of the leader's time at most
+	planPause = 100 * time.Millisecond // minimum interval between plans
+	planEvery = 2 * time.Second        // maximum interval, for work that becomes due without a state change
+	planShare = 20                     // planning uses at most 1/planShare of the leader's time
 )
 
-// Lead decides what is ordered, and by whom, while this node leads in the term.
+// Lead assigns certificate orders to nodes while this node is the leader in term.
 func (c *Certs) Lead(ctx context.Context, term uint64) {
 	watch := newWatch(c)
 	defer watch.stop()
@@ -26,7 +26,7 @@ func (c *Certs) Lead(ctx context.Context, term uint64) {
 		plan := Plan(state, fsm.Now(), watch.seen(state))
 		took := time.Since(began)
 		if err := c.leadOnce(ctx, term, plan); err != nil && ctx.Err() == nil {
-			c.cfg.Logger.Warn("some certificates are not ordered yet", "term", term, "error", err)
+			c.cfg.Logger.Warn("failed to schedule some certificate orders", "term", term, "error", err)
 		}
 		if backoff.For(ctx, min(max(planPause, planShare*took), planEvery)) != nil {
 			return
@@ -42,7 +42,7 @@ func (c *Certs) Lead(ctx context.Context, term uint64) {
 	}
 }
 
-// leadOnce commits a plan. What the state refuses keeps nothing else from it.
+// leadOnce commits a plan. A rejected command does not block the others.
 func (c *Certs) leadOnce(ctx context.Context, term uint64, plan []fsm.Body) error {
 	var refused error
 	for _, body := range plan {

@@ -15,14 +15,14 @@ import (
 	"kontiki/fsm"
 )
 
-const lookLimit = 10 * time.Second // for finding out where a host leads
+const lookLimit = 10 * time.Second // timeout for resolving a host
 
-// misled is why no certificate can be had for a host now: what the DNS says of it.
+// misled is a precheck failure: DNS shows that an order for the host cannot succeed yet.
 type misled struct{ message, hint string }
 
 func (m *misled) Error() string { return m.message }
 
-// mayOrder reports what keeps the authority from finding the cluster under the certificate's name, before that is troubled.
+// mayOrder checks, before the CA is contacted, that it would reach the cluster under the certificate's name.
 func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) error {
 	s := c.cfg.State()
 	if err := c.look(ctx, s, of.Name, func() ([]netip.Addr, error) { return ourAddresses(ctx, s) }); err != nil {
@@ -36,15 +36,16 @@ func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) error {
 		return nil
 	}
 	if status, err := c.cfg.Ask(ctx, of.Project, checkPath(d, of.Name)); err == nil && status >= 400 && status < 500 {
-		return &misled{fmt.Sprintf("project %s no longer knows %s as a customer's host", of.Project, of.Name), "nothing is to be done if the customer has left"}
+		return &misled{fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), "no action needed if the customer has left"}
 	}
 	return nil
 }
 
-// look finds out where a host leads; ours gives the cluster's addresses. It returns an error only when it is certain that the authority would not get to the cluster.
+// look resolves a host and compares the result with the cluster's addresses from ours. It returns an error only if the
+// CA certainly would not reach the cluster.
 func (c *Certs) look(ctx context.Context, s *fsm.State, host string, ours func() ([]netip.Addr, error)) error {
 	if strings.HasPrefix(host, "*.") {
-		return nil // nobody connects to it
+		return nil // wildcards are validated through DNS
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
@@ -52,24 +53,24 @@ func (c *Certs) look(ctx context.Context, s *fsm.State, host string, ours func()
 	found, err := lookup(ctx, settings.Resolver, host)
 	var failed *net.DNSError
 	if errors.As(err, &failed) && failed.IsNotFound {
-		return &misled{host + " does not exist in the DNS, or has no address there", "make an A or AAAA record for it that leads to " + leadTo(s)}
+		return &misled{host + " does not exist in DNS, or has no address", "create an A or AAAA record for it that points to " + leadTo(s)}
 	}
 	if err != nil || len(settings.PublicAddresses) == 0 {
-		return nil // the authority may know better, and addresses in front of the cluster are not known here
+		return nil // the CA may resolve it, and an unknown load balancer may front the cluster
 	}
 	known, err := ours()
 	if err != nil || slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(known, a) }) {
 		return nil
 	}
 	return &misled{leadsElsewhere(host, found),
-		"change its record in the DNS so that it leads to " + leadTo(s)}
+		"change its DNS record to point to " + leadTo(s)}
 }
 
-// elsewhere says that a host leads to none of the addresses that are known here, "" when it does not or that is not known. Without
-// public_addresses it may lead to what stands before the cluster, so it is no reason not to order.
+// elsewhere returns a message if host resolves to none of the cluster's known addresses, and otherwise "". Without
+// public_addresses the host may point to a load balancer, so this does not block an order.
 func (c *Certs) elsewhere(ctx context.Context, host string) string {
 	if strings.HasPrefix(host, "*.") {
-		return "" // nobody connects to it
+		return "" // wildcards are validated through DNS
 	}
 	s := c.cfg.State()
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
@@ -86,15 +87,15 @@ func (c *Certs) elsewhere(ctx context.Context, host string) string {
 }
 
 func leadsElsewhere(host string, found []netip.Addr) string {
-	return fmt.Sprintf("%s leads to %s, which is none of this cluster's nodes or public_addresses", host, join(found))
+	return fmt.Sprintf("%s resolves to %s, which is not one of this cluster's nodes or public_addresses", host, join(found))
 }
 
-// leadTo says where a host should lead, for people.
+// leadTo describes where a host should point, for hints.
 func leadTo(s *fsm.State) string {
 	if public := s.Settings().PublicAddresses; len(public) > 0 {
 		return strings.Join(public[:min(len(public), 5)], " or ")
 	}
-	return "a node of the cluster, or to the load balancer before it"
+	return "a node of the cluster, or to its load balancer"
 }
 
 func join(addrs []netip.Addr) string {
@@ -105,7 +106,7 @@ func join(addrs []netip.Addr) string {
 	return strings.Join(out, " and ")
 }
 
-// ourAddresses gives where the cluster can be reached. An error means that it is not known of all.
+// ourAddresses returns the cluster's addresses. An error means that the list would be incomplete.
 func ourAddresses(ctx context.Context, s *fsm.State) ([]netip.Addr, error) {
 	settings := s.Settings()
 	hosts := slices.Clone(settings.PublicAddresses)
@@ -128,7 +129,7 @@ func ourAddresses(ctx context.Context, s *fsm.State) ([]netip.Addr, error) {
 	return out, nil
 }
 
-// hostsOf gives the hosts of a node's addresses.
+// hostsOf returns the hosts of a node's addresses.
 func hostsOf(n *fsm.Node) []string {
 	var out []string
 	for _, addr := range []string{n.IngressAddr, n.ClusterAddr} {
@@ -139,24 +140,25 @@ func hostsOf(n *fsm.Node) []string {
 	return out
 }
 
-// absent reports a node to which a host leads, among others maybe, and which is not ready: the authority may have come to it.
+// absent returns an error if one of the host's addresses belongs to a node that is not ready. The CA may have tried
+// that node.
 func (c *Certs) absent(ctx context.Context, s *fsm.State, host string) error {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
 	found, err := lookup(ctx, s.Settings().Resolver, host)
 	if err != nil {
-		return nil // look has said what there is to say
+		return nil // look handles lookup errors
 	}
 	for n := range s.Nodes() {
 		if n.State != fsm.NodeReady && slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(hostsOf(n), a.String()) }) {
-			return &misled{fmt.Sprintf("%s leads to node %s too, which is %s", host, n.ID, n.State), "start the node"}
+			return &misled{fmt.Sprintf("%s also resolves to node %s, which is %s", host, n.ID, n.State), "start the node"}
 		}
 	}
 	return nil
 }
 
-// lookup asks a DNS server, or the machine's, for the addresses of a host. The error is a *net.DNSError that says IsNotFound when there is
-// none.
+// lookup resolves a host through server, or the system resolver if server is "". If the host has no address, the error
+// is a *net.DNSError with IsNotFound set.
 func lookup(ctx context.Context, server, host string) ([]netip.Addr, error) {
 	if server == "" {
 		found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host+".")
@@ -190,7 +192,7 @@ func lookup(ctx context.Context, server, host string) ([]netip.Addr, error) {
 	return out, nil
 }
 
-// query asks a DNS server. That a name does not exist is an answer.
+// query sends a DNS query. NXDOMAIN is not an error.
 func query(ctx context.Context, server, name string, kind uint16) (*dns.Msg, error) {
 	q := new(dns.Msg)
 	q.SetQuestion(dns.Fqdn(name), kind)

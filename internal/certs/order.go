@@ -16,10 +16,10 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// orderTime bounds one order, so that it ends before the leader gives it to another node.
+// orderTime is the timeout for one order. It expires before the leader reassigns the order.
 const orderTime = orderLimit - 30*time.Second
 
-// order gets a certificate from the authority.
+// order obtains a certificate from the CA.
 func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*fsm.Issued, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderTime)
 	defer cancel()
@@ -65,13 +65,13 @@ func (c *Certs) orderFrom(ctx context.Context, ca *authority, of *fsm.Certificat
 	return c.finalize(ctx, ca, account, of.Name, order)
 }
 
-// newOrder places the order. An authority that has lost its accounts gets the same one again; a renewal says what it replaces, which
-// exempts it from some authorities' limits.
+// newOrder places the order. If the CA has lost the account, it registers the same key again. A renewal names the
+// certificate it replaces, which exempts it from some CAs' rate limits.
 func (c *Certs) newOrder(ctx context.Context, ca *authority, account acme.Account, of *fsm.Certificate) (acme.Account, acme.Order, error) {
 	want := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: of.Name}}}
 	if dir, err := ca.GetDirectory(ctx); err == nil && dir.RenewalInfo != "" && of.Issued() && !of.Own {
 		if leaf, err := leafOf(of.Chain); err == nil {
-			want.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // without it the order is a plain one
+			want.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // on error, place an ordinary order
 		}
 	}
 	for {
@@ -84,7 +84,7 @@ func (c *Certs) newOrder(ctx context.Context, ca *authority, account acme.Accoun
 			if account, err = c.register(ctx, ca, account.PrivateKey); err != nil {
 				return account, order, err
 			}
-			account.Status = "" // it is not made a second time
+			account.Status = "" // register only once
 		case want.Replaces != "" && problem.Type != acme.ProblemTypeRateLimited:
 			want.Replaces = ""
 		default:
@@ -93,7 +93,7 @@ func (c *Certs) newOrder(ctx context.Context, ca *authority, account acme.Accoun
 	}
 }
 
-// authorize has the authority see that the name is the cluster's.
+// authorize proves to the CA that the cluster controls the name.
 func (c *Certs) authorize(ctx context.Context, ca *authority, account acme.Account, of *fsm.Certificate, url string) error {
 	authorization, err := ca.GetAuthorization(ctx, account, url)
 	if err != nil || authorization.Status == acme.StatusValid {
@@ -126,7 +126,8 @@ func (c *Certs) authorize(ctx context.Context, ca *authority, account acme.Accou
 	return err
 }
 
-// choose takes the challenge to answer. After a refusal it is the other one, for a firewall may let only one of them through.
+// choose selects a challenge. It alternates between HTTP-01 and TLS-ALPN-01 after each failure, because a firewall may
+// allow only one of them.
 func choose(offered []acme.Challenge, of *fsm.Certificate) (acme.Challenge, error) {
 	kinds := []string{acme.ChallengeTypeHTTP01, acme.ChallengeTypeTLSALPN01}
 	if of.Order.Refusals%2 == 1 {
@@ -142,10 +143,10 @@ func choose(offered []acme.Challenge, of *fsm.Certificate) (acme.Challenge, erro
 			}
 		}
 	}
-	return acme.Challenge{}, fmt.Errorf("the authority offers none of the challenges %s", strings.Join(kinds, " and "))
+	return acme.Challenge{}, fmt.Errorf("the CA offers none of the challenges %s", strings.Join(kinds, " and "))
 }
 
-// finalize makes the certificate's key, and gets the certificate.
+// finalize generates the certificate's key and downloads the certificate.
 func (c *Certs) finalize(ctx context.Context, ca *authority, account acme.Account, name string, order acme.Order) (*fsm.Issued, error) {
 	key, text, err := newKey()
 	if err != nil {
@@ -155,7 +156,7 @@ func (c *Certs) finalize(ctx context.Context, ca *authority, account acme.Accoun
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := c.cfg.Seal(ctx, scopeCertificate(name), text) // before the authority counts the certificate
+	sealed, err := c.cfg.Seal(ctx, scopeCertificate(name), text) // first, so that a failure does not waste the CA's rate limit
 	if err != nil {
 		return nil, err
 	}
@@ -173,14 +174,14 @@ func (c *Certs) finalize(ctx context.Context, ca *authority, account acme.Accoun
 		return nil, err
 	}
 	if len(chains) == 0 {
-		return nil, errors.New("the authority has issued a certificate and gives none")
+		return nil, errors.New("the CA issued a certificate but returned no chain")
 	}
 	leaf, err := leafOf(chains[0].ChainPEM)
 	if err != nil {
 		return nil, err
 	}
 	if !key.PublicKey.Equal(leaf.PublicKey) || leaf.VerifyHostname(strings.Replace(name, "*", "x", 1)) != nil {
-		return nil, errors.New("the authority has issued a certificate for something else")
+		return nil, errors.New("the CA issued a certificate for a different name or key")
 	}
 	issuer := leaf.Issuer.CommonName
 	if len(leaf.Issuer.Organization) > 0 {
@@ -193,10 +194,10 @@ func (c *Certs) finalize(ctx context.Context, ca *authority, account acme.Accoun
 func leafOf(chain []byte) (*x509.Certificate, error) {
 	block, _ := pem.Decode(chain)
 	if block == nil {
-		return nil, errors.New("the certificate is no PEM")
+		return nil, errors.New("the certificate is not valid PEM")
 	}
 	return x509.ParseCertificate(block.Bytes)
 }
 
-// scopeCertificate is what a certificate's key is sealed for.
+// scopeCertificate returns the encryption scope of a certificate's key.
 func scopeCertificate(name string) string { return "certificate/" + name }

@@ -52,7 +52,7 @@ func TestAHostWhosePort80IsClosedIsValidatedOverTLS(t *testing.T) {
 	r.settings(func(s *fsm.Settings) { s.APIDomain = "shop.example.org" })
 	r.order()
 	r.run()
-	if o := r.failed("shop.example.org"); !strings.Contains(o.Message, "refuses a certificate for shop.example.org") || !strings.Contains(o.Hint, "ports 80 and 443") {
+	if o := r.failed("shop.example.org"); !strings.Contains(o.Message, "refused to issue a certificate for shop.example.org") || !strings.Contains(o.Hint, "ports 80 and 443") {
 		t.Errorf("the order is %+v", o)
 	}
 	if c := r.issued("shop.example.org", 0); c.Order.Attempt != 2 || c.Order.Message != "" {

@@ -9,28 +9,29 @@ import (
 	"kontiki/fsm"
 )
 
-// letsEncrypt is the directory of the authority that certificates are ordered from unless the settings name another one.
+// letsEncrypt is the default ACME directory.
 const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
 
 const (
-	orderLimit    = 5 * time.Minute     // an order that is not reported by then is given to another node
-	mostFirst     = 8                   // first certificates under way on each node
-	mostRenewals  = 2                   // renewals under way on each node, besides
-	keepExpired   = 7 * 24 * time.Hour  // a certificate that nothing wants any more, after its end
-	keepUnissued  = 24 * time.Hour      // an order that nothing wants any more
-	keepCustomers = 14 * 24 * time.Hour // a customer's host that has no valid certificate; its project is asked anew then
+	orderLimit    = 5 * time.Minute     // an order with no result by then is reassigned
+	mostFirst     = 8                   // concurrent orders for new certificates per node
+	mostRenewals  = 2                   // concurrent renewals per node, in addition
+	keepExpired   = 7 * 24 * time.Hour  // retention of an unused certificate after it expires
+	keepUnissued  = 24 * time.Hour      // retention of an unused order
+	keepCustomers = 14 * 24 * time.Hour // retention of a customer domain without a valid certificate; then its project is asked again
 )
 
-// Seen is what the leader knows beyond the state. All may be nil.
+// Seen holds the leader's observations that are not in the state. Any field may be nil.
 type Seen struct {
-	// Age is for how long orders have been as they are, under way or failed, by the leader's own clock; the authority's pause is under "".
-	// What is missing is counted from the times in the log, which are of other nodes' clocks.
+	// Age is how long each order has been in progress or failed, by the leader's clock; the key "" is the cluster-wide
+	// pause. Missing entries fall back to the times in the log, which come from other nodes' clocks.
 	Age    map[string]time.Duration
-	Mended map[string]bool     // hosts that have come to lead here since their last order failed: no need to wait any longer
-	Renew  map[string]fsm.Time // when the authority wants certificates to be renewed, by name
+	Mended map[string]bool     // hosts whose DNS was fixed since their last failed order, which can be retried now
+	Renew  map[string]fsm.Time // renewal times suggested by the CA, by name
 }
 
-// Plan gives what is to be committed about certificates at that time: orders, first certificates before renewals, and removals.
+// Plan returns the certificate commands to commit at time now: removals and orders, with new certificates before
+// renewals.
 func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	settings := s.Settings()
 	p := planner{state: s, now: now, seen: seen, wanted: map[string]bool{}, load: map[string]*load{}, room: fsm.MaxCertificates}
@@ -50,7 +51,7 @@ func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	}
 	most := len(names)
 	if a := s.Cluster().ACME; a == nil || !accountOf(a, settings) {
-		most = 1 - p.underWay // the first order makes the account
+		most = 1 - p.underWay // the first order creates the account
 	}
 	for _, o := range p.due(names) {
 		if most <= 0 {
@@ -64,10 +65,10 @@ func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	return out
 }
 
-// directoryOf gives the authority that the settings mean.
+// directoryOf returns the configured ACME directory URL.
 func directoryOf(s fsm.Settings) string { return cmp.Or(s.ACMEDirectory, letsEncrypt) }
 
-// accountOf reports whether the account is the one that the settings mean.
+// accountOf reports whether the account matches the settings.
 func accountOf(a *fsm.ACMEAccount, s fsm.Settings) bool {
 	return a.Directory == directoryOf(s) && a.Email == s.ACMEEmail
 }
@@ -77,13 +78,13 @@ type planner struct {
 	now      fsm.Time
 	seen     Seen
 	wanted   map[string]bool
-	nodes    []string // that take orders
+	nodes    []string // that can place orders
 	load     map[string]*load
 	underWay int
 	room     int // for more certificates
 }
 
-// load is how many orders a node has under way.
+// load counts a node's orders in progress.
 type load struct{ first, renewals int }
 
 func (l *load) of(first bool) *int {
@@ -93,7 +94,7 @@ func (l *load) of(first bool) *int {
 	return &l.renewals
 }
 
-// countNodes finds the nodes that take orders, with those that they have; false when there is none.
+// countNodes finds the nodes that can place orders and counts their load. It returns false if there are none.
 func (p *planner) countNodes() bool {
 	var ready []string
 	for n := range p.state.Nodes() {
@@ -106,7 +107,7 @@ func (p *planner) countNodes() bool {
 		p.load[n.ID] = &load{}
 	}
 	if len(p.nodes) == 0 {
-		p.nodes = ready // all are drained: certificates are needed all the same
+		p.nodes = ready // all nodes are drained, but certificates are still needed
 	}
 	for id, load := range p.load {
 		for c := range p.state.CertificateOrders(id) {
@@ -119,21 +120,21 @@ func (p *planner) countNodes() bool {
 	return len(p.nodes) > 0
 }
 
-// ordering reports whether an order is under way that may still end well.
+// ordering reports whether an order is in progress and can still succeed.
 func (p *planner) ordering(c *fsm.Certificate) bool {
 	n := p.state.Node(c.Order.Node)
 	return n != nil && n.State == fsm.NodeReady && p.age(c.Name, c.Order.At) < orderLimit
 }
 
-// waiting reports whether the last order has failed and its pause is not over.
+// waiting reports whether the last order failed and its retry delay has not passed.
 func (p *planner) waiting(c *fsm.Certificate) bool {
 	return c.Order.Failures > 0 && c.Order.Node == "" && !p.seen.Mended[c.Name] && p.age(c.Name, c.Order.At) < pauseOf(c)
 }
 
-// pauseOf gives the time between a failed order and the next one.
+// pauseOf returns the retry delay after a failed order.
 func pauseOf(c *fsm.Certificate) time.Duration { return fsm.Millis(c.Order.Retry - c.Order.At).Std() }
 
-// age gives for how long something has been so that the log has as of a time.
+// age returns the age of name as observed by the leader, or else the time since at.
 func (p *planner) age(name string, at fsm.Time) time.Duration {
 	if age, known := p.seen.Age[name]; known {
 		return age
@@ -141,15 +142,15 @@ func (p *planner) age(name string, at fsm.Time) time.Duration {
 	return fsm.Millis(p.now - at).Std()
 }
 
-// order is one that is due.
+// order is a certificate order that is due.
 type order struct {
 	name    string
 	attempt uint64
 	first   bool
-	until   fsm.Time // that the present certificate is good for
+	until   fsm.Time // expiry of the current certificate
 }
 
-// due gives the orders that are to be placed now, in the order of their urgency.
+// due returns the orders to place now, most urgent first.
 func (p *planner) due(names []string) []order {
 	var out []order
 	for _, name := range names {
@@ -158,7 +159,7 @@ func (p *planner) due(names []string) []order {
 		if !known {
 			c = &fsm.Certificate{Name: name}
 		}
-		if p.ordering(c) || p.waiting(c) || c.Issued() && !p.renewable(c) || !known && p.room <= 0 || p.covered(c) { // the dearest last
+		if p.ordering(c) || p.waiting(c) || c.Issued() && !p.renewable(c) || !known && p.room <= 0 || p.covered(c) { // most expensive check last
 			continue
 		}
 		if !known {
@@ -173,7 +174,7 @@ func (p *planner) due(names []string) []order {
 			}
 			return 1
 		}
-		if a.first && (a.attempt == 0) != (b.attempt == 0) { // nor does a new host wait for those that have failed already
+		if a.first && (a.attempt == 0) != (b.attempt == 0) { // new hosts go before hosts that have already failed
 			if a.attempt == 0 {
 				return -1
 			}
@@ -184,7 +185,8 @@ func (p *planner) due(names []string) []order {
 	return out
 }
 
-// covered reports whether a name needs no certificate from the authority: a user gave one for it, or *.<domain> has a valid one.
+// covered reports whether a name needs no certificate from the CA, because a user uploaded one or a valid wildcard
+// covers it.
 func (p *planner) covered(c *fsm.Certificate) bool {
 	if c.Own || p.state.HasOwnCertificate(c.Name) {
 		return true
@@ -196,22 +198,23 @@ func (p *planner) covered(c *fsm.Certificate) bool {
 	}
 	w := p.state.Certificate(name)
 	if w == nil || !w.Issued() {
-		return p.wanted[name] && (w == nil || w.Order.Failures == 0) // it comes first
+		return p.wanted[name] && (w == nil || w.Order.Failures == 0) // wait for the wildcard order
 	}
 	return w.NotAfter > p.now && (p.wanted[name] || !p.renewable(w))
 }
 
-// renewable reports whether a third of the certificate's time is left, or the authority wants it to be renewed.
+// renewable reports whether at most a third of the certificate's lifetime is left, or the CA suggests renewing it.
 func (p *planner) renewable(c *fsm.Certificate) bool {
 	life := c.NotAfter - c.NotBefore
 	at := c.NotAfter - life/3
 	if early := p.seen.Renew[c.Name]; early != 0 {
-		at = min(at, max(early, c.NotBefore+life/10)) // an authority that always wants another one is not given in to
+		at = min(at, max(early, c.NotBefore+life/10)) // guard against a CA that always suggests renewal
 	}
 	return p.now >= at
 }
 
-// place gives the node that has the fewest orders, "" when all have enough. An order that is repeated goes to another one if it can.
+// place returns the node with the fewest orders, or "" if all are at their limit. A retry goes to a different node if
+// possible.
 func (p *planner) place(o order) string {
 	most, best := mostRenewals, ""
 	if o.first {
@@ -229,7 +232,8 @@ func (p *planner) place(o order) string {
 	return best
 }
 
-// removals gives up certificates that nothing wants any more, and hosts of customers that have long had no valid one.
+// removals returns commands that remove unused certificates, and customer domains that have long had no valid
+// certificate.
 func (p *planner) removals() []fsm.Body {
 	var out []fsm.Body
 	for c := range p.state.Certificates() {
@@ -240,7 +244,7 @@ func (p *planner) removals() []fsm.Body {
 		}
 		valid, keep := max(c.NotAfter, c.CreatedAt), keepUnissued
 		if c.Own || p.now < after(valid, keep) {
-			continue // whatever it is, and cheaper to find out
+			continue // too recent to remove in any case; skips the costlier checks
 		}
 		needed := p.wanted[c.Name] && !p.covered(c)
 		switch {

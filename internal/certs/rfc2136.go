@@ -13,20 +13,20 @@ import (
 	"kontiki/errs"
 )
 
-// rfc2136 changes zones by dynamic updates, signed with a TSIG key, as BIND, Knot and PowerDNS take them.
+// rfc2136 changes zones through TSIG-signed dynamic updates, which BIND, Knot and PowerDNS support.
 type rfc2136 struct{ server, key, algorithm, secret string }
 
 var _ provider = (*rfc2136)(nil)
 
-// newRFC2136 makes the provider of a server and a key: its name, after its algorithm and a colon unless that is hmac-sha256, and the key in
-// base64.
+// newRFC2136 returns a provider for server. username is the key name, optionally prefixed with "algorithm:" (default
+// hmac-sha256), and secret is the key in base64.
 func newRFC2136(server, username, secret string) (*rfc2136, error) {
 	algorithm, name, ok := strings.Cut(username, ":")
 	if !ok {
 		algorithm, name = "hmac-sha256", username
 	}
 	if name == "" {
-		return nil, errs.New(errs.Invalid, "the credential for the DNS server %s names no key", server).WithHint("give the key's name as user name")
+		return nil, errs.New(errs.Invalid, "the credential for the DNS server %s has no key name", server).WithHint("use the TSIG key name as the username")
 	}
 	return &rfc2136{server: withPort(server), key: dns.Fqdn(strings.ToLower(name)), algorithm: dns.Fqdn(strings.ToLower(algorithm)), secret: strings.TrimSpace(secret)}, nil
 }
@@ -59,17 +59,17 @@ func (p *rfc2136) update(ctx context.Context, zone string, records []libdns.Reco
 		}
 		made, err := dns.NewRR(fmt.Sprintf("%s %d IN %s %s", dns.Fqdn(libdns.AbsoluteName(rr.Name, zone)), int(rr.TTL.Seconds()), rr.Type, text))
 		if err != nil {
-			return fmt.Errorf("make the record %s: %w", rr.Name, err)
+			return fmt.Errorf("build the DNS record %s: %w", rr.Name, err)
 		}
 		change(m, []dns.RR{made})
 	}
 	m.SetTsig(p.key, p.algorithm, 300, time.Now().Unix())
 	answer, _, err := (&dns.Client{Net: "tcp", Timeout: 10 * time.Second, TsigSecret: map[string]string{p.key: p.secret}}).ExchangeContext(ctx, m, p.server)
 	if err != nil {
-		return fmt.Errorf("change the zone %s at %s: %w", zone, p.server, err)
+		return fmt.Errorf("update the zone %s at %s: %w", zone, p.server, err)
 	}
 	if answer.Rcode != dns.RcodeSuccess {
-		return errs.New(errs.Policy, "the DNS server %s refuses to change the zone %s: %s", p.server, zone, dns.RcodeToString[answer.Rcode]).
+		return errs.New(errs.Policy, "the DNS server %s refused to update the zone %s: %s", p.server, zone, dns.RcodeToString[answer.Rcode]).
 			WithHint("allow the key %s to update TXT records there", strings.TrimSuffix(p.key, "."))
 	}
 	return nil

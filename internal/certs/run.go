@@ -12,10 +12,12 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// commitLimit is how long a result is tried to be committed: a certificate that is lost counts against the authority's limits.
+// commitLimit is how long to retry committing a result. It is long because a lost certificate still counts against the
+// CA's rate limits.
 const commitLimit = 10 * time.Minute
 
-// Run places the orders that the leader gives to this node, until ctx ends. An order that an earlier process has left is placed again.
+// Run places the orders that the leader assigns to this node, until ctx is done. Orders left unfinished by a previous
+// process are placed again.
 func (c *Certs) Run(ctx context.Context) {
 	var orders sync.WaitGroup
 	defer orders.Wait()
@@ -38,13 +40,14 @@ func (c *Certs) Run(ctx context.Context) {
 	}
 }
 
-// placing is one order. Attempts count from one again when a certificate is removed and ordered anew, maybe between two looks.
+// placing identifies one order. It includes the creation index because attempts restart at one if a certificate is
+// removed and ordered again, possibly between two polls.
 type placing struct {
 	name             string
 	created, attempt uint64
 }
 
-// given finds the orders of this node that it has not placed yet, and gives all that it has with them.
+// given returns this node's orders that are not in placed, and the set of all its orders.
 func (c *Certs) given(placed map[placing]bool) (given []*fsm.Certificate, all map[placing]bool) {
 	all = map[placing]bool{}
 	for of := range c.cfg.State().CertificateOrders(c.cfg.Node) {
@@ -56,32 +59,32 @@ func (c *Certs) given(placed map[placing]bool) (given []*fsm.Certificate, all ma
 	return given, all
 }
 
-// place has an order made, and commits its result.
+// place runs an order and commits its result.
 func (c *Certs) place(ctx context.Context, of *fsm.Certificate) {
 	log := c.cfg.Logger.With("certificate", of.Name, "attempt", of.Order.Attempt)
 	report := fsm.CertificateReport{Name: of.Name, Attempt: of.Order.Attempt}
 	issued, err := c.order(ctx, of)
 	if err != nil {
 		if ctx.Err() != nil || errors.Is(err, fault.ErrInjected) {
-			return // as if this process had ended: the order is placed again, here or elsewhere
+			return // same as a crash: the order is placed again, here or on another node
 		}
 		f := explain(of, err)
 		report.Message, report.Hint, report.Refused = f.message, f.hint, f.refused
 		report.RetryAfter, report.PauseAll = fsm.Millis(f.retry.Milliseconds()), fsm.Millis(f.pause.Milliseconds())
-		log.Warn("a certificate was not issued", "error", err, "retry", f.retry)
+		log.Warn("certificate order failed", "error", err, "retry", f.retry)
 	} else {
 		report.Issued = issued
-		log.Info("a certificate was issued", "issuer", issued.Issuer, "until", issued.NotAfter.Std())
+		log.Info("certificate issued", "issuer", issued.Issuer, "until", issued.NotAfter.Std())
 	}
 	if err := fault.Point("certs.report.before"); err != nil {
 		return
 	}
 	if err := c.commit(ctx, report); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
-		log.Warn("the result of a certificate's order was not committed", "error", err)
+		log.Warn("failed to commit the result of a certificate order", "error", err)
 	}
 }
 
-// commit proposes a command until it is known what came of it.
+// commit proposes a command and retries until the outcome is known.
 func (c *Certs) commit(ctx context.Context, body fsm.Body) error {
 	ctx, cancel := context.WithTimeout(ctx, commitLimit)
 	defer cancel()

@@ -19,15 +19,15 @@ import (
 // handshakeWait is how long a handshake waits for a certificate that is being ordered.
 const handshakeWait = 20 * time.Second
 
-// TLS gives the configuration of the listener for users: each host is served with its certificate from the committed state, and a
-// certificate authority's questions are answered. A handshake may wait for 20 s for a first certificate, so the server has to allow that
-// much before a request's header is there. A client resumes its session on any node.
+// TLS returns the configuration for the public HTTPS listener. It serves each host's certificate from the committed
+// state and responds to TLS-ALPN-01 challenges. A handshake may wait up to 20 s for a first certificate, so the
+// server's header timeout must allow for that. Sessions can be resumed on any node.
 func (c *Certs) TLS() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1", acmez.ACMETLS1Protocol},
 		WrapSession: c.tickets.wrap, UnwrapSession: c.tickets.unwrap,
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			host := hostName(hello.ServerName)
-			if host == "" { // load balancers that check a node name none, and take any certificate
+			if host == "" { // load balancer health checks send no SNI and accept any certificate
 				s := c.cfg.State().Settings()
 				host = cmp.Or(s.APIDomain, "any."+s.BaseDomain)
 			}
@@ -36,18 +36,18 @@ func (c *Certs) TLS() *tls.Config {
 			}
 			pair, err := c.certificate(hello.Context(), host)
 			if errs.CodeOf(err) == errs.NotFound {
-				return nil, nil // the client is told that nobody has that name here
+				return nil, nil // the client gets an unrecognized_name alert
 			}
 			return pair, err
 		}}
 }
 
-// certificate gives the certificate to serve a host with. errs.NotFound when there is none.
+// certificate returns the certificate for a host, or errs.NotFound.
 func (c *Certs) certificate(ctx context.Context, host string) (*tls.Certificate, error) {
 	var of *fsm.Certificate
 	find := func(s *fsm.State) bool { of = s.CertificateFor(host, fsm.Now()); return of != nil }
 	if !c.renewed(ctx, find) && !c.awaited(ctx, host, find) {
-		return nil, errs.New(errs.NotFound, "there is no certificate for %q", errs.Clip(host)).WithHint("see what there is: kontiki certificates")
+		return nil, errs.New(errs.NotFound, "there is no certificate for %q", errs.Clip(host)).WithHint("list the certificates: kontiki certificates")
 	}
 	return c.ready.get(of, func() (*tls.Certificate, error) {
 		key, err := c.cfg.Open(ctx, scopeCertificate(of.Name), of.Key)
@@ -62,8 +62,8 @@ func (c *Certs) certificate(ctx context.Context, host string) (*tls.Certificate,
 	})
 }
 
-// awaited waits until a certificate is there that is being ordered, or will be at once; for a host that nobody configured the projects are
-// asked first. It reports false when none is to be expected.
+// awaited waits for a certificate that is being ordered or is about to be. For an unconfigured host it first runs the
+// on-demand TLS check. It returns false if no certificate is expected.
 func (c *Certs) awaited(ctx context.Context, host string, found func(*fsm.State) bool) bool {
 	if c.cfg.State().Settings().ACMEEmail == "" {
 		return false
@@ -93,7 +93,7 @@ func (c *Certs) awaited(ctx context.Context, host string, found func(*fsm.State)
 // expected reports whether a certificate for a host is being ordered, or will be within moments.
 func expected(s *fsm.State, host string) bool {
 	if of := s.Certificate(host); of != nil && of.Order.Node == "" && of.Order.Failures > 0 {
-		return false // the reason is in the order
+		return false // the last order failed and records why
 	}
 	if s.Cluster().ACMEPause.Until() > fsm.Now() {
 		return false
@@ -105,7 +105,7 @@ func expected(s *fsm.State, host string) bool {
 	return d != nil && d.Spec.Edge.HTTPS != fsm.HTTPSOff
 }
 
-// projectOf finds the project that a host leads to, below the base domain too; nil when there is none.
+// projectOf returns the project that serves a host, including hosts under the base domain, or nil.
 func projectOf(s *fsm.State, host string) *fsm.Project {
 	if name, below := strings.CutSuffix(host, "."+s.Settings().BaseDomain); below {
 		return s.Project(name)
@@ -113,7 +113,7 @@ func projectOf(s *fsm.State, host string) *fsm.Project {
 	return s.ProjectOfHost(host)
 }
 
-// cache keeps certificates that were opened, by name, for as long as the state has the same.
+// cache holds decrypted certificates by name until they change in the state.
 type cache struct {
 	mu   sync.RWMutex
 	have map[string]opened
@@ -140,7 +140,7 @@ func (c *cache) get(of *fsm.Certificate, open func() (*tls.Certificate, error)) 
 	if c.have == nil {
 		c.have = map[string]opened{}
 	}
-	if len(c.have) >= fsm.MaxCertificates { // most are of certificates that are gone
+	if len(c.have) >= fsm.MaxCertificates { // most entries are for removed certificates
 		clear(c.have)
 	}
 	c.have[of.Name] = opened{of.ModifyIndex, pair}

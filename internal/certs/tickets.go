@@ -9,24 +9,24 @@ import (
 	"time"
 )
 
-// tickets seals the sessions that clients resume, with keys that every node derives from the same secret and the day: whichever node a client
-// comes to next opens what another one has sealed.
+// tickets encrypts TLS session tickets with keys derived from a cluster-wide secret and the date, so that any node can
+// resume a session started on another.
 type tickets struct {
 	secret []byte
 
 	mu   sync.Mutex
 	day  int64
-	keys *tls.Config // holds the keys of the day, and of those before and after it
+	keys *tls.Config // holds the keys for today, yesterday and tomorrow
 }
 
-// of gives what seals and opens at that time.
+// of returns the configuration that holds the ticket keys for now.
 func (t *tickets) of(now time.Time) *tls.Config {
 	day := now.Unix() / (24 * 60 * 60)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.keys == nil || t.day != day {
 		t.day, t.keys = day, &tls.Config{MinVersion: tls.VersionTLS12}
-		t.keys.SetSessionTicketKeys([][32]byte{t.key(day), t.key(day - 1), t.key(day + 1)}) // the first one seals
+		t.keys.SetSessionTicketKeys([][32]byte{t.key(day), t.key(day - 1), t.key(day + 1)}) // the first key encrypts
 	}
 	return t.keys
 }

@@ -14,38 +14,38 @@ import (
 )
 
 const (
-	lookEvery   = 3 * time.Second  // between two looks at the hosts that have no certificate
-	mostLooks   = 200              // hosts in one of them
-	looksLimit  = 20 * time.Second // for one of them
-	adviceEvery = 6 * time.Hour    // between two questions about a certificate's renewal
-	askedInVain = 10 * time.Minute // between two questions to an authority that does not answer them
+	lookEvery   = 3 * time.Second  // interval between DNS polls of hosts without a certificate
+	mostLooks   = 200              // hosts per poll
+	looksLimit  = 20 * time.Second // timeout per poll
+	adviceEvery = 6 * time.Hour    // interval between renewal info requests per certificate
+	askedInVain = 10 * time.Minute // retry delay when the CA provides no renewal info
 )
 
-// watch finds out, while this node leads, what lets orders be placed earlier than the state says: hosts that have come to lead here, and
-// certificates that their authority wants to be renewed. And it counts the time between orders by this node's own clock.
+// watch runs on the leader and finds reasons to order earlier than the state says: hosts whose DNS was fixed, and
+// certificates that the CA suggests renewing. It also measures the age of orders with the local clock.
 type watch struct {
 	c    *Certs
-	news chan struct{} // gets a value when there is something new
+	news chan struct{} // signalled when there is a new observation
 	stop func()
 
 	mu      sync.Mutex
-	sights  map[string]sight // orders by certificate, and the authority's pause under ""; nil before the first
-	last    string           // host of the last look, "" for beginning anew
+	sights  map[string]sight // orders by certificate, and the cluster-wide pause under ""; nil until first used
+	last    string           // last host polled; "" starts from the beginning
 	looked  map[string]time.Time
-	misled  map[string]bool   // hosts that did not lead here when that was last looked at
-	mended  map[string]uint64 // hosts that do now, with the attempt that need not be waited after
+	misled  map[string]bool   // hosts that failed the latest DNS check
+	mended  map[string]uint64 // hosts that pass it now, with the failed attempt whose delay can be skipped
 	advised map[string]advice // by certificate
 
-	vain vain // of ask only
+	vain vain // used only by ask
 }
 
-// vain is when an authority has last been asked about renewals in vain.
+// vain records the last unsuccessful renewal info request.
 type vain struct {
 	directory string
 	at        time.Time
 }
 
-// sight is since when an order has been as it is.
+// sight records since when an order has been in its current state.
 type sight struct {
 	attempt  uint64
 	underWay bool
@@ -53,9 +53,9 @@ type sight struct {
 	since    time.Time
 }
 
-// advice is when an authority wants a certificate to be renewed.
+// advice is the renewal time that the CA suggests for a certificate.
 type advice struct {
-	of    fsm.Time // end of the certificate that it is about
+	of    fsm.Time // expiry of the certificate that it applies to
 	renew fsm.Time // 0 when there is no advice
 	asked time.Time
 }
@@ -65,12 +65,12 @@ func newWatch(c *Certs) *watch {
 	w := &watch{c: c, news: make(chan struct{}, 1), looked: map[string]time.Time{}, misled: map[string]bool{}, mended: map[string]uint64{}, advised: map[string]advice{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { w.run(ctx, w.look) })
-	wg.Go(func() { w.run(ctx, w.ask) }) // an authority that is away may take long to say nothing
+	wg.Go(func() { w.run(ctx, w.ask) }) // separately, because an unreachable CA can block for long
 	w.stop = func() { cancel(); wg.Wait() }
 	return w
 }
 
-// seen gives what Plan is to know beside the state.
+// seen returns the observations for Plan.
 func (w *watch) seen(s *fsm.State) Seen {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -92,8 +92,8 @@ func (w *watch) seen(s *fsm.State) Seen {
 	return out
 }
 
-// ages says for how long orders have been as they are. Orders and failures come with the times of other nodes, whose clocks may be wrong.
-// A leader's first look takes the age of failures from there; an order under way is counted anew.
+// ages returns how long each order has been in its current state. Times in the log come from other nodes, whose clocks
+// may be wrong. A new leader uses them only for the initial age of failures; orders in progress restart at zero.
 func (w *watch) ages(s *fsm.State, now time.Time) map[string]time.Duration {
 	next, out := map[string]sight{}, map[string]time.Duration{}
 	see := func(name string, x sight) {
@@ -131,8 +131,8 @@ func (w *watch) run(ctx context.Context, look func(context.Context) (news bool))
 	}
 }
 
-// look asks the DNS again about hosts whose last order has failed, and reports whether one of them leads here now that did not, or led to a
-// node that was away.
+// look repeats the DNS check for hosts whose last order failed. It reports whether one now passes that previously
+// resolved elsewhere or to a node that was down.
 func (w *watch) look(ctx context.Context) (news bool) {
 	ctx, cancel := context.WithTimeout(ctx, looksLimit)
 	defer cancel()
@@ -157,7 +157,7 @@ func (w *watch) look(ctx context.Context) (news bool) {
 	return news
 }
 
-// failed gives certificates whose order waits because of their hosts, beginning after the last ones.
+// failed returns the next batch of certificates whose orders failed because of DNS or reachability.
 func (w *watch) failed(s *fsm.State) []*fsm.Certificate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -177,11 +177,11 @@ func (w *watch) failed(s *fsm.State) []*fsm.Certificate {
 	return out
 }
 
-// lookAgain is the time between two looks at a host whose order has failed that many times: people who have just changed the DNS wait for it,
-// and nobody does after some minutes.
+// lookAgain returns the interval between DNS checks of a host with that many failures. It starts short, because a user
+// who has just changed a record is waiting.
 func lookAgain(failures int) time.Duration { return min(misledFor(failures)/10, 30*time.Second) }
 
-// ask has the authority say when it wants its certificates to be renewed (RFC 9773), where it does, and reports whether it has.
+// ask requests suggested renewal times (RFC 9773) if the CA supports them, and reports whether it got any.
 func (w *watch) ask(ctx context.Context) (news bool) {
 	s := w.c.cfg.State()
 	directory := directoryOf(s.Settings())
@@ -213,7 +213,7 @@ func (w *watch) ask(ctx context.Context) (news bool) {
 		w.mu.Lock()
 		w.advised[of.Name] = next
 		w.mu.Unlock()
-		if err != nil && (ca.down.Load() || ca.wait.Load() > 0) { // the certificates' own times count
+		if err != nil && (ca.down.Load() || ca.wait.Load() > 0) { // fall back to the certificates' expiry times
 			w.vain = vain{directory, time.Now()}
 			return news
 		}
@@ -221,7 +221,7 @@ func (w *watch) ask(ctx context.Context) (news bool) {
 	return news
 }
 
-// unadvised gives the certificates that the authority has not been asked about for some time.
+// unadvised returns the certificates whose renewal info is missing or stale.
 func (w *watch) unadvised(s *fsm.State) []*fsm.Certificate {
 	w.mu.Lock()
 	defer w.mu.Unlock()

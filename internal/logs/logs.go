@@ -1,8 +1,8 @@
-// Package logs keeps what the steps and the containers of deployments write on a node, for as long as the settings say,
-// and reads it together with what the other nodes have.
+// Package logs stores the step logs and container output of deployments on a node for the configured retention, and
+// merges them with those of other nodes.
 //
-// Containers' output is masked here, when it is read and before it is kept; steps mask their own. Everything is safe for
-// concurrent use, by one process per directory.
+// Container output is masked here, when it is read and before it is stored; steps mask their own output. The package is
+// safe for concurrent use by one process per directory.
 package logs
 
 import (
@@ -26,34 +26,34 @@ var (
 	_ httpapi.ProjectLogs = (*Logs)(nil)
 )
 
-// Config is what the logs take from their node.
+// Config holds the dependencies of Logs.
 type Config struct {
 	Node   string // ID
-	Dir    string // made with the first log
+	Dir    string // created with the first log
 	State  func() *fsm.State
-	Engine func() Engine                                                                      // gives nil without one
-	Env    func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) // opens what containers may write
+	Engine func() Engine                                                                      // returns nil if the node has no engine
+	Env    func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) // decrypts the variables to mask
 	Mask   func(values []string) func(text string) string
-	Ask    func(ctx context.Context, node string, q peer.Call, out any) error // of another node
+	Ask    func(ctx context.Context, node string, q peer.Call, out any) error // calls another node
 	Logger *slog.Logger
 }
 
-// Engine has the output of the containers that are there.
+// Engine provides the output of existing containers.
 type Engine interface {
 	Containers(ctx context.Context, projects ...string) ([]inventory.ContainerState, error)
 	OutputOf(ctx context.Context, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error
 }
 
-// Logs are those of one node, and the way to the other nodes'.
+// Logs stores one node's logs and reads those of other nodes.
 type Logs struct {
 	cfg   Config
-	masks sync.Map // hide secrets in the output of deployments, by ID
+	masks sync.Map // secret masks by deployment ID
 }
 
-// New gives the logs of a node; it touches nothing yet.
+// New returns the Logs for a node. It does not access the disk.
 func New(cfg Config) *Logs { return &Logs{cfg: cfg} }
 
-// Serve answers other nodes' questions for this node's lines.
+// Serve registers the handlers through which other nodes read this node's logs.
 func (l *Logs) Serve(mux *http.ServeMux) {
 	mux.HandleFunc("GET /logs/{deployment}", peer.Serve(func(r *http.Request) ([]api.LogLine, error) { return l.read(r.PathValue("deployment")) }))
 	mux.HandleFunc("POST /project-logs", peer.Take(1<<20, func(r *http.Request, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {

@@ -19,22 +19,22 @@ import (
 	"kontiki/internal/engine"
 )
 
-// mostOutputs is of how many containers that a deployment has had on this node the output is kept.
+// mostOutputs is the number of removed containers per deployment whose output is kept on this node.
 const mostOutputs = 5
 
-// outputSuffix ends the names of the folders with what containers wrote that are gone: <dir>/<deployment>.out/<container>, a
-// line each of the time in nanoseconds, the stream and the masked text.
+// outputSuffix marks the directories that hold the output of removed containers: <dir>/<deployment>.out/<container>.
+// Each line has the time in nanoseconds, the stream and the masked text.
 const outputSuffix = ".out"
 
-// outputName names a container in places and files.
+// outputName returns the short container ID used in cursors and file names.
 func outputName(container string) string { return container[:min(12, len(container))] }
 
-// KeepOutput keeps the end of what a container wrote that is to be removed. It is kept whole or not at all, and in the
-// place of what was kept of the same container before: a removal may be cut off here and tried again.
+// KeepOutput saves the last output of a container that is about to be removed. It atomically replaces any earlier copy,
+// so an interrupted removal can be retried.
 func (l *Logs) KeepOutput(ctx context.Context, last engine.Ending) error {
 	d := l.cfg.State().Deployment(last.Deployment)
 	if d == nil {
-		return nil // its logs go as well
+		return nil // the deployment's logs are being deleted too
 	}
 	mask, err := l.maskFor(ctx, d)
 	if err != nil {
@@ -60,16 +60,16 @@ func (l *Logs) keepOutput(last engine.Ending) error {
 		fmt.Fprintf(&text, "%d %s %s\n", line.At.UnixNano(), stream, strings.ReplaceAll(line.Text, "\n", " "))
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the folder of what containers wrote: %w", err)
+		return fmt.Errorf("create the container output directory: %w", err)
 	}
 	if err := disk.Room(dir, int64(text.Len())); err != nil {
-		return err // the node's own log goes first
+		return err // the Raft log has priority for disk space
 	}
 	if err := fault.Point("logs.output.before"); err != nil {
 		return err
 	}
 	if err := disk.Replace(filepath.Join(dir, outputName(last.Container)), []byte(text.String())); err != nil {
-		return fmt.Errorf("keep what container %s wrote: %w", outputName(last.Container), err)
+		return fmt.Errorf("save the output of container %s: %w", outputName(last.Container), err)
 	}
 	if err := dropOutputs(dir); err != nil {
 		return err
@@ -77,45 +77,45 @@ func (l *Logs) keepOutput(last engine.Ending) error {
 	return fault.Point("logs.output.after")
 }
 
-// outputs names the folder of what the deployment's containers wrote.
+// outputs returns the directory for a deployment's saved container output.
 func (l *Logs) outputs(deployment string) (string, error) {
 	path, err := l.path(deployment)
 	return strings.TrimSuffix(path, logSuffix) + outputSuffix, err
 }
 
-// outputsIn gives the containers of which output is kept in a folder.
+// outputsIn returns the containers whose output is saved in dir.
 func outputsIn(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("look for what containers wrote: %w", err)
+		return nil, fmt.Errorf("list saved container output: %w", err)
 	}
 	var names []string
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), ".") { // what a crash has left of one that was being written
+		if !strings.HasPrefix(e.Name(), ".") { // skip temporary files
 			names = append(names, e.Name())
 		}
 	}
 	return names, nil
 }
 
-// dropHalves removes what a crash has left of outputs that were being written; that takes seconds at most.
+// dropHalves removes temporary files left by a crash. A write takes seconds at most, so old ones are not in use.
 func dropHalves(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("look for what containers wrote: %w", err)
+		return fmt.Errorf("list saved container output: %w", err)
 	}
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), ".") || !olderThan(e, time.Hour) {
 			continue
 		}
 		if err := os.Remove(filepath.Join(dir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("remove a half of what a container wrote: %w", err)
+			return fmt.Errorf("remove incomplete container output: %w", err)
 		}
 	}
 	return nil
 }
 
-// dropOutputs lets go of what was written first when there is too much. Others may do so at the same time.
+// dropOutputs removes the oldest outputs beyond mostOutputs. It may run concurrently with itself.
 func dropOutputs(dir string) error {
 	if err := dropHalves(dir); err != nil {
 		return err
@@ -131,27 +131,27 @@ func dropOutputs(dir string) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("look at what a container wrote: %w", err)
+			return fmt.Errorf("stat saved container output: %w", err)
 		}
 		written[name] = info.ModTime()
 	}
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(written[a].Compare(written[b]), strings.Compare(a, b)) })
 	for _, name := range names[:max(0, len(names)-mostOutputs)] {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("let go of what a container wrote: %w", err)
+			return fmt.Errorf("remove old container output: %w", err)
 		}
 	}
 	return nil
 }
 
-// readOutput tells of the lines of a container that are kept, as the engine would of one that is there.
+// readOutput calls fn for each saved line of a container, like Engine.OutputOf.
 func readOutput(dir, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
 	f, err := os.Open(filepath.Join(dir, container))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read what container %s wrote: %w", container, err)
+		return fmt.Errorf("read the output of container %s: %w", container, err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
@@ -170,7 +170,7 @@ func readOutput(dir, container string, since time.Time, fn func(at time.Time, st
 		}
 	}
 	if err := in.Err(); err != nil {
-		return fmt.Errorf("read what container %s wrote: %w", container, err)
+		return fmt.Errorf("read the output of container %s: %w", container, err)
 	}
 	return nil
 }

@@ -19,10 +19,10 @@ import (
 	"kontiki/internal/peer"
 )
 
-// mostLogLines bounds the lines of one answer, whatever is asked for.
+// mostLogLines is the maximum number of lines in one response.
 const mostLogLines = 5000
 
-// ReadLogs gives lines of a project's logs that a node has; see httpapi.ProjectLogs.
+// ReadLogs returns a project's log lines from one node; see httpapi.ProjectLogs.
 func (l *Logs) ReadLogs(ctx context.Context, node string, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
 	if node == l.cfg.Node {
 		return l.own(ctx, q)
@@ -63,7 +63,7 @@ func (l *Logs) own(ctx context.Context, q httpapi.LogQuery) ([]httpapi.NodeLine,
 	return all[:min(len(all), q.Limit)], nil
 }
 
-// withContainer gives the containers that are here of each deployment, so that nobody asks for the output of others.
+// withContainer returns the local containers by deployment, so that output is requested only for containers that exist.
 func (l *Logs) withContainer(ctx context.Context, project string) (map[string][]string, error) {
 	engine := l.cfg.Engine()
 	if engine == nil {
@@ -71,7 +71,7 @@ func (l *Logs) withContainer(ctx context.Context, project string) (map[string][]
 	}
 	found, err := engine.Containers(ctx, project)
 	if err != nil {
-		return nil, fmt.Errorf("look for the containers: %w", err)
+		return nil, fmt.Errorf("list containers: %w", err)
 	}
 	there := map[string][]string{}
 	for _, c := range found {
@@ -80,8 +80,8 @@ func (l *Logs) withContainer(ctx context.Context, project string) (map[string][]
 	return there, nil
 }
 
-// stepLines gives what the deployment's steps wrote on this node; a line's place is where it ends in the file, so that
-// what has been told is not read again.
+// stepLines returns the deployment's step log on this node. A line's cursor is its end offset in the file, so earlier
+// lines are not read again.
 func (l *Logs) stepLines(d *fsm.Deployment, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
 	stream := "s:" + d.ID
 	place, known := q.After[stream]
@@ -99,7 +99,7 @@ func (l *Logs) stepLines(d *fsm.Deployment, q httpapi.LogQuery) ([]httpapi.NodeL
 	var lines []httpapi.NodeLine
 	newest := fsm.Time(0)
 	err := l.readFrom(d.ID, from, since, func(l api.LogLine, end int64) bool {
-		newest = max(newest, l.At) // steps that ran side by side may have written a moment out of turn
+		newest = max(newest, l.At) // concurrent steps may write slightly out of order
 		l.At = newest
 		if l.At < since {
 			return true
@@ -113,8 +113,8 @@ func (l *Logs) stepLines(d *fsm.Deployment, q httpapi.LogQuery) ([]httpapi.NodeL
 
 var errEnoughLines = errors.New("enough lines")
 
-// outputLines gives what the deployment's containers on this node wrote: those that are there, and those of which only that
-// is kept. One that is removed at this moment was kept before.
+// outputLines returns the output of the deployment's containers on this node, both existing and removed. A container
+// that is removed during the call has already been saved.
 func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q httpapi.LogQuery, there []string) ([]httpapi.NodeLine, error) {
 	dir, err := l.outputs(d.ID)
 	if err != nil {
@@ -156,11 +156,11 @@ func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q httpapi.Log
 	return all, nil
 }
 
-// lineFunc takes a line that a container wrote.
+// lineFunc receives one line of container output.
 type lineFunc func(at time.Time, stderr bool, text string) error
 
-// containerLines gives what a container wrote, as read tells of it; a line's place is its time and its number among those
-// of that time. It is the same while the container is there and when only its output is.
+// containerLines returns a container's output, obtained through read. A line's cursor is its time and its index among
+// the lines with that time, so it stays valid after the container is removed.
 func (l *Logs) containerLines(d *fsm.Deployment, q httpapi.LogQuery, container string, read func(since time.Time, fn lineFunc) error) ([]httpapi.NodeLine, error) {
 	stream := "c:" + d.ID + ":" + outputName(container)
 	since, skip := q.Since.Std(), 0
@@ -195,7 +195,7 @@ func (l *Logs) containerLines(d *fsm.Deployment, q httpapi.LogQuery, container s
 	return lines, nil
 }
 
-// parsePlace reads a place in a container's output.
+// parsePlace parses a cursor in a container's output.
 func parsePlace(place string) (at time.Time, nth int, err error) {
 	nanos, number, _ := strings.Cut(place, ".")
 	n, err1 := strconv.ParseInt(nanos, 10, 64)
@@ -206,8 +206,8 @@ func parsePlace(place string) (at time.Time, nth int, err error) {
 	return time.Unix(0, n), nth, nil
 }
 
-// maskFor hides the values of the deployment's environment, which its application may have written. Masks are kept, for
-// followed logs are looked at again and again.
+// maskFor returns a function that masks the deployment's variables, which the application may print. Masks are cached
+// because followed logs are polled repeatedly.
 func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) string, error) {
 	if len(d.Spec.Env) == 0 {
 		return func(line string) string { return line }, nil

@@ -22,14 +22,14 @@ import (
 	"kontiki/internal/peer"
 )
 
-// A node's steps write to <dir>/<deployment>.log, a line each of time, phase-attempt, level and text. One file per deployment
-// and not per step: creating files is the dearest part of a small deployment.
+// Steps write to <dir>/<deployment>.log; each line has the time, phase-attempt, level and text. There is one file per
+// deployment, not per step, because creating files is the most expensive part of a small deployment.
 const logSuffix = ".log"
 
-// askLimit is how long another node may take for its part of a deployment's log.
+// askLimit is the timeout for reading a deployment's log from another node.
 const askLimit = 2 * time.Second
 
-// stepWriter puts the step into each line. A line is one write, and appending writes are whole.
+// stepWriter adds the step name to each line. Each line is a single append, so lines do not interleave.
 type stepWriter struct {
 	*os.File
 	step string
@@ -63,12 +63,12 @@ func (l *Logs) Create(deployment string, phase fsm.Phase, attempt int) (io.Write
 
 func (l *Logs) path(deployment string) (string, error) {
 	if !fsm.ValidID(deployment) {
-		return "", errs.New(errs.Invalid, "%q is no deployment's ID", deployment).WithField("id")
+		return "", errs.New(errs.Invalid, "%q is not a valid deployment ID", deployment).WithField("id")
 	}
 	return filepath.Join(l.cfg.Dir, deployment+logSuffix), nil
 }
 
-// read gives this node's lines about a deployment.
+// read returns this node's log lines for a deployment.
 func (l *Logs) read(deployment string) ([]api.LogLine, error) {
 	var lines []api.LogLine
 	err := l.readFrom(deployment, 0, 0, func(line api.LogLine, _ int64) bool {
@@ -78,8 +78,8 @@ func (l *Logs) read(deployment string) ([]api.LogLine, error) {
 	return lines, err
 }
 
-// readFrom tells of this node's lines about a deployment that stand behind an offset in their file, each with where it
-// ends, until fn has enough. A file that was last written before since is not read.
+// readFrom calls fn with each line after the offset from, and the line's end offset, until fn returns false. It skips a
+// file that was last written before since.
 func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(line api.LogLine, end int64) bool) error {
 	path, err := l.path(deployment)
 	if err != nil {
@@ -104,7 +104,7 @@ func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(l
 	for {
 		text, err := in.ReadString('\n')
 		if errors.Is(err, io.EOF) {
-			return nil // a line that is being written is read when it is whole
+			return nil // an incomplete line is read next time
 		}
 		if err != nil {
 			return fmt.Errorf("read the step log: %w", err)
@@ -116,11 +116,10 @@ func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(l
 	}
 }
 
-// sweep removes the logs of deployments that the state knows no more, and of those that failed or were cancelled and whose
-// log is older than the settings say, by its own time and this node's clock; of containers that are gone, whatever has become
-// of the deployment. It takes at most the greater of 5 and a fifth
-// of all at a time; the rest goes with the next sweeps. A state without any deployment is no reason to remove anything: it
-// may not have got here yet. The state is taken after the folder was read, so that it knows whatever had a log by then.
+// sweep removes the logs of deleted deployments. Once they exceed the retention, by file time and the local clock, it
+// also removes the logs of failed or cancelled deployments and all saved container output. Each call removes at most a
+// fifth of the logs, or 5 if that is more. It removes nothing if the state has no deployments, because the state may
+// not have been replicated yet. It reads the state after the directory, so the state covers every listed log.
 func (l *Logs) sweep(state func() *fsm.State) error {
 	entries, err := os.ReadDir(l.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -154,7 +153,7 @@ func (l *Logs) sweep(state func() *fsm.State) error {
 	return nil
 }
 
-// olderThan reports whether nothing was written to the file for that long; of one that cannot be looked at nobody knows.
+// olderThan reports whether the file was last written more than keep ago. It returns false if that is unknown.
 func olderThan(e fs.DirEntry, keep time.Duration) bool {
 	info, err := e.Info()
 	return err == nil && time.Since(info.ModTime()) > keep
@@ -177,15 +176,15 @@ func (l *Logs) remove(name string) error {
 	return fault.Point("logs.remove.after")
 }
 
-// Sweep removes old logs now and every minute, until ctx ends.
+// Sweep removes old logs immediately and then every minute, until ctx is done.
 func (l *Logs) Sweep(ctx context.Context) {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	for {
 		if err := l.sweep(l.cfg.State); err != nil {
-			l.cfg.Logger.Warn("old step logs cannot be removed", "error", err)
+			l.cfg.Logger.Warn("failed to remove old logs", "error", err)
 		}
-		l.masks.Clear() // a mask is made again when somebody reads on
+		l.masks.Clear() // masks are rebuilt on demand
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -194,7 +193,7 @@ func (l *Logs) Sweep(ctx context.Context) {
 	}
 }
 
-// parse reads a line; one that a crash cut short is passed over.
+// parse parses a line. It returns false for a line truncated by a crash.
 func (l *Logs) parse(text string) (api.LogLine, bool) {
 	stamp, rest, _ := strings.Cut(text, " ")
 	step, rest, ok := strings.Cut(rest, " ")
@@ -205,12 +204,12 @@ func (l *Logs) parse(text string) (api.LogLine, bool) {
 		ok && err1 == nil && err2 == nil
 }
 
-// Logs gives the lines of all nodes that took part in a deployment, oldest first. A node that does not answer leaves a
-// line that says so.
+// Logs returns the lines of all nodes that took part in a deployment, oldest first. An unreachable node is reported as
+// an error line.
 func (l *Logs) Logs(ctx context.Context, deployment string) ([]api.LogLine, error) {
 	d := l.cfg.State().Deployment(deployment)
 	if d == nil {
-		return nil, errs.New(errs.NotFound, "there is no deployment %q", deployment)
+		return nil, errs.New(errs.NotFound, "deployment %q not found", deployment)
 	}
 	var mu sync.Mutex
 	var lines []api.LogLine
@@ -219,7 +218,7 @@ func (l *Logs) Logs(ctx context.Context, deployment string) ([]api.LogLine, erro
 		wg.Go(func() {
 			part, err := l.readAt(ctx, id, deployment)
 			if err != nil {
-				part = []api.LogLine{{At: fsm.Now(), Node: id, Line: "error the lines of this node cannot be read now: " + errs.Plain(err)}}
+				part = []api.LogLine{{At: fsm.Now(), Node: id, Line: "error cannot read this node's log: " + errs.Plain(err)}}
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -1,5 +1,5 @@
-// Package peer carries calls between nodes: questions and answers in JSON or as they are, and refusals as the project's
-// errors. Who may ask is checked before, by the port that both ends speak through.
+// Package peer implements HTTP calls between nodes, with JSON or raw bodies and errs.Error failures. Authentication is
+// done by the cluster port that carries them.
 package peer
 
 import (
@@ -17,32 +17,32 @@ import (
 )
 
 const (
-	mostRefusal = 64 << 10 // bytes that are read of a refusal
-	mostAnswer  = 64 << 20 // of an answer in JSON
+	mostRefusal = 64 << 10 // bytes read of an error response
+	mostAnswer  = 64 << 20 // bytes read of a JSON response
 )
 
-// Call is a question to another node.
+// Call is a request to another node.
 type Call struct {
 	Method string // GET when empty
 	Path   string // with its query
-	// In is sent as JSON. Body, which has Size bytes, is sent as it is instead.
+	// In is sent as JSON. Alternatively, Body is sent unchanged and has Size bytes.
 	In   any
 	Body io.Reader
 	Size int64
-	// Within is how long the call may take, reading its answer included; 0 leaves that to the context.
+	// Within is the timeout for the call, including reading the response. With 0, only the context applies.
 	Within time.Duration
 }
 
-// Client asks other nodes.
+// Client calls other nodes.
 type Client struct {
-	// HTTP reaches the nodes, and no others than those that are named.
+	// HTTP connects only to the node that a request names.
 	HTTP *http.Client
-	// Answered is told of every answer, when it is set: from whom it is, and when the question went and the answer came.
+	// Answered, if set, is called for every response with the node and the times of the request and the response.
 	Answered func(node string, asked, answered time.Time, header http.Header)
 }
 
-// Ask puts a question to the node at base and reads its answer into out, which may be nil. What the node refuses is an error of
-// the code that it gives; Unavailable: it does not answer.
+// Ask sends a request to the node at base and decodes the response into out, which may be nil. Errors from the node
+// keep their code; an unreachable node is Unavailable.
 func (c Client) Ask(ctx context.Context, base string, q Call, out any) error {
 	if q.Within > 0 {
 		limited, cancel := context.WithTimeout(ctx, q.Within)
@@ -58,21 +58,21 @@ func (c Client) Ask(ctx context.Context, base string, q Call, out any) error {
 		return nil
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, mostAnswer)).Decode(out); err != nil {
-		return errs.New(errs.Unavailable, "read the answer of node %s: %w", name(base), err)
+		return errs.New(errs.Unavailable, "read the response from node %s: %w", name(base), err)
 	}
 	return nil
 }
 
-// Open is Ask for an answer that the caller reads and closes. It heeds no Within.
+// Open is like Ask, but the caller reads and closes the response. It ignores Within.
 func (c Client) Open(ctx context.Context, base string, q Call) (*http.Response, error) {
 	req, err := q.request(ctx, base)
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "ask node %s: %w", name(base), err)
+		return nil, errs.New(errs.Invalid, "call node %s: %w", name(base), err)
 	}
 	asked := time.Now()
 	res, err := c.HTTP.Do(req)
 	if err != nil {
-		return nil, errs.New(errs.Unavailable, "node %s does not answer: %w", name(base), err).WithHint("check that it runs and can be reached")
+		return nil, errs.New(errs.Unavailable, "node %s is unreachable: %w", name(base), err).WithHint("check that the node is running and reachable")
 	}
 	if c.Answered != nil {
 		c.Answered(name(base), asked, time.Now(), res.Header)
@@ -104,9 +104,9 @@ func (q Call) request(ctx context.Context, base string) (*http.Request, error) {
 	return req, nil
 }
 
-// refusal reads the error that a node gives. Earlier versions give some as text, and HEAD has no body.
+// refusal decodes an error response. Older versions send some errors as plain text, and a HEAD response has no body.
 func refusal(res *http.Response, node, path string) error {
-	text, _ := io.ReadAll(io.LimitReader(res.Body, mostRefusal)) // what there is of it
+	text, _ := io.ReadAll(io.LimitReader(res.Body, mostRefusal)) // a partial body will do
 	var r refused
 	if json.Unmarshal(text, &r) == nil && r.Error != nil && r.Error.Code != "" {
 		return r.Error
@@ -115,10 +115,10 @@ func refusal(res *http.Response, node, path string) error {
 		path, _, _ = strings.Cut(path, "?")
 		return errs.New(errs.NotFound, "node %s has no %s", node, path)
 	}
-	return errs.New(errs.Unavailable, "node %s answers %w", node, Text{res.StatusCode, strings.TrimSpace(string(text))})
+	return errs.New(errs.Unavailable, "node %s returned %w", node, Text{res.StatusCode, strings.TrimSpace(string(text))})
 }
 
-// Text is a refusal that has no code, as earlier versions give some.
+// Text is an error response without a code, as sent by older versions.
 type Text struct {
 	Status int
 	Said   string
@@ -129,13 +129,13 @@ func (t Text) Error() string {
 	return strings.TrimSuffix(strconv.Itoa(t.Status)+" "+http.StatusText(t.Status)+": "+t.Said, ": ")
 }
 
-// Discard closes an answer and reads a short rest before, so that the connection can be used again.
+// Discard drains a short remainder of a response and closes it, so that the connection can be reused.
 func Discard(res *http.Response) {
 	_, _ = io.CopyN(io.Discard, res.Body, mostRefusal) // best effort
 	_ = res.Body.Close()                               // nothing was written
 }
 
-// name says which node is meant by an address, for messages.
+// name returns the node's name in a base URL, for messages.
 func name(base string) string {
 	u, err := url.Parse(base)
 	switch {

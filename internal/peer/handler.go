@@ -8,15 +8,15 @@ import (
 	"kontiki/errs"
 )
 
-// refused is the body of every refusal.
+// refused is the body of every error response.
 type refused struct {
 	Error *errs.Error `json:"error"`
 }
 
-// None is the answer without a body.
+// None is a response without a body.
 type None struct{}
 
-// Serve makes a handler of a function that answers a question without a body.
+// Serve turns f into a handler for requests without a body.
 func Serve[Out any](f func(r *http.Request) (Out, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		out, err := f(r)
@@ -28,7 +28,7 @@ func Serve[Out any](f func(r *http.Request) (Out, error)) http.HandlerFunc {
 	}
 }
 
-// Take is Serve for a question that has a body in JSON, of most bytes.
+// Take is like Serve for requests with a JSON body of at most most bytes.
 func Take[In, Out any](most int64, f func(r *http.Request, in In) (Out, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in In
@@ -44,12 +44,12 @@ func Take[In, Out any](most int64, f func(r *http.Request, in In) (Out, error)) 
 func unreadable(err error) error {
 	var long *http.MaxBytesError
 	if errors.As(err, &long) {
-		return errs.New(errs.TooLarge, "the question is over the limit of %d bytes", long.Limit)
+		return errs.New(errs.TooLarge, "the request exceeds the limit of %d bytes", long.Limit)
 	}
-	return errs.New(errs.InvalidJSON, "read the question: %w", err)
+	return errs.New(errs.InvalidJSON, "read the request: %w", err)
 }
 
-// Answer answers with JSON; None with nothing.
+// Answer writes out as a JSON response, or 204 for None.
 func Answer(w http.ResponseWriter, out any) {
 	if _, none := out.(None); none {
 		w.WriteHeader(http.StatusNoContent)
@@ -58,13 +58,13 @@ func Answer(w http.ResponseWriter, out any) {
 	write(w, http.StatusOK, out)
 }
 
-// Refuse answers with an error, of whose code and hint the asker learns.
+// Refuse writes an error response, including the error's code and hint.
 func Refuse(w http.ResponseWriter, err error) {
 	e := errs.From(err)
 	write(w, errs.Status(e.Code), refused{e})
 }
 
-// Refusal gives what Refuse answers, for a connection that has no handler.
+// Refusal returns the response that Refuse would write, for connections without a handler.
 func Refusal(err error) (status int, body []byte, failed error) {
 	e := errs.From(err)
 	body, failed = json.Marshal(refused{e})
@@ -74,5 +74,5 @@ func Refusal(err error) (status int, body []byte, failed error) {
 func write(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // the asker is gone when this fails
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
 }

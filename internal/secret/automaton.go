@@ -5,19 +5,19 @@ import (
 	"slices"
 )
 
-// automaton finds all needles in one pass over the text, whatever their number (Aho and Corasick, 1975). Its nodes are
-// the beginnings of needles. Children are kept as lists, because nearly every node has one: a table for each would take
-// 1 KiB a byte of every value.
+// automaton finds any number of needles in one pass over the text (Aho-Corasick). Its nodes are the prefixes of the
+// needles. Children are stored as linked lists, because nearly every node has only one and a table would cost 1 KiB per
+// byte of every value.
 type automaton struct {
 	nodes []trieNode
 	first [256]int32 // the root's children
 }
 
 type trieNode struct {
-	child   int32 // the first
+	child   int32 // the first child
 	sibling int32 // the next child of the same parent
-	failure int32 // the node of the longest other beginning that this one ends with
-	match   int32 // length of the longest needle that this beginning ends with, 0 for none
+	failure int32 // the node for the longest proper suffix that is also a prefix
+	match   int32 // length of the longest needle that ends here, or 0
 	label   byte
 }
 
@@ -48,7 +48,7 @@ func (a *automaton) insert(needle string) {
 	a.nodes[at].match = int32(len(needle))
 }
 
-// link finds every node's fallback, shorter beginnings first, because each builds on those of shorter ones.
+// link computes the failure links breadth-first, because each depends on those of shorter prefixes.
 func (a *automaton) link() {
 	queue := make([]int32, 0, len(a.nodes))
 	for _, n := range a.first {
@@ -78,7 +78,7 @@ func (a *automaton) childOf(at int32, label byte) int32 {
 	return 0
 }
 
-// step gives the node after one more byte of the text.
+// step returns the next node after reading b.
 func (a *automaton) step(at int32, b byte) int32 {
 	for {
 		if next := a.childOf(at, b); next != 0 {

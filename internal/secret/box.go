@@ -9,14 +9,14 @@ import (
 	"kontiki/errs"
 )
 
-// A box is a version byte, and then what AES-256-GCM gives: nonce, ciphertext and tag.
+// A box is a version byte followed by the AES-256-GCM nonce, ciphertext and tag.
 const (
 	boxVersion = 1
-	padding    = 32   // values are padded to a multiple of this, bytes
+	padding    = 32   // values are padded to a multiple of this many bytes
 	padMark    = 0x80 // ends the value; zeros follow
 )
 
-// Seal closes a value with the key of that ID, for one scope. A key that is not here is KeyMissing.
+// Seal encrypts a value for a scope with the given key. It returns KeyMissing if this node lacks the key.
 func (k *Keyring) Seal(keyID string, plain []byte, scope string) ([]byte, error) {
 	gcm, err := k.cipher(keyID)
 	if err != nil {
@@ -25,8 +25,8 @@ func (k *Keyring) Seal(keyID string, plain []byte, scope string) ([]byte, error)
 	return gcm.Seal([]byte{boxVersion}, nil, pad(plain), []byte(scope)), nil
 }
 
-// Open gives the value in a box. A key that is not here is KeyMissing; a box that was not sealed with this key for this
-// scope, or is damaged, is Invalid.
+// Open decrypts a box. It returns KeyMissing if this node lacks the key, and Invalid if the box is corrupt or was
+// sealed with another key or scope.
 func (k *Keyring) Open(keyID string, box []byte, scope string) ([]byte, error) {
 	gcm, err := k.cipher(keyID)
 	if err != nil {

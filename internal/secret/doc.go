@@ -1,18 +1,17 @@
-// Package secret keeps one node's keys for values that only nodes may read, seals and opens such values, and masks them
-// in what is written for people.
+// Package secret stores a node's encryption keys, encrypts (seals) and decrypts (opens) secret values, and masks them
+// in output.
 //
-// A Sealer does that for the cluster's state: it gets keys that its node lacks from the others, gives them new ones, and
-// seals everything anew when the key is rotated.
+// A Sealer does this for the cluster state: it fetches missing keys from other nodes, distributes new keys, and
+// re-encrypts everything when the key is rotated.
 //
-// A key is 32 random bytes for AES-256-GCM. Its ID is derived from a hash of it, so an ID says nothing about the key and
-// two keys never share one. On disk a key is <dir>/<ID>.key, readable by the owner only, with a checksum.
+// A key is 32 random bytes for AES-256-GCM. Its ID is derived from its hash, so IDs are unique and reveal nothing about
+// the key. A key is stored with a checksum in <dir>/<ID>.key, readable only by the owner.
 //
-// A sealed value (a box) is bound to a scope, such as "env/PASSWORD": a box that somebody moves to another place does not
-// open there. Values are padded to a multiple of 32 bytes, so a box says little about their length.
+// A sealed value (a box) is bound to a scope such as "env/PASSWORD", so it cannot be decrypted if it is copied
+// elsewhere. Values are padded to a multiple of 32 bytes to hide their exact length.
 //
-// Keys and opened values are not wiped from memory: the garbage collector copies what it likes, and whoever reads this
-// process's memory has the keys anyway. Nonces are random, which is sound for 2^32 values under one key; rotating it
-// starts anew.
+// Keys and decrypted values are not wiped from memory: the runtime may copy them, and anyone who can read the process's
+// memory has the keys anyway. Nonces are random, which is safe for 2^32 values per key; rotation resets that count.
 //
-// Everything here is safe for concurrent use, by one process per directory.
+// The package is safe for concurrent use by one process per directory.
 package secret

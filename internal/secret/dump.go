@@ -2,11 +2,11 @@ package secret
 
 import "strings"
 
-// dumps knows every shortest bytes in a row of each value. So a value is found in hexadecimal however a program groups and breaks
-// the digits, and wherever in a line it begins.
+// dumps finds values in hex dumps. It indexes every four-byte window of each value, so a match does not depend on how
+// the digits are grouped or wrapped, or where in a line the value starts.
 type dumps struct {
 	known map[uint32]bool
-	maybe [1 << 10]uint64 // a bit for the lower half of each known one: it spares nearly all other digits the look into known
+	maybe [1 << 10]uint64 // bitmap of the windows' low 16 bits, which avoids most map lookups
 }
 
 func newDumps(values []string) *dumps {
@@ -17,7 +17,7 @@ func newDumps(values []string) *dumps {
 			window = window<<8 | uint32(value[i])
 			if i+1 >= shortest && strings.TrimSpace(value[i+1-shortest:i+1]) != "" {
 				d.know(window)
-				d.know(window&0xff00ff<<8 | window>>8&0xff00ff) // as hexdump and od -x write it: in numbers of two bytes
+				d.know(window&0xff00ff<<8 | window>>8&0xff00ff) // hexdump and od -x print little-endian 16-bit words
 			}
 		}
 	}
@@ -29,15 +29,15 @@ func (d *dumps) know(window uint32) {
 	d.maybe[uint16(window)>>6] |= 1 << (window & 63)
 }
 
-// dumpScan reads a text for digits of known bytes.
+// dumpScan scans text for the hex digits of known bytes.
 type dumpScan struct {
 	window uint32 // the last eight digits
-	digits int    // so many without anything else between them than two spaces
-	spaces int    // since the last of them
-	dumped int    // where the last known bytes end whose digits are in groups, in this line; 0 for none
+	digits int    // consecutive digits, separated by at most two spaces
+	spaces int    // since the last digit
+	dumped int    // end of this line's last match in grouped digits, or 0
 }
 
-// What a byte is in a dump, if it is no digit.
+// Classes of the bytes that are not hex digits.
 const (
 	aSpace = 16 + iota
 	another
@@ -54,8 +54,8 @@ var inDump = func() (kinds [256]uint8) {
 	return kinds
 }()
 
-// in reports whether there may be digits of known bytes in a text, which spans then tells. Ordinary text has something else in every few bytes, so most of it
-// is not even looked at.
+// in reports whether text may contain known bytes in hex; spans then locates them. It skips most of ordinary text,
+// which has a non-hex character every few bytes.
 func (d *dumps) in(text string) bool {
 	for from := 0; from+2*shortest <= len(text); {
 		last := from + 2*shortest - 1
@@ -83,7 +83,7 @@ func (d *dumps) in(text string) bool {
 	return false
 }
 
-// spans gives where known bytes are, and the text beside them.
+// spans returns the positions of known bytes and of the ASCII column next to them.
 func (d *dumps) spans(text string) (found spans) {
 	var s dumpScan
 	for i := range len(text) {
@@ -100,7 +100,7 @@ func (d *dumps) has(window uint32) bool {
 	return d.maybe[uint16(window)>>6]&(1<<(window&63)) != 0 && d.known[window]
 }
 
-// take reports whether the window is full with this digit.
+// take consumes one byte and reports whether it is a digit that completes a window.
 func (s *dumpScan) take(kind uint8) bool {
 	if kind < aSpace {
 		s.window, s.spaces = s.window<<4|uint32(kind), 0
@@ -113,7 +113,7 @@ func (s *dumpScan) take(kind uint8) bool {
 	return false
 }
 
-// step takes text[i] and gives where the known bytes begin whose last digit it is, i+1 for none.
+// step consumes text[i] and returns the start of the match that ends there, or i+1 if there is none.
 func (s *dumpScan) step(d *dumps, text string, i int) int {
 	if !s.take(inDump[text[i]]) || !d.has(s.window) {
 		return i + 1
@@ -130,7 +130,8 @@ func (s *dumpScan) step(d *dumps, text string, i int) int {
 	return from
 }
 
-// column gives where the text begins that xxd and hexdump -C show beside the digits, in a line that ends at end: end without one.
+// column returns the start of the ASCII column that xxd and hexdump -C print, in the line that ends at end. It returns
+// end if there is no column to mask.
 func (s *dumpScan) column(text string, end int) int {
 	from := s.dumped
 	s.dumped = 0

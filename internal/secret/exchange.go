@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	askKeyTime   = 2 * time.Second // how long another node may take to give a key
-	pushKeyTime  = 5 * time.Second // to take one over
+	askKeyTime   = 2 * time.Second // timeout for fetching a key from a node
+	pushKeyTime  = 5 * time.Second // timeout for sending a key to the nodes
 	keepKeyEvery = time.Minute
-	// dropKeyAfter is for how long nothing has referred to a key before a node drops it. It is far longer than a value
-	// takes from being sealed to being committed, and than a new key takes from being handed out to being the present one.
+	// dropKeyAfter is how long a key must be unused before a node deletes it. It far exceeds the time between sealing
+	// and committing a value, and between distributing and activating a new key.
 	dropKeyAfter = time.Hour
 )
 
-// keyBody is a key on its way between nodes.
+// keyBody carries a key between nodes.
 type keyBody struct {
 	Key []byte `json:"key"`
 }
 
-// Serve has other nodes get this node's keys and give it theirs; who may ask is for the caller to check.
+// Serve registers the handlers through which nodes exchange keys. The caller must authenticate the requests.
 func (s *Sealer) Serve(mux *http.ServeMux) {
 	mux.HandleFunc("GET /keys/{id}", peer.Serve(func(r *http.Request) (keyBody, error) {
 		key, err := s.cfg.Keys.Key(r.PathValue("id"))
@@ -41,17 +41,17 @@ func (s *Sealer) Serve(mux *http.ServeMux) {
 	}))
 }
 
-// need makes a key be here, from any node that has it. When none that answers has it the error is of code KeyMissing,
-// and trying again may help.
+// need ensures that this node has a key, fetching it from another node if necessary. If no reachable node has it, need
+// returns KeyMissing, and a retry may succeed.
 func (s *Sealer) need(ctx context.Context, id string) error {
 	if s.cfg.Keys.Has(id) {
 		return nil
 	}
 	if !ValidID(id) {
-		return errs.New(errs.Invalid, "%q is not the ID of a key", errs.Clip(id)).WithHint("set the value again")
+		return errs.New(errs.Invalid, "%q is not a valid key ID", errs.Clip(id)).WithHint("set the value again")
 	}
 	select {
-	case s.asking <- struct{}{}: // one asks for all
+	case s.asking <- struct{}{}: // one fetch at a time
 		defer func() { <-s.asking }()
 	case <-ctx.Done():
 		return errs.New(errs.Timeout, "get the key %s: %w", id, ctx.Err())
@@ -67,12 +67,12 @@ func (s *Sealer) need(ctx context.Context, id string) error {
 		return err
 	}
 	if err := s.cfg.Keys.Add(id, key); err != nil {
-		return fmt.Errorf("keep the key %s: %w", id, err)
+		return fmt.Errorf("store the key %s: %w", id, err)
 	}
 	return fault.Point("secret.key.fetch.after")
 }
 
-// askAll asks all other nodes at once and gives the first good answer.
+// askAll requests a key from all other nodes concurrently and returns the first valid response.
 func (s *Sealer) askAll(ctx context.Context, id string) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -87,7 +87,7 @@ func (s *Sealer) askAll(ctx context.Context, id string) ([]byte, error) {
 			var body keyBody
 			err := s.cfg.Ask(ctx, n.ID, peer.Call{Path: "/keys/" + id, Within: askKeyTime}, &body)
 			if err == nil && IDOf(body.Key) != id {
-				err = errs.New(errs.Digest, "the node sent another key")
+				err = errs.New(errs.Digest, "the node sent the wrong key")
 			}
 			if err != nil {
 				err = fmt.Errorf("node %s: %w", n.ID, err)
@@ -97,13 +97,13 @@ func (s *Sealer) askAll(ctx context.Context, id string) ([]byte, error) {
 	}
 	var tried []error
 	for range others {
-		a := <-answers // each within seconds
+		a := <-answers // bounded by askKeyTime
 		if a.err == nil {
 			return a.key, nil
 		}
 		tried = append(tried, a.err)
 	}
-	return nil, errs.New(errs.KeyMissing, "the key %s is missing on all nodes that answer: %w", id, errs.Join(tried...)).
+	return nil, errs.New(errs.KeyMissing, "the key %s is missing on all reachable nodes: %w", id, errs.Join(tried...)).
 		WithHint("start a node that has it, or set the value again")
 }
 
@@ -117,8 +117,8 @@ func (s *Sealer) others() []*fsm.Node {
 	return nodes
 }
 
-// spread gives a key of this node to all others, and succeeds when a majority has it. It waits for the slower ones too,
-// for a while: the fewer nodes have to ask later, the better.
+// spread sends a key to all other nodes and succeeds if a majority has it. It also waits for slower nodes, up to
+// pushKeyTime, so that fewer have to fetch it later.
 func (s *Sealer) spread(ctx context.Context, id string) error {
 	if err := fault.Point("secret.key.spread.before"); err != nil {
 		return err
@@ -141,14 +141,14 @@ func (s *Sealer) spread(ctx context.Context, id string) error {
 	failed = slices.DeleteFunc(failed, func(err error) bool { return err == nil })
 	have, need := 1+len(others)-len(failed), fsm.Majority(s.cfg.Voters())
 	if have < need {
-		return errs.New(errs.Unavailable, "the new key is on %d of the %d nodes it needs: %w", have, need, errors.Join(failed...)).
-			WithHint("nothing has changed; try again when more nodes can be reached")
+		return errs.New(errs.Unavailable, "the new key reached %d of the %d required nodes: %w", have, need, errors.Join(failed...)).
+			WithHint("nothing has changed; try again when more nodes are reachable")
 	}
 	return fault.Point("secret.key.spread.after")
 }
 
-// Keep gets what keys this node lacks, and drops those that nothing needs, until ctx ends: now, when the present key
-// changes and every minute.
+// Keep fetches missing keys and deletes unused ones until ctx is done. It runs immediately, whenever the current key
+// changes, and every minute.
 func (s *Sealer) Keep(ctx context.Context, changed func() <-chan struct{}) {
 	tick := time.NewTicker(keepKeyEvery)
 	defer tick.Stop()
@@ -175,8 +175,8 @@ func (s *Sealer) presentID() string {
 	return ""
 }
 
-// keepOnce decides by the committed state alone. A state that names no present key is empty, or older than all keys, and
-// no reason to drop any.
+// keepOnce uses only the committed state. A state without a current key is empty or predates all keys, so nothing is
+// deleted.
 func (s *Sealer) keepOnce(ctx context.Context, now time.Time) {
 	state := s.cfg.State()
 	if c := state.Cluster(); c == nil || c.SecretKey == "" {
@@ -185,7 +185,7 @@ func (s *Sealer) keepOnce(ctx context.Context, now time.Time) {
 	needed := neededKeys(state)
 	for _, id := range slices.Sorted(maps.Keys(needed)) {
 		if err := s.need(ctx, id); err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn("this node lacks a key that values are encrypted with, and no other node gives it", "key", id, "error", err)
+			s.cfg.Logger.Warn("an encryption key is missing and could not be fetched from another node", "key", id, "error", err)
 		}
 	}
 	for _, id := range s.cfg.Keys.IDs() {
@@ -197,16 +197,16 @@ func (s *Sealer) keepOnce(ctx context.Context, now time.Time) {
 			s.unneeded[id] = now
 		case now.Sub(since) >= dropKeyAfter:
 			if err := s.cfg.Keys.Drop(id); err != nil {
-				s.cfg.Logger.Warn("an unused key cannot be removed", "key", id, "error", err)
+				s.cfg.Logger.Warn("failed to remove an unused encryption key", "key", id, "error", err)
 				continue
 			}
 			delete(s.unneeded, id)
-			s.cfg.Logger.Info("removed a key that no value is encrypted with any more", "key", id)
+			s.cfg.Logger.Info("removed an unused encryption key", "key", id)
 		}
 	}
 }
 
-// Needed gives every key that something in the state is sealed with, from other nodes too.
+// Needed returns all keys that the state uses, fetching them from other nodes if necessary.
 func (s *Sealer) Needed(ctx context.Context, state *fsm.State) (map[string][]byte, error) {
 	out := map[string][]byte{}
 	for id := range neededKeys(state) {

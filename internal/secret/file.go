@@ -15,13 +15,13 @@ import (
 
 const fileHead = "kontiki secret key 1"
 
-// encodeKey gives a key's file: what it is, the key and the SHA-256 of both, a line each.
+// encodeKey returns the content of a key file: a header line, the key, and the SHA-256 of both.
 func encodeKey(key []byte) []byte {
 	body := fileHead + "\n" + hex.EncodeToString(key) + "\n"
 	return []byte(body + checksum(body) + "\n")
 }
 
-// decodeKey reads what encodeKey gave; ok is false for anything else.
+// decodeKey parses the output of encodeKey; ok is false for anything else.
 func decodeKey(b []byte) (key []byte, ok bool) {
 	lines := strings.Split(string(b), "\n")
 	if len(lines) != 4 || lines[0] != fileHead || lines[3] != "" || lines[2] != checksum(lines[0]+"\n"+lines[1]+"\n") {
@@ -44,12 +44,12 @@ func readKey(path, id string) ([]byte, error) {
 	key, ok := decodeKey(b)
 	if !ok || IDOf(key) != id {
 		return nil, errs.New(errs.StateCorrupt, "the key file %s is damaged", path).
-			WithHint("restore it from a copy; or, if other nodes have the key, remove the file: this node then gets it from them")
+			WithHint("restore it from a copy; or, if other nodes have the key, remove the file so that this node fetches it from them")
 	}
 	return key, nil
 }
 
-// writeKey makes the file so that after a crash at any moment it is there whole or not at all.
+// writeKey writes a key file atomically.
 func writeKey(path string, key []byte) error {
 	if err := fault.Point("secret.save.before"); err != nil {
 		return err

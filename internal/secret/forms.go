@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// addNeedles adds what is looked for because of one value.
+// addNeedles adds the strings to search for in order to mask value.
 func addNeedles(needles map[string]bool, value string) {
 	parts := []string{value}
 	for line := range strings.Lines(value) {
@@ -27,7 +27,7 @@ func addNeedles(needles map[string]bool, value string) {
 	}
 }
 
-// forms are the ways in which programs write a value; those in hexadecimal are for dumps.
+// forms returns the encodings in which programs commonly print a value. Hex is handled by dumps.
 func forms(value string) []string {
 	out := []string{value, strconv.Quote(value), url.QueryEscape(value), url.PathEscape(value), url.User(value).String()}
 	out[1] = out[1][1 : len(out[1])-1]
@@ -43,7 +43,7 @@ func forms(value string) []string {
 			out = append(out, inBase64(enc, value, shift))
 		}
 	}
-	for _, size := range []int{57, 48} { // lines of 76 digits, as base64 breaks them, and of 64, as openssl does
+	for _, size := range []int{57, 48} { // base64 wraps lines at 76 characters, openssl at 64
 		for _, part := range broken(value, size) {
 			out = append(out, base64.StdEncoding.EncodeToString([]byte(part)))
 		}
@@ -51,8 +51,8 @@ func forms(value string) []string {
 	return out
 }
 
-// broken gives the parts of a value that an encoder writes in lines of size bytes. What is left for the last line may be too short
-// to be looked for: it is there with the part before it, as it stands where nobody breaks lines.
+// broken splits a value into the size-byte chunks that an encoder writes per line. If the last chunk is too short to
+// search for, it is returned joined to the previous one, as in unwrapped output.
 func broken(value string, size int) []string {
 	var parts []string
 	for ; len(value) >= size+shortest; value = value[size:] {
@@ -64,7 +64,7 @@ func broken(value string, size int) []string {
 	return append(parts, value)
 }
 
-// lowerEscapes gives %2F as %2f, which some programs write.
+// lowerEscapes converts %2F to %2f, as some programs write it.
 func lowerEscapes(escaped string) string {
 	b := []byte(escaped)
 	for i := 0; i+2 < len(b); i++ {
@@ -75,7 +75,7 @@ func lowerEscapes(escaped string) string {
 	return string(b)
 }
 
-// inJSON gives the value as it stands between the quotes of a JSON string.
+// inJSON returns value as a JSON string without the quotes.
 func inJSON(value string, escapeHTML bool) string {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -85,8 +85,8 @@ func inJSON(value string, escapeHTML bool) string {
 	return text[1 : len(text)-1]
 }
 
-// inBase64 gives the digits that the value alone decides when it stands behind shift other bytes (modulo 3), as a
-// password does in the header of HTTP's basic authentication.
+// inBase64 returns the base64 characters that depend only on value when it follows shift other bytes (modulo 3), like a
+// password in an HTTP basic authentication header.
 func inBase64(enc *base64.Encoding, value string, shift int) string {
 	digits := enc.WithPadding(base64.NoPadding).EncodeToString(append(make([]byte, shift), value...))
 	from := (shift*8 + 5) / 6

@@ -23,16 +23,16 @@ const KeySize = 32
 
 const suffix = ".key"
 
-// Keyring is the keys that one node has.
+// Keyring holds the keys of one node.
 type Keyring struct {
 	dir string
 
 	write sync.Mutex // held while files change
 	mu    sync.RWMutex
-	keys  map[string][]byte // by ID; never changed, only replaced
+	keys  map[string][]byte // by ID; copy-on-write
 }
 
-// IDOf gives the ID of a key: 32 lower-case hex digits.
+// IDOf returns the ID of a key: 32 lower-case hex digits.
 func IDOf(key []byte) string {
 	sum := sha256.Sum256(append([]byte("kontiki secret key\x00"), key...))
 	return hex.EncodeToString(sum[:16])
@@ -43,7 +43,7 @@ func ValidID(id string) bool {
 	return len(id) == 32 && strings.Trim(id, "0123456789abcdef") == ""
 }
 
-// Create makes a keyring with a first key in dir, and gives that key's ID.
+// Create creates a keyring with a first key in dir and returns that key's ID.
 func Create(dir string) (*Keyring, string, error) {
 	k, err := Open(dir)
 	if err != nil {
@@ -53,11 +53,11 @@ func Create(dir string) (*Keyring, string, error) {
 	return k, id, err
 }
 
-// Open loads the keys in dir; a directory that is not there is made and holds none. A damaged file is an error of code
-// StateCorrupt that names it: what is sealed with its key must not be taken for lost.
+// Open loads the keys in dir, creating dir if necessary. A corrupt key file is a StateCorrupt error that names the
+// file, so that the values encrypted with it are not mistaken for lost.
 func Open(dir string) (*Keyring, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the folder for keys: %w", err)
+		return nil, fmt.Errorf("create the key directory: %w", err)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -68,7 +68,7 @@ func Open(dir string) (*Keyring, error) {
 		path := filepath.Join(dir, e.Name())
 		if strings.HasPrefix(e.Name(), disk.NewPrefix) {
 			if err := os.Remove(path); err != nil {
-				return nil, fmt.Errorf("remove a key that was not written to its end: %w", err)
+				return nil, fmt.Errorf("remove an incomplete key file: %w", err)
 			}
 			continue
 		}
@@ -83,7 +83,7 @@ func Open(dir string) (*Keyring, error) {
 	return k, nil
 }
 
-// Make makes a key, keeps it and gives its ID.
+// Make generates and stores a key and returns its ID.
 func (k *Keyring) Make() (string, error) {
 	key := make([]byte, KeySize)
 	_, _ = rand.Read(key) // never fails
@@ -91,8 +91,7 @@ func (k *Keyring) Make() (string, error) {
 	return id, k.Add(id, key)
 }
 
-// Add keeps a key that another node made; one that is there already is a success. A key that does not have that ID is
-// refused as Invalid. When Add returns without an error the key survives a crash of the machine.
+// Add stores a key durably. Adding an existing key succeeds. If the key does not match id, Add returns Invalid.
 func (k *Keyring) Add(id string, key []byte) error {
 	if len(key) != KeySize || IDOf(key) != id {
 		return errs.New(errs.Invalid, "the key does not have the ID %q", errs.Clip(id)).WithField("key").WithHint("send the %d bytes of that key", KeySize)
@@ -109,7 +108,7 @@ func (k *Keyring) Add(id string, key []byte) error {
 	return nil
 }
 
-// Drop forgets a key for good; absent is a success.
+// Drop permanently deletes a key. Dropping a missing key succeeds.
 func (k *Keyring) Drop(id string) error {
 	k.write.Lock()
 	defer k.write.Unlock()
@@ -132,20 +131,20 @@ func (k *Keyring) change(f func(keys map[string][]byte)) {
 	k.keys = keys
 }
 
-// all gives the keys by ID, which are not to be changed.
+// all returns the keys by ID. The caller must not modify the map.
 func (k *Keyring) all() map[string][]byte {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.keys
 }
 
-// Has reports whether the key is here.
+// Has reports whether the keyring has the key.
 func (k *Keyring) Has(id string) bool { return k.all()[id] != nil }
 
 // IDs lists the keys, sorted.
 func (k *Keyring) IDs() []string { return slices.Sorted(maps.Keys(k.all())) }
 
-// Key gives a key itself, for another node of the cluster; errs.KeyMissing.
+// Key returns a key for sending to another node, or errs.KeyMissing.
 func (k *Keyring) Key(id string) ([]byte, error) {
 	key := k.all()[id]
 	if key == nil {
@@ -154,7 +153,7 @@ func (k *Keyring) Key(id string) ([]byte, error) {
 	return slices.Clone(key), nil
 }
 
-// Keys gives all keys by ID, for a node that joins the cluster.
+// Keys returns all keys by ID, for a node that joins the cluster.
 func (k *Keyring) Keys() map[string][]byte {
 	out := map[string][]byte{}
 	for id, key := range k.all() {

@@ -6,20 +6,21 @@ import (
 )
 
 const (
-	// Hidden stands where a value was.
+	// Hidden replaces a masked value.
 	Hidden = "***"
-	// shortest is how many bytes a value has at least to be masked: hiding every "1" and "on" would leave no log to read.
+	// shortest is the minimum length of a masked value, in bytes. Masking every "1" and "on" would make logs
+	// unreadable.
 	shortest = 4
 )
 
-// Masker hides values in text for people. It is made once for a set of values and then only read.
+// Masker hides secret values in text. It is immutable once created.
 type Masker struct {
 	find  *automaton
 	dumps *dumps
 }
 
-// NewMasker makes a masker for every value of four or more bytes, for each line of those that have several, and for
-// their forms in base64, hex, URLs, JSON and quoted strings. A value that has been changed in any other way is not found.
+// NewMasker returns a Masker for all values of at least four bytes, for each line of multi-line values, and for their
+// base64, hex, URL, JSON and quoted encodings. Values transformed in other ways are not detected.
 func NewMasker(values []string) *Masker {
 	needles := map[string]bool{}
 	for _, v := range values {
@@ -31,8 +32,7 @@ func NewMasker(values []string) *Masker {
 	return &Masker{newAutomaton(needles), newDumps(values)}
 }
 
-// Mask gives the text with every occurrence of a value replaced by ***. Where occurrences overlap or touch, all of them
-// go into one.
+// Mask replaces every occurrence of a value with ***. Overlapping or adjacent occurrences are merged.
 func (m *Masker) Mask(text string) string {
 	if m.find == nil {
 		return text
@@ -66,7 +66,7 @@ type span struct{ from, to int }
 // spans are in order and neither overlap nor touch.
 type spans []span
 
-// add puts in a span that ends behind all others; an empty one changes nothing.
+// add appends a span that ends after all others, merging as needed. An empty span is ignored.
 func (s *spans) add(from, to int) {
 	if from == to {
 		return
@@ -79,7 +79,7 @@ func (s *spans) add(from, to int) {
 	*s = append(list, span{from, to})
 }
 
-// with gives the spans of both.
+// with returns the union of s and other.
 func (s spans) with(other spans) (all spans) {
 	both := slices.Concat(s, other)
 	slices.SortFunc(both, func(a, b span) int { return a.to - b.to })

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	rotateTime  = 30 * time.Second // from making a key to its being the present one; far shorter than dropKeyAfter
+	rotateTime  = 30 * time.Second // timeout from generating a key to activating it; far shorter than dropKeyAfter
 	resealEvery = time.Minute
-	// A command takes at most this much of old and new boxes, and so many commands are under way at a time.
+	// The maximum size of the old and new boxes in one command, and the number of concurrent commands.
 	resealBytes = 96 << 10
 	resealBatch = 16
 )
@@ -79,7 +79,7 @@ func sealedObjects(s *fsm.State) func(yield func(sealedObject) bool) {
 	}
 }
 
-// neededKeys are the present key and all that something is sealed with.
+// neededKeys returns the current key and all keys that a value is sealed with.
 func neededKeys(s *fsm.State) map[string]bool {
 	needed := map[string]bool{}
 	if c := s.Cluster(); c != nil && c.SecretKey != "" {
@@ -93,9 +93,9 @@ func neededKeys(s *fsm.State) map[string]bool {
 	return needed
 }
 
-// Rotate makes a new key, gives it to a majority of the nodes, makes it the present one and seals everything in the
-// state with it, on behalf of actor. What cannot be sealed anew now the leader takes up within a minute. Nodes drop the
-// old key an hour after nothing refers to it. errs.Unavailable: too few nodes took the key, and nothing has changed.
+// Rotate generates a key, sends it to a majority of the nodes, activates it and re-encrypts the state with it, on
+// behalf of actor. The leader retries any remaining values within a minute. Nodes delete the old key once it has been
+// unused for an hour. errs.Unavailable means that too few nodes received the key and nothing has changed.
 func (s *Sealer) Rotate(ctx context.Context, actor string) (api.SecretsRotated, error) {
 	id, err := s.newKey(ctx, actor)
 	if err != nil {
@@ -103,12 +103,12 @@ func (s *Sealer) Rotate(ctx context.Context, actor string) (api.SecretsRotated, 
 	}
 	resealed, err := s.resealAll(ctx, id, 0)
 	if err != nil {
-		s.cfg.Logger.Warn("some values are not encrypted with the new key yet; the leader continues", "key", id, "error", err)
+		s.cfg.Logger.Warn("some values are not encrypted with the new key yet; the leader will retry", "key", id, "error", err)
 	}
 	return api.SecretsRotated{Key: id, Resealed: resealed}, nil
 }
 
-// newKey makes a key and then the present one of it. Should it fail in between, the key is unneeded and dropped later.
+// newKey generates, distributes and activates a key. If it fails halfway, the unused key is deleted later.
 func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, rotateTime)
 	defer cancel()
@@ -128,8 +128,8 @@ func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 	return id, fault.Point("secret.rotate.after")
 }
 
-// Lead is the leader's part: it makes the first key of a cluster that is older than sealed values, and seals anew what is
-// not under the present key, because a rotation was cut short or a value was on its way while the key changed.
+// Lead runs on the leader. It creates the first key of a cluster that predates encryption, and re-encrypts values that
+// still use an old key because a rotation was interrupted or the value was in flight during one.
 func (s *Sealer) Lead(ctx context.Context, term uint64) {
 	tick := time.NewTicker(resealEvery)
 	defer tick.Stop()
@@ -161,8 +161,8 @@ func (s *Sealer) leadOnce(ctx context.Context, term uint64) error {
 	return err
 }
 
-// resealAll seals with the key what the state has under others, and gives the number of values. It goes on past values
-// that do not open; the error tells of them. Commands of a term other than 0 take effect in that term only.
+// resealAll re-encrypts with key all values that use other keys and returns their number. It skips values that cannot
+// be decrypted and reports them in the error. If term is not 0, the commands apply only in that term.
 func (s *Sealer) resealAll(ctx context.Context, key string, term uint64) (int, error) {
 	if err := s.need(ctx, key); err != nil {
 		return 0, err
@@ -190,7 +190,7 @@ func (s *Sealer) resealAll(ctx context.Context, key string, term uint64) (int, e
 	return count, errors.Join(failed...)
 }
 
-// resealed gives the commands that seal an object's values with the key, none when they are.
+// resealed returns the commands that re-encrypt an object's values with key, if any are needed.
 func (s *Sealer) resealed(ctx context.Context, o sealedObject, key string) ([]fsm.SecretReseal, error) {
 	var out []fsm.SecretReseal
 	var failed []error
@@ -219,8 +219,8 @@ func (s *Sealer) resealed(ctx context.Context, o sealedObject, key string) ([]fs
 	return out, errors.Join(failed...)
 }
 
-// commitReseals proposes the commands at once, so that they share log entries, and gives the number of values in those
-// that took effect.
+// commitReseals proposes the commands concurrently, so that they share log entries, and returns the number of values
+// committed.
 func (s *Sealer) commitReseals(ctx context.Context, bodies []fsm.SecretReseal, term uint64) (int, error) {
 	if len(bodies) == 0 {
 		return 0, nil

@@ -16,30 +16,30 @@ import (
 
 var _ agent.Secrets = (*Sealer)(nil)
 
-// Config is what a Sealer takes from its node. The functions are called while it works, none by NewSealer.
+// Config holds the dependencies of a Sealer. NewSealer does not call the functions.
 type Config struct {
 	Node    string // ID
 	Keys    *Keyring
 	State   func() *fsm.State
 	Voters  func() int
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
-	Ask     func(ctx context.Context, node string, q peer.Call, out any) error // of another node
+	Ask     func(ctx context.Context, node string, q peer.Call, out any) error // calls another node
 	Logger  *slog.Logger
 }
 
-// Sealer opens and closes what is sealed in the cluster's state, with its node's keys and, where that lacks one, the others'.
+// Sealer encrypts and decrypts values in the cluster state. It fetches missing keys from other nodes.
 type Sealer struct {
 	cfg      Config
-	asking   chan struct{}        // holds a value while others are asked for a key
-	unneeded map[string]time.Time // since when nothing has referred to a key; Keep's own
+	asking   chan struct{}        // held while a key is being fetched
+	unneeded map[string]time.Time // since when each key has been unused; used only by Keep
 }
 
-// NewSealer makes the Sealer of a node.
+// NewSealer returns the Sealer for a node.
 func NewSealer(cfg Config) *Sealer {
 	return &Sealer{cfg: cfg, asking: make(chan struct{}, 1), unneeded: map[string]time.Time{}}
 }
 
-// The scopes of sealed values: what is sealed for one does not open as another.
+// Encryption scopes. A value sealed for one scope cannot be opened in another.
 func scopeEnv(name string) string        { return "env/" + name }
 func scopeCredential(name string) string { return "credential/" + name }
 func scopeHook(project string) string    { return "hook/" + project }
@@ -47,16 +47,16 @@ func scopeHook(project string) string    { return "hook/" + project }
 // ScopeCertificate is the scope of a certificate's key.
 func ScopeCertificate(name string) string { return "certificate/" + name }
 
-// ScopeChannel gives the scope of a channel's URL and key.
+// ScopeChannel returns the scope of a channel's URL and key.
 func ScopeChannel(name string) string { return "channel/" + name }
 
-// ScopeACME is the scope of the account's key.
+// ScopeACME is the scope of the ACME account key.
 const ScopeACME = "acme"
 
-// ScopeAuthority is the scope of the keys of the cluster's own authorities.
+// ScopeAuthority is the scope of the cluster CA keys.
 const ScopeAuthority = "authority"
 
-// SealSecret closes one value for a scope with the present key. errs.KeyMissing, errs.Unavailable.
+// SealSecret encrypts a value for a scope with the current key. It may return errs.KeyMissing or errs.Unavailable.
 func (s *Sealer) SealSecret(ctx context.Context, scope, value string) (fsm.Sealed, error) {
 	key, err := s.present(ctx)
 	if err != nil {
@@ -68,12 +68,13 @@ func (s *Sealer) SealSecret(ctx context.Context, scope, value string) (fsm.Seale
 func (s *Sealer) seal(key, scope, value string) (fsm.Sealed, error) {
 	box, err := s.cfg.Keys.Seal(key, []byte(value), scope)
 	if err != nil {
-		return fsm.Sealed{}, fmt.Errorf("seal the secret of %s: %w", scope, err)
+		return fsm.Sealed{}, fmt.Errorf("encrypt the secret %s: %w", scope, err)
 	}
 	return fsm.Sealed{Key: key, Box: box}, nil
 }
 
-// SealEnv closes the values of an environment with the present key. errs.KeyMissing, errs.Unavailable.
+// SealEnv encrypts the values of environment variables with the current key. It may return errs.KeyMissing or
+// errs.Unavailable.
 func (s *Sealer) SealEnv(ctx context.Context, env map[string]string) (map[string]fsm.Sealed, error) {
 	if len(env) == 0 {
 		return nil, nil
@@ -91,14 +92,15 @@ func (s *Sealer) SealEnv(ctx context.Context, env map[string]string) (map[string
 	return out, nil
 }
 
-// OpenSecret opens what SealSecret closed for the same scope. errs.KeyMissing; errs.Invalid when it does not open.
+// OpenSecret decrypts a value that SealSecret encrypted for the same scope. It returns errs.KeyMissing, or errs.Invalid
+// if decryption fails.
 func (s *Sealer) OpenSecret(ctx context.Context, scope string, sealed fsm.Sealed) (string, error) {
 	if err := s.need(ctx, sealed.Key); err != nil {
-		return "", fmt.Errorf("open the secret of %s: %w", scope, err)
+		return "", fmt.Errorf("decrypt the secret %s: %w", scope, err)
 	}
 	plain, err := s.cfg.Keys.Open(sealed.Key, sealed.Box, scope)
 	if err != nil {
-		return "", fmt.Errorf("open the secret of %s: %w", scope, err)
+		return "", fmt.Errorf("decrypt the secret %s: %w", scope, err)
 	}
 	return string(plain), nil
 }
@@ -123,8 +125,8 @@ func (s *Sealer) Credential(ctx context.Context, name string) (agent.Credential,
 	}
 	c := s.cfg.State().Credential(name)
 	if c == nil {
-		return agent.Credential{}, errs.New(errs.NotFound, "there is no credential %q", name).WithField("credential").
-			WithHint("see which there are: kontiki credential list; or store it: kontiki credential set")
+		return agent.Credential{}, errs.New(errs.NotFound, "credential %q not found", name).WithField("credential").
+			WithHint("list credentials: kontiki credential list; or store it: kontiki credential set")
 	}
 	value, err := s.OpenSecret(ctx, scopeCredential(name), c.Secret)
 	if err != nil {
@@ -133,12 +135,12 @@ func (s *Sealer) Credential(ctx context.Context, name string) (agent.Credential,
 	return agent.Credential{Server: c.Server, Username: c.Username, Secret: value, KnownHosts: c.KnownHosts}, nil
 }
 
-// present gives the key to seal with, which is then here.
+// present returns the ID of the current key and ensures that this node has it.
 func (s *Sealer) present(ctx context.Context) (string, error) {
 	c := s.cfg.State().Cluster()
 	if c == nil || c.SecretKey == "" {
 		return "", errs.New(errs.Unavailable, "the cluster has no key for encrypting values yet").
-			WithHint("wait: the leader makes one as soon as every node runs this version")
+			WithHint("wait: the leader creates one as soon as every node runs this version")
 	}
 	return c.SecretKey, s.need(ctx, c.SecretKey)
 }

@@ -2,16 +2,16 @@ package source
 
 import "net/netip"
 
-// privateRanges are addresses that netip has no word for and that are not public.
+// privateRanges lists the non-public ranges that netip has no predicate for.
 var privateRanges = func() map[netip.Prefix]string {
 	ranges := map[netip.Prefix]string{}
 	for text, why := range map[string]string{
-		"0.0.0.0/8": "of this network", "100.64.0.0/10": "shared (carrier-grade NAT)", "192.0.0.0/24": "reserved",
-		"192.0.2.0/24": "for documentation", "198.18.0.0/15": "for benchmarks", "198.51.100.0/24": "for documentation",
-		"203.0.113.0/24": "for documentation", "192.88.99.0/24": "a relay", "240.0.0.0/4": "reserved",
+		"0.0.0.0/8": "in the \"this network\" range", "100.64.0.0/10": "shared (carrier-grade NAT)", "192.0.0.0/24": "reserved",
+		"192.0.2.0/24": "reserved for documentation", "198.18.0.0/15": "reserved for benchmarking", "198.51.100.0/24": "reserved for documentation",
+		"203.0.113.0/24": "reserved for documentation", "192.88.99.0/24": "a relay", "240.0.0.0/4": "reserved",
 		"64:ff9b:1::/48": "translated", "100::/64": "a black hole", "2001::/23": "a tunnel or reserved",
-		"2001:db8::/32": "for documentation", "2002::/16": "a tunnel", "fec0::/10": "private", "3fff::/20": "for documentation",
-		"5f00::/16": "for segment routing", "::/96": "reserved",
+		"2001:db8::/32": "reserved for documentation", "2002::/16": "a tunnel", "fec0::/10": "private", "3fff::/20": "reserved for documentation",
+		"5f00::/16": "reserved for segment routing", "::/96": "reserved",
 	} {
 		ranges[netip.MustParsePrefix(text)] = why
 	}
@@ -20,8 +20,8 @@ var privateRanges = func() map[netip.Prefix]string {
 
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// notPublic says why an address is not one of the public internet; "" when it is. Clouds give their machines' keys at
-// link-local, private and shared addresses, so those are among them.
+// notPublic returns why an address is not public, or "" if it is. Cloud metadata services, which hand out instance
+// credentials, use link-local, private and shared addresses, so those count as non-public.
 func notPublic(ip netip.Addr) string {
 	ip = ip.Unmap().WithZone("")
 	if nat64.Contains(ip) {
@@ -48,7 +48,7 @@ func notPublic(ip netip.Addr) string {
 	return ""
 }
 
-// keyServers are the addresses, beside link-local ones, at which clouds give a machine its own keys.
+// keyServers lists the cloud metadata addresses that are not link-local.
 var keyServers = func() (all []netip.Prefix) {
 	for _, text := range []string{
 		"fd00:ec2::/64",      // AWS
@@ -63,8 +63,8 @@ var keyServers = func() (all []netip.Prefix) {
 	return all
 }()
 
-// neverAsked says why a node must not ask an address, whatever is allowed: link-local ones and those of a cloud's keys are for the
-// machine itself, and not for whoever deploys to it. "" when it may.
+// neverAsked returns why a node must never connect to an address, whatever the settings, or "" if it may. Link-local
+// and cloud metadata addresses are meant for the host, not for the users who deploy to it.
 func neverAsked(ip netip.Addr) string {
 	for _, at := range leadsTo(ip) {
 		if at.IsLinkLocalUnicast() {
@@ -72,14 +72,14 @@ func neverAsked(ip netip.Addr) string {
 		}
 		for _, server := range keyServers {
 			if server.Contains(at) {
-				return "where a cloud keeps its machines' keys"
+				return "a cloud metadata address"
 			}
 		}
 	}
 	return ""
 }
 
-// The addresses in which IPv4 ones are, besides nat64 and those that Unmap knows.
+// IPv6 ranges that embed an IPv4 address, in addition to nat64 and those that Unmap handles.
 var (
 	localNAT64 = netip.MustParsePrefix("64:ff9b:1::/48")
 	compatible = netip.MustParsePrefix("::/96")
@@ -87,7 +87,7 @@ var (
 	teredo     = netip.MustParsePrefix("2001::/32")
 )
 
-// leadsTo gives an address, and the IPv4 addresses that translators and tunnels may make of it.
+// leadsTo returns ip and the IPv4 addresses that a translator or tunnel could map it to.
 func leadsTo(ip netip.Addr) []netip.Addr {
 	ip = ip.Unmap().WithZone("")
 	all := []netip.Addr{ip}
@@ -108,7 +108,7 @@ func leadsTo(ip netip.Addr) []netip.Addr {
 		within([4]int{6, 7, 9, 10}, [4]int{7, 9, 10, 11}, [4]int{9, 10, 11, 12}, last)
 	case sixToFour.Contains(ip):
 		within([4]int{2, 3, 4, 5})
-	case teredo.Contains(ip): // the client's, every bit turned
+	case teredo.Contains(ip): // the client address, with every bit inverted
 		all = append(all, netip.AddrFrom4([4]byte{^b[12], ^b[13], ^b[14], ^b[15]}))
 	}
 	return all

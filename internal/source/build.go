@@ -13,13 +13,13 @@ import (
 
 const indexFile = "index.html"
 
-// macResources is where macOS keeps attributes in the zips it makes.
+// macResources is the directory in which macOS stores file attributes in the zips it creates.
 const macResources = "__MACOSX"
 
-// Build reads an archive once and writes down the site in it. With an output directory the site is that directory of
-// the tree. Without one the site's root is the archive's top when index.html is there, or else the one directory at the
-// top, when it holds index.html and nothing but hidden files is beside it. The project file is not part of a site. The
-// errors are Walk's, NoIndex, and Invalid for an output that is no path.
+// Build reads an archive once and returns the manifest of the site in it. If output is set, that directory is the site.
+// Otherwise the site root is the top of the archive if index.html is there, or else the only top-level directory,
+// provided it contains index.html and has only hidden files next to it. The project file is not part of a site. Build
+// returns Walk's errors, NoIndex, or Invalid if output is not a valid path.
 func Build(ctx context.Context, file *os.File, format Format, limits Limits, output string) (Manifest, error) {
 	s, err := LookThrough(ctx, file, format, limits)
 	if err != nil {
@@ -28,7 +28,7 @@ func Build(ctx context.Context, file *os.File, format Format, limits Limits, out
 	return s.Site(ctx, output)
 }
 
-// Site writes down the site in a tree that was surveyed, as Build does.
+// Site returns the manifest of the site in a surveyed tree, like Build.
 func (s Survey) Site(ctx context.Context, output string) (Manifest, error) {
 	root, err := siteRoot(s.top, output, s.has)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s Survey) Site(ctx context.Context, output string) (Manifest, error) {
 	if !hasIndex("", func(name string) bool {
 		return slices.ContainsFunc(m.Files, func(f File) bool { return f.Path == name })
 	}) {
-		return Manifest{}, errs.New(errs.NoIndex, "%s leaves out index.html, which a site needs", ignoreFile).WithField(ignoreFile).WithHint("include it again with the line !index.html")
+		return Manifest{}, errs.New(errs.NoIndex, "%s excludes index.html, which a site requires", ignoreFile).WithField(ignoreFile).WithHint("include it again with the line !index.html")
 	}
 	if len(s.links.to) > 0 {
 		m.Later = m.Later.or(Later{4, "a site with symbolic links"})
@@ -75,12 +75,12 @@ func siteRoot(top []string, output string, has func(path string) bool) (string, 
 		WithHint("if the site needs a build, build it first; then deploy the folder that has index.html")
 }
 
-// hasIndex reports whether a directory has a page of its own.
+// hasIndex reports whether a directory has an index page.
 func hasIndex(dir string, has func(path string) bool) bool {
 	return has(path.Join(dir, indexFile)) || has(path.Join(dir, "index.htm"))
 }
 
-// under gives a path relative to a root, if it is there.
+// under returns path relative to root, and whether it is inside root.
 func under(root, path string) (string, bool) {
 	if root == "" {
 		return path, true

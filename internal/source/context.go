@@ -9,9 +9,9 @@ import (
 	"os"
 )
 
-// Context writes an archive's tree as the plain tar that a build of an image reads, the one directory at the top
-// stripped. What .dockerignore names is in it: whoever builds knows which file is the Dockerfile and leaves out the rest.
-// The errors are Walk's and those of w.
+// Context writes an archive's tree as a plain tar for an image build, stripping a single top-level directory. It does
+// not apply .dockerignore: the builder does that, because it knows which file is the Dockerfile. Context returns the
+// errors of Walk and of w.
 func Context(ctx context.Context, file *os.File, format Format, w io.Writer) error {
 	limits := DefaultLimits
 	limits.Links = true
@@ -23,7 +23,7 @@ func Context(ctx context.Context, file *os.File, format Format, w io.Writer) err
 	rules := s.ignores.sieve()
 	err = Walk(ctx, file, format, limits, func(e Entry, r io.Reader) error {
 		if e.Same != "" {
-			return nil // it was written with the one that has its content
+			return nil // already written together with the link's target
 		}
 		for _, at := range append([]string{e.Name}, s.same[e.Name]...) {
 			name, ok := under(s.Root, at)
@@ -34,7 +34,7 @@ func Context(ctx context.Context, file *os.File, format Format, w io.Writer) err
 				return fmt.Errorf("write the build context: %w", err)
 			}
 			if e.Same == "" {
-				e.Same = name // the content stands once, for all names
+				e.Same = name // store the content once; further names are hard links
 			}
 		}
 		return nil
@@ -53,10 +53,10 @@ type contextWriter struct {
 	buf []byte
 }
 
-// entry writes an entry under a name; with Same it is a hard link to what has that name in the context.
+// entry writes e under name. If e.Same is set, it writes a hard link to that name in the context.
 func (c contextWriter) entry(name string, e Entry, r io.Reader) error {
 	h := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: e.Size, Mode: tarMode(e.Perm), ModTime: e.Time}
-	if e.Perm == 0 { // the archive has none
+	if e.Perm == 0 { // the archive has no permissions
 		h.Mode = int64(e.Mode)
 	}
 	switch {
@@ -74,7 +74,7 @@ func (c contextWriter) entry(name string, e Entry, r io.Reader) error {
 	return err
 }
 
-// tarMode gives permissions as a tar has them.
+// tarMode converts permissions to tar mode bits.
 func tarMode(perm fs.FileMode) int64 {
 	mode := int64(perm.Perm())
 	if perm&fs.ModeSetgid != 0 {

@@ -15,17 +15,17 @@ import (
 	"kontiki/errs"
 )
 
-// connectTime is how long a server may take to accept a connection, and again to agree on its encryption.
+// connectTime is the timeout for connecting, and again for the TLS or SSH handshake.
 const connectTime = 15 * time.Second
 
 func judge(host string, ip netip.Addr, private bool) *errs.Error {
 	return CheckAddress("git server "+host, ip, private)
 }
 
-// CheckAddress refuses an address that must not be asked for users: of what, such as "git server x", it says so. Private networks may be
-// allowed, what neverAsked names never is.
+// CheckAddress rejects an address that the node must not connect to on behalf of a user. what names the target in the
+// error, such as "git server x". Private networks can be allowed; link-local and cloud metadata addresses cannot.
 func CheckAddress(what string, ip netip.Addr, private bool) *errs.Error {
-	why, hint := neverAsked(ip), "no setting allows such an address; use a server with a private or a public one"
+	why, hint := neverAsked(ip), "no setting allows this address; use a server with a private or public address"
 	if why == "" && !private {
 		why, hint = notPublic(ip), "an administrator can allow such servers: kontiki settings set sources.private=true"
 	}
@@ -35,15 +35,15 @@ func CheckAddress(what string, ip netip.Addr, private bool) *errs.Error {
 	return errs.New(errs.Policy, "%s has the address %s, which is %s", what, ip, why).WithHint("%s", hint)
 }
 
-// network is how a clone reaches servers; the zero value is the real one.
+// network is how a clone reaches servers. The zero value uses the real network.
 type network struct {
 	resolver *net.Resolver
 	roots    *x509.CertPool
-	exempt   func(netip.AddrPort) bool // from being public
+	exempt   func(netip.AddrPort) bool // addresses that need not be public
 	connect  func(ctx context.Context, d *net.Dialer, kind, address string) (net.Conn, error)
 }
 
-// guard is what all connections of one clone go through: it refuses addresses and counts what comes in.
+// guard dials all connections of one clone. It rejects forbidden addresses and limits the bytes received.
 type guard struct {
 	network
 	private bool
@@ -51,7 +51,7 @@ type guard struct {
 	limit   int64
 
 	mu    sync.Mutex
-	fault error // the first refusal, whatever the libraries in between made of it
+	fault error // the first rejection, kept because libraries may wrap or drop it
 }
 
 func newGuard(n network, rules GitRules) *guard {
@@ -63,7 +63,7 @@ func newGuard(n network, rules GitRules) *guard {
 	return g
 }
 
-// blame remembers a refusal and gives it back.
+// blame records err if it is the first rejection, and returns it.
 func (g *guard) blame(err error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -79,7 +79,7 @@ func (g *guard) refusal() error {
 	return g.fault
 }
 
-// dial connects, by way of no proxy, to an address that is allowed. The connection ends with the context.
+// dial connects directly, without a proxy, to an allowed address.
 func (g *guard) dial(ctx context.Context, kind, address string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -101,7 +101,7 @@ func (g *guard) dial(ctx context.Context, kind, address string) (net.Conn, error
 	return &meteredConn{Conn: conn, guard: g}, nil
 }
 
-// admit judges the address that is about to be connected to.
+// admit checks the resolved address just before connecting.
 func (g *guard) admit(host, resolved string) error {
 	at, err := netip.ParseAddrPort(resolved)
 	if err != nil {
@@ -113,10 +113,10 @@ func (g *guard) admit(host, resolved string) error {
 	return nil
 }
 
-// took counts bytes that came in.
+// took counts received bytes against the limit.
 func (g *guard) took(n int) error {
 	if g.left.Add(-int64(n)) < 0 {
-		return g.blame(tooLarge("the repository sends more than %s", g.limit))
+		return g.blame(tooLarge("the repository download exceeds %s", g.limit))
 	}
 	return nil
 }

@@ -20,8 +20,8 @@ import (
 
 const dockerignoreFile = ".dockerignore"
 
-// ListContext is List for a folder that an image is built from: as docker build does, with links as they are, real times and modes,
-// and without what .dockerignore names. dockerfile is its path in the folder, "" for the usual one.
+// ListContext is List for an image build context. Like docker build, it keeps symbolic links, times and modes, and
+// applies .dockerignore. dockerfile is the Dockerfile's path in the folder, or "" for the default.
 func ListContext(dir, dockerfile string, secret ...string) (files []File, left []string, err error) {
 	rules, err := loadDockerignore(dir, dockerfile)
 	if err != nil {
@@ -30,7 +30,7 @@ func ListContext(dir, dockerfile string, secret ...string) (files []File, left [
 	return list(&lister{dir: dir, context: rules}, secret)
 }
 
-// PackContext is Pack for such a folder.
+// PackContext is Pack for an image build context.
 func PackContext(ctx context.Context, dir, dockerfile string, w io.Writer, secret ...string) (PackInfo, error) {
 	rules, err := loadDockerignore(dir, dockerfile)
 	if err != nil {
@@ -39,10 +39,10 @@ func PackContext(ctx context.Context, dir, dockerfile string, w io.Writer, secre
 	return pack(ctx, &lister{dir: dir, context: rules}, w, secret)
 }
 
-// FindDockerfile gives the path of a folder's Dockerfile, "" when it has none or .kontikiignore leaves it out. named is where it is
-// said to be, "" for the usual places.
+// FindDockerfile returns the path of a folder's Dockerfile, or "" if there is none or .kontikiignore excludes it. named
+// is the configured path, or "" for the default.
 func FindDockerfile(dir, named string) string {
-	rules, _ := loadIgnores(dir) // who packs the folder says what is wrong with them
+	rules, _ := loadIgnores(dir) // errors are reported when the folder is packed
 	for _, name := range dockerfiles(named) {
 		if rules.leaveOut(name, false) {
 			continue
@@ -54,7 +54,7 @@ func FindDockerfile(dir, named string) string {
 	return ""
 }
 
-// dockerfiles gives where a Dockerfile is looked for: docker build finds dockerfile as well.
+// dockerfiles returns the paths to search for a Dockerfile. Like docker build, it also accepts the lower-case name.
 func dockerfiles(named string) []string {
 	if named == "" {
 		named = defaultDockerfile
@@ -66,8 +66,8 @@ func dockerfiles(named string) []string {
 	return []string{named, path.Join(path.Dir(named), strings.ToLower(defaultDockerfile))}
 }
 
-// dockerignore says what of a folder is no part of a build's context. The builder reads the same file again: what it needs for
-// that is always packed.
+// dockerignore decides which files are excluded from a build context. The builder applies the same rules again, so the
+// files it needs for that are always packed.
 type dockerignore struct {
 	patterns *patternmatcher.PatternMatcher
 	needed   []string
@@ -77,7 +77,7 @@ func loadDockerignore(dir, dockerfile string) (*dockerignore, error) {
 	return newDockerignore(dockerfile, func(name string) ([]byte, error) { return os.ReadFile(filepath.Join(dir, filepath.FromSlash(name))) })
 }
 
-// newDockerignore reads the rules with read, which gives fs.ErrNotExist for a file that is not there.
+// newDockerignore loads the rules using read, which returns fs.ErrNotExist for a missing file.
 func newDockerignore(dockerfile string, read func(name string) ([]byte, error)) (*dockerignore, error) {
 	d := &dockerignore{needed: append(dockerfiles(dockerfile), dockerignoreFile, ProjectFile)}
 	var names []string
@@ -86,7 +86,7 @@ func newDockerignore(dockerfile string, read func(name string) ([]byte, error)) 
 	}
 	d.needed = append(d.needed, names...)
 	var patterns []string
-	for _, name := range append(names, dockerignoreFile) { // one beside the Dockerfile goes before the folder's
+	for _, name := range append(names, dockerignoreFile) { // an ignore file named after the Dockerfile takes precedence
 		text, err := read(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -101,7 +101,7 @@ func newDockerignore(dockerfile string, read func(name string) ([]byte, error)) 
 	}
 	var err error
 	if d.patterns, err = patternmatcher.New(patterns); err != nil {
-		return nil, errs.New(errs.Invalid, "%s cannot be read: %w", dockerignoreFile, err).WithField(dockerignoreFile).WithHint("correct the pattern")
+		return nil, errs.New(errs.Invalid, "cannot parse %s: %w", dockerignoreFile, err).WithField(dockerignoreFile).WithHint("correct the pattern")
 	}
 	return d, nil
 }
@@ -117,10 +117,10 @@ func (d *dockerignore) excludes(name string) bool {
 		}
 	}
 	out, err := d.patterns.MatchesOrParentMatches(name)
-	return err == nil && out // the patterns are good
+	return err == nil && out // the patterns were validated when loaded
 }
 
-// skips reports whether nothing of a file or folder is looked at.
+// skips reports whether a file, or a folder with everything in it, can be skipped.
 func (d *dockerignore) skips(name string, dir bool) bool {
 	if !d.excludes(name) {
 		return false
@@ -136,7 +136,7 @@ func (d *dockerignore) skips(name string, dir bool) bool {
 	if !d.patterns.Exclusions() {
 		return true
 	}
-	for _, p := range d.patterns.Patterns() { // one with a ! may bring back what is in it
+	for _, p := range d.patterns.Patterns() { // a ! pattern may re-include something inside the folder
 		fixed := p.String()
 		wild := strings.IndexAny(fixed, `*?[\\`)
 		if wild >= 0 {

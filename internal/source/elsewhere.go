@@ -7,14 +7,14 @@ import (
 	"kontiki/errs"
 )
 
-// elsewhere says of a tree from which nothing can be made, by the files that other tools know it by, what it is and what to do. The
-// first that is there counts.
+// elsewhere maps the marker files of other tools to an explanation and a hint, for trees that cannot be deployed. The
+// first match wins.
 var elsewhere = []struct {
 	files      []string
 	what, next string
 }{
 	{[]string{"docker-compose.yml", "docker-compose.yaml", "compose.yaml", "compose.yml"}, "describes services for Compose, which Kontiki does not read",
-		"deploy each service as a project of its own: the folder that has its Dockerfile, or its image with kontiki deploy --image"},
+		"deploy each service as a separate project: the folder that has its Dockerfile, or its image with kontiki deploy --image"},
 	{[]string{"netlify.toml", "vercel.json", "firebase.json", "wrangler.toml", "amplify.yml"}, "is for a platform that builds the site, and Kontiki builds only with a Dockerfile", ""},
 	{[]string{"Procfile", "app.json", "heroku.yml", "project.toml", "nixpacks.toml", "railway.json", "railway.toml"}, "is for a platform that builds without a Dockerfile",
 		"add a Dockerfile that builds the application and starts it with the same command"},
@@ -27,7 +27,7 @@ var elsewhere = []struct {
 		"Cargo.toml", "mix.exs", "Package.swift"}, "shows that this is an application, and Kontiki builds those with a Dockerfile", "add a Dockerfile that builds and starts it"},
 }
 
-// nothing is the error for a tree from which nothing can be made.
+// nothing returns the error for a tree that has nothing to deploy.
 func (s Survey) nothing() error {
 	for _, known := range elsewhere {
 		for _, name := range known.files {
@@ -45,7 +45,8 @@ func (s Survey) nothing() error {
 		WithHint("add one of them; or set in %s the path of the Dockerfile (build.dockerfile) or of the site's directory (build.output)", ProjectFile)
 }
 
-// Warnings says what is to be seen of a folder before it is sent: that nothing can be made of it, or nothing that works.
+// Warnings returns the problems that can be detected before a folder is uploaded: there is nothing to deploy, or the
+// result would not work.
 func (s Survey) Warnings(dockerfile, output string) []string {
 	kind, err := s.Decide(dockerfile, output)
 	if err != nil {

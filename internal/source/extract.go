@@ -21,10 +21,9 @@ import (
 
 const copySize = 128 << 10 // bytes per read and write
 
-// Extract writes what the manifest names, and nothing else, into dst, which must be absent or an empty directory.
-// Every file's size and hash are verified while it is written. The errors are Walk's, Digest when the archive is not
-// the one the manifest was built from, and DiskFull; what was written until then stays, for the caller to remove.
-// Extract does not sync.
+// Extract writes exactly the files in the manifest to dst, which must not exist or be an empty directory. It verifies
+// each file's size and hash while writing. It returns Walk's errors, Digest if the archive does not match the manifest,
+// or DiskFull; the caller must then remove the partial output. Extract does not sync.
 func Extract(ctx context.Context, file *os.File, format Format, manifest Manifest, dst string) error {
 	if err := manifest.check(); err != nil {
 		return err
@@ -34,7 +33,7 @@ func Extract(ctx context.Context, file *os.File, format Format, manifest Manifes
 		return err
 	}
 	defer x.root.Close()
-	// The manifest's builder has held the archive to the limits of its time; here only the ratio matters.
+	// The limits were enforced when the manifest was built; only the compression ratio is checked here.
 	unbounded := Limits{Files: math.MaxInt32, Bytes: math.MaxInt64 / 2, Links: true, Known: true}
 	if err := Walk(ctx, file, format, unbounded, x.entry); err != nil {
 		return err
@@ -48,12 +47,12 @@ func Extract(ctx context.Context, file *os.File, format Format, manifest Manifes
 
 const wrongArchive = "the archive is not the one the manifest was built from; build again"
 
-// extraction is one Extract under way.
+// extraction is the state of one Extract call.
 type extraction struct {
 	root    *os.Root
-	missing map[string][]File // by the name of the entry that has their content
-	dirs    map[string]bool   // made so far
-	bytes   int64             // of the whole manifest
+	missing map[string][]File // keyed by the archive entry that holds their content
+	dirs    map[string]bool   // created so far
+	bytes   int64             // total size of the manifest's files
 	hash    hash.Hash
 	buf     []byte
 }
@@ -99,7 +98,7 @@ func (x *extraction) entry(e Entry, r io.Reader) error {
 	return nil
 }
 
-// again writes a file whose content was written already, under another name.
+// again writes f as a copy of a file that was already written.
 func (x *extraction) again(f, written File) error {
 	in, err := x.root.Open(written.Path)
 	if err != nil {
@@ -109,7 +108,8 @@ func (x *extraction) again(f, written File) error {
 	return x.write(f, in)
 }
 
-// mkdir makes a directory and its parents. The umask is not asked: a server under another user must read them.
+// mkdir creates a directory and its parents. It ignores the umask, because a server running as another user must be
+// able to read them.
 func (x *extraction) mkdir(dir string) error {
 	if x.dirs[dir] {
 		return nil
@@ -152,7 +152,7 @@ func (x *extraction) write(f File, r io.Reader) (err error) {
 	if err := out.Chmod(f.Mode); err != nil {
 		return fmt.Errorf("extract %q: %w", f.Path, err)
 	}
-	if err := x.root.Chtimes(f.Path, time.Time{}, f.ModTime()); err != nil { // a zero time leaves it as it is
+	if err := x.root.Chtimes(f.Path, time.Time{}, f.ModTime()); err != nil { // a zero time leaves the time unchanged
 		return fmt.Errorf("extract %q: %w", f.Path, err)
 	}
 	return nil

@@ -6,27 +6,28 @@ import (
 	"strings"
 )
 
-// mostHops is how many links may lead to each other, as in the kernel.
+// mostHops is the maximum length of a chain of symbolic links, as in the kernel.
 const mostHops = 40
 
-// Why a symbolic link leads to nothing in its tree.
+// Reasons why a symbolic link cannot be resolved within its tree.
 var (
 	errLinkToNothing = errors.New("it is a symbolic link to a path that does not exist")
 	errLinkLeadsOut  = errors.New("it is a symbolic link to a path outside the archive")
-	errLinkCircle    = errors.New("its path has too many links, or links in a circle")
+	errLinkCircle    = errors.New("its path has too many symbolic links, or a link loop")
 )
 
-// place is a file, a folder or a symbolic link of a tree that is on no disk.
+// place is a file, folder or symbolic link in an in-memory tree.
 type place[P any] interface {
 	comparable
-	up() (P, bool)              // the folder it is in; the top is in none
-	down(name string) (P, bool) // what a folder has under a name
+	up() (P, bool)              // the parent folder; false for the root
+	down(name string) (P, bool) // the child with that name
 	folder() bool
-	target() string // of a link, "" for everything else
+	target() string // the link target; "" if not a link
 }
 
-// follow gives what a path leads to from a folder, over symbolic links: as in the kernel, but that nothing is outside the tree. hops
-// counts the links. With an error it gives the link whose target is wrong, or nothing when the path itself is.
+// follow resolves path relative to the folder at, following symbolic links as the kernel does but never leaving the
+// tree. hops counts the links followed. On error it returns the link whose target is invalid, or the zero value if path
+// itself is invalid.
 func follow[P place[P]](at P, path string, hops *int) (P, error) {
 	var none P
 	if strings.HasPrefix(path, "/") {

@@ -1,12 +1,11 @@
-// Package source takes in what users upload: it packs folders, reads archives safely, and writes down what a site
-// consists of.
+// Package source handles user uploads: it packs folders, reads archives safely and builds site manifests.
 //
-// Walk is the one place where an archive of unknown origin is read. Everything that unpacks goes through it, so a
-// name, type, size or ratio that it refuses reaches no disk. What an archive is going to become is a Manifest; a tree
-// is right when it is exactly what its manifest names.
+// Walk is the only function that reads untrusted archives. All unpacking goes through it, so a name, type, size or
+// compression ratio that it rejects never reaches the disk. A Manifest describes the result of unpacking; a tree is
+// valid if it matches its manifest exactly.
 //
-// The functions keep no state and may be called concurrently; one call reads its file through ReadAt only, so calls
-// may share a file.
+// The functions are stateless and safe for concurrent use. They read files only through ReadAt, so calls may share a
+// file.
 package source
 
 import (
@@ -21,7 +20,7 @@ import (
 	"kontiki/errs"
 )
 
-// Format is how the files of an upload are put together.
+// Format is the archive format of an upload.
 type Format string
 
 // The formats.
@@ -30,24 +29,24 @@ const (
 	TarGzip Format = "tar.gz"
 	TarZstd Format = "tar.zst"
 	Zip     Format = "zip"
-	// TarXz and TarBzip2 are taken from Level4 on.
+	// TarXz and TarBzip2 require Level4.
 	TarXz    Format = "tar.xz"
 	TarBzip2 Format = "tar.bz2"
 )
 
-// Formats names them for people.
+// Formats lists the supported formats for messages.
 const Formats = "tar, tar.gz, tar.xz, tar.bz2, tar.zst or zip"
 
 const formatHint = "send a " + Formats + " archive"
 
-// declared is what a Content-Type says; it decides only where the content itself does not.
+// declared maps a Content-Type to a format. It is used only if the content is not recognised.
 var declared = map[string]Format{
 	"application/x-tar": Tar, "application/tar": Tar,
 	"application/zip": Zip, "application/x-zip-compressed": Zip,
 }
 
-// Detect tells the format by a file's first bytes; contentType (may be empty) helps with an archive that starts with
-// something else, as a self-extracting zip does. The error is of code InvalidArchive.
+// Detect determines the format from a file's first bytes. contentType, which may be empty, identifies archives that
+// start with other data, such as a self-extracting zip. An unknown format is an InvalidArchive error.
 func Detect(file *os.File, contentType string) (Format, error) {
 	head := make([]byte, 512)
 	n, err := file.ReadAt(head, 0)
@@ -57,7 +56,7 @@ func Detect(file *os.File, contentType string) (Format, error) {
 	return DetectHead(head[:n], contentType)
 }
 
-// DetectHead is Detect for content of which only the beginning is at hand: its first 512 bytes, or all when it has fewer.
+// DetectHead is like Detect but takes the first 512 bytes of the content, or all of it if it is shorter.
 func DetectHead(head []byte, contentType string) (Format, error) {
 	n := len(head)
 	switch {
@@ -91,7 +90,7 @@ func skippableFrame(head []byte) bool {
 	return len(head) >= 4 && head[0]&0xf0 == 0x50 && bytes.Equal(head[1:4], []byte{0x2a, 0x4d, 0x18})
 }
 
-// isBzip2 reports whether a bzip2 stream begins here: with a block, or with its end when nothing is in it.
+// isBzip2 reports whether head starts a bzip2 stream: a header followed by a block or, if it is empty, the end marker.
 func isBzip2(head []byte) bool {
 	return len(head) >= 10 && bytes.HasPrefix(head, []byte("BZh")) &&
 		(string(head[4:10]) == "1AY&SY" || string(head[4:10]) == "\x17rE8P\x90")
@@ -103,6 +102,6 @@ func isTarHeader(block []byte) bool {
 		return false
 	}
 	_, err := tar.NewReader(bytes.NewReader(block)).Next()
-	// Headers that speak of a further one (long names, PAX) end in EOF here, which is as good.
+	// Headers that announce another header (long names, PAX) end in EOF here, which also counts as valid.
 	return err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

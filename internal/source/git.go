@@ -16,35 +16,35 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// clonePrefix begins the names of the folders that clones work in.
+// clonePrefix is the name prefix of the temporary clone directories.
 const clonePrefix = "clone-"
 
-// GitCredential is shown to one git server. The zero value shows nothing.
+// GitCredential authenticates to one git server. The zero value sends no credential.
 type GitCredential struct {
-	Server     string // host, or host:port when it is not the usual one: shown to no other
+	Server     string // host, or host:port for a non-default port; never sent to any other server
 	Username   string
-	Secret     string // of https a password or token, of ssh a private key in PEM
-	KnownHosts string // of ssh, in the form of OpenSSH's file
+	Secret     string // a password or token for https, a PEM private key for ssh
+	KnownHosts string // for ssh, in OpenSSH known_hosts format
 }
 
-// CloneRequest names a tree of a repository. It is checked again as CheckGit does.
+// CloneRequest identifies the commit to clone. Clone validates it with CheckGit.
 type CloneRequest struct {
 	URL, Ref   string // Ref is a branch, tag or commit; "" for the remote's HEAD
 	Submodules bool
-	LFS        bool // without it, pointer files stay what they are
+	LFS        bool // if false, LFS pointer files are not replaced
 	Credential GitCredential
 	Rules      GitRules
 	Limits     Limits            // of the tree; zero for DefaultLimits
-	Dir        string            // temporary folders are made in it
-	Say        func(line string) // takes progress; nil for nobody
-	// Output gives the directory that is published by the words of the tree's project file, which is packed though .kontikiignore
-	// names it; nil for none.
+	Dir        string            // parent of the temporary directories
+	Say        func(line string) // receives progress lines; may be nil
+	// Output returns the output directory that the given project file configures. That directory is packed even if
+	// .kontikiignore excludes it. Output may be nil.
 	Output func(project []byte) string
 
 	network network
 }
 
-// GitTree is the tree of a commit as an archive. Close frees what it takes on the disk.
+// GitTree is the tree of a commit as an archive. Close frees its disk space.
 type GitTree struct {
 	*os.File
 	Format Format
@@ -57,25 +57,25 @@ type GitTree struct {
 // Close closes the archive and removes it.
 func (t *GitTree) Close() error { return errors.Join(t.File.Close(), os.RemoveAll(t.dir)) }
 
-// CleanClones removes what clones of a process that was killed have left in the directory. Nothing may clone there.
+// CleanClones removes the clones that a killed process left in dir. No clone may be running there.
 func CleanClones(dir string) error {
 	left, err := filepath.Glob(filepath.Join(dir, clonePrefix+"*"))
 	for _, d := range left {
 		err = errors.Join(err, os.RemoveAll(d))
 	}
 	if err != nil {
-		return fmt.Errorf("remove what interrupted clones have left: %w", err)
+		return fmt.Errorf("remove interrupted clones: %w", err)
 	}
 	return nil
 }
 
-// Clone gets exactly one commit of a repository and packs its tree as an archive that Walk reads: regular files in a
-// fixed order, without times, owners and .git. Symbolic links that stay inside the tree become copies of what they
-// lead to, dangling ones are left out, ones that leave the tree are refused. What .kontikiignore names is left out.
+// Clone fetches one commit and packs its tree as an archive that Walk can read: regular files in a fixed order, without
+// owners or .git. Symbolic links within the tree become copies of their targets, dangling links are skipped, and links
+// that leave the tree are rejected. Files matched by .kontikiignore are excluded.
 //
-// No program is run. The errors are those of CheckGit, GitFailed (no such repository, ref or commit, or no access),
-// TooLarge, Policy (an address that is not allowed), Unavailable (the server cannot be reached now), DiskFull and the
-// context's. Whatever happens, an error leaves nothing in Dir.
+// Clone runs no external program. It returns CheckGit's errors, GitFailed (repository, ref or commit not found, or
+// access denied), TooLarge, Policy (address not allowed), Unavailable (server unreachable), DiskFull or the context's
+// error. On error it leaves nothing in Dir.
 func Clone(ctx context.Context, r CloneRequest) (*GitTree, error) {
 	if err := CheckGit(r.URL, r.Ref, r.Rules); err != nil {
 		return nil, err
@@ -84,11 +84,11 @@ func Clone(ctx context.Context, r CloneRequest) (*GitTree, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
-		return nil, disk.Error(err, "make the folder for clones")
+		return nil, disk.Error(err, "create the clone directory")
 	}
 	dir, err := os.MkdirTemp(r.Dir, clonePrefix)
 	if err != nil {
-		return nil, disk.Error(err, "make a folder for the clone")
+		return nil, disk.Error(err, "create a directory for the clone")
 	}
 	c := newClone(ctx, r, dir)
 	tree, err := c.run()
@@ -111,17 +111,17 @@ func Clone(ctx context.Context, r CloneRequest) (*GitTree, error) {
 	return tree, nil
 }
 
-// clone is one Clone under way, submodules included.
+// clone is the state of one Clone call, including submodules.
 type clone struct {
 	CloneRequest
 	ctx    context.Context
 	dir    string
 	guard  *guard
-	hidden *strings.Replacer // secrets out of texts
-	open   []io.Closer       // to be closed when all is packed
-	made   int               // folders so far
+	hidden *strings.Replacer // redacts secrets
+	open   []io.Closer       // closed after packing
+	made   int               // directories created so far
 	where  string            // which submodule failed, for messages; "" for the repository itself
-	// entries of all trees, and submodules, so far
+	// number of tree entries and submodules seen so far
 	entries, modules int
 }
 
@@ -132,7 +132,7 @@ func newClone(ctx context.Context, r CloneRequest, dir string) *clone {
 	return &clone{CloneRequest: r, ctx: ctx, dir: dir, guard: newGuard(r.network, r.Rules), hidden: hide(r.Credential)}
 }
 
-// hide makes what removes a credential from texts, in all forms it may be echoed in.
+// hide returns a replacer that redacts a credential in every encoding that a server might echo.
 func hide(c GitCredential) *strings.Replacer {
 	var pairs []string
 	basic := base64.StdEncoding.EncodeToString([]byte(basicUser(c) + ":" + c.Secret))
@@ -180,7 +180,7 @@ func (c *clone) run() (*GitTree, error) {
 	return tree, nil
 }
 
-// explain makes of what the libraries say what a user can act on.
+// explain converts a library error into one that a user can act on.
 func (c *clone) explain(err error) error {
 	if refusal := c.guard.refusal(); refusal != nil {
 		err = refusal

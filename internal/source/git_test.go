@@ -70,7 +70,7 @@ func TestCloneByEveryWay(t *testing.T) {
 				}
 			}
 			refused(t, way.request("man"), errs.GitFailed, `no branch, tag or commit "man"`, "did you mean main?")
-			refused(t, way.request("nothing/like/it"), errs.GitFailed, "it has: feature/dev, light, main, v1")
+			refused(t, way.request("nothing/like/it"), errs.GitFailed, "available branches and tags: feature/dev, light, main, v1")
 			refused(t, way.request(strings.Repeat("ab", 20)), errs.GitFailed, "no commit abab")
 			refused(t, way.request("abcdef12"), errs.GitFailed, "no commit abcdef12")
 			gone := way.request("")
@@ -92,7 +92,7 @@ func TestAServerThatGivesNoCommitByNameIsAskedForEverything(t *testing.T) {
 	if _, commit := cloned(t, req); commit != old {
 		t.Errorf("got %s", commit)
 	}
-	if said := strings.Join(lines, "\n"); !strings.Contains(said, "getting all branches and tags") {
+	if said := strings.Join(lines, "\n"); !strings.Contains(said, "fetching all branches and tags") {
 		t.Errorf("it was not asked for everything:\n%s", said)
 	}
 	lines = nil
@@ -100,7 +100,7 @@ func TestAServerThatGivesNoCommitByNameIsAskedForEverything(t *testing.T) {
 	if _, commit := cloned(t, req); commit != old {
 		t.Errorf("got %s", commit)
 	}
-	if said := strings.Join(lines, "\n"); strings.Contains(said, "getting all") || !strings.Contains(said, "remote: ") {
+	if said := strings.Join(lines, "\n"); strings.Contains(said, "fetching all") || !strings.Contains(said, "remote: ") {
 		t.Errorf("asked for too much, or the server's own lines are lacking:\n%s", said)
 	}
 }
@@ -129,10 +129,10 @@ func TestRepositoryOverTheLimit(t *testing.T) {
 	newRepo(t, filepath.Join(sshd.root, "x")).commit(map[string]string{"big": string(big)})
 	for _, req := range []CloneRequest{s.request(t, "x", ""), sshd.request(t, "x", "")} {
 		req.Rules.Limit = 1 << 20
-		refused(t, req, errs.TooLarge, "more than 1.0 MiB", "sources.limit")
+		refused(t, req, errs.TooLarge, "download exceeds 1.0 MiB", "sources.limit")
 		req.Rules.Limit = 0
 		req.Limits = Limits{Files: 10, Bytes: 1 << 20}
-		refused(t, req, errs.TooLarge, "files have more than 1.0 MiB in total")
+		refused(t, req, errs.TooLarge, "files exceed 1.0 MiB in total")
 	}
 	many := s.repo(t, "many")
 	files := map[string]string{}
@@ -151,9 +151,9 @@ func TestWhatNeedsAccess(t *testing.T) {
 	const secret = "hunter2/with space"
 	s.user = url.UserPassword("deploy", secret)
 	req := s.request(t, "x", "")
-	refused(t, req, errs.GitFailed, "needs a stored credential")
+	refused(t, req, errs.GitFailed, "specify a stored credential")
 	req.Credential = GitCredential{Server: s.host(), Username: "deploy", Secret: "wrong-secret"}
-	if err := refused(t, req, errs.GitFailed, "may read the repository"); strings.Contains(err.Error(), "wrong-secret") {
+	if err := refused(t, req, errs.GitFailed, "has read access to the repository"); strings.Contains(err.Error(), "wrong-secret") {
 		t.Errorf("the error shows the secret: %v", err)
 	}
 	req.Credential.Secret = secret
@@ -226,7 +226,7 @@ func TestWhatIsNoGitServer(t *testing.T) {
 	}
 	down := s.request(t, "x", "")
 	s.Close()
-	refused(t, down, errs.Unavailable, "check that the node reaches")
+	refused(t, down, errs.Unavailable, "check that the node can reach")
 }
 
 // Cancelling ends a clone within a second, whatever the server is doing, and leaves nothing.

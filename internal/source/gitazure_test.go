@@ -114,7 +114,7 @@ func TestACommitThatOnlyAnAnnotatedTagNames(t *testing.T) {
 					if files, got := cloned(t, req); got != commit || files["index.html"] != "released" {
 						t.Errorf("%s, %s: got %s with %v, want %s", way, ref, got, files, commit)
 					}
-					if all := strings.Contains(strings.Join(said, "\n"), "getting all"); all != (len(ref) == 10 && ref != "signed-off") {
+					if all := strings.Contains(strings.Join(said, "\n"), "fetching all"); all != (len(ref) == 10 && ref != "signed-off") {
 						t.Errorf("%s, %s: asked for everything: %t", way, ref, all)
 					}
 				}

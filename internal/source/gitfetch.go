@@ -22,18 +22,18 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// remote is a conversation with a git server.
+// remote is a session with a git server.
 type remote interface {
-	// refs asks what there is. It may be asked again after a fetch that failed.
+	// refs returns the advertised refs. It may be called again after a failed fetch.
 	refs(ctx context.Context) (*packp.AdvRefs, error)
-	// fetch asks for objects and gives what the server sends, in a sideband or not as the request says.
+	// fetch requests objects and returns the response, multiplexed in a sideband if req asks for one.
 	fetch(ctx context.Context, req *packp.UploadPackRequest) (io.ReadCloser, error)
-	// lfs says where the large files of the repository are.
+	// lfs returns the repository's LFS server.
 	lfs(ctx context.Context) (lfsServer, error)
 	Close() error
 }
 
-// repo is a repository of which one commit is here.
+// repo is a repository with one commit available locally.
 type repo struct {
 	url     gitURL
 	storage *filesystem.Storage
@@ -43,7 +43,7 @@ type repo struct {
 	lfs     lfsSource
 }
 
-// repository gets one commit, over the network or from this node's disk.
+// repository fetches one commit from the network or reads it from this node's disk.
 func (c *clone) repository(u gitURL, ref string) (*repo, error) {
 	if u.scheme == "file" {
 		return c.openLocal(u, ref)
@@ -85,8 +85,8 @@ func (c *clone) connect(u gitURL) (remote, error) {
 	return c.connectHTTP(u, cred), nil
 }
 
-// credentialFor gives what is shown to a server, which is nothing when the credential is another one's: submodules and
-// large files may be elsewhere.
+// credentialFor returns the credential to send to u, or none if it belongs to another server. Submodules and LFS files
+// may be hosted elsewhere.
 func (c *clone) credentialFor(u gitURL) GitCredential {
 	if !u.isServer(c.Credential.Server) || c.Credential.isKey() != (u.scheme == "ssh") {
 		return GitCredential{}
@@ -94,38 +94,38 @@ func (c *clone) credentialFor(u gitURL) GitCredential {
 	return c.Credential
 }
 
-// isKey tells a deploy key from a password; a key is never sent to anybody.
+// isKey reports whether the secret is a deploy key, which must never be sent as a password.
 func (c GitCredential) isKey() bool {
 	return strings.HasPrefix(strings.TrimSpace(c.Secret), "-----BEGIN")
 }
 
-// fits refuses a credential that is not for the repository that was asked for.
+// fits returns an error if the credential cannot be used for the requested repository.
 func (c *clone) fits(u gitURL) error {
 	cred := c.Credential
 	switch {
 	case cred.Secret == "" || u.scheme == "file":
 		return nil
 	case !u.isServer(cred.Server):
-		return gitFailed("the credential is for the server %s, and the repository is at %s", cred.Server, u).WithField("git.credential").
-			WithHint("name a credential for this server; if the server has an unusual port, the credential's server is host:port")
+		return gitFailed("the credential is for the server %s, but the repository is at %s", cred.Server, u).WithField("git.credential").
+			WithHint("use a credential for this server; for a non-default port, set the credential's server to host:port")
 	case cred.isKey() && u.scheme == "https":
-		return gitFailed("the credential is a deploy key, which needs an ssh address, and the repository is at %s", u).WithField("git.credential").
-			WithHint("give the ssh address, or a credential with a token")
+		return gitFailed("the credential is a deploy key, which requires an ssh URL, but the repository is at %s", u).WithField("git.credential").
+			WithHint("use the ssh URL, or a credential with a token")
 	}
 	return nil
 }
 
-// folder makes a folder within the clone's own.
+// folder creates a subdirectory of the clone directory.
 func (c *clone) folder(what string) (string, error) {
 	c.made++
 	dir := filepath.Join(c.dir, fmt.Sprintf("%s-%d", what, c.made))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", disk.Error(err, "make a folder for the clone")
+		return "", disk.Error(err, "create a directory for the clone")
 	}
 	return dir, nil
 }
 
-// get fetches the commit alone if the server allows that, else everything.
+// get fetches only the wanted commit if the server allows that, and otherwise all branches and tags.
 func (c *clone) get(r remote, dir, ref string) (*object.Commit, *filesystem.Storage, error) {
 	adv, err := r.refs(c.ctx)
 	if err != nil {
@@ -144,7 +144,7 @@ func (c *clone) get(r remote, dir, ref string) (*object.Commit, *filesystem.Stor
 			return nil, nil, err
 		}
 	}
-	c.say("the server does not give %s by its name: getting all branches and tags", w.what)
+	c.say("cannot fetch %s directly: fetching all branches and tags", w.what)
 	commit, s, err := c.getAll(r, dir, adv, w)
 	if errors.Is(err, plumbing.ErrObjectNotFound) {
 		err = noSuchCommit(w.what)
@@ -171,8 +171,8 @@ func (c *clone) getAll(r remote, dir string, adv *packp.AdvRefs, w want) (*objec
 	return c.receive(r, dir, req, w)
 }
 
-// worthAll reports whether an error is the server's refusal to give an object by name, and not something that asking
-// for more would only repeat.
+// worthAll reports whether fetching everything might help: err is the server's refusal to send an object by SHA, not a
+// failure that would recur.
 func (c *clone) worthAll(err error) bool {
 	var coded *errs.Error
 	return c.ctx.Err() == nil && c.guard.refusal() == nil && !errors.As(err, &coded) && !isDiskFull(err)
@@ -197,7 +197,7 @@ func (c *clone) receive(r remote, dir string, req *packp.UploadPackRequest, w wa
 	return commit, s, nil
 }
 
-// demux separates the pack from what the server says beside it.
+// demux separates the pack data from the server's progress messages.
 func (c *clone) demux(body io.Reader, caps *capability.List) io.Reader {
 	kind := sideband.Sideband64k
 	switch {
@@ -212,7 +212,7 @@ func (c *clone) demux(body io.Reader, caps *capability.List) io.Reader {
 	return d
 }
 
-// remoteLines passes on the whole lines of a server's progress, not each of its percentages.
+// remoteLines forwards complete lines of server progress and drops percentage updates.
 type remoteLines struct {
 	clone *clone
 	rest  []byte

@@ -17,11 +17,11 @@ import (
 	"kontiki/errs"
 )
 
-// answerTime is how long a server may think before it begins to answer. Packing a large repository takes a while.
+// answerTime is the response header timeout. It is long because packing a large repository takes a while.
 const answerTime = 3 * time.Minute
 
-// httpRemote is a git server over https. The library follows redirects of the first request only, shows the credential
-// to no other origin and never goes from https to http.
+// httpRemote is a git server over https. The library follows redirects only for the first request, never sends the
+// credential to another origin and never downgrades to http.
 type httpRemote struct {
 	transport *http.Transport
 	session   transport.UploadPackSession
@@ -34,8 +34,8 @@ func (c *clone) connectHTTP(u gitURL, cred GitCredential) *httpRemote {
 	return &httpRemote{transport: c.httpTransport(), clone: c, url: u, cred: cred}
 }
 
-// httpTransport goes through the guard and through no proxy. It asks for no compression: a pack is compressed, and what
-// is counted is then what there is.
+// httpTransport returns a transport that dials through the guard, without a proxy. Compression is disabled: packs are
+// already compressed, and this way the byte count is the real size.
 func (c *clone) httpTransport() *http.Transport {
 	return &http.Transport{
 		DialContext: c.guard.dial, TLSClientConfig: &tls.Config{RootCAs: c.guard.roots, MinVersion: tls.VersionTLS12},
@@ -44,13 +44,13 @@ func (c *clone) httpTransport() *http.Transport {
 	}
 }
 
-// What a server may say besides the objects themselves: the library holds it in memory.
+// Size limits for responses other than packs, which the library holds in memory.
 const (
 	longestRefs  = 64 << 20
 	longestError = 64 << 10
 )
 
-// bounded cuts answers short that the library would hold in memory whole.
+// bounded limits the size of responses that the library reads into memory.
 type bounded struct {
 	http.RoundTripper
 	guard *guard
@@ -74,7 +74,7 @@ type limitedBody struct {
 	io.Closer
 }
 
-// refs bounds a list of refs.
+// refs limits the size of a ref advertisement.
 func (g *guard) refs(r io.Reader) io.Reader { return &refsReader{guard: g, r: r, left: longestRefs} }
 
 type refsReader struct {
@@ -87,12 +87,12 @@ func (r *refsReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p)
 	if r.left -= int64(n); r.left < 0 {
 		return 0, r.guard.blame(errs.New(errs.TooLarge, "the repository has more than %s of branches and tags", sizeText(longestRefs)).
-			WithHint("deploy from a repository with fewer"))
+			WithHint("deploy from a repository with fewer branches and tags"))
 	}
 	return n, err
 }
 
-// basicUser is the user name that goes with a credential; git servers take any with a token.
+// basicUser returns the username for a credential. Git servers accept any username with a token.
 func basicUser(c GitCredential) string {
 	if c.Username == "" {
 		return "git"
@@ -130,13 +130,13 @@ func (r *httpRemote) fetch(ctx context.Context, req *packp.UploadPackRequest) (i
 	return res, nil
 }
 
-// Close ends the connections.
+// Close closes idle connections.
 func (r *httpRemote) Close() error {
 	r.transport.CloseIdleConnections()
 	return nil
 }
 
-// inner takes an error out of the library's wrappers that hide it.
+// inner unwraps the library's error types, which do not implement Unwrap.
 func inner(err error) error {
 	for {
 		var unexpected *plumbing.UnexpectedError

@@ -14,7 +14,7 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem"
 )
 
-// openLocal reads a repository on this node's own disk where it is: nothing of it is copied or written.
+// openLocal reads a repository on this node's disk in place, without copying or modifying it.
 func (c *clone) openLocal(u gitURL, ref string) (*repo, error) {
 	gitDir := u.path
 	if info, err := os.Stat(filepath.Join(u.path, git.GitDirName)); err == nil && info.IsDir() {
@@ -49,11 +49,11 @@ func (c *clone) openLocal(u gitURL, ref string) (*repo, error) {
 }
 
 func notLocal(u gitURL, err error) error {
-	why := "it is no repository"
+	why := "not a git repository"
 	if errors.Is(err, fs.ErrPermission) {
-		why = "the node may not read it"
+		why = "the node has no permission to read it"
 	} else if _, err := os.Stat(u.path); errors.Is(err, fs.ErrNotExist) {
-		why = "it does not exist on the node that builds"
+		why = "it does not exist on the build node"
 	}
 	return gitFailed("%s: %s", u.path, why).WithField("git.url").
 		WithHint("the repository must be at this path on every node that may build, and Kontiki must be allowed to read it")

@@ -19,20 +19,20 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// mostSaid is how many dangling links are named.
+// mostSaid is the maximum number of dangling links that are reported by name.
 const mostSaid = 20
 
-// mostFollowed is how many links may be followed on all paths of a tree: a link whose path leads through links to others again
-// multiplies them.
+// mostFollowed limits the total number of links followed in a tree, because links whose paths go through other links
+// multiply the work.
 const mostFollowed = 1 << 20
 
-// placed is a file at its place in the archive.
+// placed is a file and its path in the archive.
 type placed struct {
 	path string
 	node *treeNode
 }
 
-// layout finds out which files a tree comes to, links replaced by what they lead to.
+// layout computes the files of a tree, replacing links with their targets.
 type layout struct {
 	clone *clone
 	rules ignores
@@ -42,7 +42,7 @@ type layout struct {
 	bytes int64
 
 	dangling int
-	followed int // links, on all paths
+	followed int // total links followed
 }
 
 func (c *clone) layout(root *treeNode) (*layout, error) {
@@ -63,16 +63,16 @@ func (c *clone) layout(root *treeNode) (*layout, error) {
 		return nil, err
 	}
 	if len(l.files) == 0 {
-		return nil, gitFailed("the commit has no files").WithField("git.ref").WithHint("name a commit that has files")
+		return nil, gitFailed("the commit has no files").WithField("git.ref").WithHint("specify a commit that has files")
 	}
 	if l.dangling > mostSaid {
-		l.clone.say("left out: %d links in all that lead to nothing", l.dangling)
+		l.clone.say("skipped %d dangling links in total", l.dangling)
 	}
 	slices.SortFunc(l.files, func(a, b placed) int { return cmp.Compare(a.path, b.path) })
 	return l, nil
 }
 
-// keepOutput drops the rules that leave out what the tree's project file publishes.
+// keepOutput drops the ignore rules that would exclude the project's output directory.
 func (l *layout) keepOutput(root *treeNode) error {
 	for _, name := range []string{ProjectFile, ProjectFileShort} {
 		file := l.settings(root, name)
@@ -90,7 +90,7 @@ func (l *layout) keepOutput(root *treeNode) error {
 	return nil
 }
 
-// settings gives a file at the top, be it over links, or nil.
+// settings returns the named top-level file, following links, or nil.
 func (l *layout) settings(root *treeNode, name string) *treeNode {
 	file, err := follow(root, name, new(int))
 	if err != nil || file.dir {
@@ -99,7 +99,7 @@ func (l *layout) settings(root *treeNode, name string) *treeNode {
 	return file
 }
 
-// directory lays out a directory's files. within are the directories that led here, by whatever name.
+// directory adds the files of dir. within lists the directories on the way here, for detecting link loops.
 func (l *layout) directory(at string, dir *treeNode, within []*treeNode) error {
 	for _, n := range dir.kids {
 		name := path.Join(at, n.name)
@@ -109,12 +109,12 @@ func (l *layout) directory(at string, dir *treeNode, within []*treeNode) error {
 		target := n
 		if n.link != "" {
 			if l.rules.match(name, false) && l.rules.match(name, true) {
-				continue // wherever it leads
+				continue // excluded whether its target is a file or a directory
 			}
 			var err error
 			if target, err = l.follow(n); errors.Is(err, errLinkToNothing) {
 				if l.dangling++; l.dangling <= mostSaid {
-					l.clone.say("left out: the link %q leads to nothing", name)
+					l.clone.say("skipped dangling link %q", name)
 				}
 				continue
 			} else if err != nil {
@@ -149,8 +149,8 @@ func (l *layout) place(name string, n *treeNode, within []*treeNode) error {
 	}
 	limits := l.clone.Limits
 	if l.bytes += n.size; l.bytes > limits.Bytes {
-		return errs.New(errs.TooLarge, "the commit's files have more than %s in total", sizeText(limits.Bytes)).
-			WithHint("deploy from a smaller repository, or leave files out with %s", ignoreFile)
+		return errs.New(errs.TooLarge, "the commit's files exceed %s in total", sizeText(limits.Bytes)).
+			WithHint("deploy from a smaller repository, or exclude files with %s", ignoreFile)
 	}
 	if l.files = append(l.files, placed{name, n}); len(l.files) > limits.Files {
 		return l.tooMany()
@@ -159,11 +159,11 @@ func (l *layout) place(name string, n *treeNode, within []*treeNode) error {
 }
 
 func (l *layout) tooMany() error {
-	return errs.New(errs.TooLarge, "the commit has more than %d files and directories, including those that its links lead to", l.clone.Limits.Files).
-		WithHint("deploy from a smaller repository, or leave files out with %s", ignoreFile)
+	return errs.New(errs.TooLarge, "the commit has more than %d files and directories, including link targets", l.clone.Limits.Files).
+		WithHint("deploy from a smaller repository, or exclude files with %s", ignoreFile)
 }
 
-// follow gives what a link leads to, errLinkToNothing when that is nothing.
+// follow returns the target of a link, or errLinkToNothing if the link is dangling.
 func (l *layout) follow(n *treeNode) (*treeNode, error) {
 	if err := l.clone.ctx.Err(); err != nil {
 		return nil, err
@@ -171,7 +171,7 @@ func (l *layout) follow(n *treeNode) (*treeNode, error) {
 	hops := 0
 	to, err := follow(n.parent, n.name, &hops)
 	if l.followed += hops; l.followed > mostFollowed {
-		return nil, badTree(n.path(), "too many links of the tree lead to other links")
+		return nil, badTree(n.path(), "too many links in the tree point to other links")
 	}
 	switch {
 	case errors.Is(err, errLinkLeadsOut):
@@ -182,7 +182,8 @@ func (l *layout) follow(n *treeNode) (*treeNode, error) {
 	return to, err
 }
 
-// pack writes the tree's archive. It is compressed unless that would be so dense that readers take it for a bomb.
+// pack writes the tree's archive. It is compressed unless the ratio would be so high that Walk would reject it as a
+// decompression bomb.
 func (c *clone) pack(root *treeNode) (*GitTree, error) {
 	l, err := c.layout(root)
 	if err != nil {
@@ -212,7 +213,7 @@ func (c *clone) pack(root *treeNode) (*GitTree, error) {
 			return nil, fmt.Errorf("pack the clone: %w", err)
 		}
 	}
-	panic("unreachable: a plain tar is always taken")
+	panic("unreachable: a plain tar is always accepted")
 }
 
 func (l *layout) write(w io.Writer, format Format) error {
@@ -274,7 +275,7 @@ func (n *treeNode) content() (io.ReadCloser, error) {
 	return n.open()
 }
 
-// contextReader ends with its context.
+// contextReader fails once its context is done.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

@@ -16,34 +16,33 @@ import (
 	"kontiki/errs"
 )
 
-// The library leaves out multi_ack by default, because it cannot go on with a conversation about what both sides have. A
-// clone has nothing, so there is none, and Azure DevOps refuses who does not offer it.
+// The library disables multi_ack by default because it cannot negotiate common commits. A fresh clone has nothing to
+// negotiate, and Azure DevOps rejects clients that do not offer it.
 func init() { transport.UnsupportedCapabilities = []capability.Capability{capability.ThinPack} }
 
-// shortestSHA is the least git accepts of an abbreviated commit.
+// shortestSHA is the minimum length of an abbreviated SHA, as in git.
 const shortestSHA = 4
 
-// want is what a ref came to be: an object to look for, or, when the server does not say which it is, a beginning of its
-// name to look for in everything there is.
+// want is a resolved ref: either an object to fetch, or a SHA prefix to search for among all objects.
 type want struct {
 	object plumbing.Hash
-	ask    plumbing.Hash // the object that the server is asked for to get it: the annotated tag of a commit, or the object itself
-	prefix string        // of a commit or a tag, in place of both
-	what   string        // for people
-	tip    bool          // the server has advertised what it is asked for
+	ask    plumbing.Hash // the object to request: the commit's annotated tag, or the object itself
+	prefix string        // abbreviated SHA of a commit or tag; replaces object and ask
+	what   string        // description for messages
+	tip    bool          // the server advertised ask
 }
 
 func advertised(h plumbing.Hash, what string) want {
 	return want{object: h, ask: h, what: what, tip: true}
 }
 
-// resolve finds what a ref means among those a server advertises: as for git, a branch before a tag, and only when there
-// is neither, a shortened SHA. A full SHA is that commit, whatever somebody has called a branch.
+// resolve looks up ref among the advertised refs. As in git, it tries a branch, then a tag, then an abbreviated SHA. A
+// full SHA always means that commit, even if a branch has the same name.
 func resolve(ref string, adv *packp.AdvRefs) (want, error) {
 	if ref == "" || ref == "HEAD" {
 		if adv.Head == nil {
-			return want{}, gitFailed("the repository's HEAD names a branch that does not exist").WithField("git.ref").
-				WithHint("name a branch, a tag or a commit")
+			return want{}, gitFailed("the repository's HEAD points to a branch that does not exist").WithField("git.ref").
+				WithHint("specify a branch, tag or commit")
 		}
 		return advertised(*adv.Head, "HEAD"), nil
 	}
@@ -64,8 +63,8 @@ func resolve(ref string, adv *packp.AdvRefs) (want, error) {
 	return resolveSHA(strings.ToLower(ref), adv), nil
 }
 
-// resolveSHA finds an object by its name. A server that gives only what it advertises gives a commit that nothing but an
-// annotated tag names with that tag, and not by the commit's own name.
+// resolveSHA resolves a SHA. If only an annotated tag points to the commit, it requests the tag, because some servers
+// send only advertised objects.
 func resolveSHA(sha string, adv *packp.AdvRefs) want {
 	what := "commit " + sha
 	if len(sha) < 2*len(plumbing.ZeroHash) {
@@ -111,21 +110,21 @@ func noSuchRef(ref string, adv *packp.AdvRefs) error {
 	if len(names) > shown {
 		hint += ", …"
 	}
-	return e.WithHint("it has: %s", hint)
+	return e.WithHint("available branches and tags: %s", hint)
 }
 
 func noSuchCommit(what string) error {
 	return gitFailed("the repository has no %s on any branch or tag", what).WithField("git.ref").
-		WithHint("push the commit, or give its full SHA")
+		WithHint("push the commit, or specify its full SHA")
 }
 
-// givesBySHA reports whether a server gives an object because it is asked for by name.
+// givesBySHA reports whether the server may accept a request for this object by SHA.
 func givesBySHA(w want, caps *capability.List) bool {
 	return w.tip || caps.Supports(capability.AllowReachableSHA1InWant) || caps.Supports("allow-any-sha1-in-want") ||
 		caps.Supports(capability.AllowTipSHA1InWant)
 }
 
-// tips are all branches and tags, to get everything by.
+// tips returns the hashes of all branches and tags, for a full fetch.
 func tips(adv *packp.AdvRefs) []plumbing.Hash {
 	var all []plumbing.Hash
 	for name, h := range adv.References {
@@ -140,7 +139,8 @@ func tips(adv *packp.AdvRefs) []plumbing.Hash {
 	return slices.Compact(all)
 }
 
-// commitIn finds the commit that is wanted among what was received. A commit goes before a tag that begins alike.
+// commitIn finds the wanted commit among the received objects. A commit takes precedence over a tag with the same SHA
+// prefix.
 func commitIn(s *filesystem.Storage, w want) (*object.Commit, error) {
 	if w.prefix == "" {
 		return peel(s, w.object)
@@ -174,8 +174,8 @@ func commitByPrefix(s *filesystem.Storage, w want, get func(plumbing.Hash) (*obj
 			return nil, err
 		}
 		if found != nil && found.Hash != commit.Hash {
-			return nil, gitFailed("%s is ambiguous: it may be %s and %s", w.what, found.Hash, commit.Hash).WithField("git.ref").
-				WithHint("give more digits")
+			return nil, gitFailed("%s is ambiguous: it matches %s and %s", w.what, found.Hash, commit.Hash).WithField("git.ref").
+				WithHint("use a longer SHA")
 		}
 		found = commit
 	}
@@ -197,15 +197,15 @@ func peel(s *filesystem.Storage, h plumbing.Hash) (*object.Commit, error) {
 			return nil, err
 		}
 		if tag.TargetType != plumbing.CommitObject && tag.TargetType != plumbing.TagObject {
-			return nil, gitFailed("the tag %s is of a %s, not of a commit", tag.Name, tag.TargetType).WithField("git.ref").
-				WithHint("name a branch, a tag of a commit, or a commit")
+			return nil, gitFailed("the tag %s points to a %s, not a commit", tag.Name, tag.TargetType).WithField("git.ref").
+				WithHint("specify a branch, a commit, or a tag that points to a commit")
 		}
 		h = tag.Target
 	}
-	return nil, gitFailed("the tag leads to other tags, too many levels deep").WithField("git.ref").WithHint("name the commit")
+	return nil, gitFailed("the tag points to other tags, nested too deeply").WithField("git.ref").WithHint("specify the commit")
 }
 
-// request is for one commit, or, with no want, for everything.
+// request builds a request for one commit, or for everything if w is nil.
 func request(adv *packp.AdvRefs, w *want) (*packp.UploadPackRequest, error) {
 	if formats := adv.Capabilities.Get("object-format"); len(formats) > 0 && formats[0] != "sha1" {
 		return nil, gitFailed("the repository uses the object format %s, which is not supported", errs.Line(formats[0])).

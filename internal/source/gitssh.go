@@ -27,7 +27,7 @@ type sshRemote struct {
 	client *ssh.Client
 	url    gitURL
 	guard  *guard
-	stop   func() bool // forgets to end the connection with the context
+	stop   func() bool // cancels closing the connection when the context is done
 
 	session *sshSession
 }
@@ -39,21 +39,21 @@ type sshSession struct {
 	said *lockedHead
 }
 
-// connectSSH wants both a key and the server's: nobody is there to be asked whether a host key is the right one.
+// connectSSH requires both a deploy key and known hosts, because there is no user to confirm an unknown host key.
 func (c *clone) connectSSH(u gitURL, cred GitCredential) (*sshRemote, error) {
 	if cred.Secret == "" {
 		return nil, gitFailed("%s: ssh needs a deploy key", u).WithField("git.credential").
-			WithHint("store one for the server %s and give the credential's name", u.host)
+			WithHint("store a deploy key for %s and specify that credential", u.host)
 	}
 	key, err := ssh.ParsePrivateKey([]byte(strings.TrimSpace(cred.Secret) + "\n"))
 	var locked *ssh.PassphraseMissingError
 	if errors.As(err, &locked) {
 		return nil, gitFailed("the deploy key for %s is protected by a passphrase", u.host).WithField("git.credential").
-			WithHint("store a key without one, made for this purpose only")
+			WithHint("create a dedicated deploy key without a passphrase and store it")
 	}
 	if err != nil {
 		return nil, gitFailed("the deploy key for %s cannot be read", u.host).WithField("git.credential").
-			WithHint("store a private key in PEM, as ssh-keygen writes it")
+			WithHint("store a private key in PEM format, as written by ssh-keygen")
 	}
 	check, algorithms, err := c.knownHosts(u, cred)
 	if err != nil {
@@ -89,7 +89,7 @@ func (c *clone) dialSSH(u gitURL, cfg *ssh.ClientConfig) (*sshRemote, error) {
 	return &sshRemote{client: ssh.NewClient(sc, channels, requests), url: u, guard: c.guard, stop: stop}, nil
 }
 
-// sshFault judges why no connection came about.
+// sshFault explains why the ssh handshake failed.
 func (c *clone) sshFault(u gitURL, err error) error {
 	var key *knownhosts.KeyError
 	var revoked *knownhosts.RevokedError
@@ -99,15 +99,15 @@ func (c *clone) sshFault(u gitURL, err error) error {
 			WithHint("if the key was changed on purpose, store the new one; ssh-keyscan %s shows it", u.host)
 	case strings.Contains(err.Error(), "unable to authenticate"):
 		return gitFailed("%s does not accept the deploy key", u.host).WithField("git.credential").
-			WithHint("add the key's public half to the repository's deploy keys")
+			WithHint("add the public key to the repository's deploy keys")
 	case strings.Contains(err.Error(), "no common algorithm"):
 		return gitFailed("%s: %s", u.host, errs.Line(err.Error())).WithField("git.credential").
-			WithHint("the known hosts may have a key of another type than the server's: ssh-keyscan %s shows them", u.host)
+			WithHint("the known hosts may list a different key type than the server uses: ssh-keyscan %s shows its keys", u.host)
 	}
 	return err
 }
 
-// knownHosts makes the check of the server's key, and says which types of keys to ask it for: those that are known.
+// knownHosts returns the host key callback and the key types to request, which are those of the known keys.
 func (c *clone) knownHosts(u gitURL, cred GitCredential) (ssh.HostKeyCallback, []string, error) {
 	hint := fmt.Sprintf("store the credential with the lines that ssh-keyscan %s prints, after checking them", u.host)
 	unknown := func(why string) error {
@@ -131,7 +131,7 @@ func (c *clone) knownHosts(u gitURL, cred GitCredential) (ssh.HostKeyCallback, [
 	return check, algorithms, nil
 }
 
-// knownTypes finds the known keys of a host by showing one that cannot be right.
+// knownTypes finds a host's known key types by checking an invalid key and reading the error.
 func knownTypes(check ssh.HostKeyCallback, address string) []string {
 	var wrong *knownhosts.KeyError
 	if err := check(address, &net.TCPAddr{}, noKey{}); !errors.As(err, &wrong) {
@@ -175,7 +175,7 @@ func (r *sshRemote) run(command, path, argument string) (*sshSession, error) {
 	return session, nil
 }
 
-// shellQuote quotes as git does: servers take it apart the same way.
+// shellQuote quotes s as git does, which is what servers expect.
 func shellQuote(s string) string {
 	return "'" + strings.NewReplacer("'", `'\''`, "!", `'\!'`).Replace(s) + "'"
 }
@@ -201,12 +201,12 @@ func (r *sshRemote) refs(context.Context) (*packp.AdvRefs, error) {
 	return adv, nil
 }
 
-// refused says what the server said in place of an answer.
+// refused returns an error with the message that the server printed instead of responding.
 func (s *sshSession) refused() error {
 	_ = s.Wait()
 	said := errs.Line(s.said.String())
 	if said == "" {
-		said = "the server ends the conversation without a word"
+		said = "the server closed the connection without a message"
 	}
 	return fmt.Errorf("%w: %s", transport.ErrRepositoryNotFound, said)
 }
@@ -229,13 +229,13 @@ func (r *sshRemote) fetch(_ context.Context, req *packp.UploadPackRequest) (io.R
 	return res, nil
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (r *sshRemote) Close() error {
 	r.stop()
 	return r.client.Close()
 }
 
-// lockedHead keeps the beginning of what a server says.
+// lockedHead keeps the beginning of the server's stderr. It is safe for concurrent use.
 type lockedHead struct {
 	mu   sync.Mutex
 	text []byte

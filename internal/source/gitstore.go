@@ -24,17 +24,17 @@ const (
 	maxObject = 128 << 20
 	// maxObjects bounds how many objects a pack may have; each takes memory too.
 	maxObjects = 1_000_000
-	// streamed is the size from which objects are read from the disk in pieces.
+	// streamed is the size above which objects are streamed from disk.
 	streamed = 1 << 20
-	// saidEvery is after how many bytes progress is said.
+	// saidEvery is the number of bytes between progress lines.
 	saidEvery = 16 << 20
 )
 
-// store writes a pack to the disk, judges it, and indexes it.
+// store writes a pack to disk, checks its limits and indexes it.
 func (c *clone) store(dir string, pack io.Reader) (*filesystem.Storage, error) {
 	packs := filepath.Join(dir, "objects", "pack")
 	if err := os.MkdirAll(packs, 0o700); err != nil {
-		return nil, disk.Error(err, "make a folder for the clone")
+		return nil, disk.Error(err, "create a directory for the clone")
 	}
 	f, err := os.Create(filepath.Join(packs, "incoming"))
 	if err != nil {
@@ -61,7 +61,7 @@ func (c *clone) store(dir string, pack io.Reader) (*filesystem.Storage, error) {
 	return c.openStorage(dir), nil
 }
 
-// openStorage reads the objects in a folder until the clone is over.
+// openStorage opens the objects in dir. The storage is closed when the clone ends.
 func (c *clone) openStorage(dir string) *filesystem.Storage {
 	s := filesystem.NewStorageWithOptions(osfs.New(dir), cache.NewObjectLRU(32*cache.MiByte), filesystem.Options{
 		ExclusiveAccess: true, KeepDescriptors: true, LargeObjectThreshold: streamed, AlternatesFS: osfs.New("/")})
@@ -69,8 +69,8 @@ func (c *clone) openStorage(dir string) *filesystem.Storage {
 	return s
 }
 
-// judge reads the pack once and refuses what would take more memory than a node has to spare: the sizes that objects
-// claim hold for their content, the library sees to that.
+// judge scans the pack and rejects it if indexing would use too much memory. The declared object sizes can be trusted
+// because the library enforces them.
 func (c *clone) judge(f *os.File) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return fmt.Errorf("read the clone: %w", err)
@@ -95,14 +95,14 @@ func (c *clone) judge(f *os.File) error {
 			}
 		}
 		if h.Length > maxObject || h.Type.IsDelta() && start.target() > maxObject {
-			return errs.New(errs.TooLarge, "the repository has a file of more than %s", sizeText(maxObject)).
+			return errs.New(errs.TooLarge, "the repository has a file larger than %s", sizeText(maxObject)).
 				WithHint("keep large files in git LFS and deploy with LFS, or upload the folder")
 		}
 	}
 	return nil
 }
 
-// head keeps the beginning of a delta: the sizes of what it is applied to and of what comes out.
+// head keeps the start of a delta, which holds its base size and target size.
 type head struct {
 	bytes [20]byte
 	n     int
@@ -113,7 +113,7 @@ func (h *head) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// target is the second of the two numbers in base 128.
+// target returns the target size, the second of the two varints.
 func (h *head) target() uint64 {
 	at := 0
 	for at < h.n && h.bytes[at]&0x80 != 0 {
@@ -164,7 +164,7 @@ func writeIndex(name string, index *idxfile.MemoryIndex) error {
 	return nil
 }
 
-// packReader ends the reading of a pack with the context: indexing has none of its own and may take long.
+// packReader fails once its context is done. Indexing can take long and accepts no context.
 type packReader struct {
 	ctx context.Context
 	f   *os.File
@@ -184,7 +184,7 @@ func (r *packReader) Seek(offset int64, whence int) (int64, error) {
 	return r.f.Seek(offset, whence)
 }
 
-// progressReader says now and then how much has come, and ends with the context.
+// progressReader periodically reports the bytes received, and fails once the clone's context is done.
 type progressReader struct {
 	clone *clone
 	r     io.Reader

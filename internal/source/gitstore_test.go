@@ -11,7 +11,7 @@ import (
 func TestObjectsThatWouldTakeTooMuchMemory(t *testing.T) {
 	s := newGitServer(t)
 	s.repo(t, "x").commit(map[string]string{"zeros": strings.Repeat("\x00", maxObject+1)})
-	refused(t, s.request(t, "x", ""), errs.TooLarge, "a file of more than 128.0 MiB", "LFS")
+	refused(t, s.request(t, "x", ""), errs.TooLarge, "a file larger than 128.0 MiB", "LFS")
 }
 
 func TestTheSizeADeltaComesTo(t *testing.T) {

@@ -20,12 +20,12 @@ import (
 
 const (
 	mostSubmodules = 64
-	mostNested     = 4       // submodules within each other
+	mostNested     = 4       // submodule nesting depth
 	longestLink    = 4 << 10 // bytes of a symbolic link's target
 	smallFile      = 1 << 20 // bytes of .gitmodules or .kontikiignore
 )
 
-// treeNode is a file, directory or link of a commit's tree, that of its submodules included.
+// treeNode is a file, directory or link in a commit's tree, including submodules.
 type treeNode struct {
 	name   string
 	parent *treeNode // nil for the root
@@ -36,7 +36,7 @@ type treeNode struct {
 	size   int64
 	blob   plumbing.Hash
 	repo   *repo
-	file   string // on the disk, in place of the blob: a large file
+	file   string // path of the downloaded LFS file that replaces the blob
 }
 
 func (n *treeNode) kid(name string) *treeNode {
@@ -58,7 +58,7 @@ func (n *treeNode) folder() bool { return n.dir }
 
 func (n *treeNode) target() string { return n.link }
 
-// path is the node's in the tree, for messages.
+// path returns the node's path in the tree, for messages.
 func (n *treeNode) path() string {
 	if n.parent == nil {
 		return n.name
@@ -74,7 +74,7 @@ func (n *treeNode) open() (io.ReadCloser, error) {
 	return o.Reader()
 }
 
-// read gives a small file whole.
+// read returns the content of a file of at most most bytes.
 func (n *treeNode) read(most int64) ([]byte, error) {
 	if n.size > most {
 		return nil, badTree(n.path(), fmt.Sprintf("it is longer than %d bytes", most))
@@ -89,7 +89,7 @@ func (n *treeNode) read(most int64) ([]byte, error) {
 
 func badTree(name, why string) *errs.Error {
 	return errs.New(errs.InvalidArchive, "the commit's %+q: %s", name, why).WithField(name).
-		WithHint("change it in the repository, or leave it out with %s", ignoreFile)
+		WithHint("change it in the repository, or exclude it with %s", ignoreFile)
 }
 
 // tree reads the tree of a repository's commit.
@@ -132,7 +132,7 @@ func (w *treeWalk) directory(dir *treeNode, t *object.Tree, depth int) error {
 		}
 		n := &treeNode{name: e.Name, parent: dir, repo: w.repo, blob: e.Hash, mode: 0o644}
 		if strings.EqualFold(e.Name, ".git") || strings.Contains(e.Name, "/") || checkName(e.Name) != nil {
-			why := "git allows no such name"
+			why := "git does not allow this name"
 			if err := checkName(e.Name); err != nil {
 				why = err.Error()
 			}
@@ -186,7 +186,7 @@ func (w *treeWalk) entry(n *treeNode, e object.TreeEntry, t *object.Tree, depth 
 	return nil
 }
 
-// sizeOf gives an object's size. The library's quick way does not look at what a local repository borrows.
+// sizeOf returns an object's size. The library's fast path misses objects in a local repository's alternates.
 func (r *repo) sizeOf(h plumbing.Hash) (int64, error) {
 	size, err := r.storage.EncodedObjectSize(h)
 	if !errors.Is(err, plumbing.ErrObjectNotFound) {
@@ -199,13 +199,13 @@ func (r *repo) sizeOf(h plumbing.Hash) (int64, error) {
 	return o.Size(), nil
 }
 
-// submodules fills in what the repository only refers to, or says that it is left out.
+// submodules fetches the submodules, or reports that they were skipped.
 func (w *treeWalk) submodules(root *treeNode) error {
 	if len(w.links) == 0 {
 		return nil
 	}
 	if !w.clone.Submodules {
-		w.clone.say("left out: %d submodules, which were not asked for", len(w.links))
+		w.clone.say("skipped %d submodules (submodules are not enabled)", len(w.links))
 		return nil
 	}
 	if w.nested >= mostNested {
@@ -254,7 +254,7 @@ func (w *treeWalk) submodule(n *treeNode, modules config.Modules) error {
 		}
 		return nil
 	}
-	return badTree(n.path(), "it is a submodule without an address in .gitmodules")
+	return badTree(n.path(), "it is a submodule without a URL in .gitmodules")
 }
 
 func (w *treeWalk) fetch(n *treeNode, m *config.Submodule) (*treeNode, error) {
@@ -269,14 +269,14 @@ func (w *treeWalk) fetch(n *treeNode, m *config.Submodule) (*treeNode, error) {
 	return w.clone.tree(r, w.nested+1)
 }
 
-// submodule gives the address of a submodule, which may be relative to the repository's own. What comes from another
-// machine must not name repositories of this one.
+// submodule resolves a submodule's URL, which may be relative to u. A remote repository must not refer to repositories
+// on this node's disk.
 func (u gitURL) submodule(address string, rules GitRules) (gitURL, error) {
 	if strings.HasPrefix(address, "./") || strings.HasPrefix(address, "../") {
 		sub := u
 		sub.path = path.Join(u.path, address)
 		if strings.HasPrefix(sub.path, "..") || strings.Trim(sub.path, "/.") == "" {
-			return gitURL{}, badURL(address, "the relative address leaves the server")
+			return gitURL{}, badURL(address, "the relative URL points outside the server")
 		}
 		return sub, CheckGit(sub.String(), "", rules)
 	}
@@ -286,12 +286,12 @@ func (u gitURL) submodule(address string, rules GitRules) (gitURL, error) {
 	sub, err := parseGitURL(address)
 	if err == nil && sub.scheme == "file" && u.scheme != "file" {
 		err = errs.New(errs.Policy, "git url %q: a remote repository may not have a submodule on this node's disk", sub.path).WithField("git.url").
-			WithHint("give the submodule an https or ssh address")
+			WithHint("use an https or ssh URL for the submodule")
 	}
 	return sub, err
 }
 
-// isPointer reports whether content is what git LFS keeps in place of a large file.
+// isPointer reports whether b starts like a Git LFS pointer file.
 func isPointer(b []byte) bool {
 	return bytes.HasPrefix(b, []byte("version https://git-lfs.github.com/spec/v1\n"))
 }

@@ -57,7 +57,7 @@ func TestSymbolicLinks(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if said := strings.Join(lines, "\n"); !strings.Contains(said, `the link "dead" leads to nothing`) {
+	if said := strings.Join(lines, "\n"); !strings.Contains(said, `skipped dangling link "dead"`) {
 		t.Errorf("nothing is said of the dead link:\n%s", said)
 	}
 	for name, tt := range map[string]struct {
@@ -67,7 +67,7 @@ func TestSymbolicLinks(t *testing.T) {
 		"absolute": {map[string]string{"a": "-> /etc/passwd"}, "to a path outside the tree"},
 		"up":       {map[string]string{"d/a": "-> ../../x"}, "to a path outside the tree"},
 		"through":  {map[string]string{"d/up": "-> ..", "a": "-> d/up/../x"}, "to a path outside the tree"},
-		"circle":   {map[string]string{"a": "-> b", "b": "-> a"}, "circle"},
+		"circle":   {map[string]string{"a": "-> b", "b": "-> a"}, "link loop"},
 		"itself":   {map[string]string{"d/a": "-> ../d", "d/x": "x"}, "a directory that contains the link"},
 		"mutual":   {map[string]string{"a/to": "-> ../b", "b/to": "-> ../a", "x": "x"}, "a directory that contains the link"},
 	} {
@@ -99,7 +99,7 @@ func TestLinksThatLeadThroughOthersWithoutEnd(t *testing.T) {
 		through[fmt.Sprintf("l%d", i)] = fmt.Sprintf("-> l%d/../l%d", i-1, i-1)
 	}
 	s.repo(t, "through").commit(through)
-	refused(t, s.request(t, "through", ""), errs.InvalidArchive, "has too many links")
+	refused(t, s.request(t, "through", ""), errs.InvalidArchive, "has too many symbolic links")
 	many := map[string]string{"x": "x", "d/y": "y"}
 	for i := range 300 {
 		target := "nowhere"
@@ -109,7 +109,7 @@ func TestLinksThatLeadThroughOthersWithoutEnd(t *testing.T) {
 		many[fmt.Sprintf("d/dead%d", i)], many[fmt.Sprintf("to%d", i)] = "-> "+target, "-> d"
 	}
 	s.repo(t, "many").commit(many)
-	refused(t, s.request(t, "many", ""), errs.InvalidArchive, "links of the tree")
+	refused(t, s.request(t, "many", ""), errs.InvalidArchive, "links in the tree")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	n := &treeNode{name: "l", link: "x", parent: &treeNode{dir: true}}

@@ -13,7 +13,7 @@ import (
 	"kontiki/errs"
 )
 
-// GitRules say which repositories may be read, and how much of them.
+// GitRules define which repositories may be cloned, and the download limit.
 type GitRules struct {
 	Local   bool  // repositories on this node's own disk
 	Private bool  // servers at loopback, private, link-local and other addresses that are not public
@@ -23,23 +23,23 @@ type GitRules struct {
 const (
 	maxGitURL   = 2048
 	maxRef      = 250
-	urlHint     = "give https://host/path, ssh://git@host/path or git@host:path"
+	urlHint     = "use https://host/path, ssh://git@host/path or git@host:path"
 	defaultHTTP = "443"
 	defaultSSH  = "22"
 )
 
-// gitURL is where a repository is.
+// gitURL is a parsed repository URL.
 type gitURL struct {
 	scheme string // https, ssh or file
-	user   string // of ssh
+	user   string // ssh only
 	host   string // lower case, without brackets
-	port   string // never "" but for file
-	path   string // as the server gets it; of file a cleaned absolute path
+	port   string // empty only for file
+	path   string // as sent to the server; for file, a cleaned absolute path
 }
 
-// CheckGit refuses addresses and refs that are not to be cloned, before anything is asked of anybody. What a name
-// resolves to is judged again at every connection. The codes are Invalid and, where it is for the cluster's rules to
-// allow it, Policy; the field is git.url or git.ref.
+// CheckGit validates a URL and a ref without using the network. Resolved addresses are checked again on every
+// connection. The error code is Invalid, or Policy if the cluster settings forbid the URL; the field is git.url or
+// git.ref.
 func CheckGit(address, ref string, rules GitRules) error {
 	u, err := parseGitURL(address)
 	if err == nil {
@@ -51,7 +51,7 @@ func CheckGit(address, ref string, rules GitRules) error {
 	return err
 }
 
-// helper is how git is told to run a program in place of a transport.
+// helper matches git's remote helper syntax, which runs an external program.
 var helper = regexp.MustCompile(`^[A-Za-z0-9+.-]*::`)
 
 var scpLike = regexp.MustCompile(`^(?:([A-Za-z0-9._][A-Za-z0-9._-]*)@)?([A-Za-z0-9][A-Za-z0-9.-]*):([^/:][^:]*|/.*)$`)
@@ -63,11 +63,11 @@ func parseGitURL(address string) (gitURL, error) {
 	case len(address) > maxGitURL:
 		return gitURL{}, badURL(address[:60], fmt.Sprintf("it is longer than %d bytes", maxGitURL))
 	case address[0] == '-':
-		return gitURL{}, badURL(address, "it begins with a hyphen, as an option does")
+		return gitURL{}, badURL(address, "it must not begin with a hyphen")
 	case strings.ContainsFunc(address, func(r rune) bool { return deceptive(r) || unicode.IsSpace(r) || r == unicode.ReplacementChar }):
 		return gitURL{}, badURL(address, "it has a space or a control character")
 	case helper.MatchString(address):
-		return gitURL{}, badURL(address, "remote helpers such as ext:: are never run")
+		return gitURL{}, badURL(address, "remote helpers such as ext:: are not supported")
 	case strings.HasPrefix(address, "/"):
 		return localURL(address, address)
 	case !strings.Contains(address, "://"):
@@ -79,10 +79,10 @@ func parseGitURL(address string) (gitURL, error) {
 func parseSCP(address string) (gitURL, error) {
 	m := scpLike.FindStringSubmatch(address)
 	if m == nil || strings.Contains(m[3], "@") {
-		return gitURL{}, badURL(address, "it is not the address of a repository")
+		return gitURL{}, badURL(address, "it is not a repository URL")
 	}
 	if m[3][0] == '-' {
-		return gitURL{}, badURL(address, "its path begins with a hyphen, as an option does")
+		return gitURL{}, badURL(address, "its path must not begin with a hyphen")
 	}
 	return gitURL{scheme: "ssh", user: m[1], host: strings.ToLower(m[2]), port: defaultSSH, path: m[3]}, nil
 }
@@ -96,19 +96,19 @@ func parseSchemeURL(address string) (gitURL, error) {
 	switch {
 	case u.Scheme == "file":
 		if u.Host != "" && u.Host != "localhost" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
-			return gitURL{}, badURL(address, "the address of a local repository is only a path")
+			return gitURL{}, badURL(address, "a local repository URL must contain only a path")
 		}
 		return localURL(address, u.Path)
 	case u.Scheme != "https" && u.Scheme != "ssh":
 		return gitURL{}, badURL(address, fmt.Sprintf("the scheme %s is not allowed", u.Scheme))
 	case u.User != nil && (u.Scheme == "https" && !namesOwner(u) || hasPassword):
-		return gitURL{}, badURL(address, "it has credentials in it").WithHint("store them with kontiki credential set, and name that credential")
+		return gitURL{}, badURL(address, "it contains credentials").WithHint("store them with kontiki credential set, and specify that credential")
 	case u.RawQuery != "" || u.ForceQuery || u.Fragment != "":
 		return gitURL{}, badURL(address, "it has a query or a fragment")
 	case u.Hostname() == "" || u.Hostname()[0] == '-' || strings.ContainsAny(u.Hostname(), "%,"):
 		return gitURL{}, badURL(address, "it has no valid host")
 	case strings.HasPrefix(u.User.Username(), "-"):
-		return gitURL{}, badURL(address, "its user begins with a hyphen, as an option does")
+		return gitURL{}, badURL(address, "its user must not begin with a hyphen")
 	case strings.Trim(u.Path, "/") == "":
 		return gitURL{}, badURL(address, "it has no path")
 	}
@@ -123,8 +123,8 @@ func parseSchemeURL(address string) (gitURL, error) {
 	return found, nil
 }
 
-// namesOwner reports whether the user in a URL is the one that its path begins with: Azure DevOps shows addresses such as
-// https://team@dev.azure.com/team/…, and there is no secret in them.
+// namesOwner reports whether the URL's user equals the first path element. Azure DevOps shows URLs such as
+// https://team@dev.azure.com/team/…, which contain no secret.
 func namesOwner(u *url.URL) bool {
 	owner, _, _ := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	return owner != "" && strings.EqualFold(u.User.Username(), owner)
@@ -137,7 +137,7 @@ func localURL(address, p string) (gitURL, error) {
 	return gitURL{scheme: "file", path: path.Clean(p)}, nil
 }
 
-// permitted applies the rules to what can be told without asking a name server.
+// permitted applies the rules that can be checked without a DNS lookup.
 func (u gitURL) permitted(rules GitRules) error {
 	if u.scheme == "file" {
 		if rules.Local {
@@ -158,7 +158,7 @@ func (u gitURL) permitted(rules GitRules) error {
 	return nil
 }
 
-// PlainURL takes the owner's name out of an address that CheckGit takes, in which it says nothing.
+// PlainURL removes the redundant owner name from the user part of a URL that CheckGit accepts.
 func PlainURL(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "https" || u.User == nil || !namesOwner(u) {
@@ -172,8 +172,7 @@ func badURL(address, why string) *errs.Error {
 	return errs.New(errs.Invalid, "git url %+q: %s", redactURLs(credentials.ReplaceAllString(address, "${1}***@")), why).WithField("git.url").WithHint("%s", urlHint)
 }
 
-// server is the address in the form of a credential's server, once with and once without its port where that is the
-// usual one.
+// isServer reports whether a credential's server matches u. The port may be omitted if it is the default.
 func (u gitURL) isServer(server string) bool {
 	server = strings.ToLower(server)
 	usual := map[string]string{"https": defaultHTTP, "ssh": defaultSSH}[u.scheme]
@@ -207,19 +206,19 @@ func (u gitURL) authority() string {
 	return host + ":" + u.port
 }
 
-// checkRef holds a branch, tag or commit to git's own rules for names.
+// checkRef validates a branch, tag or commit against git's naming rules.
 func checkRef(ref string) error {
 	bad := func(why string) error {
 		return errs.New(errs.Invalid, "git ref %+q: %s", ref[:min(len(ref), maxRef)], why).WithField("git.ref").
-			WithHint("give a branch, a tag or a commit, as git shows it")
+			WithHint("specify a branch, tag or commit as git shows it")
 	}
 	switch {
 	case len(ref) > maxRef:
 		return bad(fmt.Sprintf("it is longer than %d bytes", maxRef))
 	case ref[0] == '-':
-		return bad("it begins with a hyphen, as an option does")
+		return bad("it must not begin with a hyphen")
 	case strings.ContainsFunc(ref, func(r rune) bool { return deceptive(r) || strings.ContainsRune(" ~^:?*[\\\x7f\ufffd", r) }):
-		return bad("it has a character that no ref has")
+		return bad("it contains a character that is not allowed in a ref")
 	case strings.Contains(ref, "..") || strings.Contains(ref, "@{") || ref == "@" || strings.HasSuffix(ref, "."):
 		return bad("it is an expression, not a name")
 	}
@@ -233,13 +232,13 @@ func checkRef(ref string) error {
 
 var (
 	userinfo = regexp.MustCompile(`([A-Za-z][A-Za-z0-9+.-]*://)[^/\s"'@]*(?:@[^/\s"'@]*)*@|^[^/\s"'@]*:[^/\s"'@]*@`)
-	// credentials are all there is before the last @ of one address: a password may have any character in it.
+	// credentials matches everything before the last @ of a single URL, because a password may contain any character.
 	credentials = regexp.MustCompile(`(?s)^([A-Za-z][A-Za-z0-9+.-]*://)?.*@`)
 	query       = regexp.MustCompile(`([A-Za-z][A-Za-z0-9+.-]*://[^\s"?]*\?)[^\s"]*`)
 )
 
-// redactURLs removes from the URLs in a text what may give access: user and password, and the query, where storage has
-// its signatures.
+// redactURLs removes secrets from the URLs in text: the user, the password, and the query, which holds the signature of
+// a presigned URL.
 func redactURLs(text string) string {
 	return query.ReplaceAllString(userinfo.ReplaceAllString(text, "${1}***@"), "${1}***")
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// largestHead is how much of such a file is looked at, in bytes.
+// largestHead is the number of bytes read from each of the headFiles.
 const largestHead = 64 << 10
 
 // headFiles are the files at the top of a tree that show whether a site has yet to be built.
@@ -19,14 +19,14 @@ var headFiles = []string{indexFile, "index.htm", packageFile}
 
 const packageFile = "package.json"
 
-// heads keeps the beginnings of these files, by their path in an archive: of its top, and of the first directory there, which is the
-// only one when the tree is in it.
+// heads keeps the beginnings of the headFiles, by archive path. It covers the top of the archive and its first
+// directory, which is the only candidate for the tree's root.
 type heads struct {
 	first string
 	text  map[string]*bytes.Buffer
 }
 
-// wants reports whether the file is one of those.
+// wants reports whether the file's beginning should be kept.
 func (h *heads) wants(name string) bool {
 	dir, base := path.Split(name)
 	if !slices.Contains(headFiles, base) || strings.Count(dir, "/") > 1 || strings.HasPrefix(dir, ".") || dir == macResources+"/" {
@@ -38,7 +38,7 @@ func (h *heads) wants(name string) bool {
 	return dir == "" || dir == h.first
 }
 
-// keep gives a reader that keeps what is read of such a file.
+// keep wraps r to record the file's beginning, if it is wanted.
 func (h *heads) keep(name string, r io.Reader) io.Reader {
 	if !h.wants(name) {
 		return r
@@ -58,7 +58,7 @@ func (h *heads) of(name string) []byte {
 	return nil
 }
 
-// beginning takes all and keeps the first part.
+// beginning is a writer that keeps the first largestHead bytes and discards the rest.
 type beginning struct{ to *bytes.Buffer }
 
 func (b beginning) Write(p []byte) (int, error) {
@@ -66,7 +66,7 @@ func (b beginning) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// SurveyFolder is LookThrough for the files of a folder, as List gives them. What cannot be read shows nothing.
+// SurveyFolder is LookThrough for a folder's files as returned by List. Unreadable files are treated as empty.
 func SurveyFolder(dir string, files []File) Survey {
 	return surveyFiles(files, func(name string) []byte {
 		in, err := os.Open(filepath.Join(dir, filepath.FromSlash(name)))
@@ -79,7 +79,7 @@ func SurveyFolder(dir string, files []File) Survey {
 	})
 }
 
-// surveyFiles surveys a folder of which read gives the beginnings of a few files.
+// surveyFiles surveys a list of files. read returns the beginning of a file.
 func surveyFiles(files []File, read func(name string) []byte) Survey {
 	s := Survey{files: map[string]File{}}
 	for _, f := range files {

@@ -15,15 +15,15 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-// ignoreFile, at the top of a tree, says by git's rules what of it is not deployed.
+// ignoreFile, at the top of a tree, lists the files not to deploy, in .gitignore syntax.
 const ignoreFile = ".kontikiignore"
 
-// unpublished are the rules of every site, before those of its ignore file, which can take them back with "!": what holds
-// secrets or settings, and what editors and systems leave behind.
+// unpublished holds the default ignore rules of every site: secrets, configuration files, and editor and OS clutter. A
+// site's ignore file can override them with "!".
 var unpublished = mustParse(".env*", ".git", ignoreFile, ".dockerignore", ".gitignore", "kontiki*.yml",
 	"docker-compose*.yml", "docker-compose*.yaml", "/compose*.yml", "/compose*.yaml", ".npmrc", ".netrc", ".htpasswd", ".DS_Store", "__MACOSX", "._*", "Thumbs.db")
 
-// The bounds of an ignore file.
+// Limits for an ignore file.
 const (
 	mostRules = 1000
 	mostRule  = 4 << 10 // bytes
@@ -32,12 +32,12 @@ const (
 // rule is one line of an ignore file.
 type rule struct {
 	elements []element // patterns for the elements of a path
-	negate   bool      // "!": deploy it after all
+	negate   bool      // "!": re-include the path
 	dirOnly  bool      // a trailing slash
 	anywhere bool      // the pattern has no slash: the last element of a path decides
 }
 
-// ignores is the rules of a tree; the last that matches decides. The zero value has none.
+// ignores holds a tree's ignore rules; the last match wins. The zero value has no rules.
 type ignores struct {
 	rules []rule
 	exact map[string][]int // rules that match one name only, by that name, ascending
@@ -56,11 +56,11 @@ func newIgnores(rules []rule) ignores {
 	return all
 }
 
-// and gives these rules with others behind them.
+// and returns these rules followed by more.
 func (all ignores) and(more ignores) ignores { return newIgnores(slices.Concat(all.rules, more.rules)) }
 
-// without gives these rules but for those that leave out a folder, one that it is in, or whatever is in it: what is built is left out of
-// repositories, and published all the same.
+// without returns these rules minus those that exclude folder, one of its parents, or all of its contents. Build output
+// is usually ignored in a repository but must still be published.
 func (all ignores) without(folder string) ignores {
 	return newIgnores(slices.DeleteFunc(slices.Clone(all.rules), func(r rule) bool {
 		anything := folder + "/\x00"
@@ -104,12 +104,12 @@ func parseIgnores(b []byte) (ignores, error) {
 	for i, line := range bytes.Split(b, []byte("\n")) {
 		if len(rules) >= mostRules || len(line) > mostRule {
 			return ignores{}, errs.New(errs.Invalid, "%s:%d: the file has more than %d rules, or a line of more than %d bytes", ignoreFile, i+1, mostRules, mostRule).
-				WithField(ignoreFile).WithHint("name folders in place of files")
+				WithField(ignoreFile).WithHint("exclude folders instead of individual files")
 		}
 		r, ok, err := parseRule(string(line))
 		if err != nil {
 			return ignores{}, errs.New(errs.Invalid, "%s:%d: %q: %w", ignoreFile, i+1, line, err).WithField(ignoreFile).
-				WithHint("write patterns as for .gitignore")
+				WithHint("use .gitignore syntax")
 		}
 		if ok {
 			rules = append(rules, r)
@@ -125,13 +125,13 @@ func parseRule(line string) (r rule, ok bool, err error) {
 		return rule{}, false, nil
 	}
 	if line, r.negate = strings.CutPrefix(line, "!"); line == "" {
-		return rule{}, false, errors.New("the ! has no pattern behind it")
+		return rule{}, false, errors.New("the ! is not followed by a pattern")
 	}
 	line, r.dirOnly = strings.CutSuffix(line, "/")
 	anchored := strings.Contains(line, "/")
 	line = strings.TrimPrefix(line, "/")
 	if line == "" {
-		return rule{}, false, errors.New("a slash alone names nothing")
+		return rule{}, false, errors.New("a slash alone is not a pattern")
 	}
 	if !anchored {
 		r.elements = []element{anyDepth}
@@ -144,13 +144,13 @@ func parseRule(line string) (r rule, ok bool, err error) {
 		r.elements = append(r.elements, e)
 	}
 	if last := len(r.elements) - 1; last > 0 && r.elements[last] == anyDepth {
-		r.elements = append(r.elements, anyName) // "a/**" is what is in a, not a itself
+		r.elements = append(r.elements, anyName) // "a/**" matches the contents of a, not a itself
 	}
 	r.anywhere = !anchored && len(r.elements) == 2
 	return r, true, nil
 }
 
-// trimSpaces cuts trailing spaces but one behind a backslash.
+// trimSpaces removes trailing spaces unless they are escaped with a backslash.
 func trimSpaces(line string) string {
 	end := 0
 	for i := 0; i < len(line); i++ {
@@ -164,7 +164,7 @@ func trimSpaces(line string) string {
 	return line[:end]
 }
 
-// match reports whether a path is left out, when nothing above it is.
+// match reports whether a path is excluded, assuming that its parents are not.
 func (all ignores) match(name string, dir bool) bool {
 	if len(all.rules) == 0 {
 		return false
@@ -177,7 +177,7 @@ func (all ignores) match(name string, dir bool) bool {
 	return false
 }
 
-// last gives the last of the rules that matches, or after when none behind that one does.
+// last returns the index of the last matching rule, or after if no later rule matches.
 func (all ignores) last(rules []int, after int, name, base string, dir bool) int {
 	for _, i := range slices.Backward(rules) {
 		if i < after {
@@ -190,7 +190,7 @@ func (all ignores) last(rules []int, after int, name, base string, dir bool) int
 	return after
 }
 
-// match reports whether the pattern is that of the path, whose last element is base.
+// match reports whether the pattern matches the path name, whose last element is base.
 func (r *rule) match(name, base string) bool {
 	if r.anywhere {
 		return r.elements[1].match(base)
@@ -198,13 +198,13 @@ func (r *rule) match(name, base string) bool {
 	return matchElements(r.elements, strings.Split(name, "/"))
 }
 
-// leaveOut reports whether a path is left out, by itself or with a directory that it is in.
+// leaveOut reports whether a path or one of its parent directories is excluded.
 func (all ignores) leaveOut(name string, dir bool) bool { return all.sieve().leaveOut(name, dir) }
 
-// sieve goes through the paths of one tree, in any order, and remembers what becomes of its directories.
+// sieve matches the paths of one tree in any order and caches the results for directories.
 type sieve struct {
 	ignores
-	dirs map[string]bool // that were looked at: whether they are left out
+	dirs map[string]bool // whether each directory seen so far is excluded
 }
 
 func (all ignores) sieve() sieve { return sieve{all, map[string]bool{}} }
@@ -221,8 +221,8 @@ func (s sieve) leaveOut(name string, dir bool) bool {
 	return out
 }
 
-// matchElements works through the pattern once, keeping which lengths of the path it matches so far, so that no
-// pattern takes longer than pattern times path.
+// matchElements makes one pass over the pattern and tracks which path prefixes match so far, so it runs in O(pattern ×
+// path) time.
 func matchElements(pattern []element, elements []string) bool {
 	reach := make([]bool, len(elements)+1)
 	reach[0] = true

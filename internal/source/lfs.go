@@ -24,25 +24,25 @@ import (
 )
 
 const (
-	largestPointer = 1 << 10 // bytes: git LFS takes nothing longer for a pointer
-	lfsBatch       = 100     // objects asked for at once
+	largestPointer = 1 << 10 // maximum size of a Git LFS pointer, in bytes
+	lfsBatch       = 100     // objects per batch request
 	lfsType        = "application/vnd.git-lfs+json"
-	lfsAnswer      = 4 << 20 // bytes of the answer to a batch
+	lfsAnswer      = 4 << 20 // maximum size of a batch response, in bytes
 	lfsObjects     = "/objects/batch"
 )
 
-// lfsObject is a large file by its content.
+// lfsObject identifies an LFS file by its content.
 type lfsObject struct {
 	OID  string `json:"oid"` // SHA-256
 	Size int64  `json:"size"`
 }
 
-// lfsSource gives large files: it writes each object's content with put, in any order.
+// lfsSource fetches LFS objects and calls put for each, in any order.
 type lfsSource interface {
 	get(ctx context.Context, objects []lfsObject, put func(lfsObject, io.Reader) error) error
 }
 
-// lfsServer is where a repository's large files are asked for.
+// lfsServer is an LFS endpoint and the headers to send to it.
 type lfsServer struct {
 	Href   string            `json:"href"`
 	Header map[string]string `json:"header"`
@@ -50,7 +50,7 @@ type lfsServer struct {
 
 var oidPattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// readPointer reads git LFS's note of a large file; ok is false for anything else.
+// readPointer parses a Git LFS pointer; ok is false if b is not one.
 func readPointer(b []byte) (o lfsObject, ok bool) {
 	if !isPointer(b) {
 		return o, false
@@ -71,7 +71,7 @@ func readPointer(b []byte) (o lfsObject, ok bool) {
 	return o, oidPattern.MatchString(o.OID) && o.Size >= 0
 }
 
-// fetchLFS puts large files in the place of their pointers.
+// fetchLFS replaces LFS pointers with the files they refer to.
 func (c *clone) fetchLFS(r *repo, root *treeNode) error {
 	pointers := map[lfsObject][]*treeNode{}
 	if err := findPointers(root, r, pointers); err != nil {
@@ -94,12 +94,12 @@ func (c *clone) fetchLFS(r *repo, root *treeNode) error {
 	var sum int64
 	for o := range pointers {
 		if sum += o.Size; sum < 0 || sum > c.Limits.Bytes {
-			return errs.New(errs.TooLarge, "the large files of %s have more than %s in total", r.url, sizeText(c.Limits.Bytes)).
+			return errs.New(errs.TooLarge, "the LFS files of %s exceed %s in total", r.url, sizeText(c.Limits.Bytes)).
 				WithField("git.lfs").WithHint("deploy without LFS, or from a smaller repository")
 		}
 		objects = append(objects, o)
 	}
-	c.say("getting %d large files, %s", len(objects), sizeText(sum))
+	c.say("downloading %d LFS files, %s", len(objects), sizeText(sum))
 	err = r.lfs.get(c.ctx, objects, func(o lfsObject, content io.Reader) error { return keepLFS(c.ctx, dir, o, content) })
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (c *clone) fetchLFS(r *repo, root *treeNode) error {
 	for o, nodes := range pointers {
 		file := filepath.Join(dir, o.OID)
 		if _, err := os.Stat(file); err != nil {
-			return gitFailed("the LFS server does not have the large file %q", nodes[0].path()).WithField("git.lfs").
+			return gitFailed("the LFS server does not have the file %q", nodes[0].path()).WithField("git.lfs").
 				WithHint("push it with: git lfs push --all")
 		}
 		for _, n := range nodes {
@@ -140,35 +140,35 @@ func findPointers(dir *treeNode, r *repo, found map[lfsObject][]*treeNode) error
 	return nil
 }
 
-// keepLFS stores one large file after checking that it is the one that was meant.
+// keepLFS stores one LFS object and verifies its size and hash.
 func keepLFS(ctx context.Context, dir string, o lfsObject, content io.Reader) error {
 	f, err := os.Create(filepath.Join(dir, o.OID))
 	if err != nil {
-		return disk.Error(err, "store a large file")
+		return disk.Error(err, "store an LFS file")
 	}
 	sum := sha256.New()
 	n, err := io.Copy(io.MultiWriter(f, sum), contextReader{ctx, io.LimitReader(content, o.Size+1)})
 	if err = errors.Join(err, f.Close()); err != nil {
-		return disk.Error(err, "store a large file")
+		return disk.Error(err, "store an LFS file")
 	}
 	if n != o.Size || hex.EncodeToString(sum.Sum(nil)) != o.OID {
-		return gitFailed("the LFS server sent the wrong content for the large file %s", o.OID).WithField("git.lfs").
+		return gitFailed("the LFS server sent the wrong content for object %s", o.OID).WithField("git.lfs").
 			WithHint("push the file again with: git lfs push --all")
 	}
 	return nil
 }
 
-// lfsLocal is where a repository on this disk keeps large files.
+// lfsLocal is the LFS object directory of a local repository.
 type lfsLocal string
 
 func (dir lfsLocal) get(_ context.Context, objects []lfsObject, put func(lfsObject, io.Reader) error) error {
 	for _, o := range objects {
 		f, err := os.Open(filepath.Join(string(dir), o.OID[:2], o.OID[2:4], o.OID))
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // said of all that are missing
+			continue // fetchLFS reports missing objects
 		}
 		if err != nil {
-			return fmt.Errorf("read a large file: %w", err)
+			return fmt.Errorf("read an LFS file: %w", err)
 		}
 		err = put(o, f)
 		if err = errors.Join(err, f.Close()); err != nil {
@@ -178,11 +178,11 @@ func (dir lfsLocal) get(_ context.Context, objects []lfsObject, put func(lfsObje
 	return nil
 }
 
-// lfsRemote is a git LFS server, by its batch API.
+// lfsRemote is a Git LFS server, accessed through the batch API.
 type lfsRemote struct {
 	clone      *clone
 	url        gitURL
-	configured *lfsServer // nil for the one that goes with the repository
+	configured *lfsServer // nil for the repository's default server
 }
 
 func (l *lfsRemote) get(ctx context.Context, objects []lfsObject, put func(lfsObject, io.Reader) error) error {
@@ -205,7 +205,7 @@ func (l *lfsRemote) get(ctx context.Context, objects []lfsObject, put func(lfsOb
 
 func (l *lfsRemote) server(ctx context.Context) (lfsServer, error) {
 	if l.configured != nil {
-		l.clone.say("its %s names the LFS server %s", lfsConfig, l.configured.Href)
+		l.clone.say("%s sets the LFS server to %s", lfsConfig, l.configured.Href)
 		return *l.configured, nil
 	}
 	remote, err := l.clone.connect(l.url)
@@ -216,7 +216,7 @@ func (l *lfsRemote) server(ctx context.Context) (lfsServer, error) {
 	return server, errors.Join(err, remote.Close())
 }
 
-// onlyHTTPS keeps redirects encrypted and what authorizes at its own server.
+// onlyHTTPS allows only https redirects, and drops the authorization headers when the host changes.
 func onlyHTTPS(r *http.Request, via []*http.Request) error {
 	if r.URL.Scheme != "https" {
 		return gitFailed("the LFS server redirects to %s, which is not https", redactURLs(r.URL.Scheme+"://"+r.URL.Host)).WithField("git.lfs")
@@ -238,7 +238,7 @@ func (r *httpRemote) lfs(context.Context) (lfsServer, error) {
 	return lfsAt(base+"/info/lfs", r.cred), nil
 }
 
-// lfs asks the ssh server, which gives an address and what authorizes there.
+// lfs asks the ssh server for the LFS endpoint and its authorization headers.
 func (r *sshRemote) lfs(context.Context) (lfsServer, error) {
 	s, err := r.run("git-lfs-authenticate", r.url.path, "download")
 	if err != nil {
@@ -247,13 +247,13 @@ func (r *sshRemote) lfs(context.Context) (lfsServer, error) {
 	defer s.Close()
 	var server lfsServer
 	if err := json.NewDecoder(io.LimitReader(s.out, lfsAnswer)).Decode(&server); err != nil {
-		return lfsServer{}, gitFailed("%s does not name its LFS server: %s", r.url, errs.Line(s.said.String())).WithField("git.lfs").
+		return lfsServer{}, gitFailed("%s did not return an LFS server: %s", r.url, errs.Line(s.said.String())).WithField("git.lfs").
 			WithHint("deploy without LFS, or over https")
 	}
 	return server, nil
 }
 
-// lfsDownload is the getting of large files from one server.
+// lfsDownload downloads LFS objects from one server.
 type lfsDownload struct {
 	clone  *clone
 	server lfsServer
@@ -274,7 +274,7 @@ type lfsAction struct {
 func (d *lfsDownload) batch(ctx context.Context, objects []lfsObject) error {
 	body, err := json.Marshal(map[string]any{"operation": "download", "transfers": []string{"basic"}, "objects": objects})
 	if err != nil {
-		return fmt.Errorf("ask for large files: %w", err)
+		return fmt.Errorf("request LFS files: %w", err)
 	}
 	res, err := d.do(ctx, http.MethodPost, lfsServer{Href: d.server.Href + lfsObjects, Header: d.server.Header}, bytes.NewReader(body))
 	if err != nil {
@@ -285,7 +285,7 @@ func (d *lfsDownload) batch(ctx context.Context, objects []lfsObject) error {
 		Objects []lfsAction `json:"objects"`
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, lfsAnswer)).Decode(&answer); err != nil {
-		return gitFailed("the LFS server's answer cannot be read").WithField("git.lfs").WithHint("deploy without LFS")
+		return gitFailed("the LFS server sent an invalid response").WithField("git.lfs").WithHint("deploy without LFS")
 	}
 	asked := map[lfsObject]bool{}
 	for _, o := range objects {
@@ -294,7 +294,7 @@ func (d *lfsDownload) batch(ctx context.Context, objects []lfsObject) error {
 	for _, a := range answer.Objects {
 		switch {
 		case a.Error != nil:
-			return gitFailed("the LFS server refuses %s: %s", errs.Line(a.OID), errs.Line(a.Error.Message)).WithField("git.lfs").
+			return gitFailed("the LFS server rejected %s: %s", errs.Line(a.OID), errs.Line(a.Error.Message)).WithField("git.lfs").
 				WithHint("push the file again with: git lfs push --all")
 		case !asked[a.lfsObject] || a.Actions.Download == nil:
 			continue
@@ -322,11 +322,11 @@ func (d *lfsDownload) download(ctx context.Context, a lfsAction) error {
 func (d *lfsDownload) do(ctx context.Context, method string, at lfsServer, body io.Reader) (*http.Response, error) {
 	u, err := url.Parse(at.Href)
 	if err != nil || u.Scheme != "https" || u.Host == "" {
-		return nil, gitFailed("the LFS server names an address that is not https").WithField("git.lfs").WithHint("deploy without LFS")
+		return nil, gitFailed("the LFS server returned a URL that is not https").WithField("git.lfs").WithHint("deploy without LFS")
 	}
 	req, err := http.NewRequestWithContext(ctx, method, at.Href, body)
 	if err != nil {
-		return nil, fmt.Errorf("ask for large files: %w", err)
+		return nil, fmt.Errorf("request LFS files: %w", err)
 	}
 	for key, value := range at.Header {
 		req.Header.Set(key, value)
@@ -341,8 +341,8 @@ func (d *lfsDownload) do(ctx context.Context, method string, at lfsServer, body 
 	}
 	if res.StatusCode != http.StatusOK {
 		_ = res.Body.Close()
-		return nil, gitFailed("the LFS server %s answers %d", u.Host, res.StatusCode).WithField("git.lfs").
-			WithHint("check that the credential may read large files, or deploy without LFS")
+		return nil, gitFailed("the LFS server %s returned status %d", u.Host, res.StatusCode).WithField("git.lfs").
+			WithHint("check that the credential can read LFS files, or deploy without LFS")
 	}
 	return res, nil
 }

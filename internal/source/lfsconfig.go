@@ -11,11 +11,12 @@ import (
 	"kontiki/errs"
 )
 
-// lfsConfig, at the top of a repository, may name another server for its large files.
+// lfsConfig, at the top of a repository, can specify a different LFS server.
 const lfsConfig = ".lfsconfig"
 
-// configuredLFS gives the server that the repository names for its large files, nil when it names none. Who pushes to the
-// repository chooses it: it is held to the rules for repositories' addresses, and is shown a credential of its own only.
+// configuredLFS returns the LFS server set in the repository, or nil. Anyone who can push controls this value, so it
+// must pass the same checks as a repository URL, and the server receives a credential only if it was stored for that
+// server.
 func (c *clone) configuredLFS(root *treeNode) (*lfsServer, error) {
 	file := root.kid(lfsConfig)
 	if file == nil || file.dir || file.link != "" {
@@ -35,7 +36,7 @@ func (c *clone) configuredLFS(root *treeNode) (*lfsServer, error) {
 	}
 	u, err := parseGitURL(strings.TrimRight(address, "/") + lfsObjects)
 	if err == nil && u.scheme != "https" {
-		err = badURL(address, "an LFS server must have an https address")
+		err = badURL(address, "an LFS server must have an https URL")
 	}
 	if err == nil {
 		err = u.permitted(c.Rules)
@@ -43,7 +44,7 @@ func (c *clone) configuredLFS(root *treeNode) (*lfsServer, error) {
 	if err != nil {
 		e := errs.From(err)
 		return nil, errs.New(e.Code, "%s: %s", lfsConfig, e.Message).WithField("git.lfs").
-			WithHint("name an allowed LFS server, as https://host/path, or deploy without LFS")
+			WithHint("specify an allowed LFS server as https://host/path, or deploy without LFS")
 	}
 	server := lfsAt(strings.TrimSuffix(u.String(), lfsObjects), c.credentialFor(u))
 	return &server, nil

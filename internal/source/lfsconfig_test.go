@@ -48,13 +48,13 @@ func TestLFSServersThatAreNotAsked(t *testing.T) {
 		says string
 	}{
 		"http://lfs.example.org/x":              {errs.Invalid, "scheme http"},
-		"ssh://git@lfs.example.org/x":           {errs.Invalid, "must have an https address"},
-		"git@lfs.example.org:x":                 {errs.Invalid, "must have an https address"},
-		"file:///srv/lfs":                       {errs.Invalid, "must have an https address"},
+		"ssh://git@lfs.example.org/x":           {errs.Invalid, "must have an https URL"},
+		"git@lfs.example.org:x":                 {errs.Invalid, "must have an https URL"},
+		"file:///srv/lfs":                       {errs.Invalid, "must have an https URL"},
 		"https://me:hunter2@lfs.example.org/x":  {errs.Invalid, "credentials"},
 		"https://169.254.169.254/latest":        {errs.Policy, "link-local"},
 		"https://[::ffff:169.254.169.254]/late": {errs.Policy, "link-local"},
-		"nonsense":                              {errs.Invalid, "not the address"},
+		"nonsense":                              {errs.Invalid, "not a repository URL"},
 	} {
 		r := s.repo(t, "x")
 		r.commit(map[string]string{"big.bin": text, lfsConfig: "[lfs]\nurl = " + address + "\n"})

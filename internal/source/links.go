@@ -15,16 +15,16 @@ import (
 	"kontiki/errs"
 )
 
-// What is wrong with a symbolic link that would be part of a site.
+// Reasons for rejecting a symbolic link in a site.
 var (
 	errLinkToItself = errors.New("it is a symbolic link to a folder that contains the link")
-	errTooManyLinks = errors.New("too many links lead to other links")
+	errTooManyLinks = errors.New("too many links point to other links")
 )
 
-// mostSeen is how many names are looked at in folders that links lead to, for each file that an archive may have.
+// mostSeen, multiplied by the file limit, bounds the number of names visited in linked folders.
 const mostSeen = 4
 
-// links are an archive's symbolic links, and what they may lead to.
+// links holds an archive's symbolic links and their possible targets.
 type links struct {
 	files  map[string]File   // of the archive, by path
 	to     map[string]string // targets of the links, by path
@@ -32,8 +32,8 @@ type links struct {
 	limits Limits
 }
 
-// linking makes of the links what a site has of them: the files that they lead to, under the links' names. What is not published is
-// passed over, and the first link that cannot be published ends it.
+// linking expands symbolic links into copies of their targets, named after the links. It skips excluded paths and stops
+// at the first link that cannot be published.
 type linking struct {
 	links
 	ctx  context.Context
@@ -41,13 +41,13 @@ type linking struct {
 
 	names    []string // of files and links, sorted
 	found    []File
-	within   []string // the folders that links led into on the way here
+	within   []string // the linked folders entered so far, for detecting loops
 	bytes    int64
 	followed int // links
-	seen     int // names in the folders that links lead to
+	seen     int // names visited in linked folders
 }
 
-// resolve gives the files that a site has through links.
+// resolve returns the files that links add to a site.
 func (l links) resolve(ctx context.Context, site publication) ([]File, error) {
 	if len(l.to) == 0 {
 		return nil, nil
@@ -67,7 +67,7 @@ func (l links) resolve(ctx context.Context, site publication) ([]File, error) {
 	return all.found, nil
 }
 
-// place gives what the link leads to the name as, and for a folder what is in it names below that.
+// place publishes the link's target under the name as. The contents of a folder are published below that name.
 func (l *linking) place(as, link string) error {
 	if err := l.ctx.Err(); err != nil {
 		return fmt.Errorf("follow the archive's links: %w", err)
@@ -101,13 +101,13 @@ func (l *linking) place(as, link string) error {
 	return l.fill(as, to+"/")
 }
 
-// endless reports whether a folder would be in itself under another name: it leads back to where it is.
+// endless reports whether following a folder link would create a loop.
 func (l *linking) endless(as, link, to string) bool {
 	around := func(path string) bool { return strings.HasPrefix(path+"/", to+"/") }
 	return to == "" || around(as) || around(link) || slices.ContainsFunc(l.within, around)
 }
 
-// fill gives what is in a folder names below as.
+// fill publishes the contents of the folder inside below as.
 func (l *linking) fill(as, inside string) error {
 	first, _ := slices.BinarySearch(l.names, inside)
 	for _, name := range l.names[first:] {
@@ -137,25 +137,25 @@ func (l *linking) add(as string, f File) error {
 	}
 	err := checkName(as)
 	if l.bytes += f.Size; l.bytes > l.limits.Bytes || len(l.files)+len(l.found) >= l.limits.Files {
-		err = errors.New("the archive is larger than the limits, including the files that its links lead to")
+		err = errors.New("the archive exceeds the limits when link targets are included")
 	}
 	l.found = append(l.found, f.named(as))
 	return refuseEntry(as, err)
 }
 
-// named gives the file another name, with the content of the entry that has it.
+// named returns a copy of f with another name and the same content.
 func (f File) named(as string) File {
 	f.From, f.Path = f.content(), as
 	return f
 }
 
-// content names the archive's entry that has the content.
+// content returns the name of the archive entry that holds the content.
 func (f File) content() string { return cmp.Or(f.From, f.Path) }
 
-// folders notes the folders that files and links are in: an archive need not name them.
+// folders records the parent folders of all files and links, because an archive need not list them.
 func (l links) folders() {
 	if len(l.to) == 0 {
-		return // nobody asks
+		return // only needed to resolve links
 	}
 	note := func(name string) {
 		for dir := parent(name); dir != "" && !l.dirs[dir]; dir = parent(dir) {
@@ -173,7 +173,7 @@ func (l links) folders() {
 	}
 }
 
-// file gives the file that a path over links leads to.
+// file returns the file that name resolves to through links.
 func (l links) file(name string) (File, bool) {
 	if len(l.to) == 0 {
 		return File{}, false
@@ -183,13 +183,13 @@ func (l links) file(name string) (File, bool) {
 	return f, is && err == nil
 }
 
-// follow gives the path that a name in the archive leads to.
+// follow returns the path that name resolves to.
 func (l links) follow(name string) (string, error) {
 	to, err := follow(spot{&l, ""}, name, new(int))
 	return to.path, err
 }
 
-// spot is a place in an archive, "" for the top.
+// spot is a path in an archive; "" is the root.
 type spot struct {
 	in   *links
 	path string
@@ -210,7 +210,7 @@ func (s spot) target() string { return s.in.to[s.path] }
 // parent is the folder that a path is in, "" for the top.
 func parent(name string) string { return name[:max(0, strings.LastIndexByte(name, '/'))] }
 
-// linkedTexts reads the files of settings that are links to others.
+// linkedTexts reads the project and ignore files that are links to other files.
 func (s Survey) linkedTexts(ctx context.Context, file *os.File, format Format, texts map[string][]byte) error {
 	for _, name := range []string{ProjectFile, ProjectFileShort, ignoreFile} {
 		at := path.Join(s.Root, name)

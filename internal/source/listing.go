@@ -9,22 +9,22 @@ import (
 	"kontiki/errs"
 )
 
-// Listing is a folder on another machine, as a browser tells of it. Nothing of it can be read here but the texts that come along.
+// Listing describes a folder on another machine, as reported by a browser. Only the contents in Texts are available.
 type Listing struct {
 	Name  string            // of the folder, for messages
 	Files []File            // by path below the folder, with their sizes
-	Texts map[string][]byte // of the files that say what is deployed, and how, by path: the beginnings of index.html and package.json are enough
+	Texts map[string][]byte // contents of the configuration and ignore files, by path; for index.html and package.json the beginning is enough
 }
 
-// Chosen is what of a Listing is deployed.
+// Chosen is the part of a Listing that will be deployed.
 type Chosen struct {
 	Files      []File // sorted by path
-	Dockerfile string // its path when an image is built of them, "" for none
+	Dockerfile string // its path, or "" if no image is built
 	Warnings   []string
 }
 
-// Choose finds what List and ListContext would give for the folder, and refuses what they refuse. dockerfile and output are as the project
-// file names them, "" for the usual.
+// Choose selects the files that List or ListContext would return for the folder, and applies the same checks.
+// dockerfile and output come from the project file; "" means the default.
 func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
 	rules, err := parseIgnores(l.Texts[ignoreFile])
 	if err != nil {
@@ -58,7 +58,7 @@ func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
 		return Chosen{}, err
 	}
 	if len(out.Files) == 0 {
-		return Chosen{}, errs.New(errs.Invalid, "there is nothing to deploy in %s", l.Name).WithHint("give the folder that holds index.html or a Dockerfile")
+		return Chosen{}, errs.New(errs.Invalid, "there is nothing to deploy in %s", l.Name).WithHint("choose the folder that contains index.html or a Dockerfile")
 	}
 	sortFiles(out.Files)
 	if out.Dockerfile == "" {
@@ -67,7 +67,7 @@ func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
 	return out, nil
 }
 
-// ProjectFile gives the text of the folder's project file and its name; nil when it has none.
+// ProjectFile returns the content and name of the folder's project file. text is nil if there is none.
 func (l Listing) ProjectFile() (text []byte, name string) {
 	for _, name := range []string{ProjectFile, ProjectFileShort} {
 		if text, there := l.Texts[name]; there {
@@ -86,7 +86,7 @@ func (l Listing) dockerfile(rules ignores, named string) string {
 	return ""
 }
 
-// text is os.ReadFile for the files that came along.
+// text is os.ReadFile for the files in Texts.
 func (l Listing) text(name string) ([]byte, error) {
 	if text, there := l.Texts[name]; there {
 		return text, nil
@@ -94,7 +94,7 @@ func (l Listing) text(name string) ([]byte, error) {
 	return nil, fs.ErrNotExist
 }
 
-// inGit reports whether a path is that of a repository's own data.
+// inGit reports whether a path is, or is inside, a .git directory.
 func inGit(name string) bool {
 	return path.Base(name) == ".git" || strings.HasPrefix(name, ".git/") || strings.Contains(name, "/.git/")
 }

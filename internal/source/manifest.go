@@ -17,12 +17,12 @@ import (
 // KindStatic is the kind of a site of plain files.
 const KindStatic = "static"
 
-// Manifest says what a release consists of, to the byte.
+// Manifest lists the exact contents of a release.
 type Manifest struct {
 	Root  string `json:"root"` // the archive's directory that is the site, "" for its top
 	Kind  string `json:"kind"`
 	Files []File `json:"files"` // sorted by path
-	// Later says what of the site earlier versions can neither unpack nor serve.
+	// Later names a feature of the site that older Kontiki versions cannot unpack or serve.
 	Later Later `json:"-"`
 }
 
@@ -32,14 +32,14 @@ type File struct {
 	Size   int64       `json:"size"` // bytes
 	Mode   fs.FileMode `json:"mode"` // 0644 or 0755
 	SHA256 string      `json:"sha256,omitempty"`
-	Time   int64       `json:"time,omitempty"` // of the last change, in Unix seconds; 0 for none
-	// From is the archive's entry that has the content when that has another name: of what links lead to.
+	Time   int64       `json:"time,omitempty"` // modification time in Unix seconds; 0 if unknown
+	// From is the archive entry that holds the content, if the file was a link.
 	From string `json:"from,omitempty"`
-	// Origin is Entry.Origin. A manifest has no need of it.
+	// Origin is Entry.Origin. It is not stored in the manifest.
 	Origin string `json:"-"`
 }
 
-// Encode gives the one encoding of a manifest.
+// Encode returns the canonical encoding of a manifest.
 func (m Manifest) Encode() []byte {
 	if m.Files == nil {
 		m.Files = []File{}
@@ -51,7 +51,7 @@ func (m Manifest) Encode() []byte {
 	return b
 }
 
-// Bytes is how much all files hold.
+// Bytes returns the total size of all files.
 func (m Manifest) Bytes() int64 {
 	var sum int64
 	for _, f := range m.Files {
@@ -60,8 +60,8 @@ func (m Manifest) Bytes() int64 {
 	return sum
 }
 
-// DecodeManifest reads what Encode gave and trusts none of it: names are checked as those of an archive are. The error
-// is of code Invalid.
+// DecodeManifest parses the output of Encode. The input is untrusted, so names are validated like those in an archive.
+// Errors have the code Invalid.
 func DecodeManifest(b []byte) (Manifest, error) {
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
@@ -114,14 +114,14 @@ func (f File) check() error {
 	case f.Size < 0:
 		return errors.New("the size is negative")
 	case f.Time != 0 && (f.Time < firstTime || f.Time > lastTime):
-		return fmt.Errorf("the time %d is none of a file", f.Time)
+		return fmt.Errorf("invalid modification time %d", f.Time)
 	case f.Mode != 0o644 && f.Mode != 0o755:
 		return fmt.Errorf("the mode %o is neither 644 nor 755", f.Mode)
 	}
 	return nil
 }
 
-// Equal reports whether two manifests ask for the same tree.
+// Equal reports whether two manifests describe the same tree.
 func (m Manifest) Equal(other Manifest) bool { return bytes.Equal(m.Encode(), other.Encode()) }
 
 func sortFiles(files []File) {

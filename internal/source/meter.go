@@ -13,13 +13,13 @@ import (
 // entryOverhead is how many bytes of headers and padding an entry of a tar may have beside its content.
 const entryOverhead = 8 << 10
 
-// meter watches one reading of an archive: the end of its context, errors of the disk, and how much comes out.
+// meter monitors one pass over an archive for cancellation, disk errors and the unpacked size.
 type meter struct {
 	ctx     context.Context
 	file    *os.File
 	packed  int64 // bytes of the archive
 	limits  Limits
-	content int64 // bytes of files given so far
+	content int64 // bytes of file content returned so far
 	disk    error // a failure of the disk, which is not the archive's fault
 }
 
@@ -35,10 +35,10 @@ func (m *meter) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// stream gives the archive from its beginning.
+// stream returns a reader for the whole archive.
 func (m *meter) stream() io.Reader { return io.NewSectionReader(m, 0, m.packed) }
 
-// expanded is asked after bytes came out of the archive, with the sum so far.
+// expanded checks the compression ratio, given the number of bytes unpacked so far.
 func (m *meter) expanded(sum int64) error {
 	if sum > freeRatio && sum/maxRatio > m.packed {
 		return refuse("the archive unpacks to more than %d times its %d bytes", maxRatio, m.packed)
@@ -46,7 +46,7 @@ func (m *meter) expanded(sum int64) error {
 	return nil
 }
 
-// blame decides whose fault an error is that came out of a decoder: the caller's, the disk's or the archive's.
+// blame attributes a decoder error to cancellation, the disk or the archive.
 func (m *meter) blame(err error, name string) error {
 	var coded *errs.Error
 	switch {
@@ -57,7 +57,7 @@ func (m *meter) blame(err error, name string) error {
 	case errors.As(err, &coded):
 		return coded
 	case errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF):
-		err = errors.New("the archive is cut short")
+		err = errors.New("the archive is truncated")
 	}
 	if name == "" {
 		return refuse("the archive cannot be read: %w", err)
@@ -65,7 +65,7 @@ func (m *meter) blame(err error, name string) error {
 	return refuseEntry(name, err)
 }
 
-// contentReader gives an entry's content and remembers its first error.
+// contentReader reads an entry's content and remembers the first error.
 type contentReader struct {
 	meter *meter
 	name  string
@@ -99,7 +99,7 @@ type rawReader struct {
 	r     io.Reader
 	sum   int64
 	zeros int64 // at the end of what was read so far
-	ended bool  // the tar is over: only padding may follow
+	ended bool  // the tar has ended; only padding may follow
 }
 
 func (r *rawReader) Read(p []byte) (int, error) {

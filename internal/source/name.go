@@ -11,12 +11,12 @@ import (
 
 const (
 	maxName    = 1024 // bytes of a whole path
-	maxElement = 255  // bytes of one element, as file systems have it
-	maxDepth   = 64   // elements of a path, so that few names cannot ask for a million folders
+	maxElement = 255  // bytes of one element, the usual file system limit
+	maxDepth   = 64   // elements of a path, so that a few names cannot create a million folders
 )
 
-// cleanName turns an archive's spelling of a name into a slash-separated relative path, as tar and unzip do: "./a//b" and "/a/b" are
-// "a/b". The directory the archive is about itself ("./") gives "". The error is the reason alone.
+// cleanName normalises an entry name to a slash-separated relative path, as tar and unzip do: "./a//b" and "/a/b"
+// become "a/b", and the root directory ("./") becomes "". The error holds only the reason.
 func cleanName(name string, dir bool) (string, error) {
 	elements := strings.Split(name, "/")
 	elements = slices.DeleteFunc(elements, func(e string) bool { return e == "" || e == "." })
@@ -26,7 +26,7 @@ func cleanName(name string, dir bool) (string, error) {
 	return name, checkName(name)
 }
 
-// plainName is cleanName as versions before Level4 have it: they refuse every other spelling.
+// plainName is cleanName as implemented before Level4. Those versions reject any other spelling.
 func plainName(name string, dir bool) string {
 	if dir {
 		name = strings.TrimSuffix(name, "/")
@@ -40,7 +40,7 @@ func plainName(name string, dir bool) string {
 	return name
 }
 
-// checkName reports why a path must not reach a disk, or nil.
+// checkName returns why a path is unsafe to write to disk, or nil.
 func checkName(name string) error {
 	switch {
 	case name == "":
@@ -61,7 +61,7 @@ func checkName(name string) error {
 	for element := range strings.SplitSeq(name, "/") {
 		switch {
 		case element == "..":
-			return errors.New("the name leads out of the archive")
+			return errors.New("the name points outside the archive")
 		case element == "" || element == ".":
 			return errors.New("the name has an empty element")
 		case len(element) > maxElement:
@@ -71,7 +71,7 @@ func checkName(name string) error {
 	return nil
 }
 
-// deceptive reports characters that are not seen or that reorder what is: a name must look like what it is.
+// deceptive reports whether r is invisible or reorders text, which could disguise a name.
 func deceptive(r rune) bool {
 	switch {
 	case unicode.IsControl(r), r == '\u2028', r == '\u2029':
@@ -82,7 +82,7 @@ func deceptive(r rune) bool {
 	return r >= '\u202a' && r <= '\u202e' || r >= '\u2066' && r <= '\u2069'
 }
 
-// tree notices names that cannot be on one disk together: the same twice, or one as a file and as a directory.
+// tree detects conflicting names: duplicates, and names used for both a file and a directory.
 type tree struct {
 	seen  map[string]kind
 	limit int // of directories
@@ -93,19 +93,19 @@ type kind byte
 
 const (
 	isFile   kind = iota + 1
-	isDir         // named by an entry
-	isParent      // only implied by what is in it
+	isDir         // has its own entry
+	isParent      // only implied by its contents
 )
 
 func newTree(limit int) *tree { return &tree{seen: map[string]kind{}, limit: limit} }
 
-// add notes a checked name; the error is the reason alone.
+// add records a validated name. The error holds only the reason.
 func (t *tree) add(name string, dir bool) error {
 	switch had := t.seen[name]; {
 	case had == isFile && !dir, had == isDir && dir:
 		return errors.New("the name occurs twice")
 	case had == isFile, had != 0 && !dir:
-		return errors.New("the name is there as a file and as a directory")
+		return errors.New("the name is used for both a file and a directory")
 	}
 	for i, c := range name {
 		if c != '/' {
@@ -129,7 +129,7 @@ func (t *tree) add(name string, dir bool) error {
 func (t *tree) parent(name string) error {
 	switch t.seen[name] {
 	case isFile:
-		return fmt.Errorf("its directory %q is there as a file", name)
+		return fmt.Errorf("its parent %q is a file", name)
 	case isDir, isParent:
 		return nil
 	}

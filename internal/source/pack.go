@@ -20,17 +20,17 @@ import (
 	"kontiki/errs"
 )
 
-// PackInfo says what was packed.
+// PackInfo summarises what was packed.
 type PackInfo struct {
 	Files int
 	Bytes int64 // before compression
 }
 
-// List gives the files of a folder that Pack would pack, sorted, without hashes. Left out are .git, .kontikiignore and
-// what that names, and the secret files, whatever paths they are given by: left says which of them are in the folder.
-// Links become what they lead to in the folder. Links that lead elsewhere, devices and names that no node would accept are refused
-// with code Invalid, and so is more than DefaultLimits. output is the directory that is published, which is packed though
-// .kontikiignore names it; "" for none.
+// List returns the files that Pack would pack, sorted and without hashes. It excludes .git, .kontikiignore and the
+// files it matches, and the given secret files under any path; left lists the secret files found in the folder. Links
+// are replaced with their targets. Links that leave the folder, devices, invalid names and folders that exceed
+// DefaultLimits are rejected with code Invalid. output is the directory to publish, or ""; it is packed even if
+// .kontikiignore excludes it.
 func List(dir, output string, secret ...string) (files []File, left []string, err error) {
 	return list(&lister{dir: dir, output: output}, secret)
 }
@@ -51,7 +51,7 @@ func list(l *lister, secret []string) (files []File, left []string, err error) {
 type packing struct {
 	File
 	from string // on the disk
-	link string // of a symbolic link that is packed as one: its target
+	link string // the target, if the file is packed as a symbolic link
 	node inode
 	time time.Time
 }
@@ -65,12 +65,12 @@ type lister struct {
 	files   []packing
 	left    []string
 
-	// What follows is of sites only.
+	// The remaining fields are used only for sites.
 	secrets  secrets
-	withheld map[inode]bool // files whose content is that of a secret one, by whatever name
-	within   []string       // the folders that led here through links
+	withheld map[inode]bool // secret files, under any name
+	within   []string       // the linked folders entered so far, for detecting loops
 	followed int            // links
-	seen     int            // names in the folders that links lead to
+	seen     int            // names visited in linked folders
 }
 
 func (l *lister) look(secret []string) (err error) {
@@ -82,7 +82,7 @@ func (l *lister) look(secret []string) (err error) {
 	}
 	l.secrets, l.withheld = newSecrets(l.rules), map[inode]bool{}
 	for _, name := range secret {
-		if info, err := os.Stat(name); err == nil { // another environment's may be out of reach, and so out of the folder
+		if info, err := os.Stat(name); err == nil { // another environment's secret file may be inaccessible, and then cannot be packed either
 			l.secret = append(l.secret, info)
 		}
 	}
@@ -97,7 +97,7 @@ func (l *lister) look(secret []string) (err error) {
 	return nil
 }
 
-// list goes through what is in a folder on the disk, which has the path rel in the archive.
+// list walks the directory at, whose path in the archive is rel.
 func (l *lister) list(rel, at string) error {
 	entries, err := os.ReadDir(at)
 	if err != nil {
@@ -138,7 +138,7 @@ func (l *lister) entry(name, at string, e fs.DirEntry) error {
 
 func cannotPack(name string, reason error) error {
 	return errs.New(errs.Invalid, "cannot pack %+q: %w", name, reason).WithField(name).
-		WithHint("replace it with a regular file, or leave it out: name it in %s", ignoreFile)
+		WithHint("replace it with a regular file, or exclude it in %s", ignoreFile)
 }
 
 func (l *lister) add(name, at string, info fs.FileInfo) error {
@@ -162,7 +162,7 @@ func (l *lister) add(name, at string, info fs.FileInfo) error {
 	return l.list(name, at)
 }
 
-// take adds a file, and ends the listing with the first that is too many.
+// take adds a file and fails as soon as the file limit is exceeded.
 func (l *lister) take(f packing) error {
 	if l.files = append(l.files, f); len(l.files) > DefaultLimits.Files {
 		return l.checkLimits()
@@ -178,22 +178,22 @@ func (l *lister) checkLimits() error {
 	return overLimits(l.dir, len(l.files), bytes)
 }
 
-// overLimits refuses a folder with more than DefaultLimits.
+// overLimits returns an error if a folder exceeds DefaultLimits.
 func overLimits(dir string, files int, bytes int64) error {
 	problem := ""
 	switch most := DefaultLimits; {
 	case files > most.Files:
-		problem = fmt.Sprintf("more than %d files, and no more are taken", most.Files)
+		problem = fmt.Sprintf("more than %d files, which is the limit", most.Files)
 	case bytes > most.Bytes:
-		problem = fmt.Sprintf("%d bytes in its files, and at most %d are taken", bytes, most.Bytes)
+		problem = fmt.Sprintf("%d bytes of files; the limit is %d", bytes, most.Bytes)
 	default:
 		return nil
 	}
-	return errs.New(errs.Invalid, "%s has %s", dir, problem).WithHint("leave out what is not needed: name it in %s, such as node_modules/", ignoreFile)
+	return errs.New(errs.Invalid, "%s has %s", dir, problem).WithHint("exclude unneeded files, such as node_modules/, in %s", ignoreFile)
 }
 
-// Pack writes a folder as a tar.gz to w. Equal folders give equal bytes: sorted names, no owners. What is
-// packed and refused is as List says; Conflict means that a file changed meanwhile.
+// Pack writes a folder to w as a tar.gz. The output is deterministic: names are sorted and owners omitted. It packs and
+// rejects the same files as List, and returns Conflict if a file changes during packing.
 func Pack(ctx context.Context, dir, output string, w io.Writer, secret ...string) (PackInfo, error) {
 	return pack(ctx, &lister{dir: dir, output: output}, w, secret)
 }
@@ -264,5 +264,5 @@ func packFile(out *tar.Writer, f packing) error {
 
 func changed(name string) error {
 	return errs.New(errs.Conflict, "%q changed while the folder was packed", name).WithField(name).
-		WithHint("wait until no program writes there, and try again")
+		WithHint("wait until nothing is writing to the folder, and try again")
 }

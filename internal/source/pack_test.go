@@ -162,7 +162,7 @@ func TestPackRefusesTooMuch(t *testing.T) {
 		want   string
 	}{
 		{Limits{Files: 2, Bytes: 1 << 20}, "has more than 2 files"},
-		{Limits{Files: 3, Bytes: 1}, "and at most 1 are taken"},
+		{Limits{Files: 3, Bytes: 1}, "the limit is 1"},
 	} {
 		DefaultLimits = c.limits
 		if _, _, err := List(dir, ""); errs.CodeOf(err) != errs.Invalid || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), ignoreFile) {

@@ -11,7 +11,8 @@ import (
 	"syscall"
 )
 
-// link packs a symbolic link: for a build as it is, for a site as what it leads to, which must be in the folder.
+// link packs a symbolic link: unchanged for an image build, or as a copy of its target for a site. A site's link must
+// stay inside the folder.
 func (l *lister) link(name, at string) error {
 	if l.context != nil {
 		return l.keepLink(name, at)
@@ -29,7 +30,7 @@ func (l *lister) link(name, at string) error {
 	}
 	rel, err := filepath.Rel(root, to)
 	if err != nil || !filepath.IsLocal(rel) {
-		return cannotPack(name, errors.New("it is a symbolic link that leads out of the folder"))
+		return cannotPack(name, errors.New("it is a symbolic link to a path outside the folder"))
 	}
 	info, err := os.Lstat(to)
 	if err != nil {
@@ -57,7 +58,7 @@ func (l *lister) link(name, at string) error {
 	return l.add(name, to, info)
 }
 
-// keepLink packs a symbolic link as one.
+// keepLink packs a symbolic link without following it.
 func (l *lister) keepLink(name, at string) error {
 	target, err := os.Readlink(at)
 	if err != nil {
@@ -70,7 +71,8 @@ func (l *lister) keepLink(name, at string) error {
 	return l.take(packing{File: File{Path: name, Mode: 0o777}, from: at, link: target, time: info.ModTime()})
 }
 
-// note looks at each name of a site's folder, packed or not: it counts those behind links, and marks the files that no site shows.
+// note is called for every name in a site's folder, even excluded ones. It counts names reached through links and marks
+// secret files.
 func (l *lister) note(name, at string, e fs.DirEntry) error {
 	if l.context != nil {
 		return nil
@@ -89,7 +91,7 @@ func (l *lister) note(name, at string, e fs.DirEntry) error {
 	return nil
 }
 
-// withhold leaves out what has the content of a file that no site shows, and another name.
+// withhold removes files that are secret files under another name.
 func (l *lister) withhold() {
 	l.files = slices.DeleteFunc(l.files, func(f packing) bool {
 		out := l.context == nil && l.withheld[f.node] && !l.secrets.has(f.Path, false)
@@ -100,7 +102,7 @@ func (l *lister) withhold() {
 	})
 }
 
-// inode is what the names of one file on a disk have in common.
+// inode identifies a file on disk regardless of its name.
 type inode struct{ device, number uint64 }
 
 func inodeOf(info fs.FileInfo) inode {

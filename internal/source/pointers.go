@@ -10,12 +10,12 @@ import (
 	"strings"
 )
 
-// shortestPointer is less than what the three lines of a pointer come to.
+// shortestPointer is a lower bound for the size of an LFS pointer's three lines.
 const shortestPointer = 100
 
 func mayBePointer(size int64) bool { return size >= shortestPointer && size <= largestPointer }
 
-// Pointers names those of a folder's files that are Git LFS's notes of large files, in place of them. What cannot be read is none.
+// Pointers returns the files in a folder that are Git LFS pointers. It skips unreadable files.
 func Pointers(dir string, files []File) (names []string) {
 	for _, f := range files {
 		if !mayBePointer(f.Size) {
@@ -30,7 +30,7 @@ func Pointers(dir string, files []File) (names []string) {
 			continue
 		}
 		b, err := io.ReadAll(io.LimitReader(in, largestPointer))
-		_ = in.Close() // only read
+		_ = in.Close() // opened read-only
 		if _, ok := readPointer(b); ok && err == nil {
 			names = append(names, f.Path)
 		}
@@ -38,8 +38,8 @@ func Pointers(dir string, files []File) (names []string) {
 	return names
 }
 
-// Pointers names the same of an archive, by their paths in the tree: of a site those that are in it, without one all that
-// a build reads.
+// Pointers returns the tree paths of the Git LFS pointers in an archive: those published by site or, if site is nil,
+// those in the build context.
 func (s Survey) Pointers(site *Manifest) (names []string) {
 	published := map[string]bool{}
 	if site != nil {
@@ -64,22 +64,23 @@ func (s Survey) Pointers(site *Manifest) (names []string) {
 	return names
 }
 
-// PullPointers is what to do about pointers in a folder or an archive.
-const PullPointers = "get it with `git lfs pull` before you deploy the folder"
+// PullPointers is the hint for LFS pointers in a folder or archive.
+const PullPointers = "run `git lfs pull` before you deploy the folder"
 
-// AboutPointers says for people that files are deployed as pointers, and what to do: "" when there are none.
+// AboutPointers returns a warning that files are deployed as LFS pointers, ending with the hint instead. It returns ""
+// if names is empty.
 func AboutPointers(names []string, instead string) string {
 	const shown = 5
 	if len(names) == 0 {
 		return ""
 	}
-	what := "1 file is a pointer"
+	what := "1 file is a Git LFS pointer"
 	if len(names) > 1 {
-		what = fmt.Sprintf("%d files are pointers", len(names))
+		what = fmt.Sprintf("%d files are Git LFS pointers", len(names))
 	}
 	list := strings.Join(names[:min(len(names), shown)], ", ")
 	if len(names) > shown {
 		list += ", …"
 	}
-	return fmt.Sprintf("%s of Git LFS, without the content: %s; %s", what, list, instead)
+	return fmt.Sprintf("%s, not the actual content: %s; %s", what, list, instead)
 }

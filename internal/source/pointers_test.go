@@ -59,8 +59,8 @@ func TestPointersOfAFolderAndOfAnArchive(t *testing.T) {
 func TestAboutPointers(t *testing.T) {
 	for want, names := range map[string][]string{
 		"": nil,
-		"1 file is a pointer of Git LFS, without the content: a; do this":                 {"a"},
-		"7 files are pointers of Git LFS, without the content: a, b, c, d, e, …; do this": {"a", "b", "c", "d", "e", "f", "g"},
+		"1 file is a Git LFS pointer, not the actual content: a; do this":                 {"a"},
+		"7 files are Git LFS pointers, not the actual content: a, b, c, d, e, …; do this": {"a", "b", "c", "d", "e", "f", "g"},
 	} {
 		if got := AboutPointers(names, "do this"); got != want {
 			t.Errorf("%v: %q", names, got)

@@ -2,12 +2,12 @@ package source
 
 import "strings"
 
-// publication says what of an archive is part of its site.
+// publication decides which files of an archive belong to its site.
 type publication struct {
 	root     string // of the site
-	tree     string // what the rules are about
+	tree     string // the root that ignore rules are relative to
 	secrets  secrets
-	withheld map[string]bool // entries whose content is that of a secret file, by whatever name
+	withheld map[string]bool // entries that hold the content of a secret file, under any name
 }
 
 func (s Survey) publication(root, output string) publication {
@@ -35,7 +35,7 @@ func (s Survey) publication(root, output string) publication {
 	return p
 }
 
-// shows reports whether a file may be published as far as its content goes.
+// shows reports whether a file's content may be published.
 func (p publication) shows(f File) bool {
 	origin, _ := under(p.tree, f.Origin)
 	return !p.withheld[f.content()] && (f.Origin == "" || !p.withheld[f.Origin] && !p.secrets.has(origin, false))
@@ -56,7 +56,7 @@ func (p publication) folder(name string) bool {
 	return ok && !p.leavesOut(name, true)
 }
 
-// leavesOut asks the rules, which are about paths in the tree; an output directory may be beside it.
+// leavesOut applies the ignore rules. They are relative to the tree root, and an output directory may lie outside it.
 func (p publication) leavesOut(name string, dir bool) bool {
 	inTree, _ := under(p.tree, name)
 	return p.secrets.all.leaveOut(inTree, dir)

@@ -1,19 +1,19 @@
 package source
 
-// secrets are the files of a tree that no site shows, and so not their content under another name either: what a link leads to.
+// secrets matches the files that a site must never serve, not even under another name through a link.
 type secrets struct {
-	usual sieve // the rules of every site
-	all   sieve // with those of the tree's ignore file, which can take them back
+	usual sieve // the default rules
+	all   sieve // the default rules plus the tree's ignore file, which can override them
 }
 
 func newSecrets(own ignores) secrets {
 	return secrets{unpublished.sieve(), unpublished.and(own).sieve()}
 }
 
-// has reports whether a path in the tree is one of them, or a folder of them.
+// has reports whether a path in the tree is a secret file or folder.
 func (s secrets) has(name string, dir bool) bool {
 	return isProjectFile(name, "") || s.usual.leaveOut(name, dir) && s.all.leaveOut(name, dir)
 }
 
-// isSettings reports whether a link at this path in the tree makes what it leads to a project file.
+// isSettings reports whether name is a project file, in which case a link's target is one too.
 func isSettings(name string) bool { return isProjectFile(name, "") || name == ProjectFileShort }

@@ -13,8 +13,8 @@ import (
 	"github.com/klauspost/compress/flate"
 )
 
-// Packer packs a folder whose files come one after the other, from who cannot say more of them than their paths and contents. Nothing is
-// kept of them, and equal files in equal order give equal bytes.
+// Packer packs a stream of files for which the sender knows little more than paths and contents. It does not buffer the
+// files, and the same files in the same order produce the same bytes.
 type Packer struct {
 	name  string
 	out   *zip.Writer
@@ -23,15 +23,16 @@ type Packer struct {
 	bytes int64
 }
 
-// NewPacker gives one that writes to w. folder is its name, for messages.
+// NewPacker returns a Packer that writes to w. folder is the name used in messages.
 func NewPacker(w io.Writer, folder string) *Packer {
 	p := &Packer{name: folder, out: zip.NewWriter(w), names: newTree(DefaultLimits.Files)}
 	p.out.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.BestSpeed) })
 	return p
 }
 
-// Add packs a file by its path in the folder. Names that no node would accept are refused with code Invalid, and so is more than
-// DefaultLimits. Programs and scripts are made executable: nobody says which are. An error of the content is returned as it is.
+// Add packs a file under its path in the folder. Invalid names and exceeding DefaultLimits are Invalid errors. Binaries
+// and scripts are detected and made executable, because the sender provides no modes. Errors from content are returned
+// unchanged.
 func (p *Packer) Add(name string, changed time.Time, content io.Reader) error {
 	reason := checkName(name)
 	if reason == nil {
@@ -63,7 +64,7 @@ func (p *Packer) Add(name string, changed time.Time, content io.Reader) error {
 	return overLimits(p.name, p.files, p.bytes)
 }
 
-// Close ends the archive.
+// Close finishes the archive.
 func (p *Packer) Close() error {
 	if p.files == 0 {
 		return errNoFiles()
@@ -74,7 +75,7 @@ func (p *Packer) Close() error {
 	return nil
 }
 
-// modeOf gives the permissions of a file by how it begins.
+// modeOf infers a file's permissions from its first bytes.
 func modeOf(head []byte) fs.FileMode {
 	if bytes.HasPrefix(head, []byte("#!")) || bytes.HasPrefix(head, []byte("\x7fELF")) {
 		return 0o755

@@ -84,8 +84,8 @@ func TestSubmodulesThatAreRefused(t *testing.T) {
 		says    string
 	}{
 		"local": {local.dir, errs.Policy, "may not have a submodule on this node's disk"}, "file": {"file://" + local.dir, errs.Policy, "may not have"},
-		"ext": {"ext::sh", errs.Invalid, "never run"}, "option": {"-x", errs.Invalid, "option"}, "http": {"http://a.example/x", errs.Invalid, "scheme"},
-		"out": {"../..", errs.Invalid, "leaves the server"}, "secret": {"https://u:hunter2@a.example/x", errs.Invalid, "credentials"},
+		"ext": {"ext::sh", errs.Invalid, "not supported"}, "option": {"-x", errs.Invalid, "hyphen"}, "http": {"http://a.example/x", errs.Invalid, "scheme"},
+		"out": {"../..", errs.Invalid, "points outside the server"}, "secret": {"https://u:hunter2@a.example/x", errs.Invalid, "credentials"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := s.repo(t, name)
@@ -197,7 +197,7 @@ func TestLFS(t *testing.T) {
 	delete(l.objects, oid)
 	refused(t, req, errs.GitFailed, "no such object")
 	req.Limits = Limits{Files: 100, Bytes: 10}
-	refused(t, req, errs.TooLarge, "large files")
+	refused(t, req, errs.TooLarge, "LFS files")
 }
 
 func TestLFSOverSSHAndOnDisk(t *testing.T) {
@@ -216,7 +216,7 @@ func TestLFSOverSSHAndOnDisk(t *testing.T) {
 	s.lfs = `{"href":"http://127.0.0.1/x"}`
 	refused(t, req, errs.GitFailed, "not https")
 	local := CloneRequest{URL: r.dir, Rules: GitRules{Local: true}, LFS: true, Dir: t.TempDir()}
-	refused(t, local, errs.GitFailed, `does not have the large file "big.bin"`)
+	refused(t, local, errs.GitFailed, `does not have the file "big.bin"`)
 	file := filepath.Join(r.dir, ".git", "lfs", "objects", oid[:2], oid[2:4], oid)
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		t.Fatal(err)

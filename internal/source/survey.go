@@ -16,48 +16,48 @@ import (
 	"kontiki/errs"
 )
 
-// ProjectFile, at the top of a tree, says how it is to be deployed.
+// ProjectFile, at the top of a tree, configures its deployment.
 const (
 	ProjectFile      = "kontiki.yaml"
-	ProjectFileShort = "kontiki.yml" // read when there is no other
+	ProjectFileShort = "kontiki.yml" // used if ProjectFile does not exist
 )
 
 const (
 	defaultDockerfile = "Dockerfile"
-	largestText       = 1 << 20 // bytes of a file of settings in a tree
+	largestText       = 1 << 20 // maximum size of a project or ignore file, in bytes
 )
 
-// Survey is what an archive holds, as far as one must know to decide what to make of it.
+// Survey summarises an archive's contents, enough to decide how to deploy it.
 type Survey struct {
-	// Root is the tree's directory in the archive: "" for its top, or the one directory at the top when nothing but
-	// hidden files is beside it, as in the archives that code hosts make.
+	// Root is the tree's directory in the archive: "" for the top, or the only top-level directory if all other
+	// top-level entries are hidden, as in archives from code hosts.
 	Root string
 	// Project is the project file's content, nil when the tree has none.
 	Project []byte
 
 	ignores ignores // of the tree's ignore file
-	later   Later   // what earlier versions do not take
+	later   Later   // a feature that older versions reject
 	heads   heads
 
-	first string          // what the first file at the top is, or is in, hidden ones aside
-	top   []string        // what is at the archive's top, hidden files aside; directories end in a slash
+	first string          // top-level entry of the first file that is not hidden
+	top   []string        // top-level entries that are not hidden; directories end in a slash
 	files map[string]File // by path in the archive
 	links links
-	same  map[string][]string // further names of files, by the one that has the content
-	// pointers are the files that are Git LFS's notes of large ones, in place of them.
+	same  map[string][]string // hard link names, keyed by the entry that holds the content
+	// pointers lists the files that are Git LFS pointers.
 	pointers []string
 }
 
-// Kind is what a tree is made into.
+// Kind is what a tree is deployed as.
 type Kind string
 
 // The kinds.
 const (
-	KindImage Kind = "image" // by a Dockerfile
+	KindImage Kind = "image" // built from a Dockerfile
 	KindSite  Kind = "static"
 )
 
-// LookThrough reads an archive once to survey it, and takes the digest of each file. The errors are Walk's.
+// LookThrough surveys an archive in one pass and hashes each file. It returns Walk's errors.
 func LookThrough(ctx context.Context, file *os.File, format Format, limits Limits) (Survey, error) {
 	limits.Links = true
 	s := Survey{files: map[string]File{}, same: map[string][]string{}}
@@ -111,8 +111,9 @@ func LookThrough(ctx context.Context, file *os.File, format Format, limits Limit
 	return s, err
 }
 
-// mayBeSettings reports whether a file's text is needed if its folder turns out to be the tree's. Only the archive's top can be that, and
-// the folder of the first file that is not hidden. It is asked about each file in turn.
+// mayBeSettings reports whether name could be the tree's project or ignore file, so that its content must be kept. The
+// tree root can only be the top of the archive or the folder of the first file that is not hidden. It must be called
+// for each file in order.
 func (s *Survey) mayBeSettings(name string) bool {
 	if s.first == "" {
 		for _, top := range topOf(slices.Values([]string{name})) {
@@ -123,7 +124,7 @@ func (s *Survey) mayBeSettings(name string) bool {
 	return (base == ProjectFile || base == ProjectFileShort || base == ignoreFile) && (dir == "" || dir == s.first)
 }
 
-// tookName notes an entry that has no content of its own.
+// tookName records a directory or link entry and reports whether e was one.
 func (s *Survey) tookName(e Entry) bool {
 	switch {
 	case e.Dir:
@@ -138,10 +139,10 @@ func (s *Survey) tookName(e Entry) bool {
 	return true
 }
 
-// Later tells what of the archive earlier versions cannot build an image of.
+// Later returns the archive feature, if any, that prevents older versions from building an image from it.
 func (s Survey) Later() Later { return s.later }
 
-// has reports whether there is a file, be it over symbolic links.
+// has reports whether a file exists, following symbolic links.
 func (s Survey) has(p string) bool {
 	if _, there := s.files[p]; there {
 		return true
@@ -150,9 +151,9 @@ func (s Survey) has(p string) bool {
 	return there
 }
 
-// Decide says what to make of the tree: with an output directory a site of that; else with a Dockerfile (at that path,
-// "" for the usual one) an image; else, with index.html, a site. When there is nothing of that, the error is of code
-// NoIndex and names what was looked for.
+// Decide determines how to deploy the tree. In order: an output directory makes it a site, a Dockerfile (at the given
+// path, or the default for "") an image, and index.html a site. Otherwise it returns a NoIndex error that lists what it
+// looked for.
 func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 	if output != "" {
 		_, err := outputRoot(output, s.Root, s.has)
@@ -161,7 +162,7 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 	at := dockerfiles(dockerfile)[0]
 	if err := checkName(at); err != nil {
 		return "", errs.New(errs.Invalid, "build dockerfile is %+q: %w", at, err).WithField("build.dockerfile").
-			WithHint("give its path in the tree, such as deploy/Dockerfile")
+			WithHint("specify its relative path, such as deploy/Dockerfile")
 	}
 	switch {
 	case slices.ContainsFunc(dockerfiles(dockerfile), func(name string) bool {
@@ -171,7 +172,7 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 		return KindImage, nil
 	case dockerfile != "":
 		return "", errs.New(errs.NoIndex, "no Dockerfile: looked for %s %s", at, s.found()).WithField("build.dockerfile").
-			WithHint("build.dockerfile is its path in the tree")
+			WithHint("set build.dockerfile to its path relative to the project root")
 	case hasIndex(s.Root, s.has):
 		return KindSite, nil
 	}
@@ -188,7 +189,7 @@ func (s Survey) found() string {
 	}))
 }
 
-// topOf lists what is at the top of an archive with these files, hidden ones aside.
+// topOf returns the top-level entries of the given paths, except hidden ones.
 func topOf(paths func(yield func(string) bool)) []string {
 	top := map[string]bool{}
 	for p := range paths {
@@ -203,7 +204,7 @@ func topOf(paths func(yield func(string) bool)) []string {
 	return slices.Sorted(maps.Keys(top))
 }
 
-// wrapper is the one directory that all is in, or "".
+// wrapper returns the directory that contains everything else, or "".
 func wrapper(top []string) string {
 	if len(top) != 1 {
 		return ""
@@ -215,7 +216,8 @@ func wrapper(top []string) string {
 	return dir
 }
 
-// lookedIn says where something was looked for, and what is there instead: within is at the top of the tree.
+// lookedIn describes where a file was searched for and what was found instead. within lists the tree's top-level
+// entries.
 func lookedIn(top, within []string) string {
 	looked := "at the top of the archive"
 	if w := wrapper(top); w != "" {
@@ -237,7 +239,7 @@ func outputRoot(output, root string, has func(path string) bool) (string, error)
 	clean := path.Clean(output)
 	if clean != "." && checkName(clean) != nil || path.IsAbs(output) {
 		return "", errs.New(errs.Invalid, "build output is %+q", output).WithField("build.output").
-			WithHint("give the path of a directory in the tree, such as dist")
+			WithHint("specify the relative path of a directory, such as dist")
 	}
 	for _, dir := range []string{path.Join(root, clean), clean} {
 		if dir == "." {
@@ -248,11 +250,10 @@ func outputRoot(output, root string, has func(path string) bool) (string, error)
 		}
 	}
 	return "", errs.New(errs.NoIndex, "no %s in the output directory: looked for %s", indexFile, path.Join(clean, indexFile)).
-		WithField("build.output").WithHint("build the site before you deploy it, and name the directory that has %s", indexFile)
+		WithField("build.output").WithHint("build the site before you deploy it, and specify the directory that contains %s", indexFile)
 }
 
-// isProjectFile reports whether a path in the archive is a file of settings of the tree, which is not for the site's
-// users to see.
+// isProjectFile reports whether a path in the archive is a project file, which must not be served to visitors.
 func isProjectFile(p, root string) bool {
 	rel, ok := under(root, p)
 	return ok && (rel == ProjectFile || strings.HasPrefix(rel, "kontiki.") && strings.HasSuffix(rel, ".yaml") && !strings.Contains(rel, "/"))

@@ -21,7 +21,7 @@ const (
 	tarBlock = 512
 	// maxWindow is the memory one zstd stream may ask for; only --ultra and --long ask for more.
 	maxWindow = 32 << 20
-	// maxDictionary is the same of xz, whose -9 asks for all of it.
+	// maxDictionary is the equivalent limit for xz; xz -9 needs all of it.
 	maxDictionary = 64 << 20
 )
 
@@ -40,7 +40,7 @@ func (w *walk) tar(format Format) error {
 		if errors.Is(err, io.EOF) {
 			return w.tarEnd(raw)
 		}
-		if err != nil && !errors.Is(err, tar.ErrInsecurePath) { // admit says better what is wrong with a name
+		if err != nil && !errors.Is(err, tar.ErrInsecurePath) { // admit gives a better error for a bad name
 			return w.meter.blame(behind(err, last), "")
 		}
 		last = h.Name
@@ -57,13 +57,14 @@ func behind(err error, last string) error {
 	return err
 }
 
-// paxOrigin says in the archive of a repository which file a link led to that has become a copy of it. Others leave it alone.
+// paxOrigin is the PAX record that holds the original path of a file copied in place of a link in a cloned repository.
+// Other tools ignore it.
 const paxOrigin = "KONTIKI.origin"
 
 func (w *walk) tarEntry(h *tar.Header, r io.Reader) error {
 	in := header{name: h.Name, mode: h.FileInfo().Mode(), size: h.Size, link: h.Linkname, time: h.ModTime}
 	switch h.Typeflag {
-	case tar.TypeXGlobalHeader: // git's note of the commit
+	case tar.TypeXGlobalHeader: // git archive stores the commit SHA here
 		return nil
 	case typeLabel: // the name of the archive itself
 		w.later = w.later.or(Later{4, "a tar with a label"})
@@ -96,12 +97,12 @@ const (
 	typeDumpDir = 'D'
 )
 
-// hardLink takes a further name of a file that the archive has already. It has no content of its own.
+// hardLink handles an additional name for an earlier file in the archive. The entry has no content.
 func (w *walk) hardLink(h *tar.Header, in header) error {
 	target, err := cleanName(h.Linkname, false)
 	of, there := w.stored[target]
 	if err != nil || !there {
-		return refuseEntry(h.Name, fmt.Errorf("it is a hard link to %+q, which is not before it in the archive", errs.Clip(h.Linkname)))
+		return refuseEntry(h.Name, fmt.Errorf("it is a hard link to %+q, which does not precede it in the archive", errs.Clip(h.Linkname)))
 	}
 	in.mode, in.size, in.link, in.later = of.Perm, of.Size, of.Link, Later{4, "hard links"}
 	if of.Link != "" {
@@ -126,7 +127,7 @@ func (w *walk) tarEnd(raw *rawReader) error {
 	_, err := io.Copy(io.Discard, raw)
 	var other bzip2.StructuralError
 	switch {
-	case marked && (errors.Is(err, gzip.ErrHeader) || errors.As(err, &other)): // no further part of the compressed stream
+	case marked && (errors.Is(err, gzip.ErrHeader) || errors.As(err, &other)): // trailing data is not part of the compressed stream
 		return errBehindEnd()
 	case err != nil:
 		return w.meter.blame(err, "")

@@ -2,14 +2,14 @@ package source
 
 import "time"
 
-// The times that are taken for those of a file. Archives that have none, or that are made to be equal, have some of 1970 or the
-// 1980s; the web is younger.
+// The range of plausible modification times. Archives without times, and reproducible ones, use dates in 1970 or the
+// 1980s, which predate the web.
 var (
 	firstTime = time.Date(1990, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
-	lastTime  = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).Unix() // that HTTP can write
+	lastTime  = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).Unix() // the latest that an HTTP date can express
 )
 
-// seconds gives a file's time in Unix seconds, 0 for none.
+// seconds returns t in Unix seconds, or 0 if it is not plausible.
 func seconds(t time.Time) int64 {
 	if s := t.Unix(); s >= firstTime && s <= lastTime {
 		return s
@@ -17,7 +17,7 @@ func seconds(t time.Time) int64 {
 	return 0
 }
 
-// ModTime is when the file was changed last, the zero time where that is not known.
+// ModTime returns the file's modification time, or the zero time if it is unknown.
 func (f File) ModTime() time.Time {
 	if f.Time == 0 {
 		return time.Time{}
@@ -25,15 +25,15 @@ func (f File) ModTime() time.Time {
 	return time.Unix(f.Time, 0)
 }
 
-// Undated gives the manifest without the files' times.
+// Undated returns the manifest without modification times.
 func (m Manifest) Undated() Manifest {
 	return m.timed(func(File) int64 { return 0 })
 }
 
-// After gives the manifest, whose files have the times of the source, as that of a version made at a time in place of another
-// version, whose manifest has no files when there is none. A file that has not changed keeps its time, though a fresh checkout or
-// another commit has given it a new one: so a version in which nothing has changed has the same manifest. One that has changed is
-// younger than what it replaces, whatever time it was saved with, for browsers and proxies go by that.
+// After adjusts the modification times for a deployment, created at made, that replaces the manifest before (empty if
+// there is none). An unchanged file keeps its previous time even after a fresh checkout, so an unchanged site has the
+// same manifest. A changed file always gets a later time than the file it replaces, because browsers and proxies rely
+// on that.
 func (m Manifest) After(before Manifest, made time.Time) Manifest {
 	was := make(map[string]File, len(before.Files))
 	for _, f := range before.Files {
@@ -45,8 +45,8 @@ func (m Manifest) After(before Manifest, made time.Time) Manifest {
 		switch {
 		case old.SHA256 == f.SHA256 && old.Time != 0:
 			return old.Time
-		case f.Time <= old.Time || f.Time > now: // none, an older one, or one of a clock that is fast
-			return max(now, old.Time+1) // clocks of nodes differ, and a second may have several versions
+		case f.Time <= old.Time || f.Time > now: // missing, too old, or from a clock that is ahead
+			return max(now, old.Time+1) // node clocks differ, and one second may see several deployments
 		}
 		return f.Time
 	})

@@ -144,11 +144,11 @@ func TestLinksOfASiteStayInside(t *testing.T) {
 		"out":              {[]item{link("l", "../x")}, "outside the archive"},
 		"absolute":         {[]item{link("l", "/index.html")}, "outside the archive"},
 		"nothing":          {[]item{link("a/l", "f2")}, "does not exist"},
-		"circle":           {[]item{link("x", "y"), link("y", "x")}, "in a circle"},
+		"circle":           {[]item{link("x", "y"), link("y", "x")}, "link loop"},
 		"itself":           {[]item{link("a/l", ".")}, "that contains the link"},
 		"each other":       {[]item{link("a/l", "../b"), link("b/l", "../a")}, "that contains the link"},
 		"the top":          {[]item{link("a/l", "..")}, "that contains the link"},
-		"too much":         {[]item{link("l1", "a"), link("l2", "a"), link("l3", "a"), link("l4", "a"), link("l5", "a")}, "larger than the limits"},
+		"too much":         {[]item{link("l1", "a"), link("l2", "a"), link("l3", "a"), link("l4", "a"), link("l5", "a")}, "exceeds the limits"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			items := append([]item{{name: "index.html", body: "x"}, {name: "a/f", body: "f"}, {name: "a/g/h", body: "h"}, {name: "b/i", body: "i"},
@@ -183,7 +183,7 @@ func TestWhatIsBehindTheEndIsNotPassedOver(t *testing.T) {
 	limits := Limits{Files: 20, Bytes: 1 << 20, Links: true}
 	for format, b := range map[Format][]byte{Tar: good, TarGzip: gz(t, good), TarBzip2: bz} {
 		err := Walk(t.Context(), asFile(t, append(bytes.Clone(b), more...)), format, limits, ignoreEntry)
-		if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), "data behind its end") {
+		if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), "trailing data") {
 			t.Errorf("%s: %v", format, err)
 		}
 	}

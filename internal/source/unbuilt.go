@@ -10,20 +10,21 @@ import (
 	"strings"
 )
 
-// loaded finds what a page loads, as far as it is in the tree.
+// loaded matches the local scripts and stylesheets that a page loads.
 var loaded = regexp.MustCompile(`(?i)<(?:script|link)\b[^>]*?\s(?:src|href)\s*=\s*["']?(?:\./|/)?([a-z0-9_@][a-z0-9_@./-]{0,100})`)
 
-// unrunnable are the endings of what browsers cannot use before it is built.
+// unrunnable lists the file extensions that browsers cannot use without a build step.
 var unrunnable = []string{".ts", ".tsx", ".mts", ".jsx", ".vue", ".svelte", ".scss", ".sass", ".less", ".styl", ".coffee", ".elm"}
 
-// fromPages are the builders that begin with a page. They take the plain scripts in src too, with imports that browsers cannot follow.
+// fromPages matches bundlers whose entry point is an HTML page. With them, even plain scripts in src have imports that
+// browsers cannot resolve.
 var fromPages = regexp.MustCompile(`\b(?:vite|parcel|rsbuild|farm|wmr|snowpack)\b`)
 
 // outputs are the folders that builders write sites to.
 var outputs = []string{"dist", "build", "out", "_site"}
 
-// Unbuilt says, of a tree that Decide makes a site of, what shows that it is the source of one that has yet to be built, and what to
-// do; "" for a site that is as it should be. A package.json alone shows nothing: its build script may write what the pages load.
+// Unbuilt returns a warning with a hint if a site looks like unbuilt source code, or "" otherwise. A package.json alone
+// is not enough evidence: its build script may generate the files that the pages load.
 func (s Survey) Unbuilt(output string) string {
 	if output != "" {
 		return ""
@@ -43,23 +44,23 @@ func (s Survey) Unbuilt(output string) string {
 	return ""
 }
 
-// builtSite says how to deploy what a builder has written, or will write.
+// builtSite returns a hint on how to deploy the build output.
 func (s Survey) builtSite() string {
 	for _, dir := range outputs {
 		if hasIndex(path.Join(s.Root, dir), s.has) {
-			return fmt.Sprintf("deploy the folder %s alone, or say in %s: build: {output: %s}", dir, ProjectFile, dir)
+			return fmt.Sprintf("deploy only the folder %s, or set in %s: build: {output: %s}", dir, ProjectFile, dir)
 		}
 	}
-	return fmt.Sprintf("build it and deploy the folder that is written, often %s", outputs[0])
+	return fmt.Sprintf("build it and deploy the output folder, often %s", outputs[0])
 }
 
-// buildScripts gives the commands of package.json that build.
+// buildScripts returns the build commands in a package.json.
 func buildScripts(file []byte) string {
 	var described struct {
 		Scripts map[string]any `json:"scripts"`
 	}
 	if json.Unmarshal(bytes.TrimPrefix(file, []byte("\ufeff")), &described) != nil {
-		return "" // what it says is for others
+		return "" // validating package.json is not our job
 	}
 	var all []string
 	for name, command := range described.Scripts {

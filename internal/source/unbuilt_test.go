@@ -72,7 +72,7 @@ func TestTheSourceOfASiteIsNoticed(t *testing.T) {
 // Who deploys what another tool knows is told what is there and what to do, in the same words wherever it comes from.
 func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 	for name, next := range map[string]string{
-		"docker-compose.yml": "project of its own", "compose.yaml": "project of its own", "Procfile": "add a Dockerfile", "netlify.toml": "often dist",
+		"docker-compose.yml": "separate project", "compose.yaml": "separate project", "Procfile": "add a Dockerfile", "netlify.toml": "often dist",
 		"vercel.json": "often dist", "fly.toml": "--image", "package.json": "often dist", "go.mod": "add a Dockerfile", "requirements.txt": "add a Dockerfile",
 		"README.md": "build.output",
 	} {

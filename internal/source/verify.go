@@ -14,14 +14,14 @@ import (
 	"kontiki/errs"
 )
 
-// VerifyTree compares a directory with a manifest: the same files and no others, of the right type, size and mode, and
-// when deep is set with the right content. No link is followed. NotFound: dir is absent; Digest: it differs, and the
-// message says where; every other error says nothing about the tree.
+// VerifyTree checks that dir contains exactly the manifest's files with the right type, size and mode, and, if deep is
+// set, content. It does not follow links. It returns NotFound if dir does not exist and Digest, naming the path, if it
+// differs. Any other error means that the check could not be completed.
 func VerifyTree(dir string, manifest Manifest, deep bool) error {
 	return verifyTree(dir, manifest, &verification{deep: deep, through: func(r io.Reader) io.Reader { return r }})
 }
 
-// VerifyContent is VerifyTree with deep set, reading each file through what through makes of it.
+// VerifyContent is VerifyTree with deep set. It wraps each file's reader with through.
 func VerifyContent(dir string, manifest Manifest, through func(io.Reader) io.Reader) error {
 	return verifyTree(dir, manifest, &verification{deep: true, through: through})
 }
@@ -29,7 +29,7 @@ func VerifyContent(dir string, manifest Manifest, through func(io.Reader) io.Rea
 func verifyTree(dir string, manifest Manifest, v *verification) error {
 	info, err := os.Lstat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return errs.New(errs.NotFound, "directory %s is absent", dir)
+		return errs.New(errs.NotFound, "directory %s does not exist", dir)
 	}
 	if err != nil {
 		return fmt.Errorf("verify: %w", err)
@@ -46,7 +46,7 @@ func verifyTree(dir string, manifest Manifest, v *verification) error {
 		return err
 	}
 	for p := range missing {
-		return differs(p, fmt.Sprintf("it is missing (%d files are)", len(missing)))
+		return differs(p, fmt.Sprintf("it is missing (%d missing in total)", len(missing)))
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (v *verification) file(rel string, info fs.FileInfo) error {
 	delete(v.missing, rel)
 	switch {
 	case !ok:
-		return differs(rel, "it does not belong there")
+		return differs(rel, "it is not in the manifest")
 	case info.Mode() != f.Mode:
 		return differs(rel, fmt.Sprintf("its mode is %s, not %s", info.Mode(), f.Mode))
 	case info.Size() != f.Size:

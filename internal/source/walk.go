@@ -17,11 +17,11 @@ import (
 type Limits struct {
 	Files int   // entries, and directories
 	Bytes int64 // content of all files together
-	Links bool  // symbolic links are taken, wherever they lead: nothing of the archive reaches a disk
-	Known bool  // the archive was taken before: what is asked of new ones alone does not count
+	Links bool  // accept symbolic links with any target; only for callers that do not write them to disk
+	Known bool  // the archive was accepted earlier; skip the checks that apply only to new uploads
 }
 
-// DefaultLimits are those of a node that is not configured otherwise.
+// DefaultLimits apply unless a node is configured otherwise.
 var DefaultLimits = Limits{Files: 20_000, Bytes: 1 << 30}
 
 const (
@@ -29,7 +29,7 @@ const (
 	freeRatio = 10 << 20 // unpacked bytes up to which the ratio does not matter
 )
 
-// Entry is one file or directory of an archive, as it is to be on a disk.
+// Entry is a validated file or directory of an archive.
 type Entry struct {
 	Name string      // slash-separated, relative, safe to join to a directory
 	Dir  bool        //
@@ -37,20 +37,20 @@ type Entry struct {
 	Mode fs.FileMode // permissions only: 0644 or 0755
 	Perm fs.FileMode // permissions as the archive has them, with setgid and sticky
 	Link string      // target of a symbolic link, "" for everything else
-	Same string      // of a hard link the earlier entry that has its content, "" for everything else
-	Time time.Time   // of the last change; that of 1970 for none
-	// Origin is the path in a repository of what a link led to that has become this file, "" for everything else.
+	Same string      // for a hard link, the earlier entry that holds the content; otherwise ""
+	Time time.Time   // modification time; 1970 if unknown
+	// Origin is the repository path of the link target that this file is a copy of, or "".
 	Origin string
 	Later
 }
 
-// Later is something of an archive that earlier versions refuse.
+// Later describes an archive feature that older Kontiki versions reject.
 type Later struct {
-	Level int    // of the cluster from which every node takes it, 0 for any
-	What  string // for people
+	Level int    // the cluster level that it requires, or 0
+	What  string // description for messages
 }
 
-// or gives the later of two.
+// or returns whichever requires the higher level.
 func (l Later) or(other Later) Later {
 	if other.Level > l.Level {
 		return other
@@ -58,11 +58,11 @@ func (l Later) or(other Later) Later {
 	return l
 }
 
-// Walk reads an archive from its beginning to its end and calls fn for each entry, in the archive's order. What fn does
-// not read is read after it, so that checksums are verified: only when Walk returns nil was the archive whole.
+// Walk reads a whole archive and calls fn for each entry in order. It drains whatever fn does not read, so that
+// checksums are verified; the archive is known to be intact only if Walk returns nil.
 //
-// An archive that is not safe, sound and within the limits is refused with code InvalidArchive, naming the entry and
-// the reason. An error of fn ends the walk and is returned as it is.
+// An archive that is unsafe, corrupt or over the limits is rejected with code InvalidArchive, naming the entry and the
+// reason. An error from fn stops the walk and is returned unchanged.
 func Walk(ctx context.Context, file *os.File, format Format, limits Limits, fn func(Entry, io.Reader) error) error {
 	info, err := file.Stat()
 	if err != nil {
@@ -86,23 +86,23 @@ func Walk(ctx context.Context, file *os.File, format Format, limits Limits, fn f
 
 func errNoFiles() error { return refuse("the archive holds no files") }
 
-func errBehindEnd() error { return refuse("the archive has data behind its end") }
+func errBehindEnd() error { return refuse("the archive has trailing data") }
 
-// walk is one reading of an archive.
+// walk is the state of one Walk call.
 type walk struct {
 	fn      func(Entry, io.Reader) error
 	limits  Limits
 	names   *tree
 	stored  map[string]Entry  // what hard links of a tar may refer to, by name
-	folded  map[string]string // names of a zip of Windows, by what they are in small letters
+	folded  map[string]string // names in a Windows zip, keyed by their lower-case form
 	meter   *meter
-	later   Later // of what is no entry
+	later   Later // required by headers that are not entries
 	entries int
 	files   int
 	bytes   int64 // declared by the entries so far
 }
 
-// header is what tar and zip say of an entry.
+// header holds the entry metadata common to tar and zip.
 type header struct {
 	name string
 	link string
@@ -113,7 +113,7 @@ type header struct {
 	later Later
 }
 
-// admit decides on an entry before its content is touched. skip is set for the archive's own top directory.
+// admit validates an entry before its content is read. skip is set for the archive's root directory.
 func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	if w.entries++; w.entries > w.limits.Files {
 		return Entry{}, false, tooMuch("the archive has more than %d entries", w.limits.Files)
@@ -167,10 +167,11 @@ func normalMode(mode fs.FileMode) fs.FileMode {
 	return 0o644
 }
 
-// harmless are the bits that mean nothing for what is served, and to a build what they mean to docker build.
+// harmless holds the mode bits that are allowed: they do not affect serving, and image builds treat them as docker
+// build does.
 const harmless = fs.ModeSetgid | fs.ModeSticky
 
-// checkMode reports why something of this type must not reach a disk, or nil.
+// checkMode returns why a file with this mode is unsafe to write to disk, or nil.
 func checkMode(mode fs.FileMode) error {
 	for _, bad := range []struct {
 		bits fs.FileMode
@@ -187,7 +188,7 @@ func checkMode(mode fs.FileMode) error {
 	return nil
 }
 
-// visit hands an admitted entry to fn and reads what fn left.
+// visit passes a validated entry to fn and drains the content that fn did not read.
 func (w *walk) visit(e Entry, body io.Reader) error {
 	if err := w.meter.ctx.Err(); err != nil {
 		return fmt.Errorf("read archive: %w", err)
@@ -198,7 +199,7 @@ func (w *walk) visit(e Entry, body io.Reader) error {
 	content := &contentReader{meter: w.meter, name: e.Name, r: body}
 	err := w.fn(e, content)
 	if content.err != nil {
-		return content.err // the archive's fault, whatever fn made of it
+		return content.err // an archive error takes precedence over fn's
 	}
 	if err != nil {
 		return err
@@ -207,17 +208,17 @@ func (w *walk) visit(e Entry, body io.Reader) error {
 	return err
 }
 
-// refuse makes the error for an archive as a whole.
+// refuse returns an error about the archive as a whole.
 func refuse(format string, args ...any) error {
-	return errs.New(errs.InvalidArchive, format, args...).WithHint("make the archive again, and send it again")
+	return errs.New(errs.InvalidArchive, format, args...).WithHint("recreate the archive and upload it again")
 }
 
-// tooMuch makes the error for an archive that is over the limits.
+// tooMuch returns the error for an archive that exceeds the limits.
 func tooMuch(format string, args ...any) error {
-	return errs.New(errs.InvalidArchive, format, args...).WithHint("put only the files into the archive that you want to deploy")
+	return errs.New(errs.InvalidArchive, format, args...).WithHint("include only the files that you want to deploy")
 }
 
-// refuseEntry makes the error for one entry; a nil reason is no error. The name is quoted and cut to be fit to print.
+// refuseEntry returns the error for one entry, or nil if reason is nil. The name is quoted and truncated for printing.
 func refuseEntry(name string, reason error) error {
 	if reason == nil {
 		return nil
@@ -227,5 +228,5 @@ func refuseEntry(name string, reason error) error {
 		shown += "…"
 	}
 	return errs.New(errs.InvalidArchive, "archive entry %s: %w", shown, reason).WithField(shown).
-		WithHint("leave it out or replace it with a regular file, and pack the archive again")
+		WithHint("remove it or replace it with a regular file, and recreate the archive")
 }

@@ -57,16 +57,16 @@ func TestBadEntriesAreRefusedByNameAndReason(t *testing.T) {
 		items  []item
 		reason string
 	}{
-		"dot dot":         {[]item{{name: "../x"}}, "leads out"},
-		"inner dot dot":   {[]item{{name: "a/../../x"}}, "leads out"},
-		"dot dot dir":     {[]item{{name: "../", kind: tar.TypeDir}}, "leads out"},
+		"dot dot":         {[]item{{name: "../x"}}, "points outside"},
+		"inner dot dot":   {[]item{{name: "a/../../x"}}, "points outside"},
+		"dot dot dir":     {[]item{{name: "../", kind: tar.TypeDir}}, "points outside"},
 		"control":         {[]item{{name: "a\nb"}}, "control"},
 		"escape":          {[]item{{name: "a\x1b[2Jb"}}, "control"},
 		"bidi":            {[]item{{name: "a\u202egnp.exe"}}, "control or bidirectional"},
 		"invalid utf-8":   {[]item{{name: "a\xff"}}, "UTF-8"},
 		"backslash":       {[]item{{name: `..\x`}}, "backslash"},
 		"symlink":         {[]item{{name: "l", kind: tar.TypeSymlink, link: "/etc"}}, "symbolic link"},
-		"hard link":       {[]item{{name: "l", kind: tar.TypeLink, link: "index.html"}, ok}, `hard link to "index.html", which is not before it`},
+		"hard link":       {[]item{{name: "l", kind: tar.TypeLink, link: "index.html"}, ok}, `hard link to "index.html", which does not precede it`},
 		"hard link out":   {[]item{ok, {name: "l", kind: tar.TypeLink, link: "../index.html"}}, "hard link"},
 		"char device":     {[]item{{name: "d", kind: tar.TypeChar}}, "device"},
 		"block device":    {[]item{{name: "d", kind: tar.TypeBlock}}, "device"},
@@ -75,10 +75,10 @@ func TestBadEntriesAreRefusedByNameAndReason(t *testing.T) {
 		"setuid":          {[]item{{name: "s", mode: 0o4755}}, "setuid"},
 		"twice":           {[]item{ok, ok}, "twice"},
 		"twice spelled":   {[]item{ok, {name: "./index.html"}}, "twice"},
-		"file then dir":   {[]item{{name: "a"}, {name: "a/b"}}, "as a file"},
-		"dir then file":   {[]item{{name: "a/b"}, {name: "a"}}, "file and as a directory"},
-		"entry dir, file": {[]item{{name: "a/", kind: tar.TypeDir}, {name: "a"}}, "file and as a directory"},
-		"file, entry dir": {[]item{{name: "a"}, {name: "a/", kind: tar.TypeDir}}, "file and as a directory"},
+		"file then dir":   {[]item{{name: "a"}, {name: "a/b"}}, "is a file"},
+		"dir then file":   {[]item{{name: "a/b"}, {name: "a"}}, "both a file and a directory"},
+		"entry dir, file": {[]item{{name: "a/", kind: tar.TypeDir}, {name: "a"}}, "both a file and a directory"},
+		"file, entry dir": {[]item{{name: "a"}, {name: "a/", kind: tar.TypeDir}}, "both a file and a directory"},
 		"dir twice":       {[]item{{name: "a/", kind: tar.TypeDir}, {name: "a/", kind: tar.TypeDir}}, "twice"},
 		"long element":    {[]item{{name: strings.Repeat("x", 256)}}, "255"},
 		"long name":       {[]item{{name: strings.Repeat("abcdefgh/", 120) + "f"}}, "1024"},
@@ -104,7 +104,7 @@ func TestBadZipEntries(t *testing.T) {
 		change func(*zip.FileHeader)
 		reason string
 	}{
-		"dot dot":   {item{name: "../x"}, nil, "leads out"},
+		"dot dot":   {item{name: "../x"}, nil, "points outside"},
 		"backslash": {item{name: `a\b`}, nil, "backslash"},
 		"NUL":       {item{name: "a\x00b"}, nil, "control"},
 		"empty":     {item{name: ""}, nil, "empty"},

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// element is the pattern of an ignore file for one element of a path, in git's manner.
+// element is a gitignore pattern for one path element.
 type element struct {
 	any  bool           // "**": any number of elements
-	form *regexp.Regexp // nil when text says it all
+	form *regexp.Regexp // nil if text is enough
 	text string
-	ends bool // text is how the element ends, else all of it
+	ends bool // text is a suffix, not the whole name
 }
 
 var (
@@ -32,14 +32,14 @@ func (e element) match(name string) bool {
 // exact reports whether the element matches one name only.
 func (e element) exact() bool { return !e.any && e.form == nil && !e.ends }
 
-var errBracket = errors.New("a [ has no ] behind it, or something between them that git does not know")
+var errBracket = errors.New("a [ is not closed, or contains an invalid character class")
 
-// parseElement reads *, ?, [abc], [!a-z], [[:digit:]] and \ before a character that stands for itself.
+// parseElement parses *, ?, [abc], [!a-z], [[:digit:]] and backslash escapes.
 func parseElement(pattern string) (element, error) {
 	if pattern == "**" {
 		return anyDepth, nil
 	}
-	if text, ends := strings.CutPrefix(pattern, "*"); !strings.ContainsAny(text, `*?[\`) { // most are of this kind
+	if text, ends := strings.CutPrefix(pattern, "*"); !strings.ContainsAny(text, `*?[\`) { // the common case
 		return element{text: text, ends: ends}, nil
 	}
 	form := strings.Builder{}
@@ -61,7 +61,7 @@ func parseElement(pattern string) (element, error) {
 			rest = after
 		case '\\':
 			if len(rest) == 0 {
-				return element{}, errors.New(`a \ has nothing behind it`)
+				return element{}, errors.New(`the pattern ends with a \`)
 			}
 			form.WriteString(regexp.QuoteMeta(string(rest[0])))
 			rest = rest[1:]
@@ -74,10 +74,10 @@ func parseElement(pattern string) (element, error) {
 	return element{form: compiled}, err
 }
 
-// nothing is a set that no character is in.
+// nothing is a character class that never matches.
 const nothing = `[^\x00-\x{10FFFF}]`
 
-// parseSet reads what follows a "[", up to and with its "]".
+// parseSet parses the text after a "[", up to and including its "]".
 func parseSet(in []rune) (set string, after []rune, err error) {
 	var out strings.Builder
 	negate := len(in) > 0 && (in[0] == '!' || in[0] == '^')

@@ -18,7 +18,7 @@ const directoryEntry = 512
 func (w *walk) zip() error {
 	dir := &directoryReader{meter: w.meter, left: 4<<20 + directoryEntry*int64(w.limits.Files)}
 	r, err := zip.NewReader(dir, w.meter.packed)
-	if err != nil && !errors.Is(err, zip.ErrInsecurePath) { // admit says better what is wrong with a name
+	if err != nil && !errors.Is(err, zip.ErrInsecurePath) { // admit gives a better error for a bad name
 		return w.meter.blame(err, "")
 	}
 	dir.open = true
@@ -64,12 +64,12 @@ func (w *walk) zipEntry(f *zip.File) error {
 	return err
 }
 
-// zipHeader says what a zip has of an entry. The target of a symbolic link is its content.
+// zipHeader returns the metadata of a zip entry. A symbolic link's content is its target.
 func (w *walk) zipHeader(f *zip.File) (header, error) {
-	size := int64(min(f.UncompressedSize64, 1<<62)) // as declared; the decoder holds the content to it
+	size := int64(min(f.UncompressedSize64, 1<<62)) // as declared; the decoder enforces it
 	in := header{name: zipName(f), mode: f.Mode(), size: size, time: f.Modified}
 	if in.name != f.Name {
-		in.later = Later{3, "the names in a zip of Windows"}
+		in.later = Later{3, "Windows-style names in a zip"}
 	}
 	if strings.HasSuffix(in.name, "/") && size == 0 {
 		in.mode |= fs.ModeDir // of a folder whose name ends in a backslash
@@ -95,23 +95,23 @@ func openZipped(f *zip.File) (io.ReadCloser, error) {
 	case f.Flags&1 != 0:
 		return nil, errors.New("it is encrypted")
 	case f.Method != zip.Store && f.Method != zip.Deflate:
-		return nil, fmt.Errorf("its compression method %d is not known", f.Method)
+		return nil, fmt.Errorf("its compression method %d is not supported", f.Method)
 	}
 	return f.Open()
 }
 
-// directoryReader bounds what is read of a zip's directory: all of it is held in memory before the first entry can be
-// looked at.
+// directoryReader limits the size of a zip's central directory, which is read into memory before any entry can be
+// checked.
 type directoryReader struct {
 	meter *meter
 	left  int64
-	open  bool // the directory is read, the entries may be
+	open  bool // the directory has been read; the limit no longer applies
 }
 
 func (d *directoryReader) ReadAt(p []byte, off int64) (int, error) {
 	if !d.open {
 		if d.left -= int64(len(p)); d.left < 0 {
-			return 0, tooMuch("the archive has too large a directory for %d entries", d.meter.limits.Files)
+			return 0, tooMuch("the zip directory is too large for the limit of %d entries", d.meter.limits.Files)
 		}
 	}
 	return d.meter.ReadAt(p, off)

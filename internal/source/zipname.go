@@ -19,8 +19,8 @@ const (
 	creatorNTFS = 10
 )
 
-// zipName gives an entry's name as it was meant. Tools of Windows write backslashes between folders, and some write letters
-// in the code page of the console in place of UTF-8; the one of western Europe agrees with most others in their letters.
+// zipName decodes an entry's name. Windows tools use backslashes as separators, and some use the console code page
+// instead of UTF-8. The Western European code page is assumed, since most others share its letters.
 func zipName(f *zip.File) string {
 	name := f.Name
 	if !utf8.ValidString(name) {
@@ -34,24 +34,25 @@ func zipName(f *zip.File) string {
 	return name
 }
 
-// archived is set by Windows on files that it stores; programs that only write the letters of the system do not.
+// archived is the archive attribute. Windows sets it on real files; tools that merely claim to be FAT or NTFS do not.
 const archived = 0x20
 
-// onceForWindows refuses two names of one zip that differ only in case when it was packed from a disk of Windows, where they are one
-// file. Everywhere else they are two, as they are for who is served.
+// onceForWindows rejects names that differ only in case in a zip created on Windows, where they are the same file. In
+// other archives, and in URLs, they are distinct.
 func (w *walk) onceForWindows(f *zip.File, name string) error {
 	if from := f.CreatorVersion >> 8; w.limits.Known || from != creatorFAT && from != creatorNTFS || f.ExternalAttrs&archived == 0 {
 		return nil
 	}
 	folded := strings.ToLower(name)
 	if other, there := w.folded[folded]; there {
-		return refuseEntry(name, fmt.Errorf("the name is there twice, the other time as %+q, and it is one file to Windows", errs.Clip(other)))
+		return refuseEntry(name, fmt.Errorf("the name differs only in case from %+q, which is the same file on Windows", errs.Clip(other)))
 	}
 	w.folded[folded] = name
 	return nil
 }
 
-// checkOverlaps refuses a zip of whose entries two have the same bytes: no tool packs so, and few bytes could become many files.
+// checkOverlaps rejects a zip whose entries overlap. No real tool creates one, and it could expand a few bytes into
+// many files.
 func checkOverlaps(files []*zip.File) error {
 	type part struct {
 		from, to int64
@@ -61,7 +62,7 @@ func checkOverlaps(files []*zip.File) error {
 	for _, f := range files {
 		at, err := f.DataOffset()
 		if err != nil {
-			continue // it is told when the entry's turn has come
+			continue // reported when the entry is read
 		}
 		parts = append(parts, part{at - fileHeader, at + int64(min(f.CompressedSize64, 1<<62)), f.Name})
 	}
@@ -74,5 +75,5 @@ func checkOverlaps(files []*zip.File) error {
 	return nil
 }
 
-// fileHeader is how many bytes there are before an entry's content at least.
+// fileHeader is the minimum size of the header before an entry's content.
 const fileHeader = 30

@@ -32,7 +32,7 @@ func TestNamesThatDifferInCase(t *testing.T) {
 	}{
 		"Linux":             {nil, ""},
 		"Java":              {func(h *zip.FileHeader) { h.CreatorVersion, h.ExternalAttrs = 20, 0 }, ""},
-		"a disk of Windows": {fromWindows, "one file to Windows"},
+		"a disk of Windows": {fromWindows, "the same file on Windows"},
 	} {
 		archive := asFile(t, zipOf(t, c.change, items...))
 		m, err := Build(t.Context(), archive, Zip, DefaultLimits, "")

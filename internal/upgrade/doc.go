@@ -1,5 +1,5 @@
-// Package upgrade replaces the binary that runs a node by another one, restarts the node, and puts the earlier binary back when the node does not
-// serve with the new one.
+// Package upgrade replaces a node's binary, restarts the node, and restores the previous binary if the node does not
+// become ready.
 //
-// A binary is only ever replaced by a rename, so at each moment there is a whole one at its path.
+// The binary is only replaced by a rename, so its path always holds a complete file.
 package upgrade

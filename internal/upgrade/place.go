@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// Put replaces the binary at path by a copy of another one, which it leaves alone. Owner and mode stay as they are at path.
+// Put replaces the binary at path with a copy of from, keeping the owner and mode of path.
 func Put(from, path string) (err error) {
 	dir := filepath.Dir(path)
 	if err := fault.Point("upgrade.copy.before"); err != nil {
@@ -22,7 +22,7 @@ func Put(from, path string) (err error) {
 	}
 	made, err := copyBeside(from, path)
 	if err != nil {
-		return disk.Error(err, "write the binary beside %s", path)
+		return disk.Error(err, "write the binary next to %s", path)
 	}
 	defer func() {
 		if err != nil {
@@ -41,7 +41,8 @@ func Put(from, path string) (err error) {
 	return disk.SyncDir(dir)
 }
 
-// copyBeside writes a durable copy of a binary into the folder of path, and gives its name. It replaces one that was cut off before.
+// copyBeside writes a durable copy of from next to path and returns its name. It replaces a leftover from an
+// interrupted copy.
 func copyBeside(from, path string) (name string, err error) {
 	in, err := os.Open(from)
 	if err != nil {
@@ -66,7 +67,7 @@ func copyBeside(from, path string) (name string, err error) {
 		err = out.Chown(int(owner.Uid), int(owner.Gid))
 	}
 	if err == nil {
-		err = out.Chmod(mode) // after the owner, whose change takes some of it
+		err = out.Chmod(mode) // after chown, which can clear mode bits
 	}
 	if err = errors.Join(err, out.Sync(), out.Close()); err != nil {
 		return "", errors.Join(err, remove(name))
@@ -74,23 +75,23 @@ func copyBeside(from, path string) (name string, err error) {
 	return name, nil
 }
 
-// Keep keeps the binary at path under another name in the same folder, where it replaces what is there.
+// Keep saves the binary at path under the name as in the same directory, replacing any existing file.
 func Keep(path, as string) error {
 	if err := fault.Point("upgrade.keep.before"); err != nil {
 		return err
 	}
 	made := as + ".new"
 	if err := remove(made); err != nil {
-		return fmt.Errorf("keep the binary: %w", err)
+		return fmt.Errorf("back up the binary: %w", err)
 	}
-	if err := os.Link(path, made); err != nil { // there are file systems without hard links
+	if err := os.Link(path, made); err != nil { // some file systems have no hard links
 		if made, err = copyBeside(path, as); err != nil {
-			return disk.Error(err, "keep the binary as %s", as)
+			return disk.Error(err, "back up the binary as %s", as)
 		}
 	}
 	err := os.Rename(made, as)
 	if err = errs.Join(err, remove(made)); err != nil { // a rename to another link of the same file leaves both
-		return fmt.Errorf("keep the binary: %w", err)
+		return fmt.Errorf("back up the binary: %w", err)
 	}
 	return fault.Point("upgrade.keep.after")
 }
@@ -141,7 +142,7 @@ func equal(one, two io.Reader) (bool, error) {
 	}
 }
 
-// Exists reports whether there is a file.
+// Exists reports whether a file exists.
 func Exists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil

@@ -11,15 +11,15 @@ import (
 	"kontiki/errs"
 )
 
-// Supervisor is who runs the node.
+// Supervisor is the process manager that runs the node.
 type Supervisor interface {
-	// Restart has the node's process end and another one begin. It need not wait for either.
+	// Restart stops the node's process and starts a new one. It need not wait for either.
 	Restart(ctx context.Context) error
-	// String gives the command for people.
+	// String returns the restart command, for messages.
 	String() string
 }
 
-// Command is a supervisor that is told by a command of the shell.
+// Command is a Supervisor that restarts the node with a shell command.
 type Command string
 
 // Restart implements Supervisor.
@@ -28,12 +28,12 @@ func (c Command) Restart(ctx context.Context) error { return run(ctx, "/bin/sh",
 // String implements Supervisor.
 func (c Command) String() string { return string(c) }
 
-// Unit is a service of systemd.
+// Unit is a systemd service.
 type Unit string
 
 // Restart implements Supervisor.
 func (u Unit) Restart(ctx context.Context) error {
-	_ = run(ctx, "systemctl", "reset-failed", string(u)) // one that has ended too often would not be started; others need it not
+	_ = run(ctx, "systemctl", "reset-failed", string(u)) // clears the start limit of a unit that failed too often; harmless otherwise
 	return run(ctx, "systemctl", "restart", string(u))
 }
 
@@ -46,12 +46,12 @@ func Booted() bool {
 	return err == nil && info.IsDir()
 }
 
-// mostSaid is how much of a failed command's output is told.
+// mostSaid is how many bytes of a failed command's output the error includes.
 const mostSaid = 500
 
 func run(ctx context.Context, name string, args ...string) error {
 	c := exec.CommandContext(ctx, name, args...)
-	c.WaitDelay = time.Second // what it leaves running may keep its output open
+	c.WaitDelay = time.Second // background processes may keep its output open
 	out, err := c.CombinedOutput()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) || ctx.Err() != nil {
 		return ctx.Err()

@@ -13,25 +13,26 @@ import (
 	"kontiki/errs"
 )
 
-// Process is how a node is run on this machine.
+// Process describes how a node runs on this machine.
 type Process struct {
-	PID    int      // 0 when it does not run
+	PID    int      // 0 if it is not running
 	Binary string   // path of its program
 	Args   []string // without the program
-	Env    []string // as os.Environ gives it
+	Env    []string // in os.Environ format
 	Dir    string   // working directory
 }
 
-// Service finds how a service of systemd runs its program; nil when there is no such service.
+// Service returns how a systemd service runs its program, or nil if the service does not exist.
 func Service(ctx context.Context, u Unit) (*Process, error) {
 	out, err := exec.CommandContext(ctx, "systemctl", "show", string(u), "--property=LoadState,MainPID,ExecStart,Environment,WorkingDirectory").Output()
 	if err != nil {
-		return nil, errs.New(errs.Internal, "ask systemd for the unit %s: %w", u, err)
+		return nil, errs.New(errs.Internal, "query the systemd unit %s: %w", u, err)
 	}
 	return parseService(string(out)), nil
 }
 
-// parseService reads what systemctl show prints. A running process tells more, and exactly.
+// parseService parses the output of systemctl show. If the service is running, it uses /proc, which is more complete
+// and exact.
 func parseService(text string) *Process {
 	said := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -88,7 +89,7 @@ func Running(binary string) []Process {
 	return found
 }
 
-// process reads how a process was started; nil when that cannot be read.
+// process returns how a process was started, or nil if that cannot be read.
 func process(pid int) *Process {
 	dir := filepath.Join("/proc", strconv.Itoa(pid))
 	line, err := os.ReadFile(filepath.Join(dir, "cmdline"))
@@ -108,7 +109,7 @@ func split(text []byte) (words []string) {
 	return words
 }
 
-// Getenv gives a variable of the process.
+// Getenv returns an environment variable of the process.
 func (p Process) Getenv(key string) string {
 	i := slices.IndexFunc(p.Env, func(v string) bool { return strings.HasPrefix(v, key+"=") })
 	if i < 0 {

@@ -8,32 +8,32 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// Swap is a node that is to run with another binary.
+// Swap switches a node to another binary.
 type Swap struct {
 	Path     string // of the binary that the node runs
-	New      string // file to be put there, "" when it is there already
-	Previous string // file with the earlier binary; with New it is made, and removed when the node serves
+	New      string // binary to install, or "" if it is already installed
+	Previous string // backup of the previous binary; if New is set, it is created and then removed on success
 	By       Supervisor
-	// Serves waits until the node serves after a restart; its error says why it does not, after a time. With the earlier binary put back, a process
-	// that was never restarted will do.
+	// Serves waits until the node is ready after a restart, or times out with the reason. earlier is set after a
+	// rollback, when a process that was never restarted also counts.
 	Serves func(ctx context.Context, earlier bool) error
-	// MayGoBack says why the earlier binary must not run any more, nil when it may.
+	// MayGoBack returns an error if the previous binary must no longer run.
 	MayGoBack func(ctx context.Context) error
 	Say       func(format string, args ...any)
 }
 
-// WentBack is the error when the earlier binary is at its path again, and the node serves with it.
+// WentBack is the error returned after a successful rollback to the previous binary.
 type WentBack struct{ Why error }
 
 // Error implements error.
 func (w *WentBack) Error() string {
-	return fmt.Sprintf("the node did not serve with the new version, and runs the earlier one again: %v", w.Why)
+	return fmt.Sprintf("the node did not become ready with the new version and was rolled back to the previous one: %v", w.Why)
 }
 
-// Unwrap gives why the new version did not do.
+// Unwrap returns why the new version failed.
 func (w *WentBack) Unwrap() error { return w.Why }
 
-// Place puts the new binary at its path and keeps the earlier one.
+// Place backs up the current binary and installs the new one.
 func (s Swap) Place() error {
 	if err := Keep(s.Path, s.Previous); err != nil {
 		return err
@@ -41,14 +41,14 @@ func (s Swap) Place() error {
 	return Put(s.New, s.Path)
 }
 
-// Run places the new binary, restarts the node and waits until it serves. When it does not, the earlier binary is put back if it may run; the error
-// is WentBack then. When ctx ends while it waits, the new binary stays.
+// Run installs the new binary, restarts the node and waits until it is ready. If that fails, it restores the previous
+// binary, if allowed, and returns WentBack. If ctx is done while it waits, the new binary stays.
 func (s Swap) Run(ctx context.Context) error {
 	if s.New != "" {
 		if err := s.Place(); err != nil {
 			return err
 		}
-		s.Say("the new binary is at %s", s.Path)
+		s.Say("installed the new binary at %s", s.Path)
 	}
 	why := s.restart(ctx)
 	if why == nil {
@@ -56,8 +56,8 @@ func (s Swap) Run(ctx context.Context) error {
 	}
 	switch {
 	case ctx.Err() != nil:
-		return errs.New(errs.Unavailable, "no longer waiting for the node, which runs the new version: %w", ctx.Err()).
-			WithHint("see whether it serves: kontiki status; the earlier binary is %s", s.Previous)
+		return errs.New(errs.Unavailable, "stopped waiting for the node, which runs the new version: %w", ctx.Err()).
+			WithHint("check whether it is ready: kontiki status; the previous binary is %s", s.Previous)
 	case why != nil:
 		return s.back(ctx, why)
 	case s.New != "":
@@ -71,7 +71,7 @@ func (s Swap) restart(ctx context.Context) error {
 	if err := fault.Point("upgrade.restart.before"); err != nil {
 		return err
 	}
-	s.Say("restart the node: %s", s.By)
+	s.Say("restarting the node: %s", s.By)
 	if err := s.By.Restart(ctx); err != nil {
 		return err
 	}
@@ -79,26 +79,26 @@ func (s Swap) restart(ctx context.Context) error {
 }
 
 func (s Swap) back(ctx context.Context, why error) error {
-	s.Say("the node does not serve with the new version: %v", why)
+	s.Say("the node did not become ready with the new version: %v", why)
 	if err := s.MayGoBack(ctx); err != nil {
-		return errs.New(errs.Conflict, "the node does not serve with the new version, and the earlier one cannot run any more: %w", errs.Join(err, why)).
+		return errs.New(errs.Conflict, "the node did not become ready with the new version, and the previous one can no longer run: %w", errs.Join(err, why)).
 			WithHint("%s", errs.From(err).Hint)
 	}
 	if err := fault.Point("upgrade.back.before"); err != nil {
 		return err
 	}
 	if err := Put(s.Previous, s.Path); err != nil {
-		return errs.New(errs.CodeOf(err), "the node does not serve with the new version, and the earlier one cannot be put back: %w", errs.Join(err, why)).
+		return errs.New(errs.CodeOf(err), "the node did not become ready with the new version, and the previous one cannot be restored: %w", errs.Join(err, why)).
 			WithHint("copy %s to %s, then: %s", s.Previous, s.Path, s.By)
 	}
 	if err := fault.Point("upgrade.back.after"); err != nil {
 		return err
 	}
-	s.Say("the earlier binary is back at %s", s.Path)
-	restarted := s.restart(ctx) // where that failed before, the earlier version may run still
+	s.Say("restored the previous binary at %s", s.Path)
+	restarted := s.restart(ctx) // if the first restart failed, the previous version may still be running
 	if err := s.Serves(ctx, true); err != nil {
-		return errs.New(errs.Unhealthy, "the node does not serve with the new version, nor with the earlier one, which is back at %s: %w", s.Path, errs.Join(why, restarted, err)).
-			WithHint("see the node's log, and the cluster from another node: kontiki status")
+		return errs.New(errs.Unhealthy, "the node did not become ready with the new version or with the previous one, which was restored at %s: %w", s.Path, errs.Join(why, restarted, err)).
+			WithHint("check the node's log, and check the cluster from another node: kontiki status")
 	}
 	if s.New != "" {
 		if err := remove(s.Previous); err != nil {

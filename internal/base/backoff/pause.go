@@ -1,4 +1,4 @@
-// Package backoff is how those wait who try something again: longer after each failure, and not beyond their context.
+// Package backoff provides exponential retry delays and a cancellable sleep.
 package backoff
 
 import (
@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// Doubled gives the pause after a try, counted from 1: the first one, twice that after the second, and so on up to most. No
-// number of tries overflows it.
+// Doubled returns the delay after attempt try, counted from 1. It starts at first and doubles up to most, and never
+// overflows.
 func Doubled(first time.Duration, try int, most time.Duration) time.Duration {
 	return min(min(first, most)<<min(max(try, 1)-1, 16), most)
 }
 
-// For waits, unless ctx ends before; its error says so.
+// For sleeps for d. If ctx is done first, it returns the context's error.
 func For(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -15,8 +15,8 @@ import (
 	"kontiki/errs"
 )
 
-// Access makes sure that this process may use what is at path, in the directory root, and below it: read files, list and
-// change directories. What is not there is no matter. The error is that of Denied for the first one it may not use.
+// Access checks that this process can read the files, and list and modify the directories, at and below path within
+// root. Missing files are ignored. It returns Denied's error for the first inaccessible one.
 func Access(root, path string) error {
 	return filepath.WalkDir(filepath.Join(root, path), func(at string, d fs.DirEntry, err error) error {
 		mode := uint32(unix.R_OK)
@@ -36,8 +36,8 @@ func Access(root, path string) error {
 	})
 }
 
-// Denied says whose the file is that this process may not use, and how to give it all that is in root. Where only a
-// directory above the file can be seen, it is that one's owner who matters.
+// Denied returns a permission error that names the file's owner, with a hint on how to fix the ownership of root. If
+// the file cannot be inspected, it names the owner of the nearest parent that can.
 func Denied(root, path string, cause error) error {
 	owned := path
 	info, err := os.Lstat(owned)
@@ -51,14 +51,14 @@ func Denied(root, path string, cause error) error {
 			whose = fmt.Sprintf(": %s belongs to %s, with mode %s", owned, userName(int(stat.Uid)), info.Mode())
 		}
 	}
-	return errs.New(errs.Invalid, "the node runs as user %s, who may not use %s%s: %w", me, path, whose, cause).WithField("data").
-		WithHint("nothing is damaged; give that user the files: chown -R %s %s && chmod -R u+rwX %s", me, root, root)
+	return errs.New(errs.Invalid, "the node runs as user %s, who cannot access %s%s: %w", me, path, whose, cause).WithField("data").
+		WithHint("no data is damaged; fix the permissions: chown -R %s %s && chmod -R u+rwX %s", me, root, root)
 }
 
-// Me names the user whom this process runs as.
+// Me returns the name of the user that this process runs as.
 func Me() string { return userName(os.Geteuid()) }
 
-// userName gives a user's name, or the number where it has none.
+// userName returns a user's name, or the ID if it has none.
 func userName(id int) string {
 	if u, err := user.LookupId(strconv.Itoa(id)); err == nil {
 		return u.Username

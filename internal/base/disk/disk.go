@@ -1,4 +1,4 @@
-// Package disk tells how much room there is on a node's disk, and keeps some of it for what must never lack it.
+// Package disk checks and reserves free disk space, and writes files atomically.
 package disk
 
 import (
@@ -9,24 +9,25 @@ import (
 	"kontiki/errs"
 )
 
-// Spare is how many bytes blobs and releases leave free. The Raft log is on the same disk, and a node that cannot write it ends.
+// Spare is the space, in bytes, that blobs and releases leave free. The Raft log shares the disk, and a node exits if
+// it cannot write it.
 const Spare = 32 << 20
 
-// Space gives the bytes that are free for this process where a directory is, and all there are.
+// Space returns the available and total bytes of the file system that holds dir.
 func Space(dir string) (free, total int64, err error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return 0, 0, fmt.Errorf("look how much room there is in %s: %w", dir, err)
+		return 0, 0, fmt.Errorf("check free disk space in %s: %w", dir, err)
 	}
 	return int64(fs.Bavail) * fs.Bsize, int64(fs.Blocks) * fs.Bsize, nil
 }
 
-// Room refuses with errs.DiskFull what needs more bytes than there are where a directory is, without those to spare.
+// Room returns errs.DiskFull unless need bytes are available in dir in addition to Spare.
 func Room(dir string, need int64) error {
 	free, _, err := Space(dir)
 	if err != nil || free-Spare >= need {
 		return err
 	}
-	return errs.New(errs.DiskFull, "%d bytes are needed in %s; %d are free there, and %d have to stay free", need, dir, free, int64(Spare)).
-		WithHint("make room on the disk of %s", dir)
+	return errs.New(errs.DiskFull, "%d bytes are needed in %s, but %d are free and %d are reserved", need, dir, free, int64(Spare)).
+		WithHint("free space on the disk of %s", dir)
 }

@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// Error says what could not be done on a disk. It is of code DiskFull when there was no room.
+// Error wraps a file system error with the failed action. It has the code DiskFull if the disk or quota is full.
 func Error(err error, format string, args ...any) error {
 	action := fmt.Sprintf(format, args...)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {

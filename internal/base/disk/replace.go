@@ -6,14 +6,14 @@ import (
 	"path/filepath"
 )
 
-// NewPrefix begins the name of a file that Replace writes; a crash may leave one beside the file that it was for.
+// NewPrefix is the name prefix of Replace's temporary files. A crash may leave one next to its target.
 const NewPrefix = ".new-"
 
-// Replace gives a file new content, readable by its owner only: after a crash it has the old or the new one, never a part.
+// Replace writes a file atomically and durably, readable only by its owner.
 func Replace(path string, content []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), NewPrefix+"*")
 	if err != nil {
-		return Error(err, "make a new file")
+		return Error(err, "create a temporary file")
 	}
 	defer func() { _ = os.Remove(f.Name()) }() // it is gone after the rename
 	_, err = f.Write(content)
@@ -26,7 +26,7 @@ func Replace(path string, content []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes what was renamed, made and removed in a folder survive a crash.
+// SyncDir makes renames, creations and removals in dir durable.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err == nil {

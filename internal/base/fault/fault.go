@@ -1,14 +1,14 @@
-// Package fault names the points around every effect so that tests can crash, stop or fail a process exactly there.
+// Package fault defines named points around side effects, at which tests can kill, pause or fail a process.
 //
 // In normal use a point costs one atomic load. KONTIKI_FAULT arms points, as a comma-separated list of name=action:
 //
-//	agent.extract.after=kill           kill -9 of the own process, the first time the point is reached
+//	agent.extract.after=kill           kill -9 this process, the first time the point is reached
 //	agent.extract.after=error          Point returns ErrInjected, the first time
 //	agent.extract.after=hold           wait until the file <KONTIKI_FAULT_DIR>/<name>.release appears, the first time
 //
-// With KONTIKI_FAULT_DIR set, every point that is reached leaves the file <dir>/<name>.reached behind, and every
-// action that is carried out leaves <dir>/<name>.fired: a test asserts that its fault fired. "First time" is counted
-// over the directory, so a restarted process does not die at the same point again.
+// With KONTIKI_FAULT_DIR set, every point that is reached creates the file <dir>/<name>.reached, and every
+// action that runs creates <dir>/<name>.fired, so that a test can assert that its fault fired. "First time" is tracked
+// in the directory, so a restarted process does not die at the same point again.
 //
 // All functions are safe for concurrent use.
 package fault
@@ -44,8 +44,8 @@ func init() {
 	}
 }
 
-// Arm replaces what is armed: spec as described in the package comment, dir for the reached and fired marks (may be
-// empty when no action is armed). Arm("", "") disarms everything.
+// Arm replaces the armed faults. spec is described in the package comment. dir holds the marker files and may be empty
+// if spec is. Arm("", "") disarms everything.
 func Arm(spec, dir string) error {
 	if spec == "" && dir == "" {
 		armed.Store(nil)
@@ -60,13 +60,13 @@ func Arm(spec, dir string) error {
 		in.actions[name] = action
 	}
 	if dir == "" {
-		return errors.New("KONTIKI_FAULT needs KONTIKI_FAULT_DIR, the folder for its marks")
+		return errors.New("KONTIKI_FAULT requires KONTIKI_FAULT_DIR, the directory for its marker files")
 	}
 	armed.Store(in)
 	return nil
 }
 
-// Point is reached when the process comes by. It returns nil, always so when nothing is armed, or ErrInjected.
+// Point marks a fault point. It returns ErrInjected if an error is armed there, and otherwise nil.
 func Point(name string) error {
 	in := armed.Load()
 	if in == nil {
@@ -98,7 +98,7 @@ func (in *injector) reach(name string) error {
 	return fmt.Errorf("%s: %w", name, ErrInjected)
 }
 
-// mark creates the file and reports whether it was this call that did.
+// mark creates a marker file and reports whether it did not exist before.
 func (in *injector) mark(file string) bool {
 	f, err := os.OpenFile(filepath.Join(in.dir, file), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package halfopen hears out peers that answer before they have read what they are sent, and then close their ears: a server
-// that refuses an upload does. Go's HTTP client would see its own write fail and never look at the answer.
+// Package halfopen reads a response that arrives before the request is fully sent, such as when a server rejects an
+// upload and closes the connection. Go's HTTP client would otherwise report the failed write and drop the response.
 package halfopen
 
 import (
@@ -11,11 +11,11 @@ import (
 	"syscall"
 )
 
-// Conn gives a connection whose writes go nowhere once the peer takes no more of a request that was begun, until its answer has
-// been read. Requests on it have the context of Request.
+// Conn wraps c so that writes are discarded if the peer stops reading in the middle of a request, until the response
+// has been read. Requests on it must use the context from Request.
 func Conn(c net.Conn) net.Conn { return &conn{Conn: c} }
 
-// Request gives the context for one request of an http.Client whose connections are of Conn.
+// Request returns the context for one request of an http.Client whose connections are wrapped by Conn.
 func Request(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		if c, is := info.Conn.(*conn); is {
@@ -26,7 +26,7 @@ func Request(ctx context.Context) context.Context {
 
 type conn struct {
 	net.Conn
-	begun atomic.Bool // something of the request at hand was written
+	begun atomic.Bool // part of the current request was written
 	over  atomic.Bool // nothing more can be read
 }
 
@@ -39,8 +39,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write implements net.Conn. The first write of a request fails as it does: nobody has heard any of it, and it can be sent on
-// another connection. So does each when there is no answer to wait for any more.
+// Write implements net.Conn. An error on a request's first write is returned, because the request can safely be retried
+// on another connection. Errors are also returned once no response can arrive.
 func (c *conn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	if err != nil && c.begun.Load() && !c.over.Load() && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)) {
@@ -50,7 +50,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// CloseWrite ends what is sent, where the connection can do that: the other side may still answer.
+// CloseWrite half-closes the connection, if supported. The peer can still respond.
 func (c *conn) CloseWrite() error {
 	if half, is := c.Conn.(interface{ CloseWrite() error }); is {
 		return half.CloseWrite()

@@ -1,5 +1,5 @@
-// Package lock has a lock for each key, held alone or shared, and rooms with a number of places. A place can be taken together
-// with a lock, so that nobody has the one and waits for the other. Nobody waits longer than a context lasts.
+// Package lock provides per-key read-write locks and semaphores (rooms). A lock and a semaphore slot can be acquired
+// atomically, so that no caller holds one while waiting for the other. Waiting can be cancelled through a context.
 package lock
 
 import (
@@ -7,36 +7,36 @@ import (
 	"sync"
 )
 
-// Locks has a lock for each key; one that nobody holds takes no room. The zero value is ready to use.
+// Locks is a set of locks by key. Unheld locks use no memory. The zero value is ready to use.
 type Locks struct {
 	mu    sync.Mutex
-	held  map[string]int // by how many, or heldAlone
-	again chan struct{}  // closed when something is given back; nil while nobody waits
+	held  map[string]int // number of shared holders, or heldAlone
+	again chan struct{}  // closed on any release; nil if there are no waiters
 }
 
-// heldAlone is in the place of a number of those who share.
+// heldAlone marks an exclusive lock in held.
 const heldAlone = -1
 
-// Room has places, of which each is for one at a time.
+// Room is a semaphore with a fixed number of slots.
 type Room struct {
 	of   *Locks
 	free int
 }
 
-// Room makes a room whose places can be taken together with these locks.
+// Room returns a semaphore whose slots can be acquired together with these locks.
 func (l *Locks) Room(places int) *Room { return &Room{l, places} }
 
-// Alone waits until nobody holds the key, and keeps everybody else out. A place in the room is taken too, unless it is nil.
+// Alone acquires the key's lock exclusively, together with a slot in r unless r is nil.
 func (l *Locks) Alone(ctx context.Context, key string, r *Room) (release func(), err error) {
 	return l.take(ctx, key, r, func(holders int) (int, bool) { return heldAlone, holders == 0 })
 }
 
-// Shared waits until nobody holds the key alone, and keeps those out who want to. For the room see Alone.
+// Shared acquires the key's lock in shared mode, together with a slot in r unless r is nil.
 func (l *Locks) Shared(ctx context.Context, key string, r *Room) (release func(), err error) {
 	return l.take(ctx, key, r, func(holders int) (int, bool) { return holders + 1, holders != heldAlone })
 }
 
-// Held gives how many keys are held.
+// Held returns the number of locked keys.
 func (l *Locks) Held() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,7 +63,7 @@ func (l *Locks) take(ctx context.Context, key string, r *Room, more func(holders
 	}
 	return func() {
 		l.give(func() {
-			if l.held[key]--; l.held[key] <= 0 { // the last one, or who was alone
+			if l.held[key]--; l.held[key] <= 0 { // the last shared holder, or the exclusive one
 				delete(l.held, key)
 			}
 			if r != nil {
@@ -73,7 +73,7 @@ func (l *Locks) take(ctx context.Context, key string, r *Room, more func(holders
 	}, nil
 }
 
-// await tries, under the mutex, now and whenever something is given back.
+// await calls try under the mutex, now and after every release, until it succeeds.
 func (l *Locks) await(ctx context.Context, try func() bool) error {
 	for {
 		l.mu.Lock()
@@ -104,7 +104,7 @@ func (l *Locks) give(back func()) {
 	}
 }
 
-// Do runs fn when a place is free, unless ctx ends before.
+// Do runs fn once a slot is free, unless ctx is done first.
 func (r *Room) Do(ctx context.Context, fn func()) {
 	if r.enter(ctx) == nil {
 		defer r.leave()
@@ -112,10 +112,10 @@ func (r *Room) Do(ctx context.Context, fn func()) {
 	}
 }
 
-// Yield gives up the caller's place while fn runs, which may take long.
+// Yield releases the caller's slot while fn, which may be slow, runs.
 func (r *Room) Yield(fn func() error) error {
 	r.leave()
-	defer func() { _ = r.enter(context.Background()) }() // which does not end
+	defer func() { _ = r.enter(context.Background()) }() // cannot fail: the context is never done
 	return fn()
 }
 

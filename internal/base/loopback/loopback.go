@@ -1,8 +1,7 @@
-// Package loopback gives addresses of this machine that stay a process's own while nobody listens on them.
+// Package loopback reserves loopback addresses for a process, even while nothing listens on them.
 //
-// A port that the kernel chose for a listener is anybody's as soon as the listener is closed: the kernel gives the same ones
-// to connections that go out. Whoever kills a server and starts it again on its address, or tells others the address before
-// the server listens, needs one from here.
+// A port chosen by the kernel can be reused for an outgoing connection as soon as its listener closes. Use this package
+// to restart a server on the same address, or to publish an address before listening on it.
 package loopback
 
 import (
@@ -14,7 +13,7 @@ import (
 	"syscall"
 )
 
-// The ports are of a range below the one that Linux gives to connections by default (ip_local_port_range begins at 32768).
+// The range is below Linux's default ephemeral ports (ip_local_port_range starts at 32768).
 const (
 	firstPort = 20000
 	ports     = 12000
@@ -26,8 +25,8 @@ var (
 	held []net.Listener // for as long as this process runs
 )
 
-// Address gives a host:port of 127.0.0.1 that nobody listens on. No other call gives the same one while this process runs,
-// in whatever process of the machine it is made: each port is held by an abstract Unix socket, which ends with the process.
+// Address reserves a free host:port on 127.0.0.1. No other call, in any process, returns it while this process runs,
+// because each port is reserved by an abstract Unix socket that closes when the process exits.
 func Address() (string, error) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -42,7 +41,7 @@ func Address() (string, error) {
 	return "", fmt.Errorf("find a free port: every one from %d to %d is taken", firstPort, firstPort+ports-1)
 }
 
-// Take gives the host:port of 127.0.0.1 with a port, as Address does; "" when the port is not free.
+// Take is like Address for a specific port. It returns "" if the port is not free.
 func Take(port int) (string, error) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -54,7 +53,7 @@ func Take(port int) (string, error) {
 	return addr, nil
 }
 
-// hold reports whether the port was free and is this process's now.
+// hold reserves a port and reports whether it was free.
 func hold(port int, addr string) (bool, error) {
 	holder, err := net.Listen("unix", fmt.Sprintf("@kontiki/port/%d", port))
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -64,7 +63,7 @@ func hold(port int, addr string) (bool, error) {
 		return false, fmt.Errorf("hold port %d: %w", port, err)
 	}
 	l, err := net.Listen("tcp", addr)
-	if errors.Is(err, syscall.EADDRINUSE) { // somebody who does not ask here has it
+	if errors.Is(err, syscall.EADDRINUSE) { // in use by a program that does not use this package
 		return false, holder.Close()
 	}
 	if err != nil {

@@ -1,8 +1,8 @@
-// Package scratch gives folders that end with their process. Who removes them is the process; what one that was killed has left
-// the next one removes, with whatever was going on in it.
+// Package scratch provides temporary directories that are tied to a process. A process removes its own; if it is
+// killed, the next process cleans them up, along with anything still running in them.
 //
-// A folder is held by a lock on it, which the kernel gives back when its process ends, however that comes about. All functions are
-// safe for concurrent use.
+// A directory is held by a file lock, which the kernel releases however the process exits. All functions are safe for
+// concurrent use.
 package scratch
 
 import (
@@ -15,7 +15,7 @@ import (
 	"syscall"
 )
 
-// Dir is a folder that its process holds.
+// Dir is a temporary directory locked by this process.
 type Dir struct {
 	Path string
 	lock *os.File
@@ -23,23 +23,23 @@ type Dir struct {
 
 var (
 	mu   sync.Mutex
-	held = map[*Dir]struct{}{} // a file that nobody refers to would be closed, and the lock given back
+	held = map[*Dir]struct{}{} // keeps the lock files from being garbage collected and closed
 )
 
-// New makes a folder under parent, of a name that begins with prefix. Those of that prefix whose process has ended are removed
-// first: clear, nil for nothing, ends what is left of them elsewhere, such as processes and mounts. One that it gives an error
-// for stays.
+// New creates a directory under parent whose name starts with prefix. It first removes abandoned directories with that
+// prefix. For each it calls clear, if not nil, to clean up processes, mounts and the like; if clear fails, the
+// directory is kept.
 func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 	left, err := filepath.Glob(filepath.Join(parent, prefix+"*"))
 	if err != nil {
 		return nil, err
 	}
 	for _, path := range left {
-		if d, ok := hold(path); ok { // else it is in use, is gone or is another user's
+		if d, ok := hold(path); ok { // otherwise it is in use, gone, or another user's
 			d.clear(clear)
 		}
 	}
-	for range mostTries { // another process may take a new one for one that was left
+	for range mostTries { // another process may mistake a new directory for an abandoned one
 		path, err := os.MkdirTemp(parent, prefix)
 		if err != nil {
 			return nil, err
@@ -50,14 +50,14 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 			held[d] = struct{}{}
 			return d, nil
 		}
-		_ = os.Remove(path) // the other one does
+		_ = os.Remove(path) // the other process removes it too
 	}
-	return nil, fmt.Errorf("make a folder under %s: none can be locked", parent)
+	return nil, fmt.Errorf("create a directory under %s: none could be locked", parent)
 }
 
 const mostTries = 10
 
-// hold locks a folder, unless somebody has it or it is gone.
+// hold locks a directory. It fails if the directory is already locked or gone.
 func hold(path string) (*Dir, bool) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -70,23 +70,23 @@ func hold(path string) (*Dir, bool) {
 			return &Dir{Path: path, lock: f}, true
 		}
 	}
-	_ = f.Close() // it was only looked at
+	_ = f.Close() // opened read-only
 	return nil, false
 }
 
-// clear removes a folder that was left.
+// clear removes an abandoned directory.
 func (d *Dir) clear(end func(path string) error) {
 	if end != nil && end(d.Path) != nil {
-		_ = d.lock.Close() // it was only locked
+		_ = d.lock.Close() // opened only for locking
 		return
 	}
-	_ = d.Remove() // what cannot be removed is nobody's loss
+	_ = d.Remove() // best effort
 }
 
-// Remove removes the folder, with what is mounted in it, and gives it back.
+// Remove unmounts everything in the directory, removes it and releases its lock.
 func (d *Dir) Remove() error {
 	err := errors.Join(d.unmount(), os.RemoveAll(d.Path))
-	_ = d.lock.Close() // it was only locked
+	_ = d.lock.Close() // opened only for locking
 	mu.Lock()
 	defer mu.Unlock()
 	delete(held, d)
@@ -97,7 +97,7 @@ func (d *Dir) unmount() error {
 	mounts, err := os.ReadFile("/proc/mounts")
 	for line := range strings.Lines(string(mounts)) {
 		if f := strings.Fields(line); len(f) > 1 && strings.HasPrefix(f[1], d.Path+"/") {
-			_ = syscall.Unmount(f[1], syscall.MNT_DETACH) // what stays makes RemoveAll fail
+			_ = syscall.Unmount(f[1], syscall.MNT_DETACH) // a remaining mount makes RemoveAll fail
 		}
 	}
 	return err

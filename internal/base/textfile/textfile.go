@@ -1,5 +1,5 @@
-// Package textfile reads the files of settings that people write: as UTF-8 with or without a byte order mark, or as UTF-16, with
-// the line ends of any system.
+// Package textfile decodes hand-written configuration files: UTF-8 with or without a byte order mark, or UTF-16, with
+// any line endings.
 package textfile
 
 import (
@@ -17,9 +17,8 @@ var (
 	markBE   = []byte{0xfe, 0xff}
 )
 
-// Decode gives a file's text as UTF-8 without a byte order mark, its lines ended by "\n" alone. name is the file's, for
-// messages. Text in another encoding is refused with code Invalid and the line: what a wrong guess makes of it could be a
-// wrong password.
+// Decode returns a file's text as UTF-8 without a byte order mark and with LF line endings. name is used in messages.
+// Other encodings are rejected with code Invalid and a line number, because a wrong guess could corrupt a password.
 func Decode(name string, b []byte) ([]byte, error) {
 	switch {
 	case bytes.HasPrefix(b, markUTF8):
@@ -37,7 +36,7 @@ func Decode(name string, b []byte) ([]byte, error) {
 		r, size := utf8.DecodeRune(b[at:])
 		if r == utf8.RuneError && size == 1 || r == 0 {
 			return nil, errs.New(errs.Invalid, "%s:%d: the file is not UTF-8 text (it has the byte %#02x)", name, 1+bytes.Count(b[:at], []byte("\n")), b[at]).
-				WithHint("save it as UTF-8: an editor offers that when it saves, often as encoding")
+				WithHint("save it as UTF-8")
 		}
 		at += size
 	}
@@ -52,7 +51,7 @@ func wide(name string, b []byte, order binary.ByteOrder) ([]byte, error) {
 	runes := utf16.Decode(units)
 	for i, r := range runes {
 		if r == utf8.RuneError || r == 0 || len(b)%2 != 0 && i == len(runes)-1 {
-			return nil, errs.New(errs.Invalid, "%s: the file is neither UTF-8 nor whole UTF-16 text", name).WithHint("save it as UTF-8")
+			return nil, errs.New(errs.Invalid, "%s: the file is not valid UTF-8 or UTF-16 text", name).WithHint("save it as UTF-8")
 		}
 	}
 	return lines([]byte(string(runes))), nil

@@ -1,4 +1,4 @@
-// Package acmetest gives tests of certificates what they need on loopback: a certificate authority that validates, and DNS servers.
+// Package acmetest provides certificate tests with a validating CA and DNS servers on loopback.
 package acmetest
 
 import (
@@ -15,19 +15,19 @@ import (
 	"kontiki/internal/certs/testca"
 )
 
-// Options say how an authority works; its program is found by Start.
+// Options configure the CA. Start fills in Program.
 type Options = testca.Options
 
-// Authority is one that ends with its test.
+// Authority is a CA that stops when its test ends.
 type Authority struct{ *testca.Authority }
 
-// pebble builds Pebble as go.mod has it, once per run, and gives its path.
+// pebble builds the Pebble version in go.mod once per test run and returns its path.
 var pebble = sync.OnceValues(func() (string, error) {
 	out, err := exec.Command("go", "tool", "-n", "pebble").Output()
 	return strings.TrimSpace(string(out)), err
 })
 
-// Start runs an authority until the test ends.
+// Start runs a CA until the test ends.
 func Start(t testing.TB, o Options) *Authority {
 	t.Helper()
 	var err error
@@ -41,14 +41,14 @@ func Start(t testing.TB, o Options) *Authority {
 	t.Cleanup(func() {
 		ca.Stop()
 		if t.Failed() {
-			log, _ := os.ReadFile(ca.Path("log")) // for people who look into the failure
+			log, _ := os.ReadFile(ca.Path("log")) // only for diagnostics
 			t.Logf("the authority's log ends with:\n%s", log[max(0, len(log)-4000):])
 		}
 	})
 	return &Authority{ca}
 }
 
-// Run starts the authority, again after Stop: it has forgotten its accounts then.
+// Run restarts the CA after Stop. It loses its accounts.
 func (a *Authority) Run(t testing.TB) {
 	t.Helper()
 	if err := a.Authority.Run(); err != nil {
@@ -56,7 +56,7 @@ func (a *Authority) Run(t testing.TB) {
 	}
 }
 
-// Log gives what the authority has written.
+// Log returns the CA's log.
 func (a *Authority) Log(t testing.TB) string {
 	t.Helper()
 	log, err := a.Authority.Log()
@@ -66,7 +66,7 @@ func (a *Authority) Log(t testing.TB) string {
 	return log
 }
 
-// Roots gives whom to trust for the certificates that the authority issues.
+// Roots returns the roots of the certificates that the CA issues.
 func (a *Authority) Roots(t testing.TB) *x509.CertPool {
 	t.Helper()
 	roots, err := a.Authority.Roots()
@@ -78,7 +78,7 @@ func (a *Authority) Roots(t testing.TB) *x509.CertPool {
 	return pool
 }
 
-// SelfSigned makes a certificate for hosts and 127.0.0.1, with its key, both in PEM.
+// SelfSigned creates a certificate for hosts and 127.0.0.1 and returns it with its key, both as PEM.
 func SelfSigned(t testing.TB, lifetime time.Duration, hosts ...string) (cert, key string) {
 	t.Helper()
 	cert, key, err := testca.SelfSigned(lifetime, hosts...)
@@ -88,7 +88,7 @@ func SelfSigned(t testing.TB, lifetime time.Duration, hosts ...string) (cert, ke
 	return cert, key
 }
 
-// Address gives a host:port on loopback that nobody listens on.
+// Address returns a free host:port on loopback.
 func Address(t testing.TB) string {
 	t.Helper()
 	addr, err := loopback.Address()
@@ -98,7 +98,7 @@ func Address(t testing.TB) string {
 	return addr
 }
 
-// Port gives a port that nobody listens on.
+// Port returns a free port.
 func Port(t testing.TB) int {
 	t.Helper()
 	_, text, _ := strings.Cut(Address(t), ":")

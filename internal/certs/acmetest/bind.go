@@ -13,13 +13,13 @@ import (
 	"github.com/miekg/dns"
 )
 
-// The key that may change the zone of a Bind, by name and in base64.
+// The name and base64 secret of the TSIG key that may update the test zone.
 const (
 	BindKey    = "kontiki"
 	BindSecret = "c2VjcmV0IG9mIGEgdGVzdCB3aGljaCBub2JvZHkgaGFzIHRvIGtub3c="
 )
 
-// StartBind runs BIND with a zone that BindKey may change, until the test ends, and gives its host:port.
+// StartBind runs BIND until the test ends, with a zone that BindKey may update, and returns its host:port.
 func StartBind(t testing.TB, zone string) string {
 	t.Helper()
 	program, err := exec.LookPath("named")
@@ -56,7 +56,7 @@ zone %[5]q { type primary; file "zone"; update-policy { grant %[3]s zonesub TXT;
 		t.Fatalf("start named: %v", err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Process.Kill() // it may have exited already
 		_ = cmd.Wait()
 	})
 	q := new(dns.Msg)
@@ -66,7 +66,7 @@ zone %[5]q { type primary; file "zone"; update-policy { grant %[3]s zonesub TXT;
 			return addr
 		}
 		if time.Now().After(deadline) {
-			text, _ := os.ReadFile(log.Name()) // for people who look into the failure
+			text, _ := os.ReadFile(log.Name()) // only for diagnostics
 			t.Fatalf("named does not answer:\n%s", text)
 		}
 	}

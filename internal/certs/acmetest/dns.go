@@ -16,6 +16,6 @@ func StartDNS(t testing.TB) *DNS {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = d.Close() }) // it may have ended
+	t.Cleanup(func() { _ = d.Close() }) // it may be closed already
 	return d
 }

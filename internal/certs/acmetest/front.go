@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Front gives the directory of the same authority behind a server of its own, which answers a request itself when refuse does. It is for what
-// Pebble never says.
+// Front starts a proxy in front of the CA and returns its directory URL. A request is not forwarded if refuse handles
+// it. Tests use it for responses that Pebble never sends.
 func (a *Authority) Front(t testing.TB, refuse func(w http.ResponseWriter, r *http.Request) bool) (directory string) {
 	t.Helper()
 	target, err := url.Parse(a.Directory)

@@ -1,5 +1,5 @@
-// Package testca runs a certificate authority and a DNS server of one's own on loopback, for the demo and the tests. The authority is Pebble,
-// the test authority of Let's Encrypt, which validates as the real one does.
+// Package testca runs a local CA and DNS server on loopback, for the demo and tests. The CA is Pebble, Let's Encrypt's
+// test server, which validates like the real one.
 package testca
 
 import (
@@ -26,28 +26,28 @@ import (
 	"kontiki/internal/base/loopback"
 )
 
-// Options say how an authority works.
+// Options configure the CA.
 type Options struct {
 	Program           string        // Pebble's path
-	DNS               string        // host:port of the server that it asks
-	HTTPPort, TLSPort int           // where it looks for a host's answers
+	DNS               string        // host:port of its DNS resolver
+	HTTPPort, TLSPort int           // ports on which it validates challenges
 	Lifetime          time.Duration // of its certificates; 0 for 90 days
-	// Accounts are keys by ID, in base64, without one of which nobody gets an account; nil for letting everybody.
+	// Accounts holds base64 external account keys by ID. If it is not nil, registering requires one of them.
 	Accounts map[string]string
 }
 
-// Authority is a Pebble. Its methods are for one goroutine at a time.
+// Authority is a Pebble process. It is not safe for concurrent use.
 type Authority struct {
 	Directory string // its URL
-	CA        string // PEM: whom to trust as that server
+	CA        string // PEM certificate of its HTTPS server
 	manage    string
 	dir       string
 	args      []string
 	cmd       *exec.Cmd
-	ended     chan struct{} // closed when cmd has ended
+	ended     chan struct{} // closed when cmd has exited
 }
 
-// New starts an authority with its files in dir. It ends with Stop, or with this process.
+// New starts a CA with its files in dir. It runs until Stop is called or this process exits.
 func New(dir string, o Options) (*Authority, error) {
 	api, err := loopback.Address()
 	if err != nil {
@@ -73,25 +73,25 @@ func New(dir string, o Options) (*Authority, error) {
 		"externalAccountBindingRequired": o.Accounts != nil, "externalAccountMACKeys": o.Accounts,
 		"profiles": map[string]any{"default": map[string]any{"description": "the usual", "validityPeriod": int(lifetime.Seconds())}}}})
 	if err != nil {
-		return nil, fmt.Errorf("write the authority's configuration: %w", err)
+		return nil, fmt.Errorf("write the CA's configuration: %w", err)
 	}
 	for name, text := range map[string]string{"cert.pem": cert, "key.pem": key, "config.json": string(config)} {
 		if err := os.WriteFile(a.Path(name), []byte(text), 0o600); err != nil {
-			return nil, fmt.Errorf("write the authority's files: %w", err)
+			return nil, fmt.Errorf("write the CA's files: %w", err)
 		}
 	}
 	a.args = []string{o.Program, "-config", a.Path("config.json"), "-dnsserver", o.DNS}
 	return a, a.Run()
 }
 
-// Path gives the path of one of the authority's files: cert.pem and key.pem are its server's.
+// Path returns the path of one of the CA's files. cert.pem and key.pem belong to its HTTPS server.
 func (a *Authority) Path(name string) string { return filepath.Join(a.dir, name) }
 
-// Run starts the authority again after Stop. It has forgotten its accounts then.
+// Run restarts the CA after Stop. It loses its accounts.
 func (a *Authority) Run() error {
 	log, err := os.OpenFile(a.Path("log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("open the authority's log: %w", err)
+		return fmt.Errorf("open the CA's log: %w", err)
 	}
 	defer log.Close()
 	cmd, ended := exec.Command(a.args[0], a.args[1:]...), make(chan struct{})
@@ -99,12 +99,12 @@ func (a *Authority) Run() error {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start the authority: %w", err)
+		return fmt.Errorf("start the CA: %w", err)
 	}
 	a.cmd, a.ended = cmd, ended
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait() // how it ended does not matter; its log says it
+		_ = cmd.Wait() // its log has the reason
 	}()
 	for deadline := time.Now().Add(time.Minute); ; {
 		res, err := a.client().Get(a.Directory)
@@ -113,64 +113,64 @@ func (a *Authority) Run() error {
 		}
 		if time.Now().After(deadline) {
 			a.Stop()
-			return fmt.Errorf("the authority does not answer: %w", err)
+			return fmt.Errorf("the CA is not responding: %w", err)
 		}
 		select {
 		case <-ended:
-			return fmt.Errorf("the authority has ended: %w; its log is %s", err, a.Path("log"))
+			return fmt.Errorf("the CA exited: %w; its log is %s", err, a.Path("log"))
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// Stop ends the authority.
+// Stop kills the CA.
 func (a *Authority) Stop() {
-	_ = a.cmd.Process.Kill() // it may have ended
+	_ = a.cmd.Process.Kill() // it may have exited already
 	<-a.ended
 }
 
-// Log gives what the authority has written.
+// Log returns the CA's log.
 func (a *Authority) Log() (string, error) {
 	b, err := os.ReadFile(a.Path("log"))
 	if err != nil {
-		return "", fmt.Errorf("read the authority's log: %w", err)
+		return "", fmt.Errorf("read the CA's log: %w", err)
 	}
 	return string(b), nil
 }
 
-// client trusts the authority's own server.
+// client returns an HTTP client that trusts the CA's server.
 func (a *Authority) client() *http.Client {
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM([]byte(a.CA))
 	return &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: pool}}}
 }
 
-// Roots gives whom to trust for the certificates that the authority issues, in PEM.
+// Roots returns the root of the certificates that the CA issues, as PEM.
 func (a *Authority) Roots() ([]byte, error) {
 	res, err := a.client().Get(a.manage + "/roots/0")
 	if err != nil {
-		return nil, fmt.Errorf("get the authority's root: %w", err)
+		return nil, fmt.Errorf("get the CA's root: %w", err)
 	}
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
 	if block, _ := pem.Decode(b); err != nil || block == nil {
-		return nil, fmt.Errorf("read the authority's root: %q: %w", b, errors.Join(err, errors.New("no certificate")))
+		return nil, fmt.Errorf("read the CA's root: %q: %w", b, errors.Join(err, errors.New("no certificate")))
 	}
 	return b, nil
 }
 
-// SelfSigned makes a certificate for hosts and 127.0.0.1, with its key, both in PEM.
+// SelfSigned creates a certificate for hosts and 127.0.0.1 and returns it with its key, both as PEM.
 func SelfSigned(lifetime time.Duration, hosts ...string) (cert, key string, err error) {
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return "", "", fmt.Errorf("make a key: %w", err)
+		return "", "", fmt.Errorf("generate a key: %w", err)
 	}
 	template := &x509.Certificate{SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: "Test"}, DNSNames: hosts,
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(lifetime),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, k.Public(), k)
 	if err != nil {
-		return "", "", fmt.Errorf("make a certificate: %w", err)
+		return "", "", fmt.Errorf("create a certificate: %w", err)
 	}
 	pkcs8, err := x509.MarshalPKCS8PrivateKey(k)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"kontiki/internal/base/loopback"
 )
 
-// DNS is a server for any domain. A name that it was told nothing about does not exist. Its methods are safe for concurrent use.
+// DNS is a server for any domain. It returns NXDOMAIN for names that were not set with Lead. It is safe for concurrent
+// use.
 type DNS struct {
 	Addr string // host:port, for UDP and TCP
 
@@ -42,7 +43,7 @@ func ServeDNS() (*DNS, error) {
 	return d, nil
 }
 
-// Close ends the server.
+// Close stops the server.
 func (d *DNS) Close() error {
 	var failed []error
 	for _, s := range d.servers {
@@ -51,7 +52,8 @@ func (d *DNS) Close() error {
 	return errors.Join(failed...)
 }
 
-// Lead has a name lead to addresses; none makes that it does not exist. *.<domain> stands for all names right below the domain.
+// Lead sets the addresses of a name; with none, the name does not exist. *.<domain> matches all names directly below
+// the domain.
 func (d *DNS) Lead(name string, addrs ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -76,5 +78,5 @@ func (d *DNS) answer(w dns.ResponseWriter, q *dns.Msg) {
 			reply.Answer = append(reply.Answer, &dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 1}, A: ip})
 		}
 	}
-	_ = w.WriteMsg(reply) // who asked will ask again
+	_ = w.WriteMsg(reply) // the client will retry
 }

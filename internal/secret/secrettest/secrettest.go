@@ -1,4 +1,4 @@
-// Package secrettest puts secrets into all places of a cluster's state that have sealed ones, and opens them again.
+// Package secrettest stores test secrets in the cluster state and checks that they can be decrypted.
 package secrettest
 
 import (
@@ -23,10 +23,10 @@ const (
 	hello = "hook/hello"
 )
 
-// Planted are values in all the places that have sealed ones.
+// Planted holds a test value for each kind of secret.
 type Planted struct{ Env, Credential, Hook string }
 
-// Plant proposes what has the values; the project is "hello", the credential "forge".
+// Plant proposes commands that store the values in the project "hello" and the credential "forge".
 func Plant(t *testing.T, s Sealer, v Planted, propose func(bodies ...fsm.Body)) {
 	t.Helper()
 	ctx := t.Context()
@@ -47,7 +47,7 @@ func Plant(t *testing.T, s Sealer, v Planted, propose func(bodies ...fsm.Body)) 
 		fsm.ProjectHook{Project: "hello", Hook: &fsm.Hook{Secret: hook, Git: fsm.Git{URL: "https://git.example.org/hello.git"}}})
 }
 
-// Check opens everything that is planted in the state and says which keys it is under, sorted.
+// Check decrypts the planted values, compares them with want, and returns the sorted IDs of their keys.
 func Check(t *testing.T, s Sealer, state *fsm.State, want Planted) []string {
 	t.Helper()
 	ctx := t.Context()
