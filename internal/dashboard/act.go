@@ -11,17 +11,18 @@ import (
 	"kontiki/errs"
 )
 
-// maxAct is how many bytes a form has at most. What is uploaded is read as it comes, by upload.
+// maxAct is the maximum size of a form in bytes. File uploads are streamed by upload instead.
 const maxAct = 1 << 20
 
-// act registers what a form does: it asks the API in the user's name, and then shows another page of this site. Forms have the template
-// "once" in them, which makes it safe to send one twice. What is refused is shown beside the form, where there is script, or as a page.
+// act registers a form handler that calls the API as the user and then redirects to another page. Forms include the
+// "once" template, which makes resubmitting safe. An error is shown next to the form with JavaScript, and as a page
+// without.
 func (s *site) act(pattern string, do func(*visit) (next string, err error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxAct)
 		s.acted(w, r, func(v *visit) (string, error) {
 			if err := r.ParseForm(); err != nil {
-				return "", errs.New(errs.Invalid, "the form cannot be read: %w", err)
+				return "", errs.New(errs.Invalid, "cannot parse the form: %w", err)
 			}
 			v.ask.once = onceFor(r.PostForm)
 			return do(v)
@@ -29,7 +30,7 @@ func (s *site) act(pattern string, do func(*visit) (next string, err error)) {
 	})
 }
 
-// onceFor makes the key that a form is sent under: the same for the same content, and another one once somebody has corrected that.
+// onceFor returns the idempotency key of a form. The key changes when the form's content does.
 func onceFor(form url.Values) string {
 	if form.Get("once") == "" {
 		return ""
@@ -38,7 +39,7 @@ func onceFor(form url.Values) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// upload registers an action that reads the request's body itself, however long that takes.
+// upload registers a handler that streams the request body itself, without an overall timeout.
 func (s *site) upload(pattern string, do func(*visit) (next string, err error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		body := &longBody{ReadCloser: r.Body, conn: http.NewResponseController(w)}
@@ -70,45 +71,45 @@ func (s *site) acted(w http.ResponseWriter, r *http.Request, do func(*visit) (st
 	http.Redirect(w, r, localPath(next), http.StatusSeeOther)
 }
 
-// ownForm refuses a form that a page of another site has sent.
+// ownForm rejects cross-origin form submissions.
 func (s *site) ownForm(r *http.Request) error {
 	if s.origin.Check(r) != nil {
-		return errs.New(errs.Forbidden, "the form was sent by a page of another origin")
+		return errs.New(errs.Forbidden, "cross-origin form submissions are not allowed")
 	}
 	return nil
 }
 
-// answerForm shows what came of a form, or why it was refused, with as much around it as there is.
+// answerForm renders the result of a form or its error, with as much of the page frame as is available.
 func answerForm(w http.ResponseWriter, v *visit, err error) {
 	status := http.StatusOK
 	if err != nil {
 		e := errs.From(err)
 		status = errs.Status(e.Code)
 		if v.shows == nil {
-			v.shows = &view{name: "error", title: "Not done", data: e}
+			v.shows = &view{name: "error", title: "Request failed", data: e}
 		}
 	}
-	f, _ := v.frame() // what came of it is what is shown
+	f, _ := v.frame() // show the result even if the frame is incomplete
 	f.fill(v, *v.shows)
 	render(w, status, f)
 }
 
-// cookieIndex is the log index of the user's last change: the next page has it, whichever node shows that.
+// cookieIndex holds the log index of the user's last change, so that the next page includes the change on any node.
 const cookieIndex = "kontiki-index"
 
-// keepIndex has the next page reflect what was changed, whichever node shows it.
+// keepIndex stores the log index of the last change in a cookie.
 func keepIndex(w http.ResponseWriter, r *http.Request, a *asker) {
 	if a.index != "" {
 		setCookie(w, r, cookieIndex, a.index, 30)
 	}
 }
 
-// seen gives the index that an answer has to reflect at least, "" for any: that of the user's last change, or of the event that made the
-// page ask.
+// seen returns the minimum log index that a response must reflect, or "" for any. It is the index of the user's last
+// change or of the event that triggered the request.
 func seen(r *http.Request) string {
 	var most uint64
 	if c, err := r.Cookie(cookieIndex); err == nil {
-		most, _ = strconv.ParseUint(c.Value, 10, 64) // 0 for what is none
+		most, _ = strconv.ParseUint(c.Value, 10, 64) // 0 if invalid
 	}
 	if heard, err := strconv.ParseUint(r.Header.Get(api.HeaderMinIndex), 10, 64); err == nil {
 		most = max(most, heard)
@@ -119,7 +120,7 @@ func seen(r *http.Request) string {
 	return strconv.FormatUint(most, 10)
 }
 
-// Lacks gives the role that an action takes and the user does not have, "" when there is nothing in the way.
+// Lacks returns the role that a route requires if the user does not have it, otherwise "".
 func (f *frame) Lacks(route, project string) string { return string(f.Me.Lacks(route, project)) }
 
 // Deploys reports whether the user may deploy to any project.

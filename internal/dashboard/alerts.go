@@ -11,26 +11,26 @@ import (
 	"kontiki/fsm"
 )
 
-// alertsPage is what needs somebody, and what the cluster does about itself.
+// alertsPage shows alerts, items that need attention and automatic repairs.
 type alertsPage struct {
-	Alerts   []alertRow // those that are silenced last
-	Quiet    int        // of them, silenced
+	Alerts   []alertRow // silenced ones last
+	Quiet    int        // number of silenced alerts
 	Over     []api.AlertItem
-	Compared *api.Pass     // what the comparison that was just asked for came to
-	Pass     *api.PassInfo // nil when the leader cannot be asked
-	Unknown  string        // why not
+	Compared *api.Pass     // result of the reconciliation that was just requested
+	Pass     *api.PassInfo // nil if the leader is unreachable
+	Unknown  string        // why the leader is unreachable
 	Repairs  []repairRow
 	Older    string
 	Stuck    []api.StuckDeployment
-	NoStuck  string // why nobody knows of stuck deployments
+	NoStuck  string // why stuck deployments could not be listed
 	Zombies  []zombies
-	Held     []fsm.Node // whose removals wait
+	Held     []fsm.Node // nodes with removals awaiting confirmation
 }
 
-// alertRow is an alert with what keeps it from being told.
+// alertRow is an alert and the silence that covers it.
 type alertRow struct {
 	api.Alert
-	Silence *fsm.Silence // nil when it is told
+	Silence *fsm.Silence // nil if not silenced
 }
 
 type repairRow struct {
@@ -92,7 +92,8 @@ func alerts(v *visit) (view, error) {
 	return view{name: "alerts", title: "Alerts", data: p, every: 10 * time.Second}, nil
 }
 
-// list fills in the alerts of now, and those that were over within the last day. A cluster below level 6 remembers none.
+// list fills in the active alerts and those resolved in the last 24 hours. Clusters below level 6 keep no alert
+// history.
 func (p *alertsPage) list(v *visit, now []api.Alert) error {
 	var past api.Alerts
 	if err := v.ask.get("/api/alerts", url.Values{"state": {api.AlertOver}, "since": {"24h"}, "limit": {"20"}}, &past); err != nil && errs.CodeOf(err) != errs.UpgradePending {
@@ -118,25 +119,25 @@ func (p *alertsPage) list(v *visit, now []api.Alert) error {
 	return nil
 }
 
-// does says what a repair is for, as an order.
+// does describes a repair in the imperative.
 func does(r fsm.Repair) string {
 	switch r.Kind {
 	case fsm.RepairPlace:
-		return "Make it serve " + r.Project
+		return "Start a replica of " + r.Project
 	case fsm.RepairCleanup:
-		return "Clean up after a version of " + r.Project
+		return "Clean up a deployment of " + r.Project
 	case fsm.RepairForget:
-		return "Remove what is left of " + r.Project
+		return "Remove leftovers of " + r.Project
 	case fsm.RepairFetchBlob:
-		return "Fetch a copy of content"
+		return "Fetch a blob"
 	case fsm.RepairDropBlob:
-		return "Remove content that nothing refers to"
+		return "Remove an unreferenced blob"
 	case fsm.RepairRestart:
-		return "Start " + r.Project + " again"
+		return "Restart " + r.Project
 	case fsm.RepairRemove:
-		return "Remove the zombie " + r.Object
+		return "Remove the orphan " + r.Object
 	case fsm.RepairRetire:
-		return "Stop the replaced version of " + r.Project
+		return "Stop the replaced deployment of " + r.Project
 	}
 	return string(r.Kind)
 }

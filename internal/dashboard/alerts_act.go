@@ -11,14 +11,14 @@ import (
 	"kontiki/fsm"
 )
 
-// alertActions are what the page of alerts can do.
+// alertActions registers the forms of the alerts page.
 func (s *site) alertActions() {
 	s.act("POST /alerts/silence", silence)
 	s.act("POST /alerts/unsilence", func(v *visit) (string, error) {
 		return "/alerts", v.ask.send(http.MethodDelete, "/api/alerts/silences", url.Values{"kind": {v.PostForm.Get("kind")}, "object": {v.PostForm.Get("object")}}, nil, nil)
 	})
 	s.act("POST /alerts/removals", confirmRemovals)
-	// What a comparison has found is shown at once, on the page that answers the form: no other page has it.
+	// The result of a reconciliation is not stored, so it is rendered directly instead of after a redirect.
 	s.pages.HandleFunc("POST /alerts/compare", s.page(compareNow))
 	s.pages.HandleFunc("GET /alerts/compare", s.page(alerts))
 }
@@ -26,7 +26,7 @@ func (s *site) alertActions() {
 func silence(v *visit) (string, error) {
 	lasts, err := time.ParseDuration(v.PostForm.Get("for"))
 	if err != nil {
-		return "", errs.New(errs.Invalid, "the silence has no duration").WithField("for").WithHint("choose one")
+		return "", errs.New(errs.Invalid, "a duration is required").WithField("for").WithHint("select how long to silence the alert")
 	}
 	return "/alerts", v.ask.send(http.MethodPut, "/api/alerts/silences", nil,
 		api.SilenceSet{Kind: v.PostForm.Get("kind"), Object: v.PostForm.Get("object"), For: fsm.Millis(lasts.Milliseconds()), Reason: v.PostForm.Get("reason")}, nil)
@@ -35,19 +35,19 @@ func silence(v *visit) (string, error) {
 func confirmRemovals(v *visit) (string, error) {
 	count, err := strconv.Atoi(v.PostForm.Get("count"))
 	if err != nil {
-		return "", errs.New(errs.Invalid, "the form does not say how many removals are confirmed").WithField("count").WithHint("load the page again")
+		return "", errs.New(errs.Invalid, "the number of removals to confirm is missing").WithField("count").WithHint("reload the page")
 	}
 	return "/alerts", v.ask.send(http.MethodPost, "/api/cluster/peers/"+url.PathEscape(v.PostForm.Get("node"))+"/removals", nil, api.RemovalsConfirm{Count: count}, nil)
 }
 
-// compareNow has the leader compare all nodes with the state now; with the field dry it orders nothing.
+// compareNow triggers a reconciliation on the leader. The form field dry makes it a dry run.
 func compareNow(v *visit) (view, error) {
 	if err := v.site.origin.Check(v.Request); err != nil {
-		return view{}, errs.New(errs.Forbidden, "the form was sent by a page of another origin")
+		return view{}, errs.New(errs.Forbidden, "cross-origin form submissions are not allowed")
 	}
 	v.Body = http.MaxBytesReader(nil, v.Body, maxAct)
 	if err := v.ParseForm(); err != nil {
-		return view{}, errs.New(errs.Invalid, "the form cannot be read: %w", err)
+		return view{}, errs.New(errs.Invalid, "cannot parse the form: %w", err)
 	}
 	query := url.Values{}
 	if v.PostForm.Get("dry") != "" {

@@ -16,7 +16,7 @@ import (
 	"kontiki/fsm"
 )
 
-// asker asks the API in this process for one request of a user.
+// asker makes in-process API calls on behalf of one user request.
 type asker struct {
 	api   http.Handler
 	of    *http.Request
@@ -24,16 +24,16 @@ type asker struct {
 	// tokenID is Me.ID, once the API has accepted token.
 	tokenID string
 
-	once  string        // tells a form that is sent twice from two; "" for none
-	sent  int           // how much was ordered under it
-	index string        // of the log, at which the last change was
-	node  string        // that answered
-	stale time.Duration // how old its state may be
+	once  string        // idempotency key of the form; "" for none
+	sent  int           // number of requests sent with that key
+	index string        // log index of the last change
+	node  string        // node that responded
+	stale time.Duration // maximum age of that node's state
 
-	earliest, latest uint64 // indices of the log that the answers reflect at least; 0 before the first
+	earliest, latest uint64 // lowest and highest log index of the responses; 0 before the first
 }
 
-// get asks for a path of the API, escaped, and reads the answer; what the API refuses is an *errs.Error.
+// get requests an escaped API path and decodes the response. API errors are returned as *errs.Error.
 func (a *asker) get(path string, query url.Values, into any) error {
 	r, err := a.request(path, query)
 	if err != nil {
@@ -42,11 +42,12 @@ func (a *asker) get(path string, query url.Values, into any) error {
 	return a.answer(r, into)
 }
 
-// send orders something: method and path as in api.Rules, body as JSON, nil for none. into is nil when the answer does not matter.
+// send makes an API request with a JSON body, or none if body is nil. Method and path are as in api.Rules. If into is
+// nil, the response is discarded.
 func (a *asker) send(method, path string, query url.Values, body, into any) error {
 	content, err := json.Marshal(body)
 	if err != nil {
-		return fmt.Errorf("ask the API: %w", err)
+		return fmt.Errorf("build API request: %w", err)
 	}
 	if body == nil {
 		content = nil
@@ -54,7 +55,7 @@ func (a *asker) send(method, path string, query url.Values, body, into any) erro
 	return a.stream(method, path, query, api.ContentTypeJSON, bytes.NewReader(content), into)
 }
 
-// stream is send with a body of any type, which is read as it comes.
+// stream is like send, but streams a body of any content type.
 func (a *asker) stream(method, path string, query url.Values, kind string, body io.Reader, into any) error {
 	r, err := a.request(path, query)
 	if err != nil {
@@ -75,14 +76,14 @@ func (a *asker) stream(method, path string, query url.Values, kind string, body 
 	return a.answer(r, into)
 }
 
-// answer has the API answer a request.
+// answer passes a request to the API and decodes the response.
 func (a *asker) answer(r *http.Request, into any) error {
 	w := &answer{header: http.Header{}, status: http.StatusOK}
 	a.api.ServeHTTP(w, r)
 	if w.status >= http.StatusBadRequest {
 		var refused api.ErrorBody
 		if err := json.Unmarshal(w.body.Bytes(), &refused); err != nil {
-			return errs.New(errs.Internal, "the API answered with status %d", w.status)
+			return errs.New(errs.Internal, "the API returned status %d", w.status)
 		}
 		return &refused.Error.Error
 	}
@@ -94,23 +95,23 @@ func (a *asker) answer(r *http.Request, into any) error {
 		return nil
 	}
 	if err := json.Unmarshal(w.body.Bytes(), into); err != nil {
-		return fmt.Errorf("read the API's answer: %w", err)
+		return fmt.Errorf("decode API response: %w", err)
 	}
 	return nil
 }
 
-// request is one to the API in the name of who asks for the page.
+// request builds an API request with the user's credentials.
 func (a *asker) request(path string, query url.Values) (*http.Request, error) {
 	if len(query) > 0 {
 		path += "?" + query.Encode()
 	}
 	r, err := http.NewRequestWithContext(api.WithVia(a.of.Context(), fsm.ViaPage), http.MethodGet, path, http.NoBody)
 	if err != nil {
-		return nil, fmt.Errorf("ask the API: %w", err)
+		return nil, fmt.Errorf("build API request: %w", err)
 	}
 	r.Host, r.RemoteAddr, r.TLS, r.RequestURI = a.of.Host, a.of.RemoteAddr, a.of.TLS, path
 	r.Header.Set("Authorization", "Bearer "+a.token)
-	for _, name := range []string{"X-Forwarded-For", "X-Real-Ip", api.HeaderRequestID} { // for the audit
+	for _, name := range []string{"X-Forwarded-For", "X-Real-Ip", api.HeaderRequestID} { // for the audit log
 		if values := a.of.Header.Values(name); len(values) > 0 {
 			r.Header[name] = values
 		}
@@ -121,7 +122,7 @@ func (a *asker) request(path string, query url.Values) (*http.Request, error) {
 	return r, nil
 }
 
-// note keeps what an answer says of itself.
+// note records the node, log index and staleness from the response headers.
 func (a *asker) note(h http.Header) {
 	if node := h.Get(api.HeaderNode); node != "" {
 		a.node = node
@@ -135,10 +136,10 @@ func (a *asker) note(h http.Header) {
 	}
 }
 
-// most is how many items the API gives at once.
+// most is the API's maximum page size.
 const most = 200
 
-// all asks for every part of a list.
+// all fetches every page of a list.
 func all[T any](a *asker, path string, query url.Values) ([]T, error) {
 	q := url.Values{"limit": {strconv.Itoa(most)}}
 	for name, v := range query {
@@ -158,7 +159,7 @@ func all[T any](a *asker, path string, query url.Values) ([]T, error) {
 	}
 }
 
-// answer keeps the API's answer.
+// answer is an http.ResponseWriter that buffers the API's response.
 type answer struct {
 	header http.Header
 	status int

@@ -13,7 +13,7 @@ import (
 	"sync"
 )
 
-// asset is a file that all pages need.
+// asset is a static file: a stylesheet, script or icon.
 type asset struct {
 	kind         string // media type
 	whole, small []byte // small is compressed
@@ -22,7 +22,8 @@ type asset struct {
 
 var kinds = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 
-// assets are those files by name. style.css is one for all stylesheets: first what all pages share, and then the others by name.
+// assets holds the static files by name. style.css bundles all stylesheets: the shared one first, then the others by
+// name.
 var assets = readAssets()
 
 func readAssets() map[string]asset {
@@ -35,7 +36,7 @@ func readAssets() map[string]asset {
 	for _, f := range append([]string{first}, slices.DeleteFunc(files, func(f string) bool { return f == first || kinds[path.Ext(f)] == "" })...) {
 		part, err := web.ReadFile(f)
 		if err != nil {
-			panic(err) // it is in the program
+			panic(err) // the files are embedded
 		}
 		name := path.Base(f)
 		if path.Ext(name) == ".css" {
@@ -53,15 +54,15 @@ func readAssets() map[string]asset {
 	return out
 }
 
-// assetURL gives the URL of a file in the version that this node has.
+// assetURL returns the versioned URL of an asset.
 func assetURL(name string) string { return own + name + "?v=" + assets[name].version }
 
-// asset answers with a part of all pages. Browsers keep it when it is what the page wants: while a cluster is updated, another node may
-// have another version.
+// asset serves a static file. It is cacheable only if the requested version matches, because nodes may run different
+// versions during an upgrade.
 func (s *site) asset(w http.ResponseWriter, r *http.Request) {
 	a, ok := assets[r.PathValue("file")]
 	if !ok {
-		s.api.ServeHTTP(w, r) // it says in its own way that there is none
+		s.api.ServeHTTP(w, r) // the API responds with its own 404
 		return
 	}
 	h := w.Header()
@@ -76,10 +77,10 @@ func (s *site) asset(w http.ResponseWriter, r *http.Request) {
 		h.Set("Content-Encoding", "gzip")
 		content = a.small
 	}
-	_, _ = w.Write(content) // an error here means that nobody listens any more
+	_, _ = w.Write(content) // fails only if the client has disconnected
 }
 
-// takesGzip reports whether the browser does; all of today do.
+// takesGzip reports whether the client accepts gzip.
 func takesGzip(r *http.Request) bool {
 	for kind := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
 		if name, rank, _ := strings.Cut(strings.TrimSpace(kind), ";"); name == "gzip" {
@@ -89,7 +90,7 @@ func takesGzip(r *http.Request) bool {
 	return false
 }
 
-// zippers are writers to use again: a new one takes more memory than a page.
+// zippers pools gzip writers, because a new one allocates more than a whole page.
 var zippers = sync.Pool{New: func() any {
 	z, err := gzip.NewWriterLevel(nil, gzip.BestSpeed)
 	if err != nil {
@@ -98,19 +99,19 @@ var zippers = sync.Pool{New: func() any {
 	return z
 }}
 
-// send answers with a page, compressed when zips.
+// send writes a page, compressed if zips is true.
 func send(w http.ResponseWriter, content []byte, zips bool) {
 	if zips {
 		zip(w, content)
 		return
 	}
-	_, _ = w.Write(content) // an error here means that nobody listens any more
+	_, _ = w.Write(content) // fails only if the client has disconnected
 }
 
 func zip(w interface{ Write([]byte) (int, error) }, content []byte) {
 	z := zippers.Get().(*gzip.Writer)
 	defer zippers.Put(z)
 	z.Reset(w)
-	_, _ = z.Write(content) // an error here means that nobody listens any more
+	_, _ = z.Write(content) // fails only if the client has disconnected
 	_ = z.Close()
 }

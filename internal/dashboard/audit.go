@@ -10,45 +10,45 @@ import (
 	"kontiki/fsm"
 )
 
-// auditPage is who changed what.
+// auditPage shows the audit log.
 type auditPage struct {
 	Rows        []fsm.Audit
 	Older       string
 	First       bool
 	Who, Object string
-	What        string   // of auditKinds
+	What        string   // one of auditKinds
 	Kinds       []choice // URL is the value
 	Span        string
 	Spans       []choice
-	CSV, Lines  string // where all of it can be had
+	CSV, Lines  string // export URLs
 }
 
-// refusedOnly is the kind of change that was refused, whatever it was.
+// refusedOnly is the filter for denied requests of any kind.
 const refusedOnly = "refused"
 
-// auditKinds are the changes that can be chosen, by what their commands begin with.
+// auditKinds are the action filters. Each URL is a prefix of command kinds.
 var auditKinds = []choice{{Name: "Everything"}, {Name: "Deployments", URL: "deployment"}, {Name: "Projects and variables", URL: "project"}, {Name: "Nodes", URL: "node"},
-	{Name: "People", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Refused", URL: refusedOnly}}
+	{Name: "Users", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Denied", URL: refusedOnly}}
 
-// orders says what somebody wanted, whether it was done or refused.
+// orders describes each audited action, whether it succeeded or was denied.
 var orders = map[fsm.Kind]string{
-	"access.refused": "Ask without the role", "alert.silence": "Silence alerts, or end that", "certificate.set": "Store a certificate", "certificate.remove": "Remove a certificate",
-	"channel.set": "Set a channel", "channel.delete": "Remove a channel", "cluster.init": "Make the cluster", "cluster.level": "Raise the cluster’s level",
+	"access.refused": "Send a request without the required role", "alert.silence": "Add or remove a silence", "certificate.set": "Store a certificate", "certificate.remove": "Remove a certificate",
+	"channel.set": "Set a channel", "channel.delete": "Remove a channel", "cluster.init": "Create the cluster", "cluster.level": "Raise the cluster’s level",
 	"credential.set": "Store a credential", "credential.delete": "Remove a credential", "deployment.create": "Deploy", "deployment.rollback": "Roll back",
-	"deployment.cancel": "Cancel a deployment", "hook.push": "Push to the repository", "join_token.create": "Make a join token", "node.join": "Join the cluster",
-	"node.drain": "Drain the node, or end that", "node.remove": "Remove the node", "node.status": "Note the node’s state", "project.create": "Create the project",
+	"deployment.cancel": "Cancel a deployment", "hook.push": "Push to the repository", "join_token.create": "Create a join token", "node.join": "Join the cluster",
+	"node.drain": "Drain or undrain the node", "node.remove": "Remove the node", "node.status": "Update the node’s status", "project.create": "Create the project",
 	"project.update": "Change the project", "project.delete": "Delete the project", "project.env": "Change variables", "project.hook": "Change the webhook",
-	"project.maintenance": "Begin or end maintenance", "removals.confirm": "Confirm removals", "repair.order": "Order a repair", "secret.key": "Make a new key for secrets", "session.begin": "Sign in",
-	"session.end": "Sign out", "settings.put": "Change settings", "token.create": "Make a token", "token.revoke": "Revoke a token",
-	"user.put": "Add or change a person", "user.password": "Set a password", "user.remove": "Remove a person",
+	"project.maintenance": "Start or end maintenance", "removals.confirm": "Confirm removals", "repair.order": "Start a repair", "secret.key": "Rotate the encryption key", "session.begin": "Sign in",
+	"session.end": "Sign out", "settings.put": "Change settings", "token.create": "Create a token", "token.revoke": "Revoke a token",
+	"user.put": "Add or update a user", "user.password": "Set a password", "user.remove": "Remove a user",
 	"volume.accept_empty": "Accept an empty volume", "volume.accept_change": "Accept changed volume paths", "volume.adopt": "Confirm a manual volume restore",
-	"volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard data of volumes",
+	"volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard volume data",
 }
 
-// orderOf gives the order of a kind; one that is seldom seen is said by its name.
+// orderOf returns the description of an action, or its name if it has none.
 func orderOf(k fsm.Kind) string { return cmp.Or(orders[k], string(k)) }
 
-// auditQuery gives the API's query for what the page's own chooses.
+// auditQuery converts the page's query parameters to the API's.
 func auditQuery(page url.Values) url.Values {
 	q := url.Values{}
 	for name, value := range map[string]string{"who": page.Get("who"), "object": page.Get("object"), "since": page.Get("span"), "action": page.Get("what")} {
@@ -89,10 +89,10 @@ func audit(v *visit) (view, error) {
 	}
 	at.Path += "/export"
 	p.CSV, p.Lines = withQuery(at, "format", api.FormatCSV), withQuery(at, "format", api.FormatJSONLines)
-	return view{name: "audit", title: "Audit", data: p}, nil
+	return view{name: "audit", title: "Audit log", data: p}, nil
 }
 
-// exportAudit hands the API's answer on as it comes.
+// exportAudit streams the API's export to the client.
 func (s *site) exportAudit(w http.ResponseWriter, r *http.Request) {
 	token := tokenOf(r)
 	if token == "" {

@@ -12,15 +12,16 @@ import (
 	"kontiki/fsm"
 )
 
-// endsSoon is from when on it is said that a certificate ends: the cluster renews its own long before.
+// endsSoon is how long before expiry a certificate is shown as expiring. Automatic certificates are renewed much
+// earlier.
 const endsSoon = 14 * 24 * time.Hour
 
-// allCertificates gives what hosts are served with.
+// allCertificates returns the certificate status of every host.
 func (v *visit) allCertificates() ([]api.Certificate, error) {
 	return v.site.certificates.get(v, func(a *asker) ([]api.Certificate, error) { return all[api.Certificate](a, "/api/certificates", nil) })
 }
 
-// certificates gives them by host.
+// certificates returns the certificate status by host name.
 func (v *visit) certificates() (map[string]api.Certificate, error) {
 	found, err := v.allCertificates()
 	if err != nil {
@@ -33,7 +34,7 @@ func (v *visit) certificates() (map[string]api.Certificate, error) {
 	return out, nil
 }
 
-// hosts gives those of a project, its own first.
+// hosts returns a project's hosts, the default host first.
 func (v *visit) hosts(p fsm.Project, certificates map[string]api.Certificate) []hostRow {
 	names := []string{p.Name + "." + v.around.settings.BaseDomain}
 	names = append(names, p.Domains...)
@@ -54,38 +55,39 @@ func (v *visit) host(name string, c api.Certificate) hostRow {
 	return row
 }
 
-// certificateState says how a host's certificate is, as a class and in words.
+// certificateState returns the CSS class and the label for a certificate's state.
 func certificateState(c api.Certificate, now time.Time) (state, says string) {
 	left := c.NotAfter.Std().Sub(now)
 	switch {
 	case c.From == "":
 		return "unknown", "unknown"
 	case c.From == api.CertificateNone && c.Order.Node != "":
-		return "issuing", "ordering, on " + c.Order.Node
+		return "issuing", "issuing on " + c.Order.Node
 	case c.From == api.CertificateNone && c.Order.Message != "":
 		return "failed", "no certificate"
 	case c.From == api.CertificateNone:
 		return "none", "no certificate"
 	case left < 0:
-		return "failed", "ended " + c.NotAfter.Std().Format("2 Jan 2006")
+		return "failed", "expired " + c.NotAfter.Std().Format("2 Jan 2006")
 	case left < endsSoon:
-		return "expiring", "ends " + c.NotAfter.Std().Format("2 Jan 2006")
+		return "expiring", "expires " + c.NotAfter.Std().Format("2 Jan 2006")
 	}
 	return "valid", "valid until " + c.NotAfter.Std().Format("2 Jan 2006")
 }
 
-// certificateList is the page of all hosts.
+// certificateList is the certificates page.
 type certificateList struct {
 	Rows    []hostRow
 	Search  string
 	Total   int
 	Pager   pager
-	Own     []string    // names of those that users stored
-	Lacking hostRow     // why several have none
-	Alerts  []api.Alert // of nodes whose port for HTTPS or HTTP another process has
+	Own     []string    // names of custom certificates
+	Lacking hostRow     // the reason that several hosts have no certificate
+	Alerts  []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
 }
 
-// saidOnce takes the reason that most hosts without a certificate share from them, and gives a row that has it.
+// saidOnce clears the most common reason for a missing certificate from the rows and returns one row with it, so that
+// it is shown only once.
 func saidOnce(rows []hostRow) hostRow {
 	n, most := map[string]int{}, hostRow{}
 	for _, r := range rows {
@@ -132,11 +134,11 @@ func certificates(v *visit) (view, error) {
 	return view{name: "certificates", title: "Certificates", data: list}, nil
 }
 
-// storeCertificate stores one of the user's own. Its key is sent on and kept nowhere here.
+// storeCertificate stores a custom certificate. The key is passed to the API and not retained.
 func storeCertificate(v *visit) (string, error) {
 	name := strings.TrimSpace(v.PostForm.Get("name"))
 	if name == "" {
-		return "", errs.New(errs.Invalid, "no host is named").WithField("name").WithHint("give the host that the certificate is for, such as shop.example.org")
+		return "", errs.New(errs.Invalid, "a host is required").WithField("name").WithHint("enter the host that the certificate is for, such as shop.example.org")
 	}
 	in := api.CertificateSet{Chain: v.PostForm.Get("chain"), Key: v.PostForm.Get("key")}
 	return "/certificates", v.ask.send(http.MethodPut, "/api/certificates/"+url.PathEscape(name), nil, in, nil)
@@ -145,7 +147,7 @@ func storeCertificate(v *visit) (string, error) {
 func removeCertificate(v *visit) (string, error) {
 	name := v.PostForm.Get("name")
 	if name == "" {
-		return "", errs.New(errs.Invalid, "no certificate is named").WithField("name").WithHint("choose one")
+		return "", errs.New(errs.Invalid, "no certificate is selected").WithField("name").WithHint("select a certificate")
 	}
 	return "/certificates", v.ask.send(http.MethodDelete, "/api/certificates/"+url.PathEscape(name), nil, nil, nil)
 }

@@ -13,13 +13,13 @@ import (
 	"kontiki/fsm"
 )
 
-// channelsPage is where messages go, with one question about them at most.
+// channelsPage lists the notification channels, with at most one open form.
 type channelsPage struct {
 	Rows  []channelRow
 	Pager pager
-	Tried string // the channel that a test message has just got to
+	Tried string // channel that just received a test message
 	Ask   *channelForm
-	Drop  *api.Channel // that is to be removed
+	Drop  *api.Channel // channel whose removal is being confirmed
 }
 
 type channelRow struct {
@@ -28,15 +28,15 @@ type channelRow struct {
 	Where       string
 }
 
-// channelForm makes or changes a channel.
+// channelForm creates or edits a channel.
 type channelForm struct {
 	Name, Kind, Project, Where string
 	Exists                     bool
-	Key                        string // for signing, of a new webhook
+	Key                        string // signing key of a new webhook
 	Events                     []eventChoice
 }
 
-// Command does the same as the form.
+// Command returns the equivalent CLI command.
 func (f channelForm) Command() string {
 	line := "kontiki channel set " + cmp.Or(f.Name, "ops")
 	switch fsm.ChannelKind(f.Kind) {
@@ -53,11 +53,11 @@ type eventChoice struct {
 	Chosen     bool
 }
 
-// whatEvents says what a channel can be told of.
+// whatEvents lists the events that a channel can subscribe to.
 var whatEvents = []eventChoice{
-	{fsm.EventsAlerts, "Alerts, when they begin, get worse and are over", false},
-	{fsm.EventsDeployed, "New versions that serve, and when one keeps failing", false},
-	{fsm.EventsFailed, "Deployments that fail", false},
+	{fsm.EventsAlerts, "Alerts: raised, escalated and resolved", false},
+	{fsm.EventsDeployed, "Successful deployments, and crash loops after a deployment", false},
+	{fsm.EventsFailed, "Failed deployments", false},
 }
 
 func channels(v *visit) (view, error) {
@@ -92,7 +92,8 @@ func channels(v *visit) (view, error) {
 	return view{name: "channels", title: "Channels", data: p, events: own + "events"}, nil
 }
 
-// signingKey makes the key of a new webhook. The page shows it before it is stored, because nothing shows it afterwards.
+// signingKey generates the key of a new webhook. The form shows it before it is stored, because it cannot be read
+// afterwards.
 func signingKey() string {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
@@ -107,7 +108,7 @@ func choices(chosen []string) []eventChoice {
 	return out
 }
 
-// rowOf says how a channel is by its last messages.
+// rowOf derives a channel's state from its recent deliveries.
 func rowOf(c api.Channel) channelRow {
 	row := channelRow{Channel: c, State: "none", Says: "not used yet", Where: cmp.Or(strings.Join(c.To, ", "), c.Host)}
 	switch {
@@ -121,7 +122,7 @@ func rowOf(c api.Channel) channelRow {
 	return row
 }
 
-// channelActs are the forms of the page.
+// channelActs registers the forms of the channels page.
 func (s *site) channelActs() {
 	s.act("POST /channels", saveChannel)
 	s.act("POST /channels/{name}/test", func(v *visit) (string, error) {
@@ -143,7 +144,7 @@ func (s *site) channelActs() {
 func saveChannel(v *visit) (string, error) {
 	in := api.ChannelSet{Kind: fsm.ChannelKind(v.PostForm.Get("kind")), Project: strings.TrimSpace(v.PostForm.Get("project")), Events: v.PostForm["events"], SigningKey: v.PostForm.Get("signing_key")}
 	if len(in.Events) == 0 {
-		return "", errs.New(errs.Invalid, "the channel would be told of nothing").WithHint("choose what it is told of, or remove the channel")
+		return "", errs.New(errs.Invalid, "no events are selected").WithHint("select at least one event, or remove the channel")
 	}
 	where := strings.TrimSpace(v.PostForm.Get("where"))
 	if in.Kind == fsm.ChannelEmail {
@@ -153,7 +154,7 @@ func saveChannel(v *visit) (string, error) {
 	}
 	name := strings.TrimSpace(v.PostForm.Get("name"))
 	if name == "" {
-		return "", errs.New(errs.Invalid, "the channel has no name").WithHint("give one, such as ops")
+		return "", errs.New(errs.Invalid, "a channel name is required").WithHint("enter a name, such as ops")
 	}
 	return "/channels", v.ask.send("PUT", "/api/channels/"+url.PathEscape(name), nil, in, nil)
 }

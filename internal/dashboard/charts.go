@@ -7,25 +7,25 @@ import (
 	"kontiki/api"
 )
 
-// chart is a quantity with its last hour.
+// chart is a current value and its history for the last hour.
 type chart struct {
 	Now     string // "?" when it was not measured in the last minute
-	Highest string // of the hour, "" when it was never measured
+	Highest string // peak in the last hour; "" if never measured
 	Parts   []stretch
 }
 
-// stretch is a part of an hour that was measured throughout, or not at all.
+// stretch is a run of consecutive minutes that all have samples, or all have none.
 type stretch struct {
 	Gap      bool
-	From, To string // places on the chart
+	From, To string // x coordinates
 	Width    string
-	Line     string // of a path, in the chart's 59 by 24 units
+	Line     string // SVG path data, in the chart's 59 by 24 units
 }
 
-// high is the highest place of a chart, and wide the last minute's.
+// high and wide are the chart's height and the x coordinate of the last minute.
 const high, wide = 24, api.UsageMinutes - 1
 
-// draw makes a chart that ends at the value top, above which it is cut off.
+// draw builds a chart. Values above top are clipped.
 func draw(m api.Measured, top float64, say func(float64) string) chart {
 	c := chart{Now: "?"}
 	if m.Now != nil {
@@ -46,7 +46,7 @@ func draw(m api.Measured, top float64, say func(float64) string) chart {
 }
 
 func stretchOf(series []*float64, first, last int, top float64) stretch {
-	if series[first] == nil { // from the last value before to the first one after
+	if series[first] == nil { // a gap spans from the previous sample to the next
 		from, to := max(first-1, 0), min(last+1, wide)
 		return stretch{Gap: true, From: fmt.Sprint(from), To: fmt.Sprint(to), Width: fmt.Sprint(to - from)}
 	}
@@ -62,12 +62,12 @@ func stretchOf(series []*float64, first, last int, top float64) stretch {
 	return stretch{From: from, To: fmt.Sprint(last), Line: strings.TrimSpace(line)}
 }
 
-// unmeasured is the chart of what nobody knows.
+// unmeasured returns a chart without data.
 func unmeasured() chart {
 	return draw(api.Measured{Series: make([]*float64, api.UsageMinutes)}, 1, nil)
 }
 
-// drawCPU draws per cent: up to the limit, or to all of a machine or one core without one.
+// drawCPU draws a percentage, scaled to the limit or, without one, to the whole machine or one core.
 func drawCPU(m api.Measured) chart {
 	top := m.Limit
 	if top == 0 {
@@ -79,7 +79,7 @@ func drawCPU(m api.Measured) chart {
 	return draw(m, top, func(v float64) string { return fmt.Sprintf("%.0f %%", v) })
 }
 
-// drawMemory draws bytes up to the limit, or to a little above the highest without one.
+// drawMemory draws bytes, scaled to the limit or, without one, to slightly above the peak.
 func drawMemory(m api.Measured) chart {
 	top := m.Limit
 	if top == 0 && m.Max != nil {
@@ -92,7 +92,7 @@ func drawMemory(m api.Measured) chart {
 	return c
 }
 
-// room says how much memory is used of how much, 0 for no limit, in the units in which limits are given.
+// room formats memory usage and its limit (0 for none) in the binary units that limits use.
 func room(used, limit float64) string {
 	number, unit := binary(used)
 	if limit == 0 {

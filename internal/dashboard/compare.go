@@ -13,17 +13,17 @@ import (
 	"kontiki/fsm"
 )
 
-// comparePage is what differs between two versions of a project.
+// comparePage shows the differences between two deployments of a project.
 type comparePage struct {
-	Of, With fsm.Deployment // With is the one compared to
+	Of, With fsm.Deployment // With is the baseline
 	Source   []difference
 	Spec     []difference // by the keys of kontiki.yaml
 	Env      []difference
 	Domains  []difference
-	Others   []fsm.Deployment // that can be chosen
+	Others   []fsm.Deployment // other possible baselines
 }
 
-// difference is one thing that was so and is so now; "" for not at all.
+// difference is one changed value; "" means unset.
 type difference struct{ Name, Was, Is string }
 
 func compare(v *visit) (view, error) {
@@ -46,13 +46,13 @@ func compare(v *visit) (view, error) {
 		with = before(p.Of, project.Active, p.Others)
 	}
 	if with == "" {
-		return view{}, errs.New(errs.NotFound, "project %q has no other version to compare #%d with", p.Of.Project, p.Of.Number).WithHint("deploy another one first")
+		return view{}, errs.New(errs.NotFound, "project %q has no other deployment to compare #%d with", p.Of.Project, p.Of.Number).WithHint("deploy the project again first")
 	}
 	if err := v.ask.get("/api/deployments/"+url.PathEscape(with), nil, &p.With); err != nil {
 		return view{}, err
 	}
 	if p.With.Project != p.Of.Project {
-		return view{}, errs.New(errs.Invalid, "the two versions are of two projects: %s and %s", p.Of.Project, p.With.Project).WithHint("choose another version of %s", p.Of.Project)
+		return view{}, errs.New(errs.Invalid, "the deployments belong to different projects: %s and %s", p.Of.Project, p.With.Project).WithHint("choose another deployment of %s", p.Of.Project)
 	}
 	p.Source = sourceDiffers(p.With, p.Of)
 	p.Spec = differ(specKeys(p.With.Spec), specKeys(p.Of.Spec))
@@ -61,7 +61,8 @@ func compare(v *visit) (view, error) {
 	return view{name: "compare", title: fmt.Sprintf("#%d and #%d of %s", p.With.Number, p.Of.Number, p.Of.Project), data: p}, nil
 }
 
-// before gives the version that served before another one, or serves while that one does not; else the one that was made before it.
+// before returns the default baseline for d: the deployment it replaced, else the live one, else the one created before
+// it.
 func before(d fsm.Deployment, active string, others []fsm.Deployment) string {
 	if d.Replaced != "" {
 		return d.Replaced
@@ -77,7 +78,7 @@ func before(d fsm.Deployment, active string, others []fsm.Deployment) string {
 	return ""
 }
 
-// differ gives what two have not alike, by name.
+// differ returns the entries that differ between two maps, sorted by name.
 func differ(was, is map[string]string) []difference {
 	all := maps.Clone(was)
 	maps.Copy(all, is)
@@ -92,7 +93,7 @@ func differ(was, is map[string]string) []difference {
 
 func sourceDiffers(was, is fsm.Deployment) []difference { return differ(sourceOf(was), sourceOf(is)) }
 
-// sourceOf says what a version was made from.
+// sourceOf describes the source of a deployment.
 func sourceOf(d fsm.Deployment) map[string]string {
 	out := map[string]string{"from": map[fsm.SourceType]string{fsm.SourceGit: "a repository", fsm.SourceImage: "an image"}[d.Source.Type]}
 	switch {
@@ -107,10 +108,11 @@ func sourceOf(d fsm.Deployment) map[string]string {
 	return out
 }
 
-// within are the parts of a spec whose keys stand at the top of kontiki.yaml.
+// within lists the sections of a spec whose keys are top-level keys in kontiki.yaml.
 var within = []string{"container", "runtime", "edge"}
 
-// specKeys gives what a spec says by the keys of kontiki.yaml. Variables and domains are told by themselves, and passwords not at all.
+// specKeys flattens a spec into kontiki.yaml keys. It omits passwords, and variables and domains, which are compared
+// separately.
 func specKeys(spec fsm.Spec) map[string]string {
 	users := slices.Sorted(maps.Keys(spec.Edge.Access.Users))
 	spec.Env, spec.Domains, spec.Edge.Access.Users = nil, nil, nil
@@ -120,7 +122,7 @@ func specKeys(spec fsm.Spec) map[string]string {
 		err = json.Unmarshal(b, &keys)
 	}
 	if err != nil {
-		panic(err) // it came as JSON
+		panic(err) // the spec was decoded from JSON
 	}
 	out := map[string]string{}
 	flatten(out, "", keys)
@@ -150,14 +152,14 @@ func flatten(out map[string]string, above string, keys map[string]any) {
 		case float64:
 			out[path] = fmt.Sprintf("%.0f", value)
 		default:
-			b, _ := json.Marshal(value) // it came as JSON
+			b, _ := json.Marshal(value) // the value was decoded from JSON
 			out[path] = string(b)
 		}
 	}
 }
 
-// envDiffers compares the variables by name. Whether a value is another one nobody can see; that it was set anew is known of the
-// project's own.
+// envDiffers compares variables by name. Values are hidden, so it can only report that a project variable was set
+// again.
 func envDiffers(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []difference {
 	names := func(d fsm.Deployment) map[string]string {
 		out := map[string]string{}
@@ -172,13 +174,13 @@ func envDiffers(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []diff
 		c := changed[name]
 		_, had := was.Spec.Env[name]
 		if _, has := is.Spec.Env[name]; had && has && !c.Removed && c.Index >= from && c.Index < to {
-			out = append(out, difference{Name: name, Was: "set", Is: "set anew by " + c.By})
+			out = append(out, difference{Name: name, Was: "set", Is: "updated by " + c.By})
 		}
 	}
 	return out
 }
 
-// domainsDiffer compares the domains that two versions name. One that names none leaves the project those that it has.
+// domainsDiffer compares the domains of two deployments. A deployment that lists none keeps the project's domains.
 func domainsDiffer(was, is []string) []difference {
 	if len(is) == 0 {
 		return nil
@@ -186,7 +188,7 @@ func domainsDiffer(was, is []string) []difference {
 	hosts := func(all []string) map[string]string {
 		out := map[string]string{}
 		for _, h := range all {
-			out[h] = "answered"
+			out[h] = "configured"
 		}
 		return out
 	}

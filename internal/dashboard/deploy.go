@@ -12,14 +12,14 @@ import (
 	"kontiki/fsm"
 )
 
-// Where a version comes from, as the form has it.
+// Values of the form's "from" field.
 const (
 	fromFolder = "folder" // or an archive
 	fromGit    = "git"
 	fromImage  = "image"
 )
 
-// deployForm is what the form says. Its fields are those of the command line, by the same names where both have one.
+// deployForm holds the fields of the deploy form. They are named after the corresponding CLI flags.
 type deployForm struct {
 	Project, From                  string
 	Git, Ref, Image, Port, Pull    string
@@ -28,10 +28,10 @@ type deployForm struct {
 	Preview, Submodules, LFS       bool
 	// Inherit is the deployment whose settings are kept, as in api.Deploy; "" to start from the defaults.
 	Inherit string
-	Name    string // of the folder or archive, as far as a script has told it
+	Name    string // name of the folder or archive, if the page's script sent it
 }
 
-// field is one of the form's, as a page keeps it for the next.
+// field is a form field that is carried over to the next page.
 type field struct{ Name, Value string }
 
 func deployFormOf(q url.Values) deployForm {
@@ -48,7 +48,7 @@ func deployFormOf(q url.Values) deployForm {
 	return f
 }
 
-// Fields are those that say something, of the chosen source only.
+// Fields returns the non-empty fields that apply to the selected source.
 func (f deployForm) Fields() []field {
 	flag := map[bool]string{true: "true"}
 	all := []field{{"project", f.Project}, {"from", f.From}}
@@ -71,7 +71,7 @@ func (f deployForm) Fields() []field {
 	return out
 }
 
-// URL leads to a page of the form as it is.
+// URL returns path with the form's fields as its query.
 func (f deployForm) URL(path string) string {
 	q := url.Values{}
 	for _, one := range f.Fields() {
@@ -80,7 +80,7 @@ func (f deployForm) URL(path string) string {
 	return path + "?" + q.Encode()
 }
 
-// Command is what does the same on the command line.
+// Command returns the equivalent CLI command.
 func (f deployForm) Command() string {
 	words := []string{"kontiki deploy"}
 	if f.From == fromFolder {
@@ -100,7 +100,7 @@ func (f deployForm) Command() string {
 
 var plainWord = regexp.MustCompile(`^[\p{L}\p{N}@%+=:,./_-]+$`)
 
-// quoted gives a word as a shell reads it.
+// quoted quotes a word for the shell if necessary.
 func quoted(word string) string {
 	if plainWord.MatchString(word) {
 		return word
@@ -108,27 +108,27 @@ func quoted(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// request is what the form asks of the API. What only the cluster can judge is left to it.
+// request converts the form to an API request. Checks that need the cluster state are left to the API.
 func (f deployForm) request() (api.Deploy, error) {
 	in := api.Deploy{Create: true, Label: f.Label, Preview: f.Preview, Environment: f.Environment, Inherit: f.Inherit}
 	if f.Project == "" {
-		return in, errs.New(errs.Invalid, "no project is named").WithField("project").WithHint("choose one, or write the name of a new one")
+		return in, errs.New(errs.Invalid, "a project is required").WithField("project").WithHint("select a project, or enter a name for a new one")
 	}
 	switch f.From {
 	case fromGit:
 		in.Git = &fsm.Git{URL: f.Git, Ref: f.Ref, Credential: f.Credential, Submodules: f.Submodules, LFS: f.LFS}
 		if f.Git == "" {
-			return in, errs.New(errs.Invalid, "no repository is named").WithField("git").WithHint("give one such as https://git.example.org/team/app.git")
+			return in, errs.New(errs.Invalid, "a repository is required").WithField("git").WithHint("enter a URL such as https://git.example.org/team/app.git")
 		}
 	case fromImage:
 		in.Image = &fsm.Image{Reference: f.Image, Credential: f.Credential, Pull: fsm.PullPolicy(f.Pull)}
 		if f.Image == "" {
-			return in, errs.New(errs.Invalid, "no image is named").WithField("image").WithHint("give one such as nginx:1.27")
+			return in, errs.New(errs.Invalid, "an image is required").WithField("image").WithHint("enter an image such as nginx:1.27")
 		}
 		if f.Port != "" {
 			port, err := strconv.Atoi(f.Port)
 			if err != nil || port < 1 || port > 65535 {
-				return in, errs.New(errs.Invalid, "port is %q", errs.Clip(f.Port)).WithField("port").WithHint("give a number from 1 to 65535")
+				return in, errs.New(errs.Invalid, "invalid port %q", errs.Clip(f.Port)).WithField("port").WithHint("enter a number from 1 to 65535")
 			}
 			in.Spec.Port = &port
 		}
@@ -166,14 +166,15 @@ func again(d fsm.Deployment) deployForm {
 	return f
 }
 
-// deployPage is the form and, once that is known, what it will do.
+// deployPage is the deploy form and, once available, its plan.
 type deployPage struct {
 	Form     deployForm
 	Projects []string
 	Plan     *deployPlan
 }
 
-// deploy shows the form. Of a project that is named alone it begins with where its newest version came from.
+// deploy shows the form. If the query names only a project, the form is prefilled with the source of its latest
+// deployment.
 func deploy(v *visit) (view, error) {
 	q := v.URL.Query()
 	p := deployPage{Form: deployFormOf(q)}

@@ -13,29 +13,30 @@ import (
 	"kontiki/fsm"
 )
 
-// deploymentPage is one version on its way, or how that went.
+// deploymentPage shows the progress or the result of a deployment.
 type deploymentPage struct {
 	fsm.Deployment
 	Steps   []phaseStep
 	Ended   fsm.Time // 0 while it is in progress
 	Took    time.Duration
-	Serves  *fsm.Deployment // the version that serves meanwhile
+	Serves  *fsm.Deployment // the live deployment, if it is another one
 	Failure *failure
-	Before  string // ID of the version to compare it with, "" for none
-	Again   string // URL that deploys from where it came
-	Command string // that does the same
-	Host    string // URL of its own, while it is kept
+	Before  string // ID of the deployment to compare with; "" for none
+	Again   string // URL that redeploys from the same source
+	Command string // the equivalent CLI command
+	Host    string // the deployment's own URL, while it is retained
 	deploymentLog
 }
 
-// failure says what went wrong, in the order in which it helps.
+// failure describes a failure, the most useful information first.
 type failure struct {
 	*fsm.Failure
 	Says   string
-	Output []string // of what failed, the last lines
+	Output []string // last lines of the failed program's output
 }
 
-// output gives what a program wrote, of the log of the step that ran it. Without one it is what the step said beyond that it has begun.
+// output extracts a program's output from the log of the step that ran it. If there is none, it returns the step's own
+// log, unless that only says that the step started.
 func output(log []string) []string {
 	var out []string
 	for _, line := range log {
@@ -50,16 +51,16 @@ func output(log []string) []string {
 	return out
 }
 
-// phaseStep is a phase with the work of its nodes.
+// phaseStep summarizes one phase across nodes.
 type phaseStep struct {
 	Phase           fsm.Phase
-	State           string // as the API's steps, or running, queued or off
-	Class           string // of its bar
+	State           string // a step state of the API, or running, queued or off
+	Class           string // CSS class of its bar
 	Nodes           []string
 	Took            time.Duration
 	Attempt         int
-	Progress        int           // per cent of the whole way, of the phase at work
-	Usually         time.Duration // that it takes for the project, when this is much longer; 0 when it is not, or nobody knows
+	Progress        int           // overall progress in percent; set for the current phase
+	Usually         time.Duration // typical duration for the project; 0 unless this run is much slower
 	began, finished fsm.Time
 }
 
@@ -98,7 +99,7 @@ func deployment(v *visit) (view, error) {
 	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + what(p.Deployment)), data: p, events: events}, nil
 }
 
-// servesMeanwhile finds what serves the project when this version does not.
+// servesMeanwhile finds the project's live deployment if it is not this one.
 func (v *visit) servesMeanwhile(p *deploymentPage) error {
 	if p.Status == fsm.StatusActive || p.Preview {
 		return nil
@@ -113,7 +114,7 @@ func (v *visit) servesMeanwhile(p *deploymentPage) error {
 	return nil
 }
 
-// stepsOf gives the way of a deployment: every phase, and at the last place the one of the two ends that it comes to.
+// stepsOf returns all phases of a deployment, ending with either active or failed.
 func stepsOf(d fsm.Deployment, now fsm.Time) []phaseStep {
 	var out []phaseStep
 	at := d.Phase
@@ -157,7 +158,7 @@ func stepsOf(d fsm.Deployment, now fsm.Time) []phaseStep {
 	return append(out, last)
 }
 
-// workIn sums up what the nodes did in a phase: of the last attempt who, of all of them how long.
+// workIn summarizes a phase: the nodes of the last attempt and the duration of all attempts.
 func workIn(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
 	s := phaseStep{Phase: phase}
 	now = cmp.Or(d.EndedAt(), now)
@@ -193,7 +194,7 @@ func cancelDeploy(v *visit) (string, error) {
 	return "/deployments/" + id, v.ask.send(http.MethodPost, "/api/deployments/"+id+"/cancel", nil, nil, nil)
 }
 
-// ownHost gives the address of a version by its own host, "" when nobody serves it there.
+// ownHost returns the deployment's own URL, or "" if it is not served there.
 func (v *visit) ownHost(d fsm.Deployment) string {
 	served := d.Live() || d.Status == fsm.StatusSuperseded && !d.Collected && (!d.IsImage() || v.around.settings.OnDemand != "off")
 	if !served || d.Status != fsm.StatusSuperseded && !d.Listens() {

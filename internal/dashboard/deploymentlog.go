@@ -10,20 +10,20 @@ import (
 	"kontiki/errs"
 )
 
-// deploymentLog is what the steps of a version wrote, and its containers while it was deployed.
+// deploymentLog is the output of a deployment's steps, and of its containers during the deployment.
 type deploymentLog struct {
 	Lines   []logRow
-	Cut     int    // lines of the log before those
-	LogGone string // why the log is not there
-	Cursor  string // where a page that is open asks on; logEnd when nothing more will come
+	Cut     int    // number of earlier lines omitted
+	LogGone string // why the log is unavailable
+	Cursor  string // where an open page continues reading; logEnd when the log is complete
 }
 
 const (
 	logEnd    = "end"
-	lastLines = 30 * time.Second // after a version has come to its end, within which its last lines come
+	lastLines = 30 * time.Second // how long lines may still arrive after a deployment finishes
 )
 
-// readLog reads the whole log, or for a page that is open only what is new in it.
+// readLog reads the whole log, or only the new lines if the request has a cursor.
 func (v *visit) readLog(p *deploymentPage) error {
 	in := logQuery{project: p.Project, deployment: p.ID, cursor: v.URL.Query().Get("cursor")}
 	grows := !p.Status.Terminal() || v.now.Sub(p.FinishedAt.Std()) < lastLines
@@ -51,7 +51,7 @@ func (v *visit) readLog(p *deploymentPage) error {
 	}
 	if err != nil {
 		if in.cursor != "" {
-			return err // the page that is open asks again
+			return err // the open page retries
 		}
 		p.LogGone = strings.TrimSpace(errs.From(err).Message)
 	}

@@ -16,22 +16,22 @@ import (
 	"kontiki/internal/source"
 )
 
-// maxListing is how many bytes the list of a folder has at most: it also names what is not deployed.
+// maxListing is the maximum size of a folder listing in bytes. A listing includes ignored files.
 const maxListing = 32 << 20
 
-// deployPlan is what the form will do, as the API and the folder's own files say it.
+// deployPlan is the plan for a form, based on the API's plan and the folder's files.
 type deployPlan struct {
 	Lines  []plantext.Line
 	Number uint64
-	// Send says which files of the list are deployed, as ranges of their places in it: "0-3,7"; "" without a list.
+	// Send lists the files to upload as index ranges into the listing, such as "0-3,7". It is "" without a listing.
 	Send string
 }
 
-// listing is what a script tells of the folder that was chosen.
+// listing is the description of the selected folder that the page's script sends.
 type listing struct {
 	Files []listedFile      `json:"files"`
-	Texts map[string]string `json:"texts"` // of the files that say what is deployed
-	Size  int64             `json:"size"`  // of an archive, which has no files here
+	Texts map[string]string `json:"texts"` // contents of the files that control the deployment
+	Size  int64             `json:"size"`  // size of an archive, for which Files is empty
 }
 
 type listedFile struct {
@@ -39,11 +39,11 @@ type listedFile struct {
 	Size int64  `json:"size"`
 }
 
-// listing gives what is to be looked at before the plan: the form alone, or with the folder's list.
+// listing returns the form's values and the folder listing, if there is one.
 func (v *visit) listing() (url.Values, *listing, error) {
 	v.Body = http.MaxBytesReader(nil, v.Body, maxListing)
 	if err := v.ParseForm(); err != nil {
-		return nil, nil, errs.New(errs.TooLarge, "the folder has too many files to be listed: %w", err).WithHint("choose a folder with less in it, or deploy it with kontiki deploy")
+		return nil, nil, errs.New(errs.TooLarge, "the folder has too many files to list: %w", err).WithHint("choose a smaller folder, or deploy it with kontiki deploy")
 	}
 	text := v.Form.Get("listing")
 	if text == "" {
@@ -51,12 +51,12 @@ func (v *visit) listing() (url.Values, *listing, error) {
 	}
 	var l listing
 	if err := json.Unmarshal([]byte(text), &l); err != nil {
-		return nil, nil, errs.New(errs.Invalid, "the list of the folder's files cannot be read: %w", err)
+		return nil, nil, errs.New(errs.Invalid, "cannot parse the folder's file list: %w", err)
 	}
 	return v.Form, &l, nil
 }
 
-// looked is what is known of a folder or an archive before it is sent.
+// looked is what is known about a folder or archive before it is uploaded.
 type looked struct {
 	content plantext.Content
 	file    config.Project
@@ -66,7 +66,7 @@ type looked struct {
 	send    string
 }
 
-// planDeploy shows what the form will do, before it is done.
+// planDeploy shows the plan for the form without deploying.
 func planDeploy(v *visit) (view, error) {
 	values, list, err := v.listing()
 	if err != nil {
@@ -97,11 +97,11 @@ func planDeploy(v *visit) (view, error) {
 	return view{name: "deploy", title: "Deploy " + p.Form.Project, data: p}, nil
 }
 
-// look reads what there is to know of a folder or an archive: which files are deployed, and what the project file says.
+// look inspects a folder or archive: it selects the files to deploy and reads the project file.
 func (f deployForm) look(list *listing) (l looked, err error) {
 	switch {
 	case list == nil:
-		l.content.Upload = "the folder or archive that you choose"
+		l.content.Upload = "the selected folder or archive"
 		return l, nil
 	case len(list.Files) == 0 && list.Size > 0:
 		l.content.Upload = fmt.Sprintf("%s, %s", f.Name, size(list.Size))
@@ -144,7 +144,8 @@ func (f deployForm) look(list *listing) (l looked, err error) {
 	return l, nil
 }
 
-// projectFile reads the folder's project file as the node that builds will: with nobody's environment, and no file beside it.
+// projectFile reads the folder's project file as the build node will: without environment variables or access to other
+// files.
 func projectFile(folder source.Listing, environment string) (config.Project, error) {
 	text, name := folder.ProjectFile()
 	if text == nil && environment == "" {
@@ -163,10 +164,10 @@ func projectFile(folder source.Listing, environment string) (config.Project, err
 	default:
 		return p, nil
 	}
-	return p, errs.New(errs.Invalid, "%s says to deploy %s in place of the folder", name, instead).WithHint("choose that here, or run kontiki deploy in the folder")
+	return p, errs.New(errs.Invalid, "%s deploys %s instead of the folder", name, instead).WithHint("select that source in the form, or run kontiki deploy in the folder")
 }
 
-// places says where the chosen files are in the list.
+// places returns the index ranges of the chosen files in all.
 func places(all, chosen []source.File) string {
 	taken := map[string]bool{}
 	for _, f := range chosen {

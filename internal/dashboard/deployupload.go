@@ -20,29 +20,30 @@ import (
 	"kontiki/internal/source"
 )
 
-// The form's parts that have files.
+// Names of the form parts that contain files.
 const (
 	partArchive = "archive"
-	partFile    = "file" // of a folder, any number
+	partFile    = "file" // one part per file of a folder
 )
 
-// maxNames is how many bytes the paths of a folder's files have at most; other fields share maxAct.
+// maxNames is the maximum total size of a folder's file paths in bytes. The other fields share maxAct.
 const maxNames = 16 << 20
 
-// named is a file of a folder, as a script tells of it: browsers change some names on their way, and say no times.
+// named describes a file of a folder. The script sends it because browsers alter some file names and omit modification
+// times.
 type named struct {
 	Path    string `json:"path"`
 	Changed int64  `json:"changed"` // Unix time in milliseconds
 }
 
-// startDeploy does what the plan has said. What is uploaded goes on to the API as it comes.
+// startDeploy creates the deployment, streaming any upload to the API.
 func startDeploy(v *visit) (string, error) {
-	if err := v.ask.get("/api/me", nil, nil); err != nil { // before anything is read of what a stranger sends
+	if err := v.ask.get("/api/me", nil, nil); err != nil { // authenticate before reading the body
 		return "", err
 	}
-	kind, args, _ := mime.ParseMediaType(v.Header.Get("Content-Type")) // what cannot be read is no form
+	kind, args, _ := mime.ParseMediaType(v.Header.Get("Content-Type")) // an invalid type is rejected below
 	if kind != "multipart/form-data" {
-		return "", errs.New(errs.UnsupportedType, "the form has the Content-Type %q", errs.Clip(kind)).WithHint("send it as multipart/form-data")
+		return "", errs.New(errs.UnsupportedType, "unsupported Content-Type %q", errs.Clip(kind)).WithHint("send it as multipart/form-data")
 	}
 	parts := multipart.NewReader(v.Body, args["boundary"])
 	fields, files, first, err := readFields(parts)
@@ -68,7 +69,7 @@ func startDeploy(v *visit) (string, error) {
 	return "/deployments/" + url.PathEscape(made.ID), nil
 }
 
-// readFields reads the form up to its first file, which it gives; nil when there is none.
+// readFields reads the form's fields up to the first file. first is nil if there is no file.
 func readFields(parts *multipart.Reader) (fields url.Values, files []named, first *multipart.Part, err error) {
 	fields, left := url.Values{}, int64(maxAct)
 	for {
@@ -85,17 +86,17 @@ func readFields(parts *multipart.Reader) (fields url.Values, files []named, firs
 			return nil, nil, nil, brokenForm(err)
 		}
 		if *most -= int64(len(text)); *most < 0 {
-			return nil, nil, nil, errs.New(errs.TooLarge, "the form's field %s is too long", errs.Clip(p.FormName())).WithHint("deploy it with kontiki deploy")
+			return nil, nil, nil, errs.New(errs.TooLarge, "form field %s is too long", errs.Clip(p.FormName())).WithHint("deploy it with kontiki deploy")
 		}
 		if p.FormName() != "files" {
 			fields.Add(p.FormName(), string(text))
 		} else if err := json.Unmarshal(text, &files); err != nil {
-			return nil, nil, nil, errs.New(errs.Invalid, "the names of the folder's files cannot be read: %w", err)
+			return nil, nil, nil, errs.New(errs.Invalid, "cannot parse the folder's file names: %w", err)
 		}
 	}
 }
 
-// nextFile gives the form's next part, nil after the last. Fields for files that nobody has chosen are passed over.
+// nextFile returns the form's next part, or nil at the end. It skips empty file inputs.
 func nextFile(parts *multipart.Reader) (*multipart.Part, error) {
 	for {
 		p, err := parts.NextRawPart()
@@ -112,10 +113,10 @@ func nextFile(parts *multipart.Reader) (*multipart.Part, error) {
 }
 
 func brokenForm(err error) error {
-	return errs.New(errs.Invalid, "the upload broke off: %w", err).WithHint("send it again")
+	return errs.New(errs.Invalid, "the upload was interrupted: %w", err).WithHint("retry the upload")
 }
 
-// fileName gives the name that a browser has sent with a file; that of a folder's has its path.
+// fileName returns the file name sent by the browser. For a file in a folder, it includes the path.
 func fileName(p *multipart.Part) string {
 	_, args, err := mime.ParseMediaType(p.Header.Get("Content-Disposition"))
 	if err != nil {
@@ -124,13 +125,13 @@ func fileName(p *multipart.Part) string {
 	return strings.NewReplacer("%22", `"`, "%0D", "\r", "%0A", "\n").Replace(args["filename"])
 }
 
-// errNotTaken ends the reading of a form whose files the API no longer takes.
-var errNotTaken = errors.New("the API takes no more of it")
+// errNotTaken stops reading a form after the API has stopped reading the upload.
+var errNotTaken = errors.New("the API stopped reading the upload")
 
-// passOn hands the form's files to the API as one archive.
+// passOn streams the form's files to the API as one archive.
 func (v *visit) passOn(to string, in api.Deploy, files *folderParts, made *fsm.Deployment) error {
 	if files.next == nil {
-		return errs.New(errs.Invalid, "no folder and no archive is chosen").WithField(partArchive).WithHint("choose one")
+		return errs.New(errs.Invalid, "no folder or archive is selected").WithField(partArchive).WithHint("select a folder or an archive")
 	}
 	from, pipe := io.Pipe()
 	body, packed := multipart.NewWriter(pipe), make(chan error, 1)
@@ -142,16 +143,16 @@ func (v *visit) passOn(to string, in api.Deploy, files *folderParts, made *fsm.D
 	err := v.ask.stream(http.MethodPost, to, nil, body.FormDataContentType(), from, made)
 	_ = from.CloseWithError(errNotTaken) // never fails
 	if problem := <-packed; problem != nil && !errors.Is(problem, errNotTaken) {
-		return problem // the API saw a body that broke off
+		return problem // the API only saw a truncated body
 	}
 	return err
 }
 
-// writeUpload writes the two parts that the API takes.
+// writeUpload writes the two parts of the API request: the deployment and the archive.
 func writeUpload(body *multipart.Writer, in api.Deploy, files *folderParts) error {
 	doc, err := json.Marshal(in)
 	if err != nil {
-		return fmt.Errorf("ask the API: %w", err)
+		return fmt.Errorf("build API request: %w", err)
 	}
 	part := func(name, kind string) (io.Writer, error) {
 		return body.CreatePart(textproto.MIMEHeader{"Content-Disposition": {fmt.Sprintf("form-data; name=%q", name)}, "Content-Type": {kind}})
@@ -172,11 +173,11 @@ func writeUpload(body *multipart.Writer, in api.Deploy, files *folderParts) erro
 	return body.Close()
 }
 
-// folderParts are the files of a form: an archive, or those of a folder.
+// folderParts reads the files of a form: an archive, or the files of a folder.
 type folderParts struct {
 	parts  *multipart.Reader
 	next   *multipart.Part
-	names  []named // in their order, when a script has sent them
+	names  []named // in upload order, if the script sent them
 	folder string
 }
 
@@ -201,8 +202,8 @@ func (f *folderParts) writeTo(w io.Writer) error {
 	return packer.Close()
 }
 
-// name gives path and time of the present file, which is the i-th; "" for one that is not deployed. Without a script the path begins with the
-// folder's own name.
+// name returns the path and modification time of the current (i-th) file, or "" if it is not deployed. Without
+// JavaScript, the browser prefixes the path with the folder's name.
 func (f *folderParts) name(i int) (string, time.Time, error) {
 	if f.names != nil {
 		if i >= len(f.names) {

@@ -7,11 +7,11 @@ import (
 	"kontiki/errs"
 )
 
-// changeEnv sets what is in a text, by the rules for files of variables, and removes what was ticked.
+// changeEnv sets the variables in the submitted .env text and removes the selected ones.
 func changeEnv(v *visit) (string, error) {
 	in := api.EnvChange{File: v.PostForm.Get("file"), Unset: v.PostForm["unset"]}
 	if in.File == "" && len(in.Unset) == 0 {
-		return "", errs.New(errs.Invalid, "no variable is named").WithHint("write NAME=value, or tick one to remove it")
+		return "", errs.New(errs.Invalid, "no variables were entered").WithHint("enter NAME=value, or select a variable to remove")
 	}
 	var now api.EnvNames
 	if err := v.ask.send(http.MethodPatch, projectPath(v)+"/env", nil, in, &now); err != nil {
@@ -23,7 +23,7 @@ func changeEnv(v *visit) (string, error) {
 	return "", v.showAgain(func(p *projectPage) { p.Env.Warnings = now.Warnings })
 }
 
-// showAgain answers an action with the project's page, to which change adds what is shown only once.
+// showAgain responds with the project page, after change has added the values that are shown only once.
 func (v *visit) showAgain(change func(*projectPage)) error {
 	if _, err := v.frame(); err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 )
 
 var (
-	// ofDeployment names a deployment within a message: the page is about that one.
+	// ofDeployment matches a deployment ID in a message, which is redundant on that deployment's page.
 	ofDeployment = regexp.MustCompile(` \(deployment [0-9A-Z]{26}\)`)
-	// checking is what a failed health check begins with: the phase says it already.
+	// checking matches the prefix of a failed health check, which repeats the phase.
 	checking = regexp.MustCompile(`^(?i:health check [^:]*: )+`)
 	// errorLine matches the line in which common runtimes report why a program ends.
 	errorLine = regexp.MustCompile(`^(?i:[\w.]*(?:error|exception)|fatal(?: error)?|panic): +\S`)

@@ -16,32 +16,32 @@ import (
 //go:embed web
 var web embed.FS
 
-// frame is what all pages have around their own content.
+// frame holds the data of the layout that all pages share.
 type frame struct {
 	Theme   string // light, dark or "" for the browser's
 	Cluster string // its base domain
 	Verdict verdict
 	Name    string // of the template
 	Title   string
-	Section string // of the navigation
+	Section string // current navigation section
 	Events  string
-	Every   int64  // seconds, as of view
-	Pulse   string // what was so when the page was made
-	Node    string // that answers
+	Every   int64  // refresh interval in seconds; see view.every
+	Pulse   string // fingerprint of the state that the page shows
+	Node    string // node that rendered the page
 	AsOf    time.Time
-	Stale   bool // nobody confirms that things are still so
+	Stale   bool // no leader has recently confirmed the state
 	Data    any
 	Me      api.Me
-	zips    bool // the browser takes gzip
+	zips    bool // the browser accepts gzip
 
 	health   api.MonitoringHealth
 	settings fsm.Settings
 }
 
-// staleAfter is from when on a state that no leader confirms is not called the present one.
+// staleAfter is how long a state counts as current without confirmation from a leader.
 const staleAfter = 3 * time.Second
 
-// frame asks for what every page shows.
+// frame fetches the data that every page shows.
 func (v *visit) frame() (*frame, error) {
 	f := &frame{Theme: theme(v.Request), zips: takesGzip(v.Request)}
 	if err := v.ask.get("/api/me", nil, &f.Me); err != nil {
@@ -71,13 +71,13 @@ func (f *frame) fill(v *visit, shown view) {
 	}
 }
 
-// templates are the pages by name, each with the layout around it.
+// templates holds the page templates by name, each wrapped in the layout.
 var templates = parse()
 
 func parse() map[string]*template.Template {
 	files, err := web.ReadDir("web")
 	if err != nil {
-		panic(err) // it is in the program
+		panic(err) // the files are embedded
 	}
 	out := map[string]*template.Template{}
 	for _, f := range files {
@@ -89,7 +89,7 @@ func parse() map[string]*template.Template {
 	return out
 }
 
-// render answers with a whole page or, when that fails, with none of it.
+// render writes a page. It buffers the output so that a template error never produces a partial page.
 func render(w http.ResponseWriter, status int, f *frame) {
 	var out bytes.Buffer
 	if err := templates[f.Name].Execute(&out, f); err != nil {

@@ -13,9 +13,9 @@ import (
 // hookPart is the project's webhook.
 type hookPart struct {
 	api.Hook
-	URL    string // to enter at the git server
-	Public bool   // git servers trust the certificate there
-	Secret string // of a new one, shown this once
+	URL    string // URL to configure on the Git server
+	Public bool   // Git servers trust the certificate at URL
+	Secret string // set only for a new webhook
 }
 
 // readHook reads the project's webhook, if it has one.
@@ -25,7 +25,7 @@ func (v *visit) readHook(p *projectPage) error {
 	}
 	var found api.Hook
 	err := v.ask.get(projectPath(v)+"/hook", nil, &found)
-	if errs.CodeOf(err) == errs.NotFound { // it was removed since
+	if errs.CodeOf(err) == errs.NotFound { // removed in the meantime
 		return nil
 	}
 	if err != nil {
@@ -36,7 +36,7 @@ func (v *visit) readHook(p *projectPage) error {
 	return nil
 }
 
-// hookURL gives the address of a webhook: at the cluster's own host, or else where the dashboard is.
+// hookURL returns a webhook's URL on the API domain or, without one, on the dashboard's host.
 func (v *visit) hookURL(path string) (address string, public bool) {
 	if host := v.around.settings.APIDomain; host != "" {
 		return strings.TrimSuffix(withPort("https", host, v.around.settings.HTTPSPort, 443), "/") + path, true
@@ -48,7 +48,7 @@ func (v *visit) hookURL(path string) (address string, public bool) {
 	return u.String(), false
 }
 
-// Repository is where pushes come from, without what is the same in all addresses.
+// Repository returns the repository URL without "https://" and ".git".
 func (h hookPart) Repository() string {
 	return strings.TrimSuffix(strings.TrimPrefix(h.Git.URL, "https://"), ".git")
 }

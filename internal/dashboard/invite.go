@@ -9,10 +9,10 @@ import (
 	"kontiki/internal/auth"
 )
 
-// inviteForm is the page of a one-time link. The link's own part comes to it in the browser only.
+// inviteForm is the page of a one-time link. The name and key are in the URL fragment, which only the browser sees.
 type inviteForm struct {
 	Name, Key string
-	Shortest  int // characters of a password
+	Shortest  int // minimum password length
 	Problem   *errs.Error
 }
 
@@ -25,7 +25,7 @@ func (s *site) askPassword(w http.ResponseWriter, r *http.Request) {
 	showInvite(w, r, http.StatusOK, inviteForm{})
 }
 
-// setPassword sets a password with the key of a link, and signs the person in with it.
+// setPassword sets a password using the key of a one-time link, and signs the user in.
 func (s *site) setPassword(w http.ResponseWriter, r *http.Request) {
 	form := inviteForm{}
 	who, err := s.openForm(w, r)
@@ -41,10 +41,11 @@ func (s *site) setPassword(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// newPassword sets the password that the form has twice. That ends all sessions of the person, so it begins another one.
+// newPassword checks the confirmation and sets the password. That ends all of the user's sessions, so it starts a new
+// one.
 func (s *site) newPassword(w http.ResponseWriter, r *http.Request, set api.PasswordSet) error {
 	if set.Password = r.PostFormValue("password"); set.Password != r.PostFormValue("again") {
-		return errs.New(errs.Invalid, "the two passwords differ").WithField("again").WithHint("type the same one twice")
+		return errs.New(errs.Invalid, "the passwords do not match").WithField("again").WithHint("enter the same password in both fields")
 	}
 	if err := (&asker{api: s.api, of: r}).send(http.MethodPost, "/api/password", nil, set, nil); err != nil {
 		return err

@@ -12,35 +12,35 @@ import (
 )
 
 const (
-	longLine = 600  // characters, from which on the rest of a line has to be opened
-	mostRest = 8000 // characters of that: a page has hundreds of lines, and one may have 64 KiB
-	around   = 100  // characters before what was found far behind in a line
+	longLine = 600  // characters shown before the rest of a line is collapsed
+	mostRest = 8000 // maximum collapsed characters: a page has hundreds of lines of up to 64 KiB
+	around   = 100  // characters of context before a match deep in a line
 )
 
 // logRow is a line of a log, ready to be shown.
 type logRow struct {
 	At     fsm.Time
 	Node   string
-	From   string // version and step that wrote it
-	Later  bool   // Parts begin later in the line, where it has what was searched for
+	From   string // deployment and step that wrote it
+	Later  bool   // Parts starts mid-line, near the search match
 	Parts  []textPart
-	Rest   []textPart // what has to be opened
-	More   int64      // bytes that Parts do not have
-	Left   int64      // of those, which Rest does not have either
-	Wrong  bool       // Kontiki itself knows that something went wrong; what programs write to stderr may be anything
-	Binary int        // bytes of what is no text, shown in place of it
+	Rest   []textPart // the collapsed remainder
+	More   int64      // bytes not in Parts
+	Left   int64      // bytes in neither Parts nor Rest
+	Wrong  bool       // an error logged by Kontiki; a program's stderr does not count
+	Binary int        // length of a binary line, shown instead of its content
 }
 
-// textPart is a part of a line; what was searched for is marked.
+// textPart is a part of a line. Search matches are marked.
 type textPart struct {
 	Text   string
 	Marked bool
 }
 
-// escapes are a terminal's colours and movements.
+// escapes matches terminal escape sequences.
 var escapes = regexp.MustCompile("\x1b(\\[[0-9;?]*[ -/]*[@-~]|\\][^\a\x1b]*(\a|\x1b\\\\)?|[@-Z\\\\-_])")
 
-// readable gives a line without what only a terminal understands, and whether it is text at all.
+// readable strips terminal control sequences from a line and reports whether it is text.
 func readable(line string) (string, bool) {
 	line = escapes.ReplaceAllString(line, "")
 	if i := strings.LastIndexByte(strings.TrimRight(line, "\r"), '\r'); i >= 0 {
@@ -62,7 +62,8 @@ func readable(line string) (string, bool) {
 	return line, odd*8 <= utf8.RuneCountInString(line)
 }
 
-// logRows makes rows of lines. numbers are those of the versions, by ID; without them a row does not say which version it is of.
+// logRows converts log lines to rows. numbers maps deployment IDs to numbers; if it is nil, rows do not name their
+// deployment.
 func logRows(lines []api.LogLine, numbers map[string]uint64, search string) []logRow {
 	rows := make([]logRow, len(lines))
 	for i, l := range lines {
@@ -80,7 +81,7 @@ func logRows(lines []api.LogLine, numbers map[string]uint64, search string) []lo
 	return rows
 }
 
-// fit shows as much of a line as a page has room for, in any case what was searched for.
+// fit truncates a line for display, keeping the search match visible.
 func (r *logRow) fit(text, search string) {
 	from, end := 0, cutAt(text, longLine)
 	if found := finder(search).FindStringIndex(text); search != "" && found != nil && found[1] > end {
@@ -99,12 +100,12 @@ func (r *logRow) fit(text, search string) {
 	}
 }
 
-// finder finds a text in whatever case.
+// finder returns a case-insensitive pattern for a literal text.
 func finder(search string) *regexp.Regexp {
 	return regexp.MustCompile("(?i)" + regexp.QuoteMeta(search))
 }
 
-// writer names who wrote a line: the version and, of a step, its phase with the attempt when it was not the first.
+// writer names the source of a line: the deployment and, for a step, its phase and any retry attempt.
 func writer(l api.LogLine, numbers map[string]uint64) string {
 	from := ""
 	if n := numbers[l.Deployment]; n != 0 {
@@ -119,7 +120,7 @@ func writer(l api.LogLine, numbers map[string]uint64) string {
 	return strings.TrimSpace(from)
 }
 
-// cutAt gives the index in text behind so many characters.
+// cutAt returns the byte index after the given number of characters.
 func cutAt(text string, characters int) int {
 	for i := range text {
 		if characters--; characters < 0 {
@@ -129,7 +130,7 @@ func cutAt(text string, characters int) int {
 	return len(text)
 }
 
-// marked parts a text where it has what was searched for, in whatever case.
+// marked splits text at case-insensitive matches of search.
 func marked(text, search string) []textPart {
 	if search == "" {
 		return []textPart{{Text: text}}

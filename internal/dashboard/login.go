@@ -8,8 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// loginPage asks whether a command line may act in the user's name. It sends the hash of a secret that it has made: the secret itself comes
-// to nobody.
+// loginPage asks the user to authorize the CLI. The CLI sends only the hash of a secret that it generated; the secret
+// stays on its machine.
 type loginPage struct {
 	Code, Hash, Name string
 	Done             bool
@@ -22,9 +22,9 @@ func askLogin(v *visit) (view, error) {
 		return view{name: "login", title: "Signed in", data: p}, nil
 	}
 	if p.Code = api.LoginCode(p.Hash); p.Code == "" {
-		return view{}, errs.New(errs.Invalid, "the address is not one that kontiki login has made").WithField("hash").WithHint("run kontiki login again, and open the whole address")
+		return view{}, errs.New(errs.Invalid, "invalid login URL").WithField("hash").WithHint("run kontiki login again and open the complete URL")
 	}
-	return view{name: "login", title: "Let a command line in", data: p}, nil
+	return view{name: "login", title: "Authorize the CLI", data: p}, nil
 }
 
 func allowLogin(v *visit) (string, error) {

@@ -16,32 +16,32 @@ import (
 )
 
 const (
-	shownLines = 500 // on a page
-	maxParts   = 50  // of the API's answers that one page looks through
+	shownLines = 500 // per page
+	maxParts   = 50  // API responses scanned per page
 	inForm     = "2006-01-02T15:04"
 )
 
-// logPage is what a project's containers and steps have written.
+// logPage shows the logs of a project's containers and deployment steps.
 type logPage struct {
 	Project string
 	Search  string
 	Span    string // 15m, 1h, 24h, all or between
-	From    string // of between, as the form has it
+	From    string // start of a "between" range, in the form's format
 	To      string
 	Spans   []choice
 	Rows    []logRow
-	Cut     int // lines in the span before the shown ones
+	Cut     int // number of earlier lines omitted
 	Cursor  string
-	Later   string // URL of what follows, when there is more than one page looks through
+	Later   string // URL of the next page, if more lines remain
 	Silent  []silentNode
-	Follow  bool // new lines belong into the span
+	Follow  bool // the time range includes new lines
 	Text    string
-	Command string // that shows the same lines
+	Command string // the equivalent CLI command
 
-	// What the lines are of; "" for all.
+	// Filters; "" matches everything.
 	Node, Version, By string
 	Nodes, Versions   []choice
-	Chosen            bool // any of the three
+	Chosen            bool // at least one filter is set
 }
 
 type choice struct {
@@ -51,10 +51,10 @@ type choice struct {
 
 type silentNode struct{ Node, Why string }
 
-// logQuery is what a request wants of the logs.
+// logQuery selects log lines.
 type logQuery struct {
 	project, search string
-	deployment      string // only its lines; "" for those of all
+	deployment      string // "" for all deployments
 	since           string // for the API
 	until           fsm.Time
 	cursor          string
@@ -62,13 +62,13 @@ type logQuery struct {
 	by              string // byContainers, bySteps or ""
 }
 
-// Who may have written a line.
+// Sources of log lines.
 const (
 	byContainers = "containers"
 	bySteps      = "builds"
 )
 
-// wants reports whether a line is among those that were asked for.
+// wants reports whether a line matches the query.
 func (q logQuery) wants(l api.LogLine) bool {
 	return (q.until == 0 || l.At <= q.until) && (q.node == "" || l.Node == q.node) && (q.by != bySteps || l.Phase != "") &&
 		strings.Contains(strings.ToLower(l.Line), strings.ToLower(q.search))
@@ -96,7 +96,7 @@ func (v *visit) logQuery() (logQuery, logPage, error) {
 			}
 			at, err := time.Parse(inForm, field.text)
 			if err != nil {
-				return in, p, errs.New(errs.Invalid, "%s is %q, which is not a time", field.name, errs.Clip(field.text)).WithHint("write it as 2006-01-02T15:04, in UTC")
+				return in, p, errs.New(errs.Invalid, "%s: invalid time %q", field.name, errs.Clip(field.text)).WithHint("use the format 2006-01-02T15:04, in UTC")
 			}
 			if field.name == "from" {
 				in.since = at.Format(time.RFC3339)
@@ -111,7 +111,7 @@ func (v *visit) logQuery() (logQuery, logPage, error) {
 	return in, p, nil
 }
 
-// command is the one of the command line that comes nearest.
+// command returns the closest equivalent CLI command.
 func (q logQuery) command(follow bool) string {
 	out := "kontiki logs " + cmp.Or(q.version, q.project)
 	if q.since != "" {
@@ -178,7 +178,7 @@ func projectLogs(v *visit) (view, error) {
 	return view{name: "logs", title: "Logs of " + in.project, data: p}, nil
 }
 
-// versions gives the numbers of a project's newest versions by ID.
+// versions returns the numbers of a project's latest deployments by ID.
 func (v *visit) versions(project string) (map[string]uint64, error) {
 	var newest api.Page[fsm.Deployment]
 	if err := v.ask.get("/api/projects/"+url.PathEscape(project)+"/deployments", url.Values{"limit": {"50"}}, &newest); err != nil {
@@ -191,7 +191,8 @@ func (v *visit) versions(project string) (map[string]uint64, error) {
 	return out, nil
 }
 
-// readLogs reads what a query wants, part by part, and gives the cursor behind it; more says that it has not come to the end.
+// readLogs reads up to the given number of pages of matching lines. It returns the next cursor and whether more lines
+// remain.
 func (v *visit) readLogs(in logQuery, parts int, take func(api.ProjectLogs) error) (cursor string, more bool, err error) {
 	cursor = in.cursor
 	for range parts {
@@ -227,7 +228,7 @@ func (v *visit) readLogs(in logQuery, parts int, take func(api.ProjectLogs) erro
 	return cursor, true, nil
 }
 
-// download sends the whole span as text, as far as it was written when the download began.
+// download sends the selected time range as text, up to the time of the request.
 func (s *site) download(w http.ResponseWriter, r *http.Request) {
 	token := tokenOf(r)
 	if token == "" {
@@ -255,7 +256,7 @@ func (s *site) download(w http.ResponseWriter, r *http.Request) {
 		in.cursor, more, err = v.readLogs(in, 1, func(part api.ProjectLogs) error {
 			maps.Copy(silent, part.Silent)
 			for _, l := range part.Lines {
-				_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // the server's own is for short answers
+				_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // the server's timeout is too short for a download
 				if _, err := fmt.Fprintf(w, "%s %s %s %s\n", l.At.Std().Format("2006-01-02T15:04:05.000Z"), l.Node, strings.TrimSpace(writer(l, numbers)), l.Line); err != nil {
 					return fmt.Errorf("send the log: %w", err)
 				}
@@ -268,6 +269,6 @@ func (s *site) download(w http.ResponseWriter, r *http.Request) {
 		_, _ = fmt.Fprintf(w, "# Lines of %s may be missing: %s\n", node, strings.Join(strings.Fields(silent[node]), " "))
 	}
 	if err != nil {
-		panic(http.ErrAbortHandler) // the browser is to see that something is missing
+		panic(http.ErrAbortHandler) // abort, so that the browser reports an incomplete download
 	}
 }

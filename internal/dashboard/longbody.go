@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// How long the body of an upload may pause, how long its answer may take, and for how long what is refused is still read: browsers look at
-// an answer only when they have sent everything.
+// Upload timeouts: the longest pause in the body, the time allowed for the response, and how long a rejected body is
+// drained. Browsers read the response only after they have sent the whole body.
 const (
 	bodyPause  = 30 * time.Second
 	bodyAnswer = 6 * time.Minute
 	bodyRest   = 20 * time.Second
 )
 
-// longBody is a request's body that may take long. The server's own limits are for short ones.
+// longBody is a request body that extends the server's deadlines while it is being read.
 type longBody struct {
 	io.ReadCloser
 	conn  *http.ResponseController
-	moved time.Time // when the deadlines were
-	ended bool      // from then on net/http reads the connection by itself, and a deadline would end the request
+	moved time.Time // when the deadlines were last extended
+	ended bool      // after EOF net/http reads in the background, and a read deadline would cancel the request
 }
 
 // Read implements io.Reader.
@@ -39,13 +39,13 @@ func (b *longBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// until moves the deadlines. An error means that the connection has none, which is as good.
+// until extends the deadlines. Errors are ignored: they mean that the connection has no deadlines.
 func (b *longBody) until(read time.Time) {
 	_ = b.conn.SetReadDeadline(read)
 	_ = b.conn.SetWriteDeadline(time.Now().Add(bodyAnswer))
 }
 
-// rest reads what nobody wanted, for a while.
+// rest discards the unread body for up to bodyRest.
 func (b *longBody) rest() {
 	buf := make([]byte, 64<<10)
 	for end := time.Now().Add(bodyRest); time.Now().Before(end); {

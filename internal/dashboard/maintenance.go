@@ -10,11 +10,11 @@ import (
 	"kontiki/errs"
 )
 
-// beginMaintenance answers with the link that shows the project as it is. Its pass is made of what tells this form from others, which nobody
-// else knows: sent twice, the form gives one pass.
+// beginMaintenance enables maintenance mode and shows the bypass link. The pass is derived from the form's secret
+// idempotency key, so resubmitting the form yields the same pass.
 func beginMaintenance(v *visit) (string, error) {
 	if len(v.PostForm.Get("once")) < minOnce {
-		return "", errs.New(errs.Invalid, "the form is not complete").WithHint("load the page again")
+		return "", errs.New(errs.Invalid, "the form is incomplete").WithHint("reload the page")
 	}
 	made := sha256.Sum256([]byte("pass " + v.ask.once))
 	pass := hex.EncodeToString(made[:16])
@@ -26,7 +26,7 @@ func beginMaintenance(v *visit) (string, error) {
 	return "", v.showAgain(func(p *projectPage) { p.Pass = p.Hosts[0].URL + "?" + url.Values{"kontiki-pass": {pass}}.Encode() })
 }
 
-// minOnce is how many characters nobody guesses.
+// minOnce is the minimum length at which the key cannot be guessed.
 const minOnce = 20
 
 func endMaintenance(v *visit) (string, error) {

@@ -13,39 +13,39 @@ import (
 	"kontiki/fsm"
 )
 
-// nodePage is one machine: what it serves and uses, and what can be done with it.
+// nodePage shows a node's deployments, resource usage and actions.
 type nodePage struct {
 	nodeRow
 	Serves  []servedRow
-	Others  []box // containers of what it serves no more, or not yet
+	Others  []box // containers that are starting or stopping
 	Plan    []destination
-	Removal *api.PeerRemoval // what its removal would mean, when that was asked for
+	Removal *api.PeerRemoval // effects of removing the node, if requested
 	Levels  []string
-	Level   string // of the log, when it was just set
+	Level   string // the log level that was just set
 	Leaves  bool
 }
 
-// servedRow is a version that the node serves, with the container that does.
+// servedRow is a deployment on the node and its container.
 type servedRow struct {
 	api.DrainMove
-	Box *box // nil for a site that the node serves itself, and when nothing is known
+	Box *box // nil for a site that the node serves directly, or without usage data
 }
 
-// destination is where several projects go, or why they stay.
+// destination groups the projects that a drain moves to the same nodes, or leaves in place for the same reason.
 type destination struct {
 	Where string // such as "To n3"
 	Moves []api.DrainMove
-	Waits string // why that cannot be at once
+	Waits string // why the move is delayed
 	Why   string
 }
 
-// logSpans are for how long a log level can be set here.
+// The log levels and durations that the form offers.
 var (
 	logLevels = []string{"debug", "info", "warn", "error"}
 	logSpans  = map[string]time.Duration{"10m": 10 * time.Minute, "1h": time.Hour, "": 0}
 )
 
-// nodeActions registers what can be done with a node.
+// nodeActions registers the forms of the node page.
 func (s *site) nodeActions() {
 	for what, do := range map[string]func(v *visit, at string) error{
 		"drain":   func(v *visit, at string) error { return v.ask.send(http.MethodPost, at+"/drain", nil, nil, nil) },
@@ -53,7 +53,7 @@ func (s *site) nodeActions() {
 		"removals": func(v *visit, at string) error {
 			count, err := strconv.Atoi(v.PostForm.Get("count"))
 			if err != nil {
-				return errs.New(errs.Invalid, "the form does not say how many removals it confirms").WithField("count").WithHint("load the page again")
+				return errs.New(errs.Invalid, "the number of removals to confirm is missing").WithField("count").WithHint("reload the page")
 			}
 			return v.ask.send(http.MethodPost, at+"/removals", nil, api.RemovalsConfirm{Count: count}, nil)
 		},
@@ -65,7 +65,7 @@ func (s *site) nodeActions() {
 	}
 	s.act("POST /nodes/{node}/remove", func(v *visit) (string, error) {
 		if v.PostForm.Get("sure") == "" {
-			return "", errs.New(errs.Invalid, "a removal cannot be taken back").WithField("sure").WithHint("tick that you know what it means")
+			return "", errs.New(errs.Invalid, "removing a node cannot be undone").WithField("sure").WithHint("select the checkbox to confirm")
 		}
 		var q url.Values
 		if v.PostForm.Get("kept") != "" {
@@ -76,7 +76,7 @@ func (s *site) nodeActions() {
 	s.act("POST /nodes/{node}/log-level", func(v *visit) (string, error) {
 		span, known := logSpans[v.PostForm.Get("for")]
 		if !known {
-			return "", errs.New(errs.Invalid, "%q is not a time for a log level", errs.Clip(v.PostForm.Get("for"))).WithField("for").WithHint("give 10m, 1h or nothing")
+			return "", errs.New(errs.Invalid, "invalid log level duration %q", errs.Clip(v.PostForm.Get("for"))).WithField("for").WithHint("use 10m or 1h, or leave it empty")
 		}
 		id, level := url.PathEscape(v.PathValue("node")), v.PostForm.Get("level")
 		in := api.LogLevel{Level: level, For: fsm.Millis(span.Milliseconds())}
@@ -92,7 +92,7 @@ func node(v *visit) (view, error) {
 		return view{}, err
 	}
 	var used api.Usage
-	_ = v.ask.get("/api/monitoring/usage", url.Values{"node": {id}}, &used) // what does not answer is shown as not known
+	_ = v.ask.get("/api/monitoring/usage", url.Values{"node": {id}}, &used) // missing usage is shown as unknown
 	n := v.node(id)
 	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Levels: logLevels, Leaves: n.State == fsm.NodeLeaving}
 	p.serve(plan.Moves, used.Containers)
@@ -108,7 +108,8 @@ func node(v *visit) (view, error) {
 	return view{name: "node", title: id, data: p, events: own + "events"}, nil
 }
 
-// serve brings what the node serves together with the containers that do. The server of a project's sites serves all of its versions.
+// serve matches the node's deployments to their containers. A project's static site server is shared by all of its
+// deployments.
 func (p *nodePage) serve(moves []api.DrainMove, used []api.ContainerUsage) {
 	needed := map[string]bool{}
 	for _, m := range moves {
@@ -128,8 +129,7 @@ func (p *nodePage) serve(moves []api.DrainMove, used []api.ContainerUsage) {
 	}
 }
 
-// destinations says where what a node serves goes when it is drained, those together that go to the same place. What has to wait comes
-// last, with the reason.
+// destinations groups the moves of a drain by target. Blocked moves come last, with the reason.
 func (v *visit) destinations(plan api.DrainPlan) []destination {
 	var out []destination
 	add := func(d destination, m api.DrainMove) {
@@ -143,20 +143,20 @@ func (v *visit) destinations(plan api.DrainPlan) []destination {
 	for _, m := range plan.Moves {
 		switch {
 		case m.Volumes:
-			add(destination{Where: "Stay on " + plan.Node, Waits: "They keep it draining:", Why: "their volumes are there, and do not move. To go on without it, save the data and remove the project or the node."}, m)
+			add(destination{Where: "Stay on " + plan.Node, Waits: "Blocking the drain:", Why: "their volumes are on this node and cannot be moved. To continue, back up the data and remove the project or the node."}, m)
 		case len(m.To) > 0:
 			add(v.towards(m), m)
 		case len(m.Stay) > 0:
 			add(destination{Where: "Stay on " + strings.Join(m.Stay, ", ")}, m)
 		default:
-			add(destination{Where: "Wait on " + plan.Node, Waits: "They keep it draining:", Why: "no other node can run them now."}, m)
+			add(destination{Where: "Wait on " + plan.Node, Waits: "Blocking the drain:", Why: "no other node can run them now."}, m)
 		}
 	}
 	slices.SortStableFunc(out, func(a, b destination) int { return strings.Compare(a.Waits, b.Waits) })
 	return out
 }
 
-// towards says where a version moves, and that it waits when the engines there do not answer.
+// towards describes a move, and notes that it is delayed if a target's Docker engine is down.
 func (v *visit) towards(m api.DrainMove) destination {
 	d := destination{Where: "To " + strings.Join(m.To, ", ")}
 	if m.Kind != fsm.ArtifactImage {
@@ -169,7 +169,7 @@ func (v *visit) towards(m api.DrainMove) destination {
 		}
 	}
 	if len(down) > 0 {
-		d.Waits, d.Why = "They wait", "until the engine of "+strings.Join(down, " and ")+" answers."
+		d.Waits, d.Why = "Delayed", "until the Docker engine on "+strings.Join(down, " and ")+" responds."
 	}
 	return d
 }

@@ -8,28 +8,28 @@ import (
 	"kontiki/fsm"
 )
 
-// nodesPage is the machines of the cluster, with what they and their containers use.
+// nodesPage lists the cluster's nodes and containers with their resource usage.
 type nodesPage struct {
 	Leader string
 	Since  string // the day or the time of day, "" when it is not known
 	Exact  fsm.Time
 	Term   uint64
 	Voters int
-	Spare  int // voters in contact that may still be lost
+	Spare  int // node failures that the cluster can still tolerate
 	Rows   []nodeRow
 	Boxes  []box
 	ByNode bool
 	Pager  pager
-	Silent map[string]string // nodes that do not say what they use, and why
+	Silent map[string]string // why a node reported no usage, by node
 }
 
-// nodeRow is a node and what is wrong with it.
+// nodeRow is a node and its problems.
 type nodeRow struct {
 	api.Peer
 	State       string
-	Alerts      []api.Alert // about it
-	Engine      string      // a state, "" while it works
-	Runs        string      // the engine with its version
+	Alerts      []api.Alert // alerts about this node
+	Engine      string      // engine state; "" if healthy
+	Runs        string      // engine name and version
 	Disk        string      // the state of its disk
 	CPU, Memory chart
 }
@@ -42,7 +42,7 @@ func nodes(v *visit) (view, error) {
 	p := nodesPage{Leader: status.Leader, Term: status.Term, Since: since(status.LeaderSince, v.now), Exact: status.LeaderSince, ByNode: v.URL.Query().Get("by") == "node"}
 	used := v.usage()
 	p.Silent = used.Unknown
-	away := 0 // voters
+	away := 0 // unreachable voters
 	for _, n := range v.around.health.Nodes {
 		if n.Role != api.RoleLearner {
 			p.Voters++
@@ -65,7 +65,7 @@ func nodes(v *visit) (view, error) {
 	return view{name: "nodes", title: "Nodes", data: p, every: 10 * time.Second}, nil
 }
 
-// nodeRow puts together what is known of a node.
+// nodeRow combines a node's status, usage and alerts.
 func (v *visit) nodeRow(n api.Peer, used api.Usage) nodeRow {
 	row := nodeRow{Peer: n, State: string(n.Shown()), Runs: n.Engine, CPU: unmeasured(), Memory: unmeasured()}
 	if !n.Reachable && n.Shown() == fsm.NodeReady {
@@ -94,7 +94,7 @@ func (v *visit) nodeRow(n api.Peer, used api.Usage) nodeRow {
 	return row
 }
 
-// since says from when on something is so: by the time of day when that was today.
+// since formats t as a time of day if it is today, otherwise as a date.
 func since(t fsm.Time, now time.Time) string {
 	at, now := t.Std().UTC(), now.UTC()
 	switch {

@@ -1,8 +1,7 @@
-// Package dashboard is the dashboard: pages for people, rendered by the node that is asked. It has no state and no rights of its own. It
-// asks the API in the same process, with the token that the user signed in with, so that what a page shows and to whom is what the
-// API answers.
+// Package dashboard is the server-rendered web interface. It has no state or permissions of its own: it calls the API
+// in process with the signed-in user's token, so the API decides what each user sees.
 //
-// A handler may serve any number of requests at once.
+// The handler is safe for concurrent use.
 package dashboard
 
 import (
@@ -15,27 +14,27 @@ import (
 	"kontiki/internal/base/deadline"
 )
 
-// own begins the paths that only pages ask for: what they are made of, and their streams.
+// own is the path prefix of the dashboard's assets and event streams.
 const own = "/page/"
 
-// site is the pages before an API.
+// site serves the dashboard in front of the API.
 type site struct {
 	api    http.Handler
 	pages  *http.ServeMux
 	origin *http.CrossOriginProtection
 
-	// What takes long to read in a large cluster or asks other nodes, for all open pages.
+	// Reads that are slow in a large cluster or contact other nodes, shared by all open pages.
 	health       rounds[api.MonitoringHealth]
 	stats        rounds[api.Stats]
 	cluster      rounds[api.ClusterStatus]
 	deployed     kept[deployed]
 	certificates kept[[]api.Certificate]
-	counted      kept[api.Stats] // for what of it the state alone decides
+	counted      kept[api.Stats] // only for the fields derived from the replicated state
 	usage        rounds[api.Usage]
 	pulses       rounds[pulse]
 }
 
-// New gives a handler that answers browsers with pages, and everything else as the API does.
+// New returns a handler that serves the dashboard to browsers and passes all other requests to the API.
 func New(behind http.Handler) http.Handler {
 	s := &site{api: behind, pages: http.NewServeMux(), origin: http.NewCrossOriginProtection()}
 	for pattern, show := range map[string]func(*visit) (view, error){
@@ -61,7 +60,7 @@ func New(behind http.Handler) http.Handler {
 	s.channelActs()
 	s.pages.HandleFunc("GET /deploy", s.page(deploy))
 	s.pages.HandleFunc("GET /deploy/plan", s.page(planDeploy))
-	s.pages.HandleFunc("POST /deploy/plan", s.page(planDeploy)) // with the list of a folder; it changes nothing
+	s.pages.HandleFunc("POST /deploy/plan", s.page(planDeploy)) // read-only; POST carries the folder listing
 	s.upload("POST /deploy", startDeploy)
 	s.act("POST /deployments/{id}/cancel", cancelDeploy)
 	s.projectActions()
@@ -96,7 +95,8 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.pages.ServeHTTP(w, r)
 }
 
-// forPeople reports whether a browser asks for a page, or a page for one of its parts. The API's paths are the API's for browsers too.
+// forPeople reports whether a request is for a dashboard page or asset. API paths always go to the API, even from a
+// browser.
 func (s *site) forPeople(r *http.Request) bool {
 	path := r.URL.Path
 	switch {
@@ -122,8 +122,8 @@ type visit struct {
 	ask    *asker
 	now    time.Time
 	around *frame
-	// shows is what an action answers with in place of leading to another page: what is shown once, or a form with what is wrong in it.
-	// With script it takes the place of the part of the page that the form is in, which has the attribute data-part and an ID.
+	// shows is rendered instead of a redirect: a one-time value, or a form with its errors. With JavaScript it replaces
+	// the element around the form that has an ID and the data-part attribute.
 	shows *view
 }
 
@@ -132,9 +132,9 @@ type view struct {
 	name  string // of the template
 	title string
 	data  any
-	// events is the stream that says when the page has changed; "" for that of all deployments.
+	// events is the URL of the stream that signals changes; "" for the stream of all deployments.
 	events string
-	// every is how often the page is read though nothing has happened: for numbers that move all the time. 0 for never.
+	// every is the refresh interval for pages with constantly changing numbers; 0 for none.
 	every time.Duration
 }
 
@@ -142,7 +142,7 @@ func (s *site) visit(r *http.Request, token string) *visit {
 	return &visit{Request: r, site: s, ask: &asker{api: s.api, of: r, token: token}, now: time.Now()}
 }
 
-// page shows a page to who has signed in, and leads everybody else to where they can.
+// page renders a page for signed-in users and redirects others to the sign-in page.
 func (s *site) page(show func(*visit) (view, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		token := tokenOf(r)
@@ -165,7 +165,7 @@ func (s *site) page(show func(*visit) (view, error)) http.HandlerFunc {
 				return
 			}
 			status = errs.Status(e.Code)
-			shown = view{name: "error", title: "Not shown", data: e}
+			shown = view{name: "error", title: "Error", data: e}
 		}
 		f.fill(v, shown)
 		render(w, status, f)
@@ -173,5 +173,5 @@ func (s *site) page(show func(*visit) (view, error)) http.HandlerFunc {
 }
 
 func nowhere(v *visit) (view, error) {
-	return view{}, errs.New(errs.NotFound, "there is no page %s", errs.Clip(v.URL.Path))
+	return view{}, errs.New(errs.NotFound, "page %s not found", errs.Clip(v.URL.Path))
 }

@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/auth"
 )
 
-// peoplePages registers what is about people, tokens and the user's own sessions.
+// peoplePages registers the pages and forms for users, tokens and sessions.
 func (s *site) peoplePages() {
 	s.pages.HandleFunc("GET /people", s.page(people))
 	s.pages.HandleFunc("GET /people/{name}", s.page(person))
@@ -30,14 +30,14 @@ func (s *site) peoplePages() {
 	s.act("POST /login", allowLogin)
 }
 
-// peoplePage is who may do what.
+// peoplePage lists users, tokens and roles.
 type peoplePage struct {
 	Users    []fsm.User
 	Tokens   []fsm.Token
 	Sessions []api.Session
 	Roles    []roleRow
-	Grants   []grantRow // of the forms
-	Shortest int        // characters of a password
+	Grants   []grantRow // initial rows of the forms
+	Shortest int        // minimum password length
 }
 
 func people(v *visit) (view, error) {
@@ -57,14 +57,14 @@ func people(v *visit) (view, error) {
 	if p.Sessions, err = all[api.Session](v.ask, "/api/sessions", nil); err != nil {
 		return view{}, err
 	}
-	return view{name: "people", title: "People", data: p}, nil
+	return view{name: "people", title: "Users", data: p}, nil
 }
 
-// personPage is one person, as whoever may change that sees it.
+// personPage is the page for managing one user.
 type personPage struct {
 	User   fsm.User
 	Grants []grantRow
-	Role   string // for the command
+	Role   string // flags of the equivalent CLI command
 }
 
 func person(v *visit) (view, error) {
@@ -81,7 +81,7 @@ func person(v *visit) (view, error) {
 	return view{name: "person", title: name, data: p}, nil
 }
 
-// grantRow is a role in a form, with its projects as people type them.
+// grantRow is a role in a form, with its projects as comma-separated text.
 type grantRow struct{ Role, Projects string }
 
 func grantRows(grants []fsm.Grant) (rows []grantRow) {
@@ -91,7 +91,7 @@ func grantRows(grants []fsm.Grant) (rows []grantRow) {
 	return rows
 }
 
-// roleFlags writes roles as the command line takes them.
+// roleFlags formats grants as CLI flags.
 func roleFlags(grants []fsm.Grant) string {
 	var flags []string
 	for _, g := range grants {
@@ -104,7 +104,7 @@ func roleFlags(grants []fsm.Grant) string {
 	return strings.Join(flags, " ")
 }
 
-// grantsOf reads the roles of a form. A row without a role is none.
+// grantsOf parses the grants in a form, skipping rows without a role.
 func grantsOf(form url.Values) (grants []fsm.Grant) {
 	projects := form["projects"]
 	for i, role := range form["role"] {
@@ -137,7 +137,7 @@ func invitePerson(v *visit) (secret, error) {
 
 func linkOf(made api.Invited) secret {
 	return secret{What: "One-time link for " + made.User.Name, Value: made.Link, Until: made.User.InviteUntil, Back: "/people",
-		Advice: "Send it to the person only: whoever opens it first chooses the password."}
+		Advice: "Share it only with this user: anyone who has the link can set the password."}
 }
 
 func setRoles(v *visit) (string, error) {
@@ -161,7 +161,7 @@ func endSessions(v *visit) (string, error) {
 	return "/people#me", v.ask.send(http.MethodDelete, "/api/sessions", q, nil, nil)
 }
 
-// changePassword sets the user's own password in place of the old one.
+// changePassword changes the signed-in user's password.
 func (s *site) changePassword(w http.ResponseWriter, r *http.Request) {
 	token := tokenOf(r)
 	if token == "" {
@@ -175,7 +175,7 @@ func (s *site) changePassword(w http.ResponseWriter, r *http.Request) {
 		err = v.ask.get("/api/me", nil, &me)
 	}
 	if err == nil && !me.User {
-		err = errs.New(errs.Conflict, "you have signed in with an API token, which has no password").WithHint("sign in by name")
+		err = errs.New(errs.Conflict, "you are signed in with an API token, which has no password").WithHint("sign in with a username")
 	}
 	if err == nil {
 		err = s.newPassword(w, r, api.PasswordSet{Name: me.Name, Old: r.PostFormValue("old")})
@@ -187,16 +187,16 @@ func (s *site) changePassword(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/people#me", http.StatusSeeOther)
 }
 
-// roleRow is what a role may do that those before it may not, as commands.
+// roleRow lists the commands that a role adds to the lower roles.
 type roleRow struct {
 	Role, Does string
 	Commands   []string
 }
 
-// roles makes the table of api.Rules, by which the API goes too.
+// roles builds the role table from api.Rules, which the API enforces.
 func roles() []roleRow {
-	rows := []roleRow{{Role: string(fsm.Viewer), Does: "Sees states and logs."}, {Role: string(fsm.Deployer), Does: "Deploys, rolls back, sets variables."},
-		{Role: string(fsm.Operator), Does: "Works on nodes, settings, alerts and what all projects share."}, {Role: string(fsm.Admin), Does: "Gives others their roles."}}
+	rows := []roleRow{{Role: string(fsm.Viewer), Does: "View status and logs."}, {Role: string(fsm.Deployer), Does: "Deploy, roll back and set variables."},
+		{Role: string(fsm.Operator), Does: "Manage nodes, settings, alerts and shared resources."}, {Role: string(fsm.Admin), Does: "Manage users and their roles."}}
 	for _, at := range slices.Sorted(maps.Keys(api.Rules)) {
 		if i := slices.Index(fsm.UserRoles, api.Rules[at].Role); i >= 0 {
 			rows[i].Commands = append(rows[i].Commands, api.Rules[at].Commands...)

@@ -7,14 +7,14 @@ import (
 	"kontiki/fsm"
 )
 
-// secret is what is shown this once.
+// secret is a value that is shown only once.
 type secret struct {
 	What, Value, Advice string
-	Until               fsm.Time // 0 for good
+	Until               fsm.Time // 0 if it never expires
 	Back                string
 }
 
-// reveal registers an action whose answer has a secret in it. Where there is script it is shown in the place of the form.
+// reveal registers a form whose response contains a secret. With JavaScript, the secret replaces the form.
 func (s *site) reveal(pattern string, do func(*visit) (secret, error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		token := tokenOf(r)
@@ -27,7 +27,7 @@ func (s *site) reveal(pattern string, do func(*visit) (secret, error)) {
 		made, err := secret{}, s.ownForm(r)
 		if err == nil {
 			if err = r.ParseForm(); err != nil {
-				err = errs.New(errs.Invalid, "the form cannot be read: %w", err)
+				err = errs.New(errs.Invalid, "cannot parse the form: %w", err)
 			}
 		}
 		if err == nil {
@@ -39,7 +39,7 @@ func (s *site) reveal(pattern string, do func(*visit) (secret, error)) {
 			return
 		}
 		keepIndex(w, r, v.ask)
-		f, _ := v.frame() // the secret is what is shown: it would be lost
+		f, _ := v.frame() // ignore errors: the secret cannot be shown again
 		f.fill(v, view{name: "secret", title: made.What, data: made})
 		render(w, http.StatusOK, f)
 	})

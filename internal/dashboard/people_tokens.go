@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// tokenForm is what a new token is asked for with; see api.TokenCreate.
+// tokenForm is the request for a new token; see api.TokenCreate.
 type tokenForm struct {
 	Name   string      `json:"name"`
 	Grants []fsm.Grant `json:"grants,omitempty"`
@@ -19,20 +19,20 @@ type tokenForm struct {
 	Hash   string      `json:"hash,omitempty"`
 }
 
-// spans are for how long a token may be good, as the form has them.
+// spans maps the form's expiry options to durations.
 var spans = map[string]time.Duration{"": 0, "7d": 7 * 24 * time.Hour, "90d": 90 * 24 * time.Hour, "365d": 365 * 24 * time.Hour}
 
 func makeToken(v *visit) (secret, error) {
 	in := tokenForm{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
 	span, known := spans[v.PostFormValue("expires")]
 	if !known {
-		return secret{}, errs.New(errs.Invalid, "%q is not one of the times to choose from", errs.Clip(v.PostFormValue("expires"))).WithField("expires")
+		return secret{}, errs.New(errs.Invalid, "invalid expiry %q", errs.Clip(v.PostFormValue("expires"))).WithField("expires")
 	}
 	in.TTL = fsm.Millis(span.Milliseconds())
 	var made api.TokenCreated
 	err := v.ask.send(http.MethodPost, "/api/tokens", nil, in, &made)
 	return secret{What: "Token " + made.Token.Name, Value: made.Secret, Until: made.Token.ExpiresAt, Back: "/people#tokens",
-		Advice: "Keep it where only the program reads it that needs it."}, err
+		Advice: "Store it securely."}, err
 }
 
 func revokeToken(v *visit) (string, error) {

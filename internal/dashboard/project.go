@@ -12,42 +12,42 @@ import (
 	"kontiki/fsm"
 )
 
-// projectPage is a project with its versions.
+// projectPage shows a project and its deployments.
 type projectPage struct {
 	projectRow
 	Services []service
 	Versions []fsm.Deployment
 	History  *api.History
-	Older    string // URL of the versions before, "" for none
-	Newest   string // URL of the newest ones, "" when they are shown
-	Before   bool   // a version that worked can be gone back to
+	Older    string // URL of older deployments; "" for none
+	Newest   string // URL of the first page; "" on the first page
+	Before   bool   // there is a deployment to roll back to
 	Back     *rollback
 	Apply    *rollback // the plan of env apply; nil if no variable is pending
 	Env      api.EnvNames
 	Hook     *hookPart
-	Pass     string // link that shows a project under maintenance as it is, only once
+	Pass     string // maintenance bypass link, shown only once
 	Kept     []string
 	Lacking  hostRow // why several hosts have no certificate
 
 	VolumeList api.Volumes
 }
 
-// service is one kind of containers of the version that serves, with its replicas.
+// service is one service of the live deployment and its replicas.
 type service struct {
-	Name     string // "" for a version's only one
+	Name     string // "" if it is the only service
 	Replicas []replica
 }
 
-// replica is an instance of the version that serves.
+// replica is an instance of the live deployment.
 type replica struct {
 	fsm.Instance
 	State string
-	Box   *box // what its container uses; nil when that is not known
+	Box   *box // container usage; nil if unknown
 }
 
 func projectPath(v *visit) string { return "/api/projects/" + url.PathEscape(v.PathValue("project")) }
 
-// pageOf is the address of the project's page.
+// pageOf returns the URL of the project's page.
 func pageOf(v *visit) string { return "/projects/" + url.PathEscape(v.PathValue("project")) }
 
 func project(v *visit) (view, error) {
@@ -62,7 +62,7 @@ func (v *visit) showProject(p *projectPage) view {
 	return view{name: "project", title: p.Name, data: p, events: own + "events?" + url.Values{"project": {p.Name}}.Encode()}
 }
 
-// readProject reads what the page of the project has that the path names.
+// readProject loads the page data of the project in the request path.
 func readProject(v *visit) (*projectPage, error) {
 	path := projectPath(v)
 	var found api.Project
@@ -97,7 +97,7 @@ func readProject(v *visit) (*projectPage, error) {
 	return p, nil
 }
 
-// readServing reads the version that serves, and its replicas by service.
+// readServing loads the live deployment and its replicas by service.
 func (v *visit) readServing(p *projectPage) error {
 	if p.Project.Active == "" {
 		return nil
@@ -121,7 +121,7 @@ func (v *visit) readServing(p *projectPage) error {
 	return nil
 }
 
-// readVersions reads a page of the project's versions, what is on its way, and what the version that was asked for would be gone back to by.
+// readVersions loads one page of deployments, the deployment in progress and, if requested, a rollback plan.
 func (v *visit) readVersions(p *projectPage) error {
 	path := projectPath(v) + "/deployments"
 	q := url.Values{"limit": {"20"}}
@@ -170,7 +170,7 @@ func (v *visit) addTimelines(list []fsm.Deployment) {
 	}
 }
 
-// node gives a node as it is now; one that is not known is not reached.
+// node returns a node's current status. An unknown node is reported as unreachable.
 func (v *visit) node(id string) api.Peer {
 	for _, n := range v.around.health.Nodes {
 		if n.ID == id {
@@ -180,7 +180,7 @@ func (v *visit) node(id string) api.Peer {
 	return api.Peer{Node: fsm.Node{ID: id}}
 }
 
-// projectActions registers what changes a project.
+// projectActions registers the forms of the project page.
 func (s *site) projectActions() {
 	s.act("POST /new", createProject)
 	s.act("POST /projects/{project}/rollback", rollBack)
@@ -196,7 +196,7 @@ func (s *site) projectActions() {
 	s.act("POST /projects/{project}/delete", deleteProject)
 }
 
-// newProject is the page that makes one without anything deployed.
+// newProject is the page that creates an empty project.
 func newProject(*visit) (view, error) { return view{name: "new", title: "New project"}, nil }
 
 func createProject(v *visit) (string, error) {
@@ -207,12 +207,13 @@ func createProject(v *visit) (string, error) {
 	return "/projects/" + url.PathEscape(in.Name), nil
 }
 
-// listed gives what somebody has written with commas, spaces or line breaks between.
+// listed splits text at commas and white space.
 func listed(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' || r == '\n' || r == '\r' || r == '\t' })
 }
 
-// changeDomains adds domains and removes those that were ticked. What others have added since the page was read stays.
+// changeDomains adds the entered domains and removes the selected ones. Domains added since the page was loaded are
+// kept.
 func changeDomains(v *visit) (string, error) {
 	var p api.Project
 	if err := v.ask.get(projectPath(v), nil, &p); err != nil {
@@ -220,7 +221,7 @@ func changeDomains(v *visit) (string, error) {
 	}
 	add, remove := listed(v.PostForm.Get("add")), v.PostForm["remove"]
 	if len(add)+len(remove) == 0 {
-		return "", errs.New(errs.Invalid, "no domain is named").WithHint("write one, or tick one to remove it")
+		return "", errs.New(errs.Invalid, "no domains were entered").WithHint("enter a domain, or select one to remove")
 	}
 	domains := slices.DeleteFunc(append([]string{}, p.Domains...), func(d string) bool { return slices.Contains(remove, d) })
 	for _, d := range add {
@@ -234,10 +235,10 @@ func changeDomains(v *visit) (string, error) {
 	return pageOf(v), nil
 }
 
-// deleteProject wants the name typed: what goes with a project cannot be had back.
+// deleteProject requires the project's name as confirmation, because deletion is permanent.
 func deleteProject(v *visit) (string, error) {
 	if name := v.PathValue("project"); v.PostForm.Get("name") != name {
-		return "", errs.New(errs.Invalid, "%q is not the name of this project", errs.Clip(v.PostForm.Get("name"))).WithField("name").WithHint("write %s to delete it", name)
+		return "", errs.New(errs.Invalid, "%q is not the name of this project", errs.Clip(v.PostForm.Get("name"))).WithField("name").WithHint("type %s to confirm", name)
 	}
 	if err := v.ask.send(http.MethodDelete, projectPath(v), nil, nil, nil); err != nil {
 		return "", err
@@ -245,5 +246,5 @@ func deleteProject(v *visit) (string, error) {
 	return "/", nil
 }
 
-// number gives the number of a version as the API takes it.
+// number returns a deployment's number in the API's format.
 func number(d fsm.Deployment) string { return strconv.FormatUint(d.Number, 10) }

@@ -13,28 +13,28 @@ import (
 	"kontiki/fsm"
 )
 
-// perPage is how many rows a page of a long list has.
+// perPage is the number of rows per page.
 const perPage = 50
 
-// projectRow is a project with what serves it and what is on its way.
+// projectRow is a project with its live and in-progress deployments.
 type projectRow struct {
 	fsm.Project
-	State   string // its health; without a live deployment none, or failed when the newest one has
+	State   string // health; without a live deployment "none", or "failed" if the latest one failed
 	Active  *fsm.Deployment
 	Serving serving
 	Hosts   []hostRow
-	Running *fsm.Deployment // queued or at work
-	Failed  *fsm.Deployment // newer than what serves
+	Running *fsm.Deployment // queued or running
+	Failed  *fsm.Deployment // a failed deployment newer than the live one
 }
 
-// hostRow is a host that leads to a project.
+// hostRow is one of a project's hosts.
 type hostRow struct {
 	Name, URL string
 	api.Certificate
 	State, Says string // of its certificate
 }
 
-// overview is the first page.
+// overview is the home page.
 type overview struct {
 	Rows   []projectRow
 	Counts map[string]int // by filter
@@ -42,13 +42,13 @@ type overview struct {
 	Search string
 	Show   string
 	Pager  pager
-	Stats  *api.Stats // nil for who sees some projects only
+	Stats  *api.Stats // nil for users limited to some projects
 	Nodes  []api.Peer
 	Ready  int
 	Leader string
-	// Replicas are those of all projects.
+	// Replicas is the total across all projects.
 	Replicas api.ReplicaCount
-	Lanes    bool // the nodes' names fit above the marks of their replicas
+	Lanes    bool // node names are short enough to be column headings
 }
 
 func projects(v *visit) (view, error) {
@@ -99,13 +99,13 @@ func projects(v *visit) (view, error) {
 
 const routeStats = "GET /api/monitoring/stats"
 
-// counted gives statistics of which only the deployments are as new as the page.
+// counted returns cached statistics. Only the deployment counts are guaranteed to be current.
 func (v *visit) counted() (api.Stats, error) {
 	return v.site.counted.get(v, answerTo[api.Stats]("/api/monitoring/stats"))
 }
 
-// beginReading begins what takes long when something has changed in a large cluster, so that it is read while the projects are. Whoever
-// asks for it after that has it at once, or the error.
+// beginReading prefetches data that is slow to read in a large cluster, in parallel with the projects. Later reads hit
+// the cache or get the error.
 func (v *visit) beginReading() *sync.WaitGroup {
 	var begun sync.WaitGroup
 	begun.Go(func() { _, _ = v.allCertificates() })
@@ -115,7 +115,7 @@ func (v *visit) beginReading() *sync.WaitGroup {
 	return &begun
 }
 
-// deployed is all projects by name, with what serves them and what is on its way by the project's name.
+// deployed holds all projects, sorted by name, and their live and in-progress deployments by project name.
 type deployed struct {
 	projects        []fsm.Project
 	active, running map[string]*fsm.Deployment
@@ -137,7 +137,7 @@ func readDeployed(a *asker) (deployed, error) {
 			if status == fsm.StatusActive {
 				out.active[some[i].Project] = &some[i]
 			} else {
-				out.running[some[i].Project] = &some[i] // one that runs takes the place of those that wait for it
+				out.running[some[i].Project] = &some[i] // a running deployment takes precedence over queued ones
 			}
 		}
 	}
@@ -172,7 +172,7 @@ func (p *projectRow) setFailed(d *fsm.Deployment) {
 	}
 }
 
-// rows gives all projects by name, with what serves them and what is on its way.
+// rows returns a row for each project, sorted by name.
 func (v *visit) rows() ([]projectRow, error) {
 	found, err := v.site.deployed.get(v, readDeployed)
 	if err != nil {
@@ -190,7 +190,7 @@ func (v *visit) rows() ([]projectRow, error) {
 	return rows, nil
 }
 
-// complete adds to the rows that are shown what takes a question for each.
+// complete adds the details that need one API call per row. It is called only for visible rows.
 func (v *visit) complete(rows []projectRow) error {
 	certificates, err := v.certificates()
 	if err != nil {
@@ -221,7 +221,8 @@ func stateOf(p fsm.Project) string {
 	return string(p.Health.Status)
 }
 
-// matches reports whether the project's name, a host, its version or who deployed it has the text.
+// matches reports whether text occurs in the project's name or domains, or in the label or author of its live
+// deployment.
 func (p projectRow) matches(text string) bool {
 	in := append([]string{p.Name}, p.Domains...)
 	if p.Active != nil {
@@ -230,7 +231,7 @@ func (p projectRow) matches(text string) bool {
 	return text == "" || strings.Contains(strings.ToLower(strings.Join(in, "\n")), strings.ToLower(text))
 }
 
-// in reports whether the project belongs under a filter.
+// in reports whether the project matches a filter.
 func (p projectRow) in(show string) bool {
 	switch show {
 	case "attention":
@@ -244,7 +245,7 @@ func (p projectRow) in(show string) bool {
 // urgent are the states that need attention, the worst first.
 var urgent = []string{string(fsm.HealthUnhealthy), string(fsm.HealthStarting), string(fsm.StatusFailed), string(fsm.HealthDegraded), string(fsm.HealthUnknown)}
 
-// urgency puts first what somebody should look at.
+// urgency returns a sort key that puts projects needing attention first.
 func (p projectRow) urgency() int {
 	i := slices.Index(urgent, p.State)
 	if i < 0 {
@@ -253,19 +254,19 @@ func (p projectRow) urgency() int {
 	return i
 }
 
-// serving is on which nodes a deployment serves.
+// serving is the state of a deployment's replicas on each node.
 type serving struct {
 	api.ReplicaCount
 	Nodes []lane
 }
 
-// lane is the place of a node among those of a deployment.
+// lane is the state of a deployment on one node.
 type lane struct{ Node, State, Class string }
 
 // confirm returns the project's state as far as its replicas can be observed.
 func (s serving) confirm(state string) string { return string(s.Confirm(fsm.HealthStatus(state))) }
 
-// Says names the nodes with their states, for who does not see the marks.
+// Says lists the nodes and their states as text, for screen readers and tooltips.
 func (s serving) Says() string {
 	said := make([]string, len(s.Nodes))
 	for i, n := range s.Nodes {
@@ -290,13 +291,13 @@ func servingOf(d fsm.Deployment, nodes []api.Peer) serving {
 	return s
 }
 
-// pager leads through a long list.
+// pager holds the pagination of a list.
 type pager struct {
 	From, To, Of   int
 	Previous, Next string // URLs, "" for none
 }
 
-// paged gives the part of the list that the URL's parameter page asks for.
+// paged returns the items selected by the URL's page parameter.
 func paged[T any](items []T, u *url.URL) ([]T, pager) {
 	last := max(0, (len(items)-1)/perPage)
 	n, err := strconv.Atoi(u.Query().Get("page"))

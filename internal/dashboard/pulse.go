@@ -13,20 +13,20 @@ import (
 	"kontiki/api"
 )
 
-// Open pages hear every few seconds whether they still show what is so. While they do, they ask for nothing.
+// Open pages receive a heartbeat every few seconds, and reload only when it shows that they are out of date.
 const (
 	beat       = 5 * time.Second
-	beatWithin = 10 * time.Second // a reader that takes longer is let go
+	beatWithin = 10 * time.Second // slower readers are disconnected
 )
 
-// pulse is what a stream says with each beat. A page whose own Pulse is another one is out of date.
+// pulse is the payload of a heartbeat. A page with a different Pulse is out of date.
 type pulse struct {
 	Pulse string `json:"pulse"`
-	AsOf  string `json:"as_of"` // as the footer has it
+	AsOf  string `json:"as_of"` // formatted for the footer
 }
 
-// pulseOf tells what pages show from what they showed: it changes with the log and with how the nodes and the leader's work are.
-// Numbers that move all the time are not in it; pages that have them say how often they want to be read (view.every).
+// pulseOf returns a fingerprint of the log index and the cluster's health. It excludes constantly changing numbers;
+// pages that show those set view.every.
 func pulseOf(a *asker, h api.MonitoringHealth) string {
 	h.Nodes = slices.Clone(h.Nodes)
 	for i := range h.Nodes {
@@ -35,7 +35,7 @@ func pulseOf(a *asker, h api.MonitoringHealth) string {
 	}
 	h.Pass = nil
 	sum := fnv.New64a()
-	_ = json.NewEncoder(sum).Encode(h) // a hash takes everything, and h was JSON before
+	_ = json.NewEncoder(sum).Encode(h) // cannot fail: h was decoded from JSON
 	said := strconv.FormatUint(a.latest, 36) + "-" + strconv.FormatUint(sum.Sum64(), 36)
 	if a.stale > staleAfter {
 		said += "-stale"
@@ -55,7 +55,8 @@ func readPulse(a *asker) (pulse, error) {
 	return pulse{Pulse: pulseOf(a, h), AsOf: clock(asOf)}, nil
 }
 
-// beats writes the pulse to a stream, at once and with every beat. All streams have theirs at the same time, so that it is read once.
+// beats writes a pulse immediately and then at every beat. Beats are aligned across streams, so that they share one
+// read.
 func (s *site) beats(v *visit, out *stream) {
 	select {
 	case <-out.begun:
@@ -63,7 +64,7 @@ func (s *site) beats(v *visit, out *stream) {
 		return
 	}
 	for {
-		// An error is not said: a page that hears nothing asks another node.
+		// Errors are not sent: a page that misses heartbeats reconnects.
 		if now, err := s.pulses.get(v, readPulse); err == nil {
 			data, err := json.Marshal(now)
 			if err != nil || out.say(fmt.Appendf(nil, "retry: 500\nevent: pulse\ndata: %s\n\n", data)) != nil {
@@ -80,11 +81,11 @@ func (s *site) beats(v *visit, out *stream) {
 	}
 }
 
-// stream is an answer that two write to, each whole messages.
+// stream is a response with two concurrent writers, each of which writes complete messages.
 type stream struct {
 	http.ResponseWriter
 	mu    sync.Mutex
-	begun chan struct{} // closed when the API has begun to answer with events
+	begun chan struct{} // closed when the API has started the event stream
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -104,14 +105,14 @@ func (w *stream) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// Flush implements http.Flusher. What was not sent is an error of the next Write.
+// Flush implements http.Flusher. A failure is reported by the next Write.
 func (w *stream) Flush() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	_ = http.NewResponseController(w.ResponseWriter).Flush()
 }
 
-// Unwrap gives http.ResponseController the connection.
+// Unwrap returns the underlying writer for http.ResponseController.
 func (w *stream) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // say sends a message.
@@ -119,7 +120,7 @@ func (w *stream) say(message []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	conn := http.NewResponseController(w.ResponseWriter)
-	_ = conn.SetWriteDeadline(time.Now().Add(beatWithin)) // without deadlines the connection's end is the only one
+	_ = conn.SetWriteDeadline(time.Now().Add(beatWithin)) // ignored if deadlines are unsupported
 	if _, err := w.ResponseWriter.Write(message); err != nil {
 		return fmt.Errorf("write the pulse: %w", err)
 	}

@@ -10,17 +10,17 @@ import (
 	"kontiki/internal/plantext"
 )
 
-// rollback is what going back to a version would do.
+// rollback is the plan for a rollback.
 type rollback struct {
-	Number  string // that was asked for, "" for the version before the one that serves
+	Number  string // requested deployment; "" for the previous one
 	Plan    api.RollbackPlan
-	Refused *errs.Error // why it cannot be gone back to
+	Refused *errs.Error // why the rollback is not possible
 }
 
 // Lines returns the plan as the command line shows it.
 func (r *rollback) Lines() []plantext.Line { return plantext.Steps(r.Plan.Plan) }
 
-// versionBefore asks for the version that served before, as the cluster decides.
+// versionBefore lets the cluster select the previous deployment.
 const versionBefore = "before"
 
 func (v *visit) planRollback(to string) *rollback {
@@ -45,7 +45,8 @@ func (v *visit) planEnvApply() *rollback {
 	return out
 }
 
-// rollBack goes back to a version or, with variables, has the one that serves run again with those that there are now.
+// rollBack rolls back to a deployment or, if the variables field is set, redeploys the live one with the current
+// variables.
 func rollBack(v *visit) (string, error) {
 	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != ""}
 	var made fsm.Deployment

@@ -9,14 +9,15 @@ import (
 	"kontiki/errs"
 )
 
-// longRound is how long a round may take, whoever has stopped waiting for it.
+// longRound is the timeout of a round. It is independent of the callers' contexts.
 const longRound = 30 * time.Second
 
-// rounds reads what takes long for many open pages. Who asks while one is read waits for the next round, which is read once for all that
-// wait: the work does not grow with the pages, and nobody is shown what was so before they asked. Nobody may change what they get.
+// rounds coalesces slow reads for many open pages. Callers that arrive during a read share the next one, so the work
+// does not grow with the number of pages and no caller gets data older than its request. Results are shared and must
+// not be modified.
 type rounds[T any] struct {
 	mu   sync.Mutex
-	last map[string]*round[T] // by token, for the API may answer each in its own way
+	last map[string]*round[T] // by token, because responses depend on permissions
 }
 
 type round[T any] struct {
@@ -29,7 +30,7 @@ type round[T any] struct {
 // cacheKey identifies the callers that get the same answers: all sessions of one API token do.
 func (a *asker) cacheKey() string { return cmp.Or(a.tokenID, "secret "+a.token) }
 
-// answerTo reads one answer of the API.
+// answerTo returns a function that fetches one API path.
 func answerTo[T any](path string) func(*asker) (T, error) {
 	return func(a *asker) (out T, err error) {
 		err = a.get(path, nil, &out)
@@ -37,7 +38,7 @@ func answerTo[T any](path string) func(*asker) (T, error) {
 	}
 }
 
-// get gives what read finds in a round that begins from now on.
+// get returns the result of a read that starts after the call.
 func (r *rounds[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 	r.mu.Lock()
 	last := r.last[v.ask.cacheKey()]
@@ -48,10 +49,10 @@ func (r *rounds[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 			return last.found, last.err
 		case <-v.Context().Done():
 			var none T
-			return none, errs.New(errs.Unavailable, "the request ended: %w", v.Context().Err())
+			return none, errs.New(errs.Unavailable, "request cancelled: %w", v.Context().Err())
 		}
 	}
-	mine := &round[T]{done: make(chan struct{}), err: errs.New(errs.Internal, "what the page shows could not be read")}
+	mine := &round[T]{done: make(chan struct{}), err: errs.New(errs.Internal, "cannot load the page data")}
 	if r.last == nil {
 		r.last = map[string]*round[T]{}
 	}
@@ -81,24 +82,24 @@ func (r *rounds[T]) run(v *visit, mine *round[T], read func(*asker) (T, error)) 
 	mine.found, mine.err = read(&asker{api: v.ask.api, of: v.WithContext(ctx), token: v.ask.token})
 }
 
-// kept is rounds of what the replicated state alone decides: as long as that has not changed, nothing is read again.
+// kept caches reads that depend only on the replicated state, until that state changes.
 type kept[T any] struct {
 	rounds rounds[dated[T]]
 	mu     sync.Mutex
 	by     map[string]dated[T] // by token
 }
 
-// dated is what was found in a state of the log's index or in later ones.
+// dated is a result read at the given log index or later.
 type dated[T any] struct {
 	found T
 	index uint64
 	at    time.Time
 }
 
-// keptFor is how long an answer holds at most: what it says of certificates depends on the time too.
+// keptFor is the maximum age of a cached result. Certificate status also depends on the time.
 const keptFor = time.Minute
 
-// get gives what read finds in the state that v has seen, or in a later one.
+// get returns a result that is at least as recent as the state v has seen.
 func (k *kept[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 	k.mu.Lock()
 	have, ok := k.by[v.ask.cacheKey()]

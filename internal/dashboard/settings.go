@@ -12,22 +12,22 @@ import (
 	"kontiki/fsm"
 )
 
-// settingsPart is the settings of one subject, as a form.
+// settingsPart is the form for one group of settings.
 type settingsPart struct {
 	api.SettingGroup
 	Rows    []settingRow
-	Problem *errs.Error // that no row has
+	Problem *errs.Error // an error that belongs to no row
 }
 
-// settingRow is a setting as it is typed.
+// settingRow is one field of a settings form.
 type settingRow struct {
 	api.Setting
-	Was     string      // what the form was made with
-	Text    string      // what is in the field now
-	Problem *errs.Error // why it was refused
+	Was     string      // value when the form was rendered
+	Text    string      // current value of the field
+	Problem *errs.Error // why the value was rejected
 }
 
-// Options are what the setting may be, nil when that is text.
+// Options returns the allowed values, or nil for free text.
 func (r settingRow) Options() []string {
 	if r.Kind() == api.KindSwitch {
 		return []string{"true", "false"}
@@ -35,10 +35,10 @@ func (r settingRow) Options() []string {
 	return r.Choices()
 }
 
-// Long says that the setting takes several lines.
+// Long reports whether the setting needs a multi-line field.
 func (r settingRow) Long() bool { return r.Name == "acme_ca" }
 
-// settingsActions registers what changes the settings and what belongs to them.
+// settingsActions registers the forms of the settings pages.
 func (s *site) settingsActions() {
 	s.act("POST /settings/{group}", changeSettings)
 	s.act("POST /settings/credentials", storeCredential)
@@ -50,7 +50,7 @@ func (s *site) settingsActions() {
 
 func settings(v *visit) (view, error) { return v.showSettings(v.around.settings, nil) }
 
-// showSettings shows all settings; change may put something else into the fields.
+// showSettings shows all settings. change, if not nil, can override the fields.
 func (v *visit) showSettings(now fsm.Settings, change func(*settingsPart)) (view, error) {
 	texts, err := shownSettings(now)
 	if err != nil {
@@ -70,7 +70,7 @@ func (v *visit) showSettings(now fsm.Settings, change func(*settingsPart)) (view
 	return view{name: "settings", title: "Settings", data: parts}, nil
 }
 
-// shownSettings gives the settings as they are typed.
+// shownSettings returns the settings as form text.
 func shownSettings(s fsm.Settings) (map[string]string, error) {
 	texts, err := api.SettingTexts(s)
 	if err != nil {
@@ -82,7 +82,7 @@ func shownSettings(s fsm.Settings) (map[string]string, error) {
 	return texts, nil
 }
 
-// brief writes a duration without the units that it has none of: 5m, not 5m0s.
+// brief drops zero units from a duration: 5m, not 5m0s.
 func brief(x api.Setting, text string) string {
 	if x.Kind() != api.KindDuration {
 		return text
@@ -96,15 +96,15 @@ func brief(x api.Setting, text string) string {
 	return text
 }
 
-// Usual is the setting's value in a fresh cluster, "" for none.
+// Usual returns the setting's default, or "".
 func (r settingRow) Usual() string { return brief(r.Setting, r.Default()) }
 
-// changeSettings changes those of a group that somebody has typed another value for. The others stay as they are now, whoever has changed
-// them; when somebody has changed the same one since, it is asked again.
+// changeSettings saves only the fields of a group that the user edited. If someone else changed the same setting in the
+// meantime, the user must resubmit.
 func changeSettings(v *visit) (string, error) {
 	i := slices.IndexFunc(api.SettingGroups, func(g api.SettingGroup) bool { return g.Name == v.PathValue("group") })
 	if i < 0 {
-		return "", errs.New(errs.NotFound, "there are no settings of %q", errs.Clip(v.PathValue("group")))
+		return "", errs.New(errs.NotFound, "settings group %q not found", errs.Clip(v.PathValue("group")))
 	}
 	group := api.SettingGroups[i]
 	var settings fsm.Settings
@@ -121,7 +121,7 @@ func changeSettings(v *visit) (string, error) {
 		switch {
 		case !v.PostForm.Has(x.Name) || typed == strings.TrimSpace(was) || typed == strings.TrimSpace(now[x.Name]):
 		case now[x.Name] != was:
-			problems[x.Name] = errs.New(errs.Conflict, "somebody has changed it to %q meanwhile", errs.Clip(now[x.Name])).WithHint("send it again to have yours")
+			problems[x.Name] = errs.New(errs.Conflict, "someone else changed this setting to %q", errs.Clip(now[x.Name])).WithHint("save again to overwrite it")
 		default:
 			if err := x.SettingsChange(changes, typed); err != nil {
 				problems[x.Name] = errs.From(err)
@@ -140,12 +140,13 @@ func changeSettings(v *visit) (string, error) {
 	return "", v.settingsAgain(group, settings, problems)
 }
 
-// typed gives what somebody has typed, without the line ends that forms have.
+// typed returns a field's trimmed value, with CRLF converted to LF.
 func (v *visit) typed(name string) string {
 	return strings.TrimSpace(strings.ReplaceAll(v.PostForm.Get(name), "\r\n", "\n"))
 }
 
-// settingsAgain shows the settings with what was typed and what is wrong with it, and gives the error that the answer is.
+// settingsAgain shows the form with the submitted values and their errors, and returns the error that sets the response
+// status.
 func (v *visit) settingsAgain(group api.SettingGroup, now fsm.Settings, problems map[string]*errs.Error) error {
 	var first *errs.Error
 	again, err := v.showSettings(now, func(p *settingsPart) {
@@ -162,7 +163,7 @@ func (v *visit) settingsAgain(group api.SettingGroup, now fsm.Settings, problems
 				first = e
 			}
 		}
-		for _, e := range problems { // at most one: the API refuses with the first
+		for _, e := range problems { // at most one: the API reports only the first error
 			p.Problem, first = e, e
 		}
 	})
@@ -173,10 +174,10 @@ func (v *visit) settingsAgain(group api.SettingGroup, now fsm.Settings, problems
 	return first
 }
 
-// credentials is the page of what the cluster shows to other servers.
+// credentials is the page of credentials for external services.
 func credentials(v *visit) (view, error) {
 	if lacks := v.around.Lacks("GET /api/credentials", ""); lacks != "" {
-		return view{}, errs.New(errs.Forbidden, "credentials are shown to the role %s", lacks).WithHint("ask somebody who has it")
+		return view{}, errs.New(errs.Forbidden, "you need the %s role to view credentials", lacks).WithHint("ask an admin for access")
 	}
 	found, err := all[fsm.Credential](v.ask, "/api/credentials", nil)
 	if err != nil {
@@ -194,7 +195,7 @@ func storeCredential(v *visit) (string, error) {
 	}
 	name := strings.TrimSpace(v.PostForm.Get("name"))
 	if name == "" {
-		return "", errs.New(errs.Invalid, "the credential has no name").WithField("name").WithHint("give one, such as registry")
+		return "", errs.New(errs.Invalid, "a credential name is required").WithField("name").WithHint("enter a name, such as registry")
 	}
 	return "/settings/credentials", v.ask.send(http.MethodPut, "/api/credentials/"+url.PathEscape(name), nil, in, nil)
 }
@@ -202,12 +203,12 @@ func storeCredential(v *visit) (string, error) {
 func removeCredential(v *visit) (string, error) {
 	name := v.PostForm.Get("name")
 	if name == "" {
-		return "", errs.New(errs.Invalid, "no credential is named").WithField("name").WithHint("choose one")
+		return "", errs.New(errs.Invalid, "no credential is selected").WithField("name").WithHint("select a credential")
 	}
 	return "/settings/credentials", v.ask.send(http.MethodDelete, "/api/credentials/"+url.PathEscape(name), nil, nil, nil)
 }
 
-// upgrade is the page of the nodes' versions.
+// upgrade is the page that shows each node's version.
 func upgrade(v *visit) (view, error) {
 	var up api.Upgrade
 	if err := v.ask.get("/api/cluster/upgrade", nil, &up); err != nil {

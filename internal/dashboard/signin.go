@@ -13,16 +13,16 @@ import (
 
 const (
 	cookieTheme = "kontiki-theme"
-	maxForm     = 8 << 10 // bytes of the forms of those who have not signed in
-	// knownFor is how long a browser is known to be that of somebody who has signed in.
+	maxForm     = 8 << 10 // maximum size of an unauthenticated form, in bytes
+	// knownFor is how many seconds a browser is remembered after a successful sign-in.
 	knownFor = 365 * 24 * 60 * 60
 )
 
 // signInForm is what the sign-in page shows.
 type signInForm struct {
-	Back    string // where to go after it
+	Back    string // redirect target after sign-in
 	Name    string
-	Token   bool // the problem is that of a token
+	Token   bool // the error concerns the token form
 	Problem *errs.Error
 }
 
@@ -34,7 +34,7 @@ func showSignIn(w http.ResponseWriter, r *http.Request, status int, form signInF
 	render(w, status, &frame{Theme: theme(r), zips: takesGzip(r), Name: "sign-in", Title: "Sign in", Data: form})
 }
 
-// signIn signs somebody in by name and password, or by an API token.
+// signIn signs a user in with a password or an API token.
 func (s *site) signIn(w http.ResponseWriter, r *http.Request) {
 	form, err := s.openForm(w, r)
 	if err == nil && form.Token {
@@ -50,7 +50,7 @@ func (s *site) signIn(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, form.Back, http.StatusSeeOther)
 }
 
-// openForm reads a form of somebody who has not signed in; only a page of this site may have sent it.
+// openForm parses an unauthenticated form, rejecting cross-origin submissions.
 func (s *site) openForm(w http.ResponseWriter, r *http.Request) (signInForm, error) {
 	if err := s.ownForm(r); err != nil {
 		return signInForm{Back: "/"}, err
@@ -59,7 +59,7 @@ func (s *site) openForm(w http.ResponseWriter, r *http.Request) (signInForm, err
 	return signInForm{Back: localPath(r.PostFormValue("back")), Name: strings.TrimSpace(r.PostFormValue("name")), Token: r.PostFormValue("token") != ""}, nil
 }
 
-// signInAs begins a session and keeps its secret in a cookie. Whatever the browser had before is no session any more.
+// signInAs starts a session and stores its secret in a cookie. It ends the browser's previous session.
 func (s *site) signInAs(w http.ResponseWriter, r *http.Request, name, password string) error {
 	a := &asker{api: s.api, of: r}
 	in := api.SignIn{Name: name, Password: password}
@@ -92,7 +92,7 @@ func (s *site) signInWithToken(w http.ResponseWriter, r *http.Request, token str
 	return nil
 }
 
-// replaceToken keeps the secret that the browser shows from now on, and ends the session that it had before.
+// replaceToken stores a new session secret in the cookie and ends the previous session.
 func (s *site) replaceToken(w http.ResponseWriter, r *http.Request, token string) {
 	if before := tokenOf(r); before != "" {
 		_ = s.endSession(r, before) // it may have ended already
@@ -105,7 +105,7 @@ func encodeToken(token string) string { return base64.RawURLEncoding.EncodeToStr
 // signOut ends the session on all nodes.
 func (s *site) signOut(w http.ResponseWriter, r *http.Request) {
 	if err := s.origin.Check(r); err != nil {
-		http.Error(w, "the form was sent by a page of another origin", http.StatusForbidden)
+		http.Error(w, "cross-origin form submissions are not allowed", http.StatusForbidden)
 		return
 	}
 	err := error(nil)
@@ -114,19 +114,19 @@ func (s *site) signOut(w http.ResponseWriter, r *http.Request) {
 	}
 	forget(w, r)
 	switch errs.CodeOf(err) {
-	case "", errs.Conflict, errs.Unauthorized, errs.NotFound, errs.Forbidden: // it was no session, or is none any more
+	case "", errs.Conflict, errs.Unauthorized, errs.NotFound, errs.Forbidden: // there is no session to end
 		http.Redirect(w, r, "/sign-in", http.StatusSeeOther)
 		return
 	}
 	e := errs.From(err)
-	showSignIn(w, r, errs.Status(e.Code), signInForm{Back: "/", Problem: errs.New(e.Code, "this browser has forgotten the session, but the cluster could not end it: %s", e.Message).
-		WithHint("sign in again and end it under People, or wait: it ends by itself within seven days")})
+	showSignIn(w, r, errs.Status(e.Code), signInForm{Back: "/", Problem: errs.New(e.Code, "this browser is signed out, but the cluster could not end the session: %s", e.Message).
+		WithHint("sign in again and end the session under Users, or let it expire within seven days")})
 }
 
 func forget(w http.ResponseWriter, r *http.Request) { setToken(w, r, "", -1) }
 
-// hostCookie gives a cookie the prefix with which browsers take it from this very host only: pages of projects may set cookies for the whole
-// base domain.
+// hostCookie adds the __Host- prefix, which binds a cookie to this exact host. Otherwise a project's pages could set it
+// for the whole base domain.
 func hostCookie(r *http.Request, name string) string {
 	if encrypted(r) {
 		return "__Host-" + name
@@ -144,15 +144,15 @@ func setCookie(w http.ResponseWriter, r *http.Request, name, value string, age i
 	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: "/", MaxAge: age, HttpOnly: true, Secure: encrypted(r), SameSite: http.SameSiteStrictMode})
 }
 
-// encrypted reports whether the browser's connection is: all are but those within a machine, where a load balancer may have taken
-// the encryption off.
+// encrypted reports whether the browser uses HTTPS. Every request to a non-local host is assumed to, because a load
+// balancer may have terminated TLS.
 func encrypted(r *http.Request) bool {
 	host := hostOf(r)
 	ip := net.ParseIP(host)
 	return r.TLS != nil || host != "localhost" && !strings.HasSuffix(host, ".localhost") && !(ip != nil && ip.IsLoopback())
 }
 
-// hostOf gives the host that the browser asks, without its port and the dot that a full name may end with.
+// hostOf returns the request's host without a port or trailing dot.
 func hostOf(r *http.Request) string {
 	host := r.Host
 	if name, _, err := net.SplitHostPort(host); err == nil {
@@ -182,7 +182,7 @@ func toSignIn(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, target, http.StatusSeeOther)
 }
 
-// localPath gives a path of this site, "/" for everything else.
+// localPath returns path if it is on this site, otherwise "/".
 func localPath(path string) string {
 	u, err := url.Parse(path)
 	if err != nil || u.Scheme != "" || u.Host != "" || !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") || strings.ContainsAny(path, "\\\r\n\t") {

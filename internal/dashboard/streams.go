@@ -9,7 +9,7 @@ import (
 	"kontiki/api"
 )
 
-// events passes on the API's stream of deployments, with the pulse between its messages.
+// events proxies the API's deployment event stream and adds heartbeats.
 func (s *site) events(w http.ResponseWriter, r *http.Request) {
 	ctx, leave := context.WithCancel(r.Context())
 	out := &stream{ResponseWriter: w, begun: make(chan struct{})}
@@ -20,12 +20,12 @@ func (s *site) events(w http.ResponseWriter, r *http.Request) {
 	s.pass(out, r, "/api/events", nil)
 }
 
-// logEvents passes on the stream of a project's logs.
+// logEvents proxies a project's log stream.
 func (s *site) logEvents(w http.ResponseWriter, r *http.Request) {
 	s.pass(w, r, "/api/projects/"+url.PathEscape(r.PathValue("project"))+"/logs", url.Values{"follow": {"true"}})
 }
 
-// pass has the API answer with a stream: a browser sends no token with one.
+// pass proxies an API stream, adding the token that a browser's EventSource cannot send.
 func (s *site) pass(w http.ResponseWriter, r *http.Request, path string, query url.Values) {
 	q := r.URL.Query()
 	for name, v := range query {
@@ -37,7 +37,7 @@ func (s *site) pass(w http.ResponseWriter, r *http.Request, path string, query u
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	asked.Method = r.Method // the API has no stream for HEAD, which would not end
+	asked.Method = r.Method // keep HEAD, for which the API does not start an endless stream
 	if last := r.Header.Get(api.HeaderLastEvent); last != "" {
 		asked.Header.Set(api.HeaderLastEvent, last)
 	}

@@ -9,18 +9,19 @@ import (
 	"kontiki/fsm"
 )
 
-// box is a container with what it uses.
+// box is a container and its resource usage.
 type box struct {
 	api.ContainerUsage
 	CPU, Memory chart
-	State       string // "" for one that the project's present version does not need
+	State       string // "" if it is not part of the live deployment
 }
 
 func boxOf(u api.ContainerUsage) box {
 	return box{ContainerUsage: u, CPU: drawCPU(u.CPU), Memory: drawMemory(u.Memory)}
 }
 
-// usage gives what all nodes and containers use. A node that does not measure is no reason to show no page: then nothing is known.
+// usage returns the resource usage of all nodes and containers. On error it returns no data, so that the page still
+// renders.
 func (v *visit) usage() api.Usage {
 	found, err := v.site.usage.get(v, answerTo[api.Usage]("/api/monitoring/usage"))
 	if err != nil {
@@ -29,10 +30,10 @@ func (v *visit) usage() api.Usage {
 	return found
 }
 
-// boxesOf gives by node the containers that serve a version of a project.
+// boxesOf returns the containers of a deployment by node.
 func (v *visit) boxesOf(project, deployment string) map[string]*box {
 	var used api.Usage
-	_ = v.ask.get("/api/monitoring/usage", url.Values{"project": {project}}, &used) // what does not answer is shown as not known
+	_ = v.ask.get("/api/monitoring/usage", url.Values{"project": {project}}, &used) // missing usage is shown as unknown
 	out := map[string]*box{}
 	for _, u := range used.Containers {
 		if u.Deployment == deployment || u.Deployment == "" && out[u.Node] == nil {
@@ -43,7 +44,7 @@ func (v *visit) boxesOf(project, deployment string) map[string]*box {
 	return out
 }
 
-// busiest sorts containers by the CPU that they use now, those of one node together with byNode. What is not known comes last.
+// busiest sorts containers by current CPU usage, grouped by node if byNode is set. Containers without data come last.
 func busiest(all []api.ContainerUsage, byNode bool) []api.ContainerUsage {
 	all = slices.Clone(all)
 	now := func(m api.Measured) float64 {
@@ -61,7 +62,7 @@ func busiest(all []api.ContainerUsage, byNode bool) []api.ContainerUsage {
 	return all
 }
 
-// states says how the containers are that the projects' present versions need.
+// states sets the health of the containers that belong to live deployments.
 func (v *visit) states(boxes []box) error {
 	found, err := v.site.deployed.get(v, readDeployed)
 	if err != nil {

@@ -11,14 +11,14 @@ import (
 	"kontiki/fsm"
 )
 
-// A phase is late when it takes more than twice what it usually does, and by more than lateBy. What is usual is the middle of the last
-// versions that worked.
+// A phase is late when it takes longer than twice its usual duration plus lateBy. The usual duration is the median of
+// recent successful deployments.
 const (
 	lateBy    = 10 * time.Second
 	comparedN = 3
 )
 
-// findLate marks the phase at work when it takes much longer than it did for the last versions of the project.
+// findLate marks the current phase if it is much slower than in the project's recent deployments.
 func (v *visit) findLate(p *deploymentPage) error {
 	at := slices.IndexFunc(p.Steps, func(s phaseStep) bool { return s.State == "running" })
 	if at < 0 || p.Steps[at].Took < lateBy {

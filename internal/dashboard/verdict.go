@@ -4,20 +4,20 @@ import (
 	"kontiki/api"
 )
 
-// verdict is how the cluster is, in one word, with the reason and what to do.
+// verdict is the cluster's overall status, with the reason and a hint.
 type verdict struct {
-	State  string // the class and, in lower case, the word: ok, degraded, critical or unknown
+	State  string // CSS class: ok, degraded, critical or unknown
 	Word   string
 	Reason string
 	Hint   string
-	Alerts int // to look at: those for information, and silenced ones, are not
-	More   int // of them, those that are not the reason
+	Alerts int // number of alerts, excluding informational and silenced ones
+	More   int // number of alerts besides the one in Reason
 }
 
-// judge makes one verdict of the alerts. What cannot be known is not called well.
+// judge derives the overall status from the alerts. A cluster whose state is unknown is never reported as healthy.
 func judge(h api.MonitoringHealth) verdict {
 	v := verdict{State: h.Status}
-	v.Reason = "What is wrong is known, and silenced."
+	v.Reason = "All active alerts are silenced."
 	for _, a := range h.Alerts { // the worst first
 		if a.Severity == api.SeverityInfo || a.Silenced != 0 {
 			continue
@@ -28,11 +28,11 @@ func judge(h api.MonitoringHealth) verdict {
 	}
 	v.More = max(0, v.Alerts-1)
 	if h.Unknown != "" && h.Status != api.HealthCritical {
-		v.State, v.Reason, v.Hint, v.More = "unknown", "The leader cannot be asked: "+h.Unknown+".", "ask another node, or see whom this one reaches: kontiki peers", v.Alerts
+		v.State, v.Reason, v.Hint, v.More = "unknown", "The leader is unreachable: "+h.Unknown+".", "try another node, or check which peers this node can reach: kontiki peers", v.Alerts
 	}
 	switch v.State {
 	case api.HealthOK:
-		v.Word, v.Reason = "Well", "Nothing needs anybody."
+		v.Word, v.Reason = "Healthy", "All systems operational."
 	case api.HealthDegraded:
 		v.Word = "Degraded"
 	case api.HealthCritical:

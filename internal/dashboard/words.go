@@ -13,7 +13,7 @@ import (
 	"kontiki/fsm"
 )
 
-// words are what templates say things with.
+// words are the template functions.
 var words = template.FuncMap{
 	"ago": func(t fsm.Time) string { return ago(time.Since(t.Std())) }, "iso": func(t fsm.Time) string { return t.Std().Format(time.RFC3339) },
 	"exact": func(t fsm.Time) string { return t.Std().Format("2006-01-02 15:04:05 UTC") },
@@ -28,7 +28,7 @@ var words = template.FuncMap{
 	},
 	"ahead": func(t fsm.Time) bool { return t > fsm.Now() },
 	"named": func(of string, c chart) map[string]any { return map[string]any{"Of": of, "Chart": c} },
-	"once":  rand.Text, // tells a form that is sent twice from two
+	"once":  rand.Text, // idempotency key of a form
 	"short": func(s string) string { return s[:min(len(s), 12)] },
 	"count": count, "next": next, "order": orderOf,
 	"section": func(title string, rows []difference, none string) map[string]any {
@@ -43,10 +43,10 @@ func count(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// clock gives the time of day in UTC.
+// clock formats the time of day in UTC.
 func clock(t time.Time) string { return t.UTC().Format("15:04:05") }
 
-// ago says roughly how long something was ago.
+// ago formats an approximate age.
 func ago(d time.Duration) string {
 	switch {
 	case d < 10*time.Second:
@@ -61,7 +61,7 @@ func ago(d time.Duration) string {
 	return fmt.Sprintf("%d d ago", int(d.Hours()/24))
 }
 
-// took says how long something lasted, as a clock does from one second on.
+// took formats a duration: in milliseconds below one second, otherwise as [h:]m:ss.
 func took(d time.Duration) string {
 	switch {
 	case d < time.Second:
@@ -83,7 +83,7 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %s", value, []string{"B", "kB", "MB", "GB", "TB"}[unit])
 }
 
-// sentence makes one of a message.
+// sentence capitalizes a message and ends it with a period.
 func sentence(s string) string {
 	s = strings.TrimSpace(s)
 	if s == "" {
@@ -98,10 +98,10 @@ func sentence(s string) string {
 	return s
 }
 
-// hinted takes a hint apart: what to do, the commands at its end, if it has any, and what they lead to.
+// hinted splits a hint into its text, any trailing commands and a remark after them.
 var hinted = regexp.MustCompile("^((?s:.*?)(?:: | `)|`|)(kontiki [^;,`]+(?:; kontiki [^;,`]+)*)`?(?:; ([^;`]+))?$")
 
-// next says what to do. Commands at its end stand as all commands do, so that they can be copied.
+// next renders a hint. Trailing commands are formatted so that they can be copied.
 func next(hint string) template.HTML {
 	text, after, commands := strings.TrimSpace(hint), "", []string(nil)
 	if m := hinted.FindStringSubmatch(text); m != nil {
@@ -122,7 +122,7 @@ func next(hint string) template.HTML {
 	return template.HTML(strings.Join(out, " ") + after)
 }
 
-// what names a version as its maker did: by its label or, without one, by its image.
+// what returns a deployment's label or, without one, its image.
 func what(d fsm.Deployment) string {
 	switch {
 	case d.Source.Label != "":
@@ -133,7 +133,7 @@ func what(d fsm.Deployment) string {
 	return ""
 }
 
-// origin says what a version was made from.
+// origin returns a short description of a deployment's source.
 func origin(d fsm.Deployment) string {
 	switch {
 	case d.Source.Git != nil:
@@ -144,7 +144,7 @@ func origin(d fsm.Deployment) string {
 	return "upload"
 }
 
-// siteURL is where users reach a host: as far as the cluster knows, not what a load balancer makes of it.
+// siteURL returns the public URL of a host. It does not account for external load balancers.
 func siteURL(host string, certificate *api.Certificate, settings fsm.Settings, peers []api.Peer) string {
 	if certificate != nil && certificate.From != api.CertificateNone {
 		return withPort("https", host, settings.HTTPSPort, 443)

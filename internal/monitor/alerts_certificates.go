@@ -9,8 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// certificateAlerts are about hosts that have no certificate, or soon will have none. Without acme_email nothing is ordered, which
-// is no alert.
+// certificateAlerts reports hosts whose certificate is missing or expiring. An unset acme_email disables issuance and
+// is not an alert.
 func (o View) certificateAlerts() []api.Alert {
 	if !certified(o.State) {
 		return nil
@@ -35,7 +35,7 @@ func (o View) hostAlerts() (ends, fails []api.Alert) {
 		}
 		switch {
 		case severity != "":
-			message := fmt.Sprintf("the certificate of %s ends on %s: %s", name, minute(c.NotAfter), c.Reason)
+			message := fmt.Sprintf("the certificate for %s expires on %s: %s", name, minute(c.NotAfter), c.Reason)
 			if c.From == api.CertificateOwn {
 				message = fmt.Sprintf("%s: %s", name, c.Reason)
 			}
@@ -46,7 +46,7 @@ func (o View) hostAlerts() (ends, fails []api.Alert) {
 				what = "has a certificate that cannot be renewed"
 			}
 			fails = append(fails, api.Alert{Severity: api.SeverityWarning, Kind: "certificate_fails", Object: name, Project: c.Project,
-				Message: fmt.Sprintf("%s %s: %s", name, what, c.Reason), Hint: cmp.Or(c.Hint, "see the log of the node that ordered it")})
+				Message: fmt.Sprintf("%s %s: %s", name, what, c.Reason), Hint: cmp.Or(c.Hint, "check the log of the node that requested it")})
 		default:
 			continue
 		}
@@ -56,20 +56,21 @@ func (o View) hostAlerts() (ends, fails []api.Alert) {
 	return ends, fails
 }
 
-// few keeps so many alerts of a kind that somebody reads them, the worst of which come first, and counts the others.
+// few keeps the first alerts of a list sorted by severity, and summarizes the rest in one.
 func few(all []api.Alert) []api.Alert {
 	if len(all) <= namesInAlert {
 		return all
 	}
 	first := all[namesInAlert]
 	return append(all[:namesInAlert:namesInAlert], api.Alert{Severity: first.Severity, Kind: first.Kind,
-		Message: fmt.Sprintf("it is the same with the certificates of %d other hosts", len(all)-namesInAlert), Hint: "see them all: kontiki certificates"})
+		Message: fmt.Sprintf("the certificates of %d other hosts have the same problem", len(all)-namesInAlert), Hint: "list them: kontiki certificates"})
 }
 
-// askedAgain is by when an authority that took no orders has been asked again.
+// askedAgain is the time within which an unavailable CA is retried.
 const askedAgain = 2 * hour
 
-// authorityAlerts tell that the authority takes no orders: for a while that it has named, or since it was asked last.
+// authorityAlerts reports that the ACME CA is not accepting orders: it asked for a pause, or its last response was a
+// failure.
 func authorityAlerts(s *fsm.State, now fsm.Time) []api.Alert {
 	c := s.Cluster()
 	if c == nil || c.ACMEPause.Until() <= now-askedAgain {
@@ -77,7 +78,7 @@ func authorityAlerts(s *fsm.State, now fsm.Time) []api.Alert {
 	}
 	until := c.ACMEPause.Until()
 	away := until > now
-	for o := range s.Certificates() { // one that failed then and has not come to another end since
+	for o := range s.Certificates() { // an order that failed then and has had no result since
 		away = away || o.Order.Failures > 0 && (o.Order.Node != "" || o.UpdatedAt <= until)
 	}
 	if !away {
@@ -88,6 +89,6 @@ func authorityAlerts(s *fsm.State, now fsm.Time) []api.Alert {
 		directory = c.ACME.Directory
 	}
 	return []api.Alert{{Severity: api.SeverityWarning, Kind: "certificate_authority_away",
-		Message: fmt.Sprintf("the certificate authority at %s takes no orders at present; hosts that have a certificate are served as before", directory),
-		Hint:    "the cluster goes on asking; see the reason: kontiki certificates"}}
+		Message: fmt.Sprintf("the certificate authority at %s is not accepting orders; existing certificates are not affected", directory),
+		Hint:    "orders are retried automatically; see the reason: kontiki certificates"}}
 }

@@ -7,10 +7,10 @@ import (
 	"kontiki/fsm"
 )
 
-// failingTries is after how many messages in a row that were not delivered a channel is an alert. Others are told of it.
+// failingTries is the number of consecutive failed deliveries that raises an alert, which goes to the other channels.
 const failingTries = 3
 
-// channelAlerts are about channels that messages do not get through to. The text stays the same from one try to the next.
+// channelAlerts reports channels whose deliveries fail. The text does not change between attempts.
 func (o View) channelAlerts() []api.Alert {
 	var out []api.Alert
 	for c := range o.State.Channels() {
@@ -18,8 +18,8 @@ func (o View) channelAlerts() []api.Alert {
 			continue
 		}
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: fsm.AlertChannelFailing, Object: c.Name, Project: c.Project,
-			Message: fmt.Sprintf("messages to the channel %s are not delivered: %s", c.Name, c.Delivery.Error),
-			Hint:    "set it right and try it: kontiki channel test " + c.Name + "; what waits is sent then"})
+			Message: fmt.Sprintf("notifications to channel %s are failing: %s", c.Name, c.Delivery.Error),
+			Hint:    "fix the channel and test it: kontiki channel test " + c.Name + "; queued events are then sent"})
 	}
 	return out
 }

@@ -11,12 +11,13 @@ import (
 	"kontiki/fsm"
 )
 
-// clocksApart is from when on clocks that differ are an alert. What the leader reads of them is right to a second or two.
+// clocksApart is the clock skew that raises an alert. The leader's measurements are accurate to a second or two.
 const clocksApart = fsm.Millis(5000)
 
-const clockHint = "let every node synchronize its clock with a time server, and check it with timedatectl; the expiry of join tokens and all displayed times depend on these clocks"
+const clockHint = "synchronize every node's clock with a time server and check it with timedatectl; join token expiry and all displayed times depend on these clocks"
 
-// clockAlerts names the nodes whose clocks differ from those of most, whichever node leads. When there are no most, all are named.
+// clockAlerts reports nodes whose clocks differ from the majority's, regardless of which node is the leader. Without a
+// majority, one alert names all nodes.
 func (o View) clockAlerts() []api.Alert {
 	if o.Leader == nil || len(o.Leader.Clocks) == 0 {
 		return nil
@@ -49,7 +50,7 @@ func (o View) clockAlerts() []api.Alert {
 	return out
 }
 
-// alike gives the largest group of nodes, sorted by their clocks, that are not apart.
+// alike returns the largest group of nodes whose clocks agree. nodes must be sorted by clock.
 func alike(nodes []string, ahead map[string]fsm.Millis) (most []string) {
 	for i := range nodes {
 		end := i
@@ -63,12 +64,12 @@ func alike(nodes []string, ahead map[string]fsm.Millis) (most []string) {
 	return most
 }
 
-// spread says by how much clocks are ahead of the one that is furthest behind.
+// spread describes how far each clock is ahead of the slowest one.
 func spread(nodes []string, ahead map[string]fsm.Millis) string {
 	var words []string
 	for _, node := range nodes[1:] {
 		if by := ahead[node] - ahead[nodes[0]]; by > 0 {
-			words = append(words, fmt.Sprintf("that of node %s is %s ahead of that of node %s", node, by.Std(), nodes[0]))
+			words = append(words, fmt.Sprintf("node %s is %s ahead of node %s", node, by.Std(), nodes[0]))
 		}
 	}
 	return strings.Join(words, ", ")

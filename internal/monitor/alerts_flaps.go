@@ -6,16 +6,16 @@ import (
 	"kontiki/api"
 )
 
-// manyChanges is how many changes of leader within ten minutes are more than an update of all nodes brings about.
+// manyChanges is the number of leader changes in ten minutes that a rolling upgrade cannot explain.
 const manyChanges = 6
 
-// flapAlerts tells that the leadership does not stay where it is: writes wait through each election.
+// flapAlerts reports frequent leader changes. Each election delays writes.
 func (o View) flapAlerts() []api.Alert {
 	if o.Changes < manyChanges {
 		return nil
 	}
 	return []api.Alert{{Severity: api.SeverityWarning, Kind: "leadership_flaps",
-		Message: fmt.Sprintf("the leader has changed %d times in ten minutes: the nodes answer each other too slowly", o.Changes),
-		Hint: "see what else uses the nodes' processors, disks and network, and give kontiki a larger share (CPUWeight= in its systemd unit); " +
+		Message: fmt.Sprintf("the leader changed %d times in ten minutes: nodes are responding to each other too slowly", o.Changes),
+		Hint: "check what else uses the nodes' CPU, disks and network, and give kontiki a larger CPU share (CPUWeight= in its systemd unit); " +
 			"if the network between the nodes is slow, raise raft_heartbeat, raft_election and raft_lease on each node"}}
 }

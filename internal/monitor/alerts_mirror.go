@@ -10,14 +10,14 @@ import (
 	"kontiki/fsm"
 )
 
-// When the mirror becomes an alert.
+// Thresholds for mirror alerts.
 const (
-	lateMirror  = 30                                      // seconds behind
-	freshDamage = fsm.Time(60 * 60 * 1000)                // since rows were found that somebody had changed
-	mirrorHint  = "see the logs of the PostgreSQL server" // where nothing better is known
+	lateMirror  = 30                                   // seconds behind
+	freshDamage = fsm.Time(60 * 60 * 1000)             // how long modified rows are reported
+	mirrorHint  = "check the PostgreSQL server's logs" // default hint
 )
 
-// mirrorAlerts are those about the mirror. Nothing but history depends on it: none is critical.
+// mirrorAlerts reports problems with the mirror. None is critical, because only history depends on it.
 func (o View) mirrorAlerts() []api.Alert {
 	var out []api.Alert
 	add := func(kind, hint, format string, args ...any) {
@@ -25,8 +25,8 @@ func (o View) mirrorAlerts() []api.Alert {
 	}
 	reported := o.State.Mirror()
 	if overflowing(reported) {
-		add("mirror_overflow", "repair the database; the dropped history is lost for good",
-			"the mirror is behind, at log index %d, and too much history waited for it: %d parts of the history were dropped and will never be in the mirror", reported.Applied, reported.Overflow)
+		add("mirror_overflow", "fix the database; the dropped history cannot be recovered",
+			"the mirror is behind at log index %d and its queue overflowed: %d history records were dropped and will never be mirrored", reported.Applied, reported.Overflow)
 	}
 	if o.Leader == nil {
 		return out
@@ -34,14 +34,14 @@ func (o View) mirrorAlerts() []api.Alert {
 	m := o.Leader.Mirror
 	if m == nil {
 		if reported != nil {
-			add("mirror_off", "start every node with the same --postgres; or give the mirror up: kontiki mirror forget",
-				"the leader, node %s, is not configured with a mirror, though history waits for one", o.Leader.Leader)
+			add("mirror_off", "start every node with the same --postgres; or stop using the mirror: kontiki mirror forget",
+				"the leader, node %s, has no mirror configured, but history is queued for one", o.Leader.Leader)
 		}
 		return out
 	}
 	if v := m.Verified; v != nil && (v.Altered > 0 || v.Found != 0 && o.now()-v.Found < freshDamage) {
-		add("mirror_tampered", "find out who writes to the mirror's tables; compare all of them: kontiki mirror verify",
-			"somebody changed rows of the mirror: %d were corrected; %d rows of history cannot be", v.Mended(), v.Altered)
+		add("mirror_tampered", "find out what writes to the mirror's tables; verify all of them: kontiki mirror verify",
+			"mirror rows were modified outside Kontiki: %d were corrected; %d history rows cannot be corrected", v.Mended(), v.Altered)
 	}
 	if kind, hint := mirrorTrouble(m); kind != "" {
 		add(kind, hint, "the mirror is %s at log index %d, %d entries and %.0f s behind%s", m.State, m.Applied, m.LagEntries, m.LagSeconds, because(m.LastError))
@@ -49,10 +49,10 @@ func (o View) mirrorAlerts() []api.Alert {
 	return out
 }
 
-// overflowing reports whether something that the mirror will never get was dropped, and the mirror is still behind it.
+// overflowing reports whether records were dropped and the mirror has not yet passed them.
 func overflowing(m *fsm.Mirrored) bool { return m != nil && m.OverflowIndex > m.Applied }
 
-// mirrorTrouble says what keeps the mirror from being up to date, "" when nothing does.
+// mirrorTrouble returns the alert kind and hint for a mirror that is not up to date, or "".
 func mirrorTrouble(m *api.MirrorStatus) (kind, hint string) {
 	code := errs.Code("")
 	if m.LastError != nil {

@@ -10,8 +10,8 @@ import (
 	"kontiki/inventory"
 )
 
-// portTaken says how bad it is that a node serves no users at some of its addresses: a severity, "" when there are none. While no host has a
-// certificate, nor is to get one, nobody misses HTTPS.
+// portTaken returns the severity of ingress addresses that a node cannot listen on, or "" if there are none. A missing
+// HTTPS listener is only informational while no host has or needs a certificate.
 func portTaken(s *fsm.State, where []inventory.Unserved) string {
 	severity := ""
 	for _, u := range where {
@@ -27,7 +27,7 @@ func portTaken(s *fsm.State, where []inventory.Unserved) string {
 	return severity
 }
 
-// unserved names addresses at which a node serves no users.
+// unserved lists the addresses that a node cannot listen on.
 func unserved(where []inventory.Unserved) string {
 	names := make([]string, len(where))
 	for i, u := range where {
@@ -36,13 +36,13 @@ func unserved(where []inventory.Unserved) string {
 	return strings.Join(names, " and ")
 }
 
-// freePorts says how a node gets addresses that another process has.
+// freePorts returns the hint for ports that another process uses.
 func freePorts(node string, where []inventory.Unserved) string {
 	var ports, settings []string
 	for _, u := range where {
-		_, port, _ := net.SplitHostPort(u.Address) // the node has checked it
+		_, port, _ := net.SplitHostPort(u.Address) // validated by the node
 		ports = append(ports, "sport = :"+port)
 		settings = append(settings, map[string]string{"http": "ingress_addr", "https": "ingress_tls_addr"}[u.Scheme])
 	}
-	return fmt.Sprintf("find it on the machine of node %s, and stop it: sudo ss -ltnp '%s'; or start the node with another %s", node, strings.Join(ports, " or "), strings.Join(settings, " and "))
+	return fmt.Sprintf("find the process on node %s and stop it: sudo ss -ltnp '%s'; or start the node with a different %s", node, strings.Join(ports, " or "), strings.Join(settings, " and "))
 }

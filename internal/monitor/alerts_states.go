@@ -9,10 +9,10 @@ import (
 	"kontiki/fsm"
 )
 
-// replacedSpan is for how long it is told that a node was given the others' state.
+// replacedSpan is how long the alert about a replaced state lasts.
 const replacedSpan = 24 * hour
 
-// stateAlerts are about nodes whose states differ, as the leader's comparison has found.
+// stateAlerts reports nodes whose state has diverged, according to the leader's comparison.
 func (o View) stateAlerts() []api.Alert {
 	if o.Leader == nil || o.Leader.States == nil {
 		return nil
@@ -21,8 +21,8 @@ func (o View) stateAlerts() []api.Alert {
 	var out []api.Alert
 	if check.Split {
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "states_split",
-			Message: fmt.Sprintf("the nodes' states differ at log index %d, and no majority of the voters agrees: the cluster cannot repair this by itself", check.Index),
-			Hint: "decide which node's state is right: ask each node for `kontiki projects` and `kontiki deployments` (--server) and compare; then remove the nodes that are wrong: " +
+			Message: fmt.Sprintf("the nodes' states differ at log index %d, and no majority of voters agrees: this cannot be repaired automatically", check.Index),
+			Hint: "find the node with the correct state by comparing `kontiki projects` and `kontiki deployments` on each node (--server); then remove the incorrect nodes: " +
 				"kontiki peers remove <node>, and join that machine again under a new ID"})
 	}
 	for _, node := range slices.Sorted(maps.Keys(check.Differ)) {
@@ -32,8 +32,8 @@ func (o View) stateAlerts() []api.Alert {
 	for _, node := range slices.Sorted(maps.Keys(check.Replaced)) {
 		if at := check.Replaced[node]; check.Differ[node] == "" && o.now()-at < replacedSpan {
 			out = append(out, api.Alert{Severity: api.SeverityInfo, Kind: "state_replaced", Object: node,
-				Message: fmt.Sprintf("the state of node %s differed from that of the other nodes, and was replaced by theirs", node),
-				Hint:    "check its disk and its memory; its former state is kept in raft/aside of its data directory"})
+				Message: fmt.Sprintf("the state of node %s differed from the other nodes and was replaced with theirs", node),
+				Hint:    "check the node's disk and memory; its previous state is kept in raft/aside in its data directory"})
 		}
 	}
 	return out
@@ -43,11 +43,11 @@ func stateHint(done, node string, level fsm.Level) string {
 	remove := "kontiki peers remove " + node + ", and join that machine again under a new ID"
 	switch {
 	case done == api.StateReplacing:
-		return "nothing to do: the node gets the others' state and has no vote until then; its former state is kept in raft/aside of its data directory"
+		return "no action needed: the node is resyncing from the others and does not vote until it finishes; its previous state is kept in raft/aside in its data directory"
 	case done == api.StateAgain:
-		return "its state was replaced not long ago and differs again: check its disk and its memory, then remove it: " + remove
+		return "its state was replaced recently and differs again: check its disk and memory, then remove it: " + remove
 	case level < fsm.Level2:
-		return "remove it: " + remove + "; from level 2 on the cluster repairs this by itself: kontiki upgrade"
+		return "remove it: " + remove + "; at level 2 and above this is repaired automatically: kontiki upgrade"
 	}
-	return "wait: if the next comparison finds the same, the cluster replaces the node's state by itself"
+	return "wait: if the next comparison confirms this, the node's state is replaced automatically"
 }

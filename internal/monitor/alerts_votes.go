@@ -7,7 +7,8 @@ import (
 	"kontiki/api"
 )
 
-// voteAlerts name the nodes that run and do not vote, when the cluster has no leader because of them. With a leader they catch up.
+// voteAlerts reports running nodes that refuse to vote while the cluster has no leader. With a leader, such nodes catch
+// up automatically.
 func (o View) voteAlerts() []api.Alert {
 	if o.Group.Leader != "" {
 		return nil
@@ -17,15 +18,15 @@ func (o View) voteAlerts() []api.Alert {
 		if p.NoVote == nil {
 			continue
 		}
-		why := fmt.Sprintf("it has less than it had before: its log ends at index %d and went on to %d", p.NoVote.Ends, p.NoVote.Went)
-		start := "the nodes that do not run"
+		why := fmt.Sprintf("it has lost log entries: its log ends at index %d but previously reached %d", p.NoVote.Ends, p.NoVote.Went)
+		start := "the stopped nodes"
 		if len(p.NoVote.Waits) > 0 {
 			start = strings.Join(p.NoVote.Waits, ", ")
-			why = "the files of its log were moved or copied, and it waits for what other nodes know of it: " + start
+			why = "its log files were moved or copied, and it is waiting for these nodes to confirm that the log is current: " + start
 		}
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "no_vote", Object: p.ID, Message: fmt.Sprintf("node %s does not vote: %s", p.ID, why),
-			Hint: fmt.Sprintf("start %s. Only if that is impossible for good: stop node %s, make the file raft/trust-log in its data directory and start it; "+
-				"what only the lost nodes had is then gone", start, p.ID)})
+			Hint: fmt.Sprintf("start %s. Only if they are permanently lost: stop node %s, create the file raft/trust-log in its data directory and start it again; "+
+				"changes stored only on the lost nodes are then lost", start, p.ID)})
 	}
 	return out
 }

@@ -12,11 +12,11 @@ import (
 	"kontiki/inventory"
 )
 
-// collector reads at each scrape what is as it is: from the state, from the node and, on the node that leads, from the
-// leader's own account. It visits the projects and what of their deployments serves or is under way, never the past.
+// collector reads current values at each scrape: from the state, the node and, on the leader, the leader's status. It
+// visits only live and in-progress deployments, never the history.
 type collector struct{ from Sources }
 
-// Describe sends nothing: which metrics there are depends on who leads, and what is not known is left out.
+// Describe sends nothing, because the set of metrics depends on leadership and unknown values are omitted.
 func (x *collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -49,10 +49,10 @@ func (x *collector) Collect(ch chan<- prometheus.Metric) {
 // label is a label's name and value.
 type label struct{ name, value string }
 
-// emitter sends metrics that are made at each scrape.
+// emitter sends the metrics of one scrape.
 type emitter chan<- prometheus.Metric
 
-// send sends a value of a metric of the table.
+// send sends one sample of a metric defined in Metrics.
 func (e emitter) send(name string, value float64, labels ...label) {
 	m, kind := metrics[name], prometheus.GaugeValue
 	if m == nil {
@@ -93,7 +93,7 @@ func (x *collector) raft(e emitter) {
 	e.send("kontiki_log_stalled", truth(at.Stalled))
 }
 
-// standing is where a deployment is.
+// standing is a deployment's status and phase.
 type standing struct {
 	status fsm.Status
 	phase  fsm.Phase
@@ -112,7 +112,7 @@ func (x *collector) deployments(e emitter, state *fsm.State) {
 			count(d)
 		}
 	}
-	for d := range state.OwnHostOnly() { // a replaced one runs while there are requests for it
+	for d := range state.OwnHostOnly() { // a replaced deployment runs on demand while it gets requests
 		count(d)
 	}
 	for at, n := range now {
@@ -132,7 +132,7 @@ func (x *collector) deployments(e emitter, state *fsm.State) {
 
 var statuses = []fsm.HealthStatus{fsm.HealthHealthy, fsm.HealthDegraded, fsm.HealthUnhealthy, fsm.HealthStarting, fsm.HealthUnknown}
 
-// projects names only projects that are not healthy, so that many projects do not make many series.
+// projects exports per-project series only for unhealthy projects, to limit cardinality.
 func (x *collector) projects(e emitter, state *fsm.State) {
 	now := map[fsm.HealthStatus]int{}
 	for p := range state.Projects("") {
@@ -173,7 +173,7 @@ func (x *collector) ingress(e emitter, n IngressStats) {
 
 var zombieKinds = []inventory.ZombieKind{inventory.ZombieContainer, inventory.ZombieServer, inventory.ZombieRelease, inventory.ZombieBuild, inventory.ZombieImage}
 
-// leader is what the node that leads tells for the whole cluster.
+// leader exports the cluster-wide metrics that only the leader knows.
 func (x *collector) leader(e emitter, state *fsm.State) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -204,7 +204,7 @@ func (x *collector) leader(e emitter, state *fsm.State) {
 	x.alerts(e, state, status)
 }
 
-// alerts counts what GET /api/monitoring/health tells, without asking the other nodes.
+// alerts counts the alerts of GET /api/monitoring/health without contacting other nodes.
 func (x *collector) alerts(e emitter, state *fsm.State, status *api.LeaderStatus) {
 	seen := View{State: state, Now: fsm.Now(), Leader: status, Group: api.ClusterStatus{Leader: status.Leader, Term: status.Term}}
 	for n := range state.Nodes() {
@@ -212,7 +212,7 @@ func (x *collector) alerts(e emitter, state *fsm.State, status *api.LeaderStatus
 	}
 	Describe(state, seen.Group.Peers, status)
 	type key struct{ severity, kind string }
-	now := map[key]int{{api.SeverityWarning, "stuck"}: status.Stuck} // which ones they are is not asked for here
+	now := map[key]int{{api.SeverityWarning, "stuck"}: status.Stuck} // only the count is needed here
 	quiet := map[key]int{}
 	for _, a := range seen.Alerts() {
 		k := key{a.Severity, a.Kind}

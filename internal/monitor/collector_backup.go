@@ -2,7 +2,7 @@ package monitor
 
 import "kontiki/fsm"
 
-// backups tells of those that the cluster makes by itself. Without a schedule or a backup there is nothing to tell.
+// backups exports the metrics of scheduled backups, unless there is neither a schedule nor a backup.
 func (x *collector) backups(e emitter, state *fsm.State) {
 	due, last, failures := state.BackupDue(), state.LastCompleteBackup(), 0
 	if b := state.OpenBackup(); b != nil {

@@ -2,7 +2,7 @@ package monitor
 
 import "kontiki/api"
 
-// mirror is what the node that leads tells of the mirror.
+// mirror exports the leader's mirror metrics.
 func (x *collector) mirror(e emitter, m *api.MirrorStatus) {
 	e.send("kontiki_mirror_applied_index", float64(m.Applied))
 	e.send("kontiki_mirror_lag_entries", float64(m.LagEntries))

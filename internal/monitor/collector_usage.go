@@ -7,10 +7,11 @@ import (
 	"kontiki/api"
 )
 
-// mostContainers is how many containers of a node have metrics.
+// mostContainers is the maximum number of containers per node that have metrics.
 const mostContainers = 200
 
-// usage is what this node's machine and its containers use. What was not measured in the last minute is left out.
+// usage exports the resource usage of this node and its containers. Values without a sample in the last minute are
+// omitted.
 func (x *collector) usage(e emitter, u api.Usage) {
 	for _, n := range u.Nodes {
 		node := label{"node", n.Node}
@@ -36,7 +37,8 @@ func (x *collector) usage(e emitter, u api.Usage) {
 	}
 }
 
-// largest gives the containers that use the most memory, one for each deployment: two have the same labels while one replaces the other.
+// largest returns the containers that use the most memory, one per deployment: a container and its replacement would
+// have the same labels.
 func largest(all []api.ContainerUsage) []api.ContainerUsage {
 	memory := func(c api.ContainerUsage) float64 {
 		if c.Memory.Now == nil {

@@ -13,18 +13,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// NodeMetrics are what this node measures as it happens. What is read at each scrape is the collector's. Its methods may be called
-// by any number of goroutines.
+// NodeMetrics holds the metrics that are recorded as events happen; the collector reads the others at scrape time. It
+// is safe for concurrent use.
 type NodeMetrics struct {
 	registry *prometheus.Registry
 	requests *prometheus.HistogramVec
 	passes   *prometheus.HistogramVec
 	sync     *prometheus.HistogramVec
 	synced   sync.Once
-	series   sync.Map // series to prometheus.Observer: finding one by its labels costs more than many a request
+	series   sync.Map // caches a prometheus.Observer per series: a label lookup costs more than many requests do
 }
 
-// series is what one route answered with one code.
+// series identifies the requests with one method, route and status code.
 type series struct {
 	method, route string
 	code          int
@@ -42,7 +42,7 @@ var (
 	longBuckets = []float64{.1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300, 900, 1800}
 )
 
-// NewNodeMetrics makes one in which nothing is counted yet.
+// NewNodeMetrics returns an empty NodeMetrics.
 func NewNodeMetrics() *NodeMetrics {
 	m := &NodeMetrics{registry: prometheus.NewRegistry(),
 		requests: newHistograms("kontiki_api_request_duration_seconds", apiBuckets),
@@ -65,7 +65,7 @@ func newCounters(name string) *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: m.Help}, m.Labels)
 }
 
-// Pass notes a pass that this node made as leader: a full one, for which the nodes were asked, or one over what changed.
+// Pass records a reconciliation pass. A full pass queries all nodes; other passes cover only changes.
 func (m *NodeMetrics) Pass(took time.Duration, full bool) {
 	kind := passChanges
 	if full {
@@ -74,13 +74,14 @@ func (m *NodeMetrics) Pass(took time.Duration, full bool) {
 	m.passes.WithLabelValues(kind).Observe(took.Seconds())
 }
 
-// Sync notes how long the disk took to make log entries durable. Until the first one the metric is left out.
+// Sync records the duration of a Raft log fsync. The metric is omitted until the first call.
 func (m *NodeMetrics) Sync(took time.Duration) {
 	m.synced.Do(func() { m.registry.MustRegister(m.sync) })
 	m.sync.WithLabelValues().Observe(took.Seconds())
 }
 
-// Request notes a request. The route, not the path, bounds the labels: what is asked for in vain has one for all.
+// Request records an API request. It is labelled by route, not path, to bound cardinality; unmatched requests share one
+// route.
 func (m *NodeMetrics) Request(method, route string, code int, took time.Duration) {
 	at := series{method, route, code}
 	known, ok := m.series.Load(at)
@@ -90,14 +91,14 @@ func (m *NodeMetrics) Request(method, route string, code int, took time.Duration
 	known.(prometheus.Observer).Observe(took.Seconds())
 }
 
-// Exporter gives what is measured and what the state and the leader tell, in Prometheus' format.
+// Exporter serves all metrics in the Prometheus format.
 type Exporter struct {
 	handler http.Handler
 	tracker *tracker
 	ready   func() error
 }
 
-// NewExporter makes one of what a node measures and where it looks.
+// NewExporter returns an Exporter for a node's recorded metrics and its other sources.
 func NewExporter(m *NodeMetrics, from Sources) *Exporter {
 	own := prometheus.NewRegistry()
 	x := &Exporter{tracker: newTracker(own), ready: from.Ready}
@@ -106,7 +107,7 @@ func NewExporter(m *NodeMetrics, from Sources) *Exporter {
 	return x
 }
 
-// Serve answers a scrape. state is what the node has to show now.
+// Serve handles a scrape. state is the node's current state.
 func (x *Exporter) Serve(w http.ResponseWriter, r *http.Request, state *fsm.State) {
 	if x.ready() == nil {
 		x.tracker.follow(state)

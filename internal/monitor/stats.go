@@ -12,7 +12,7 @@ const (
 	day  = 24 * hour
 )
 
-// SumUp adds up what the nodes told the leader.
+// SumUp totals the nodes' reports to the leader.
 func SumUp(leader *api.LeaderStatus) (sum api.ContainerStats, zombies map[string]int) {
 	zombies = map[string]int{}
 	for _, n := range leader.Nodes {
@@ -24,7 +24,7 @@ func SumUp(leader *api.LeaderStatus) (sum api.ContainerStats, zombies map[string
 	return sum, zombies
 }
 
-// Count counts what the state itself tells.
+// Count returns the statistics that derive from the state alone, for the projects that of accepts.
 func Count(state *fsm.State, of func(project string) bool) api.Stats {
 	out := api.Stats{Projects: map[fsm.HealthStatus]int{}, Repairs: map[fsm.RepairKind]int{}, Deployments: deploymentStats(state, of)}
 	for p := range state.Projects("") {
@@ -40,7 +40,7 @@ func Count(state *fsm.State, of func(project string) bool) api.Stats {
 	return out
 }
 
-// healthOf gives the health status of a project that serves, unknown when it has none yet.
+// healthOf returns the health of a live project, or unknown if none is recorded yet.
 func healthOf(p *fsm.Project) fsm.HealthStatus {
 	if p.Health.Status == "" {
 		return fsm.HealthUnknown
@@ -58,7 +58,7 @@ func deploymentStats(state *fsm.State, of func(project string) bool) api.Deploym
 		out.ByPhase[d.Phase]++
 		out.ByStatus[d.Status]++
 		if state.LogTime-d.FinishedAt > day {
-			continue // it ended no later
+			continue // the outcome is no later than FinishedAt
 		}
 		at := outcomeOf(d)
 		if at == nil {
@@ -75,8 +75,8 @@ func deploymentStats(state *fsm.State, of func(project string) bool) api.Deploym
 	return out
 }
 
-// outcomeOf gives the line of the timeline with which the deployment came to its end, or began to serve; nil while it is
-// under way. FinishedAt is another instant for one that was replaced.
+// outcomeOf returns the timeline event at which a deployment failed or went live, or nil if it is in progress.
+// FinishedAt cannot be used: it changes when a deployment is replaced.
 func outcomeOf(d *fsm.Deployment) *fsm.Event {
 	i := slices.IndexFunc(d.Events, func(e fsm.Event) bool { return e.Phase == fsm.PhaseActive || e.Phase == fsm.PhaseFailed })
 	if i < 0 {
@@ -85,12 +85,12 @@ func outcomeOf(d *fsm.Deployment) *fsm.Event {
 	return &d.Events[i]
 }
 
-// succeeded reports whether a deployment that has come to its end has served, or can.
+// succeeded reports whether a finished deployment was successful.
 func succeeded(d *fsm.Deployment) bool {
 	return d.Status != fsm.StatusFailed && d.Status != fsm.StatusCancelled
 }
 
-// tally counts how deployments ended.
+// tally counts deployment outcomes.
 type tally struct {
 	out  api.OutcomeStats
 	took fsm.Millis

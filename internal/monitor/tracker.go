@@ -20,13 +20,13 @@ const (
 	outcomeAbandoned = "abandoned"
 )
 
-// tracker makes counters of what changes in the state from one look to the next. It counts from the first look on, which
-// is not before the node has caught up: what an older log says happened is nothing that happens now. Every node counts
-// the same; what comes and is forgotten between two looks, an hour's work for retention, is not counted.
+// tracker derives counters from the changes between successive states. It starts only after the node has caught up, so
+// that replayed history is not counted. All nodes count the same events, but miss those that appear and are pruned
+// between two scrapes, which takes an hour.
 type tracker struct {
 	mu       sync.Mutex
 	started  bool
-	index    uint64         // counted up to here
+	index    uint64         // last log index counted
 	attempts map[string]int // of open repairs, by ID
 	restarts map[placement]int
 
@@ -55,12 +55,12 @@ func newTracker(r prometheus.Registerer) *tracker {
 	return t
 }
 
-// follow counts what has changed since the last look.
+// follow counts the changes since the previous call.
 func (t *tracker) follow(s *fsm.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s.Index < t.index {
-		return // an older view, of a request that was overtaken
+		return // a concurrent scrape already saw a newer state
 	}
 	if t.started {
 		for d := range s.DeploymentsSince(t.index) {
@@ -88,7 +88,7 @@ func (t *tracker) ended(d *fsm.Deployment, at *fsm.Event) {
 	}
 }
 
-// phaseDurations gives how long a deployment that has ended was in each phase, without those it skipped.
+// phaseDurations returns the time that a finished deployment spent in each phase that it did not skip.
 func phaseDurations(d *fsm.Deployment, end *fsm.Event) map[fsm.Phase]fsm.Millis {
 	out := map[fsm.Phase]fsm.Millis{}
 	for i := range d.Events {
@@ -108,7 +108,7 @@ func phaseDurations(d *fsm.Deployment, end *fsm.Event) map[fsm.Phase]fsm.Millis 
 	return out
 }
 
-// followRepairs looks at all repairs: the state remembers no more than a few thousand.
+// followRepairs scans all repairs; the state keeps at most a few thousand.
 func (t *tracker) followRepairs(s *fsm.State) {
 	open := make(map[string]int, len(t.attempts))
 	for r := range s.Repairs() {
@@ -118,7 +118,7 @@ func (t *tracker) followRepairs(s *fsm.State) {
 		if !t.started || r.ModifyIndex <= t.index {
 			continue
 		}
-		before := max(1, t.attempts[r.ID]) // one that is new has begun with 1
+		before := max(1, t.attempts[r.ID]) // a new repair starts at attempt 1
 		if failed := r.Attempt - before; failed > 0 {
 			t.repairs.WithLabelValues(string(r.Kind), outcomeFailed).Add(float64(failed))
 		}
@@ -138,7 +138,7 @@ type placement struct {
 	index            uint64
 }
 
-// followRestarts adds what the instances' restart counts have grown by.
+// followRestarts counts the increase in each replica's restart count.
 func (t *tracker) followRestarts(s *fsm.State) {
 	seen := make(map[placement]int, len(t.restarts))
 	for d := range s.DeploymentsIn(fsm.StatusActive) {

@@ -1,4 +1,4 @@
-// Package monitor makes alerts, conditions of nodes, counts and metrics from what is seen of a cluster.
+// Package monitor derives alerts, node health, statistics and metrics from a node's view of the cluster.
 package monitor
 
 import (
@@ -6,22 +6,22 @@ import (
 	"kontiki/fsm"
 )
 
-// View is what a node sees of the cluster: its own state, how the nodes stand, and what the leader says.
+// View is a node's view of the cluster: its copy of the state, the status of its peers and the leader's report.
 type View struct {
 	State   *fsm.State
 	Group   api.ClusterStatus
-	Leader  *api.LeaderStatus // nil when it cannot be asked
+	Leader  *api.LeaderStatus // nil if the leader is unreachable
 	Stuck   []api.StuckDeployment
 	Unknown string   // why Leader is nil
-	Changes int      // of the leader in the last ten minutes, as this node has seen
+	Changes int      // leader changes seen in the last ten minutes
 	Now     fsm.Time // this node's clock
 }
 
-// now is the time that what has happened is compared with. The log's clock alone would keep an alert about the last minutes for as long as
-// nothing is committed.
+// now returns the current time for alerts. With the log's clock alone, time-based alerts would not expire while nothing
+// is committed.
 func (o View) now() fsm.Time { return max(o.Now, o.State.LogTime) }
 
-// Describe fills in how the nodes are.
+// Describe fills in each peer's health, deployment count, containers and disk.
 func Describe(state *fsm.State, peers []api.Peer, leader *api.LeaderStatus) {
 	serves := map[string]int{}
 	for _, live := range []func(func(*fsm.Deployment) bool){state.DeploymentsIn(fsm.StatusActive), state.OwnHostOnly()} {
@@ -44,12 +44,12 @@ func Describe(state *fsm.State, peers []api.Peer, leader *api.LeaderStatus) {
 		}
 		p.Health = condition(p, told, rules)
 		if told != nil && p.Health.Status == fsm.HealthHealthy && weight(portTaken(state, told.Unserved)) > weight(api.SeverityInfo) {
-			p.Health = fsm.Condition{Status: fsm.HealthDegraded, Reason: "it serves no users " + unserved(told.Unserved) + ": another process listens there"}
+			p.Health = fsm.Condition{Status: fsm.HealthDegraded, Reason: "cannot serve traffic " + unserved(told.Unserved) + ": the port is in use by another process"}
 		}
 	}
 }
 
-// condition gives the health status of a node, by its committed state first and then by its own report.
+// condition returns a node's health, based first on its committed state and then on its own report.
 func condition(p *api.Peer, told *api.NodeSummary, rules fsm.AlertRules) fsm.Condition {
 	out := fsm.Condition{Status: fsm.HealthHealthy, Since: p.StateAt}
 	switch {
@@ -58,7 +58,7 @@ func condition(p *api.Peer, told *api.NodeSummary, rules fsm.AlertRules) fsm.Con
 	case p.State == fsm.NodeAway:
 		out.Status, out.Reason = fsm.HealthDegraded, p.Reason
 	case !p.Reachable:
-		out = fsm.Condition{Status: fsm.HealthUnknown, Reason: "it does not answer the node that was asked"}
+		out = fsm.Condition{Status: fsm.HealthUnknown, Reason: "unreachable from the node that handled this request"}
 	case slowDisk(p, rules) != "":
 		out = fsm.Condition{Status: fsm.HealthDegraded, Reason: "it " + slowDisk(p, rules)}
 	case told != nil && told.Engine != "":

@@ -10,31 +10,31 @@ import (
 	"kontiki/fsm"
 )
 
-// The marks of lines.
+// Line prefixes.
 const (
 	New     = "+"
 	Change  = "~"
 	End     = "-"
 	Warning = "!"
-	Note    = " " // about the line before, or what stays as it is
+	Note    = " " // a remark on the previous line, or something that does not change
 )
 
-// Line says one thing that will be done, or that one should know.
+// Line is one step, warning or note of a plan.
 type Line struct {
 	Mark string
 	Text string
 }
 
-// Content is what is to be deployed: a repository, an image, or else files that are uploaded.
+// Content is the source of a deployment: a repository, an image or uploaded files.
 type Content struct {
 	Git      *fsm.Git
 	Image    *fsm.Image
-	Upload   string   // what is uploaded, and how much, such as "3 files, 1.2 KiB"
-	Left     []string // files that are not, because variables are read from them
+	Upload   string   // summary of the upload, such as "3 files, 1.2 KiB"
+	Left     []string // env files, which are not uploaded
 	Warnings []string // about the files
 }
 
-// lines are those of one plan.
+// lines collects the lines of a plan.
 type lines []Line
 
 func (l *lines) add(mark, format string, args ...any) {
@@ -91,7 +91,7 @@ func Steps(plan api.Plan) []Line {
 	return b
 }
 
-// planNodes says where the deployment will run.
+// planNodes adds the nodes that the deployment will run on.
 func planNodes(b *lines, plan api.Plan) {
 	what, nodes := "deployment", strings.Join(plan.Nodes, ", ")
 	if plan.Preview {
@@ -103,11 +103,11 @@ func planNodes(b *lines, plan api.Plan) {
 	case plan.NodesPending:
 		nodes += " and possibly other nodes"
 	case nodes == "":
-		nodes = "no node, because none that can run it is ready"
+		nodes = "no node, because no eligible node is ready"
 	}
 	b.add(New, "run %s #%d on %s", what, plan.Number, nodes)
 	if short := int(plan.Replicas) - len(plan.Nodes); short > 0 && len(plan.Nodes) > 0 && !plan.NodesPending {
-		b.add(Warning, "nodes are missing for %d of its %d replicas: it is degraded until there are enough", short, plan.Replicas)
+		b.add(Warning, "no node is available for %d of %d replicas: the project is degraded until more nodes are ready", short, plan.Replicas)
 	}
 }
 
@@ -116,7 +116,7 @@ func mayRunOn(plan api.Plan, c api.PlanContainer) bool {
 	return plan.NodesPending || slices.Contains(plan.Nodes, c.Node)
 }
 
-// planSource says where the version comes from.
+// planSource adds the steps that fetch and build the source.
 func planSource(b *lines, plan api.Plan, content Content) {
 	switch {
 	case content.Git != nil:
@@ -133,7 +133,7 @@ func planSource(b *lines, plan api.Plan, content Content) {
 		b.add(New, "upload %s", content.Upload)
 	}
 	if len(content.Left) > 0 {
-		b.add(Note, "do not upload %s, which only the variables come from", strings.Join(content.Left, ", "))
+		b.add(Note, "skip %s: used only for variables", strings.Join(content.Left, ", "))
 	}
 	for _, w := range content.Warnings {
 		b.add(Warning, "%s", w)
@@ -143,7 +143,7 @@ func planSource(b *lines, plan api.Plan, content Content) {
 	}
 }
 
-// planStopFirst says what stops before the new version runs, and what that means for users.
+// planStopFirst adds the containers that must stop before the new ones start, and the resulting downtime.
 func planStopFirst(b *lines, plan api.Plan) {
 	if !plan.StopFirst {
 		planUnread(b, plan)
@@ -168,7 +168,7 @@ func planStopFirst(b *lines, plan api.Plan) {
 	planKept(b, plan)
 }
 
-// planKept says what happens to the data in the live image's VOLUME paths.
+// planKept adds what happens to the data in the live image's VOLUME paths.
 func planKept(b *lines, plan api.Plan) {
 	if len(plan.ImageData) == 0 {
 		return
@@ -182,7 +182,7 @@ func planKept(b *lines, plan api.Plan) {
 	b.add(Note, "kept data hides the image's own files there; to use those, set image_volumes: fresh")
 }
 
-// planUnread says what nobody knows yet of a version whose project file is read elsewhere.
+// planUnread warns of possible downtime when the project file has not been read yet.
 func planUnread(b *lines, plan api.Plan) {
 	if !plan.Supposed {
 		return
@@ -195,14 +195,14 @@ func planUnread(b *lines, plan api.Plan) {
 	}
 }
 
-// planReplaced says what the new version takes the place of.
+// planReplaced adds the deployment and containers that are replaced.
 func planReplaced(b *lines, plan api.Plan) {
 	if plan.Preview {
 		b.add(Note, "project %s does not change", plan.Project)
 		return
 	}
 	if r := plan.Replaces; r != nil {
-		until := ", which serves until then"
+		until := ", which stays live until then"
 		if plan.StopFirst && plan.DownAtMost > 0 {
 			until = ""
 		}
@@ -210,7 +210,7 @@ func planReplaced(b *lines, plan api.Plan) {
 	}
 	for _, c := range plan.Stops {
 		if !plan.StopFirst || !mayRunOn(plan, c) {
-			b.add(End, "remove the container of #%d on %s, after it has answered its requests", c.Number, c.Node)
+			b.add(End, "remove the container of #%d on %s after its in-flight requests finish", c.Number, c.Node)
 		}
 	}
 }

@@ -1,8 +1,8 @@
-// The page that deploys: the plan follows the form, and a folder goes with the paths of its files.
+// The deploy page: updates the plan as the form changes, and uploads a folder with the paths of its files.
 const fields = document.getElementById('fields'), panel = document.getElementById('plan')
 let chosen = null // {name, archive} or {name, files: [{path, file}], listing}
 
-// texts are the files that say what of a folder is deployed, and how.
+// texts matches the files that control which parts of a folder are deployed, and how.
 const texts = /^(kontiki\.ya?ml|\.kontikiignore|index\.html?|package\.json|(.*\/)?[^/]*\.dockerignore)$/
 const archives = /\.(zip|tgz|txz|tbz2?|tzst|tar(\.(gz|xz|bz2|zst))?)$/i
 
@@ -23,7 +23,7 @@ const plan = async () => {
     panel.removeAttribute('aria-busy')
     return
   }
-  panel.querySelectorAll('button.main').forEach(b => { b.disabled = true }) // it would do what is shown, not what was typed since
+  panel.querySelectorAll('button.main').forEach(b => { b.disabled = true }) // the plan on screen no longer matches the form
   panel.setAttribute('aria-busy', 'true')
   if (from === 'folder') {
     data.set('name', chosen.name)
@@ -31,16 +31,16 @@ const plan = async () => {
   }
   let found
   try {
-    if (data.toString().length > 32 << 20) throw new Error('The folder has too many files to be listed. Choose one with less in it, or deploy it with kontiki deploy.')
+    if (data.toString().length > 32 << 20) throw new Error('The folder has too many files to list. Choose a smaller folder, or deploy it with kontiki deploy.')
     const r = await fetch('/deploy/plan', { method: 'POST', body: data, headers: { Accept: 'text/html' } })
     const doc = new DOMParser().parseFromString(await r.text(), 'text/html')
     found = doc.getElementById('plan')
-    if (!found) throw new Error(doc.getElementById('problem')?.textContent || `The node answered with status ${r.status}.`)
+    if (!found) throw new Error(doc.getElementById('problem')?.textContent || `The node returned status ${r.status}.`)
     decorate(found)
-    found.querySelector('.files')?.remove() // they are chosen already
+    found.querySelector('.files')?.remove() // the files are already selected
   } catch (e) {
     found = document.createElement('div')
-    found.append(panel.querySelector('h2'), problem(e instanceof TypeError ? 'No node answers.' : e.message))
+    found.append(panel.querySelector('h2'), problem(e instanceof TypeError ? 'Cannot reach the cluster.' : e.message))
   }
   if (now !== asked) return
   panel.replaceChildren(...found.childNodes)
@@ -54,8 +54,8 @@ const replan = () => {
   timer = setTimeout(plan, 300)
 }
 
-// choose takes what was dropped or picked: one archive, or files with their paths below one folder. Of many files it takes a while to learn
-// the sizes, and the page can be used meanwhile.
+// choose accepts a dropped or selected archive, or the files of one folder. Reading the sizes of many files is slow, so it yields
+// regularly to keep the page responsive.
 let picks = 0
 const choose = async (name, files, archive) => {
   const pick = ++picks, counted = document.getElementById('counted')
@@ -63,7 +63,7 @@ const choose = async (name, files, archive) => {
   chosen = null
   if (archive) {
     chosen = { name, archive, listing: JSON.stringify({ size: archive.size }) }
-    counted.textContent = 'an archive'
+    counted.textContent = 'archive'
     return replan()
   }
   replan()
@@ -72,17 +72,17 @@ const choose = async (name, files, archive) => {
     list.push({ path: f.path, size: f.file.size })
     if (texts.test(f.path) && f.file.size <= 2 << 20) found[f.path] = await f.file.text().catch(() => '')
     if (list.length % 100) continue
-    counted.textContent = `looked at ${list.length} of ${files.length} files`
+    counted.textContent = `scanned ${list.length} of ${files.length} files`
     await new Promise(go => setTimeout(go))
     if (pick !== picks) return
   }
   if (pick !== picks) return
   chosen = { name, files, listing: JSON.stringify({ files: list, texts: found }) }
-  counted.textContent = files.length === 1 ? '1 file in it' : files.length + ' files in it'
+  counted.textContent = files.length === 1 ? '1 file' : files.length + ' files'
   replan()
 }
 
-// under gives the files of a dropped folder with their paths.
+// under returns the files in a dropped folder, with their paths.
 const under = async (entry, path = '') => {
   if (entry.isFile) return [{ path: path + entry.name, file: await new Promise((yes, no) => entry.file(yes, no)) }]
   const reader = entry.createReader(), out = []
@@ -101,13 +101,13 @@ const drop = async items => {
     const files = (await Promise.all(entries.map(e => under(e)))).flat(), one = entries.length === 1 && entries[0]
     if (one?.isFile && archives.test(one.name)) await choose(one.name, null, files[0].file)
     else if (one?.isDirectory) await choose(one.name, below(files))
-    else await choose(entries.length === 1 ? one.name : entries.length + ' things', files)
+    else await choose(entries.length === 1 ? one.name : entries.length + ' items', files)
   } catch {
-    panel.replaceChildren(panel.querySelector('h2'), problem('The browser cannot read what was dropped. Choose it with the buttons instead.'))
+    panel.replaceChildren(panel.querySelector('h2'), problem('The browser cannot read the dropped files. Select them with the buttons instead.'))
   }
 }
 
-// send uploads what was chosen. Under one key it is done once, however often it is sent.
+// send uploads the selection. The idempotency key makes it safe to send more than once.
 const send = form => {
   const data = new FormData(form), bar = form.querySelector('progress'), told = form.querySelector('[data-sent]'), button = form.querySelector('button.main')
   if (chosen.archive) data.append('archive', chosen.archive)
@@ -127,15 +127,15 @@ const send = form => {
   }
   r.upload.onprogress = e => {
     bar.value = 100 * e.loaded / e.total
-    told.textContent = e.loaded < e.total ? `${Math.floor(bar.value)} % is sent` : 'the nodes store it'
+    told.textContent = e.loaded < e.total ? `${Math.floor(bar.value)} % uploaded` : 'storing on the nodes'
   }
   r.onload = () => {
     const doc = new DOMParser().parseFromString(r.responseText, 'text/html')
     if (r.status < 400) return location.assign(r.responseURL)
-    if (r.status < 500) form.elements.once.value += '+' // it is refused: the next try is another one
-    refused(doc.getElementById('problem')?.textContent || `It was not done: the node answered with status ${r.status}.`)
+    if (r.status < 500) form.elements.once.value += '+' // rejected: the next attempt needs a new idempotency key
+    refused(doc.getElementById('problem')?.textContent || `The request failed with status ${r.status}.`)
   }
-  r.onerror = () => refused('The upload broke off: no node answers, or a file was changed or removed meanwhile. Sending it again deploys once.')
+  r.onerror = () => refused('The upload was interrupted: the cluster is unreachable, or a file was changed or removed. It is safe to retry.')
   r.open('POST', form.action)
   r.setRequestHeader('Accept', 'text/html')
   button.disabled = fields.inert = true

@@ -1,12 +1,12 @@
-// What pages need of script: they stay as things are. Everything can be read without it.
+// Keeps pages up to date. Every page is also readable without JavaScript.
 const root = document.documentElement, live = document.getElementById('live')
 const known = new Map() // the live parts by ID, as the server sent them
-const heard = 12000 // a node that says nothing for so long is lost: it says something every five seconds
+const heard = 12000 // connection timeout in ms; the node sends a heartbeat every five seconds
 
-// said is what a part says, without what differs each time that it is rendered.
+// said returns the HTML of a part without the values that change on every render.
 const said = part => part.outerHTML.replace(/(<time[^>]*>)[^<]*|(name="once") value="[^"]*"/g, '$1$2')
 
-// decorate adds what works with script only.
+// decorate adds the controls that need JavaScript.
 const decorate = part => part.querySelectorAll('.cmd').forEach(c => {
   const b = document.createElement('button'), text = c.textContent
   b.type = 'button'
@@ -19,7 +19,7 @@ document.querySelectorAll('[data-live]').forEach(p => known.set(p.id, said(p)))
 decorate(document)
 document.querySelectorAll('.keys, .theme, #follow').forEach(e => { e.hidden = false })
 
-// Colours: the server reads the cookie, so that nothing flashes.
+// The theme is stored in a cookie so that the server renders it and the page does not flash.
 const themes = document.querySelectorAll('.theme button')
 const paint = t => {
   if (t) root.dataset.theme = t
@@ -37,20 +37,20 @@ addEventListener('keydown', e => {
   if (step && rows.length) rows[Math.min(rows.length - 1, Math.max(0, rows.indexOf(document.activeElement) + step))].focus()
 })
 
-// Times grow old here: nobody has to ask for that.
-const ahead = live ? live.dataset.now - Date.now() : 0 // of the node's clock
+// Update relative times in the browser, without a request.
+const ahead = live ? live.dataset.now - Date.now() : 0 // offset of the node's clock
 const ago = s => s < 10 ? 'just now' : s < 60 ? `${s | 0} s ago` : s < 3600 ? `${s / 60 | 0} min ago` : s < 86400 ? `${s / 3600 | 0} h ago` : `${s / 86400 | 0} d ago`
 setInterval(() => document.querySelectorAll('time[datetime]').forEach(t => {
   const now = ago((Date.now() + ahead - Date.parse(t.dateTime)) / 1000)
   if (/ ago$|^just now$/.test(t.textContent) && t.textContent !== now) t.textContent = now
 }), 10000)
 
-// say tells in the footer how fresh the page is.
-let lost = 0 // since when no node answers
+// say shows the connection status in the footer.
+let lost = 0 // when the connection was lost
 let confirmed = Date.now() // when a node last confirmed what the page shows
 const say = (state, word) => {
   const w = live?.querySelector('[data-word]')
-  if (w && w.textContent !== word) { w.className = 'st ' + state; w.textContent = word } // a screen reader says what is written
+  if (w && w.textContent !== word) { w.className = 'st ' + state; w.textContent = word } // screen readers announce every write
 }
 const answered = doc => {
   lost = 0
@@ -94,7 +94,7 @@ const checkAge = () => {
 }
 if (live) setInterval(checkAge, 1000)
 
-// busy says that somebody reads or uses a part: it is left alone until later.
+// busy reports whether the user is selecting or editing in a part. Its update is then postponed.
 const typed = e => {
   if (e.options) return e.selectedIndex !== Math.max(0, [...e.options].findIndex(o => o.defaultSelected))
   if (e.type === 'checkbox' || e.type === 'radio') return e.checked !== e.defaultChecked
@@ -106,10 +106,10 @@ const busy = part => {
     part.querySelector('details[open],[aria-busy=true]') || [...part.querySelectorAll('input,select,textarea')].some(typed)
 }
 
-let index = 0 // of the log, at which the last event was: the page is to have it, whichever node answers
+let index = 0 // log index of the last event; any node must render at least this state
 const fetchPage = async url => {
   const r = await fetch(url, { headers: { Accept: 'text/html', 'X-Kontiki-Min-Index': index }, signal: AbortSignal.timeout(10000) })
-  const gone = r.status === 404 && (known.size > 1 || lines) // what the page shows; the page that says so stays
+  const gone = r.status === 404 && (known.size > 1 || lines) // the object was deleted; an error page is not reloaded
   if (gone || r.redirected && new URL(r.url).pathname === '/sign-in') location.reload()
   if (r.status >= 500) throw new Error(r.status)
   const doc = new DOMParser().parseFromString(await r.text(), 'text/html')
@@ -117,11 +117,11 @@ const fetchPage = async url => {
   return doc
 }
 
-// stops are where the keyboard leads in a part.
+// stops returns the focusable elements of a part.
 const stops = part => [...part.querySelectorAll('a[href],button,summary,[tabindex]')]
 
-// renew puts what the server renders now in the place of what has changed.
-let later = false // a part was left alone
+// renew replaces the parts that have changed with their newly rendered versions.
+let later = false // an update was postponed
 const renew = doc => {
   later = false
   for (const [id, was] of known) {
@@ -141,7 +141,7 @@ const renew = doc => {
   answered(doc)
 }
 
-// A list that grows is asked for from where it ended, and keeps what it has.
+// A growing list is fetched from its cursor, and new items are appended.
 const grows = document.getElementById('grows')
 const here = () => {
   const u = new URL(location)
@@ -158,9 +158,9 @@ const grow = doc => {
   if (atEnd) scrollTo(0, document.body.scrollHeight)
 }
 
-// soon has work done as soon as it is called, one run at a time. A deployment's phases come close together, so a few runs may follow each
-// other at once. When the calls do not end, the pause is the longer the longer a run takes: many pages do not keep a busy cluster busier.
-// Without calls it is done again after idle().
+// soon returns a function that schedules work, one run at a time. A deployment's phases follow each other quickly, so a few runs may
+// be back to back. Under sustained calls the delay grows with the duration of a run, so that many open pages do not overload a busy
+// cluster. Without calls, work runs again after idle() milliseconds.
 const soon = (work, pause, idle) => {
   let timer, due = Infinity, began = 0, took = 0, close = 0, runs = false, again = false
   const run = async () => {
@@ -186,8 +186,8 @@ const soon = (work, pause, idle) => {
   return call
 }
 
-// listen follows a stream of events from a place on, through whichever node answers. Tabs that nobody sees hold no connection: browsers
-// have few for each host.
+// listen follows an event stream from a given position, and reconnects to any node. Hidden tabs close their connection, because
+// browsers limit connections per host.
 const listen = (url, name, from, types, changed, pulse) => {
   let last = from, source, timer
   const close = () => { clearTimeout(timer); source?.close() }
@@ -217,7 +217,7 @@ const listen = (url, name, from, types, changed, pulse) => {
   return () => { document.removeEventListener('visibilitychange', seen); close() }
 }
 
-// Forms that change something: what is refused is said beside them, and what was typed stays.
+// Submit forms in the background, so that an error appears next to the form and the input is kept.
 document.addEventListener('submit', async e => {
   const form = e.target.closest('form[data-act]'), button = e.submitter
   if (!form || e.defaultPrevented) return
@@ -236,21 +236,21 @@ document.addEventListener('submit', async e => {
     const r = await fetch(form.action, { method: 'POST', body, headers: { Accept: 'text/html' } })
     const doc = new DOMParser().parseFromString(await r.text(), 'text/html')
     const made = doc.getElementById('made'), part = form.closest('[data-part]'), now = part && doc.getElementById(part.id)
-    if (r.ok && made) { // what is shown this once, such as a secret
+    if (r.ok && made) { // a value that is shown only once, such as a secret
       decorate(made)
       form.replaceWith(made)
       made.focus()
-    } else if (now && !r.redirected) { // what is shown once, or the form with what is wrong in it
+    } else if (now && !r.redirected) { // a one-time value, or the form with its validation errors
       decorate(now)
       part.replaceWith(now)
       now.querySelector('[aria-invalid],.shown')?.focus()
     } else if (r.ok) location.assign(r.url)
     else {
-      if (r.status < 500 && form.elements.once) form.elements.once.value += '+' // it is refused: the next try is another one
-      say(doc.getElementById('problem')?.textContent || 'It was not done: the node answered with status ' + r.status + '.')
+      if (r.status < 500 && form.elements.once) form.elements.once.value += '+' // rejected: the next attempt needs a new idempotency key
+      say(doc.getElementById('problem')?.textContent || 'The request failed with status ' + r.status + '.')
     }
   } catch {
-    say('No node answered. Whether it was done is not known: look before you send it again.')
+    say('No response from the cluster. The change may have been applied: check before you retry.')
   }
   delete form.dataset.sends
   button?.removeAttribute('aria-busy')
@@ -269,7 +269,7 @@ if (live && !lines?.dataset.follow) {
   answered()
 }
 
-// Logs: the stream says that there are new lines, the server renders them from the cursor on.
+// Logs: the stream signals new lines, and the server renders them from the cursor.
 if (lines?.dataset.follow && follow) {
   const keep = 5000
   let stop
@@ -284,7 +284,7 @@ if (lines?.dataset.follow && follow) {
     if (lines.children.length) document.getElementById('no-lines')?.remove()
     while (lines.children.length > keep) lines.firstElementChild.remove()
     lines.dataset.cursor = found.dataset.cursor
-    if (!found.dataset.follow) more() // there was more than one page looks through
+    if (!found.dataset.follow) more() // more lines remain than one request scans
     if (atEnd) scrollTo(0, document.body.scrollHeight)
     renew(doc)
   }, 250, () => 10000)

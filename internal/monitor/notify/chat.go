@@ -28,17 +28,17 @@ import (
 	"kontiki/internal/secret"
 )
 
-// service is how one chat service is written to.
+// service describes how to send to one chat service.
 type service struct {
 	make func() types.Service
-	// text writes what users wrote so that the service takes it as text.
+	// text escapes user-supplied text for the service.
 	text func(string) string
-	// params go with a message. They come before what the URL says, so that no URL turns markup on.
+	// params are sent with each message. They override the URL's, so that a URL cannot enable markup.
 	params func(m message) types.Params
-	most   int // bytes of a message
+	most   int // maximum message size in bytes
 }
 
-// services are the chat services that a URL can be of, by its scheme.
+// services holds the supported chat services by URL scheme.
 var services = map[string]service{
 	"discord":    {func() types.Service { return &discord.Service{} }, code, discordParams, 1900},
 	"googlechat": {func() types.Service { return &googlechat.Service{} }, code, nil, 3900},
@@ -55,12 +55,12 @@ var services = map[string]service{
 	"telegram":   {func() types.Service { return &telegram.Service{} }, htmlCode, telegramParams, 3900},
 }
 
-// ChatServices are the schemes of URLs that a chat channel can have, sorted.
+// ChatServices returns the supported URL schemes, sorted.
 func ChatServices() []string { return slices.Sorted(maps.Keys(services)) }
 
 func titled(m message) types.Params { return types.Params{types.TitleKey: m.title} }
 
-// discordParams has all lines in one message.
+// discordParams sends all lines as one message.
 func discordParams(m message) types.Params {
 	return types.Params{types.TitleKey: m.title, "splitlines": "no"}
 }
@@ -77,7 +77,7 @@ func telegramParams(m message) types.Params {
 	return types.Params{types.TitleKey: m.title, "parsemode": "HTML", "preview": "no"}
 }
 
-// pagerdutyParams open an incident for an alert, and resolve it when the alert is over.
+// pagerdutyParams opens an incident for an alert and resolves it with the alert.
 func pagerdutyParams(m message) types.Params {
 	p := types.Params{"severity": m.worst, "action": "trigger"}
 	if len(m.notices) == 1 && m.notices[0].Kind != "" {
@@ -90,11 +90,10 @@ func pagerdutyParams(m message) types.Params {
 	return p
 }
 
-// errNotSent keeps the check of a URL from reaching any server.
+// errNotSent stops URL validation from contacting any server.
 var errNotSent = errors.New("only the URL is checked")
 
-// checkChat refuses a URL that is none of a chat service, or lacks something that the service needs, and gives the service's name. It asks
-// nobody. No error repeats the URL.
+// checkChat validates a chat URL without network access and returns the service's name. Errors never contain the URL.
 func checkChat(raw string) (string, error) {
 	u, s, err := chatURL(raw)
 	if err != nil {
@@ -102,38 +101,39 @@ func checkChat(raw string) (string, error) {
 	}
 	call, made := &caller{refuse: errNotSent}, s.make()
 	if begin(made, u, call) == nil {
-		_ = made.Send("test", nil) // it comes as far as to the caller when nothing is wrong with the URL
+		_ = made.Send("test", nil) // reaches the caller only if the URL is valid
 	}
 	if !call.asked {
-		return "", badChat("the URL is not complete, or not as %s needs it", u.Scheme)
+		return "", badChat("the URL is incomplete or invalid for %s", u.Scheme)
 	}
 	return u.Scheme, nil
 }
 
 func badChat(format string, args ...any) error {
-	return errs.New(errs.Invalid, format, args...).WithField("url").WithHint("see how the URL of each service is made: https://shoutrrr.nickfedor.com/services/overview/")
+	return errs.New(errs.Invalid, format, args...).WithField("url").WithHint("see the URL format of each service: https://shoutrrr.nickfedor.com/services/overview/")
 }
 
 func chatURL(raw string) (*url.URL, service, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
-		return nil, service{}, badChat("that is no URL")
+		return nil, service{}, badChat("invalid URL")
 	}
 	s, known := services[u.Scheme]
 	if !known {
-		return nil, service{}, errs.New(errs.Invalid, "there is no chat service %q", errs.Clip(u.Scheme)).WithField("url").WithHint("give a URL that begins with one of %s", strings.Join(ChatServices(), "://, ")+"://")
+		return nil, service{}, errs.New(errs.Invalid, "unsupported chat service %q", errs.Clip(u.Scheme)).WithField("url").WithHint("use a URL that starts with one of %s", strings.Join(ChatServices(), "://, ")+"://")
 	}
 	if u.Scheme == "discord" && (u.Path != "" || strings.Contains(strings.ToLower(u.RawQuery), "json")) {
-		return nil, service{}, badChat("the URL asks for messages in a form of its own")
+		return nil, service{}, badChat("the URL selects a custom message format, which is not supported")
 	}
 	return u, s, nil
 }
 
-// begin makes a service ready. Some ask their server already then, and some forget the client that they were given before.
+// begin initializes a service. The client is set twice: some services contact their server during Initialize, and some
+// reset the client.
 func begin(s types.Service, u *url.URL, call *caller) error {
 	client, takes := s.(types.HTTPClientSetter)
 	if !takes {
-		return errNotSent // none of services is like that
+		return errNotSent // all supported services accept a client
 	}
 	client.SetHTTPClient(call)
 	err := s.Initialize(u, nil)
@@ -141,7 +141,8 @@ func begin(s types.Service, u *url.URL, call *caller) error {
 	return err
 }
 
-// chat sends the message to a chat service. Whether it got there the caller knows: the library takes some failures for successes.
+// chat sends a message to a chat service. The caller decides whether it was delivered, because the library reports some
+// failures as success.
 func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	raw, err := n.secret(ctx, c, "url")
 	if err != nil {
@@ -158,24 +159,24 @@ func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 		if s.params != nil {
 			params = s.params(m)
 		}
-		call.asked = false // a login is no message
+		call.asked = false // a login request does not count as a delivery
 		err = made.Send(s.write(m), &params)
 	}
 	switch {
 	case call.failed != nil:
 		return masked(call.failed, raw, call.answer)
 	case err != nil && call.answer != "":
-		return masked(errs.New(errs.Unavailable, "%s does not take the message", u.Scheme), raw, call.answer)
+		return masked(errs.New(errs.Unavailable, "%s rejected the message", u.Scheme), raw, call.answer)
 	case err != nil || !call.asked:
-		return errs.New(errs.Invalid, "%s cannot be asked with the channel's URL", u.Scheme).WithHint("set it again: kontiki channel set %s --chat-file -", c.Name)
+		return errs.New(errs.Invalid, "the channel's URL is not valid for %s", u.Scheme).WithHint("set it again: kontiki channel set %s --chat-file -", c.Name)
 	}
 	return nil
 }
 
-// mostReason is how many bytes of a service's own words are repeated.
+// mostReason is how many bytes of a service's response are quoted in an error.
 const mostReason = 200
 
-// masked adds what the service says, without any part of the URL.
+// masked appends the service's response to err, with all parts of the URL masked.
 func masked(err error, raw, answer string) error {
 	e := errs.From(err)
 	if answer = errs.ClipTo(errs.Line(secret.NewMasker(parts(raw)).Mask(answer)), mostReason); answer == "" {
@@ -184,10 +185,10 @@ func masked(err error, raw, answer string) error {
 	return errs.New(e.Code, "%s: %s", e.Message, answer).WithHint("%s", e.Hint)
 }
 
-// longWord is from how many bytes on a word in a URL may be a secret by itself. Passwords are at any length.
+// longWord is the length from which a word in a URL is treated as a secret. Passwords are masked at any length.
 const longWord = 8
 
-// parts are what may be secret in a URL, also in one that is a value within it.
+// parts returns the parts of a URL that may be secret, including those of a URL nested in it.
 func parts(raw string) []string {
 	all := []string{raw}
 	if u, err := url.Parse(raw); err == nil {

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// joiner is a character without width, at which no line breaks. It keeps programs from finding a mention or a link where it stands.
+// joiner is the zero-width word joiner. Inserting it stops chat clients from detecting a mention or link.
 const joiner = "\u2060"
 
-// write gives the message as the service shows it, cut at whole lines.
+// write formats a message for the service, truncated at a line boundary.
 func (s service) write(m message) string {
 	var lines []string
 	if s.params == nil || s.params(m)["title"] == "" {
@@ -39,12 +39,12 @@ func (s service) write(m message) string {
 	return out
 }
 
-// unlinked keeps programs from finding mentions and links in a text.
+// unlinked defuses mentions and links in a text.
 func unlinked(s string) string {
 	return strings.NewReplacer("@", "@"+joiner, "://", ":"+joiner+"//").Replace(s)
 }
 
-// domainless keeps them from making links of domains. What to do next is left as it is: it has commands to copy.
+// domainless stops chat clients from linking domain names. It is not applied to hints, which contain commands to copy.
 func domainless(s string) string {
 	var out strings.Builder
 	for i, r := range s {
@@ -56,21 +56,20 @@ func domainless(s string) string {
 	return out.String()
 }
 
-// bare is for services without markup. Some programs find commands in angle brackets all the same.
+// bare escapes text for services without markup. Some clients still interpret angle brackets.
 func bare(s string) string { return strings.ReplaceAll(s, "<", "<"+joiner) }
 
-// code is for services with Markdown, or nearly so: within code there is no markup. The character that ends code is replaced by one that
-// looks the same.
+// code wraps text in a Markdown code span, where markup is ignored. Backticks are replaced with a lookalike.
 func code(s string) string { return "`" + bare(strings.ReplaceAll(s, "`", "\u02cb")) + "`" }
 
-// slackCode is code for Slack, which looks for its own commands in angle brackets first.
+// slackCode is code for Slack, which interprets angle brackets even in code spans.
 func slackCode(s string) string {
 	return "`" + strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "`", "\u02cb").Replace(s) + "`"
 }
 
 func htmlCode(s string) string { return "<code>" + html.EscapeString(s) + "</code>" }
 
-// markdown is for Markdown without code.
+// markdown escapes text for Markdown without code spans.
 func markdown(s string) string {
 	var out strings.Builder
 	for _, r := range bare(s) {

@@ -9,21 +9,22 @@ import (
 	"kontiki/internal/source"
 )
 
-// mostURL is how many bytes the URL of a channel has at most.
+// mostURL is the maximum length of a channel URL in bytes.
 const mostURL = 2048
 
-// CheckURL refuses a URL that a channel cannot have, and gives what people may know it by: a host, or the name of a chat service. project is
-// that of the channel, "" for the cluster. It asks nobody, and no error repeats the URL, which may have a secret in it.
+// CheckURL validates a channel URL and returns a name that is safe to display: its host or chat service. project is the
+// channel's project, or "" for the cluster. It makes no requests, and errors never contain the URL, which may be
+// secret.
 func (n *Notifier) CheckURL(kind fsm.ChannelKind, raw, project string) (string, error) {
 	if len(raw) > mostURL || !fsm.Printable(raw) {
-		return "", errs.New(errs.Invalid, "the URL is too long, or has control characters").WithField("url").WithHint("give at most %d bytes", mostURL)
+		return "", errs.New(errs.Invalid, "the URL is too long or contains control characters").WithField("url").WithHint("use at most %d bytes", mostURL)
 	}
 	if kind == fsm.ChannelChat {
 		return checkChat(raw)
 	}
 	u, err := url.Parse(raw)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Fragment != "" {
-		return "", errs.New(errs.Invalid, "that is no URL for a webhook").WithField("url").WithHint("give one such as https://hooks.example.org/kontiki")
+		return "", errs.New(errs.Invalid, "invalid webhook URL").WithField("url").WithHint("use a URL such as https://hooks.example.org/kontiki")
 	}
 	if ip, err := netip.ParseAddr(u.Hostname()); err == nil && project != "" {
 		if refused := source.CheckAddress("the webhook", ip, n.cfg.State().Settings().Sources.Private); refused != nil {

@@ -20,20 +20,22 @@ import (
 
 const (
 	connectLimit = 10 * time.Second
-	mostAnswer   = 64 << 10 // bytes that are read of an answer
+	mostAnswer   = 64 << 10 // maximum response bytes read
 )
 
-// caller asks over HTTP for one message. It follows no redirect and reads no endless answer, and what it says of failures has no URL in it.
+// caller is the HTTP client for one message. It follows no redirects, limits the response size and keeps the URL out of
+// errors.
 type caller struct {
-	ctx    context.Context // of the one message: the chat library gives requests none of ours
+	ctx    context.Context // the message's context; the chat library does not pass ours to requests
 	http   *http.Client
-	refuse error // in place of sending anything
+	refuse error // if set, returned instead of sending
 	asked  bool
 	failed error // the last failure
 	answer string
 }
 
-// caller makes the one for a message to the channel. What somebody set for a project only must not lead into the nodes' own network.
+// caller returns the client for one message to a channel. A project's channel must not reach the nodes' private
+// network.
 func (n *Notifier) caller(ctx context.Context, c *fsm.Channel) *caller {
 	dial := n.dial
 	if dial == nil {
@@ -49,7 +51,7 @@ func (n *Notifier) caller(ctx context.Context, c *fsm.Channel) *caller {
 	}}
 }
 
-// admit judges the address that is about to be connected to, after its name was looked up.
+// admit checks an address after DNS resolution and before connecting.
 func (n *Notifier) admit(_, resolved string, _ syscall.RawConn) error {
 	at, err := netip.ParseAddrPort(resolved)
 	if err != nil {
@@ -61,10 +63,11 @@ func (n *Notifier) admit(_, resolved string, _ syscall.RawConn) error {
 	return nil
 }
 
-// errCall stands for a failure that the caller remembers.
+// errCall is returned in place of the failure, which is recorded in caller.failed.
 var errCall = errors.New("the request failed")
 
-// Do sends a request. An answer that is no success is a failure: whoever asks need not look at it, and does not try again by itself.
+// Do sends a request. A non-2xx response is returned as an error, so that the chat library neither ignores nor retries
+// it.
 func (c *caller) Do(r *http.Request) (*http.Response, error) {
 	c.asked = true
 	if c.refuse != nil {
@@ -83,7 +86,7 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 	}
 	c.answer = string(body)
 	if res.StatusCode < 200 || res.StatusCode > 299 {
-		c.failed = errs.New(errs.Unavailable, "%s answers with status %s", r.URL.Hostname(), errs.Line(res.Status)).WithHint("%s", advice(res.StatusCode))
+		c.failed = errs.New(errs.Unavailable, "%s responded with status %s", r.URL.Hostname(), errs.Line(res.Status)).WithHint("%s", advice(res.StatusCode))
 		return nil, errCall
 	}
 	res.Body = io.NopCloser(bytes.NewReader(body))
@@ -93,16 +96,16 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 func advice(status int) string {
 	switch {
 	case status < 400:
-		return "redirects are not followed: give the URL that it leads to"
+		return "redirects are not followed: use the redirect's target URL"
 	case status == http.StatusTooManyRequests:
-		return "it gets too many requests; this one is sent again later"
+		return "the server is rate limiting requests; the message will be retried"
 	case status < 500:
-		return "check the URL and the token in it, and set the channel again: kontiki channel set"
+		return "check the URL and its token, then update the channel: kontiki channel set"
 	}
-	return "look at that server; the message is sent again"
+	return "check the receiving server; the message will be retried"
 }
 
-// unreached says why there is no answer. The library's own error would have the URL.
+// unreached describes a failed request without the URL, which the library's error would contain.
 func unreached(host string, err error) error {
 	if e := new(errs.Error); errors.As(err, &e) {
 		return e
@@ -111,7 +114,7 @@ func unreached(host string, err error) error {
 		err = e.Err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return errs.New(errs.Unavailable, "%s does not answer in time", host)
+		return errs.New(errs.Unavailable, "the request to %s timed out", host)
 	}
-	return errs.New(errs.Unavailable, "%s does not answer: %s", host, errs.Line(err.Error()))
+	return errs.New(errs.Unavailable, "cannot reach %s: %s", host, errs.Line(err.Error()))
 }

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	gather      = 5 * time.Second  // after the first notice, for others that come with it
-	distance    = 30 * time.Second // between two messages to a channel
+	gather      = 5 * time.Second  // delay after the first notice, to batch related ones
+	distance    = 30 * time.Second // minimum interval between messages to a channel
 	firstRetry  = 10 * time.Second
-	longestWait = 30 * time.Minute // between two tries
-	mostReport  = 10 * time.Second // between two tries to report
+	longestWait = 30 * time.Minute // maximum delay between delivery attempts
+	mostReport  = 10 * time.Second // maximum delay between attempts to commit a report
 )
 
-// Lead delivers what waits for channels while this node leads in the term. A channel that is slow, or fails, holds up no other. When nothing
-// waits it does nothing until the state changes.
+// Lead delivers queued notices while this node is the leader in the given term. A slow or failing channel does not
+// block others. With nothing queued, it sleeps until the state changes.
 func (n *Notifier) Lead(ctx context.Context, term uint64) {
 	l := &leading{Notifier: n, term: term, turns: map[string]*turn{}, done: make(chan *turn)}
 	var wg sync.WaitGroup
@@ -45,7 +45,7 @@ func (n *Notifier) Lead(ctx context.Context, term uint64) {
 
 // wait returns when there may be something to do.
 func (l *leading) wait(ctx context.Context, changed <-chan struct{}, next time.Time) {
-	var due <-chan time.Time // never, when nothing waits for its time
+	var due <-chan time.Time // nil if nothing is scheduled
 	if !next.IsZero() {
 		timer := time.NewTimer(time.Until(next))
 		defer timer.Stop()
@@ -60,30 +60,30 @@ func (l *leading) wait(ctx context.Context, changed <-chan struct{}, next time.T
 	}
 }
 
-// leading is the work of one term.
+// leading holds the delivery state of one term.
 type leading struct {
 	*Notifier
 	term  uint64
-	turns map[string]*turn // by channel, of those that something waits for
-	done  chan *turn       // those that have ended
+	turns map[string]*turn // by name, for channels with queued notices
+	done  chan *turn       // finished deliveries
 }
 
 // turn is a channel's next message.
 type turn struct {
 	channel *fsm.Channel
-	notices []*fsm.Notice // what was tried: it is sent again as it was, so that the receiver can tell
+	notices []*fsm.Notice // the batch being sent; retries send the same batch, so that receivers can deduplicate
 	busy    bool
 	after   moment
 	at      time.Time
 }
 
-// moment is what a turn's time was reckoned from.
+// moment holds the inputs from which a turn's send time was computed.
 type moment struct {
 	created             uint64
 	first, last, failed fsm.Time
 }
 
-// ready gives the channels whose turn it is, and when the next one's comes; the zero time when nothing else waits.
+// ready returns the channels that are due, and the time when the next one is, or the zero time if none is queued.
 func (l *leading) ready(state *fsm.State) (ready []*turn, next time.Time) {
 	waiting := map[string]bool{}
 	for c := range state.Channels() {
@@ -128,7 +128,8 @@ func oldest(state *fsm.State, channel string) *fsm.Notice {
 	return nil
 }
 
-// wait is for how long the message has to wait. The times are of other nodes' clocks too, so none counts for longer than it could on one.
+// wait returns the delay before the message is sent. The timestamps may come from other nodes' clocks, so each delay is
+// capped at its normal maximum.
 func (m moment) wait(now fsm.Time, distance time.Duration) time.Duration {
 	within := func(until fsm.Time, most time.Duration) time.Duration {
 		return min(max(time.Duration(until-now)*time.Millisecond, 0), most)
@@ -136,7 +137,7 @@ func (m moment) wait(now fsm.Time, distance time.Duration) time.Duration {
 	return max(within(m.first+fsm.Time(gather.Milliseconds()), gather), within(m.last+fsm.Time(distance.Milliseconds()), distance), within(m.failed, longestWait))
 }
 
-// run sends one message and reports how that went. Between the two a leader may end: the next one sends it again.
+// run sends one message and commits the result. If leadership is lost in between, the next leader sends it again.
 func (t *turn) run(ctx context.Context, l *leading) {
 	state := l.cfg.State()
 	if t.notices == nil {
@@ -156,22 +157,23 @@ func (t *turn) run(ctx context.Context, l *leading) {
 	if err != nil {
 		pause := backoff.Doubled(firstRetry, t.channel.Delivery.Failures+1, longestWait)
 		report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error()), RetryAt: fsm.Now() + fsm.Time(pause.Milliseconds())}
-		l.cfg.Logger.Warn("a message was not delivered", "channel", t.channel.Name, "term", l.term, "error", err, "retry_in", pause)
+		l.cfg.Logger.Warn("notification delivery failed", "channel", t.channel.Name, "term", l.term, "error", err, "retry_in", pause)
 	} else {
 		t.notices = nil
 	}
 	l.report(ctx, report)
 }
 
-// report commits how a message went. It does not give up while this node leads: what was delivered and not reported is sent again.
+// report commits the result of a delivery. It retries while this node is the leader, because an unreported message is
+// sent again.
 func (l *leading) report(ctx context.Context, r fsm.ChannelReport) {
 	cmd := fsm.NewCommand(r, fsm.NodeActor(l.cfg.Node))
 	cmd.Term = l.term
 	for try := 1; ctx.Err() == nil; try++ {
 		_, err := l.cfg.Propose(ctx, cmd)
 		if err == nil || !errs.Transient(err) {
-			return // the channel is gone, or this leader is
+			return // committed, or the channel was deleted, or leadership was lost
 		}
-		_ = backoff.For(ctx, backoff.Doubled(firstRetry/100, try, mostReport)) // the loop looks at the context
+		_ = backoff.For(ctx, backoff.Doubled(firstRetry/100, try, mostReport)) // the loop checks ctx
 	}
 }

@@ -17,17 +17,17 @@ import (
 	"kontiki/internal/secret"
 )
 
-// portTLS is the port of mail servers where a connection is encrypted from its beginning.
+// portTLS is the SMTP port for implicit TLS.
 const portTLS = 465
 
-// mail sends the message to all addresses of the channel, as the cluster's settings say.
+// mail sends a message to all of the channel's addresses through the cluster's mail server.
 func (n *Notifier) mail(ctx context.Context, c *fsm.Channel, m message) error {
 	s := n.cfg.State().Settings()
 	if s.MailServer == "" {
-		return errs.New(errs.Invalid, "the cluster has no mail server").WithHint("kontiki settings set mail_server=mail.example.org:587 mail_from=kontiki@example.org")
+		return errs.New(errs.Invalid, "no mail server is configured").WithHint("kontiki settings set mail_server=mail.example.org:587 mail_from=kontiki@example.org")
 	}
 	line := &mailLine{ctx: ctx, dial: n.dial}
-	defer line.close() // the library leaves it open when the server is not what it should be
+	defer line.close() // the library leaks the connection if the handshake fails
 	client, password, err := n.mailClient(ctx, s, line)
 	if err != nil {
 		return err
@@ -38,25 +38,25 @@ func (n *Notifier) mail(ctx context.Context, c *fsm.Channel, m message) error {
 	}
 	if err = client.DialWithContext(ctx); err == nil {
 		err = client.Send(written)
-		_ = client.Close() // the server has the message by now, or has refused it
+		_ = client.Close() // the message was already accepted or rejected
 	}
 	if err != nil && !written.IsDelivered() {
 		text := secret.NewMasker([]string{password}).Mask(err.Error())
-		return errs.New(errs.Unavailable, "mail server %s does not take the message: %s", s.MailServer, errs.Line(text)).
+		return errs.New(errs.Unavailable, "cannot send through mail server %s: %s", s.MailServer, errs.Line(text)).
 			WithHint("check the settings mail_server, mail_from and mail_credential, and the channel's addresses")
 	}
 	return nil
 }
 
-// mailClient is for the server of the settings. Passwords and messages go encrypted, but to a server on this machine.
+// mailClient returns a client for the configured server. TLS is required unless the server is on this machine.
 func (n *Notifier) mailClient(ctx context.Context, s fsm.Settings, line *mailLine) (client *mail.Client, password string, err error) {
 	host, service, err := net.SplitHostPort(s.MailServer)
 	if err != nil {
-		return nil, "", errs.New(errs.Invalid, "mail_server is %q, which is no host:port", s.MailServer)
+		return nil, "", errs.New(errs.Invalid, "invalid mail_server %q: expected host:port", s.MailServer)
 	}
 	port, err := strconv.Atoi(service)
 	if err != nil {
-		return nil, "", errs.New(errs.Invalid, "mail_server is %q, which has no port", s.MailServer)
+		return nil, "", errs.New(errs.Invalid, "invalid mail_server %q: the port must be a number", s.MailServer)
 	}
 	_, domain, _ := strings.Cut(s.MailFrom, "@")
 	encryption := &tls.Config{ServerName: host, RootCAs: n.roots, MinVersion: tls.VersionTLS12}
@@ -87,9 +87,9 @@ func (n *Notifier) mailClient(ctx context.Context, s fsm.Settings, line *mailLin
 
 // mailLine is the connection to a mail server.
 type mailLine struct {
-	ctx        context.Context                                                      // of the one message: the library sends without one
+	ctx        context.Context                                                      // the message's context; the library sends without one
 	dial       func(ctx context.Context, network, address string) (net.Conn, error) // nil for the real network
-	encryption *tls.Config                                                          // from the beginning; nil for none
+	encryption *tls.Config                                                          // for implicit TLS; otherwise nil
 	conn       net.Conn
 }
 
@@ -103,7 +103,7 @@ func (l *mailLine) open(ctx context.Context, network, address string) (net.Conn,
 		return nil, err
 	}
 	l.conn = conn
-	context.AfterFunc(l.ctx, func() { _ = conn.Close() }) // whoever no longer leads does not wait for a slow server
+	context.AfterFunc(l.ctx, func() { _ = conn.Close() }) // do not wait for a slow server after losing leadership
 	if l.encryption == nil {
 		return conn, nil
 	}
@@ -113,7 +113,7 @@ func (l *mailLine) open(ctx context.Context, network, address string) (net.Conn,
 
 func (l *mailLine) close() {
 	if l.conn != nil {
-		_ = l.conn.Close() // what matters was answered before
+		_ = l.conn.Close() // the result is already known
 	}
 }
 
@@ -123,24 +123,25 @@ func here(host string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// mailLogin gives what the credential shows to the mail server, and to no other.
+// mailLogin returns the credential's username and password if it is meant for this mail server.
 func (n *Notifier) mailLogin(ctx context.Context, name, host, server string) (user, password string, err error) {
 	c := n.cfg.State().Credential(name)
 	switch {
 	case c == nil:
-		return "", "", errs.New(errs.Invalid, "mail_credential names the credential %q, which there is not", name).WithHint("kontiki credential set %s --kind smtp --host %s", name, host)
+		return "", "", errs.New(errs.Invalid, "mail_credential: credential %q not found", name).WithHint("kontiki credential set %s --kind smtp --host %s", name, host)
 	case c.Kind != fsm.CredentialSMTP || !strings.EqualFold(c.Server, host) && !strings.EqualFold(c.Server, server):
-		return "", "", errs.New(errs.Invalid, "the credential %q is for %s, and not for the mail server %s", name, c.Server, server).WithHint("kontiki credential set %s --kind smtp --host %s", name, host)
+		return "", "", errs.New(errs.Invalid, "credential %q is for %s, not for mail server %s", name, c.Server, server).WithHint("kontiki credential set %s --kind smtp --host %s", name, host)
 	}
 	password, err = n.cfg.Open(ctx, "credential/"+name, c.Secret)
 	return c.Username, password, err
 }
 
-// letter writes the message as text and as HTML. The mail that says that an alert is over answers the one that it began with.
+// letter builds the email with text and HTML parts. An email that resolves an alert is a reply to the one that raised
+// it.
 func letter(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
 	out := mail.NewMsg()
 	if err := errors.Join(out.FromFormat("Kontiki", from), out.To(c.To...)); err != nil {
-		return nil, errs.New(errs.Invalid, "an address cannot be used: %w", err)
+		return nil, errs.New(errs.Invalid, "invalid email address: %w", err)
 	}
 	_, domain, _ := strings.Cut(from, "@")
 	id, answers := thread(c, m)
@@ -152,7 +153,7 @@ func letter(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
 		out.SetGenHeaderPreformatted(mail.HeaderInReplyTo, answers[0])
 		out.SetGenHeaderPreformatted(mail.HeaderReferences, strings.Join(answers, "\r\n "))
 	}
-	out.SetGenHeader("Auto-Submitted", "auto-generated") // so that nobody's absence is answered
+	out.SetGenHeader("Auto-Submitted", "auto-generated") // suppresses out-of-office replies
 	out.SetDate()
 	if m.worst == fsm.SeverityCritical {
 		out.SetImportance(mail.ImportanceHigh)
@@ -160,18 +161,19 @@ func letter(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
 	out.Subject(subject(m))
 	text, html, err := bodies(m)
 	if err != nil {
-		return nil, fmt.Errorf("write the mail: %w", err)
+		return nil, fmt.Errorf("render email: %w", err)
 	}
 	out.SetBodyString(mail.TypeTextPlain, text)
 	out.AddAlternativeString(mail.TypeTextHTML, html)
 	return out, nil
 }
 
-// mostReferences is how many alerts a mail can belong to the threads of.
+// mostReferences is the maximum number of alert threads that one email references.
 const mostReferences = 20
 
-// thread gives a mail's own ID, and those of the threads that it belongs to. An alert's thread has the ID of the mail that told of its
-// beginning and of nothing else; where that one told of more, mail programs know the thread by the reference alone.
+// thread returns an email's message ID and the IDs of the threads it belongs to. A thread's ID is that of the email
+// that raised only this alert. If the alert was raised in a batch, mail clients group the thread by the reference
+// alone.
 func thread(c *fsm.Channel, m message) (id string, answers []string) {
 	for _, n := range m.notices {
 		if n.Kind == "" || len(answers) == mostReferences {
@@ -188,7 +190,7 @@ func thread(c *fsm.Channel, m message) (id string, answers []string) {
 	return m.id, answers
 }
 
-// mostSubject is how many bytes of what happened a subject has.
+// mostSubject is the maximum length of the event text in a subject, in bytes.
 const mostSubject = 120
 
 func subject(m message) string {

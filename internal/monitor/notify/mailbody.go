@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// page is the HTML of a mail. html/template escapes what users wrote, and bdi keeps its direction to itself.
+// page is the HTML body of an email. html/template escapes user-supplied text, and bdi isolates its direction.
 var page = template.Must(template.New("mail").Parse(`<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><title>{{.Title}}</title></head>
 <body style="font-family:sans-serif;max-width:40em">
@@ -18,7 +18,7 @@ var page = template.Must(template.New("mail").Parse(`<!doctype html>
 </body></html>
 `))
 
-// bodies gives a mail's text and its HTML.
+// bodies returns an email's text and HTML bodies.
 func bodies(m message) (text, html string, err error) {
 	type line struct{ Text, Next string }
 	data := struct {

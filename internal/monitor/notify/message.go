@@ -13,17 +13,17 @@ import (
 	"kontiki/fsm"
 )
 
-// EventTest is the event of a message that somebody asked for to try a channel.
+// EventTest is the event of a test message.
 const EventTest = "test"
 
 const (
-	mostEvents = 100  // in one request of a webhook
-	mostItems  = 15   // told one by one to people; the others are counted
-	mostText   = 400  // bytes of what an item says
-	mostNotice = 1000 // that one message stands for, as many as wait for a channel
+	mostEvents = 100  // events per webhook request
+	mostItems  = 15   // items listed in an email or chat message; the rest are counted
+	mostText   = 400  // bytes per item
+	mostNotice = 1000 // notices per message; equal to a channel's queue size
 )
 
-// take gives what the channel's next message is about, the oldest first.
+// take returns the notices for the channel's next message, the oldest first.
 func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
 	most := mostNotice
 	if c.Kind == fsm.ChannelWebhook {
@@ -37,21 +37,21 @@ func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
 	return out
 }
 
-// message is what a channel is told at once.
+// message is one batch of notices for a channel.
 type message struct {
 	id      string // the same whenever the same notices are sent
 	cluster string // its base domain, "" for none
 	notices []*fsm.Notice
-	title   string // counts, and the name of a project: nothing that could be markup
-	items   []item // for people, the worst first
-	more    string // what is not among them, "" for nothing
+	title   string // only counts and a project name, so it needs no escaping
+	items   []item // the most severe first
+	more    string // summary of the omitted items; "" for none
 	worst   string // severity
 }
 
-// item is one thing that happened, with what to do about it. Users may have written parts of both.
+// item is one event and its hint. Both may contain user-supplied text.
 type item struct{ text, next string }
 
-// compose makes the message for some notices, of which there is one at least.
+// compose builds the message for one or more notices.
 func compose(state *fsm.State, c *fsm.Channel, notices []*fsm.Notice) message {
 	m := message{id: digest(c.Name, notices[0].ID, notices[len(notices)-1].ID), cluster: state.Settings().BaseDomain, notices: notices, worst: fsm.SeverityInfo}
 	told := slices.Clone(settled(notices))
@@ -68,7 +68,7 @@ func compose(state *fsm.State, c *fsm.Channel, notices []*fsm.Notice) message {
 		m.items = append(m.items, describe(n, notices))
 	}
 	if n := c.Delivery.Dropped; n > 0 {
-		m.more = strings.TrimPrefix(fmt.Sprintf("%s. Older events were never sent, because too many waited: %d", strings.TrimSuffix(m.more, "."), n), ". ")
+		m.more = strings.TrimPrefix(fmt.Sprintf("%s. Older events dropped because the queue was full: %d", strings.TrimSuffix(m.more, "."), n), ". ")
 	}
 	return m
 }
@@ -78,7 +78,7 @@ func digest(parts ...string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// weight puts what is over, and what went well, behind what somebody has to look at.
+// weight ranks resolved alerts and successful deployments below events that need attention.
 func weight(n *fsm.Notice) int {
 	if n.Event == fsm.NoticeOver || n.Event == fsm.NoticeDeployed {
 		return 0
@@ -91,7 +91,7 @@ func sameAlert(a, b *fsm.Notice) bool {
 	return a.Kind != "" && a.Kind == b.Kind && a.Object == b.Object && a.Began == b.Began
 }
 
-// settled leaves out what a later notice of the same alert makes old: that it began, when it is over or has got worse since.
+// settled keeps only the latest notice of each alert.
 func settled(notices []*fsm.Notice) (out []*fsm.Notice) {
 	last := map[string]int{}
 	key := func(n *fsm.Notice) string { return fmt.Sprintf("%s/%s/%d", n.Kind, n.Object, n.Began) }
@@ -108,7 +108,8 @@ func settled(notices []*fsm.Notice) (out []*fsm.Notice) {
 	return out
 }
 
-// title counts what happened. Of a single project it has the name, which is made of letters, digits and dashes.
+// title counts the events. It names the project if there is only one; project names contain only letters, digits and
+// dashes.
 func title(notices []*fsm.Notice) string {
 	counts, project := map[string]int{}, notices[0].Project
 	for _, n := range notices {
@@ -123,8 +124,8 @@ func title(notices []*fsm.Notice) string {
 	}
 	var parts []string
 	for _, x := range []struct{ event, one, many string }{
-		{EventTest, "test", "tests"}, {fsm.NoticeAlert, "1 alert", "%d alerts"}, {fsm.NoticeReverted, "new version failed", "%d new versions failed"}, {fsm.NoticeFailed, "deployment failed", "%d deployments failed"},
-		{fsm.NoticeOver, "alert is over", "%d alerts are over"}, {fsm.NoticeDeployed, "new version deployed", "%d versions deployed"},
+		{EventTest, "test", "tests"}, {fsm.NoticeAlert, "1 alert", "%d alerts"}, {fsm.NoticeReverted, "deployment failed after going live", "%d deployments failed after going live"}, {fsm.NoticeFailed, "deployment failed", "%d deployments failed"},
+		{fsm.NoticeOver, "alert resolved", "%d alerts resolved"}, {fsm.NoticeDeployed, "deployment succeeded", "%d deployments succeeded"},
 	} {
 		switch n := counts[x.event]; {
 		case n == 1:
@@ -140,17 +141,17 @@ func title(notices []*fsm.Notice) string {
 	return "Kontiki: " + text
 }
 
-// describe says what happened. all are the notices of the message, by which it is known whether an alert's beginning was told before.
+// describe formats a notice. all holds the message's notices, which show whether an alert was raised in the same batch.
 func describe(n *fsm.Notice, all []*fsm.Notice) item {
 	it := item{next: n.Hint}
-	version := fmt.Sprintf("version %d", n.Number)
+	version := fmt.Sprintf("deployment #%d", n.Number)
 	if n.Preview {
-		version = fmt.Sprintf("preview %d", n.Number)
+		version = fmt.Sprintf("preview #%d", n.Number)
 	}
 	if n.Label != "" {
 		version += " (" + n.Label + ")"
 	}
-	if n.Actor != "" && !strings.HasPrefix(n.Actor, fsm.NodeActor("")) { // what the cluster does by itself is by nobody
+	if n.Actor != "" && !strings.HasPrefix(n.Actor, fsm.NodeActor("")) { // automatic actions have no author
 		version += " by " + n.Actor
 	}
 	switch n.Event {
@@ -160,19 +161,19 @@ func describe(n *fsm.Notice, all []*fsm.Notice) item {
 		it.text = "now " + n.Severity + ": " + n.Message
 	case fsm.NoticeOver:
 		lasted := (time.Duration(n.At-n.Began) * time.Millisecond).Round(time.Second)
-		it.text, it.next = fmt.Sprintf("over after %s: %s", lasted, n.Message), ""
+		it.text, it.next = fmt.Sprintf("resolved after %s: %s", lasted, n.Message), ""
 		if slices.ContainsFunc(all, func(o *fsm.Notice) bool { return o.Event == fsm.NoticeAlert && sameAlert(o, n) }) {
-			it.text = fmt.Sprintf("began and was over after %s: %s", lasted, n.Message)
+			it.text = fmt.Sprintf("raised and resolved after %s: %s", lasted, n.Message)
 		}
 	case fsm.NoticeDeployed:
-		if it.text = n.Project + " serves " + version; n.Message != "" {
+		if it.text = n.Project + " now serves " + version; n.Message != "" {
 			it.text += ": " + n.Message
 		}
 	case fsm.NoticeReverted:
-		it.text = fmt.Sprintf("%s: %s has failed since it was deployed: %s", n.Project, version, n.Message)
+		it.text = fmt.Sprintf("%s: %s failed after going live: %s", n.Project, version, n.Message)
 	case fsm.NoticeFailed:
 		it.text = fmt.Sprintf("%s: %s failed: %s", n.Project, version, n.Message)
-		it.next = cmp.Or(n.Hint, "see why: kontiki logs "+n.Deployment)
+		it.next = cmp.Or(n.Hint, "check the log: kontiki logs "+n.Deployment)
 	default:
 		it.text = n.Message
 	}
@@ -180,7 +181,7 @@ func describe(n *fsm.Notice, all []*fsm.Notice) item {
 	return it
 }
 
-// rest counts by kind what is not told one by one.
+// rest summarizes the omitted notices by kind.
 func rest(notices []*fsm.Notice) string {
 	counts := map[string]int{}
 	for _, n := range notices {
@@ -188,7 +189,7 @@ func rest(notices []*fsm.Notice) string {
 		if n.Kind != "" {
 			what = strings.ReplaceAll(n.Kind, "_", " ")
 			if n.Event == fsm.NoticeOver {
-				what += " is over"
+				what += " resolved"
 			}
 		}
 		counts[what]++
@@ -207,7 +208,8 @@ func rest(notices []*fsm.Notice) string {
 	return fmt.Sprintf("and %d more: %s. See all: kontiki alerts", len(notices), strings.Join(kinds, ", "))
 }
 
-// plain makes one line of a text, without what cannot be seen or turns its direction. Text that runs from the right keeps its order to itself.
+// plain reduces a text to one line without invisible or directional control characters, and isolates right-to-left
+// text.
 func plain(s string) string {
 	s = errs.ClipTo(errs.Line(s), mostText)
 	if strings.ContainsFunc(s, fromRight) {
@@ -216,7 +218,7 @@ func plain(s string) string {
 	return s
 }
 
-// fromRight reports whether a character is of a script that is written from the right.
+// fromRight reports whether r belongs to a right-to-left script.
 func fromRight(r rune) bool {
 	return r >= 0x590 && r <= 0x8ff || r >= 0xfb1d && r <= 0xfdff || r >= 0xfe70 && r <= 0xfeff || r >= 0x10800 && r <= 0x10fff || r >= 0x1e800 && r <= 0x1efff
 }

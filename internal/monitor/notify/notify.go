@@ -1,14 +1,16 @@
-// Package notify sends what the state has for channels: by signed webhook, by e-mail, and to chat services.
+// Package notify delivers notifications by signed webhook, email and chat.
 //
-// Apply leaves a notice for each event that a channel wants, and forgets it when the leader has reported that it was delivered. So nothing
-// is lost with a leader: the next one goes on from the notices that are there, and may deliver again what the last one had not reported.
+// Apply queues a notice for each event that a channel subscribes to, and removes it when the leader reports its
+// delivery. Delivery is at least once: a new leader continues with the queued notices, and may repeat one that its
+// predecessor had not reported.
 //
-// What waits for a channel goes in one message, a moment after the first of it, and the next message keeps a distance. What users
-// wrote, such as labels and reasons, is text in every format: it makes no mention, no link and no markup.
+// A channel's notices are batched into one message shortly after the first arrives, and messages are rate limited.
+// User-supplied text, such as labels and reasons, is escaped in every format, so it cannot create mentions, links or
+// markup.
 //
-// No error has a secret in it: a URL of a channel never gets into one.
+// Errors never contain a channel's URL or other secrets.
 //
-// The methods of a Notifier may be called at the same time.
+// A Notifier is safe for concurrent use.
 package notify
 
 import (
@@ -22,40 +24,40 @@ import (
 	"kontiki/fsm"
 )
 
-// Config is what a Notifier takes from its node.
+// Config holds a Notifier's dependencies.
 type Config struct {
 	Node    string // ID
 	State   func() *fsm.State
 	Changed func() <-chan struct{}
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
-	// Open gives a secret of the state in clear, for its scope.
+	// Open decrypts a secret of the given scope.
 	Open     func(ctx context.Context, scope string, sealed fsm.Sealed) (string, error)
-	Distance time.Duration // between two messages to a channel; 0 for the usual 30 s
+	Distance time.Duration // minimum interval between messages to a channel; 0 means 30 s
 	Logger   *slog.Logger
 }
 
 // Notifier sends messages to channels.
 type Notifier struct {
 	cfg Config
-	// Tests reach servers of their own by names that are others'. Zero values are the real network.
+	// Tests set dial and roots to redirect connections to their own servers. Zero values use the real network.
 	dial  func(ctx context.Context, network, address string) (net.Conn, error)
 	roots *x509.CertPool
 }
 
-// New makes a node's Notifier.
+// New returns a Notifier.
 func New(cfg Config) *Notifier { return &Notifier{cfg: cfg} }
 
-// sendLimit is how long a message may take, whatever the receiver does.
+// sendLimit is the timeout for delivering one message.
 const sendLimit = 25 * time.Second
 
 // Test sends a message to a channel now. The error says why it was not delivered.
 func (n *Notifier) Test(ctx context.Context, c *fsm.Channel) error {
 	id := fsm.NewID()
 	return n.send(ctx, c, compose(n.cfg.State(), c, []*fsm.Notice{{ID: c.Name + "/test-" + id, Channel: c.Name, Event: EventTest, At: fsm.Now(), Project: c.Project,
-		Message: "This is a test of the channel " + c.Name + ". Nothing has happened."}}))
+		Message: "This is a test message for channel " + c.Name + ". No action is needed."}}))
 }
 
-// send delivers a message, or says why that is not sure.
+// send delivers a message. After an error, the message may or may not have arrived.
 func (n *Notifier) send(ctx context.Context, c *fsm.Channel, m message) error {
 	ctx, cancel := context.WithTimeout(ctx, sendLimit)
 	defer cancel()
@@ -67,10 +69,10 @@ func (n *Notifier) send(ctx context.Context, c *fsm.Channel, m message) error {
 	case fsm.ChannelChat:
 		return n.chat(ctx, c, m)
 	}
-	return errs.New(errs.Invalid, "this version does not know channels of the kind %q", c.Kind).WithHint("update this node")
+	return errs.New(errs.Invalid, "this version of Kontiki does not support channel kind %q", c.Kind).WithHint("upgrade this node")
 }
 
-// secret opens one of the channel's secrets.
+// secret decrypts one of the channel's secrets.
 func (n *Notifier) secret(ctx context.Context, c *fsm.Channel, name string) (string, error) {
 	sealed, is := c.Secrets[name]
 	if !is {

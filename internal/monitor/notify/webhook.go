@@ -15,38 +15,38 @@ import (
 	"kontiki/fsm"
 )
 
-// TypeEvents is the type of all webhooks' bodies.
+// TypeEvents is the type field of every webhook body.
 const TypeEvents = "kontiki.events"
 
-// Webhook is the body of a webhook, as Standard Webhooks has it.
+// Webhook is a webhook body in the Standard Webhooks format.
 type Webhook struct {
 	Type      string      `json:"type"`      // TypeEvents
 	Timestamp fsm.Time    `json:"timestamp"` // of the newest event
 	Data      WebhookData `json:"data"`
 }
 
-// WebhookData is what happened.
+// WebhookData is the payload of a webhook.
 type WebhookData struct {
 	Cluster string  `json:"cluster,omitempty"` // its base domain
 	Channel string  `json:"channel"`
 	Events  []Event `json:"events"`            // the oldest first
-	Dropped int     `json:"dropped,omitempty"` // older ones that were never sent, because too many waited
+	Dropped int     `json:"dropped,omitempty"` // older events dropped because the queue was full
 }
 
-// Event is one thing that happened. What users wrote is as they wrote it.
+// Event is one event in a webhook. User-supplied text is not escaped.
 type Event struct {
-	ID       string   `json:"id"` // the same whenever it is sent
+	ID       string   `json:"id"` // stable across retries
 	Event    string   `json:"event"`
 	At       fsm.Time `json:"at"`
 	Severity string   `json:"severity,omitempty"`
 	Project  string   `json:"project,omitempty"`
 	Message  string   `json:"message,omitempty"`
 	Next     string   `json:"next,omitempty"` // what to do
-	// Of alerts.
+	// Set for alerts.
 	Kind   string   `json:"kind,omitempty"`
 	Object string   `json:"object,omitempty"`
 	Began  fsm.Time `json:"began_at,omitzero"`
-	// Of deployments.
+	// Set for deployments.
 	Deployment string `json:"deployment,omitempty"`
 	Number     uint64 `json:"number,omitempty"`
 	Label      string `json:"label,omitempty"`
@@ -66,7 +66,7 @@ func (n *Notifier) webhook(ctx context.Context, c *fsm.Channel, m message) error
 	}
 	signer, err := standardwebhooks.NewWebhook(key)
 	if err != nil {
-		return errs.New(errs.Invalid, "the channel's key cannot sign").WithHint("make another one: kontiki channel set %s --new-key", c.Name)
+		return errs.New(errs.Invalid, "the channel's signing key is invalid").WithHint("generate a new one: kontiki channel set %s --new-key", c.Name)
 	}
 	body, err := json.Marshal(webhookOf(c, m))
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package usage measures once a minute what this machine uses and what each of the node's containers does, and keeps the last hour in
-// memory. What was not measured is a gap, never 0.
+// Package usage samples the CPU and memory usage of this machine and its containers once a minute, and keeps the last
+// hour in memory. A missing sample is a gap, never 0.
 //
-// Measuring is for people who look, so it holds nothing up: it has one goroutine, which gives up an engine that does not answer.
-// All methods are safe for concurrent use.
+// Sampling never blocks other work: it runs in one goroutine, with a timeout for the Docker engine. All methods are
+// safe for concurrent use.
 package usage

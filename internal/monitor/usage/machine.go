@@ -8,15 +8,15 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// machine is what the kernel tells of this machine.
+// machine is one sample of the machine's CPU and memory counters.
 type machine struct {
 	at             time.Time
-	busy, all      float64 // seconds of its cores since it was started
+	busy, all      float64 // CPU seconds since boot
 	cores          int
 	memory, memAll int64 // bytes
 }
 
-// look reads what the machine uses.
+// look samples the machine's usage.
 func look() (machine, error) {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
@@ -24,14 +24,14 @@ func look() (machine, error) {
 	}
 	stat, err := fs.Stat()
 	if err != nil {
-		return machine{}, fmt.Errorf("read what the cores do: %w", err)
+		return machine{}, fmt.Errorf("read CPU statistics: %w", err)
 	}
 	mem, err := fs.Meminfo()
 	if err == nil && (mem.MemTotalBytes == nil || mem.MemAvailableBytes == nil) {
-		err = errors.New("the kernel does not say how much is available")
+		err = errors.New("the kernel does not report available memory")
 	}
 	if err != nil {
-		return machine{}, fmt.Errorf("read what memory is used: %w", err)
+		return machine{}, fmt.Errorf("read memory statistics: %w", err)
 	}
 	c := stat.CPUTotal
 	busy := c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal // guests are part of User and Nice
@@ -39,7 +39,7 @@ func look() (machine, error) {
 		memory: int64(*mem.MemTotalBytes - min(*mem.MemAvailableBytes, *mem.MemTotalBytes)), memAll: int64(*mem.MemTotalBytes)}, nil
 }
 
-// since gives how busy the cores were between two looks, in per cent of all.
+// since returns the CPU utilization between two samples, in percent of all cores.
 func (m machine) since(before machine) (float64, bool) {
 	if !recent(before.at, m.at) || m.all <= before.all || m.busy < before.busy {
 		return 0, false

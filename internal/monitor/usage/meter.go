@@ -15,26 +15,26 @@ import (
 
 const (
 	every = time.Minute
-	// first is the pause before the second round of all: how busy something is shows between two.
+	// first is the delay before the second sample. CPU utilization needs two samples.
 	first = 5 * time.Second
-	// patience is how long an engine may take to tell what its containers use.
+	// patience is the timeout for reading container usage from the engine.
 	patience = 30 * time.Second
-	// most is how many containers are remembered, those that ended included.
+	// most is the maximum number of tracked containers, including stopped ones.
 	most = 1000
 )
 
-// recent reports whether two readings are close enough to say how busy something was lately, and far enough apart to say it well.
+// recent reports whether two samples are close enough to be current and far enough apart to be accurate.
 func recent(before, now time.Time) bool {
 	d := now.Sub(before)
 	return !before.IsZero() && d >= time.Second/2 && d < 2*every
 }
 
-// Engine tells what containers use; see containers.Engine.
+// Engine reports container usage; see containers.Engine.
 type Engine interface {
 	Usage(ctx context.Context) (engine.Usage, error)
 }
 
-// Config is what a Meter is made of.
+// Config configures a Meter.
 type Config struct {
 	Node   string
 	Engine Engine // nil without one
@@ -47,23 +47,23 @@ type Meter struct {
 	began time.Time
 
 	mu          sync.Mutex
-	minute      int64 // in which the machine was looked at last, counted from began
-	asked       int64 // in which the engine was asked last and has answered, or was given up
+	minute      int64 // minute of the last machine sample, counted from began
+	asked       int64 // minute of the last engine request that completed or timed out
 	machine     machine
 	cpu, memory series
 	engine      string
 	boxes       map[string]*box // by container ID
 }
 
-// box is a container with its hour.
+// box is a container and its samples of the last hour.
 type box struct {
-	last        engine.Use // that was measured
-	runs        bool       // as of when the engine last answered
-	seen        int64      // the last minute in which it did
+	last        engine.Use // last sample
+	runs        bool       // running at the engine's last response
+	seen        int64      // last minute in which it was running
 	cpu, memory series
 }
 
-// New gives a meter that knows nothing yet.
+// New returns a Meter without samples.
 func New(cfg Config) *Meter {
 	return &Meter{cfg: cfg, began: time.Now(), boxes: map[string]*box{}}
 }
@@ -81,7 +81,7 @@ func (m *Meter) Run(ctx context.Context) {
 	}
 }
 
-// round measures once. What the engine does not tell in time is a gap, as is what cannot be read.
+// round takes one sample. A timeout or read error leaves a gap.
 func (m *Meter) round(ctx context.Context) {
 	minute := int64(time.Since(m.began) / every)
 	now, err := look()
@@ -92,7 +92,7 @@ func (m *Meter) round(ctx context.Context) {
 	m.minute = minute
 	m.mu.Unlock()
 	if err != nil {
-		m.cfg.Logger.Debug("what this machine uses cannot be measured", "error", err)
+		m.cfg.Logger.Debug("cannot measure machine usage", "error", err)
 	}
 	if m.cfg.Engine == nil {
 		return
@@ -104,7 +104,7 @@ func (m *Meter) round(ctx context.Context) {
 	defer m.mu.Unlock()
 	m.asked = minute
 	if err != nil {
-		m.cfg.Logger.Debug("what containers use cannot be measured", "error", err) // the agent tells of an engine that does not answer
+		m.cfg.Logger.Debug("cannot measure container usage", "error", err) // the agent reports an unreachable engine
 		return
 	}
 	m.noteContainers(minute, told)
@@ -127,14 +127,14 @@ func (m *Meter) noteContainers(minute int64, told engine.Usage) {
 		b := m.boxes[use.Container]
 		if b == nil {
 			b = &box{last: use}
-			b.last.Read, b.last.CPU = use.Started, 0 // as it began
+			b.last.Read, b.last.CPU = use.Started, 0 // baseline at container start
 			m.boxes[use.Container] = b
 		}
 		b.runs, b.seen = true, minute
 		if use.Read.IsZero() {
 			continue
 		}
-		if !b.last.Started.Equal(use.Started) { // it was started again
+		if !b.last.Started.Equal(use.Started) { // the container was restarted
 			b.last.Read, b.last.CPU = use.Started, 0
 		}
 		if recent(b.last.Read, use.Read) && use.CPU >= b.last.CPU {
@@ -146,7 +146,7 @@ func (m *Meter) noteContainers(minute int64, told engine.Usage) {
 	m.forget(minute)
 }
 
-// forget drops containers that ended an hour ago, and those that ended first when there are too many.
+// forget drops containers that stopped an hour ago, and the longest-stopped ones if there are too many.
 func (m *Meter) forget(minute int64) {
 	var ids []string
 	for id, b := range m.boxes {
@@ -165,7 +165,7 @@ func (m *Meter) forget(minute int64) {
 	}
 }
 
-// Report gives what was measured, of one project's containers or of all for "". A container that has ended is left out.
+// Report returns the usage of the machine and of one project's running containers, or of all if project is "".
 func (m *Meter) Report(project string) api.Usage {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package notifytest has receivers of messages for tests.
+// Package notifytest provides notification receivers for tests.
 package notifytest
 
 import (
@@ -18,21 +18,21 @@ import (
 	"testing"
 )
 
-// SMTP takes mail as RFC 5321 has it, with STARTTLS or TLS from the beginning, and the login PLAIN once it is encrypted.
+// SMTP is a test mail server (RFC 5321) with STARTTLS or implicit TLS, and PLAIN authentication.
 type SMTP struct {
 	T          testing.TB
 	Encryption *tls.Config
-	AtOnce     bool   // TLS from the beginning
+	AtOnce     bool   // implicit TLS
 	Plain      bool   // no TLS at all
-	Login      string // user:password that is asked for; "" for none
-	Refuses    string // an address
-	HangsUp    bool   // after it has taken a message, without a word
+	Login      string // required user:password; "" for none
+	Refuses    string // a recipient to reject
+	HangsUp    bool   // disconnect right after accepting a message
 
 	mu   sync.Mutex
 	mail []*mail.Message
 }
 
-// Serve has the server listen, and gives its address.
+// Serve starts the server and returns its address.
 func (s *SMTP) Serve() string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -103,10 +103,10 @@ func (s *SMTP) talk(conn net.Conn, encrypted bool) {
 	}
 }
 
-// talkOn begins anew after STARTTLS, without a greeting.
+// talkOn restarts the session after STARTTLS, without a greeting.
 func (s *SMTP) talkOn(conn net.Conn) { s.talk(&greeted{Conn: conn}, true) }
 
-// greeted drops the first line that the server says.
+// greeted drops the first line that the server writes.
 type greeted struct {
 	net.Conn
 	done bool
@@ -150,14 +150,14 @@ func (s *SMTP) take(in *bufio.Reader) {
 	s.mail = append(s.mail, m)
 }
 
-// Got gives the mails so far.
+// Got returns the emails received so far.
 func (s *SMTP) Got() []*mail.Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mail
 }
 
-// Alternatives gives a mail's text and its HTML.
+// Alternatives returns an email's text and HTML parts.
 func Alternatives(t testing.TB, m *mail.Message) (plain, html string) {
 	t.Helper()
 	_, params, err := mime.ParseMediaType(m.Header.Get("Content-Type"))
