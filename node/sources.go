@@ -72,7 +72,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	found, build := agent.Found{}, d.Spec.Build
 	if len(d.Requested) > 0 {
 		if found, err = s.withProject(survey.Project, d); err == nil {
-			err = s.checkCredential(found, d)
+			err = cmp.Or(s.checkCredential(found, d), s.checkDomains(found, d))
 		}
 		if err != nil {
 			return agent.Found{}, err
