@@ -1,77 +1,75 @@
-# A node's configuration, for kontiki init, join and server: --config kontiki.yaml, or KONTIKI_CONFIG.
+# Node configuration for kontiki init, join and server. Pass it with --config kontiki.yaml or KONTIKI_CONFIG.
 #
-# Every key is also a flag (--cluster-addr) and an environment variable (KONTIKI_CLUSTER_ADDR); a flag wins over the
-# environment, which wins over this file. Unknown keys are refused. Keys that begin with x- are yours:
-# Kontiki ignores them.
+# Every key is also a flag (--cluster-addr) and an environment variable (KONTIKI_CLUSTER_ADDR). Flags override the
+# environment, which overrides this file. Unknown keys are rejected. Keys that begin with x- are ignored.
 
-# The node's data directory. kontiki init and join need it empty or absent. Use it for nothing else.
+# The node's data directory. It must be empty or absent for kontiki init and join. Do not store anything else in it.
 data: /var/lib/kontiki
 
-# The node's name, unique in the cluster and never used again once the node is removed.
+# The node's name. It must be unique in the cluster, and cannot be reused after the node is removed.
 node: n1
 
-# Host name or IP by which the other nodes reach this one. Default: 127.0.0.1, good for one machine only.
+# Host name or IP address at which other nodes reach this one. Default: 127.0.0.1, which only works on a single machine.
 advertise: 10.0.0.1
 
-# Cluster addresses of other nodes, for when all nodes have moved at once and none finds another. One that is right is enough. Default:
-# none; the nodes know where the others are.
+# Cluster addresses of other nodes. Needed only if all nodes changed their addresses at once and cannot find each other.
+# One correct address is enough. Default: none.
 peers: ""
 #peers: n2=10.0.0.2:7401, n3=10.0.0.3:7401
 
-# Listen addresses, as host:port or :port. The data directory keeps those that the node last had. A node that is started with other
-# ones, or with another advertise, moves there: the other nodes follow.
+# Listen addresses, as host:port or :port. The last ones used are saved in the data directory. If you change them or
+# advertise, the other nodes learn the new addresses automatically.
 cluster_addr: ":7401" # the other nodes (mutual TLS)
-api_addr: ":7400"     # the API; TLS, and plain HTTP from this machine itself
-ingress_addr: ":7480" # the users of the deployed projects
+api_addr: ":7400"     # the API (TLS; plain HTTP only from this machine)
+ingress_addr: ":7480" # HTTP traffic to the deployed projects
 
-# Listen address for the same users over HTTPS. Default: port 7443 at the host of ingress_addr. When another process has the
-# port, such as another node of this machine, the node says so in its log and serves users over plain HTTP only.
+# Listen address for HTTPS traffic to the deployed projects. Default: port 7443 on the host of ingress_addr. If the port
+# is in use, for example by another node on this machine, the node logs a warning and serves only plain HTTP.
 ingress_tls_addr: ":7443"
 
-# Proxies that are believed when they say who asks, such as load balancers in front of the ingress: IPs or networks, separated by
-# commas. They say it with the headers X-Forwarded-For, -Host, -Proto and -Port or, when they pass TCP connections on, with the
-# PROXY protocol, version 1 or 2. Applications learn from that the user's address, the host and whether the user came by HTTPS.
-# Such headers of all others are replaced. Default: none.
+# Trusted proxies, such as load balancers in front of the ingress: comma-separated IP addresses or networks. They may
+# pass the client's address, host and scheme to applications with the X-Forwarded-For, -Host, -Proto and -Port headers,
+# or with the PROXY protocol (version 1 or 2). These headers are overwritten in all other requests. Default: none.
 trusted_proxies: ""
 #trusted_proxies: 10.0.0.5, 192.168.0.0/16
 
-# What runs the deployments. docker: containers, also for sites. embedded: the node serves sites itself and runs no containers.
-# auto: docker if an engine answers when the node starts, and from then on; else embedded.
+# The engine that runs deployments. docker: everything runs in containers, including sites. embedded: the node serves
+# sites itself and runs no containers. auto: docker from the first start at which an engine is reachable, otherwise embedded.
 engine: auto
 
 # Address of the Docker engine, such as unix:///var/run/docker.sock. Default: DOCKER_HOST, or that socket.
 docker_host: ""
 
-# A PostgreSQL database that the leader mirrors the state and its history to, the same on every node; see docs/MIRROR.md.
-# The cluster never waits for it. Default: none. Write the password into a file and not here; it is refused on the command
-# line. With sslmode verify-full the server needs a certificate that sslrootcert has signed. sslcert and sslkey are the node's own
-# certificate and key.
+# PostgreSQL database to which the leader mirrors the state and its history; see docs/MIRROR.md. Use the same one on every
+# node. The cluster never waits for it. Default: none. Put the password in a file, not here; it is rejected on the command
+# line. With sslmode=verify-full the server's certificate must be signed by sslrootcert. sslcert and sslkey are the node's
+# client certificate and key.
 postgres: ""
 #postgres: postgres://kontiki@db.example.org:5432/kontiki?sslmode=verify-full&sslrootcert=/etc/kontiki/db-ca.pem
 postgres_password_file: ""
 #postgres_password_file: /etc/kontiki/db-password
 
-# The largest archive that may be uploaded through this node. Unpacked it may have at most 20,000 files and 1 GiB.
+# Maximum size of an archive uploaded through this node. Unpacked, it may contain at most 20,000 files and 1 GiB.
 max_upload: 512MiB
 
-# How many images this node builds at a time. Default: half its cores.
+# Maximum number of concurrent image builds on this node. Default: half its cores.
 builds: ""
 
-# How long the node may take to stop while it has users, from 1s to 1h. For at most the first half it continues to serve, until
-# the load balancer, which asks for /readyz, has sent its users to other nodes. In the second half it finishes its answers. A node
-# without users stops at once. Let systemd, or whatever stops the node, wait a little longer than this.
+# Graceful shutdown timeout, from 1s to 1h. For up to half of it the node keeps serving, until the load balancer sees
+# /readyz fail and sends traffic elsewhere. In the second half it finishes in-flight requests. An idle node stops
+# immediately. Set the stop timeout of systemd or your supervisor slightly higher.
 stop_within: 30s
 
-# Timings of Raft. heartbeat: how long a follower waits for the leader before it starts an election. election: how long a
-# candidate waits for votes. lease: how long a leader stays leader without contact to a majority. Each is from 20ms to 2s, with
-# lease <= heartbeat <= election; use the same values on every node. Short ones replace a dead leader sooner. Long ones suit
-# slow networks. With the defaults, which are these, the leader measures how late nodes answer, and uses longer timings while
-# that is needed. Other values are used as given.
+# Raft timeouts. heartbeat: how long a follower waits for the leader before it starts an election. election: how long a
+# candidate waits for votes. lease: how long a leader keeps leading without contact with a quorum. Each is from 20ms to 2s,
+# with lease <= heartbeat <= election; use the same values on every node. Short timeouts replace a failed leader sooner; long
+# ones suit slow networks. With the defaults shown here, the leader measures response times and lengthens the timeouts when
+# needed. Other values are used as given.
 #raft_heartbeat: 150ms
 #raft_election: 150ms
 #raft_lease: 120ms
 
-# What the node writes to standard error. Levels: debug, info, warn, error. Formats: text, json, or auto, which is text
+# Logging to standard error. Levels: debug, info, warn, error. Formats: text, json, or auto, which is text
 # on a terminal.
 log_level: info
 log_format: auto

@@ -1,32 +1,32 @@
-# A project file: kontiki.yaml at the top of a folder or repository says how to deploy it. All keys are optional.
-# `kontiki config docs` describes them.
+# Example project file. kontiki.yaml, at the top of a folder or repository, configures how it is deployed. All keys are
+# optional; `kontiki config docs` describes them.
 #
-# For a folder, kontiki deploy reads it where it runs. For a git repository (kontiki deploy --git, a webhook) a node reads it. The
-# node does not have your environment: ${NAME} and env_file cannot be used there.
+# For a folder, kontiki deploy reads it locally. For a git repository (kontiki deploy --git, or a webhook) a node reads it.
+# The node does not have your environment, so ${NAME} and env_file cannot be used there.
 #
-# Flags of the command line win over this file, and this file wins over the defaults. Unknown keys are refused. Keys that begin
-# with x- are yours: Kontiki ignores them.
+# Command-line flags override this file, which overrides the defaults. Unknown keys are rejected. Keys that begin with x-
+# are ignored.
 
-# Name of the project. --project wins over it.
+# Name of the project. --project overrides it.
 project: shop
 
-# Number of nodes that run it, all, or auto, which means all for a site and 1 for a container.
+# Number of replicas: a number, all (one per node), or auto (all for a site, 1 for a container).
 replicas: 2
 
-# The port that the container listens on, and its command, instead of the image's own.
+# The container's port and command. They override those of the image.
 port: 8080
 command: [/app/server, --listen, ":8080"]
 
-# Its environment variables: names and values, or a list of NAME=VALUE. ${NAME} stands for a variable of the environment that
-# kontiki deploy runs in. Do not write passwords here: kontiki env set stores them encrypted.
+# Environment variables, as a mapping or a list of NAME=VALUE. ${NAME} expands to a variable from the environment of
+# kontiki deploy. Do not put secrets here: kontiki env set stores them encrypted.
 env:
   LOG_LEVEL: info
   GREETING: ${GREETING:-hello}
   PRICE: 5 $${not a variable}
-env_file: [shop.env] # lines of NAME=VALUE; env wins over them. Such files are not uploaded.
+env_file: [shop.env] # NAME=VALUE lines; env overrides them. These files are not uploaded.
 
-# Health check: a version has to pass it before it serves, and is checked from then on. Types: http, tcp, command, or docker,
-# which is the image's own.
+# Health check. A deployment must pass it before it goes live, and is checked continuously afterwards. Types: http, tcp,
+# command, or docker (the image's HEALTHCHECK).
 health:
   type: http
   path: /healthz
@@ -38,34 +38,34 @@ health:
   # With type: command
   # command: [/app/server, --check]
 
-# Limits of the container.
+# Resource limits of the container.
 resources:
   memory: 512MiB
   cpus: 1.5
   pids: 200
 
-# Named volumes. They are on one node: the service runs only there, and is down while that node is. The old container stops before
-# the new one starts, unless overlap says that the application can share the volumes.
+# Named volumes. They are stored on one node: the service runs only there, and is unavailable while that node is down. The
+# old container stops before the new one starts. Set overlap if both can safely use the volumes at the same time.
 volumes:
   - data:/var/lib/shop
   - assets:/srv/assets:ro
 overlap: true
 
-# Data that containers write to the VOLUME paths of their image. keep, the default for one replica: they stay until the project is
-# deleted. fresh, the default for several replicas and for previews: each container starts with the files of the image.
+# Data in the image's VOLUME paths. keep (the default for one replica): it is kept until the project is deleted. fresh (the
+# default for several replicas and for previews): each container starts with the image's files.
 image_volumes: fresh
 
-# Host names of the project, besides shop.<base domain>.
+# Domains of the project, in addition to shop.<base domain>.
 domains: [shop.example.org, www.shop.example.org]
 
-# Time between the signal to stop and killing the container.
+# Time between the stop signal and killing the container.
 stop_grace: 15s
 
 # How long the application may take to begin its response, and how long a replaced container may take to finish its requests.
 response_timeout: 2m
 drain: 10m
 
-# How the process runs, instead of what the image says.
+# Runtime options. They override those of the image.
 entrypoint: [/usr/bin/shop]
 user: "1000:1000"
 init: true
@@ -76,52 +76,52 @@ ulimits:
   nofile: 65536
   core: 0:0
 
-# Roll back automatically if the version becomes unhealthy within this time after the switch.
+# Roll back automatically if the deployment becomes unhealthy within this time after going live.
 rollback_window: 5m
 
-# Plain HTTP: on, the default, redirects to HTTPS once the host has a certificate; off answers, and orders no certificate; only
-# never answers with content. hsts tells browsers to use only HTTPS for that long: it cannot be taken back from them.
+# https: on (the default) redirects HTTP to HTTPS once the host has a certificate; off serves HTTP and requests no certificate;
+# only never serves content over HTTP. hsts makes browsers use only HTTPS for that long, and cannot be revoked.
 https: on
 hsts: 8760h
 
-# Redirects. The first that matches counts, and the query is kept. A host that leads to a host keeps the path too.
+# Redirects. The first match applies, and the query string is kept. A host-to-host redirect also keeps the path.
 redirects:
   - {from: www.shop.example.org, to: "https://shop.example.org"}
   - {from: /catalogue/*, to: "/products/:splat", status: 301}
   - {from: /sale, to: /offers, status: 302}
-# The same without a status, which is then 308:
+# Short form, which uses status 308:
 # redirects:
 #   www.shop.example.org: https://shop.example.org
 #   /catalogue/*: /products/:splat
 
-# Headers of the responses: for all paths, and for some. "" removes a header.
+# Response headers, for all paths or for specific ones. "" removes a header.
 headers:
   X-Frame-Options: DENY
   X-Powered-By: ""
   /assets/*:
     Cache-Control: public, max-age=31536000, immutable
 
-# For a site: unknown paths without a file extension get index.html, as single-page applications need it, or other unknown paths the
-# page that not_found names instead of /404.html.
+# For sites. spa serves index.html for unknown paths without a file extension, as single-page applications require.
+# not_found is the page for other unknown paths (default /404.html).
 spa: false
 not_found: /errors/404.html
 
-# Who may use the project, its previews and its old versions: users with a password, and everybody in the networks. Either is enough.
-# The command kontiki hash-password makes the hash; its $ signs stay as they are.
+# Restricts the project, its previews and its old deployments. A client needs either a password or an address in the networks.
+# Generate the hash with kontiki hash-password; do not escape its $ signs.
 access:
   users:
     team: $2a$10$Xl0yhvzLIaJCDdKBS0Lld.ksK7c2Zytg/ZKFdtIYYQUv8rUfvCR4W
   networks: [10.0.0.0/8, "2001:db8::/32"]
 
-# Limits of one request: the size of its body, and the time to the end of its response.
+# Per-request limits: the size of the body, and the time until the response is complete.
 limits:
   body: 100MiB
   time: 1h
 
-# h2c, HTTP/2 without TLS, is for containers that speak gRPC.
+# Use h2c (HTTP/2 without TLS) for gRPC servers.
 protocol: http1
 
-# For applications whose customers bring their own domains: this path is asked, with ?domain=<host>, whether a host is one of theirs.
+# For applications with customer domains: Kontiki requests this path with ?domain=<host> to check whether to serve a host.
 domain_check: /internal/domains
 
 # How the source is built into an image.
@@ -134,13 +134,13 @@ build:
   # For a private base image: a credential that was stored with kontiki credential set. If a node reads this file, as for a
   # repository or an archive, you must name the credential on the command line too: kontiki deploy --build-credential.
   credential: base-images
-  # For steps with RUN --mount=type=ssh: a stored credential of kind ssh. The same holds for it, with --build-ssh. A step gets the
-  # project's variables with RUN --mount=type=secret,id=NAME.
+  # For steps with RUN --mount=type=ssh: a stored ssh credential. If a node reads this file, also pass --build-ssh. Steps can
+  # read the project's variables with RUN --mount=type=secret,id=NAME.
   ssh: deploy-key
-  # A directory of the source that is a static site, instead of an image:
+  # To deploy a directory of the source as a static site instead of building an image:
   # output: dist
 
-# Overlays by name of the environment: their maps are merged with the ones above; other values replace them.
+# Overlays by environment name. Maps are merged with the ones above; other values replace them.
 # kontiki deploy --environment staging
 environments:
   staging:

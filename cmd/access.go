@@ -21,32 +21,33 @@ import (
 	"kontiki/pki"
 )
 
-// The last resort when nothing says where a node is: this machine's own, which takes plain HTTP from loopback.
+// localServer is the default server: this machine's node, which accepts plain HTTP from loopback.
 const localServer = "http://127.0.0.1:7400"
 
 var fingerprintForm = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// contextKeys are those of a context file.
+// contextKeys are the keys of a context file.
 var contextKeys = []string{"server", "nodes", "token", "ca"}
 
-// access says how to reach the cluster: each part comes from a flag, else the environment, else the context file.
+// access holds the connection settings. Each comes from a flag, the environment or the context file, in that order.
 type access struct {
 	servers []string
-	nodes   []string // of the context file: the cluster's other nodes, as far as it was heard of them
+	nodes   []string // the cluster's other nodes, as cached in the context file
 	token   string
 	ca      string         // fingerprint of the cluster's CA, or a file with its certificate
-	roots   *x509.CertPool // whom servers are trusted by without one; nil for the system's authorities
-	// next is told the fingerprint of the authority that has taken the place of ca; nil when nobody keeps it.
+	roots   *x509.CertPool // root CAs to trust if ca is empty; nil for the system's
+	// next is called with the fingerprint of the CA that replaced ca. It may be nil.
 	next func(ca string)
 }
 
 func (x *access) addFlags(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&x.servers, "server", nil, "`URL` of a node, or of several, separated by commas; the first that answers is used (KONTIKI_SERVER)")
+	flags.StringSliceVar(&x.servers, "server", nil, "`URL` of a node, or a comma-separated list; the first that responds is used (KONTIKI_SERVER)")
 	flags.StringVar(&x.token, "token", "", "API token (KONTIKI_TOKEN; arguments are visible to other users of the machine)")
 	flags.StringVar(&x.ca, "ca", "", "the cluster CA's fingerprint, or a file with its certificate (KONTIKI_CA)")
 }
 
-// resolve fills in what the flags left open. Where neither they nor the environment say anything, a --dev node that runs is used.
+// resolve returns the connection settings. A running --dev node is used unless flags or the environment specify a
+// cluster.
 func (a *app) resolve() (access, error) {
 	if d, err := a.dev(); err != nil {
 		return access{}, err
@@ -73,7 +74,7 @@ func (a *app) resolveStored() (access, error) {
 	return x, nil
 }
 
-// client makes the client that the command line, the environment and the context file describe. It lives as long as the
+// client returns a client configured from the flags, the environment and the context file. It lives as long as the
 // process.
 func (a *app) client() (*client.Client, error) {
 	x, err := a.resolve()
@@ -102,7 +103,7 @@ func (x access) client(patience time.Duration) (*client.Client, error) {
 	return c, nil
 }
 
-// trust gives what makes a server ours; nil leaves it to the system's certificates.
+// trust returns the TLS configuration that verifies the server, or nil to use the system's root CAs.
 func (x access) trust() (*tls.Config, error) {
 	switch {
 	case x.ca == "" && x.roots == nil:
@@ -114,14 +115,14 @@ func (x access) trust() (*tls.Config, error) {
 	}
 	pem, err := readText(x.ca)
 	if err != nil {
-		return nil, usage("give the fingerprint that kontiki init printed, or the file <data>/tls/ca.crt", "read the CA certificate: %w", err)
+		return nil, usage("specify the fingerprint that kontiki init printed, or the file <data>/tls/ca.crt", "read the CA certificate: %w", err)
 	}
 	if fingerprint, ok := pki.FingerprintOf(pem); ok { // a copy of ca.crt follows a replaced CA, as its fingerprint does
 		return x.pin(fingerprint), nil
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, usage("give the file <data>/tls/ca.crt of any node", "%s has no certificate in it", x.ca)
+		return nil, usage("specify the file <data>/tls/ca.crt of any node", "%s contains no certificate", x.ca)
 	}
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
 }
@@ -136,11 +137,11 @@ func (x access) pin(fingerprint string) *tls.Config {
 		WithHint("check the address; to use that cluster, store what its kontiki init printed: kontiki context set --ca … --token-file -"), next)
 }
 
-// checkPlain refuses to send a token over a network in clear.
+// checkPlain refuses to send a token over the network unencrypted.
 func checkPlain(server string) error {
 	u, err := url.Parse(server)
 	if err != nil || u.Scheme != "http" {
-		return nil // what is no URL at all is the client's to refuse
+		return nil // the client rejects invalid URLs
 	}
 	host := u.Hostname()
 	if ip := net.ParseIP(host); host == "localhost" || ip != nil && ip.IsLoopback() {
@@ -149,7 +150,7 @@ func checkPlain(server string) error {
 	return usage("use https://"+u.Host, "%s would send the token unencrypted", server)
 }
 
-// contextPath is where the context file lies.
+// contextPath returns the path of the context file.
 func (a *app) contextPath() (string, error) {
 	if file := a.Getenv("KONTIKI_CONTEXT"); file != "" {
 		return file, nil
@@ -158,20 +159,20 @@ func (a *app) contextPath() (string, error) {
 	return filepath.Join(dir, "context.yaml"), err
 }
 
-// contextDir is the folder of context files that nobody named.
+// contextDir returns the default directory for context files.
 func (a *app) contextDir() (string, error) {
 	dir := a.Getenv("XDG_CONFIG_HOME")
 	if dir == "" {
 		home := a.Getenv("HOME")
 		if home == "" {
-			return "", usage("set HOME, or name the context file with KONTIKI_CONTEXT", "the context file has no place: there is no home folder")
+			return "set HOME, or set KONTIKI_CONTEXT to the path of the context file", usage("cannot locate the context file: no home directory", "the context file has no place: there is no home folder")
 		}
 		dir = filepath.Join(home, ".config")
 	}
 	return filepath.Join(dir, "kontiki"), nil
 }
 
-// loadContext reads the context file; no file is an empty context.
+// loadContext reads the context file. A missing file is an empty context.
 func (a *app) loadContext() (access, error) {
 	file, err := a.contextPath()
 	if err != nil {

@@ -19,14 +19,14 @@ type alertsCmd struct {
 
 func newAlerts(a *app) *cobra.Command {
 	l := &alertsCmd{app: a}
-	c := group("alerts", "Show what needs somebody, and silence it", func(c *cobra.Command, _ []string) error { return l.run(c.Context()) }, newAlertsSilence(a), newAlertsUnsilence(a))
-	c.Long = `Shows the alerts that last, since when, and what to do about each. The leader raises them, and they outlive it. What has lasted for the
-setting alerts.hold is an alert; kontiki status also shows what has just begun.`
+	c := group("alerts", "List and silence alerts", func(c *cobra.Command, _ []string) error { return l.run(c.Context()) }, newAlertsSilence(a), newAlertsUnsilence(a))
+	c.Long = `Lists open alerts, when they started and how to resolve them. The leader raises alerts, and they survive a leader change. A problem
+becomes an alert after the time in the alerts.hold setting; kontiki status also shows more recent problems.`
 	c.Example = "  kontiki alerts --all\n  kontiki alerts --since 24h --project hello"
-	c.Flags().BoolVar(&l.all, "all", false, "also those that are over")
-	c.Flags().StringVar(&l.filter.Since, "since", "", "also those that have ended since then: a duration before now, such as 24h, or a time, such as 2006-01-02T15:04:05Z")
-	c.Flags().StringVar(&l.filter.Project, "project", "", "only those of this project")
-	c.Flags().StringVar(&l.filter.Kind, "kind", "", "only those of this kind")
+	c.Flags().BoolVar(&l.all, "all", false, "include resolved alerts")
+	c.Flags().StringVar(&l.filter.Since, "since", "", "include alerts resolved since a duration ago (24h) or a timestamp (2006-01-02T15:04:05Z)")
+	c.Flags().StringVar(&l.filter.Project, "project", "", "filter by project")
+	c.Flags().StringVar(&l.filter.Kind, "kind", "", "filter by kind")
 	return c
 }
 
@@ -76,7 +76,7 @@ func (l *alertsCmd) print(all []api.AlertItem, silences []fsm.Silence) error {
 	l.app.printAlerts(open)
 	for _, x := range silences {
 		if !quiet[x.Kind+" "+x.Object] {
-			l.app.say("silenced, and there is none now: %s", silenceText(x))
+			l.app.say("silenced, not currently firing: %s", silenceText(x))
 		}
 	}
 	return nil
@@ -86,7 +86,7 @@ func alertRow(a api.AlertItem) []string {
 	state := "open"
 	switch {
 	case a.EndedAt != 0:
-		state = "over " + age(a.EndedAt)
+		state = "resolved " + age(a.EndedAt)
 	case a.Silence != nil:
 		state = "silenced until " + minuteOf(a.Silence.Until) + " by " + a.Silence.By + ": " + a.Silence.Reason
 	}
@@ -97,7 +97,7 @@ func silenceText(x fsm.Silence) string {
 	return subjectOf(x.Kind, x.Object) + " until " + minuteOf(x.Until) + ", by " + x.By + ": " + x.Reason
 }
 
-// minuteOf gives a time on this machine, for what ends within days.
+// minuteOf formats t in local time, without the date if it is less than 12 hours away.
 func minuteOf(t fsm.Time) string {
 	at := t.Std().Local()
 	if time.Until(at) < 12*time.Hour {

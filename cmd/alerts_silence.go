@@ -19,15 +19,15 @@ type silenceCmd struct {
 func newAlertsSilence(a *app) *cobra.Command {
 	s := &silenceCmd{app: a}
 	c := &cobra.Command{
-		Use: "silence <kind> [object] --reason <text>", Short: "Keep alerts from being told for a while", Args: cobra.RangeArgs(1, 2),
-		Long: `Keeps alerts of a kind from being told, for a while: those about one object, or about all. They stay alerts, and are told if they get
-worse. When the silence is over, what still lasts is told.`,
-		Example: `  kontiki alerts silence disk_low n2 --for 4h --reason "the new disk comes this afternoon"
-  kontiki alerts silence node_away --for 30m --reason "a new switch"`,
+		Use: "silence <kind> [object] --reason <text>", Short: "Temporarily mute notifications for alerts", Args: cobra.RangeArgs(1, 2),
+		Long: `Mutes notifications for alerts of one kind, for one object or for all. The alerts stay open, and still notify if their severity
+rises. When the silence expires, notifications are sent for alerts that are still open.`,
+		Example: `  kontiki alerts silence disk_low n2 --for 4h --reason "replacing the disk"
+  kontiki alerts silence node_away --for 30m --reason "network maintenance"`,
 		RunE: func(c *cobra.Command, args []string) error { return s.run(c.Context(), args[0], objectOf(args)) },
 	}
-	c.Flags().DurationVar(&s.lasts, "for", 4*time.Hour, "how long, at most 720h")
-	c.Flags().StringVar(&s.reason, "reason", "", "why nobody needs to be told; others read it")
+	c.Flags().DurationVar(&s.lasts, "for", 4*time.Hour, "duration of the silence, at most 720h")
+	c.Flags().StringVar(&s.reason, "reason", "", "reason for the silence, visible to other users")
 	return c
 }
 
@@ -40,10 +40,10 @@ func objectOf(args []string) string {
 
 func (s *silenceCmd) run(ctx context.Context, kind, object string) error {
 	if s.reason == "" {
-		return usage(`add why, for the others: --reason "the new disk comes this afternoon"`, "a silence needs a reason")
+		return usage(`add one, such as --reason "replacing the disk"`, "a silence needs a reason")
 	}
 	if s.lasts < time.Millisecond {
-		return usage("give a duration above zero, such as 4h", "--for is %s", s.lasts)
+		return usage("specify a positive duration, such as 4h", "--for is %s", s.lasts)
 	}
 	c, err := s.app.client()
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *silenceCmd) run(ctx context.Context, kind, object string) error {
 	return nil
 }
 
-// subjectOf names what is silenced as it is typed.
+// subjectOf formats the kind and object of a silence as command-line arguments.
 func subjectOf(kind, object string) string {
 	if object == "" {
 		return kind
@@ -70,8 +70,8 @@ func subjectOf(kind, object string) string {
 
 func newAlertsUnsilence(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "unsilence <kind> [object]", Short: "End a silence", Args: cobra.RangeArgs(1, 2),
-		Long:    "Ends a silence: name the kind and the object that it was given for. What still lasts is told.",
+		Use: "unsilence <kind> [object]", Short: "Remove a silence", Args: cobra.RangeArgs(1, 2),
+		Long:    "Removes the silence for the given kind and object. Notifications are sent for alerts that are still open.",
 		Example: "  kontiki alerts unsilence disk_low n2",
 		RunE: func(c *cobra.Command, args []string) error {
 			return runUnsilence(c.Context(), a, args[0], objectOf(args))
@@ -90,6 +90,6 @@ func runUnsilence(ctx context.Context, a *app, kind, object string) error {
 	if a.json {
 		return a.printJSON(map[string]string{"kind": kind, "object": object})
 	}
-	a.say("%s is told again", subjectOf(kind, object))
+	a.say("notifications for %s are enabled again", subjectOf(kind, object))
 	return nil
 }

@@ -20,21 +20,21 @@ type auditCmd struct {
 func newAudit(a *app) *cobra.Command {
 	u := &auditCmd{app: a}
 	c := &cobra.Command{
-		Use: "audit", Short: "Show who changed what, and what was refused", Args: cobra.NoArgs,
-		Long: `Lists changes, newest first: who asked for each, with which token, from which address, and whether it was refused. The cluster keeps
-the newest ten thousand; a mirror in PostgreSQL keeps all.`,
+		Use: "audit", Short: "Show the audit log", Args: cobra.NoArgs,
+		Long: `Lists changes, newest first, with the user, token and address that requested each and whether it was refused. The cluster keeps the
+latest 10,000 entries; a PostgreSQL mirror keeps all of them.`,
 		Example: "  kontiki audit --since 7d --who ops\n  kontiki audit --object shop --action deployment\n  kontiki audit --refused --format csv > refused.csv",
 		RunE:    func(c *cobra.Command, _ []string) error { return u.run(c.Context()) },
 	}
 	f := c.Flags()
-	f.StringVar(&u.filter.Who, "who", "", "only what this person, token or address asked for")
-	f.StringVar(&u.filter.Action, "action", "", "only this kind of change, such as deployment.create, or deployment for all of them")
-	f.StringVar(&u.filter.Object, "object", "", "only what is about this project, node or other object")
-	f.BoolVar(&u.filter.Refused, "refused", false, "only what was refused")
-	f.StringVar(&u.filter.Since, "since", "", "only changes since then: a duration before now, such as 7d, or a time, such as 2006-01-02T15:04:05Z")
-	f.StringVar(&u.filter.Until, "until", "", "only changes until then")
-	f.StringVar(&u.format, "format", "", "print all of them for other programs: csv, or jsonl for one JSON document per line")
-	f.IntVar(&u.limit, "limit", 100, "at most so many; 0 for all")
+	f.StringVar(&u.filter.Who, "who", "", "filter by user, token or address")
+	f.StringVar(&u.filter.Action, "action", "", "filter by action, such as deployment.create, or deployment for all deployment actions")
+	f.StringVar(&u.filter.Object, "object", "", "filter by project, node or other object")
+	f.BoolVar(&u.filter.Refused, "refused", false, "show only refused requests")
+	f.StringVar(&u.filter.Since, "since", "", "show changes since a duration ago (7d) or a timestamp (2006-01-02T15:04:05Z)")
+	f.StringVar(&u.filter.Until, "until", "", "show changes until a duration ago or a timestamp")
+	f.StringVar(&u.format, "format", "", "export all matching entries as csv or jsonl (one JSON document per line)")
+	f.IntVar(&u.limit, "limit", 100, "maximum number of entries; 0 for all")
 	return c
 }
 
@@ -46,9 +46,9 @@ func (u *auditCmd) run(ctx context.Context) error {
 	}
 	switch {
 	case u.limit < 0:
-		return usage("give a number from 0 on", "--limit is %d", u.limit)
+		return usage("specify 0 or a positive number", "--limit is %d", u.limit)
 	case u.format != "" && u.format != api.FormatCSV && u.format != api.FormatJSONLines:
-		return usage("give csv or jsonl", "--format is %q", u.format)
+		return usage("use csv or jsonl", "--format is %q", u.format)
 	}
 	c, err := u.app.client()
 	if err != nil {

@@ -17,14 +17,14 @@ import (
 )
 
 func newAuthority(a *app) *cobra.Command {
-	c := group("authority", "Show the certificate authority by which the cluster is known, or replace it", func(c *cobra.Command, _ []string) error {
+	c := group("authority", "Show or replace the cluster's certificate authority", func(c *cobra.Command, _ []string) error {
 		return runAuthority(c.Context(), a)
 	}, newAuthorityReplace(a))
-	c.Long = `Shows the cluster's own certificate authority: by its certificates the nodes know each other, and commands know the cluster.
+	c.Long = `Shows the cluster's certificate authority (CA). Nodes use its certificates to authenticate each other, and clients to verify the cluster.
 
-The cluster replaces it by itself. It makes the next one when a third of its time is left, and uses that when the old one is about to
-end; until then nodes trust both. Contexts and join tokens with the old fingerprint follow by themselves. A copy of ca.crt, such as the
-one Prometheus uses, expires with the old authority: update it in that time from <data>/tls/ca.crt, which contains both.`
+The CA is rotated automatically. The next CA is created when a third of the current one's lifetime remains, and takes over shortly before
+the current one expires; until then nodes trust both. Contexts and join tokens with the old fingerprint keep working. A copy of ca.crt, such
+as the one Prometheus uses, expires with the old CA: update it during the overlap from <data>/tls/ca.crt, which contains both.`
 	return c
 }
 
@@ -56,7 +56,7 @@ func runAuthority(ctx context.Context, a *app) error {
 		}
 		rows = append(rows, []string{n.ID, string(n.State), orDash(n.Authority[:min(12, len(n.Authority))]), dateOf(n.Until), newest})
 	}
-	return a.table([]string{"node", "state", "certificate of", "until", "has the newest"}, rows)
+	return a.table([]string{"node", "state", "issuer", "until", "up to date"}, rows)
 }
 
 func dateOf(t fsm.Time) string {
@@ -69,22 +69,22 @@ func dateOf(t fsm.Time) string {
 type authorityReplaceCmd struct {
 	app   *app
 	yes   bool
-	pause time.Duration // between two looks
+	pause time.Duration // polling interval
 }
 
 func newAuthorityReplace(a *app) *cobra.Command {
 	r := &authorityReplaceCmd{app: a, pause: 500 * time.Millisecond}
 	c := &cobra.Command{
-		Use: "replace", Short: "Make a new authority now, and give up the old one", Args: cobra.NoArgs,
-		Long: `Makes a new certificate authority, gives every node a certificate of it, and has them trust the old one no more. It is for when
-somebody may have the old one's key, as whoever has a node's disk. Everything goes on meanwhile. It says first what it ends, and asks.
+		Use: "replace", Short: "Replace the certificate authority now and revoke the old one", Args: cobra.NoArgs,
+		Long: `Creates a new certificate authority (CA), issues a new certificate to every node and stops trusting the old CA. Use it if the CA key may
+be compromised, for example because a node's disk was stolen. There is no downtime. The command shows a plan and asks for confirmation.
 
-Remove a stolen node before: kontiki peers remove. Its disk has the key of all stored secrets, too: kontiki secrets rotate makes a new
-one, and the secrets themselves have to be changed where they come from.`,
+Remove a stolen node first with kontiki peers remove. Its disk also holds the key for all stored secrets: run kontiki secrets rotate, and
+change the secrets themselves at their source.`,
 		Example: "  kontiki peers remove n3\n  kontiki authority replace\n  kontiki secrets rotate",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&r.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -111,26 +111,26 @@ func (r *authorityReplaceCmd) run(ctx context.Context) error {
 	if r.app.json {
 		return r.app.printJSON(done)
 	}
-	r.app.say("the cluster has a new authority\n  fingerprint: %s\n  next: kontiki secrets rotate, if somebody may have a node's disk", done.Fingerprint)
+	r.app.say("the cluster has a new authority\n  fingerprint: %s\n  next: kontiki secrets rotate, if a node's disk may be compromised", done.Fingerprint)
 	return nil
 }
 
-// renderReplacement says what a replacement does and what it ends.
+// renderReplacement returns the plan for replacing the CA.
 func renderReplacement(now api.Authority) string {
 	var b strings.Builder
-	b.WriteString("+ make a new certificate authority, and a certificate of it for every node\n")
-	fmt.Fprintf(&b, "- give up the authority %s…, which was good until %s\n", now.Fingerprint[:min(12, len(now.Fingerprint))], dateOf(now.Until))
+	b.WriteString("+ create a new certificate authority and issue a certificate to every node\n")
+	fmt.Fprintf(&b, "- revoke the authority %s…, valid until %s\n", now.Fingerprint[:min(12, len(now.Fingerprint))], dateOf(now.Until))
 	b.WriteString("  update copies of ca.crt afterwards: they still trust the old key. HAProxy and curl keep working until then; Prometheus may not\n")
 	b.WriteString("  contexts of earlier versions of kontiki need the new fingerprint\n")
 	for _, n := range now.Nodes {
 		if n.State != fsm.NodeReady {
-			fmt.Fprintf(&b, "! node %s is %s: unless it is back before, it has to join again under a new ID\n", n.ID, n.State)
+			fmt.Fprintf(&b, "! node %s is %s: unless it returns first, it must rejoin with a new ID\n", n.ID, n.State)
 		}
 	}
 	return strings.TrimRight(b.String(), "\n")
 }
 
-// await waits until the nodes in contact have a certificate of another authority than before.
+// await waits until every ready node has a certificate from the new CA.
 func (r *authorityReplaceCmd) await(ctx context.Context, c *client.Client, before api.Authority) (api.Authority, error) {
 	tick := time.NewTicker(r.pause)
 	defer tick.Stop()

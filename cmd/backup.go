@@ -30,38 +30,38 @@ type backupCmd struct {
 	yes        bool
 }
 
-// keyFlags say what a backup is encrypted with.
+// keyFlags select the key that encrypts or decrypts a backup.
 type keyFlags struct{ passphraseFile, identityFile string }
 
 func newBackup(a *app) *cobra.Command {
 	b := &backupCmd{app: a}
 	c := &cobra.Command{
-		Use: "backup [file]", Short: "Save the cluster's state, content and keys in one encrypted file", Args: cobra.MaximumNArgs(1),
-		Long: `Saves the cluster in one file, through any node and while it works: its state, what its deployments are made of, its certificate
-authority and the keys of its secrets. kontiki restore makes a new cluster of it.
+		Use: "backup [file]", Short: "Back up the cluster's state, content and keys to an encrypted file", Args: cobra.MaximumNArgs(1),
+		Long: `Backs up the running cluster to one file, through any node: its state, deployment content, certificate authority and secret keys. Use
+kontiki restore to create a new cluster from the file.
 
-The file is encrypted for a passphrase or, with --recipient, for public keys of age. Without a name it is called after the time; - writes
-it to standard output.
+The file is encrypted with a passphrase or, with --recipient, to age public keys. The default file name contains the current time; - writes to
+standard output.
 
-A file of that name is replaced once the new one is whole; at a terminal you are asked first. If a requested volume or a
-deployment's content cannot be read, the command fails and writes nothing, unless --allow-incomplete is set.
+An existing file is replaced only once the new one is complete; on a terminal you are asked first. If a requested volume or a deployment's
+content cannot be read, the command fails and writes nothing, unless --allow-incomplete is set.
 
-The data of volumes are in it with --volumes. The containers that have them are paused while they are copied, those of one project and node at a
-time. Without it the command lists the volumes.
+--volumes includes volume data. Containers are paused while their volumes are copied, one project and node at a time. Without it, the command
+lists the volumes that are left out.
 
-The cluster makes such backups by itself when its settings say how often, and where to: kontiki backup key --help.`,
+To set up scheduled backups, see kontiki backup key --help.`,
 		Example: `  kontiki backup cluster.age
   kontiki backup --volumes cluster.age
   kontiki backup --recipient age1… - | ssh backup.example.org 'cat > cluster.age'
   kontiki backup verify cluster.age`,
 		RunE: func(c *cobra.Command, args []string) error { return b.run(c.Context(), strings.Join(args, "")) },
 	}
-	c.Flags().StringSliceVar(&b.recipients, "recipient", nil, "public `key` of age that may open it, in place of a passphrase; repeatable")
+	c.Flags().StringSliceVar(&b.recipients, "recipient", nil, "age public `key` to encrypt to instead of a passphrase; repeatable")
 	c.Flags().StringVar(&b.key.passphraseFile, "passphrase-file", "", "`file` with the passphrase, - for standard input")
-	c.Flags().BoolVar(&b.stateOnly, "state-only", false, "leave out what deployments are made of; they have to be deployed again after a restore")
-	c.Flags().BoolVar(&b.volumes, "volumes", false, "put the data of volumes in it; their containers are paused while they are copied")
+	c.Flags().BoolVar(&b.stateOnly, "state-only", false, "omit deployment content; projects must be redeployed after a restore")
+	c.Flags().BoolVar(&b.volumes, "volumes", false, "include volume data; containers are paused while their volumes are copied")
 	c.Flags().BoolVar(&b.incomplete, "allow-incomplete", false, "write the backup even if some volumes or deployment content cannot be read")
-	c.Flags().BoolVar(&b.yes, "yes", false, "do not ask before a file is replaced")
+	c.Flags().BoolVar(&b.yes, "yes", false, "overwrite an existing file without confirmation")
 	c.AddCommand(newBackupVerify(a), newBackupKey(a), newBackupNow(a), newBackupList(a), newBackupForget(a))
 	return c
 }
@@ -102,7 +102,7 @@ func (b *backupCmd) run(ctx context.Context, file string) error {
 			m, err = readBackup(f, in.Passphrase)
 		}
 		if err != nil {
-			return n, errs.New(errs.Unavailable, "the backup did not arrive whole: %s", errs.From(err).Message).WithHint("try again; a file %s from before is as it was", file)
+			return n, errs.New(errs.Unavailable, "the downloaded backup is incomplete or corrupt: %s", errs.From(err).Message).WithHint("try again; any existing file %s is unchanged", file)
 		}
 		return n, nil
 	})
@@ -110,34 +110,34 @@ func (b *backupCmd) run(ctx context.Context, file string) error {
 		return err
 	}
 	if in.Passphrase == "" {
-		b.app.say("saved %d bytes in %s; see that your key opens it: kontiki backup verify --identity-file … %s", size, file, file)
+		b.app.say("saved %d bytes in %s; check that your key decrypts it: kontiki backup verify --identity-file … %s", size, file, file)
 		b.app.sayLacks(file, lacks)
 		return nil
 	}
 	return b.app.answerBackup(file, m)
 }
 
-// mayWrite refuses a name that no file can have before anything is made. Whoever sits at a terminal is asked before a file is replaced.
+// mayWrite rejects an unusable destination before the backup starts. On a terminal it asks before overwriting a file.
 func (b *backupCmd) mayWrite(file string) error {
 	info, err := os.Stat(file)
 	switch {
 	case file == "-" || err != nil:
-		return nil // one that cannot be made is told with the reason
+		return nil // creating the file reports any error later
 	case info.IsDir():
-		return usage("name a file in it", "%s is a folder", file)
+		return usage("specify a file in it", "%s is a folder", file)
 	case !info.Mode().IsRegular():
-		return usage("to write the backup to standard output: kontiki backup -", "%s is no file that could be replaced", file)
+		return usage("to write the backup to standard output: kontiki backup -", "%s is not a regular file", file)
 	case !b.app.Terminal:
 		return nil
 	}
 	return b.app.confirm(b.yes, fmt.Sprintf("Replace %s?", file))
 }
 
-// replaceWith writes a file whole or not at all, readable by its owner only. One that is there stays until write has ended well.
+// replaceWith writes a file atomically, readable only by its owner. An existing file is kept unless write succeeds.
 func replaceWith(file string, write func(*os.File) (int64, error)) (int64, error) {
 	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+"-*")
 	if err != nil {
-		return 0, usage("give a file in a folder that you may write to", "write %s: %w", file, err)
+		return 0, usage("specify a file in a writable directory", "write %s: %w", file, err)
 	}
 	n, err := write(f)
 	if err == nil {
@@ -147,7 +147,7 @@ func replaceWith(file string, write func(*os.File) (int64, error)) (int64, error
 		err = os.Rename(f.Name(), file)
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		err = errs.New(errs.DiskFull, "%w", err).WithHint("make room there, or give a file on another disk")
+		err = errs.New(errs.DiskFull, "%w", err).WithHint("free up disk space, or specify a file on another disk")
 	}
 	if err != nil {
 		return n, errs.Join(err, os.Remove(f.Name()))
@@ -155,13 +155,13 @@ func replaceWith(file string, write func(*os.File) (int64, error)) (int64, error
 	return n, nil
 }
 
-// newPassphrase reads one that a file is about to be encrypted with: typed, it is asked for twice.
+// newPassphrase reads the passphrase for a new backup. At a prompt it must be typed twice.
 func (a *app) newPassphrase(file string) (string, error) {
 	first, err := a.secret(file, "passphrase", false)
 	if err != nil || file != "" || !a.Terminal {
 		return first, err
 	}
-	second, err := a.secret("", "passphrase again", false)
+	second, err := a.secret("", "confirm passphrase", false)
 	if err == nil && first != second {
 		err = usage("type it again", "the two passphrases differ")
 	}
@@ -186,7 +186,7 @@ func newBackupVerify(a *app) *cobra.Command {
 
 func (k *keyFlags) add(c *cobra.Command) {
 	c.Flags().StringVar(&k.passphraseFile, "passphrase-file", "", "`file` with the passphrase, - for standard input")
-	c.Flags().StringVar(&k.identityFile, "identity-file", "", "`file` with the private key of age, in place of a passphrase")
+	c.Flags().StringVar(&k.identityFile, "identity-file", "", "`file` with the age private key, instead of a passphrase")
 }
 
 // openers returns the keys that may decrypt a backup.
@@ -194,7 +194,7 @@ func (a *app) openers(k keyFlags) (backup.Openers, error) {
 	if k.identityFile != "" {
 		text, err := readText(k.identityFile)
 		if err != nil {
-			return nil, usage("give the file that age-keygen has written", "read the private key: %w", err)
+			return nil, usage("specify the file that age-keygen created", "read the private key: %w", err)
 		}
 		with, err := backup.With("", string(text))
 		return with, configError(err)
@@ -224,7 +224,7 @@ func (a *app) openers(k keyFlags) (backup.Openers, error) {
 func (a *app) verify(file string, with backup.Openers) error {
 	f, err := os.Open(file)
 	if err != nil {
-		return usage("give a file that kontiki backup has made", "read the backup: %w", err)
+		return usage("specify a file that kontiki backup created", "read the backup: %w", err)
 	}
 	defer f.Close()
 	m, err := node.VerifyBackup(f, with)
@@ -234,7 +234,7 @@ func (a *app) verify(file string, with backup.Openers) error {
 	return a.answerBackup(file, m)
 }
 
-// answerBackup is what a command answers that has read a backup whole.
+// answerBackup prints the manifest of a verified backup.
 func (a *app) answerBackup(file string, m backup.Manifest) error {
 	if a.json {
 		return a.printJSON(m)
@@ -242,7 +242,7 @@ func (a *app) answerBackup(file string, m backup.Manifest) error {
 	return a.showBackup(file, m)
 }
 
-// readBackup reads one whole and gives what it says of itself.
+// readBackup reads an entire backup and returns its manifest.
 func readBackup(r io.Reader, passphrase string) (backup.Manifest, error) {
 	with, err := backup.With(passphrase, "")
 	if err != nil {
@@ -251,7 +251,7 @@ func readBackup(r io.Reader, passphrase string) (backup.Manifest, error) {
 	return backup.Read(r, with, backup.Visitor{})
 }
 
-// volumesIn says of which volumes the data are in a backup.
+// volumesIn summarizes the volume data in a backup.
 func volumesIn(m backup.Manifest) string {
 	var bytes int64
 	for _, d := range m.Data {
@@ -275,7 +275,7 @@ func (a *app) showBackup(file string, m backup.Manifest) error {
 	if m.StateOnly {
 		content = "none: --state-only"
 	}
-	state := "whole"
+	state := "complete"
 	if m.Incomplete() {
 		state = "incomplete"
 	}
@@ -283,14 +283,14 @@ func (a *app) showBackup(file string, m backup.Manifest) error {
 		{"log index", fmt.Sprint(m.Index)}, {"projects", fmt.Sprint(m.Projects)}, {"content", content}, {"volumes", volumesIn(m)}, {"nodes", strings.Join(m.Nodes, ", ")}})
 	for _, v := range m.Volumes {
 		if !m.Has(v) {
-			a.say("not in it: the data of volume %s of project %s, on %s", errs.Clip(v.Path), v.Project, strings.Join(v.Nodes, ", "))
+			a.say("not included: the data of volume %s of project %s, on %s", errs.Clip(v.Path), v.Project, strings.Join(v.Nodes, ", "))
 		}
 	}
 	for _, why := range m.DataMissing {
-		a.say("the data of volumes could not be read: %s", why)
+		a.say("volume data could not be read: %s", why)
 	}
 	if len(m.Missing) > 0 {
-		a.say("not in it: %d blobs that no node could give; their deployments have to be made again", len(m.Missing))
+		a.say("not included: %d blobs that no node could provide; redeploy the affected projects", len(m.Missing))
 	}
 	return err
 }

@@ -17,19 +17,19 @@ type backupForgetCmd struct {
 func newBackupForget(a *app) *cobra.Command {
 	f := &backupForgetCmd{app: a}
 	c := &cobra.Command{
-		Use: "forget <name>… | --all", Short: "Take backups off the cluster's list; their files stay",
-		Long: `Takes backups off the cluster's list, such as those whose files somebody has removed. Files that are still there stay, and the cluster never
-removes them.`,
+		Use: "forget <name>… | --all", Short: "Remove backups from the list without deleting their files",
+		Long: `Removes backups from the cluster's list, for example after their files were deleted by hand. Existing files are kept, and the cluster will
+never delete them.`,
 		Args: func(c *cobra.Command, args []string) error {
 			if f.all == (len(args) > 0) {
-				return usage("see which there are: kontiki backup list", "name backups, or give --all")
+				return usage("list the backups: kontiki backup list", "specify backup names or --all")
 			}
 			return nil
 		},
 		RunE: func(c *cobra.Command, args []string) error { return f.run(c.Context(), args) },
 	}
-	c.Flags().BoolVar(&f.all, "all", false, "all that are on the list")
-	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&f.all, "all", false, "forget all backups")
+	c.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -49,13 +49,13 @@ func (f *backupForgetCmd) run(ctx context.Context, names []string) error {
 			}
 		}
 	}
-	if err := f.app.confirm(f.yes, "Take "+count(len(names), "backup", "backups")+" off the list? The cluster will not remove their files any more"); err != nil {
+	if err := f.app.confirm(f.yes, "Remove "+count(len(names), "backup", "backups")+" from the list? The cluster will no longer delete their files"); err != nil {
 		return err
 	}
 	for _, name := range names {
 		err := c.ForgetBackup(ctx, name)
 		if f.all && errs.CodeOf(err) == errs.NotFound {
-			continue // the cluster has just removed it, for a newer one
+			continue // retention has just removed it
 		}
 		if err != nil {
 			return err
@@ -64,6 +64,6 @@ func (f *backupForgetCmd) run(ctx context.Context, names []string) error {
 	if f.app.json {
 		return f.app.printJSON(map[string][]string{"forgotten": names})
 	}
-	f.app.say("took %s off the list", count(len(names), "backup", "backups"))
+	f.app.say("removed %s from the list", count(len(names), "backup", "backups"))
 	return nil
 }

@@ -14,11 +14,11 @@ import (
 
 func newBackupKey(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "key <file>", Short: "Make a key that the cluster's own backups are encrypted for", Args: cobra.ExactArgs(1),
-		Long: `Makes a key of age, writes it to a new file and shows its public half. The cluster gets that half only: whoever has the file opens the
-backups, and with them has the whole cluster.
+		Use: "key <file>", Short: "Generate an encryption key for scheduled backups", Args: cobra.ExactArgs(1),
+		Long: `Generates an age key, writes it to a new file and prints the public key. The cluster only needs the public key. Anyone with the file can
+decrypt the backups and gain full access to the cluster.
 
-Keep the file outside the cluster, in two places. Without it no backup can be opened; one that is only on the machines that are saved is lost
+Keep two copies of the file outside the cluster. Backups cannot be decrypted without it, and a key that is stored only on the nodes is lost
 with them.`,
 		Example: `  kontiki backup key backup.key
   kontiki settings set backup_every=24h backup_at=02:30 backup_to=/mnt/backups/kontiki backup_recipients=age1…
@@ -29,7 +29,7 @@ with them.`,
 
 func runBackupKey(a *app, file string) error {
 	if _, err := os.Lstat(file); err == nil {
-		return usage("give another name; a key that is replaced opens no backup any more", "there is a file %s already", file)
+		return usage("choose another name; overwriting a key makes its backups unreadable", "file %s already exists", file)
 	}
 	public, text, err := backup.NewKey(time.Now())
 	if err != nil {
@@ -44,7 +44,7 @@ func runBackupKey(a *app, file string) error {
 	if a.json {
 		return a.printJSON(map[string]string{"public": public, "file": file})
 	}
-	a.say("the private key is in %s. Keep it outside the cluster, in two places: without it no backup can be opened\n  next: kontiki settings set backup_recipients=%s backup_every=24h backup_to=…", file, public)
+	a.say("the private key is in %s. Keep two copies outside the cluster: backups cannot be decrypted without it\n  next: kontiki settings set backup_recipients=%s backup_every=24h backup_to=…", file, public)
 	_, err = io.WriteString(a.Out, public+"\n")
 	return err
 }

@@ -14,7 +14,7 @@ import (
 
 func newBackupList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the backups that the cluster has made by itself", Args: cobra.NoArgs,
+		Use: "list", Short: "List scheduled backups", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return runBackupList(c.Context(), a) },
 	}
 }
@@ -35,13 +35,13 @@ func runBackupList(ctx context.Context, a *app) error {
 	for i, b := range all.Items {
 		rows[i] = []string{b.Name, backupState(b), day(b.At), size(b.Size), orDash(b.Node), b.To}
 	}
-	if err := a.table([]string{"backup", "state", "begun", "size", "node", "place"}, rows); err != nil {
+	if err := a.table([]string{"backup", "state", "started", "size", "node", "destination"}, rows); err != nil {
 		return err
 	}
 	for _, b := range all.Items {
 		a.sayLacks(b.Name, b.Lacks)
 		if b.Message != "" {
-			a.say("! %s failed on node %s, and is tried again: %s\n  next: %s", b.Name, b.Node, b.Message, b.Hint)
+			a.say("! %s failed on node %s and will be retried: %s\n  next: %s", b.Name, b.Node, b.Message, b.Hint)
 		}
 	}
 	switch {
@@ -55,7 +55,7 @@ func runBackupList(ctx context.Context, a *app) error {
 	return nil
 }
 
-// sayLacks says what a backup lacks, if it does.
+// sayLacks prints what is missing from a backup, if anything.
 func (a *app) sayLacks(name, lacks string) {
 	if lacks != "" {
 		a.say("! %s lacks %s", name, lacks)
@@ -67,7 +67,7 @@ func backupState(b fsm.Backup) string {
 	case b.Missing > 0:
 		return "incomplete"
 	case b.Former:
-		return "whole, of the cluster before"
+		return "complete, from before the restore"
 	}
 	return string(b.State)
 }
@@ -76,13 +76,13 @@ func day(t fsm.Time) string { return t.Std().Local().Format(time.DateTime) }
 
 func placeOf(b fsm.Backup) string { return strings.TrimSuffix(b.To, "/") + "/" + b.Name }
 
-// lastBackup says in a few words how the cluster's own backups are.
+// lastBackup summarizes the state of scheduled backups.
 func lastBackup(b api.BackupSummary) string {
 	text := "none yet"
 	if b.Last != nil {
 		text = fmt.Sprintf("%s, %s in %s", age(b.Last.DoneAt), size(b.Last.Size), b.Last.To)
 		if b.Last.Lacks != "" {
-			text += ", which lacks something: kontiki backup list"
+			text += ", incomplete (see kontiki backup list)"
 		}
 	}
 	switch {

@@ -22,17 +22,16 @@ type backupNowCmd struct {
 func newBackupNow(a *app) *cobra.Command {
 	n := &backupNowCmd{app: a}
 	c := &cobra.Command{
-		Use: "now", Short: "Have the cluster make one of its own backups now", Args: cobra.NoArgs,
-		Long: `Has the cluster make a backup to the place and for the keys that its settings name, and waits until it is whole. It counts as one of
-those that are made by schedule.`,
+		Use: "now", Short: "Run a scheduled backup now", Args: cobra.NoArgs,
+		Long: `Starts a backup with the destination and keys from the cluster's settings, and waits until it is complete. It counts as a scheduled backup.`,
 		RunE: func(c *cobra.Command, _ []string) error { return n.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&n.detach, "detach", false, "do not wait until it is whole")
+	c.Flags().BoolVar(&n.detach, "detach", false, "do not wait for the backup to complete")
 	c.Flags().BoolVar(&n.incomplete, "allow-incomplete", false, "exit with 0 even if some volumes or deployment content could not be read")
 	return c
 }
 
-// backupLook is how often it is asked how far a backup is.
+// backupLook is the polling interval while waiting for a backup.
 const backupLook = 500 * time.Millisecond
 
 func (n *backupNowCmd) run(ctx context.Context) error {
@@ -45,7 +44,7 @@ func (n *backupNowCmd) run(ctx context.Context) error {
 		return err
 	}
 	if !n.detach {
-		n.app.say("the cluster makes the backup %s", b.Name)
+		n.app.say("started backup %s", b.Name)
 		if b, err = awaitBackup(ctx, c, b); err != nil {
 			return err
 		}
@@ -58,7 +57,7 @@ func (n *backupNowCmd) run(ctx context.Context) error {
 		return n.app.printJSON(b)
 	}
 	if n.detach {
-		n.app.say("the cluster makes the backup %s\n  next: kontiki backup list", b.Name)
+		n.app.say("started backup %s\n  next: kontiki backup list", b.Name)
 		return nil
 	}
 	n.app.say("saved %s in %s, by node %s", size(b.Size), placeOf(b), b.Node)
@@ -66,7 +65,7 @@ func (n *backupNowCmd) run(ctx context.Context) error {
 	return nil
 }
 
-// awaitBackup waits until a backup is whole, or an attempt at it has failed.
+// awaitBackup waits until a backup is complete or an attempt has failed.
 func awaitBackup(ctx context.Context, c *client.Client, asked fsm.Backup) (fsm.Backup, error) {
 	for {
 		all, err := c.Backups(ctx)
@@ -76,12 +75,12 @@ func awaitBackup(ctx context.Context, c *client.Client, asked fsm.Backup) (fsm.B
 		i := slices.IndexFunc(all.Items, func(b fsm.Backup) bool { return b.ID == asked.ID })
 		switch {
 		case i < 0:
-			return asked, errs.New(errs.Conflict, "the backup %s was given up: the settings have changed", asked.Name).WithHint("ask for another one: kontiki backup now")
+			return asked, errs.New(errs.Conflict, "backup %s was cancelled because the settings changed", asked.Name).WithHint("start another one: kontiki backup now")
 		case all.Items[i].Made():
 			return all.Items[i], nil
 		case all.Items[i].State == fsm.BackupFailed && all.Items[i].Failures > asked.Failures:
 			b := all.Items[i]
-			return b, errs.New(errs.Conflict, "node %s did not make the backup: %s", b.Node, b.Message).WithHint("%s", b.Hint)
+			return b, errs.New(errs.Conflict, "backup failed on node %s: %s", b.Node, b.Message).WithHint("%s", b.Hint)
 		}
 		if err := backoff.For(ctx, backupLook); err != nil {
 			return asked, err

@@ -10,12 +10,12 @@ import (
 	"kontiki/fsm"
 )
 
-// instruction is a line of a step's log that names what is at work, as builds write it: "[build 2/5] RUN make".
+// instruction matches a build log line that names a Dockerfile instruction, such as "[build 2/5] RUN make".
 var instruction = regexp.MustCompile(`^info (\[(?:[^\] ]+ )?\d+/\d+\] .+)$`)
 
-// buildSteps shows what is at work while an image is made, each step once: the instructions of a Dockerfile in the phase building, and in
-// copying_files the image of the server for sites, where an engine does not have it yet. It is an extra: what cannot be had of it ends
-// nothing.
+// buildSteps prints each step of an image build once: the Dockerfile instructions in the building phase, and in
+// copying_files the build of the static file server's image on engines that lack it. It is best effort: errors are
+// ignored.
 type buildSteps struct {
 	watcher *watcher
 	follow  func(ctx context.Context, line func(api.LogLine) error) error
@@ -24,13 +24,13 @@ type buildSteps struct {
 	work    sync.WaitGroup
 }
 
-// event is told of the deployment's events, in their order.
+// event must be called with the deployment's events in order.
 func (s *buildSteps) event(ctx context.Context, e api.Event) {
 	switch making := makesImages(e.Phase); {
 	case s.watcher.app.json:
 	case making && s.stop == nil:
 		ctx, s.stop = context.WithCancel(ctx)
-		s.work.Go(func() { _ = s.follow(ctx, s.line) }) // kontiki logs has them as well
+		s.work.Go(func() { _ = s.follow(ctx, s.line) }) // the lines are also in kontiki logs
 	case !making:
 		s.end()
 	}
@@ -38,7 +38,7 @@ func (s *buildSteps) event(ctx context.Context, e api.Event) {
 
 func makesImages(p fsm.Phase) bool { return p == fsm.PhaseBuilding || p == fsm.PhaseCopyingFiles }
 
-// end waits until nothing more is shown.
+// end stops following the log and waits for pending output.
 func (s *buildSteps) end() {
 	if s.stop != nil {
 		s.stop()

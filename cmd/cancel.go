@@ -22,13 +22,13 @@ type cancelCmd struct {
 func newCancel(a *app) *cobra.Command {
 	k := &cancelCmd{app: a}
 	c := &cobra.Command{
-		Use: "cancel <deployment>", Short: "Stop a queued or running deployment; the active version still serves", Args: cobra.ExactArgs(1),
+		Use: "cancel <deployment>", Short: "Cancel a queued or running deployment", Args: cobra.ExactArgs(1),
 		Long: `Stops a queued or running deployment. The live deployment keeps serving. Specify the deployment by ID, or by the name of its
 project if only one is in progress.`,
 		Example: "  kontiki cancel hello",
 		RunE:    func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 

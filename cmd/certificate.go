@@ -16,14 +16,14 @@ import (
 
 func newCertificate(a *app) *cobra.Command {
 	list := func(c *cobra.Command, _ []string) error { return runCertificates(c.Context(), a) }
-	c := group("certificate", "Show what each host is served with over HTTPS, and store certificates", list,
+	c := group("certificate", "Manage HTTPS certificates", list,
 		&cobra.Command{Use: "list", Short: "List the hosts with their certificates", Args: cobra.NoArgs, RunE: list},
 		newCertificateSet(a), newCertificateRemove(a))
 	c.Aliases = []string{"certificates"}
-	c.Long = `Shows for each host where its certificate comes from (own: you stored it; acme: the cluster ordered it; none), who issued it and
-until when it is valid. Below the table stands what does not work, with the next step.
+	c.Long = `Shows the source of each host's certificate (own: uploaded by you; acme: obtained automatically; none), its issuer and its expiry date.
+Problems are listed below the table with the next step.
 
-The cluster orders certificates by itself as soon as the setting acme_email has an address.`
+The cluster obtains certificates automatically once acme_email is set.`
 	c.Example = `  kontiki settings set acme_email=admin@example.org
   kontiki certificates`
 	return c
@@ -46,29 +46,29 @@ func runCertificates(ctx context.Context, a *app) error {
 	}
 	a.printReasons(all)
 	health, err := c.MonitoringHealth(ctx)
-	if err != nil { // of another version, or it has just failed: what is known is shown all the same
+	if err != nil { // an older node or a transient error: skip the alerts
 		return nil
 	}
 	a.printAlerts(slices.DeleteFunc(health.Alerts, func(one api.Alert) bool { return one.Kind != "port_taken" }))
 	return nil
 }
 
-// untilDay says on which day something ends, and how far off that is.
+// untilDay formats an expiry date and the number of days left.
 func untilDay(end fsm.Time, now time.Time) string {
 	if end == 0 {
 		return "-"
 	}
 	day, left := end.Std().Local().Format(time.DateOnly), end.Std().Sub(now)
 	if left < 0 {
-		return day + " (ended)"
+		return day + " (expired)"
 	}
 	return fmt.Sprintf("%s (in %s)", day, count(int(left.Hours()/24), "day", "days"))
 }
 
-// hostsInReason is how many hosts are named that have the same reason.
+// hostsInReason is the maximum number of hosts listed for one problem.
 const hostsInReason = 10
 
-// printReasons says what does not work, each reason once.
+// printReasons prints the certificate problems, grouped by reason.
 func (a *app) printReasons(all []api.Certificate) {
 	type reason struct{ text, hint string }
 	var order []reason

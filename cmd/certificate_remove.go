@@ -17,11 +17,11 @@ func newCertificateRemove(a *app) *cobra.Command {
 	k := &certificateRemoveCmd{app: a}
 	c := &cobra.Command{
 		Use: "remove <host>", Short: "Remove a certificate", Args: cobra.ExactArgs(1),
-		Long: `Removes the certificate that was stored or ordered for a host. If the host is still one of a project's, the cluster orders another
-one; until that is there the host is served without HTTPS, or with another certificate that is good for it.`,
+		Long: `Removes the uploaded or automatic certificate of a host. If the host still belongs to a project, the cluster requests a new one. Until it is
+issued, the host is served with another matching certificate, or without HTTPS.`,
 		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -36,13 +36,13 @@ func (k *certificateRemoveCmd) run(ctx context.Context, host string) error {
 	}
 	switch {
 	case o.Name != "" && o.Name != host:
-		k.app.say("%s is served with the certificate %s, which stays", host, o.Name)
+		k.app.say("%s is served with the certificate %s, which is kept", host, o.Name)
 	case o.From == api.CertificateOwn:
 		k.app.say("- remove your own certificate of %s, by %s until %s", host, o.Issuer, o.NotAfter.Std().Local().Format("2006-01-02"))
 	case o.From == api.CertificateACME:
-		k.app.say("- remove the certificate of %s that the cluster has ordered", host)
+		k.app.say("- remove the automatic certificate of %s", host)
 	}
-	if err := k.app.confirm(k.yes, "Remove the certificate of "+host+" for good?"); err != nil {
+	if err := k.app.confirm(k.yes, "Permanently remove the certificate of "+host+"?"); err != nil {
 		return err
 	}
 	if err := c.RemoveCertificate(ctx, host); err != nil {
@@ -51,6 +51,6 @@ func (k *certificateRemoveCmd) run(ctx context.Context, host string) error {
 	if k.app.json {
 		return k.app.printJSON(map[string]string{"removed": host})
 	}
-	k.app.say("removed the certificate of %s\n  next: see what the host is served with: kontiki certificates", host)
+	k.app.say("removed the certificate of %s\n  next: check which certificate the host uses now: kontiki certificates", host)
 	return nil
 }

@@ -17,15 +17,14 @@ type certificateSetCmd struct {
 func newCertificateSet(a *app) *cobra.Command {
 	k := &certificateSetCmd{app: a}
 	c := &cobra.Command{
-		Use: "set <host> --cert-file <file> --key-file <file>", Short: "Store a certificate of your own, or replace it", Args: cobra.ExactArgs(1),
-		Long: `Stores a certificate of your own for a host, or for all hosts of a domain as '*.example.org'. All nodes serve it from then on, also
-for the other hosts that it names, and in place of a certificate that the cluster has ordered for them. A certificate for
-'*.example.org' serves the hosts for which there is no valid one by name.
+		Use: "set <host> --cert-file <file> --key-file <file>", Short: "Upload or replace a custom certificate", Args: cobra.ExactArgs(1),
+		Long: `Uploads a custom certificate for a host, or for all hosts of a domain as '*.example.org'. All nodes then serve it for every host that it
+covers, instead of an automatic certificate. A wildcard certificate is used for hosts that have no valid certificate of their own.
 
-The file has the host's certificate first, then its intermediate certificates. The chain, the hosts, the dates and the key are checked
-before anything is stored. The key is stored encrypted and never shown again.
+The file must contain the host's certificate first, followed by its intermediates. The chain, hosts, dates and key are validated before
+anything is stored. The key is stored encrypted and never shown again.
 
-The cluster does not renew such a certificate. It warns 14 days before the end: kontiki status`,
+Custom certificates are not renewed. kontiki status warns 14 days before one expires.`,
 		Example: `  kontiki certificate set shop.example.org --cert-file fullchain.pem --key-file privkey.pem
   kontiki certificate set '*.example.org' --cert-file fullchain.pem --key-file privkey.pem`,
 		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
@@ -37,11 +36,11 @@ The cluster does not renew such a certificate. It warns 14 days before the end: 
 
 func (k *certificateSetCmd) run(ctx context.Context, host string) error {
 	if k.certFile == "" || k.keyFile == "" {
-		return usage("kontiki certificate set "+host+" --cert-file fullchain.pem --key-file privkey.pem", "the file of the certificate or of its key is missing")
+		return usage("kontiki certificate set "+host+" --cert-file fullchain.pem --key-file privkey.pem", "--cert-file and --key-file are required")
 	}
 	chain, err := readText(k.certFile)
 	if err != nil {
-		return usage("give an existing file", "read the certificate: %w", err)
+		return usage("specify an existing file", "read the certificate: %w", err)
 	}
 	key, err := k.app.secret(k.keyFile, "private key", true)
 	if err != nil {

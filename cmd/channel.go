@@ -14,14 +14,14 @@ import (
 )
 
 func newChannel(a *app) *cobra.Command {
-	c := group("channel", "Send messages when something happens: by webhook, e-mail or chat", nil, newChannelSet(a), newChannelList(a), newChannelTry(a), newChannelDelete(a))
+	c := group("channel", "Manage notification channels: webhook, email or chat", nil, newChannelSet(a), newChannelList(a), newChannelTry(a), newChannelDelete(a))
 	c.Aliases = []string{"channels"}
 	return c
 }
 
 func newChannelList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the channels, and how their last messages went", Args: cobra.NoArgs,
+		Use: "list", Short: "List channels and their delivery status", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return runChannelList(c.Context(), a) },
 	}
 }
@@ -43,14 +43,14 @@ func runChannelList(ctx context.Context, a *app) error {
 	})
 }
 
-// channelTo says where a channel's messages go.
+// channelTo returns the destination of a channel's messages.
 func channelTo(o api.Channel) string { return cmp.Or(strings.Join(o.To, ", "), o.Host) }
 
 func newChannelTry(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "test <name>", Short: "Send a test message to a channel", Args: cobra.ExactArgs(1),
-		Long: `Sends a test message now, from the node that is asked, and says what came of it. After one that was delivered, messages that
-wait because earlier ones failed are sent too.`,
+		Long: `Sends a test message from the node that handles the request, and reports the result. If it is delivered, messages that were queued after
+earlier failures are sent too.`,
 		RunE: func(c *cobra.Command, args []string) error { return runChannelTest(c.Context(), a, args[0]) },
 	}
 }
@@ -85,7 +85,7 @@ func newChannelDelete(a *app) *cobra.Command {
 		Use: "delete <name>", Short: "Remove a channel", Args: cobra.ExactArgs(1), Aliases: []string{"remove"},
 		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -98,7 +98,7 @@ func (k *channelDeleteCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	k.app.say("- remove channel %s to %s, with %d events that wait for it", o.Name, channelTo(o), o.Waiting)
+	k.app.say("- remove channel %s to %s and its %d queued events", o.Name, channelTo(o), o.Waiting)
 	if err := k.app.confirm(k.yes, "Remove channel "+name+"?"); err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-// envChannelURL has the URL of a channel, for where neither a file nor a prompt is at hand.
+// envChannelURL is the environment variable that provides a channel's URL without a file or prompt.
 const envChannelURL = "KONTIKI_CHANNEL_URL"
 
 type channelSetCmd struct {
@@ -25,40 +25,40 @@ type channelSetCmd struct {
 func newChannelSet(a *app) *cobra.Command {
 	k := &channelSetCmd{app: a}
 	c := &cobra.Command{
-		Use: "set <name>", Short: "Make a channel, or change it", Args: cobra.ExactArgs(1),
-		Long: `Makes a channel that is told when something happens, or changes the one of that name: what is left out stays as it is.
+		Use: "set <name>", Short: "Create or update a channel", Args: cobra.ExactArgs(1),
+		Long: `Creates a notification channel, or updates the one with that name. Omitted options keep their values.
 
-  --email       addresses; needs the settings mail_server and mail_from
-  --webhook     URL that gets signed JSON, as Standard Webhooks has it.
-                The signing key is printed, only this once
-  --chat-file   file with the URL of a chat service, which has a secret in it
+  --email       email addresses; requires the mail_server and mail_from settings
+  --webhook     URL that receives signed JSON in the Standard Webhooks format.
+                The signing key is printed only once
+  --chat-file   file containing the secret URL of a chat service
 
-The chat services are discord, googlechat, gotify, matrix, mattermost, ntfy, opsgenie, pagerduty, pushover, rocketchat, slack, teams
-and telegram. How the URL of each is made: https://shoutrrr.nickfedor.com/services/overview/
+Supported chat services are discord, googlechat, gotify, matrix, mattermost, ntfy, opsgenie, pagerduty, pushover, rocketchat, slack, teams
+and telegram. For their URL formats, see https://shoutrrr.nickfedor.com/services/overview/
 
-A URL with a secret in it cannot be an argument, because other users of the machine could see it: it comes from a file, from standard
-input with -, or from the environment variable ` + envChannelURL + `.
+A URL that contains a secret cannot be passed as an argument, because other users of the machine could see it. Provide it in a file, on
+standard input with -, or in the environment variable ` + envChannelURL + `.
 
 Events:
 
-  alerts     an alert has begun, has got worse, or is over
-  deployed   a new version serves; and when that one keeps failing
-  failed     a deployment has failed
+  alerts     an alert opened, became more severe, or was resolved
+  deployed   a deployment went live, or keeps failing after it went live
+  failed     a deployment failed
 
-Messages are grouped. One that cannot be delivered is sent again until it is.`,
+Messages are grouped, and retried until they are delivered.`,
 		Example: `  kontiki channel set ops --email ops@example.org
   kontiki channel set pager --webhook https://hooks.example.org/kontiki --events alerts
   kontiki channel set team --chat-file slack-url --project shop --events deployed,failed`,
 		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
 	f := c.Flags()
-	f.StringSliceVar(&k.in.To, "email", nil, "send e-mail to these `addresses`")
+	f.StringSliceVar(&k.in.To, "email", nil, "send email to these `addresses`")
 	f.StringVar(&k.webhook, "webhook", "", "send signed webhooks to this `URL`")
-	f.StringVar(&k.webhookFile, "webhook-file", "", "`file` with the URL for webhooks, when it has a secret in it, - for standard input")
+	f.StringVar(&k.webhookFile, "webhook-file", "", "`file` with a webhook URL that contains a secret, - for standard input")
 	f.StringVar(&k.chat, "chat-file", "", "`file` with the URL of a chat service, - for standard input")
-	f.StringVar(&k.in.Project, "project", "", "only what happens to this project")
-	f.StringSliceVar(&k.in.Events, "events", nil, "`events` to tell of: alerts, deployed, failed; all without")
-	f.BoolVar(&k.in.NewKey, "new-key", false, "make another signing key")
+	f.StringVar(&k.in.Project, "project", "", "only send events for this project")
+	f.StringSliceVar(&k.in.Events, "events", nil, "`events` to send: alerts, deployed, failed (default all)")
+	f.BoolVar(&k.in.NewKey, "new-key", false, "generate a new signing key")
 	return c
 }
 
@@ -72,7 +72,7 @@ func (k *channelSetCmd) run(ctx context.Context, name string) error {
 	}
 	made, err := c.SetChannel(ctx, name, k.in)
 	if e := errs.From(err); e != nil && e.Field == "kind" && k.in.Kind == "" {
-		return usage("kontiki channel set "+name+" --email ops@example.org", "there is no channel %q yet: say where its messages go", name)
+		return usage("kontiki channel set "+name+" --email ops@example.org", "channel %q does not exist yet: specify its destination", name)
 	}
 	if err != nil {
 		return err
@@ -80,16 +80,16 @@ func (k *channelSetCmd) run(ctx context.Context, name string) error {
 	if k.app.json {
 		return k.app.printJSON(made)
 	}
-	k.app.say("channel %s tells %s of: %s\n  next: kontiki channel test %s", made.Name, channelTo(made.Channel), strings.Join(made.Events, ", "), made.Name)
+	k.app.say("channel %s notifies %s of: %s\n  next: kontiki channel test %s", made.Name, channelTo(made.Channel), strings.Join(made.Events, ", "), made.Name)
 	if made.SigningKey == "" {
 		return nil
 	}
-	k.app.say("receivers verify webhooks with this key, shown only now:")
+	k.app.say("receivers verify webhooks with this key, which is shown only once:")
 	_, err = fmt.Fprintln(k.app.Out, made.SigningKey)
 	return err
 }
 
-// target finds out where the messages are to go; it may be left out of a channel that is there.
+// target sets the channel's destination from the flags. It is optional for an existing channel.
 func (k *channelSetCmd) target(name string) (err error) {
 	given := 0
 	for _, is := range []bool{len(k.in.To) > 0, k.webhook != "", k.webhookFile != "", k.chat != ""} {
@@ -98,7 +98,7 @@ func (k *channelSetCmd) target(name string) (err error) {
 		}
 	}
 	if given > 1 {
-		return usage("kontiki channel set "+name+" --email ops@example.org", "a channel goes to one place: give one of --email, --webhook, --webhook-file and --chat-file")
+		return usage("kontiki channel set "+name+" --email ops@example.org", "a channel has one destination: specify only one of --email, --webhook, --webhook-file and --chat-file")
 	}
 	env := k.app.Getenv(envChannelURL)
 	switch {

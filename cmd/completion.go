@@ -6,7 +6,7 @@ import (
 
 func newCompletion() *cobra.Command {
 	return &cobra.Command{
-		Use: "completion bash|zsh|fish|powershell", Short: "Print a shell's completion script",
+		Use: "completion bash|zsh|fish|powershell", Short: "Generate a shell completion script",
 		Long: `Prints the script that completes kontiki's commands and flags.
 
   bash        source <(kontiki completion bash)

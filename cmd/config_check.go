@@ -23,10 +23,9 @@ type configCheckCmd struct {
 func newConfigCheck(a *app) *cobra.Command {
 	k := &configCheckCmd{app: a}
 	c := &cobra.Command{
-		Use: "check [folder | file]", Short: "Check a project file, and show what it says", Args: cobra.MaximumNArgs(1),
-		Long: `Reads a project file as kontiki deploy would, and shows its settings: kontiki.yaml of the folder, or the file that is
-named. Without an argument it takes the current folder. Of environment variables it shows only the names. It does not
-contact the cluster.`,
+		Use: "check [folder | file]", Short: "Validate a project file and show its settings", Args: cobra.MaximumNArgs(1),
+		Long: `Reads a project file as kontiki deploy would, and shows its settings. Specify the file, or a folder that contains kontiki.yaml (default: the
+current folder). Only the names of environment variables are shown. The cluster is not contacted.`,
 		Example: "  kontiki config check ./app --environment staging",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -50,7 +49,7 @@ func (k *configCheckCmd) run(path string) error {
 		return err
 	}
 	names := slices.Sorted(maps.Keys(p.Spec.Env))
-	p.Spec.Env = nil // values are nobody's business
+	p.Spec.Env = nil // values may be secret
 	others, err := otherRows(p)
 	if err != nil {
 		return err
@@ -62,7 +61,7 @@ func (k *configCheckCmd) run(path string) error {
 	return k.app.table(nil, append(projectRows(p, names), others...))
 }
 
-// projectRows are the main settings of a project file.
+// projectRows returns the main settings of a project file.
 func projectRows(p config.Project, env []string) [][]string {
 	rows := [][]string{{"project", orDash(p.Name)}}
 	add := func(name, value string) {
@@ -106,8 +105,8 @@ func projectRows(p config.Project, env []string) [][]string {
 	return rows
 }
 
-// otherRows are the settings that projectRows has no form of its own for, sorted by their keys. Of build arguments they have only the
-// names.
+// otherRows returns the settings that projectRows does not cover, sorted by key. Build arguments are listed without
+// their values.
 func otherRows(p config.Project) ([][]string, error) {
 	encoded, err := json.Marshal(map[string]any{"git": p.Git, "image": p.Image, "spec": p.Spec})
 	if err != nil {
@@ -122,7 +121,7 @@ func otherRows(p config.Project) ([][]string, error) {
 		return nil, fmt.Errorf("decode the project file: %w", err)
 	}
 	rest := all.Spec
-	for _, group := range []string{"edge", "runtime"} { // which are no keys of the file
+	for _, group := range []string{"edge", "runtime"} { // these groups do not appear in the file
 		inner, _ := rest[group].(map[string]any)
 		delete(rest, group)
 		maps.Copy(rest, inner)
@@ -139,7 +138,7 @@ func otherRows(p config.Project) ([][]string, error) {
 	return flatRows("", rest), nil
 }
 
-// flatRows gives the values of nested maps, each with its path.
+// flatRows flattens nested maps into rows of path and value.
 func flatRows(above string, tree map[string]any) (rows [][]string) {
 	for _, name := range slices.Sorted(maps.Keys(tree)) {
 		at := above + name
@@ -161,7 +160,7 @@ func flatRows(above string, tree map[string]any) (rows [][]string) {
 	return rows
 }
 
-// numberRow gives a number in the unit that the file has it in.
+// numberRow formats a number in the unit that the file uses.
 func numberRow(at string, v json.Number) []string {
 	n, err := v.Int64()
 	switch {

@@ -25,28 +25,27 @@ func newContext(a *app) *cobra.Command {
 	var tokenFile string
 	set := &cobra.Command{
 		Use: "set", Short: "Store --server, --token and --ca in the context file", Args: cobra.NoArgs,
-		Long: `Stores where the cluster is, with the token, for all later commands. What no flag names stays as it was stored.
+		Long: `Saves the cluster's address and your token for later commands. Omitted flags keep their stored values.
 
-Nodes have certificates of the cluster's own CA: --ca takes the fingerprint that kontiki init printed. An address with a public
-certificate, such as the cluster's api_domain, needs none.
+Node certificates are issued by the cluster's own CA: pass the fingerprint that kontiki init printed to --ca. It is not needed for an address
+with a public certificate, such as the cluster's api_domain.
 
---token-file - asks for the token, or reads it from standard input: what --token gives can be seen by other users of the machine.`,
+--token-file - prompts for the token or reads it from standard input. Prefer it to --token, which other users of the machine can see.`,
 		Example: `  kontiki context set --server https://10.0.0.1:7400 --ca … --token-file -
   kontiki context set --server https://kontiki.example.org --token-file token`,
 		RunE: func(c *cobra.Command, _ []string) error { return runContextSet(c.Context(), a, tokenFile) },
 	}
-	set.Flags().StringVar(&tokenFile, "token-file", "", "`file` with the API token, - to be asked for it")
-	c := group("context", "Show which cluster the commands use", func(*cobra.Command, []string) error { return runContext(a) }, set)
-	c.Long = `Shows which cluster the commands use. The address, the token and the CA each come from a flag, else from the environment
-(KONTIKI_SERVER, KONTIKI_TOKEN, KONTIKI_CA), else from the context file: ~/.config/kontiki/context.yaml, or the file that
-KONTIKI_CONTEXT names. The token itself is not shown.
+	set.Flags().StringVar(&tokenFile, "token-file", "", "`file` with the API token, - to prompt for it")
+	c := group("context", "Show or set the cluster that commands connect to", func(*cobra.Command, []string) error { return runContext(a) }, set)
+	c.Long = `Shows the cluster that commands connect to. The address, token and CA each come from a flag, the environment (KONTIKI_SERVER,
+KONTIKI_TOKEN, KONTIKI_CA) or the context file, in that order. The context file is ~/.config/kontiki/context.yaml, or the path in
+KONTIKI_CONTEXT. The token is not shown.
 
-While a node of kontiki server --dev runs, the commands that you type use it, unless flags or the environment name a cluster. They say so
-when the context file has another one. When the node does not answer they fail, and never go to the other cluster instead. Jobs that no
-terminal controls use the context file. It is not changed, and is used again when the node has ended.
+While kontiki server --dev is running, interactive commands use that node unless flags or the environment specify a cluster, and print a
+notice if the context file has another cluster. If the node does not respond, they fail instead of falling back to the other cluster. Jobs
+without a controlling terminal use the context file. The file is not modified, and applies again once the node stops.
 
-The file also has the addresses of the cluster's other nodes, which kontiki peers, status and deploy store there. The commands
-use them when the first node does not answer.`
+kontiki peers, status and deploy cache the addresses of the other nodes in the file. They are used when the first node is unreachable.`
 	return c
 }
 
@@ -75,7 +74,7 @@ func runContext(a *app) error {
 	}
 	rows := [][]string{{"file", file}, {"server", strings.Join(x.servers, ", ")}, {"token", token}, {"ca", orDash(x.ca)}}
 	if d != nil {
-		rows = append(rows, []string{"node", "of kontiki server --dev: this context ends with it"})
+		rows = append(rows, []string{"node", "started by kontiki server --dev: this context ends when it stops"})
 	}
 	return a.table(nil, rows)
 }
@@ -83,10 +82,10 @@ func runContext(a *app) error {
 func runContextSet(ctx context.Context, a *app, tokenFile string) (err error) {
 	if tokenFile != "" {
 		if a.access.token != "" {
-			return usage("kontiki context set --server https://… --ca … --token-file -", "--token and --token-file are both given")
+			return usage("kontiki context set --server https://… --ca … --token-file -", "--token and --token-file cannot be used together")
 		}
 		if tokenFile == "-" && a.Terminal {
-			tokenFile = "" // what is typed is not shown then
+			tokenFile = "" // prompt without echo
 		}
 		if a.access.token, err = a.secret(tokenFile, "API token", false); err != nil {
 			return err
@@ -106,7 +105,7 @@ func runContextSet(ctx context.Context, a *app, tokenFile string) (err error) {
 		x.nodes = nil // they may be another cluster's
 	}
 	if len(a.access.servers) > 0 && a.access.ca == "" && x.ca != "" && a.public(ctx, a.access.servers) {
-		x.ca = "" // else it would be asked for the cluster's own CA
+		x.ca = "" // otherwise the server would have to present the cluster's own CA
 		a.say("%s has a public certificate: no fingerprint is needed", strings.Join(a.access.servers, ", "))
 	}
 	x.token, x.ca = cmp.Or(a.access.token, x.token), cmp.Or(a.access.ca, x.ca)
@@ -118,10 +117,11 @@ func runContextSet(ctx context.Context, a *app, tokenFile string) (err error) {
 	return nil
 }
 
-// publicWithin is how long the servers may take to show their certificates.
+// publicWithin is the timeout for fetching the servers' certificates.
 const publicWithin = 5 * time.Second
 
-// public reports whether all servers have certificates from authorities that this machine knows. One that does not answer has none.
+// public reports whether all servers have certificates from a CA that this machine trusts. An unreachable server counts
+// as untrusted.
 func (a *app) public(ctx context.Context, servers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, publicWithin)
 	defer cancel()
@@ -135,21 +135,21 @@ func (a *app) public(ctx context.Context, servers []string) bool {
 		if err != nil || req.URL.Scheme != "https" {
 			return false
 		}
-		res, err := transport.RoundTrip(req) // without the token, and to nobody that it is led to
+		res, err := transport.RoundTrip(req) // sends no token and follows no redirects
 		if err != nil {
 			return false
 		}
-		_ = res.Body.Close() // any answer will do
+		_ = res.Body.Close() // any response will do
 	}
 	return true
 }
 
-// learning is held while the context file gets what was learned of the cluster: a command may have several connections.
+// learning serializes automatic updates of the context file, because a command may have several connections.
 var learning sync.Mutex
 
-// learnNodes keeps in the context file where the nodes of its cluster are, so that commands still reach that when the one node
-// that kontiki init stored is lost. It is the context's CA that vouches for them then. Nodes that a flag or the environment
-// led to may be another cluster's.
+// learnNodes caches the node addresses in the context file, so that commands still reach the cluster if the node that
+// kontiki init stored is lost. The context's CA verifies them. Nothing is cached if flags or the environment chose the
+// server, which may be in another cluster.
 func (a *app) learnNodes(peers []api.Peer) {
 	learning.Lock()
 	defer learning.Unlock()
@@ -171,11 +171,11 @@ func (a *app) learnNodes(peers []api.Peer) {
 		return
 	}
 	x.nodes = nodes
-	_, _ = a.saveContext(x) // the command has done what it was to do, and the next one tries again
+	_, _ = a.saveContext(x) // best effort: the next command retries
 }
 
-// learnAuthority keeps in the context file the fingerprint of the authority that has taken the place of the one there. The server has shown
-// that the old one vouches for it.
+// learnAuthority replaces the CA fingerprint in the context file with that of its successor. The server has proved that
+// the old CA signed the new one.
 func (a *app) learnAuthority(old, next string) {
 	learning.Lock()
 	defer learning.Unlock()
@@ -184,16 +184,17 @@ func (a *app) learnAuthority(old, next string) {
 		return
 	}
 	x.ca = next
-	_, _ = a.saveContext(x) // the old one goes on leading to the new one
+	_, _ = a.saveContext(x) // best effort: the old fingerprint still verifies the new CA
 }
 
-// ownsContext reports whether the context file is the caller's alone: one that is shared, or a link, is changed on purpose only.
+// ownsContext reports whether the context file is private to the caller. A shared file or a symlink is never updated
+// automatically.
 func (a *app) ownsContext() bool {
 	file, err := a.contextPath()
 	return err == nil && ownFile(file)
 }
 
-// ownFile reports whether a file is the caller's, and for nobody else.
+// ownFile reports whether a file is owned by the caller and accessible to no one else.
 func ownFile(file string) bool {
 	info, err := os.Lstat(file)
 	if err != nil || info.Mode() != 0o600 { // a regular file
@@ -203,7 +204,7 @@ func ownFile(file string) bool {
 	return ok && int(owner.Uid) == os.Geteuid()
 }
 
-// saveContext replaces the context file, readable by its owner only, and gives its path.
+// saveContext atomically replaces the context file, readable only by its owner, and returns its path.
 func (a *app) saveContext(x access) (string, error) {
 	file, err := a.contextPath()
 	if err != nil {
@@ -214,9 +215,9 @@ func (a *app) saveContext(x access) (string, error) {
 		return "", err
 	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return "", fmt.Errorf("make folder of the context file: %w", err)
+		return "", fmt.Errorf("create context directory: %w", err)
 	}
-	temporary, err := os.CreateTemp(filepath.Dir(file), ".context-*") // several commands may write at a time
+	temporary, err := os.CreateTemp(filepath.Dir(file), ".context-*") // several commands may write concurrently
 	if err != nil {
 		return "", fmt.Errorf("write context file: %w", err)
 	}

@@ -16,38 +16,39 @@ import (
 	"kontiki/internal/config"
 )
 
-// A node of kontiki server --dev has a context of its own: a file beside the user's context file, which the process keeps locked. The kernel ends
-// the lock with the process, however that ends, and from then on the file counts no more. So the user's own context is never touched.
+// A node started by kontiki server --dev has its own context: a file next to the user's context file, which the process
+// keeps locked. The kernel releases the lock however the process exits, and an unlocked file is ignored. The user's own
+// context is never modified.
 
 const (
 	devPrefix = "dev-"
 	devSuffix = ".yaml"
-	// devProbe is how long a --dev node may take for one answer.
+	// devProbe is the timeout for one request to a --dev node.
 	devProbe = 5 * time.Second
-	// devLook is the time between two looks whether a --dev node is there.
+	// devLook is the polling interval while waiting for a --dev node.
 	devLook = 20 * time.Millisecond
 )
 
-// devPlace is the file by which the user's commands find the --dev node of this process. Its file has no server yet while the node starts:
-// commands wait for it then. Without a home folder there is none.
+// devPlace is the context file through which the user's commands find this process's --dev node. While the node starts,
+// the file has no server and commands wait. There is no file without a home directory.
 type devPlace struct {
 	file string // "" for none
 
 	mu   sync.Mutex
-	held []*os.File // locked: the file, and what it was before
+	held []*os.File // locks on the file and its earlier versions
 	gone bool
 }
 
-// claimDev has the user's commands wait for the --dev node that this process starts, until retract is called or the process ends.
+// claimDev makes the user's commands wait for this process's --dev node, until retract is called or the process exits.
 func (a *app) claimDev() (*devPlace, error) {
 	dir, err := a.contextDir()
 	if err != nil {
 		return &devPlace{}, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return &devPlace{}, fmt.Errorf("make folder of the context file: %w", err)
+		return &devPlace{}, fmt.Errorf("create context directory: %w", err)
 	}
-	// Ordered by time: its name says which of several nodes is the newest.
+	// The name sorts by time, so that commands can find the newest node.
 	d := &devPlace{file: filepath.Join(dir, fmt.Sprintf("%s%020d-%d%s", devPrefix, time.Now().UnixNano(), os.Getpid(), devSuffix))}
 	if err := d.publish(access{}); err != nil {
 		return &devPlace{}, err
@@ -55,7 +56,7 @@ func (a *app) claimDev() (*devPlace, error) {
 	return d, nil
 }
 
-// publish says where the node is.
+// publish writes the node's address and credentials to the file.
 func (d *devPlace) publish(x access) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -77,11 +78,11 @@ func (d *devPlace) publish(x access) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("write the node's context: %w", err), f.Close(), os.Remove(f.Name()))
 	}
-	d.held = append(d.held, f) // the earlier one stays locked: who has just opened it would take the node for ended
+	d.held = append(d.held, f) // keep the old file locked, or a command that has just opened it would conclude that the node has stopped
 	return nil
 }
 
-// retract ends what claimDev has begun.
+// retract undoes claimDev.
 func (d *devPlace) retract() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -89,21 +90,21 @@ func (d *devPlace) retract() {
 		return
 	}
 	d.gone = true
-	_ = os.Remove(d.file) // without the lock it would not count either
+	_ = os.Remove(d.file) // an unlocked file is ignored anyway
 	for _, f := range d.held {
 		_ = f.Close()
 	}
 }
 
-// devContext is the context of a --dev node that runs.
+// devContext is the context of a running --dev node.
 type devContext struct {
 	access
 	file string
 }
 
-// dev gives the newest --dev node of this user that runs, nil without one. What flags or the environment say of a cluster wins, and for a job,
-// which no terminal controls, the context file: it goes where it went before somebody tried something beside it. One that runs
-// and does not answer is an error: the command is not for the cluster that the user has besides.
+// dev returns the user's newest running --dev node, or nil. Flags and the environment take precedence. So does the
+// context file for jobs without a controlling terminal, so that starting a --dev node does not redirect them. An
+// unresponsive --dev node is an error, because the command was not meant for the user's other cluster.
 func (a *app) dev() (*devContext, error) {
 	if !a.devSought {
 		a.devSought = true
@@ -149,9 +150,9 @@ func (a *app) findDev() (*devContext, error) {
 	}
 }
 
-// devNodes gives the --dev nodes that run, the newest first, and the addresses of those that have ended without a word.
+// devNodes returns the running --dev nodes, newest first, and the addresses of those that exited without cleaning up.
 func devNodes(dir string) (running []*devContext, ended []string) {
-	files, _ := filepath.Glob(filepath.Join(dir, devPrefix+"*"+devSuffix)) // the pattern is good
+	files, _ := filepath.Glob(filepath.Join(dir, devPrefix+"*"+devSuffix)) // the pattern is valid
 	slices.Sort(files)
 	slices.Reverse(files)
 	for _, file := range files {
@@ -166,8 +167,8 @@ func devNodes(dir string) (running []*devContext, ended []string) {
 	return running, ended
 }
 
-// readDev reads the context of a --dev node, and reports whether that runs. It has no server while the node starts. It is nil when it is not
-// this user's alone, and that of a node that has ended is removed.
+// readDev reads the context of a --dev node and reports whether the node is running. The context has no server while
+// the node starts, and is nil if the file is not private to this user. The file of a stopped node is removed.
 func readDev(file string) (x *access, runs bool) {
 	if !ownFile(file) {
 		return nil, false
@@ -188,7 +189,7 @@ func readDev(file string) (x *access, runs bool) {
 	return &access{servers: splitList(found["server"].Text), token: found["token"].Text, ca: found["ca"].Text}, runs
 }
 
-// answers reports whether a node of the context's cluster is there, ready or not.
+// answers reports whether a node responds, whether or not it is ready.
 func answers(x access) bool {
 	c, err := x.client(devProbe)
 	if err != nil {
@@ -197,31 +198,31 @@ func answers(x access) bool {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), devProbe)
 	defer cancel()
-	return errs.CodeOf(c.Ready(ctx)) != errs.Internal // one that is not reached gives no code
+	return errs.CodeOf(c.Ready(ctx)) != errs.Internal // connection errors have no code
 }
 
-// announceDev says which cluster is used where that could be another one.
+// announceDev prints which cluster is used if there is more than one candidate.
 func (a *app) announceDev(d *devContext, others []*devContext) {
 	var at []string
 	for _, o := range others {
 		at = append(at, o.servers...)
 	}
 	if len(at) > 0 {
-		a.notice("%s run: this uses the newest, at %s, and not %s", count(len(at)+1, "--dev node", "--dev nodes"), d.servers[0], strings.Join(at, ", "))
+		a.notice("%s are running: using the newest, at %s, instead of %s", count(len(at)+1, "--dev node", "--dev nodes"), d.servers[0], strings.Join(at, ", "))
 	}
 	if stored, file := a.storedServer(); stored != "" {
-		a.notice("this uses the --dev node at %s, and not %s of %s\n  next: to use that one: KONTIKI_CONTEXT=%s kontiki …", d.servers[0], stored, file, shellWord(file))
+		a.notice("using the --dev node at %s instead of %s from %s\n  next: to use that cluster: KONTIKI_CONTEXT=%s kontiki …", d.servers[0], stored, file, shellWord(file))
 	}
 }
 
-// announceEnd says that another cluster is in the place of --dev nodes that were killed.
+// announceEnd prints a notice if commands fall back to the stored cluster because --dev nodes were killed.
 func (a *app) announceEnd(ended []string) {
 	if stored, file := a.storedServer(); stored != "" && len(ended) > 0 {
-		a.notice("the --dev node at %s has ended: this uses %s of %s", strings.Join(ended, ", "), stored, file)
+		a.notice("the --dev node at %s has stopped: using %s from %s", strings.Join(ended, ", "), stored, file)
 	}
 }
 
-// silent is the error for a --dev node that runs and does not answer.
+// silent returns the error for a --dev node that is running but does not respond.
 func (a *app) silent(d *devContext) error {
 	which := "that is starting"
 	if len(d.servers) > 0 {
@@ -231,10 +232,10 @@ func (a *app) silent(d *devContext) error {
 	if stored, file := a.storedServer(); stored != "" {
 		hint += "; to use " + stored + ": KONTIKI_CONTEXT=" + shellWord(file) + " kontiki …"
 	}
-	return errs.New(errs.Unavailable, "the --dev node %s does not answer", which).WithHint("%s", hint)
+	return errs.New(errs.Unavailable, "the --dev node %s is not responding", which).WithHint("%s", hint)
 }
 
-// storedServer gives the first server of the user's own context, "" without one.
+// storedServer returns the first server in the user's context file, or "".
 func (a *app) storedServer() (server, file string) {
 	stored, err := a.loadContext()
 	if err != nil || len(stored.servers) == 0 {

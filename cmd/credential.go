@@ -13,7 +13,7 @@ import (
 )
 
 func newCredential(a *app) *cobra.Command {
-	c := group("credential", "Store credentials for registries, git, DNS and certificate servers", nil, newCredentialSet(a), newCredentialAllow(a), newCredentialList(a), newCredentialRemove(a))
+	c := group("credential", "Manage credentials for registries, git, DNS and other services", nil, newCredentialSet(a), newCredentialAllow(a), newCredentialList(a), newCredentialRemove(a))
 	c.Aliases = []string{"credentials"}
 	return c
 }
@@ -28,27 +28,27 @@ type credentialSetCmd struct {
 func newCredentialSet(a *app) *cobra.Command {
 	k := &credentialSetCmd{app: a}
 	c := &cobra.Command{
-		Use: "set <name> --kind <kind> --host <host>", Short: "Store a credential, or replace it", Args: cobra.ExactArgs(1),
-		Long: `Stores a credential: the password or token of a registry or of a git server over https, or a deploy key for ssh.
-It is stored encrypted, sent only to the server that --host names, and never shown again.
-Whoever may deploy a project can use what the project may use: --project keeps it from all others.
+		Use: "set <name> --kind <kind> --host <host>", Short: "Create or replace a credential", Args: cobra.ExactArgs(1),
+		Long: `Stores a credential: a password or token for a registry or an HTTPS git server, or an SSH deploy key. It is stored encrypted, sent only to
+the server in --host, and never shown again. Anyone who can deploy a project can use that project's credentials; use --project to restrict
+it to specific projects.
 
-Two kinds are keys for certificates. They sign requests and are not sent:
+Two kinds are used for certificates. Their keys sign requests and are never sent:
 
-  acme     external account binding, for authorities that know their customers:
-           --username is the key's ID, the secret its HMAC key in base64url,
-           --host the host of the authority's directory
-  rfc2136  a TSIG key of the DNS server that has the base domain:
-           --username is the key's name, after its algorithm and a colon unless that is
-           hmac-sha256, the secret the key in base64, --host the DNS server
+  acme     external account binding, for CAs that require an account:
+           --username is the key ID, the secret is the HMAC key in base64url,
+           --host is the host of the CA's directory URL
+  rfc2136  a TSIG key for the DNS server of the base domain:
+           --username is the key name, prefixed with "<algorithm>:" unless that is
+           hmac-sha256, the secret is the key in base64, --host is the DNS server
 
-One is for e-mail: smtp, user name and password at the server that the setting mail_server names.
+The kind smtp is the username and password for the server in the mail_server setting.
 
-One is for backups: s3, a key of an S3-compatible store. --username is the access key, the secret its secret key, which signs
-requests and is not sent.
+The kind s3 is a key for an S3-compatible backup store. --username is the access key, and the secret is the secret key, which signs requests
+and is never sent.
 
-The secret comes from --secret-file, from a prompt on a terminal, or else from standard input. It cannot be an argument,
-because other users of the machine could see it.`,
+The secret is read from --secret-file, a terminal prompt or standard input. It cannot be passed as an argument, because other users of the
+machine could see it.`,
 		Example: `  kontiki credential set hub --kind registry --host registry.example.org --username deploy --secret-file token
   kontiki credential set code --kind ssh --host git.example.org --secret-file id_ed25519 --known-hosts hosts
   kontiki credential set ca --kind acme --host acme.example.org --username kid-1 --secret-file hmac
@@ -58,22 +58,22 @@ because other users of the machine could see it.`,
 	}
 	f := c.Flags()
 	f.StringVar((*string)(&k.in.Kind), "kind", "", "registry, git, ssh, acme, rfc2136, smtp or s3")
-	f.StringVar(&k.in.Server, "host", "", "the server that the secret is for, as host or host:port; no other server gets it")
-	f.StringVar(&k.in.Username, "username", "", "user name at that server")
+	f.StringVar(&k.in.Server, "host", "", "the only server that receives the secret, as host or host:port")
+	f.StringVar(&k.in.Username, "username", "", "username on that server")
 	f.StringVar(&k.secretFile, "secret-file", "", "`file` with the password, token or private key, - for standard input")
-	f.StringSliceVarP(&k.in.Projects, "project", "p", nil, "`project` that may use it, repeatable; without it every one may, or those that could before")
+	f.StringSliceVarP(&k.in.Projects, "project", "p", nil, "`project` that may use it; repeatable (default all, or unchanged for an existing credential)")
 	f.StringVar(&k.knownHosts, "known-hosts", "", "for --kind ssh: `file` with the server's host keys, as ssh-keyscan prints them")
 	return c
 }
 
 func (k *credentialSetCmd) run(ctx context.Context, name string) error {
 	if k.in.Kind == "" || k.in.Server == "" {
-		return usage("kontiki credential set "+name+" --kind registry --host registry.example.org", "the kind or the host is missing")
+		return usage("kontiki credential set "+name+" --kind registry --host registry.example.org", "--kind and --host are required")
 	}
 	if k.knownHosts != "" {
 		hosts, err := readText(k.knownHosts)
 		if err != nil {
-			return usage("give an existing file", "read the known hosts: %w", err)
+			return usage("specify an existing file", "read the known hosts: %w", err)
 		}
 		k.in.KnownHosts = string(hosts)
 	}
@@ -141,7 +141,7 @@ func newCredentialRemove(a *app) *cobra.Command {
 		Use: "remove <name>", Short: "Remove a credential", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -156,14 +156,14 @@ func (k *credentialRemoveCmd) run(ctx context.Context, name string) error {
 	}
 	what := "deployments"
 	if o.Kind == fsm.CredentialACME || o.Kind == fsm.CredentialRFC2136 {
-		what = "orders of certificates"
+		what = "certificate requests"
 	} else if o.Kind == fsm.CredentialSMTP {
-		what = "mails"
+		what = "emails"
 	} else if o.Kind == fsm.CredentialS3 {
 		what = "backups"
 	}
 	k.app.say("- remove credential %s for %s: %s that need it will fail", o.Name, o.Server, what)
-	if err := k.app.confirm(k.yes, "Remove credential "+name+" for good?"); err != nil {
+	if err := k.app.confirm(k.yes, "Permanently remove credential "+name+"?"); err != nil {
 		return err
 	}
 	if err := c.DeleteCredential(ctx, name); err != nil {

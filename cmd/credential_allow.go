@@ -16,20 +16,20 @@ type credentialAllowCmd struct {
 func newCredentialAllow(a *app) *cobra.Command {
 	k := &credentialAllowCmd{app: a}
 	c := &cobra.Command{
-		Use: "allow <name>", Short: "Say which projects may use a credential", Args: cobra.ExactArgs(1),
-		Long: `Says which projects may use a credential of the kind registry, git or ssh. Whoever may deploy one of them can use it, at its own server.
-What others have deployed with it goes on running, and fails when it has to be fetched again.`,
+		Use: "allow <name>", Short: "Set which projects may use a credential", Args: cobra.ExactArgs(1),
+		Long: `Sets which projects may use a registry, git or ssh credential. Anyone who can deploy one of them can use the credential with its server.
+Other projects that were deployed with it keep running, but fail if their content has to be fetched again.`,
 		Example: "  kontiki credential allow hub --project shop --project docs\n  kontiki credential allow hub --all",
 		RunE:    func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
 	c.Flags().StringSliceVarP(&k.projects, "project", "p", nil, "`project` that may use it; repeatable")
-	c.Flags().BoolVar(&k.all, "all", false, "let every project use it")
+	c.Flags().BoolVar(&k.all, "all", false, "allow all projects")
 	return c
 }
 
 func (k *credentialAllowCmd) run(ctx context.Context, name string) error {
 	if k.all == (len(k.projects) > 0) {
-		return usage("name projects with --project, or give --all", "who may use the credential %s is not said", name)
+		return usage("specify --project or --all", "specify which projects may use credential %s", name)
 	}
 	c, err := k.app.client()
 	if err != nil {

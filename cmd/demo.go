@@ -20,29 +20,27 @@ type demoCmd struct {
 func newDemo(a *app) *cobra.Command {
 	d := &demoCmd{app: a}
 	c := &cobra.Command{
-		Use: "demo", Short: "See three nodes redeploy a site and survive the loss of their leader", Args: cobra.NoArgs,
-		Long: `Starts three nodes on loopback and deploys a site of 301 files through a follower. From then on it requests pages from all
-three nodes without a pause, as a load balancer with retries would. Then it deploys a second version and kills the leader
-(SIGKILL) in the middle of a phase. The deployment becomes active under the next leader, and the killed node starts again
-and catches up.
+		Use: "demo", Short: "Run a three-node demo that survives a leader failure", Args: cobra.NoArgs,
+		Long: `Starts three nodes on loopback and deploys a site of 301 files through a follower. It then requests pages from all three nodes continuously,
+like a load balancer with retries, deploys a second version and kills the leader (SIGKILL) in the middle of a phase. The deployment goes live
+under the next leader, and the killed node restarts and catches up.
 
-If a Docker engine answers (DOCKER_HOST, or the usual socket), a fourth node joins with that engine. It builds a folder with
-a Dockerfile and runs the image, which every node then serves. The image is also deployed as another project, replaced
-under load by a version with another environment, and rolled back.
+If a Docker engine is available (DOCKER_HOST, or the default socket), a fourth node joins with that engine. It builds a Dockerfile and runs the
+image, which is then reachable through every node. The image is also deployed as another project, redeployed under load with different
+variables, and rolled back.
 
-If Pebble, Let's Encrypt's test authority, is beside this program or on the PATH, the site is also deployed under a domain.
-The cluster orders the certificate, and every node serves the domain over HTTPS. make demo builds Pebble.
+If Pebble, Let's Encrypt's test CA, is next to this program or on the PATH, the site is also deployed with a domain. The cluster obtains a
+certificate, and every node serves the domain over HTTPS. make demo builds Pebble.
 
-If PostgreSQL is installed, the demo starts a private server and mirrors the state to it. After the leader's death an SQL
-query of the phases gives the same as the cluster.
+If PostgreSQL is installed, the demo starts a private server and mirrors the state to it. After the leader is killed, it checks that an SQL
+query returns the same phases as the cluster.
 
-The exit code is 0 only if no request failed, all nodes have the same state, and each of the three serves every page of the
-new version. The demo removes everything it made, unless --keep is given; with --engine docker the image of the project
-server stays in the engine.`,
+The exit code is 0 only if no request failed, all nodes have the same state, and each of the three serves every page of the new version. The
+demo cleans up after itself unless --keep is set; with --engine docker the file server's image stays in the engine.`,
 		RunE: func(c *cobra.Command, _ []string) error { return d.run(c.Context()) },
 	}
 	c.Flags().BoolVar(&d.keep, "keep", false, "leave the cluster running and print how to reach it")
-	c.Flags().StringVar(&d.engine, "engine", node.EngineEmbedded, "what serves the site: embedded, docker or auto")
+	c.Flags().StringVar(&d.engine, "engine", node.EngineEmbedded, "engine that serves the site: embedded, docker or auto")
 	return c
 }
 
@@ -62,7 +60,7 @@ func (d *demoCmd) run(ctx context.Context) error {
 	return err
 }
 
-// report prints what the demo found.
+// report prints the demo's results.
 func (d *demoCmd) report(r demo.Report) error {
 	if d.app.json {
 		return d.app.printJSON(r.Fields)

@@ -30,21 +30,19 @@ func newDeploy(a *app) *cobra.Command {
 	d := &deployCmd{app: a}
 	c := &cobra.Command{
 		Use: "deploy [folder | archive] --project <name>", Short: "Deploy a site or a service", Args: cobra.MaximumNArgs(1),
-		Long: `Deploys a folder, an archive (` + source.Formats + `), a git repository
-(--git) or a container image (--image). It shows a plan, uploads the files, and shows each phase until the new
-version serves. Until then the version before still serves.
+		Long: `Deploys a folder, an archive (` + source.Formats + `), a git repository (--git) or a container image (--image). It shows a plan, uploads
+the files and reports each phase until the deployment is live. The previous deployment keeps serving until then.
 
-A folder, archive or repository with a Dockerfile is built into an image. One with an index.html, or with the folder that
-build.output in its kontiki.yaml names, is a static site. It may have at most 20,000 files and 1 GiB.
+A source with a Dockerfile is built into an image. A source with an index.html, or with build.output set in its kontiki.yaml, is a static
+site. It may contain at most 20,000 files and 1 GiB.
 
-Not uploaded from a folder: .git, what .kontikiignore names, and the files that variables are read from. Files that no
-node would accept are refused before the upload.
+Uploads exclude .git, paths listed in .kontikiignore, and env files. Files that the cluster would reject are reported before the upload.
 
-kontiki.yaml of a folder is read on this machine; that of an archive or a repository is read on the node that builds.
-Flags win over it. Settings that neither names are reset to their defaults, unless you pass --inherit live.
+The kontiki.yaml of a folder is read on this machine; that of an archive or repository is read on the build node. Flags override it.
+Settings that are in neither are reset to their defaults, unless you pass --inherit live.
 
-On a terminal the command asks before it begins. When you interrupt it, the deployment continues. Standard output gets
-only the URL, or with --detach only the deployment's ID.`,
+On a terminal the command asks for confirmation. If you interrupt it, the deployment continues. Only the URL is written to standard output,
+or with --detach only the deployment ID.`,
 		Example: `  kontiki deploy ./site --project hello
   kontiki deploy site.tar.zst --project hello --replicas 2 --label v1.4 --yes
   kontiki deploy --git https://git.example.org/team/app.git --ref main --project app
@@ -54,16 +52,16 @@ only the URL, or with --detach only the deployment's ID.`,
 	}
 	f := c.Flags()
 	addFields(f, "")
-	f.StringVar(&d.label, "label", "", "your own name for this version")
+	f.StringVar(&d.label, "label", "", "custom label for this deployment")
 	f.StringVar(&d.environment, "environment", "", "apply the overlay of this environment in kontiki.yaml")
-	f.StringVar(&d.inherit, "inherit", "", "keep the settings that no flag or kontiki.yaml names, from this `deployment`: live, or a number")
-	f.BoolVar(&d.preview, "preview", false, "serve this version only under a host of its own; the project does not change")
-	f.BoolVar(&d.yes, "yes", false, "do not ask")
+	f.StringVar(&d.inherit, "inherit", "", "copy settings that are not in the flags or kontiki.yaml from this `deployment`: live, or a number")
+	f.BoolVar(&d.preview, "preview", false, "deploy to a separate preview host without changing the live deployment")
+	f.BoolVar(&d.yes, "yes", false, "skip the confirmation prompt")
 	f.BoolVar(&d.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
 
-// request resolves the command line into what is asked of the cluster. Nothing is asked of it yet.
+// request builds the deployment request from the command line, without contacting the cluster.
 func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, content, error) {
 	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment, Inherit: d.inherit}
 	p := config.Project{Git: &fsm.Git{}, Image: &fsm.Image{}}
@@ -79,7 +77,7 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, conten
 			return in, content, err
 		}
 		in.Complete = true
-		content, p.Git, p.Image = content.instead(p), nil, nil // no flag changes what the file names
+		content, p.Git, p.Image = content.instead(p), nil, nil // flags do not override a source set in the file
 		content.secret = append(p.EnvFiles, given(c.Flags(), "env-file")...)
 	}
 	if err := d.app.overFile(c.Flags(), &p); err != nil {
@@ -87,7 +85,7 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, conten
 	}
 	in.Git, in.Image, in.Spec, d.project = content.git, content.image, p.Spec, p.Name
 	if d.project == "" {
-		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", content.asTyped()), "no project is named")
+		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", content.asTyped()), "no project specified")
 	}
 	if !nameable(d.project) {
 		return in, content, notNameable("the project", d.project, fmt.Sprintf("kontiki deploy %s --project shop", content.asTyped()))
@@ -150,7 +148,7 @@ func (d *deployCmd) showPlan(plan api.Plan, content content) error {
 	return nil
 }
 
-// send hands over what is to be deployed.
+// send submits the deployment, uploading its content if needed.
 func (d *deployCmd) send(ctx context.Context, c *client.Client, content content, in api.Deploy) (fsm.Deployment, error) {
 	if content.path == "" {
 		return c.DeploySource(ctx, d.project, in)

@@ -16,20 +16,20 @@ import (
 	"kontiki/node"
 )
 
-// content is what the user wants to deploy: one of a folder, an archive, a repository and an image.
+// content is the source of a deployment: a folder, an archive, a repository or an image.
 type content struct {
 	path     string
-	archive  bool  // a file that is packed already
+	archive  bool  // path is an existing archive
 	files    int   // 0 for an archive, whose files the cluster counts
 	bytes    int64 // before packing; an archive's own size
 	git      *fsm.Git
 	image    *fsm.Image
 	kind     fsm.ArtifactKind // "" when only the builder can tell
-	secret   []string         // files that variables are read from: they are not uploaded
+	secret   []string         // env files, which are not uploaded
 	output   string           // the directory that is published, "" for all of the folder
-	left     []string         // those of them that are in the folder
-	lacking  []string         // files of a folder that are pointers of Git LFS
-	warnings []string         // what is wrong with a folder by its looks
+	left     []string         // the env files that were excluded from the folder
+	lacking  []string         // files in the folder that are Git LFS pointers
+	warnings []string         // likely mistakes in the folder
 	build    string           // path of the Dockerfile in a folder that an image is built from, "" for none
 }
 
@@ -45,7 +45,7 @@ func (c content) source() fsm.SourceType {
 	return fsm.SourceUpload
 }
 
-// asTyped is how the command line names it.
+// asTyped returns the source as command-line arguments.
 func (c content) asTyped() string {
 	switch {
 	case c.git != nil:
@@ -56,7 +56,7 @@ func (c content) asTyped() string {
 	return c.path
 }
 
-// settle says what it will be when what was asked for leaves no doubt.
+// settle sets the artifact kind if the build settings determine it.
 func (c *content) settle(spec api.Spec) {
 	if c.folder() && spec.Build != nil {
 		switch {
@@ -68,7 +68,7 @@ func (c *content) settle(spec api.Spec) {
 	}
 }
 
-// contentOf finds what is to be deployed, before anything is done: an argument, or what the flags name.
+// contentOf returns the source that the argument or the flags specify.
 func contentOf(args []string, git *fsm.Git, image *fsm.Image) (content, error) {
 	named := len(args)
 	for _, name := range []string{git.URL, image.Reference} {
@@ -78,13 +78,14 @@ func contentOf(args []string, git *fsm.Git, image *fsm.Image) (content, error) {
 	}
 	switch {
 	case named != 1:
-		return content{}, usage("kontiki deploy ./site --project <name>", "%d things to deploy are given: give only one folder, archive, --git or --image", named)
+		return content{}, usage("kontiki deploy ./site --project <name>", "%d sources specified: specify exactly one folder, archive, --git or --image", named)
 	case git.URL == "" && (git.Ref != "" || git.Submodules || git.LFS):
-		return content{}, usage("name the repository with --git", "--ref, --submodules and --lfs are for --git")
+		return content{}, usage("specify the repository with --git", "--ref, --submodules and --lfs are for --git")
 	case image.Reference == "" && image.Pull != "":
-		return content{}, usage("name the image with --image", "--pull is for --image")
+		return content{}, usage("specify the image with --image", "--pull is for --image")
 	case git.URL != "":
-		// The cluster knows its own rules; what no cluster takes, such as a password in the URL, is not even shown.
+		// The cluster applies its own rules. Reject here what no cluster accepts, such as a password in the URL, before
+		// the plan prints it.
 		if err := source.CheckGit(git.URL, git.Ref, source.GitRules{Local: true, Private: true}); err != nil {
 			return content{}, configError(err)
 		}
@@ -93,16 +94,16 @@ func contentOf(args []string, git *fsm.Git, image *fsm.Image) (content, error) {
 		image.Credential = git.Credential
 		return content{image: image, kind: fsm.ArtifactImage}, nil
 	case git.Credential != "":
-		return content{}, usage("leave it out", "--credential is for --git and --image")
+		return content{}, usage("remove the flag", "--credential is for --git and --image")
 	}
 	return describe(args[0])
 }
 
-// describe looks at a folder or an archive.
+// describe returns the content for a folder or an archive.
 func describe(path string) (content, error) {
 	info, err := os.Stat(path)
 	if err != nil {
-		return content{}, usage("give a folder or an archive", "read what to deploy: %w", err)
+		return content{}, usage("specify a folder or an archive", "read the source: %w", err)
 	}
 	if !info.IsDir() {
 		return content{path: path, archive: true, bytes: info.Size()}, nil
@@ -110,7 +111,7 @@ func describe(path string) (content, error) {
 	return content{path: path}, nil
 }
 
-// look refuses a folder or an archive that no node would take.
+// look rejects a folder or an archive that no node would accept.
 func (c *content) look(ctx context.Context, in api.Deploy) error {
 	if c.folder() {
 		return c.list(in.Spec.Build)
@@ -120,19 +121,19 @@ func (c *content) look(ctx context.Context, in api.Deploy) error {
 	}
 	f, err := os.Open(c.path)
 	if err != nil {
-		return usage("check that you may read it", "open the archive: %w", err)
+		return usage("check the file's permissions", "open the archive: %w", err)
 	}
 	defer f.Close()
 	if _, err := source.Detect(f, ""); err != nil {
 		return err
 	}
 	if err := node.CheckArchive(ctx, f, in); err != nil {
-		return &exitError{code: ExitDeployment, err: err} // as if the deployment had failed, for scripts
+		return &exitError{code: ExitDeployment, err: err} // scripts get the same exit code as for a failed deployment
 	}
 	return nil
 }
 
-// list looks through the folder.
+// list scans the folder and records its files, size, kind and warnings.
 func (c *content) list(build *fsm.Build) error {
 	if build == nil {
 		build = &fsm.Build{}
@@ -154,7 +155,7 @@ func (c *content) list(build *fsm.Build) error {
 		return configError(err)
 	}
 	if len(files) == 0 {
-		return usage("give the folder that holds index.html or a Dockerfile", "there is nothing to deploy in %s", c.path)
+		return usage("specify a folder that contains index.html or a Dockerfile", "there is nothing to deploy in %s", c.path)
 	}
 	c.files, c.left, c.lacking = len(files), left, source.Pointers(c.path, files)
 	if c.build == "" {
@@ -169,7 +170,7 @@ func (c *content) list(build *fsm.Build) error {
 	return nil
 }
 
-// unreadRules names the lines of a site's _redirects and _headers that have no effect.
+// unreadRules returns warnings for the lines in a site's _redirects and _headers that have no effect.
 func (c *content) unreadRules(files []source.File) []string {
 	var texts [2]string
 	for i, name := range []string{rules.RedirectsFile, rules.HeadersFile} {
@@ -187,11 +188,11 @@ func (c *content) unreadRules(files []source.File) []string {
 	return notes
 }
 
-// checkDockerfile refuses what no build could read, before anything is sent.
+// checkDockerfile rejects an invalid Dockerfile before the upload.
 func (c *content) checkDockerfile() error {
 	text, err := os.ReadFile(filepath.Join(c.path, filepath.FromSlash(c.build)))
 	if err != nil {
-		return usage("check that you may read it", "read the Dockerfile: %w", err)
+		return usage("check the file's permissions", "read the Dockerfile: %w", err)
 	}
 	if err := engine.CheckDockerfile(c.build, text); err != nil {
 		return configError(err)
@@ -199,20 +200,20 @@ func (c *content) checkDockerfile() error {
 	return nil
 }
 
-// open gives the archive to upload; done frees it.
+// open returns the archive to upload, and a function that releases it.
 func (c content) open(ctx context.Context) (archive *os.File, done func(), err error) {
 	if c.archive {
 		f, err := os.Open(c.path)
 		if err != nil {
 			return nil, nil, fmt.Errorf("open archive: %w", err)
 		}
-		return f, func() { _ = f.Close() }, nil // only read
+		return f, func() { _ = f.Close() }, nil // opened read-only
 	}
 	f, err := os.CreateTemp("", "kontiki-upload-*.tar.gz")
 	if err != nil {
-		return nil, nil, fmt.Errorf("make temporary archive: %w", err)
+		return nil, nil, fmt.Errorf("create temporary archive: %w", err)
 	}
-	done = func() { _, _ = f.Close(), os.Remove(f.Name()) } // nothing depends on it any more
+	done = func() { _, _ = f.Close(), os.Remove(f.Name()) } // best-effort cleanup
 	if c.build != "" {
 		_, err = source.PackContext(ctx, c.path, c.build, f, c.secret...)
 	} else {

@@ -17,17 +17,18 @@ import (
 	"kontiki/fsm"
 )
 
-// queued ends a command that does not follow the deployment it made.
+// queued prints the result of a command that does not wait for its deployment.
 func (a *app) queued(made fsm.Deployment) error {
 	if a.json {
 		return a.printJSON(map[string]any{"deployment": made})
 	}
-	a.say("queued as number %d\n  next: kontiki status %s", made.Number, made.ID)
+	a.say("queued as #%d\n  next: kontiki status %s", made.Number, made.ID)
 	_, err := fmt.Fprintln(a.Out, made.ID)
 	return err
 }
 
-// follow shows the deployment's way to its end, or says that the cluster goes on with it when it can be seen no longer.
+// follow prints a deployment's progress until it ends. If the command is interrupted or loses its connection, it notes
+// that the deployment continues.
 func (a *app) follow(ctx context.Context, c *client.Client, made fsm.Deployment) error {
 	err := a.toItsEnd(ctx, c, made)
 	interrupted := ctx.Err() != nil
@@ -77,11 +78,11 @@ func (a *app) failed(ctx context.Context, c *client.Client, end fsm.Deployment) 
 	return &exitError{code: ExitDeployment, err: deploymentError(end, stillServing(ctx, c, end.Project))}
 }
 
-// tailLines is how many of a failed container's lines are shown.
+// tailLines is the number of log lines shown for a failed container.
 const tailLines = 10
 
-// containerTail gives the last lines that the containers of a failed deployment wrote. Its cause is told already: when
-// there are none to be had, that is no failure of its own.
+// containerTail returns the last log lines of a failed deployment's containers. Errors are ignored, because the cause
+// of the failure is reported anyway.
 func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []string {
 	if !d.IsImage() {
 		return nil
@@ -105,12 +106,13 @@ func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []st
 	}
 }
 
-// toldAlready reports whether the failure's own lines have it: a failing health check brings what the container wrote.
+// toldAlready reports whether line is already in the failure's log tail, which includes container output after a failed
+// health check.
 func toldAlready(f *fsm.Failure, line string) bool {
 	return f != nil && slices.ContainsFunc(f.LogTail, func(told string) bool { return strings.HasSuffix(told, "| "+line) })
 }
 
-// succeeded ends with where the project, or the preview, is.
+// succeeded prints the result and the URL of the project or preview.
 func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deployment, took time.Duration) error {
 	settings, err := c.Settings(ctx)
 	if err != nil {
@@ -145,18 +147,18 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	return err
 }
 
-// mostHosts is how many of a project's domains are named after a deployment.
+// mostHosts is the maximum number of domains listed after a deployment.
 const mostHosts = 3
 
-// sayHosts names where else the deployment is served: under the project's domains and, when only HTTPS has content, under its own host
-// there. Standard output has the one address that scripts read.
+// sayHosts lists the deployment's other URLs on standard error: the project's domains and, for an HTTPS-only project,
+// its default host. Standard output has only the one URL that scripts read.
 func (a *app) sayHosts(ctx context.Context, c *client.Client, end fsm.Deployment, own string, settings fsm.Settings, peers []api.Peer) {
 	what, mode, hosts := "also at", end.Spec.Edge.HTTPS, []string(nil)
 	if mode == fsm.HTTPSOnly {
 		what, hosts = "over HTTPS only, at", []string{own}
 	}
 	if end.Status != fsm.StatusPreview {
-		if p, err := c.Project(ctx, end.Project); err == nil { // the deployment has succeeded, whatever is said of it
+		if p, err := c.Project(ctx, end.Project); err == nil { // best effort: the deployment has already succeeded
 			hosts = append(hosts, p.Domains...)
 		}
 	}
@@ -177,7 +179,7 @@ func (a *app) sayHosts(ctx context.Context, c *client.Client, end fsm.Deployment
 	a.say("  %s %s%s", what, strings.Join(addresses, ", "), more)
 }
 
-// certified reports whether a host has a certificate, or the cluster orders one for it.
+// certified reports whether a host has a certificate or the cluster will request one.
 func certified(ctx context.Context, c *client.Client, host string, mode fsm.HTTPSMode, settings fsm.Settings) bool {
 	if settings.ACMEEmail != "" && mode != fsm.HTTPSOff && !strings.HasSuffix(host, ".localhost") {
 		return true
@@ -186,12 +188,12 @@ func certified(ctx context.Context, c *client.Client, host string, mode fsm.HTTP
 	return err == nil && o.From != api.CertificateNone
 }
 
-// releaseHost is the host under which one deployment is served, whatever serves the project.
+// releaseHost returns the host that serves one specific deployment, whether or not it is live.
 func releaseHost(d fsm.Deployment, settings fsm.Settings) string {
 	return fmt.Sprintf("d%d--%s.%s", d.Number, d.Project, settings.BaseDomain)
 }
 
-// siteURL gives an address under which a project can be opened: its host, at the port of a node's ingress.
+// siteURL returns the HTTP URL of a host, using a node's ingress port.
 func siteURL(host string, peers []api.Peer) string {
 	port := "80"
 	for _, p := range peers {
@@ -207,8 +209,7 @@ func siteURL(host string, peers []api.Peer) string {
 	return u.String()
 }
 
-// writeFailure says for people why a deployment failed: where, the cause, the last lines of the step's log and of its
-// containers.
+// writeFailure prints why a deployment failed: the phase, the cause, and the last lines of the step and container logs.
 func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 	at := string(f.Phase)
 	if f.Node != "" {
@@ -217,7 +218,7 @@ func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 	message := strings.TrimSuffix(f.Message, " ("+f.Hint+")")
 	fmt.Fprintf(w, "failed in %s: %s\n", at, message)
 	for _, cause := range f.Causes {
-		if !strings.Contains(f.Message, strings.TrimSuffix(cause, "…")) { // a long one is cut
+		if !strings.Contains(f.Message, strings.TrimSuffix(cause, "…")) { // long causes are truncated
 			fmt.Fprintf(w, "  because: %s\n", cause)
 		}
 	}
@@ -228,7 +229,7 @@ func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 		fmt.Fprintf(w, "    | %s\n", line)
 	}
 	if len(container) > 0 {
-		fmt.Fprintln(w, "  last lines of its containers:")
+		fmt.Fprintln(w, "  last container log lines:")
 	}
 	for _, line := range container {
 		fmt.Fprintf(w, "    | %s\n", line)
@@ -236,22 +237,22 @@ func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 	if f.Hint != "" {
 		fmt.Fprintf(w, "  hint: %s\n", f.Hint)
 	}
-	fmt.Fprintf(w, "  the whole log: kontiki logs %s\n", id)
+	fmt.Fprintf(w, "  full log: kontiki logs %s\n", id)
 }
 
-// stillServing says what becomes of a project whose new version did not come to serve, "" when that is not known.
+// stillServing describes what a project serves after a failed deployment, or returns "" if that is unknown.
 func stillServing(ctx context.Context, c *client.Client, project string) string {
 	p, err := c.Project(ctx, project)
 	switch {
 	case err != nil:
 		return ""
 	case p.Active == "":
-		return "; project " + project + " serves nothing yet"
+		return "; project " + project + " has no live deployment yet"
 	}
-	return "; the version that served before still serves"
+	return "; the previous deployment is still live"
 }
 
-// deploymentError is the error a deployment that did not come to serve ends the command with. It ends with what serves.
+// deploymentError returns the error for a failed or cancelled deployment, with serves appended to the message.
 func deploymentError(d fsm.Deployment, serves string) error {
 	next := "see each step: kontiki status " + d.ID
 	if d.Status == fsm.StatusCancelled {

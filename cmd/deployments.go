@@ -17,15 +17,15 @@ type deploymentsCmd struct {
 	filter  client.Filter
 	most    int
 	missing string          // why older ones cannot be shown
-	past    map[string]bool // those that only the mirror has any more
+	past    map[string]bool // IDs of deployments that exist only in the mirror
 }
 
 func newDeployments(a *app) *cobra.Command {
 	d := &deploymentsCmd{app: a, past: map[string]bool{}}
 	c := &cobra.Command{
 		Use: "deployments [project]", Short: "List deployments, newest first", Args: cobra.MaximumNArgs(1),
-		Long: `Lists deployments, newest first. The cluster keeps the newest hundred of each project. If there is a mirror in PostgreSQL,
-older ones come from there and are marked as past.`,
+		Long: `Lists deployments, newest first. The cluster keeps the latest 100 of each project. Older ones are read from the PostgreSQL mirror, if there
+is one, and marked as past.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				d.filter.Project = args[0]
@@ -33,16 +33,16 @@ older ones come from there and are marked as past.`,
 			return d.run(c.Context())
 		},
 	}
-	c.Flags().StringVar(&d.filter.Project, "project", "", "only those of this project")
-	c.Flags().StringVar((*string)(&d.filter.Status), "status", "", "only those with this status: queued, running, active, superseded, preview, failed or cancelled")
-	c.Flags().StringVar((*string)(&d.filter.Phase), "phase", "", "only those in this phase")
-	c.Flags().IntVar(&d.most, "limit", 20, "how many to list, 0 for all")
+	c.Flags().StringVar(&d.filter.Project, "project", "", "filter by project")
+	c.Flags().StringVar((*string)(&d.filter.Status), "status", "", "filter by status: queued, running, active, superseded, preview, failed or cancelled")
+	c.Flags().StringVar((*string)(&d.filter.Phase), "phase", "", "filter by phase")
+	c.Flags().IntVar(&d.most, "limit", 20, "maximum number of deployments; 0 for all")
 	return c
 }
 
 func (d *deploymentsCmd) run(ctx context.Context) error {
 	if d.most < 0 {
-		return usage("give 0 for all, or a number above it", "--limit is %d", d.most)
+		return usage("specify 0 for all, or a positive number", "--limit is %d", d.most)
 	}
 	c, err := d.app.client()
 	if err != nil {
@@ -71,7 +71,7 @@ func (d *deploymentsCmd) run(ctx context.Context) error {
 	return err
 }
 
-// note takes up what a part of the list says of its past.
+// note records which deployments in a page came from the mirror, and why any are missing.
 func (d *deploymentsCmd) note(h *api.History) {
 	if h == nil {
 		return

@@ -12,10 +12,9 @@ import (
 )
 
 func newEnv(a *app) *cobra.Command {
-	c := group("env", "Set and list the environment variables of a project", nil, newEnvSet(a), newEnvUnset(a), newEnvList(a), newEnvApply(a))
-	c.Long = `Sets and lists the environment variables of a project's containers. Values are encrypted before they are stored and never shown
-again. A change holds for later deployments, not for what runs now; apply deploys the version that serves once more, with the
-variables as they are now.`
+	c := group("env", "Manage a project's environment variables", nil, newEnvSet(a), newEnvUnset(a), newEnvList(a), newEnvApply(a))
+	c.Long = `Manages the environment variables of a project's containers. Values are stored encrypted and never shown again. Changes apply to later
+deployments, not to running containers; kontiki env apply redeploys the live deployment with the current variables.`
 	return c
 }
 
@@ -28,9 +27,9 @@ func newEnvSet(a *app) *cobra.Command {
 	e := &envSetCmd{app: a}
 	c := &cobra.Command{
 		Use: "set <project> [NAME=VALUE | NAME]…", Short: "Set variables for later deployments", Args: cobra.MinimumNArgs(1),
-		Long: `Sets variables for later deployments; what runs now keeps its values. NAME alone takes the value from the environment of
-this command, and --file reads NAME=VALUE or NAME from each line of a file. Use one of these for secrets: other users
-of the machine can see arguments.`,
+		Long: `Sets variables for later deployments; running containers keep their values. NAME without a value is read from this command's environment,
+and --file reads NAME=VALUE or NAME from each line of a file. Use one of these for secrets, because other users of the machine can see
+arguments.`,
 		Example: "  kontiki env set app DATABASE_URL\n  kontiki env set app LOG_LEVEL=debug --file secrets.env",
 		RunE:    func(c *cobra.Command, args []string) error { return e.run(c.Context(), args[0], args[1:]) },
 	}
@@ -44,7 +43,7 @@ func (e *envSetCmd) run(ctx context.Context, project string, given []string) err
 		return err
 	}
 	if len(env) == 0 {
-		return usage("kontiki env set "+project+" NAME=VALUE", "nothing to set is given")
+		return usage("kontiki env set "+project+" NAME=VALUE", "no variables specified")
 	}
 	c, err := e.app.client()
 	if err != nil {
@@ -64,7 +63,7 @@ func (e *envSetCmd) run(ctx context.Context, project string, given []string) err
 	return e.app.envChanged(project, after)
 }
 
-// sign says whether a variable is new or replaced.
+// sign returns the plan marker for a new or a replaced variable.
 func sign(env api.EnvNames, name string) string {
 	if slices.ContainsFunc(env.Items, func(v api.EnvName) bool { return v.Name == name }) {
 		return "~ replace"
@@ -80,7 +79,7 @@ func (a *app) envChanged(project string, after api.EnvNames) error {
 	if after.Pending() {
 		next = "kontiki env apply " + project
 	}
-	a.say("project %s has %s; later deployments get them\n  next: %s", project, count(len(after.Items), "variable", "variables"), next)
+	a.say("project %s has %s; changes apply to later deployments\n  next: %s", project, count(len(after.Items), "variable", "variables"), next)
 	return nil
 }
 
@@ -95,7 +94,7 @@ func newEnvUnset(a *app) *cobra.Command {
 		Use: "unset <project> NAME…", Short: "Remove variables from later deployments", Args: cobra.MinimumNArgs(2),
 		RunE: func(c *cobra.Command, args []string) error { return e.run(c.Context(), args[0], args[1:]) },
 	}
-	c.Flags().BoolVar(&e.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&e.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -107,7 +106,7 @@ func (e *envUnsetCmd) run(ctx context.Context, project string, names []string) e
 	for _, name := range names {
 		e.app.say("- remove %s", name)
 	}
-	if err := e.app.confirm(e.yes, "Remove "+strings.Join(names, ", ")+" from project "+project+"? Their values are lost then"); err != nil {
+	if err := e.app.confirm(e.yes, "Remove "+strings.Join(names, ", ")+" from project "+project+"? The values cannot be recovered"); err != nil {
 		return err
 	}
 	after, err := c.ChangeEnv(ctx, project, api.EnvChange{Unset: names})
@@ -119,7 +118,7 @@ func (e *envUnsetCmd) run(ctx context.Context, project string, names []string) e
 
 func newEnvList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list <project>", Short: "List the variables' names, who changed them last, and what the version that serves lacks", Args: cobra.ExactArgs(1),
+		Use: "list <project>", Short: "List variable names, who last changed them, and which are not live yet", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return runEnvList(c.Context(), a, args[0]) },
 	}
 }
@@ -145,7 +144,7 @@ func runEnvList(ctx context.Context, a *app, project string) error {
 			notes = append(notes, "set by the live deployment")
 		}
 		if v.Pending {
-			notes = append(notes, "not in the version that serves")
+			notes = append(notes, "not live yet")
 		}
 		return []string{v.Name, orDash(v.Key), age(v.At), orDash(v.By), orDash(strings.Join(notes, ", "))}
 	})

@@ -17,10 +17,10 @@ type envApplyCmd struct {
 func newEnvApply(a *app) *cobra.Command {
 	e := &envApplyCmd{app: a}
 	c := &cobra.Command{
-		Use: "apply <project>", Short: "Deploy the version that serves again, with the variables as they are now", Args: cobra.ExactArgs(1),
-		Long: `Deploys the version that serves once more, with the variables of the project as they are now. Nothing is pulled or built.
+		Use: "apply <project>", Short: "Redeploy the live deployment with the current variables", Args: cobra.ExactArgs(1),
+		Long: `Redeploys the live deployment with the project's current variables. Nothing is pulled or built.
 
-Standard output gets only the URL, or with --detach only the deployment's ID.`,
+Only the URL is written to standard output, or with --detach only the deployment ID.`,
 		Example: "  kontiki env set app LOG_LEVEL=debug\n  kontiki env apply app",
 		RunE:    func(c *cobra.Command, args []string) error { return e.run(c.Context(), args[0]) },
 	}
@@ -36,7 +36,7 @@ func (e *envApplyCmd) run(ctx context.Context, project string) error {
 	switch plan, err := c.ApplyEnvPlan(ctx, project); {
 	case err == nil:
 		e.app.say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
-	case errs.From(err).Field != "variables": // nodes of earlier versions have no plan for it
+	case errs.From(err).Field != "variables": // older nodes cannot plan this
 		return err
 	}
 	made, err := c.ApplyEnv(ctx, project)

@@ -18,35 +18,35 @@ import (
 // The exit codes.
 const (
 	ExitOK          = 0
-	ExitFailed      = 1   // it was tried and failed
-	ExitUsage       = 2   // the command line or the configuration is wrong; nothing was tried
-	ExitUnreachable = 3   // no node answers, or there is no leader
-	ExitDeployment  = 4   // the deployment failed or was cancelled, or would fail for what is in the archive
+	ExitFailed      = 1   // the command ran and failed
+	ExitUsage       = 2   // invalid command line or configuration; nothing was attempted
+	ExitUnreachable = 3   // no node is reachable, or there is no leader
+	ExitDeployment  = 4   // the deployment failed or was cancelled, or the archive is invalid
 	ExitDenied      = 5   // the token is missing, unknown or not allowed to do this
 	ExitNotFound    = 6   // the named object does not exist
-	ExitWentBack    = 7   // kontiki upgrade: the earlier binary is in place again
-	ExitNotStarted  = 8   // kontiki upgrade: the new binary is in place, and the node was not restarted
-	ExitInterrupted = 130 // ended by a signal
+	ExitWentBack    = 7   // kontiki upgrade: the previous binary was restored
+	ExitNotStarted  = 8   // kontiki upgrade: the new binary is installed, but the node was not restarted
+	ExitInterrupted = 130 // interrupted by a signal
 )
 
-const exitCodesHelp = `The exit codes of every command:
+const exitCodesHelp = `All commands use these exit codes:
 
-    0  done
+    0  success
     1  the command failed
-    2  the command line or the configuration is wrong; nothing was tried
-    3  no node answers, or the cluster has no leader: try again later
+    2  invalid command line or configuration; nothing was attempted
+    3  no node is reachable, or the cluster has no leader: try again later
     4  the deployment failed or was cancelled, or would fail because of the archive's content
     5  the token is missing, unknown, revoked or not allowed to do this
     6  the named object does not exist
-    7  kontiki upgrade: the new version did not do, and the earlier one is installed again
-    8  kontiki upgrade --installed: the node still runs the earlier version; restart it later
-  130  ended by a signal`
+    7  kontiki upgrade: the new version failed, and the previous one was restored
+    8  kontiki upgrade --installed: the node still runs the previous version; restart it later
+  130  interrupted by a signal`
 
 func newExitCodes() *cobra.Command {
 	return &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exitCodesHelp}
 }
 
-// exitError gives an error the exit code it leads to.
+// exitError attaches an exit code to an error.
 type exitError struct {
 	code int
 	err  error
@@ -55,12 +55,12 @@ type exitError struct {
 func (e *exitError) Error() string { return e.err.Error() }
 func (e *exitError) Unwrap() error { return e.err }
 
-// usage makes an error for a wrong command line or configuration.
+// usage returns an error for an invalid command line or configuration.
 func usage(hint, format string, args ...any) error {
 	return &exitError{code: ExitUsage, err: errs.New(errs.Invalid, format, args...).WithHint("%s", hint)}
 }
 
-// configError gives errors about what the user configured exit code 2.
+// configError attaches exit code 2 to errors caused by the user's configuration.
 func configError(err error) error {
 	switch errs.CodeOf(err) {
 	case errs.Invalid, errs.Exists:
@@ -69,7 +69,7 @@ func configError(err error) error {
 	return err
 }
 
-// usageError wraps what cobra finds wrong with the arguments.
+// usageError converts an argument error from cobra into a usage error.
 func usageError(err error, root *cobra.Command, args []string) error {
 	var known *exitError
 	if errors.As(err, &known) {
@@ -102,20 +102,20 @@ func exitCode(err error) int {
 	return ExitFailed
 }
 
-// nextSteps are the hints for errors that come without one.
+// nextSteps are the default hints by error code.
 var nextSteps = map[errs.Code]string{
-	errs.Unauthorized: "store a valid token: kontiki context set --token-file -; if none is left, on a node's machine: sudo kontiki token create <name> --data <its data directory>",
-	errs.NoLeader:     "look at the nodes: kontiki peers",
-	errs.Unavailable:  "start the node: kontiki server --data …; or name another one with --server",
-	errs.Timeout:      "first see whether it was done: kontiki status",
-	errs.Exists:       "see which projects there are: kontiki projects",
-	errs.QuorumLoss:   "see who votes: kontiki peers",
+	errs.Unauthorized: "store a valid token: kontiki context set --token-file -; if you have none, run on a node: sudo kontiki token create <name> --data <data directory>",
+	errs.NoLeader:     "check the nodes: kontiki peers",
+	errs.Unavailable:  "start the node: kontiki server --data …; or specify another one with --server",
+	errs.Timeout:      "before retrying, check whether it succeeded: kontiki status",
+	errs.Exists:       "list the projects: kontiki projects",
+	errs.QuorumLoss:   "list the voters: kontiki peers",
 	errs.KeyMissing:   "start the node that has the key; see which are missing: kontiki peers",
 	errs.Policy:       "see what the cluster allows: kontiki settings",
 }
 
-// withoutKeys gives a hint of the API in the words of the command line, where nobody sees the Idempotency-Key of a command. A
-// command that is run again has another one, so what may be done already is not to be repeated.
+// withoutKeys rewrites an API hint that mentions the Idempotency-Key, which CLI users never see. Rerunning a command
+// uses a new key, so after a timeout the hint says to check the result instead of retrying.
 func withoutKeys(code errs.Code, hint string) string {
 	const again = "run the command again"
 	if !strings.Contains(hint, api.HeaderKey) {
@@ -131,19 +131,19 @@ func withoutKeys(code errs.Code, hint string) string {
 	return hint
 }
 
-// showError prints an error for people, or as JSON, to standard error.
+// showError prints an error to standard error, as text or JSON.
 func (a *app) showError(err error) {
 	e := *errs.From(err)
 	if errs.CodeOf(err) == errs.Internal {
 		e.Message = err.Error()
 	}
-	if errors.As(err, new(x509.UnknownAuthorityError)) { // it answers, and is a node of a cluster most likely
-		e.Hint = "give the fingerprint of the cluster's CA with --ca, or store it: kontiki context set --ca …; kontiki context shows it where the cluster is in use already"
+	if errors.As(err, new(x509.UnknownAuthorityError)) { // most likely a node with a certificate from its cluster's CA
+		e.Hint = "specify the fingerprint of the cluster's CA with --ca, or store it: kontiki context set --ca …; to find it, run kontiki context on a machine that is already set up"
 	}
 	e.Hint = withoutKeys(e.Code, e.Hint)
 	next := nextSteps[e.Code]
 	if e.Code == errs.Unavailable && a.systemConfig() != "" {
-		next = "see whether this machine's node runs, and why not: systemctl status " + packageUnit + "; or name another one with --server"
+		next = "check this machine's node: systemctl status " + packageUnit + "; or specify another one with --server"
 	}
 	if e.Hint == "" || strings.Contains(e.Hint, "kontiki ") {
 		e.Hint, next = cmp.Or(e.Hint, next), ""

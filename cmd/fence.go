@@ -71,7 +71,7 @@ recovered cluster first: the same recovery does not fence this cluster again, an
 			return reportFencing(a, now, "fence lifted: the cluster accepts changes again\n  next: remove the recovered node: kontiki peers remove <node>")
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 

@@ -10,7 +10,8 @@ import (
 	"kontiki/internal/config"
 )
 
-// addFields makes the flags of what a project file has under a path: what is not given is left to the file, then to the defaults.
+// addFields adds a flag for each project file key under prefix. Unset flags fall back to the file, then to the
+// defaults.
 func addFields(f *pflag.FlagSet, prefix string) {
 	for _, flag := range config.Flags(prefix) {
 		switch flag.Form {
@@ -30,7 +31,7 @@ func addFields(f *pflag.FlagSet, prefix string) {
 	}
 }
 
-// putFields puts what such flags say over a project, but for its variables.
+// putFields applies the flags from addFields to p, except for variables.
 func putFields(f *pflag.FlagSet, prefix string, p *config.Project) error {
 	for _, flag := range config.Flags(prefix) {
 		if !f.Changed(flag.Name) || flag.Form == config.Variables {
@@ -43,7 +44,7 @@ func putFields(f *pflag.FlagSet, prefix string, p *config.Project) error {
 	return nil
 }
 
-// given is what a flag was given, as text.
+// given returns the values of a flag as strings.
 func given(f *pflag.FlagSet, name string) []string {
 	v := f.Lookup(name).Value
 	if all, several := v.(pflag.SliceValue); several {
@@ -52,7 +53,7 @@ func given(f *pflag.FlagSet, name string) []string {
 	return []string{v.String()}
 }
 
-// overFile puts what the flags say of a version, its variables too, over its project file.
+// overFile applies the flags, including variables, over the project file and validates the result.
 func (a *app) overFile(f *pflag.FlagSet, p *config.Project) error {
 	if err := putFields(f, "", p); err != nil {
 		return err

@@ -21,18 +21,18 @@ type gcCmd struct {
 func newGC(a *app) *cobra.Command {
 	g := &gcCmd{app: a}
 	c := &cobra.Command{
-		Use: "gc", Short: "Remove releases and images that retention no longer keeps", Args: cobra.NoArgs,
-		Long: `Removes the releases and images of deployments that retention no longer keeps. It lists them with the reason, and asks
-first. Without this command the leader removes them in one of its next passes. These stay: what serves, what a running
-rollback needs, and the newest releases that worked (kontiki settings: keep).
+		Use: "gc", Short: "Remove releases and images that are past retention", Args: cobra.NoArgs,
+		Long: `Removes the releases and images of deployments that are past retention. It lists them with the reason and asks for confirmation. The leader
+also removes them automatically. Live deployments, targets of running rollbacks and the latest successful deployments are kept (see the keep
+setting).
 
-With --dry-run it also shows what the leader removes in any case: blobs that nothing refers to, and containers, servers,
-releases, images and leftovers of builds that nothing needs, as the nodes last reported them. It does not show old logs of
-failed and cancelled deployments: each node removes its own (kontiki settings: keep_logs).`,
+--dry-run also shows what the leader removes in any case: unreferenced blobs, and orphaned containers, servers, releases, images and build
+leftovers, as last reported by the nodes. It does not show old logs of failed and cancelled deployments, which each node removes itself (see
+the keep_logs setting).`,
 		RunE: func(c *cobra.Command, _ []string) error { return g.run(c.Context()) },
 	}
 	c.Flags().BoolVar(&g.dryRun, "dry-run", false, "only show what would be removed")
-	c.Flags().BoolVar(&g.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&g.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -62,7 +62,7 @@ func (g *gcCmd) run(ctx context.Context) error {
 	for _, o := range due.Items {
 		g.app.say("- remove release %d of project %s on %s: %s", o.Number, o.Project, strings.Join(o.Nodes, ", "), o.Reason)
 	}
-	if err := g.app.confirm(g.yes, "Remove "+count(len(due.Items), "release", "releases")+" for good? You can no longer roll back to them"); err != nil {
+	if err := g.app.confirm(g.yes, "Permanently remove "+count(len(due.Items), "release", "releases")+"? You will no longer be able to roll back to them"); err != nil {
 		return err
 	}
 	done, err := c.CollectGarbage(ctx)
@@ -86,23 +86,23 @@ func (g *gcCmd) print(found api.Garbage) error {
 	})
 }
 
-// others says what goes besides, whoever asks.
+// others prints what the leader removes regardless of this command.
 func (g *gcCmd) others(found api.Garbage) {
 	var bytes int64
 	for _, b := range found.Blobs {
 		bytes += b.Size * int64(len(b.Nodes))
 	}
 	if len(found.Blobs) > 0 {
-		g.app.say("the leader removes %s that nothing refers to, %s on all nodes", count(len(found.Blobs), "blob", "blobs"), size(bytes))
+		g.app.say("the leader will remove %s no longer referenced, %s across all nodes", count(len(found.Blobs), "blob", "blobs"), size(bytes))
 	}
 	for _, node := range slices.Sorted(maps.Keys(found.Zombies)) {
 		var what []string
 		for _, kind := range slices.Sorted(maps.Keys(found.Zombies[node])) {
 			what = append(what, fmt.Sprintf("%d of kind %s", found.Zombies[node][kind], kind))
 		}
-		g.app.say("the leader removes from node %s what nothing needs: %s", node, strings.Join(what, ", "))
+		g.app.say("the leader will remove orphans from node %s: %s", node, strings.Join(what, ", "))
 	}
 	if found.Unknown != "" {
-		g.app.say("! what the leader removes from the nodes is not known: %s", found.Unknown)
+		g.app.say("! cannot list the orphans on the nodes: %s", found.Unknown)
 	}
 }

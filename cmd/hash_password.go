@@ -17,8 +17,8 @@ func newHashPassword(a *app) *cobra.Command {
 		Use: "hash-password", Short: "Hash a password for access.users in kontiki.yaml", Args: cobra.NoArgs,
 		Long: `Prints the bcrypt hash of a password, for access.users in kontiki.yaml. It does not contact the cluster.
 
-The password comes from a prompt on a terminal, or else from standard input. It cannot be an argument, because other users
-of the machine could see it.`,
+The password is read from a terminal prompt or standard input. It cannot be passed as an argument, because other users of the machine could
+see it.`,
 		Example: "  kontiki hash-password < password",
 		RunE:    func(*cobra.Command, []string) error { return k.run() },
 	}

@@ -19,7 +19,7 @@ type hashesCmd struct{ app *app }
 func newHashes(a *app) *cobra.Command {
 	h := &hashesCmd{app: a}
 	return &cobra.Command{
-		Use: "hashes", Short: "Compare the nodes' states at one log index; exit code 1 when they differ", Args: cobra.NoArgs,
+		Use: "hashes", Short: "Compare the nodes' state hashes; exit with 1 if they differ", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return h.run(c.Context()) },
 	}
 }
@@ -39,7 +39,7 @@ func (h *hashesCmd) run(ctx context.Context) error {
 	return differing(hashes)
 }
 
-// differing says which nodes have which state, nil when all have the same.
+// differing returns an error that groups the nodes by state hash, or nil if all hashes are equal.
 func differing(h api.Hashes) error {
 	if h.Equal {
 		return nil
@@ -50,7 +50,7 @@ func differing(h api.Hashes) error {
 	}
 	if len(with) < 2 {
 		silent := strings.Join(slices.Sorted(maps.Keys(h.Errors)), ", ")
-		return errs.New(errs.Conflict, "not all nodes have said which state they have: %s", silent).WithHint("see how they are: kontiki status")
+		return errs.New(errs.Conflict, "some nodes did not report their state hash: %s", silent).WithHint("check the nodes: kontiki status")
 	}
 	groups := slices.SortedFunc(maps.Values(with), func(a, b []string) int { return cmp.Or(len(b)-len(a), cmp.Compare(a[0], b[0])) })
 	texts := make([]string, len(groups))
@@ -58,7 +58,7 @@ func differing(h api.Hashes) error {
 		texts[i] = strings.Join(nodes, ", ")
 	}
 	return errs.New(errs.Conflict, "the nodes' states differ at log index %d: %s", h.Index, strings.Join(texts, " against ")).
-		WithHint("see what the cluster does about it: kontiki status")
+		WithHint("check the cluster's alerts: kontiki status")
 }
 
 func (h *hashesCmd) print(hashes api.Hashes) error {

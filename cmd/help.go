@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// helpWidth is how many columns a help text has at most.
+// helpWidth is the maximum width of help text, in columns.
 const helpWidth = 100
 
-// showHelp prints a command's help within the width. A line that begins with a space stays as it is.
+// showHelp prints a command's help, wrapped to helpWidth. Paragraphs with indented lines are not wrapped.
 func showHelp(c *cobra.Command, _ []string) {
 	out := c.OutOrStdout()
 	fmt.Fprintln(out, wrapText(cmp.Or(c.Long, c.Short)))
@@ -26,7 +26,7 @@ func showHelp(c *cobra.Command, _ []string) {
 	fmt.Fprint(out, "\n", usage)
 }
 
-// wrapText breaks the lines of each paragraph anew.
+// wrapText rewraps each paragraph that has no indented lines.
 func wrapText(text string) string {
 	paragraphs := strings.Split(strings.TrimSpace(text), "\n\n")
 	for i, p := range paragraphs {

@@ -23,23 +23,23 @@ type initCmd struct {
 func newInit(a *app) *cobra.Command {
 	i := &initCmd{app: a}
 	c := &cobra.Command{
-		Use: "init", Short: "Make a new cluster with this machine as its first node", Args: cobra.NoArgs,
-		Long: `Makes a new cluster in an empty data directory: its certificate authority, its first node and the first admin token, which
-is shown only this once. It does not start the node: kontiki server does.
+		Use: "init", Short: "Create a cluster with this machine as its first node", Args: cobra.NoArgs,
+		Long: `Creates a cluster in an empty data directory: its certificate authority, its first node and the first admin token, which is shown only once.
+Start the node afterwards with kontiki server.
 
-The data directory keeps what is given here, so that kontiki server needs only --data. Of a configuration file it keeps the path.
-What has a password in it is not kept: the command says what kontiki server has to be given again.
+The settings and the path of the configuration file are saved in the data directory, so kontiki server needs only --data. Settings that contain
+a password are not saved; the command lists those that you must pass to kontiki server again.
 
-The address, token and fingerprint are stored in the context file, unless there is one already.
+The address, token and fingerprint are stored in the context file, unless it already exists.
 
-On a machine with Kontiki's package no flags are needed: the configuration is /etc/kontiki/kontiki.yaml, the node is named for the
-machine and advertises the address that the machine's default route leads through.`,
+If Kontiki was installed as a package, no flags are needed: the configuration is /etc/kontiki/kontiki.yaml, and the node is named after the
+host and advertises the address of its default route's interface.`,
 		Example: "  kontiki init --data /var/lib/kontiki --node n1 --advertise 10.0.0.1",
 		RunE:    func(c *cobra.Command, _ []string) error { return i.run(c.Context()) },
 	}
 	i.node = addNodeFlags(a, c)
 	c.Flags().StringVar(&i.baseDomain, "base-domain", "", "projects are served as <project>.<base domain> (default kontiki.localhost)")
-	c.Flags().BoolVar(&i.noContext, "no-context", false, "leave the context file alone")
+	c.Flags().BoolVar(&i.noContext, "no-context", false, "do not write the context file")
 	return c
 }
 
@@ -51,7 +51,7 @@ type initAnswer struct {
 	Token       string `json:"token"`
 	Fingerprint string `json:"fingerprint"`
 	Context     string `json:"context,omitempty"`      // the context file that was written
-	UserContext string `json:"user_context,omitempty"` // that of the user who called sudo
+	UserContext string `json:"user_context,omitempty"` // the context file of the user who ran sudo
 }
 
 func (i *initCmd) run(ctx context.Context) error {
@@ -61,7 +61,7 @@ func (i *initCmd) run(ctx context.Context) error {
 	if err := cmp.Or(i.node.refuseFreePorts(), i.node.refuseSystem()); err != nil {
 		return err
 	}
-	i.node.prefer("log_level", "warn") // how a log begins is nobody's news here
+	i.node.prefer("log_level", "warn") // hide the startup log messages
 	cfg, err := i.node.config()
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (i *initCmd) run(ctx context.Context) error {
 	return i.print(out)
 }
 
-// reachable gives the address under which a listen address is reached from elsewhere.
+// reachable returns the address at which other machines reach a listen address.
 func reachable(listen, advertise string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil || host != "" && !net.ParseIP(host).IsUnspecified() {
@@ -99,7 +99,8 @@ func reachable(listen, advertise string) string {
 	return net.JoinHostPort(advertise, port)
 }
 
-// storeContexts stores where the cluster is for who runs the command, and for who called sudo, unless they have a context. It notes the files.
+// storeContexts writes a context file for the current user and for the user who ran sudo, unless they have one. It
+// records the paths in out.
 func (a *app) storeContexts(out *initAnswer) (err error) {
 	if out.Context, err = a.storeContext(*out); err != nil {
 		return err
@@ -108,13 +109,13 @@ func (a *app) storeContexts(out *initAnswer) (err error) {
 	return err
 }
 
-// stored gives the context files that were written.
+// stored returns the context files that were written.
 func (out initAnswer) stored() []string {
 	return slices.DeleteFunc([]string{out.Context, out.UserContext}, func(file string) bool { return file == "" })
 }
 
-// storeContext writes the context file when there is none; it gives its path, or "" when there is one already. What root writes below the home
-// of the user who called sudo is that one's.
+// storeContext writes the context file and returns its path, or "" if it already exists. Files that root creates in the
+// home directory of the user who ran sudo are owned by that user.
 func (a *app) storeContext(made initAnswer) (string, error) {
 	return a.storeContextFor(a.sudoer(), made)
 }
@@ -135,8 +136,8 @@ func (a *app) storeContextFor(sudoer *user.User, made initAnswer) (string, error
 }
 
 func (i *initCmd) print(out initAnswer) error {
-	i.app.say("made cluster %s with node %s\n", out.Cluster, out.Node)
-	rows := [][]string{{"server", out.Server}, {"admin token", out.Token + "   (shown this once)"}, {"CA fingerprint", out.Fingerprint}}
+	i.app.say("created cluster %s with node %s\n", out.Cluster, out.Node)
+	rows := [][]string{{"server", out.Server}, {"admin token", out.Token + "   (shown only once)"}, {"CA fingerprint", out.Fingerprint}}
 	for _, file := range out.stored() {
 		rows = append(rows, []string{"stored in", file})
 	}

@@ -19,16 +19,16 @@ import (
 	"kontiki/node"
 )
 
-// What commands do differently on a machine that has Kontiki's package: its configuration file holds where nobody names another one, and
-// the node runs as the package's user.
+// On a machine where Kontiki is installed as a package, the package's configuration file is the default, and the node
+// runs as the package's user.
 
 const (
 	packageUser = "kontiki"
 	packageUnit = "kontiki"
 )
 
-// systemConfig gives the configuration file of the installed package where neither that nor a data directory is named in the environment;
-// "" when there is none.
+// systemConfig returns the installed package's configuration file. It returns "" if there is none, or if the
+// environment specifies a configuration file or a data directory.
 func (a *app) systemConfig() string {
 	if a.SystemConfig == "" || a.Getenv("KONTIKI_CONFIG") != "" || a.Getenv(envName("data")) != "" {
 		return ""
@@ -36,10 +36,10 @@ func (a *app) systemConfig() string {
 	if _, err := os.Stat(a.SystemConfig); errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
-	return a.SystemConfig // one that cannot be read is told by who reads it
+	return a.SystemConfig // the caller reports read errors
 }
 
-// systemData gives the data directory of the installed package's node, "" when there is none.
+// systemData returns the data directory of the installed package's node, or "" if there is none.
 func (a *app) systemData() (string, error) {
 	file := a.systemConfig()
 	if file == "" {
@@ -53,7 +53,7 @@ func (a *app) systemData() (string, error) {
 	return data, refuseOthers("sudo kontiki recover", data)
 }
 
-// ofPackage reports whether the data directory that was named is that of the installed package's node: its service runs it.
+// ofPackage reports whether the specified data directory is the one that the installed package's service uses.
 func (n *nodeConfig) ofPackage() bool {
 	if n.app.SystemConfig == "" || n.text("data") == "" {
 		return false
@@ -70,7 +70,7 @@ func (n *nodeConfig) ofPackage() bool {
 	return absolute(found["data"].Text) == absolute(n.text("data"))
 }
 
-// preferMachine names the node for its machine, and has it found at the machine's address, where nobody chose otherwise.
+// preferMachine defaults the node's name to the host name, and its advertised address to the machine's address.
 func (n *nodeConfig) preferMachine() {
 	host, err := os.Hostname()
 	name, _, _ := strings.Cut(strings.ToLower(host), ".")
@@ -82,7 +82,7 @@ func (n *nodeConfig) preferMachine() {
 	}
 }
 
-// machineAddress gives the address that this machine has where its default route leads, "" without one.
+// machineAddress returns the address of the default route's interface, or "" if there is none.
 func machineAddress() string {
 	routes, err := os.Open("/proc/net/route")
 	if err != nil {
@@ -107,7 +107,7 @@ func addressOf(name string) string {
 	if err != nil {
 		return ""
 	}
-	addresses, _ := link.Addrs() // without any there is none to give
+	addresses, _ := link.Addrs() // an error means no addresses
 	for _, a := range addresses {
 		if n, ok := a.(*net.IPNet); ok && n.IP.To4() != nil && n.IP.IsGlobalUnicast() {
 			return n.IP.String()
@@ -116,7 +116,7 @@ func addressOf(name string) string {
 	return ""
 }
 
-// refuseSystem refuses to make the package's node for somebody who may not, and where there is one.
+// refuseSystem returns an error if the user may not create the package's node, or if it already exists.
 func (n *nodeConfig) refuseSystem() error {
 	if !n.system {
 		return nil
@@ -126,12 +126,13 @@ func (n *nodeConfig) refuseSystem() error {
 		return err
 	}
 	if id, err := node.LoadIdentity(data); err == nil {
-		return usage(fmt.Sprintf("systemctl start %s; to begin anew, stop it and move %s away", packageUnit, data), "this machine is a node already: %s has node %s", data, id.NodeID)
+		return usage(fmt.Sprintf("systemctl start %s; to start over, stop it and move %s away", packageUnit, data), "this machine is already a node: %s has node %s", data, id.NodeID)
 	}
 	return nil
 }
 
-// refuseRun refuses to run the package's node as anybody but the service's user: what root writes the service could not read later.
+// refuseRun returns an error unless the package's node is run by the service's user. The service could not read files
+// that root writes.
 func (n *nodeConfig) refuseRun() error {
 	if !n.system {
 		return nil
@@ -148,11 +149,11 @@ func (n *nodeConfig) refuseRun() error {
 	if given := n.given(); len(given) > 0 {
 		next = fmt.Sprintf("put %s into %s, and run systemctl restart %s", strings.Join(given, " and "), n.app.SystemConfig, packageUnit)
 	}
-	return usage(fmt.Sprintf("%s; or, to see it run here: runuser -u %s -- kontiki server", next, o.name),
-		"%s belongs to user %s, whom the service runs as, and you are root", data, o.name)
+	return usage(fmt.Sprintf("%s; or, to run it in the foreground: runuser -u %s -- kontiki server", next, o.name),
+		"%s is owned by the service user %s, but you are root", data, o.name)
 }
 
-// given is what flags say of the node beside where its data are, as a configuration file has it.
+// given returns the node flags that were set, except --data, as configuration file lines.
 func (n *nodeConfig) given() (out []string) {
 	for _, s := range nodeSettings {
 		if f := n.cmd.Flag(flagName(s.key)); s.key != "data" && f != nil && f.Changed {
@@ -162,7 +163,7 @@ func (n *nodeConfig) given() (out []string) {
 	return out
 }
 
-// refuseOthers refuses users who are neither root nor have the package's data directory, or the one where it would be.
+// refuseOthers returns an error unless the user is root or owns the data directory (or its nearest existing parent).
 func refuseOthers(instead, data string) error {
 	info, err := os.Stat(data)
 	for err != nil && data != filepath.Dir(data) {
@@ -170,25 +171,25 @@ func refuseOthers(instead, data string) error {
 		info, err = os.Stat(data)
 	}
 	if err != nil {
-		return fmt.Errorf("see whose the data directory is: %w", err)
+		return fmt.Errorf("check the owner of the data directory: %w", err)
 	}
 	if stat, ok := info.Sys().(*syscall.Stat_t); os.Geteuid() == 0 || !ok || int(stat.Uid) == os.Geteuid() {
 		return nil
 	}
-	return usage(instead+"; or name a data directory of your own with --data", "%s is the service's, and you are neither root nor its user", data)
+	return usage(instead+"; or specify your own data directory with --data", "%s belongs to the service, and you are neither root nor its user", data)
 }
 
-// owner is the user whose a data directory has to be.
+// owner is the user who must own a data directory.
 type owner struct {
 	name     string
 	uid, gid int
 }
 
-// owner gives whom the node that is about to be made will run as, nil for whoever makes it.
+// owner returns the user that the new node will run as, or nil for the current user.
 func (n *nodeConfig) owner() *owner { return ownerOf(n.text("data"), n.system) }
 
-// ownerOf gives whom root has to leave a data directory to: the package's user, else who has it now. It is nil where that is root, and
-// for all other users, who have what they make.
+// ownerOf returns the user to whom root must transfer a data directory: the package's user, or else its current owner.
+// It returns nil if that is root, or if the caller is not root.
 func ownerOf(data string, packaged bool) *owner {
 	if os.Geteuid() != 0 {
 		return nil
@@ -204,7 +205,7 @@ func ownerOf(data string, packaged bool) *owner {
 	}
 	info, err := os.Stat(data)
 	if err != nil {
-		return nil // it will be made
+		return nil // it does not exist yet
 	}
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok || stat.Uid == 0 {
@@ -217,7 +218,7 @@ func ownerOf(data string, packaged bool) *owner {
 	return o
 }
 
-// take gives the owner a data directory with all that is in it.
+// take recursively changes the owner of a data directory to o.
 func (o *owner) take(data string) error {
 	if o == nil {
 		return nil
@@ -230,7 +231,7 @@ func (o *owner) take(data string) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("give %s to user %s: %w", data, o.name, err)
+		return fmt.Errorf("change the owner of %s to %s: %w", data, o.name, err)
 	}
 	return nil
 }

@@ -19,14 +19,14 @@ type joinCmd struct {
 func newJoin(a *app) *cobra.Command {
 	j := &joinCmd{app: a}
 	c := &cobra.Command{
-		Use: "join <URL of any node>", Short: "Make this machine a node of an existing cluster", Args: cobra.ExactArgs(1),
-		Long: `Makes this machine a new node of a cluster, in an empty data directory. It does not start the node: kontiki server does.
+		Use: "join <URL of any node>", Short: "Join this machine to an existing cluster", Args: cobra.ExactArgs(1),
+		Long: `Joins this machine to a cluster as a new node, using an empty data directory. Start the node afterwards with kontiki server.
 
-The join token comes from kontiki token join on the cluster. It admits one node, and has the fingerprint by which this machine
-recognizes the cluster. Give it in a file (--token-file, - for standard input), as KONTIKI_JOIN_TOKEN, or with --token.
+Create the join token with kontiki token join. It admits one node, and contains the fingerprint that this machine uses to verify the cluster.
+Pass it with --token-file (- for standard input), KONTIKI_JOIN_TOKEN or --token.
 
-The data directory keeps what is given here, so that kontiki server needs only --data. Of a configuration file it keeps the path.
-What has a password in it is not kept: the command says what kontiki server has to be given again.`,
+The settings and the path of the configuration file are saved in the data directory, so kontiki server needs only --data. Settings that contain
+a password are not saved; the command lists those that you must pass to kontiki server again.`,
 		Example: "  kontiki join --data /var/lib/kontiki --node n2 --advertise 10.0.0.2 --token-file token https://10.0.0.1:7400",
 		RunE:    func(c *cobra.Command, args []string) error { return j.run(c.Context(), args[0]) },
 	}
@@ -74,5 +74,5 @@ func (j *joinCmd) token() (string, error) {
 	if token := cmp.Or(j.app.access.token, j.app.Getenv("KONTIKI_JOIN_TOKEN")); token != "" {
 		return token, nil
 	}
-	return "", usage("make one on the cluster: kontiki token join; give it with --token-file", "no join token is given")
+	return "", usage("create one on the cluster with kontiki token join, and pass it with --token-file", "a join token is required")
 }

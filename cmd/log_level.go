@@ -25,8 +25,8 @@ func newLogLevel(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "log-level <level>", Short: "Change the log level of running nodes", ValidArgs: logLevels,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
-		Long: `Changes the log level of all nodes, or of those that --node names: debug, info, warn or error. With --for the former level
-comes back after that time; without it the new level lasts until the node restarts.`,
+		Long: `Sets the log level of all nodes, or of those in --node, to debug, info, warn or error. With --for the previous level is restored after that
+time; otherwise the new level lasts until the node restarts.`,
 		Example: "  kontiki log-level debug --for 10m\n  kontiki log-level info --node n2",
 		RunE:    func(c *cobra.Command, args []string) error { return l.run(c.Context(), args[0]) },
 	}
@@ -35,7 +35,7 @@ comes back after that time; without it the new level lasts until the node restar
 	return c
 }
 
-// levelSet is what came of it on one node.
+// levelSet is the result for one node.
 type levelSet struct {
 	Node string `json:"node"`
 	api.LogLevel
@@ -44,7 +44,7 @@ type levelSet struct {
 
 func (l *logLevelCmd) run(ctx context.Context, level string) error {
 	if l.span < 0 || l.span > 0 && l.span < time.Second {
-		return usage("give a duration such as 10m", "--for is %s", l.span)
+		return usage("specify a duration such as 10m", "--for is %s", l.span)
 	}
 	c, err := l.app.client()
 	if err != nil {
@@ -66,7 +66,7 @@ func (l *logLevelCmd) run(ctx context.Context, level string) error {
 	}
 	if err := printList(l.app, out, []string{"node", "level", "for"}, func(s levelSet) []string {
 		if s.Error != "" {
-			return []string{s.Node, "as before", s.Error}
+			return []string{s.Node, "unchanged", s.Error}
 		}
 		return []string{s.Node, s.Level, lasting(s.For)}
 	}); err != nil {
@@ -75,7 +75,7 @@ func (l *logLevelCmd) run(ctx context.Context, level string) error {
 	return failed
 }
 
-// chosen gives the nodes that are named, or all.
+// chosen returns the nodes in --node, or all nodes.
 func (l *logLevelCmd) chosen(ctx context.Context, c *client.Client) ([]string, error) {
 	if len(l.nodes) > 0 {
 		return l.nodes, nil
@@ -93,7 +93,7 @@ func (l *logLevelCmd) chosen(ctx context.Context, c *client.Client) ([]string, e
 
 func lasting(span fsm.Millis) string {
 	if span == 0 {
-		return "until it is started again"
+		return "until restart"
 	}
 	return span.Std().String()
 }

@@ -21,12 +21,12 @@ import (
 )
 
 const (
-	loginLook = time.Second // between two looks whether the browser has let it in
+	loginLook = time.Second // polling interval while waiting for approval in the browser
 	loginWait = 10 * time.Minute
 )
 
-// loginSecret begins the secrets that kontiki login makes, so that another token is not replaced or revoked by mistake: the context file may
-// have the only copy of the one that kontiki init printed.
+// loginSecret is the prefix of tokens that kontiki login creates. It keeps other tokens from being replaced or revoked
+// by mistake: the context file may hold the only copy of the token that kontiki init printed.
 const loginSecret = "kt_login_"
 
 type loginCmd struct {
@@ -38,16 +38,16 @@ type loginCmd struct {
 func newLogin(a *app) *cobra.Command {
 	l := &loginCmd{app: a}
 	c := &cobra.Command{
-		Use: "login", Short: "Sign in through the browser", Args: cobra.NoArgs,
-		Long: `Opens the dashboard in the browser, where you sign in and compare a code. This machine then has an API token of your own, which may do
-what you may. It is stored for all later commands, as kontiki context set does.
+		Use: "login", Short: "Log in through the browser", Args: cobra.NoArgs,
+		Long: `Opens the dashboard in a browser, where you sign in and confirm a code. This machine then receives a personal API token with your
+permissions, which is stored in the context file for later commands.
 
-The browser may be on another machine: open the address there that the command shows.`,
+To use a browser on another machine, open the printed URL there.`,
 		Example: `  kontiki login --server https://kontiki.example.org
   kontiki login --server https://10.0.0.1:7400 --ca …`,
 		RunE: func(c *cobra.Command, _ []string) error { return l.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&l.noBrowser, "no-browser", false, "only show the address")
+	c.Flags().BoolVar(&l.noBrowser, "no-browser", false, "print the URL instead of opening a browser")
 	c.Flags().BoolVar(&l.yes, "yes", false, "replace a stored API token without asking")
 	return c
 }
@@ -59,7 +59,7 @@ func (l *loginCmd) run(ctx context.Context) error {
 		return err
 	}
 	if stored.token != "" && !strings.HasPrefix(stored.token, loginSecret) {
-		if err := a.confirm(l.yes, "This replaces the stored API token, of which there may be no copy. Go on?"); err != nil {
+		if err := a.confirm(l.yes, "This replaces the stored API token, which may be your only copy. Continue?"); err != nil {
 			return err
 		}
 	}
@@ -68,13 +68,13 @@ func (l *loginCmd) run(ctx context.Context) error {
 		return err
 	}
 	if len(a.access.servers) > 0 && a.access.ca == "" && x.ca != "" && a.public(ctx, x.servers) {
-		x.ca = "" // it was that of another cluster, or of this one's nodes
+		x.ca = "" // the stored CA is for another cluster, or for this cluster's node addresses
 	}
 	server, err := l.answering(ctx, x)
 	if err != nil {
 		return err
 	}
-	// The secret is made here and shown to nodes only: the browser carries its hash.
+	// The secret is generated here and sent only to nodes. The browser sees only its hash.
 	x.token = loginSecret + rand.Text() + rand.Text()
 	sum := sha256.Sum256([]byte(x.token))
 	hash := hex.EncodeToString(sum[:])
@@ -86,7 +86,7 @@ func (l *loginCmd) run(ctx context.Context) error {
 	}
 	a.say("Open this address, sign in, and compare the code:\n\n  %s\n\n  code: %s\n", address, api.LoginCode(hash))
 	if a.Browse != nil && !l.noBrowser {
-		_ = a.Browse(address) // it is shown too
+		_ = a.Browse(address) // the URL is also printed
 	}
 	me, err := a.awaitLogin(ctx, x)
 	if err != nil {
@@ -95,7 +95,7 @@ func (l *loginCmd) run(ctx context.Context) error {
 	return l.store(stored, x, me)
 }
 
-// answering gives the first server that answers, as a URL.
+// answering returns the URL of the first server that responds.
 func (l *loginCmd) answering(ctx context.Context, x access) (string, error) {
 	var last error
 	for _, server := range x.servers {
@@ -114,13 +114,13 @@ func (l *loginCmd) answering(ctx context.Context, x access) (string, error) {
 			return server, nil
 		}
 	}
-	if errs.CodeOf(last) == errs.Internal { // it was not reached, and so has not answered with a code
+	if errs.CodeOf(last) == errs.Internal { // connection errors have no code
 		last = errs.New(errs.Unavailable, "no node answers: %w", last)
 	}
 	return "", last
 }
 
-// awaitLogin waits until somebody in a browser has made the token good.
+// awaitLogin waits until the token is approved in the browser.
 func (a *app) awaitLogin(ctx context.Context, x access) (api.Me, error) {
 	c, err := x.client(a.patience())
 	if err != nil {
@@ -135,7 +135,7 @@ func (a *app) awaitLogin(ctx context.Context, x access) (api.Me, error) {
 			return me, err
 		}
 		if time.Now().After(until) {
-			return me, errs.New(errs.Timeout, "nobody let this command line in within %s", loginWait).WithHint("run it again: kontiki login")
+			return me, errs.New(errs.Timeout, "the login was not approved within %s", loginWait).WithHint("run it again: kontiki login")
 		}
 		if err := backoff.For(ctx, loginLook); err != nil {
 			return me, err
@@ -143,7 +143,7 @@ func (a *app) awaitLogin(ctx context.Context, x access) (api.Me, error) {
 	}
 }
 
-// store keeps the token with the addresses that it was asked for at.
+// store saves the token and the servers that were used to log in.
 func (l *loginCmd) store(stored, x access, me api.Me) error {
 	if !slices.Equal(x.servers, slices.Concat(stored.servers, stored.nodes)) {
 		stored.servers, stored.nodes = x.servers, nil
@@ -160,7 +160,7 @@ func (l *loginCmd) store(stored, x access, me api.Me) error {
 	return nil
 }
 
-// loginName names the token for the machine, and so that no two have one name.
+// loginName returns a unique token name that includes the host name.
 func loginName(host string, _ error) string {
 	host, _, _ = strings.Cut(strings.ToLower(host), ".")
 	words := strings.FieldsFunc(host, func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
@@ -168,7 +168,7 @@ func loginName(host string, _ error) string {
 	return "login-" + strings.ToLower(rand.Text()[:6]) + strings.TrimRight("-"+name[:min(len(name), 40)], "-")
 }
 
-// openBrowser starts the browser of whoever sits there.
+// openBrowser opens a URL in the user's browser.
 func openBrowser(address string) error {
 	program := "xdg-open"
 	if runtime.GOOS == "darwin" {

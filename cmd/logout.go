@@ -11,8 +11,8 @@ import (
 
 func newLogout(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "logout", Short: "End what kontiki login has begun", Args: cobra.NoArgs,
-		Long: "Revokes the token that kontiki login has stored, and forgets it. Where the cluster is stays stored.",
+		Use: "logout", Short: "Log out", Args: cobra.NoArgs,
+		Long: "Revokes the token that kontiki login stored and removes it from the context file. The cluster's address is kept.",
 		RunE: func(c *cobra.Command, _ []string) error { return runLogout(c.Context(), a) },
 	}
 }
@@ -23,7 +23,7 @@ func runLogout(ctx context.Context, a *app) error {
 		return err
 	}
 	if !strings.HasPrefix(stored.token, loginSecret) {
-		return usage("kontiki login", "nobody is signed in: no token of kontiki login is stored")
+		return usage("kontiki login", "not logged in: no token from kontiki login is stored")
 	}
 	x, err := a.resolveStored()
 	if err != nil {
@@ -37,7 +37,7 @@ func runLogout(ctx context.Context, a *app) error {
 	defer c.Close()
 	me, err := c.Me(ctx)
 	switch {
-	case errs.CodeOf(err) == errs.Unauthorized: // it has ended already
+	case errs.CodeOf(err) == errs.Unauthorized: // already expired or revoked
 	case err != nil:
 		return err
 	default:
@@ -53,6 +53,6 @@ func runLogout(ctx context.Context, a *app) error {
 	if a.json {
 		return a.printJSON(map[string]string{"revoked": me.Token, "file": file})
 	}
-	a.say("signed out; %s has no token any more", file)
+	a.say("signed out; removed the token from %s", file)
 	return nil
 }

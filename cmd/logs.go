@@ -23,7 +23,7 @@ type logsCmd struct {
 	shown   map[logKey]int // lines of each step's log that were printed
 }
 
-// logKey names the log of one try of a phase on one node.
+// logKey identifies the log of one attempt of a phase on one node.
 type logKey struct {
 	node    string
 	phase   fsm.Phase
@@ -33,19 +33,18 @@ type logKey struct {
 func newLogs(a *app) *cobra.Command {
 	l := &logsCmd{app: a, shown: map[logKey]int{}}
 	c := &cobra.Command{
-		Use: "logs <project | deployment>", Short: "Show the logs of containers and deployments, from all nodes", Args: cobra.ExactArgs(1),
-		Long: `Shows the logs of a project from all nodes, merged by time: the output of its containers and of the steps of its deployments.
-For a deployment it shows only the logs of that one. Values of secrets are masked. On a terminal, control characters other than colours are
-replaced by characters that show them.
+		Use: "logs <project | deployment>", Short: "Show container and deployment logs from all nodes", Args: cobra.ExactArgs(1),
+		Long: `Shows a project's container and deployment logs from all nodes, merged by time. Specify a deployment to see only its logs. Secret values are
+masked. On a terminal, control characters other than colors are replaced with visible symbols.
 
-With --follow it also shows new lines as they are written, and continues through another node when one is lost. For a
-project it ends when you interrupt it; for a deployment, when that is over and none of its containers runs any more.`,
+--follow streams new lines, and switches to another node if the connection is lost. For a project it runs until interrupted; for a deployment,
+until it has finished and all its containers have stopped.`,
 		Example: "  kontiki logs app --since 10m --follow",
 		RunE:    func(c *cobra.Command, args []string) error { return l.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVarP(&l.follow, "follow", "f", false, "also show new lines as they are written")
-	c.Flags().StringVar(&l.since, "since", "", "only lines since then: a duration before now, such as 10m, or a time, such as 2006-01-02T15:04:05Z")
-	c.Flags().BoolVar(&l.noBuild, "no-build", false, "leave out the output of the deployments' steps")
+	c.Flags().BoolVarP(&l.follow, "follow", "f", false, "stream new lines as they are written")
+	c.Flags().StringVar(&l.since, "since", "", "show lines since a duration ago (10m) or a timestamp (2006-01-02T15:04:05Z)")
+	c.Flags().BoolVar(&l.noBuild, "no-build", false, "omit the output of deployment steps")
 	return c
 }
 
@@ -71,7 +70,7 @@ func (l *logsCmd) run(ctx context.Context, name string) error {
 	return l.steps(ctx, c, d.ID, since)
 }
 
-// parseSince reads --since; 0 for none.
+// parseSince parses --since. It returns 0 for an empty value.
 func parseSince(text string) (fsm.Time, error) {
 	if text == "" {
 		return 0, nil
@@ -82,7 +81,7 @@ func parseSince(text string) (fsm.Time, error) {
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
 		return fsm.Time(at.UnixMilli()), nil
 	}
-	return 0, usage("give a duration such as 10m, or a time such as 2006-01-02T15:04:05Z", "--since is %q", text)
+	return 0, usage("specify a duration such as 10m, or a time such as 2006-01-02T15:04:05Z", "--since is %q", text)
 }
 
 // project shows a project's logs.
@@ -90,7 +89,7 @@ func (l *logsCmd) project(ctx context.Context, c *client.Client, name string, fi
 	if l.follow {
 		err := c.FollowProjectLogs(ctx, name, filter, client.LogSink{Line: l.printLine, Silent: l.silent})
 		if err != nil && ctx.Err() != nil {
-			return &exitError{code: ExitInterrupted, err: errs.New(errs.Timeout, "no longer following").WithHint("go on with: kontiki logs %s --follow --since 1m", name)}
+			return &exitError{code: ExitInterrupted, err: errs.New(errs.Timeout, "no longer following").WithHint("to resume: kontiki logs %s --follow --since 1m", name)}
 		}
 		return err
 	}
@@ -110,15 +109,15 @@ func (l *logsCmd) project(ctx context.Context, c *client.Client, name string, fi
 	}
 }
 
-// silent tells whose lines are missing.
+// silent reports the nodes whose logs are missing.
 func (l *logsCmd) silent(nodes map[string]string) error {
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
-		l.app.say("the lines of node %s cannot be read now: %s", node, nodes[node])
+		l.app.say("cannot read the logs of node %s: %s", node, nodes[node])
 	}
 	return nil
 }
 
-// steps shows what the steps of a deployment wrote.
+// steps prints the logs of a deployment's steps.
 func (l *logsCmd) steps(ctx context.Context, c *client.Client, id string, since fsm.Time) error {
 	if err := l.print(ctx, c, id, since); err != nil || !l.follow {
 		return err

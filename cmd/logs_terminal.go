@@ -6,7 +6,7 @@ import (
 	"unicode"
 )
 
-// colours are the escape sequences that only change how text looks. One that hides text is none of them.
+// colours matches escape sequences that only change the color or style of text, except the one that hides it.
 var colours = func() *regexp.Regexp {
 	const one = `(?:0?[0-7]|2[1-79]|[34][0-79]|9[0-7]|10[0-7]|[34]8;5;\d{1,3}|[34]8;2;\d{1,3};\d{1,3};\d{1,3})`
 	return regexp.MustCompile(`\x1b\[(?:` + one + `(?:;` + one + `)*)?m`)
@@ -14,8 +14,8 @@ var colours = func() *regexp.Regexp {
 
 const plainAgain = "\x1b[0m"
 
-// forTerminal gives a line that a program has written as a terminal may have it: colours stay, to the end of the line, and everything else that
-// would steer the terminal is a character that shows it.
+// forTerminal makes a log line safe for a terminal. Colors are kept and reset at the end of the line; all other control
+// characters are replaced with visible symbols.
 func forTerminal(line string) string {
 	line = strings.TrimSuffix(line, "\r")
 	var out strings.Builder
@@ -32,7 +32,7 @@ func forTerminal(line string) string {
 	return out.String()
 }
 
-// harmless replaces control characters by their pictures.
+// harmless replaces control characters with their Unicode control pictures.
 func harmless(text string) string {
 	const pictures, deleted = 0x2400, 0x2421
 	return strings.Map(func(r rune) rune {

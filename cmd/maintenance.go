@@ -22,10 +22,10 @@ import (
 
 func newMaintenance(a *app) *cobra.Command {
 	off := &cobra.Command{
-		Use: "off <project>", Short: "Serve a project's users again", Args: cobra.ExactArgs(1),
+		Use: "off <project>", Short: "Turn off maintenance mode", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return runMaintenanceOff(c.Context(), a, args[0]) },
 	}
-	return group("maintenance", "Show users of a project a page while you work on it", nil, newMaintenanceOn(a), off)
+	return group("maintenance", "Turn a project's maintenance mode on or off", nil, newMaintenanceOn(a), off)
 }
 
 type maintenanceOnCmd struct {
@@ -37,23 +37,23 @@ type maintenanceOnCmd struct {
 func newMaintenanceOn(a *app) *cobra.Command {
 	m := &maintenanceOnCmd{app: a}
 	c := &cobra.Command{
-		Use: "on <project>", Short: "Answer a project's users with 503 and a page", Args: cobra.ExactArgs(1),
-		Long: `Answers all requests to a project's hosts with status 503 and a page, on all nodes at once. What is deployed goes on running, and
-deployments go on working. Browsers get the page; programs that do not accept HTML get the error as JSON.
+		Use: "on <project>", Short: "Serve a maintenance page with status 503", Args: cobra.ExactArgs(1),
+		Long: `Responds to all requests for a project's hosts with status 503, on all nodes. Containers keep running and deployments still work. Browsers
+get the maintenance page; clients that do not accept HTML get a JSON error.
 
-Prints a link with a secret pass. Whoever opens it sees the project as it is, until the maintenance ends.`,
+Prints a secret link that bypasses the page until maintenance ends.`,
 		Example: `  kontiki maintenance on shop --page soon.html --retry-after 10m
   kontiki maintenance off shop`,
 		RunE: func(c *cobra.Command, args []string) error { return m.run(c.Context(), args[0]) },
 	}
-	c.Flags().StringVar(&m.pageFile, "page", "", "`file` with the page that users get, HTML of at most 256 KiB")
-	c.Flags().DurationVar(&m.retryAfter, "retry-after", 5*time.Minute, "when browsers and crawlers are told to come again")
+	c.Flags().StringVar(&m.pageFile, "page", "", "HTML `file` to use as the maintenance page, at most 256 KiB")
+	c.Flags().DurationVar(&m.retryAfter, "retry-after", 5*time.Minute, "value of the Retry-After header")
 	return c
 }
 
 func (m *maintenanceOnCmd) run(ctx context.Context, project string) error {
 	if m.retryAfter < 0 {
-		return usage("give a time above zero, up to 720h, such as 10m", "--retry-after is %s", m.retryAfter)
+		return usage("specify a positive duration of at most 720h, such as 10m", "--retry-after is %s", m.retryAfter)
 	}
 	in := api.MaintenanceSet{RetryAfter: fsm.Millis(m.retryAfter.Milliseconds())}
 	if m.pageFile != "" {
@@ -67,7 +67,7 @@ func (m *maintenanceOnCmd) run(ctx context.Context, project string) error {
 	if err != nil {
 		return err
 	}
-	link, err := projectLink(ctx, c, project) // before the change: the pass is shown this once
+	link, err := projectLink(ctx, c, project) // fetched first, because the pass is shown only once
 	if err != nil {
 		return err
 	}
@@ -82,22 +82,22 @@ func (m *maintenanceOnCmd) run(ctx context.Context, project string) error {
 	if m.app.json {
 		return m.app.printJSON(map[string]any{"project": p, "link": link.String()})
 	}
-	m.app.say("%s is under maintenance on all nodes\n  end it with: kontiki maintenance off %s\n  this link shows you the project as it is:", project, project)
+	m.app.say("%s is under maintenance on all nodes\n  end it with: kontiki maintenance off %s\n  use this link to bypass the maintenance page:", project, project)
 	_, err = fmt.Fprintln(m.app.Out, link)
 	return err
 }
 
-// readPage gives the text of a page, which browsers are told is UTF-8.
+// readPage returns the content of a maintenance page as UTF-8, the encoding that it is served with.
 func readPage(file string) (string, error) {
 	content, err := readSmall(file)
 	if err != nil {
-		return "", usage("give an existing file", "read the page: %w", err)
+		return "", usage("specify an existing file", "read the page: %w", err)
 	}
 	if content, err = textfile.Decode(file, content); err != nil {
 		return "", configError(err)
 	}
 	if len(bytes.TrimSpace(content)) == 0 {
-		return "", usage("write the page into it, or leave --page out for a plain one", "the page %s is empty", file)
+		return "", usage("add content to the file, or omit --page to use the default page", "the page %s is empty", file)
 	}
 	return string(content), nil
 }
@@ -113,12 +113,12 @@ func runMaintenanceOff(ctx context.Context, a *app, project string) error {
 	if a.json {
 		return a.printJSON(map[string]string{"ended": project})
 	}
-	a.say("%s serves its users again", project)
+	a.say("%s is no longer under maintenance", project)
 	return nil
 }
 
-// projectLink gives the address of a project: over HTTPS at the first of its hosts that has a certificate. Without one no browser
-// would open that, and it is the address that kontiki deploy prints.
+// projectLink returns the HTTPS URL of the project's first host that has a certificate. If none has one, it returns the
+// HTTP URL that kontiki deploy prints.
 func projectLink(ctx context.Context, c *client.Client, name string) (*url.URL, error) {
 	p, err := c.Project(ctx, name)
 	if err != nil {
@@ -141,7 +141,7 @@ func projectLink(ctx context.Context, c *client.Client, name string) (*url.URL, 
 	return url.Parse(siteURL(own, peers.Items))
 }
 
-// secureURL gives the address of a host over HTTPS, at the port that users are led to.
+// secureURL returns the HTTPS URL of a host, using the public HTTPS port.
 func secureURL(host string, settings fsm.Settings) *url.URL {
 	u := &url.URL{Scheme: "https", Host: host, Path: "/"}
 	if port := settings.HTTPSPort; port != 0 && port != 443 {

@@ -12,20 +12,20 @@ import (
 	"kontiki/node"
 )
 
-// newManual is for those who install or package Kontiki.
+// newManual returns the command that generates man pages during installation and packaging.
 func newManual() *cobra.Command {
 	return &cobra.Command{
-		Use: "manual <folder>", Short: "Write a manual page for each command", Args: cobra.ExactArgs(1), Hidden: true,
-		Long: `Writes a manual page for each command into a folder, made of what --help says. make install and make package call it.
+		Use: "manual <folder>", Short: "Generate a man page for each command", Args: cobra.ExactArgs(1), Hidden: true,
+		Long: `Generates a man page for each command from its help text. It is used by make install and make package.
 
-The pages have today's date, or that of SOURCE_DATE_EPOCH.`,
+The pages are dated today, or by SOURCE_DATE_EPOCH.`,
 		RunE: func(c *cobra.Command, args []string) error { return writeManual(c.Root(), args[0]) },
 	}
 }
 
 func writeManual(root *cobra.Command, folder string) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return fmt.Errorf("make the folder of the manual pages: %w", err)
+		return fmt.Errorf("create the man page directory: %w", err)
 	}
 	forManual(root)
 	if err := doc.GenManTree(root, &doc.GenManHeader{Source: "Kontiki " + node.Version, Manual: "Kontiki"}, folder); err != nil {
@@ -34,7 +34,7 @@ func writeManual(root *cobra.Command, folder string) error {
 	return nil
 }
 
-// forManual makes the help texts of a command and those below it into the Markdown that manual pages are made of.
+// forManual converts the help texts of a command and its subcommands to Markdown, the input format for man pages.
 func forManual(c *cobra.Command) {
 	c.Long, c.DisableAutoGenTag = markdown(c.Long), true
 	c.NonInheritedFlags().VisitAll(func(f *pflag.Flag) { f.Usage = escapeMarkdown.Replace(f.Usage) })
@@ -43,7 +43,7 @@ func forManual(c *cobra.Command) {
 	}
 }
 
-// markdown gives a help text in which nothing is markup. Its paragraphs are broken anew, those with indented lines stay as they are.
+// markdown escapes a help text. Paragraphs with indented lines become code blocks, so that they are not rewrapped.
 func markdown(text string) string {
 	paragraphs := strings.Split(text, "\n\n")
 	for i, p := range paragraphs {

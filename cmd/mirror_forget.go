@@ -14,12 +14,12 @@ type mirrorForgetCmd struct {
 func newMirrorForget(a *app) *cobra.Command {
 	m := &mirrorForgetCmd{app: a}
 	c := &cobra.Command{
-		Use: "forget", Short: "Stop keeping history for a mirror that is gone", Args: cobra.NoArgs,
-		Long: `Once there has been a mirror, the cluster keeps its history until the mirror has it. Use this command when no node is
-configured with postgres any more and there will be no mirror. The database itself is not changed.`,
+		Use: "forget", Short: "Stop retaining history for a removed mirror", Args: cobra.NoArgs,
+		Long: `Once a mirror has been configured, the cluster retains history until the mirror has received it. Use this command after you have removed the
+postgres setting from all nodes and no longer want a mirror. The database is not changed.`,
 		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&m.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -28,7 +28,7 @@ func (m *mirrorForgetCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.app.say("- the history that waits for the mirror")
+	m.app.say("- discard the history that is queued for the mirror")
 	if err := m.app.confirm(m.yes, "Stop keeping history for a mirror?"); err != nil {
 		return err
 	}

@@ -14,13 +14,13 @@ type mirrorRebuildCmd struct {
 func newMirrorRebuild(a *app) *cobra.Command {
 	m := &mirrorRebuildCmd{app: a}
 	c := &cobra.Command{
-		Use: "rebuild", Short: "Correct the whole mirror from the cluster's state", Args: cobra.NoArgs,
-		Long: `Compares the whole mirror with the cluster's state and corrects it, in one transaction. Use this when the mirror is ahead
-of the cluster, which happens when the cluster was restored from an older backup. A mirror that is behind or empty catches
-up without this command. Rows about objects that the cluster no longer has stay. The cluster works as usual meanwhile.`,
+		Use: "rebuild", Short: "Rebuild the mirror from the cluster's state", Args: cobra.NoArgs,
+		Long: `Compares the entire mirror with the cluster's state and corrects it in one transaction. Use this if the mirror is ahead of the cluster, as
+happens after restoring an older backup. A mirror that is behind or empty catches up automatically. Rows for objects that the cluster no longer
+has are kept. The cluster keeps working during the rebuild.`,
 		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&m.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -29,7 +29,7 @@ func (m *mirrorRebuildCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.app.say("~ correct the whole mirror from the cluster's state")
+	m.app.say("~ rebuild the mirror from the cluster's state")
 	if err := m.app.confirm(m.yes, "Rebuild the mirror?"); err != nil {
 		return err
 	}

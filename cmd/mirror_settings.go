@@ -15,10 +15,10 @@ import (
 // keywordPassword finds the password among key=value pairs.
 var keywordPassword = regexp.MustCompile(`(?i)(^|\s)password\s*=`)
 
-// urlPassword finds it before the host, in what need not be a URL that can be read.
+// urlPassword finds a password before the host, even in a URL that does not parse.
 var urlPassword = regexp.MustCompile(`^[a-zA-Z]+://[^/?#]*:[^/?#]*@`)
 
-// hasPassword reports whether a connection string has a password in it; one that cannot be read has it sooner than not.
+// hasPassword reports whether a connection string contains a password. For a malformed string it errs toward true.
 func hasPassword(dsn string) bool {
 	if urlPassword.MatchString(dsn) || keywordPassword.MatchString(dsn) {
 		return true
@@ -35,25 +35,25 @@ func hasPassword(dsn string) bool {
 	return false
 }
 
-// loadMirror reads where the state is mirrored to. No message shows what stands in a connection string: it may be secret.
+// loadMirror reads the mirror settings. Errors never include the connection string, which may contain a secret.
 func (n *nodeConfig) loadMirror() error {
 	dsn, file := n.values["postgres"], n.values["postgres_password_file"]
 	switch {
 	case slices.Contains(n.missing(), "postgres"):
-		return nil // the node warns of that, and starts
+		return nil // the node logs a warning and starts
 	case dsn.Text == "" && file.Text != "":
-		return usage("give postgres too, or leave it out", "%s: there is no database that the password is for", file.Origin)
+		return usage("set postgres too, or remove this setting", "%s: a password is set, but no database", file.Origin)
 	case dsn.Text == "":
 		return nil
 	case strings.HasPrefix(dsn.Origin, "--") && hasPassword(dsn.Text):
-		return usage("give the password in a file, with --postgres-password-file, or the whole in the environment variable "+envName("postgres"),
-			"%s: a password on the command line can be read by everybody on this machine", dsn.Origin)
+		return usage("pass the password with --postgres-password-file, or the entire URL in the environment variable "+envName("postgres"),
+			"%s: a password on the command line is visible to all users of this machine", dsn.Origin)
 	}
 	n.mirror = node.MirrorConfig{DSN: dsn.Text}
 	if file.Text != "" {
 		content, err := os.ReadFile(file.Text)
 		if err != nil {
-			return usage("name a file that this user can read", "%s: read the password: %v", file.Origin, err)
+			return usage("specify a file that this user can read", "%s: read the password: %v", file.Origin, err)
 		}
 		if text, err := textfile.Decode(file.Text, content); err == nil { // PostgreSQL also accepts passwords in other encodings
 			content = text

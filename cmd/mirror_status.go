@@ -32,7 +32,7 @@ func (m *mirrorStatusCmd) run(ctx context.Context) error {
 		return m.app.printJSON(s)
 	}
 	if s.Unknown != "" {
-		m.app.say("! the leader cannot be asked: %s", s.Unknown)
+		m.app.say("! cannot reach the leader: %s", s.Unknown)
 	}
 	return m.app.table(nil, mirrorRows(s))
 }
@@ -46,7 +46,7 @@ func mirrorRows(s api.MirrorStatus) [][]string {
 		[]string{"behind", fmt.Sprintf("%s, %.1f s", count(int(s.LagEntries), "entry", "entries"), s.LagSeconds)},
 		[]string{"rows", fmt.Sprintf("%d in %s, %.0f a second", s.Rows, count(int(s.Transactions), "transaction", "transactions"), s.RowsPerSecond)})
 	if s.HistoryFrom > 0 {
-		rows = append(rows, []string{"history", fmt.Sprintf("whole from index %d on", s.HistoryFrom)})
+		rows = append(rows, []string{"history", fmt.Sprintf("complete from index %d", s.HistoryFrom)})
 	}
 	if v := s.Verified; v != nil {
 		rows = append(rows, []string{"verified", fmt.Sprintf("%s, %s in the last one, %s", count(int(v.Passes), "pass", "passes"), count(int(v.Rows), "row", "rows"), age(v.At))},
@@ -61,22 +61,22 @@ func mirrorRows(s api.MirrorStatus) [][]string {
 	return append(rows, reportedRows(s)...)
 }
 
-// reportedRows say what waits for the mirror.
+// reportedRows returns the rows that describe the history retained for the mirror.
 func reportedRows(s api.MirrorStatus) [][]string {
 	if s.Reported == nil {
-		return [][]string{{"kept for it", "nothing"}}
+		return [][]string{{"retained", "nothing"}}
 	}
-	rows := [][]string{{"kept for it", fmt.Sprintf("history after index %d", s.Reported.Applied)}}
+	rows := [][]string{{"retained", fmt.Sprintf("history after index %d", s.Reported.Applied)}}
 	if n := s.Reported.Overflow; n > 0 {
-		rows = append(rows, []string{"lost", fmt.Sprintf("%s of history, the last at index %d: too much waited", count(int(n), "part", "parts"), s.Reported.OverflowIndex)})
+		rows = append(rows, []string{"lost", fmt.Sprintf("%s of history, the last at index %d: the backlog overflowed", count(int(n), "part", "parts"), s.Reported.OverflowIndex)})
 	}
 	return rows
 }
 
-// findings says what a comparison has found.
+// findings summarizes the result of a verification.
 func findings(v api.MirrorVerification) string {
 	if v.Mended() == 0 && v.Altered == 0 {
-		return "all is as it was written"
+		return "no differences found"
 	}
-	return fmt.Sprintf("%d missing, %d differing, %d foreign: set right; %d of history altered: not known what they were", v.Missing, v.Differing, v.Foreign, v.Altered)
+	return fmt.Sprintf("corrected %d missing, %d differing, %d foreign rows; %d history rows were altered and cannot be restored", v.Missing, v.Differing, v.Foreign, v.Altered)
 }

@@ -11,10 +11,9 @@ type mirrorVerifyCmd struct{ app *app }
 func newMirrorVerify(a *app) *cobra.Command {
 	m := &mirrorVerifyCmd{app: a}
 	return &cobra.Command{
-		Use: "verify", Short: "Compare the whole mirror with the cluster's state, and correct it", Args: cobra.NoArgs,
-		Long: `Compares the whole mirror with the cluster's state now. Without this command the leader does it bit by bit. Wrong rows of
-objects that the cluster still has are corrected. Rows of history that somebody changed are only reported, because the
-cluster no longer has their values.`,
+		Use: "verify", Short: "Verify the mirror against the cluster's state and correct it", Args: cobra.NoArgs,
+		Long: `Compares the entire mirror with the cluster's state now; the leader otherwise does this gradually. Incorrect rows for existing objects are
+corrected. Altered history rows are only reported, because the cluster no longer has their values.`,
 		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
 	}
 }

@@ -9,11 +9,12 @@ import (
 	"kontiki/errs"
 )
 
-// namedThings are the first arguments, as the usage of commands has them, that become part of a path of the API, each with an example.
+// namedThings maps the first arguments that become part of an API path, as written in a command's usage, to an example
+// value.
 var namedThings = map[string]string{
 	"<project>":              "shop",
 	"<name>":                 "shop",
-	"<person>":               "ann",
+	"<user>":                 "ann",
 	"<host>":                 "shop.example.org",
 	"<node>":                 "n1",
 	"<deployment>":           "01JZ3V6C9E8M4T2B7QK5XWRD1N",
@@ -22,12 +23,12 @@ var namedThings = map[string]string{
 	"[project | deployment]": "shop",
 }
 
-// checkNamed refuses a first argument that can name nothing: the API would only say that it has no such path. Whether a name is a good
-// one for what is made anew, the API says itself.
+// checkNamed rejects a first argument that cannot be part of a URL path, for which the API would only report an unknown
+// route. The API itself validates the names of new objects.
 func checkNamed(c *cobra.Command, args []string) error {
 	_, what, _ := strings.Cut(c.Use, " ")
 	if end := strings.IndexAny(what, ">]"); end >= 0 {
-		if strings.HasPrefix(what[end+1:], "=") { // what follows may have anything in it
+		if strings.HasPrefix(what[end+1:], "=") { // a name=value argument may contain anything
 			return nil
 		}
 		what = what[:end+1]
@@ -42,10 +43,10 @@ func checkNamed(c *cobra.Command, args []string) error {
 	return notNameable("the "+strings.ReplaceAll(strings.Trim(what, "<>[]"), " | ", " or "), args[0], c.CommandPath()+" "+example)
 }
 
-// nameable reports whether a text can be one part of a path.
+// nameable reports whether s can be a URL path segment.
 func nameable(s string) bool { return s != "" && s != "." && s != ".." && !strings.Contains(s, "/") }
 
-// notNameable is the error for a text that cannot be. Its exit code is that of any name that nothing has.
+// notNameable returns the error for an argument that is not nameable. It has the same exit code as any unknown name.
 func notNameable(what, given, next string) error {
 	err := errs.New(errs.NotFound, "%s cannot be %q", what, given)
 	if given == "" {

@@ -17,7 +17,7 @@ import (
 )
 
 func newNode(a *app) *cobra.Command {
-	return group("node", "Drain a node, give it work again, or clean up after a lost one", nil,
+	return group("node", "List, drain, remove and clean up nodes", nil,
 		newNodeDrain(a), newNodeUndrain(a), newNodeCleanup(a))
 }
 
@@ -25,24 +25,24 @@ type drainCmd struct {
 	app    *app
 	yes    bool
 	detach bool
-	pause  time.Duration // between two looks
+	pause  time.Duration // polling interval
 }
 
 func newNodeDrain(a *app) *cobra.Command {
 	d := &drainCmd{app: a, pause: 500 * time.Millisecond}
 	c := &cobra.Command{
-		Use: "drain <node>", Short: "Move everything that a node serves to other nodes", Args: cobra.ExactArgs(1),
-		Long: `Moves everything that a node serves to other nodes, and gives it no new work. It shows a plan and asks first. Each replica
-starts elsewhere before it stops here, so nothing is interrupted.
+		Use: "drain <node>", Short: "Move a node's workloads to other nodes", Args: cobra.ExactArgs(1),
+		Long: `Moves a node's replicas to other nodes and stops scheduling new ones on it. It shows a plan and asks for confirmation. Each replica starts on
+another node before it stops on this one, so there is no downtime.
 
-What no other node can run, and what has volumes on this node, stays here and keeps the node draining. The command does not
-wait for what has volumes. The node remains a member: it votes, keeps its blobs and forwards requests.
+Replicas that no other node can run, and those with volumes on this node, stay and keep the node in the draining state. The command does not
+wait for replicas with volumes. The node remains a member: it votes, keeps its blobs and forwards requests.
 
-When you interrupt the command, the drain continues.`,
+If you interrupt the command, the drain continues.`,
 		Example: "  kontiki node drain n2\n  kontiki node undrain n2",
 		RunE:    func(c *cobra.Command, args []string) error { return d.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&d.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&d.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&d.detach, "detach", false, "do not wait until the node is drained")
 	return c
 }
@@ -57,7 +57,7 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 		return err
 	}
 	if plan.Drain == fsm.NodeDrained {
-		d.app.say("node %s is drained already", id)
+		d.app.say("node %s is already drained", id)
 		return d.done(plan)
 	}
 	d.app.say("%s", strings.TrimRight(renderDrain(plan), "\n"))
@@ -75,7 +75,7 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 			d.app.say("node %s now serves only projects with volumes there, until it stops%s\n  next: work on the node, then kontiki node undrain %s", id, remaining(plan.Moves), id)
 			return d.done(plan)
 		}
-		d.app.say("node %s is drained\n  next: to give it work again: kontiki node undrain %s", id, id)
+		d.app.say("node %s is drained\n  next: to resume scheduling: kontiki node undrain %s", id, id)
 		return d.done(plan)
 	}
 	if plan, err = c.DrainPlan(ctx, id); err != nil {
@@ -92,7 +92,7 @@ func (d *drainCmd) done(plan api.DrainPlan) error {
 	return nil
 }
 
-// renderDrain says what a drain will do, one line per change as a deployment's plan does.
+// renderDrain returns the plan for a drain, with one line per change like a deployment plan.
 func renderDrain(plan api.DrainPlan) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Plan for node %s, which is %s:\n", plan.Node, plan.State)
@@ -120,14 +120,14 @@ func renderDrain(plan api.DrainPlan) string {
 		}
 	}
 	if len(plan.Moves) == 0 {
-		b.WriteString("    it serves nothing\n")
+		b.WriteString("    no replicas to move\n")
 	}
-	b.WriteString("    it gets no new work\n")
+	b.WriteString("    no new replicas will be scheduled on it\n")
 	return b.String()
 }
 
-// await waits until the node is drained and tells how far that is. Answers that fail for a moment say nothing: the node
-// that is asked may be the one that is drained.
+// await waits until the node is drained and prints its progress. Transient errors are ignored, because the node that is
+// queried may be the one that is being drained.
 func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPlan) (api.DrainPlan, error) {
 	before, first := len(plan.Moves), plan.Node
 	tick := time.NewTicker(d.pause)
@@ -137,14 +137,14 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 		switch {
 		case errs.CodeOf(err) == errs.NotFound:
 			return now, err
-		case err != nil: // looked for again
+		case err != nil: // retried
 		case now.Drain == fsm.NodeDrained, now.Drain != "" && onlyVolumes(now.Moves):
 			return now, nil
 		case now.Drain == "":
-			return now, errs.New(errs.Conflict, "the drain was ended: somebody has given node %q work again", first).WithHint("see the nodes: kontiki peers")
+			return now, errs.New(errs.Conflict, "the drain was cancelled: node %q was undrained", first).WithHint("check the nodes: kontiki peers")
 		case now.State == fsm.NodeLost:
 			return now, errs.New(errs.Unavailable, "node %q cannot be reached: its drain continues when it is back", first).
-				WithHint("start it, or remove it for good: kontiki peers remove %s", first)
+				WithHint("start it, or remove it permanently: kontiki peers remove %s", first)
 		case len(now.Moves) != before:
 			before = len(now.Moves)
 			d.app.say("%s left on node %s%s", count(before, "release is", "releases are"), first, remaining(now.Moves))
@@ -158,12 +158,12 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 	}
 }
 
-// onlyVolumes reports whether there is something left, and all of it stays for its volumes: no waiting changes that.
+// onlyVolumes reports whether replicas remain and all of them are pinned by volumes, so that waiting is pointless.
 func onlyVolumes(moves []api.DrainMove) bool {
 	return len(moves) > 0 && !slices.ContainsFunc(moves, func(m api.DrainMove) bool { return !m.Volumes })
 }
 
-// remaining names a few of the projects.
+// remaining lists the first few projects in moves.
 func remaining(moves []api.DrainMove) string {
 	const most = 5
 	var names []string
@@ -181,9 +181,8 @@ func remaining(moves []api.DrainMove) string {
 
 func newNodeUndrain(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain <node>", Short: "Give work to a drained node again", Args: cobra.ExactArgs(1),
-		Long: `Gives work again to a node that is drained or draining. Deployments that run on every node return to it; other replicas
-stay where they are.`,
+		Use: "undrain <node>", Short: "Resume scheduling on a drained node", Args: cobra.ExactArgs(1),
+		Long: `Resumes scheduling on a drained or draining node. Deployments that run on every node return to it; other replicas stay where they are.`,
 		RunE: func(c *cobra.Command, args []string) error { return runUndrain(c.Context(), a, args[0]) },
 	}
 }

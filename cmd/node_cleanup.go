@@ -22,14 +22,14 @@ type cleanupCmd struct {
 func newNodeCleanup(a *app) *cobra.Command {
 	x := &cleanupCmd{app: a}
 	c := &cobra.Command{
-		Use: "cleanup", Short: "Remove what a lost node has left on this machine's Docker engine", Args: cobra.NoArgs,
-		Long: `Removes the containers of a node that is gone from the Docker engine of this machine, after asking. It finds them by the
-labels of the cluster and the node, and works without either of them running.
+		Use: "cleanup", Short: "Remove a lost node's containers from this machine's Docker engine", Args: cobra.NoArgs,
+		Long: `Removes the containers of a former node from this machine's Docker engine, after confirmation. They are found by their cluster and node
+labels, so neither has to be running.
 
-Use it when a node was removed while the cluster could not reach it, or when its data is lost. A node that is removed while
-it runs removes its containers itself, and so does one that is started with another engine.
+Use it if a node was removed while unreachable, or if its data is lost. A node that is removed while running, or restarted with another
+engine, removes its own containers.
 
-Volumes stay, and are listed. With --volumes they are removed too, with all their data.`,
+Volumes are listed and kept. --volumes deletes them too, with all their data.`,
 		Example: "  kontiki node cleanup --data /var/lib/kontiki\n  kontiki node cleanup --cluster 01JZX3V8Q4 --node n2",
 		RunE:    func(c *cobra.Command, _ []string) error { return x.run(c.Context()) },
 	}
@@ -38,8 +38,8 @@ Volumes stay, and are listed. With --volumes they are removed too, with all thei
 	f.StringVar(&x.options.ClusterID, "cluster", "", "ID of the cluster, when there is no data directory")
 	f.StringVar(&x.options.NodeID, "node", "", "ID of the node, when there is no data directory")
 	f.StringVar(&x.options.DockerHost, "docker-host", "", "address of the Docker engine (default every engine that the node has used)")
-	f.BoolVar(&x.volumes, "volumes", false, "remove its volumes too, with all their data")
-	f.BoolVar(&x.yes, "yes", false, "do not ask")
+	f.BoolVar(&x.volumes, "volumes", false, "also delete the node's volumes and their data")
+	f.BoolVar(&x.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -48,7 +48,7 @@ type cleaned struct {
 	Cluster string         `json:"cluster"`
 	Node    string         `json:"node"`
 	Engines []node.Remains `json:"engines"` // what was found
-	Volumes bool           `json:"volumes"` // were removed too
+	Volumes bool           `json:"volumes"` // whether volumes were removed too
 }
 
 func (x *cleanupCmd) run(ctx context.Context) (err error) {
@@ -65,7 +65,7 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 	if containers == 0 && (volumes == 0 || !x.volumes) {
 		x.app.say("node %s has no container on this machine", found.NodeID)
 	} else {
-		if err := x.app.confirm(x.yes, fmt.Sprintf("Remove these of node %s?", found.NodeID)); err != nil {
+		if err := x.app.confirm(x.yes, fmt.Sprintf("Remove these resources of node %s?", found.NodeID)); err != nil {
 			return err
 		}
 		if err := found.Run(ctx, x.volumes); err != nil {
@@ -79,7 +79,7 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 	return nil
 }
 
-// show lists what there is and what becomes of it, and counts it.
+// show prints what will be removed or kept, and returns the counts.
 func (x *cleanupCmd) show(found *node.Cleanup) (containers, volumes int) {
 	for _, r := range found.Found {
 		for _, c := range r.Containers {
@@ -87,11 +87,11 @@ func (x *cleanupCmd) show(found *node.Cleanup) (containers, volumes int) {
 		}
 		for _, v := range r.Volumes {
 			if x.volumes {
-				x.app.say("- volume %s of project %s, with all that is in it", v.Name, v.Project)
+				x.app.say("- volume %s of project %s, with all its data", v.Name, v.Project)
 				continue
 			}
 			inspect, remove := node.VolumeCommands(r.Engine, v.ID)
-			x.app.say("  ! volume %s of project %s stays; look: %s; remove: %s", v.Name, v.Project, inspect, remove)
+			x.app.say("  ! volume %s of project %s stays; inspect: %s; remove: %s", v.Name, v.Project, inspect, remove)
 		}
 		containers, volumes = containers+len(r.Containers), volumes+len(r.Volumes)
 	}

@@ -21,52 +21,52 @@ import (
 	"kontiki/node"
 )
 
-// setting is one thing about a node that can be configured: as flag --<key with dashes>, as environment variable
-// KONTIKI_<KEY> or as key of the configuration file, in this order.
+// setting is a node setting. It is read from the flag --<key with dashes>, the environment variable KONTIKI_<KEY> or
+// the configuration file, in that order.
 type setting struct {
 	key, usage, fallback string
-	check                func(string) error // nil takes anything
+	check                func(string) error // nil accepts any value
 }
 
 var nodeSettings = []setting{
 	{"data", "the node's data directory", "", nil},
 	{"node", "the node's name: lower-case letters, digits and hyphens", "", func(s string) error { return fsm.CheckName("node", s) }},
-	{"advertise", "host name or IP by which the other nodes reach this one", "", checkHost},
-	{"peers", "where other nodes are, if all have moved: name=host:port of their cluster addresses, separated by commas", "", func(s string) error { _, err := parsePeers(s); return err }},
+	{"advertise", "host name or IP address at which other nodes reach this one", "", checkHost},
+	{"peers", "cluster addresses of other nodes, if all have moved: comma-separated name=host:port", "", func(s string) error { _, err := parsePeers(s); return err }},
 	{"cluster_addr", "listen address for the other nodes (default " + node.DefaultClusterAddr + ")", "", checkAddress},
 	{"api_addr", "listen address for the API (default " + node.DefaultAPIAddr + ")", "", checkAddress},
-	{"ingress_addr", "listen address for the users of the deployed projects (default " + node.DefaultIngressAddr + ")", "", checkAddress},
-	{"ingress_tls_addr", "listen address for the same users over HTTPS (default port 7443 of ingress_addr's host)", "", checkAddress},
+	{"ingress_addr", "HTTP listen address for deployed projects (default " + node.DefaultIngressAddr + ")", "", checkAddress},
+	{"ingress_tls_addr", "HTTPS listen address for deployed projects (default port 7443 on the host of ingress_addr)", "", checkAddress},
 	{"trusted_proxies", "proxies whose X-Forwarded headers and PROXY protocol are trusted: IPs or networks, separated by commas", "", func(s string) error { _, err := parseNetworks(s); return err }},
-	{"engine", "what runs the deployments: docker; embedded, which serves sites only; or auto, which is docker where an engine answers", node.EngineAuto, oneOf(node.EngineAuto, node.EngineEmbedded, node.EngineDocker)},
+	{"engine", "engine that runs deployments: docker, embedded (static sites only), or auto (docker if available)", node.EngineAuto, oneOf(node.EngineAuto, node.EngineEmbedded, node.EngineDocker)},
 	{"docker_host", "address of the Docker engine", "", nil},
-	{"postgres", "PostgreSQL database for the mirror of the state; its URL without a password: postgres://user@host/name?sslmode=verify-full", "", nil},
+	{"postgres", "URL of the PostgreSQL mirror, without a password: postgres://user@host/name?sslmode=verify-full", "", nil},
 	{"postgres_password_file", "file with the password of the PostgreSQL database", "", nil},
-	{"max_upload", "the largest archive that may be uploaded", "512MiB", func(s string) error { _, err := config.ParseSize(s); return err }},
-	{"builds", "how many images the node builds at the same time (default half the cores)", "", checkBuilds},
-	{"stop_within", "how long the node may take to stop while it has users", node.DefaultStopWithin.String(), checkStop},
+	{"max_upload", "maximum size of an uploaded archive", "512MiB", func(s string) error { _, err := config.ParseSize(s); return err }},
+	{"builds", "maximum number of concurrent image builds (default half the cores)", "", checkBuilds},
+	{"stop_within", "graceful shutdown timeout", node.DefaultStopWithin.String(), checkStop},
 	{"raft_heartbeat", "how long a follower waits for the leader before it starts an election", node.DefaultRaftHeartbeat.String(), checkRaft},
 	{"raft_election", "how long a candidate waits for votes", node.DefaultRaftElection.String(), checkRaft},
-	{"raft_lease", "how long a leader stays leader without contact to a majority", node.DefaultRaftLease.String(), checkRaft},
+	{"raft_lease", "how long a leader keeps leading without contact with a quorum", node.DefaultRaftLease.String(), checkRaft},
 	{"log_level", "debug, info, warn or error", "info", oneOf("debug", "info", "warn", "error")},
 	{"log_format", "text, json, or auto, which is text on a terminal and json elsewhere", "auto", oneOf("auto", "text", "json")},
 }
 
-// nodeConfig is what a node's flags, environment and configuration file say.
+// nodeConfig merges a node's flags, environment, configuration file and saved settings.
 type nodeConfig struct {
 	app    *app
 	cmd    *cobra.Command
 	file   string // the configuration file, "" for none
 	values map[string]config.Value
-	filed  map[string]config.Value // what the configuration file says
-	told   map[string]config.Value // what the data directory remembers
-	edited []string                // settings that were changed in the remembered file
-	lost   error                   // why the remembered file is not read
+	filed  map[string]config.Value // values from the configuration file
+	told   map[string]config.Value // settings saved in the data directory
+	edited []string                // settings that were edited in the saved configuration file
+	lost   error                   // why the saved configuration file cannot be read
 	mirror node.MirrorConfig
-	system bool // the node is that of the installed package
+	system bool // the node belongs to the installed package
 }
 
-// addNodeFlags gives a command the node settings as flags, and --config.
+// addNodeFlags adds --config and a flag for each node setting to c.
 func addNodeFlags(a *app, c *cobra.Command) *nodeConfig {
 	c.Flags().String("config", "", "configuration file, see kontiki.example.yaml (KONTIKI_CONFIG)")
 	for _, s := range nodeSettings {
@@ -78,7 +78,7 @@ func addNodeFlags(a *app, c *cobra.Command) *nodeConfig {
 func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
 func envName(key string) string  { return "KONTIKI_" + strings.ToUpper(key) }
 
-// load reads and checks the settings. Every error leads to exit code 2 and says where the value stands.
+// load reads and validates the settings. Errors have exit code 2 and name the source of the value.
 func (n *nodeConfig) load(required ...string) error {
 	keys := settingKeys()
 	n.file = cmp.Or(n.cmd.Flag("config").Value.String(), n.app.Getenv("KONTIKI_CONFIG"))
@@ -107,7 +107,7 @@ func (n *nodeConfig) load(required ...string) error {
 			if n.file != "" {
 				at += ", or as " + n.file + ":1:" + key
 			}
-			return usage("give it as "+at, "%s is missing", key)
+			return usage("set it with "+at, "%s is missing", key)
 		}
 	}
 	if err := n.checkRaftOrder(); err != nil {
@@ -141,7 +141,7 @@ func (n *nodeConfig) readFile(keys []string) error {
 	return nil
 }
 
-// settle decides where one setting's value comes from and checks it.
+// settle picks a setting's value by precedence and validates it.
 func (n *nodeConfig) settle(s setting) error {
 	flag := n.cmd.Flag(flagName(s.key))
 	switch env := n.app.Getenv(envName(s.key)); {
@@ -167,7 +167,7 @@ func (n *nodeConfig) settle(s setting) error {
 	return nil
 }
 
-// prefer replaces a setting's default where nobody chose a value.
+// prefer changes a setting's default. It has no effect if a value was specified.
 func (n *nodeConfig) prefer(key, text string) {
 	if n.values[key].Origin == key {
 		n.values[key] = config.Value{Text: text, Origin: key}
@@ -178,9 +178,9 @@ func (n *nodeConfig) text(key string) string { return n.values[key].Text }
 
 // checkPorts refuses two listeners on one port.
 func (n *nodeConfig) checkPorts() error {
-	keys := []string{"cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"} // the last one's default gives way to the others
+	keys := []string{"cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"} // the default of the last one yields to the others
 	defaults := map[string]string{keys[0]: node.DefaultClusterAddr, keys[1]: node.DefaultAPIAddr, keys[2]: node.DefaultIngressAddr}
-	taken := map[string]string{} // port to what has it
+	taken := map[string]string{} // port to the setting that uses it
 	for _, key := range keys {
 		v := n.values[key]
 		origin := v.Origin
@@ -193,24 +193,24 @@ func (n *nodeConfig) checkPorts() error {
 			continue
 		}
 		if other := taken[port]; other != "" {
-			return usage("give each its own port", "%s: port %s is already that of %s", origin, port, other)
+			return usage("use a different port for each", "%s: port %s is already used by %s", origin, port, other)
 		}
 		taken[port] = origin
 	}
 	return nil
 }
 
-// refuseFreePorts refuses port 0 for a node that others must find where it said it would be.
+// refuseFreePorts rejects port 0, because other nodes need a fixed address.
 func (n *nodeConfig) refuseFreePorts() error {
 	for _, key := range []string{"cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"} {
 		if _, port, err := net.SplitHostPort(n.text(key)); err == nil && strings.Trim(port, "0") == "" {
-			return usage("give the number of a port; only kontiki server --dev chooses a free one", "%s: %s is not a fixed port", n.values[key].Origin, n.text(key))
+			return usage("specify a port number; only kontiki server --dev picks a free port", "%s: %s is not a fixed port", n.values[key].Origin, n.text(key))
 		}
 	}
 	return nil
 }
 
-// config gives what package node takes.
+// config converts the settings to a node.Config.
 func (n *nodeConfig) config() (node.Config, error) {
 	most, err := config.ParseSize(n.text("max_upload"))
 	if err != nil {
@@ -239,7 +239,7 @@ func (n *nodeConfig) config() (node.Config, error) {
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)
 
-// shellWord gives a text as it is typed into a shell.
+// shellWord quotes s for a shell, if necessary.
 func shellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
@@ -247,7 +247,7 @@ func shellWord(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// parseNetworks reads IPs and networks with commas between them; an IP is a network of one.
+// parseNetworks parses comma-separated IP addresses and CIDR networks. An address becomes a single-host network.
 func parseNetworks(s string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, text := range strings.FieldsFunc(s, func(c rune) bool { return c == ',' || c == ' ' }) {
@@ -256,14 +256,14 @@ func parseNetworks(s string) ([]netip.Prefix, error) {
 			network, err = ip.Prefix(ip.BitLen())
 		}
 		if err != nil {
-			return nil, errs.New(errs.Invalid, "%q is neither an IP nor a network", text).WithHint("give them as 10.0.0.5, 192.168.0.0/16")
+			return nil, errs.New(errs.Invalid, "%q is neither an IP nor a network", text).WithHint("use the format 10.0.0.5, 192.168.0.0/16")
 		}
 		out = append(out, network)
 	}
 	return out, nil
 }
 
-// parsePeers reads names of nodes with their cluster addresses.
+// parsePeers parses a list of name=host:port pairs.
 func parsePeers(s string) (map[string]string, error) {
 	out := map[string]string{}
 	for _, text := range splitList(s) {
@@ -273,7 +273,7 @@ func parsePeers(s string) (map[string]string, error) {
 			err = cmp.Or(fsm.CheckName("node", name), checkHost(host), checkAddress(addr))
 		}
 		if err != nil || strings.Trim(port, "0") == "" {
-			return nil, errs.New(errs.Invalid, "%q is not a node with its address", text).WithHint("give them as n2=10.0.0.2:7401, n3=10.0.0.3:7401")
+			return nil, errs.New(errs.Invalid, "%q is not a valid name=host:port pair", text).WithHint("use the format n2=10.0.0.2:7401, n3=10.0.0.3:7401")
 		}
 		out[name] = addr
 	}
@@ -282,22 +282,22 @@ func parsePeers(s string) (map[string]string, error) {
 
 func checkStop(s string) error {
 	if d, err := time.ParseDuration(s); err != nil || d < time.Second || d > time.Hour {
-		return errs.New(errs.Invalid, "%q is not a valid time for stopping", s).WithHint("give a duration from 1s to 1h, such as 30s")
+		return errs.New(errs.Invalid, "%q is not a valid shutdown timeout", s).WithHint("specify a duration from 1s to 1h, such as 30s")
 	}
 	return nil
 }
 
 func checkBuilds(s string) error {
 	if n, err := strconv.Atoi(s); err != nil || n < 1 || n > 1000 {
-		return usage("give 1 to 1000, or leave it out for half the cores", "%q is not a number of builds", s)
+		return usage("specify 1 to 1000, or omit it to use half the cores", "%q is not a number of builds", s)
 	}
 	return nil
 }
 
-// logger writes to standard error what is at least of the level, which is that of the settings to begin with.
+// logger returns a logger that writes to standard error, and initializes level from the settings.
 func (n *nodeConfig) logger(level *slog.LevelVar) *slog.Logger {
 	if err := level.UnmarshalText([]byte(n.text("log_level"))); err != nil {
-		level.Set(slog.LevelInfo) // cannot be: it was checked
+		level.Set(slog.LevelInfo) // unreachable: the value was validated
 	}
 	options := &slog.HandlerOptions{Level: level}
 	if format := n.text("log_format"); format == "json" || format == "auto" && !n.app.Terminal {
@@ -312,13 +312,13 @@ func checkAddress(s string) error {
 	if err == nil && portErr == nil && n <= 65535 && !strings.ContainsAny(host, " /") {
 		return nil
 	}
-	return errs.New(errs.Invalid, "%q is not a listen address", s).WithHint("give host:port or :port, the port from 0 to 65535")
+	return errs.New(errs.Invalid, "%q is not a listen address", s).WithHint("use host:port or :port, with a port from 0 to 65535")
 }
 
 func checkHost(s string) error {
 	ip := net.ParseIP(s)
 	if s == "" || strings.ContainsAny(s, " /:") && ip == nil || ip != nil && ip.IsUnspecified() {
-		return errs.New(errs.Invalid, "%q is not a host name or an IP", s).WithHint("give a host name or an IP, without a port")
+		return errs.New(errs.Invalid, "%q is not a host name or an IP", s).WithHint("specify a host name or an IP address, without a port")
 	}
 	return nil
 }
@@ -328,6 +328,6 @@ func oneOf(all ...string) func(string) error {
 		if slices.Contains(all, s) {
 			return nil
 		}
-		return errs.New(errs.Invalid, "%q is not one of %s", s, strings.Join(all, ", ")).WithHint("give one of these")
+		return errs.New(errs.Invalid, "%q is not one of %s", s, strings.Join(all, ", ")).WithHint("use one of these values")
 	}
 }

@@ -14,14 +14,14 @@ import (
 	"kontiki/fsm"
 )
 
-// say tells people, on standard error, what is going on; programs that read JSON are not told.
+// say prints a message to standard error, unless --json is set.
 func (a *app) say(format string, args ...any) {
 	if !a.json {
 		fmt.Fprintln(a.Err, visible(fmt.Sprintf(format, args...)))
 	}
 }
 
-// notice is say for what programs have to be told too.
+// notice is like say, but with --json it prints the message as JSON.
 func (a *app) notice(format string, args ...any) {
 	if !a.json {
 		a.say(format, args...)
@@ -31,8 +31,8 @@ func (a *app) notice(format string, args ...any) {
 	fmt.Fprintln(a.Err, string(line))
 }
 
-// visible replaces what a terminal would obey in place of showing it, and what turns the direction of text: users may have written it. Lines
-// stay lines.
+// visible replaces control and bidirectional formatting characters, except newlines, because the text may come from
+// untrusted users.
 func visible(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
@@ -47,7 +47,7 @@ func (a *app) printJSON(v any) error {
 	enc := json.NewEncoder(a.Out)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(v); err != nil {
-		return fmt.Errorf("write answer: %w", err)
+		return fmt.Errorf("write output: %w", err)
 	}
 	return nil
 }
@@ -65,17 +65,17 @@ func (a *app) table(head []string, rows [][]string) error {
 		fmt.Fprintln(w, strings.Join(row, "\t"))
 	}
 	if err := w.Flush(); err != nil {
-		return fmt.Errorf("write answer: %w", err)
+		return fmt.Errorf("write output: %w", err)
 	}
 	return nil
 }
 
-// items is how lists are written as JSON.
+// items is the JSON form of a list.
 type items[T any] struct {
 	Items []T `json:"items"`
 }
 
-// listAll gives the items of a list, part by part: at most so many, or all for 0.
+// listAll fetches a list page by page and returns up to most items, or all if most is 0.
 func listAll[T any](most int, list func(client.List) (api.Page[T], error)) (all []T, err error) {
 	for one, err := range client.All(list) {
 		if err != nil {
@@ -103,24 +103,24 @@ func printList[T any](a *app, list []T, head []string, row func(T) []string) err
 	return a.table(head, rows)
 }
 
-// confirm asks before something that cannot be taken back. Without a terminal it wants --yes.
+// confirm asks for confirmation of an irreversible action. Without a terminal it requires --yes.
 func (a *app) confirm(yes bool, question string) error {
 	if yes {
 		return nil
 	}
 	if !a.Terminal {
-		return usage("add --yes", "this needs a confirmation, and there is no terminal to ask on: %s", question)
+		return usage("add --yes", "confirmation is required, but there is no terminal: %s", question)
 	}
 	fmt.Fprint(a.Err, question, " [y/N] ")
-	answer, _ := bufio.NewReader(a.In).ReadString('\n') // no answer is a no
+	answer, _ := bufio.NewReader(a.In).ReadString('\n') // no input means no
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "y", "yes":
 		return nil
 	}
-	return &exitError{code: ExitFailed, err: fmt.Errorf("stopped: nothing was changed")}
+	return &exitError{code: ExitFailed, err: fmt.Errorf("aborted: nothing was changed")}
 }
 
-// age says for people how long ago something was.
+// age formats the time since t, such as "5m ago".
 func age(t fsm.Time) string {
 	if t == 0 {
 		return "-"
@@ -137,7 +137,7 @@ func age(t fsm.Time) string {
 	return fmt.Sprintf("%dd ago", int(d.Hours()/24))
 }
 
-// size gives bytes for people.
+// size formats a byte count in binary units.
 func size(n int64) string {
 	const unit = 1024
 	if n < unit {
@@ -167,5 +167,5 @@ func orDash(s string) string {
 	return s
 }
 
-// clock gives a time of day on this machine.
+// clock formats t as a local time of day.
 func clock(t fsm.Time) string { return t.Std().Local().Format("15:04:05") }

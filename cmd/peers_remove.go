@@ -25,24 +25,23 @@ type peerRemoveCmd struct {
 func newPeerRemove(a *app) *cobra.Command {
 	p := &peerRemoveCmd{app: a}
 	c := &cobra.Command{
-		Use: "remove <node>", Short: "Remove a node from the cluster for good", Args: cobra.ExactArgs(1),
-		Long: `Removes a node from the cluster for good. Other nodes first take over what only this one serves. The ID can never be used
-again: the machine may return under a new ID. A removal that would leave the cluster without a majority is refused.
+		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
+		Long: `Permanently removes a node from the cluster. Replicas that run only on this node are moved to other nodes first. The node's ID can never be
+reused, but the machine can rejoin with a new ID. The removal is refused if the cluster would lose quorum.
 
-Volumes do not move: projects that have some on this node stay stopped until you run kontiki volume restore or
-kontiki volume accept-empty. The old volumes stay on the node's Docker engine, and are listed here.
+Volumes are not moved: projects with volumes on this node stay stopped until you run kontiki volume restore or kontiki volume accept-empty.
+The old volumes stay on the node's Docker engine, and are listed.
 
-A restored cluster keeps the data of volumes on its first node until they are put back. To remove that node before, give them
-up with --discard-kept-volumes. The command says what is lost.
+A restored cluster holds volume data on its first node until the volumes are restored. To remove that node earlier and discard the data, pass
+--discard-kept-volumes. The command lists what is lost.
 
-The node removes its containers before it stops. If it cannot be reached, this command prints the command that removes
-them on its machine.
+The node removes its containers before it stops. If it is unreachable, this command prints a cleanup command to run on its machine.
 
-When you interrupt the command, or when it stops waiting after a minute, the removal continues.`,
+The removal continues if you interrupt the command, or if it stops waiting after a minute.`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&p.yes, "yes", false, "do not ask")
-	c.Flags().BoolVar(&p.discard, "discard-kept-volumes", false, "give up data of volumes that the node keeps since the cluster was restored")
+	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&p.discard, "discard-kept-volumes", false, "discard volume data that the node holds from a cluster restore")
 	return c
 }
 
@@ -52,7 +51,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 		return fsm.RefuseKept(id, has.Kept)
 	}
 	p.app.say("- remove node %s; its ID can never be used again\n  ! projects with volumes there stop until the volumes are restored, or empty ones are accepted%s", id, removalPlan(has))
-	if err := p.app.confirm(p.yes, fmt.Sprintf("Remove node %s for good?", id)); err != nil {
+	if err := p.app.confirm(p.yes, fmt.Sprintf("Permanently remove node %s?", id)); err != nil {
 		return err
 	}
 	c, err := p.app.client()
@@ -80,7 +79,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	if gone {
 		p.app.say("removed node %s", id)
 	} else {
-		p.app.say("node %s is leaving: it is removed once other nodes serve what it serves", id)
+		p.app.say("node %s is leaving: it will be removed once its replicas run on other nodes", id)
 	}
 	p.app.say("%s  next: kontiki peers", whatStays(has))
 	return nil
@@ -91,19 +90,19 @@ type peerRemoved struct {
 	Removed string                `json:"removed,omitempty"`
 	Leaving string                `json:"leaving,omitempty"`
 	Engine  string                `json:"engine,omitempty"`
-	Volumes []inventory.Belonging `json:"volumes,omitempty"` // they stay there
-	Cleanup string                `json:"cleanup,omitempty"` // to be called on the node's machine
-	// Discarded are the data that waited there to be put back.
+	Volumes []inventory.Belonging `json:"volumes,omitempty"` // volumes that stay on the node's engine
+	Cleanup string                `json:"cleanup,omitempty"` // command to run on the node's machine
+	// Discarded is the volume data on the node that had not been restored yet.
 	Discarded []fsm.KeptData `json:"discarded,omitempty"`
 }
 
-// askPlan is how long the cluster is asked what a node has: the removal does not depend on it.
+// askPlan is the timeout for fetching the removal plan. The removal proceeds without it.
 const askPlan = 5 * time.Second
 
-// belongings asks what the node has on its engine. Nodes of an earlier version do not know.
+// belongings fetches the node's containers and volumes. Older nodes do not report them.
 func (p *peerRemoveCmd) belongings(ctx context.Context, id string) (has api.PeerRemoval) {
 	if !p.yes && !p.app.Terminal {
-		return has // it will be refused
+		return has // confirm will refuse the removal
 	}
 	ctx, cancel := context.WithTimeout(ctx, askPlan)
 	defer cancel()
@@ -120,14 +119,14 @@ func removalPlan(has api.PeerRemoval) string {
 	}
 	switch {
 	case has.Cleanup != "":
-		b.WriteString("\n  ! it cannot be reached: the containers that it has on its machine run on there")
+		b.WriteString("\n  ! it cannot be reached: its containers will keep running on its machine")
 	case len(has.Containers) > 0:
-		fmt.Fprintf(&b, "\n  - it takes down its %s", count(len(has.Containers), "container", "containers"))
+		fmt.Fprintf(&b, "\n  - remove its %s", count(len(has.Containers), "container", "containers"))
 	}
 	return b.String()
 }
 
-// whatStays says what is left on the node's machine, and what can be done about it there.
+// whatStays lists what remains on the node's machine, with the commands to clean it up.
 func whatStays(has api.PeerRemoval) string {
 	var b strings.Builder
 	if has.Cleanup != "" {
@@ -135,16 +134,16 @@ func whatStays(has api.PeerRemoval) string {
 	}
 	for _, v := range has.Volumes {
 		inspect, remove := node.VolumeCommands(has.Engine, v.ID)
-		fmt.Fprintf(&b, "  ! volume %s of project %s stays on its machine; look: %s; remove: %s\n", v.Name, v.Project, inspect, remove)
+		fmt.Fprintf(&b, "  ! volume %s of project %s stays on its machine; inspect: %s; remove: %s\n", v.Name, v.Project, inspect, remove)
 	}
 	return b.String()
 }
 
-// leaveWait is how long the command waits for a node that has work to hand over.
+// leaveWait is how long the command waits for the node's replicas to move.
 const leaveWait = time.Minute
 
-// awaitGone waits until the node is a member no more, and reports whether it is so. Answers that fail meanwhile say
-// nothing: the node that is removed may be the one that was asked, or the leader.
+// awaitGone waits until the node is no longer a member, and reports whether that happened in time. Request errors are
+// ignored, because the removed node may be the leader or the node that is queried.
 func awaitGone(ctx context.Context, c *client.Client, id string) (bool, error) {
 	limit, cancel := context.WithTimeout(ctx, leaveWait)
 	defer cancel()

@@ -38,12 +38,12 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Dep
 	return plan, nil
 }
 
-// renderPlan says what a deployment will do, one line per change: + is new, ~ is replaced, - is ended.
+// renderPlan formats a deployment plan with one line per change: + adds, ~ replaces, - removes.
 func renderPlan(plan api.Plan, content content) string {
 	return planLines(plan.Project, plantext.Deployment(plan, content.planned()))
 }
 
-// renderRollback is renderPlan for a deployment of what an earlier one was.
+// renderRollback is like renderPlan, for a redeployment of an earlier deployment.
 func renderRollback(plan api.RollbackPlan) string {
 	if !plan.Compared { // the node runs an earlier version
 		plan.Changes = plantext.LeftData(plan.LeavesData)
@@ -63,7 +63,7 @@ func planLines(project string, lines []plantext.Line) string {
 	return b.String()
 }
 
-// planned is what a plan says of the content.
+// planned describes the content for a plan.
 func (c content) planned() plantext.Content {
 	out := plantext.Content{Git: c.git, Image: c.image, Upload: fmt.Sprintf("%s, %s", count(c.files, "file", "files"), size(c.bytes)), Left: c.left}
 	if c.archive {

@@ -12,9 +12,8 @@ import (
 
 func newPreviews(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "previews [project]", Short: "List the previews and where they are served", Args: cobra.MaximumNArgs(1),
-		Long: `Lists the previews that are still kept (kontiki deploy --preview), and the hosts they are served under. To bring one into
-service: kontiki rollback <deployment>`,
+		Use: "previews [project]", Short: "List previews and their URLs", Args: cobra.MaximumNArgs(1),
+		Long: `Lists the retained previews (see kontiki deploy --preview) and their URLs. To make one live, run kontiki rollback <deployment>.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			project := ""
 			if len(args) > 0 {
@@ -48,7 +47,7 @@ func runPreviews(ctx context.Context, a *app, project string) error {
 		}
 	}
 	return printList(a, kept, []string{"deployment", "project", "number", "label", "nodes", "created", "url"}, func(d fsm.Deployment) []string {
-		url := "" // of a worker
+		url := "" // a worker has no URL
 		if d.Listens() {
 			url = siteURL(releaseHost(d, settings), peers.Items)
 		}

@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// bar is one line that is drawn over and over on a terminal; without one it draws nothing.
+// bar is a progress bar that is redrawn in place on a terminal. Without a terminal it draws nothing.
 type bar struct {
 	out   io.Writer // nil for none
 	drawn bool
@@ -25,13 +25,13 @@ func (a *app) newBar() *bar {
 
 const barWidth = 24
 
-// A bar that does not fit is cut off at the edge of the terminal: what wraps is no longer one line that could be drawn over.
+// Line wrapping is turned off while the bar is drawn, because a wrapped line cannot be redrawn in place.
 const (
 	wrapOff = "\x1b[?7l"
 	wrapOn  = "\x1b[?7h"
 )
 
-// draw shows per cent done, and what is being done.
+// draw shows the percentage and the current activity.
 func (b *bar) draw(percent int, what string) {
 	if b.out == nil {
 		return
@@ -41,7 +41,7 @@ func (b *bar) draw(percent int, what string) {
 	b.drawn = true
 }
 
-// clear makes room for a line that stays.
+// clear erases the bar, so that a permanent line can be printed.
 func (b *bar) clear() {
 	if b.drawn {
 		fmt.Fprint(b.out, "\r\x1b[K")
@@ -49,12 +49,12 @@ func (b *bar) clear() {
 	}
 }
 
-// watcher shows a deployment's events: lines that stay, and on a terminal a bar below them.
+// watcher prints a deployment's events, with a progress bar below them on a terminal.
 type watcher struct {
 	app *app
-	mu  sync.Mutex // guards the rest and what is drawn
+	mu  sync.Mutex // guards the fields below and the output
 	bar *bar
-	at  api.Event // the last one
+	at  api.Event // the latest event
 }
 
 func (w *watcher) event(e api.Event) error {
@@ -73,13 +73,13 @@ func (w *watcher) event(e api.Event) error {
 	return nil
 }
 
-// line shows one that stays.
+// line prints a permanent line.
 func (w *watcher) line(l fsm.Event) {
 	w.bar.clear()
 	fmt.Fprintf(w.app.Err, "%s %3d %%  %-17s %-8s %s\n", clock(l.At), l.Progress, l.Phase, l.Node, l.Message)
 }
 
-// step shows a step of the present phase.
+// step prints a build step of the current phase.
 func (w *watcher) step(l api.LogLine, what string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -20,15 +20,15 @@ func (a *app) projectFile(dir, environment string) (config.Project, error) {
 	_, err = os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		if environment != "" {
-			return config.Project{}, usage("leave it out, or write "+file, "--environment %s needs a project file, and there is none", environment)
+			return config.Project{}, usage("omit the flag, or create "+file, "--environment %s needs a project file, and there is none", environment)
 		}
 		return config.Project{}, nil
 	}
 	return a.readProjectFile(file, environment)
 }
 
-// findProjectFile gives the path of a folder's project file, under whichever of its two endings; that of kontiki.yaml when there
-// is none.
+// findProjectFile returns the path of a folder's project file, with either extension. If there is none, it returns the
+// path of kontiki.yaml.
 func (a *app) findProjectFile(dir string) (string, error) {
 	usual, short := filepath.Join(dir, source.ProjectFile), filepath.Join(dir, source.ProjectFileShort)
 	_, noUsual := os.Stat(usual)
@@ -42,12 +42,12 @@ func (a *app) findProjectFile(dir string) (string, error) {
 	return usual, nil
 }
 
-// readProjectFile reads a project file that has to be there.
+// readProjectFile reads a project file that must exist.
 func (a *app) readProjectFile(file, environment string) (config.Project, error) {
 	dir := filepath.Dir(file)
 	text, err := readSmall(file)
 	if err != nil {
-		return config.Project{}, usage("name a project file that you may read, or its folder", "read the project file: %w", err)
+		return config.Project{}, usage("specify a readable project file, or its folder", "read the project file: %w", err)
 	}
 	beside := func(name string) string {
 		if filepath.IsAbs(name) {
@@ -67,7 +67,7 @@ func (a *app) readProjectFile(file, environment string) (config.Project, error) 
 	return p, nil
 }
 
-// instead gives what the project file of a folder says is to be deployed in its place.
+// instead returns the repository or image that the project file specifies, or c if it specifies neither.
 func (c content) instead(p config.Project) content {
 	switch {
 	case p.Git != nil:

@@ -16,7 +16,7 @@ import (
 
 func newProjects(a *app) *cobra.Command {
 	list := func(c *cobra.Command, _ []string) error { return runProjects(c.Context(), a) }
-	c := group("projects", "List, create, change and delete projects", list,
+	c := group("projects", "Manage projects", list,
 		&cobra.Command{Use: "list", Short: "List the projects", Args: cobra.NoArgs, RunE: list},
 		newProjectCreate(a), newProjectDomains(a), newProjectDelete(a))
 	return c
@@ -67,7 +67,7 @@ func newProjectCreate(a *app) *cobra.Command {
 		Use: "create <name>", Short: "Create a project", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
-	c.Flags().StringSliceVar(&p.domains, "domain", nil, "a host name of the project, besides <name>.<base domain>; repeatable")
+	c.Flags().StringSliceVar(&p.domains, "domain", nil, "domain of the project, in addition to <name>.<base domain>; repeatable")
 	c.Flags().StringToStringVar(&p.metadata, "metadata", nil, "`key=value` to store with the project, for your own use; repeatable")
 	return c
 }
@@ -99,7 +99,7 @@ func newProjectDelete(a *app) *cobra.Command {
 		Use: "delete <name>", Short: "Delete a project, its deployments and its releases", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&p.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -112,9 +112,9 @@ func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	what := "which serves nothing"
+	what := "which has no live deployment"
 	if project.Active != "" {
-		what = "which is being served"
+		what = "which is live"
 	}
 	p.app.say("- delete project %s, %s, with all its releases", name, what)
 	if project.Active != "" {
@@ -123,10 +123,10 @@ func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
 			return err
 		}
 		for _, v := range active.Spec.Container.Volumes {
-			p.app.say("- delete the data that it keeps in %s", v.Path)
+			p.app.say("- delete the volume data in %s", v.Path)
 		}
 	}
-	if err := p.app.confirm(p.yes, fmt.Sprintf("Delete project %s for good?", name)); err != nil {
+	if err := p.app.confirm(p.yes, fmt.Sprintf("Permanently delete project %s?", name)); err != nil {
 		return err
 	}
 	if err := c.DeleteProject(ctx, name); err != nil {

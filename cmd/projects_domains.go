@@ -18,20 +18,20 @@ func newProjectDomains(a *app) *cobra.Command {
 	p := &projectDomainsCmd{app: a}
 	c := &cobra.Command{
 		Use: "domains <name> [<host>…]", Short: "Show or replace the domains of a project", Args: cobra.MinimumNArgs(1),
-		Long: `Without hosts, shows the domains of a project. With hosts, these are its domains from now on, in place of those it had.
-Rollbacks do not change them. A deployment adds the domains that it lists, and removes only those that the previous list had.`,
+		Long: `Shows the domains of a project, or replaces them with the given hosts. Rollbacks do not change them. A deployment adds the domains that it
+lists, and removes only those that the previous list had.`,
 		Example: `  kontiki projects domains shop
   kontiki projects domains shop shop.example.org www.example.org
   kontiki projects domains shop --none`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0], args[1:]) },
 	}
-	c.Flags().BoolVar(&p.none, "none", false, "take all domains from the project")
+	c.Flags().BoolVar(&p.none, "none", false, "remove all domains from the project")
 	return c
 }
 
 func (p *projectDomainsCmd) run(ctx context.Context, name string, hosts []string) error {
 	if p.none && len(hosts) > 0 {
-		return usage("leave one of them out", "--none is given together with hosts")
+		return usage("specify either --none or hosts", "--none cannot be combined with hosts")
 	}
 	c, err := p.app.client()
 	if err != nil {
@@ -53,7 +53,7 @@ func (p *projectDomainsCmd) run(ctx context.Context, name string, hosts []string
 		return p.app.printJSON(map[string][]string{"domains": domains})
 	}
 	if len(domains) == 0 {
-		p.app.say("project %s has no domains of its own", name)
+		p.app.say("project %s has no custom domains", name)
 		return nil
 	}
 	_, err = p.app.Out.Write([]byte(strings.Join(domains, "\n") + "\n"))

@@ -7,14 +7,14 @@ import (
 	"kontiki/node"
 )
 
-// leastRaft and mostRaft bound the timings of the Raft group. Below, the pauses of a busy machine are taken for the
-// death of a leader; above, requests that are held through an election would outlast what callers wait for an answer.
+// leastRaft and mostRaft bound the Raft timeouts. With shorter ones, pauses on a busy machine look like a leader
+// failure. With longer ones, requests that are held during an election outlast the callers' timeouts.
 const (
 	leastRaft = 20 * time.Millisecond
 	mostRaft  = 2 * time.Second
 )
 
-// raftOrder is how the timings must follow each other, the shortest first.
+// raftOrder is the required order of the timeouts, shortest first.
 var raftOrder = []string{"raft_lease", "raft_heartbeat", "raft_election"}
 
 func checkRaft(s string) error {
@@ -22,10 +22,10 @@ func checkRaft(s string) error {
 	if err == nil && d >= leastRaft && d <= mostRaft {
 		return nil
 	}
-	return errs.New(errs.Invalid, "%q is not a valid time for Raft", s).WithHint("give a duration from %s to %s, such as 150ms", leastRaft, mostRaft)
+	return errs.New(errs.Invalid, "%q is not a valid Raft timeout", s).WithHint("specify a duration from %s to %s, such as 150ms", leastRaft, mostRaft)
 }
 
-// checkRaftOrder refuses timings that do not fit together. It names the one that somebody chose.
+// checkRaftOrder rejects timeouts that are out of order. The error names the one that the user set.
 func (n *nodeConfig) checkRaftOrder() error {
 	for i, key := range raftOrder[1:] {
 		shorter, longer := n.values[raftOrder[i]], n.values[key]
@@ -43,8 +43,8 @@ func (n *nodeConfig) checkRaftOrder() error {
 	return nil
 }
 
-// duration gives a setting that was checked to be one.
+// duration returns the value of a duration setting.
 func (n *nodeConfig) duration(key string) time.Duration {
-	d, _ := time.ParseDuration(n.text(key)) // cannot fail: its check took it
+	d, _ := time.ParseDuration(n.text(key)) // already validated
 	return d
 }

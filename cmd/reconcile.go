@@ -18,14 +18,13 @@ type reconcileCmd struct {
 func newReconcile(a *app) *cobra.Command {
 	r := &reconcileCmd{app: a}
 	c := &cobra.Command{
-		Use: "reconcile", Short: "Compare all nodes with the committed state now, and repair what differs", Args: cobra.NoArgs,
-		Long: `Makes the leader compare all nodes with the committed state now, and shows the repairs that it ordered. The nodes carry them
-out: kontiki repairs. Without this command the leader does the same every minute (kontiki settings: full_pass), and whenever
-a node reports a change.`,
+		Use: "reconcile", Short: "Check all nodes against the desired state now and repair differences", Args: cobra.NoArgs,
+		Long: `Makes the leader compare all nodes with the committed state now, and lists the repairs that it scheduled. Follow them with kontiki repairs.
+The leader also does this every minute (see the full_pass setting) and whenever a node reports a change.`,
 		Example: "  kontiki reconcile --dry-run",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "only show which repairs would be ordered")
+	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "show the repairs without scheduling them")
 	return c
 }
 
@@ -41,9 +40,9 @@ func (r *reconcileCmd) run(ctx context.Context) error {
 	if r.app.json {
 		return r.app.printJSON(pass)
 	}
-	r.app.say("asked %s in %s", count(len(pass.Reports), "node", "nodes"), pass.Took.Std())
+	r.app.say("checked %s in %s", count(len(pass.Reports), "node", "nodes"), pass.Took.Std())
 	for _, node := range slices.Sorted(maps.Keys(pass.Silent)) {
-		r.app.say("! node %s did not report what it has, and was not compared: %s", node, pass.Silent[node])
+		r.app.say("! node %s did not report its inventory and was skipped: %s", node, pass.Silent[node])
 	}
 	if len(pass.Held) > 0 {
 		r.app.say("! %s until an operator confirms it: kontiki removals", count(len(pass.Held), "removal waits", "removals wait"))
@@ -60,10 +59,10 @@ func (r *reconcileCmd) run(ctx context.Context) error {
 		return err
 	}
 	if r.dryRun {
-		r.app.say("nothing was ordered\n  next: kontiki reconcile")
+		r.app.say("no repairs were scheduled\n  next: kontiki reconcile")
 		return nil
 	}
-	r.app.say("ordered\n  next: kontiki repairs --since 1m")
+	r.app.say("repairs scheduled\n  next: kontiki repairs --since 1m")
 	return nil
 }
 

@@ -22,16 +22,16 @@ type removalsCmd struct {
 func newRemovals(a *app) *cobra.Command {
 	r := &removalsCmd{app: a}
 	c := &cobra.Command{
-		Use: "removals", Short: "Show and confirm removals that wait for an operator", Args: cobra.NoArgs,
-		Long: `Shows removals that wait for an operator. Nodes remove blobs, containers, releases and images that nothing refers to. If a
-node has many that the cluster does not know, as after the cluster's state was lost or restored, it removes none of them
-until you confirm it here. What they are is listed first: the blob sha256:abcd… is the file blobs/sha256/ab/abcd… in the
-node's data directory. A confirmation is valid once, for the number of removals shown.`,
+		Use: "removals", Short: "List and confirm removals that need approval", Args: cobra.NoArgs,
+		Long: `Lists removals that need an operator's approval. Nodes remove unreferenced blobs, containers, releases and images. If a node has many that
+the cluster does not know, for example after the cluster's state was lost or restored, it removes none until you confirm here. The objects are
+listed first: the blob sha256:abcd… is the file blobs/sha256/ab/abcd… in the node's data directory. A confirmation is valid once, for the
+number of removals shown.`,
 		Example: "  kontiki removals\n  kontiki removals --confirm n1",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
 	c.Flags().StringVar(&r.confirm, "confirm", "", "confirm the removals of this `node`")
-	c.Flags().BoolVar(&r.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -50,7 +50,7 @@ func (r *removalsCmd) run(ctx context.Context) error {
 	}
 	i := slices.IndexFunc(held, func(p api.Peer) bool { return p.ID == r.confirm })
 	if i < 0 {
-		return errs.New(errs.Conflict, "no removals on node %q wait for confirmation", r.confirm).WithHint("see which do: kontiki removals")
+		return errs.New(errs.Conflict, "no removals on node %q wait for confirmation", r.confirm).WithHint("list pending removals: kontiki removals")
 	}
 	count := held[i].Removals.Held
 	r.app.say("- remove %d of the %d objects that node %s has", count, held[i].Removals.Of, r.confirm)
@@ -70,14 +70,14 @@ func (r *removalsCmd) run(ctx context.Context) error {
 	if r.app.json {
 		return r.app.printJSON(map[string]any{"node": r.confirm, "confirmed": count})
 	}
-	r.app.say("confirmed; the leader orders the removals in its next full pass, within a minute\n  next: kontiki repairs --node %s", r.confirm)
+	r.app.say("confirmed; the leader will schedule the removals within a minute\n  next: kontiki repairs --node %s", r.confirm)
 	return nil
 }
 
-// objectsToConfirm is how many are named before the question.
+// objectsToConfirm is the maximum number of objects listed before the prompt.
 const objectsToConfirm = 20
 
-// list prints on which nodes removals wait, and then of what.
+// list prints the nodes with pending removals, then the objects.
 func (r *removalsCmd) list(held []api.Peer, objects []api.HeldRemoval) error {
 	if r.app.json {
 		return r.app.printJSON(struct {
@@ -104,7 +104,7 @@ func objectRow(o api.HeldRemoval) []string {
 	return []string{o.Node, o.Object, bytes, orDash(o.Project), orDash(o.Deployment)}
 }
 
-// objects asks the leader what it holds back on these nodes. Without an answer it says so and gives none.
+// objects fetches the pending removals on these nodes from the leader. On error it prints a warning and returns none.
 func (r *removalsCmd) objects(ctx context.Context, c *client.Client, held []api.Peer) []api.HeldRemoval {
 	out := []api.HeldRemoval{}
 	if len(held) == 0 {
@@ -112,7 +112,7 @@ func (r *removalsCmd) objects(ctx context.Context, c *client.Client, held []api.
 	}
 	pass, err := c.Reconcile(ctx, true)
 	if err != nil {
-		r.app.say("! which objects these are is not known: %v", err)
+		r.app.say("! cannot list the objects: %v", err)
 	}
 	for _, o := range pass.Held {
 		if slices.ContainsFunc(held, func(p api.Peer) bool { return p.ID == o.Node }) {
@@ -122,7 +122,7 @@ func (r *removalsCmd) objects(ctx context.Context, c *client.Client, held []api.
 	return out
 }
 
-// holdingBack gives the nodes on which removals wait for an operator.
+// holdingBack returns the nodes with removals that need approval.
 func holdingBack(peers []api.Peer) []api.Peer {
 	return slices.DeleteFunc(slices.Clone(peers), func(p api.Peer) bool { return p.Removals.Held == 0 })
 }

@@ -21,16 +21,15 @@ type repairsCmd struct {
 func newRepairs(a *app) *cobra.Command {
 	r := &repairsCmd{app: a}
 	c := &cobra.Command{
-		Use: "repairs", Short: "List the repairs that the leader ordered, and their results", Args: cobra.NoArgs,
-		Long: `Lists repairs, newest first: what was repaired, where and why, and how long it took from the order to the node's report.
-The cluster keeps the newest thousand finished ones.`,
+		Use: "repairs", Short: "List automatic repairs and their results", Args: cobra.NoArgs,
+		Long:    `Lists repairs, newest first: what was repaired, on which node, why, and how long it took. The cluster keeps the latest 1,000 finished repairs.`,
 		Example: "  kontiki repairs --since 1h\n  kontiki repairs --project hello --kind place",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
-	c.Flags().StringVar(&r.filter.Node, "node", "", "only those of this node")
-	c.Flags().StringVar(&r.filter.Project, "project", "", "only those of this project")
-	c.Flags().StringVar(&r.kind, "kind", "", "only those of this kind: place, restart, remove, cleanup, forget, retire, fetch_blob or drop_blob")
-	c.Flags().StringVar(&r.filter.Since, "since", "", "only unfinished ones, and those ordered since then: a duration before now, such as 10m, or a time, such as 2006-01-02T15:04:05Z")
+	c.Flags().StringVar(&r.filter.Node, "node", "", "filter by node")
+	c.Flags().StringVar(&r.filter.Project, "project", "", "filter by project")
+	c.Flags().StringVar(&r.kind, "kind", "", "filter by kind: place, restart, remove, cleanup, forget, retire, fetch_blob or drop_blob")
+	c.Flags().StringVar(&r.filter.Since, "since", "", "show unfinished repairs and those since a duration ago (10m) or a timestamp (2006-01-02T15:04:05Z)")
 	return c
 }
 
@@ -61,7 +60,7 @@ func repairRow(r fsm.Repair) []string {
 	return []string{age(r.OrderedAt), string(r.Kind), r.Node, repaired(r), string(r.State), took, fmt.Sprint(r.Attempt), r.Reason, r.Message}
 }
 
-// repaired names what a repair is about: a zombie, a blob, or what is deployed and which part of it.
+// repaired describes the target of a repair: an orphan, a blob, or part of a deployment.
 func repaired(r fsm.Repair) string {
 	switch {
 	case strings.Contains(r.Object, ":"):

@@ -20,17 +20,17 @@ type restoreCmd struct {
 func newRestore(a *app) *cobra.Command {
 	r := &restoreCmd{app: a}
 	c := &cobra.Command{
-		Use: "restore <backup>", Short: "Make a new cluster from a backup, with this machine as its first node", Args: cobra.ExactArgs(1),
-		Long: `Makes a cluster from a file of kontiki backup, in an empty data directory. The file is read whole before anything is written. It does not
-start the node: kontiki server does. More nodes join as they join any cluster.
+		Use: "restore <backup>", Short: "Restore a cluster from a backup, with this machine as its first node", Args: cobra.ExactArgs(1),
+		Long: `Restores a cluster from a kontiki backup file into an empty data directory. The entire file is verified before anything is written. Start the
+node afterwards with kontiki server, and join more nodes as usual.
 
-The cluster keeps its ID, certificate authority, tokens, webhooks and secrets, so that commands and git servers only need the new address. The
-nodes of before are no members any more and are refused: give this one an ID that none of them had. Sites are served as soon as the node
-runs, containers when it has an engine. The data of volumes, if the backup has them, wait on this node, and are put back before a project's first
-container starts, on whichever node that is. Deployments that were running in the backup end, or are made again on this node.
+The cluster keeps its ID, certificate authority, tokens, webhooks and secrets, so clients and git servers only need the new address. The former
+nodes are no longer members and are rejected: give this node an ID that none of them had. Sites are served as soon as the node starts, and
+containers once it has a Docker engine. Volume data in the backup is held on this node, and restored before a project's first container starts
+on any node. Deployments that were in progress at backup time are ended or restarted on this node.
 
-The data directory keeps what is given here, so that kontiki server needs only --data. Of a configuration file it keeps the path.
-What has a password in it is not kept: the command says what kontiki server has to be given again.`,
+The settings and the path of the configuration file are saved in the data directory, so kontiki server needs only --data. Settings that contain
+a password are not saved; the command lists those that you must pass to kontiki server again.`,
 		Example: "  kontiki restore --data /var/lib/kontiki --node n4 --advertise 10.0.0.4 cluster.age",
 		RunE:    func(c *cobra.Command, args []string) error { return r.run(c.Context(), args[0]) },
 	}
@@ -46,7 +46,7 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	if err := cmp.Or(r.node.refuseFreePorts(), r.node.refuseSystem()); err != nil {
 		return err
 	}
-	r.node.prefer("log_level", "warn") // how a log begins is nobody's news here
+	r.node.prefer("log_level", "warn") // hide the startup log messages
 	cfg, err := r.node.config()
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	r.app.say(`
 restored cluster %s with node %s
   next: %s
-  then, with a token of before: kontiki context set --server %s --ca %s --token-file -
-  or, when none is left: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.serverLine(), server, id.Fingerprint, shellWord(cfg.DataDir))
+  then, with an existing token: kontiki context set --server %s --ca %s --token-file -
+  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.serverLine(), server, id.Fingerprint, shellWord(cfg.DataDir))
 	return nil
 }

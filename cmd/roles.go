@@ -12,19 +12,19 @@ import (
 	"kontiki/fsm"
 )
 
-// newRoles makes the help on who may do what.
+// newRoles returns the help topic on roles.
 func newRoles() *cobra.Command {
-	return &cobra.Command{Use: "roles", Short: "Who may do what: the role that each command takes", Long: rolesHelp()}
+	return &cobra.Command{Use: "roles", Short: "The role that each command requires", Long: rolesHelp()}
 }
 
-// roleRow is what a role may do that those before it may not.
+// roleRow lists the commands that a role adds to the lower roles.
 type roleRow struct {
 	role    string
-	project []string // commands for whose project a role is enough
-	cluster []string // those that take the role for the whole cluster
+	project []string // commands that require the role for one project
+	cluster []string // commands that require the role for the whole cluster
 }
 
-// roleRows gives the commands of api.Rules by the role that they take.
+// roleRows groups the commands in api.Rules by the role that they require.
 func roleRows() []roleRow {
 	rows := []roleRow{{role: "any role"}}
 	for _, r := range fsm.UserRoles {
@@ -48,22 +48,22 @@ func roleRows() []roleRow {
 
 func rolesHelp() string {
 	var out strings.Builder
-	out.WriteString(`A person or a token has a role for the whole cluster, for named projects, or both. Each role may do what those before it may.
-Where a role for a project is enough, the command works on that project and shows nothing of others.
+	out.WriteString(`A user or token has a role for the whole cluster, for specific projects, or both. Each role includes the permissions of the roles listed
+before it. With a project role, a command acts on that project and shows nothing about others.
 `)
 	for _, r := range roleRows() {
 		fmt.Fprintf(&out, "\n  %s\n", r.role)
 		writeCommands(&out, "for a project", r.project)
 		writeCommands(&out, "for the cluster", r.cluster)
 	}
-	out.WriteString("\nA token can be limited to actions besides, with kontiki token create --action:\n\n")
+	out.WriteString("\nA token can also be limited to specific actions with kontiki token create --action:\n\n")
 	for _, name := range slices.Sorted(maps.Keys(api.Actions)) {
 		fmt.Fprintf(&out, "  %-9s%s\n", name, api.Actions[name])
 	}
 	return out.String()
 }
 
-// writeCommands writes commands behind what they are for, over as many lines as they take.
+// writeCommands writes a label followed by the commands, wrapped to helpWidth.
 func writeCommands(out *strings.Builder, what string, commands []string) {
 	const indent = 22
 	line := fmt.Sprintf("    %-*s", indent-4, what+":")

@@ -23,20 +23,19 @@ type rollbackCmd struct {
 func newRollback(a *app) *cobra.Command {
 	r := &rollbackCmd{app: a}
 	c := &cobra.Command{
-		Use: "rollback <project | deployment>", Short: "Go back to an earlier version", Args: cobra.ExactArgs(1),
-		Long: `Deploys an earlier version of a project again, with the same content and the same settings. Nothing is pulled or built.
-The project's domains do not change.
+		Use: "rollback <project | deployment>", Short: "Roll back to an earlier deployment", Args: cobra.ExactArgs(1),
+		Long: `Redeploys an earlier deployment with the same content and settings. Nothing is pulled or built. The project's domains do not change.
 
-For a project it takes the version that served before the current one, or the one that --to names. For a deployment it takes
-that one, which may be a preview.
+For a project, the target is the previously live deployment, or the one in --to. You can also specify a deployment ID, including that of a
+preview.
 
-The current version serves until the earlier one does, and you can roll back to it in turn. Standard output gets only the
-URL, or with --detach only the deployment's ID.`,
+The current deployment stays live until the rollback completes, and you can roll back to it later. Only the URL is written to standard output,
+or with --detach only the deployment ID.`,
 		Example: "  kontiki rollback hello\n  kontiki rollback hello --to 12",
 		RunE:    func(c *cobra.Command, args []string) error { return r.run(c.Context(), args[0]) },
 	}
-	c.Flags().Uint64Var(&r.to, "to", 0, "number of the deployment to go back to")
-	c.Flags().BoolVar(&r.yes, "yes", false, "do not ask")
+	c.Flags().Uint64Var(&r.to, "to", 0, "number of the deployment to roll back to")
+	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&r.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
@@ -68,7 +67,7 @@ func (r *rollbackCmd) run(ctx context.Context, name string) error {
 	return r.app.follow(ctx, c, made)
 }
 
-// plan asks the cluster what it would go back to: which version that is when none is named, it alone decides.
+// plan fetches the rollback plan. If no target is specified, the cluster chooses it.
 func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (api.RollbackPlan, error) {
 	if !fsm.ValidID(name) {
 		number := ""
@@ -78,7 +77,7 @@ func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (
 		return c.RollbackPlan(ctx, name, number)
 	}
 	if r.to != 0 {
-		return api.RollbackPlan{}, usage("name the project, or leave --to out", "a deployment and --to are named")
+		return api.RollbackPlan{}, usage("specify the project, or omit --to", "--to cannot be combined with a deployment ID")
 	}
 	d, err := c.Deployment(ctx, name)
 	if err != nil {

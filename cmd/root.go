@@ -13,37 +13,37 @@ import (
 	"golang.org/x/term"
 )
 
-// Env is what a command line lives in; tests give their own.
+// Env is the environment that a command runs in. Tests supply their own.
 type Env struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Getenv   func(string) string
-	Terminal bool          // somebody sits there: questions and moving bars make sense
+	Terminal bool          // interactive: prompts and progress bars can be used
 	Screen   bool          // Out is a terminal
-	Attended bool          // a terminal controls the process, wherever its input and output go: it is no job
-	Patience time.Duration // for how long a node is tried to be reached; 0 means 5 s
-	// Roots are the authorities whose certificates need no fingerprint; nil for the system's.
+	Attended bool          // the process has a controlling terminal, even if its input and output are redirected
+	Patience time.Duration // how long to keep trying to reach a node; 0 means 5 s
+	// Roots are the CAs that are trusted without a fingerprint; nil for the system's.
 	Roots *x509.CertPool
 	// Browse opens an address in a browser; nil when there is none.
 	Browse func(address string) error
-	// SystemConfig is where an installed package has the node's configuration; "" for nowhere.
+	// SystemConfig is the path of the installed package's node configuration; "" for none.
 	SystemConfig string
 }
 
-// app is one run of the command line: its surroundings and the flags that every command has.
+// app is one invocation of the command line: its environment and the global flags.
 type app struct {
 	Env
 	json    bool
-	started bool // the arguments were fine and a command runs
+	started bool // the arguments were valid and a command has started
 	access  access
 
-	devSought bool // whether a --dev node runs
+	devSought bool // whether the lookup of a --dev node has been done
 	devFound  *devContext
 	devErr    error
 }
 
-// Main runs the command line of the process and gives its exit code. SIGINT and SIGTERM end the command's context; a
-// second one ends the process at once.
+// Main runs the process's command line and returns its exit code. SIGINT or SIGTERM cancels the command's context; a
+// second signal terminates the process immediately.
 func Main() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -61,7 +61,7 @@ func Main() int {
 	return Execute(ctx, os.Args[1:], env)
 }
 
-// Execute runs one command line, without the program's name, and gives its exit code.
+// Execute runs a command line, without the program name, and returns its exit code.
 func Execute(ctx context.Context, args []string, env Env) int {
 	a := &app{Env: env}
 	root := newRoot(a)
@@ -88,13 +88,13 @@ func newRoot(a *app) *cobra.Command {
 		Short: "A self-hosted deployment cluster",
 		Long: `Kontiki turns a few Linux machines into one cluster that deploys sites and services and keeps them running.
 
-Give any node a folder, a git repository or a container image. The cluster builds it, runs it and routes traffic to it. The
-nodes form a Raft group: when one is lost, the others continue.
+Send any node a folder, a git repository or a container image. The cluster builds it, runs it and routes traffic to it. The
+nodes form a Raft group: if one fails, the others continue.
 
-  kontiki server --dev                       start one temporary node, without any setup
+  kontiki server --dev                       start a temporary node, without any setup
   kontiki deploy ./site --project hello      deploy a site
-  kontiki rollback hello                     go back to the version before
-  kontiki demo                               see three nodes survive the loss of their leader`,
+  kontiki rollback hello                     roll back to the previous deployment
+  kontiki demo                               watch three nodes survive a leader failure`,
 		SilenceErrors: true, SilenceUsage: true,
 		PersistentPreRunE: func(c *cobra.Command, args []string) error {
 			if err := checkNamed(c, args); err != nil {
@@ -105,7 +105,7 @@ nodes form a Raft group: when one is lost, the others continue.
 		},
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.PersistentFlags().BoolVar(&a.json, "json", false, "print one JSON document; commands that follow something print one per line")
+	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON; streaming commands print one document per line")
 	a.access.addFlags(root.PersistentFlags())
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Deploying:"}, &cobra.Group{ID: "operate", Title: "Operating the cluster:"},
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
@@ -127,7 +127,7 @@ func addTo(root *cobra.Command, group string, commands ...*cobra.Command) {
 	}
 }
 
-// group makes a command that has subcommands and does one of them, or shows its help, when none is named.
+// group returns a command with subcommands. Without a subcommand it calls run, or shows its help if run is nil.
 func group(use, short string, run func(*cobra.Command, []string) error, subs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: run}
 	if run == nil {

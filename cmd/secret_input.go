@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-// maxInput bounds what is read of files and standard input that should be small.
+// maxInput is the size limit for small files and standard input.
 const maxInput = 1 << 20
 
 // readSmall reads a file of at most maxInput bytes.
@@ -31,7 +31,7 @@ func readBounded(r io.Reader, name string) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	if len(b) > maxInput {
-		return nil, fmt.Errorf("%s is over %d bytes", name, maxInput)
+		return nil, fmt.Errorf("%s is larger than %d bytes", name, maxInput)
 	}
 	return b, nil
 }
@@ -65,7 +65,7 @@ func (a *app) rawSecret(file, what string) (b []byte, err error) {
 		b, err = readBounded(a.In, "standard input")
 	}
 	if err != nil {
-		return nil, usage("give the "+what+" in a file or on standard input", "read the %s: %w", what, err)
+		return nil, usage("provide the "+what+" in a file or on standard input", "read the %s: %w", what, err)
 	}
 	return b, nil
 }
@@ -81,12 +81,12 @@ func decodeSecret(raw []byte, what string, keep bool) (string, error) {
 		text = strings.TrimRight(text, "\n")
 	}
 	if text == "" {
-		return "", usage("give it in a file, on standard input, or at the prompt", "there is no %s", what)
+		return "", usage("provide it in a file, on standard input, or at the prompt", "there is no %s", what)
 	}
 	return text, nil
 }
 
-// prompt asks without showing what is typed.
+// prompt reads a line without echoing it.
 func (a *app) prompt(what string) ([]byte, error) {
 	fmt.Fprintf(a.Err, "%s (not shown): ", what)
 	defer fmt.Fprintln(a.Err)

@@ -7,7 +7,7 @@ import (
 )
 
 func newSecrets(a *app) *cobra.Command {
-	return group("secrets", "Change the key that values are encrypted with", nil, newSecretsRotate(a))
+	return group("secrets", "Manage the key that encrypts secrets", nil, newSecretsRotate(a))
 }
 
 type secretsRotateCmd struct {
@@ -18,12 +18,12 @@ type secretsRotateCmd struct {
 func newSecretsRotate(a *app) *cobra.Command {
 	s := &secretsRotateCmd{app: a}
 	c := &cobra.Command{
-		Use: "rotate", Short: "Make a new key and encrypt all stored values with it", Args: cobra.NoArgs,
-		Long: `Makes a new key, gives it to the nodes and encrypts every environment variable, credential and webhook secret with it. What
-runs is not interrupted. If the command was interrupted, run it again.`,
+		Use: "rotate", Short: "Generate a new key and re-encrypt all secrets", Args: cobra.NoArgs,
+		Long: `Generates a new key, distributes it to the nodes and re-encrypts every environment variable, credential and webhook secret. Running
+containers are not affected. If the command is interrupted, run it again.`,
 		RunE: func(c *cobra.Command, _ []string) error { return s.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&s.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&s.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -32,7 +32,7 @@ func (s *secretsRotateCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.app.say("+ make a new key\n~ encrypt all stored values with it")
+	s.app.say("+ generate a new key\n~ encrypt all stored values with it")
 	if err := s.app.confirm(s.yes, "Rotate the key?"); err != nil {
 		return err
 	}

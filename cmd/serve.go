@@ -27,16 +27,15 @@ func newServe(a *app) *cobra.Command {
 	s := &serveCmd{app: a}
 	c := &cobra.Command{
 		Use: "serve", Short: "Serve a project's releases or a folder over HTTP (runs in containers)", Args: cobra.NoArgs,
-		Long: `Serves the release that <root>/current points to or, if <root> has an index.html, the folder <root> itself. Kontiki runs this
-command in the containers that serve sites.
+		Long: `Serves the release that <root>/current points to or, if <root> contains an index.html, <root> itself. Kontiki runs this command in the
+containers that serve sites.
 
-With --check it serves nothing. It requests that URL, and its exit code is 0 if the status is below 400: this is the
-container's health check.`,
+With --check it requests that URL instead, and exits with 0 if the status is below 400. This is the container's health check.`,
 		RunE: func(c *cobra.Command, _ []string) error { return s.run(c.Context()) },
 	}
-	c.Flags().StringVar(&s.root, "root", "", "the project's folder, which has current and releases, or the folder of a site")
+	c.Flags().StringVar(&s.root, "root", "", "the project's folder, containing current and releases, or a site's folder")
 	c.Flags().StringVar(&s.listen, "listen", ":80", "listen address")
-	c.Flags().BoolVar(&s.trust, "trust-release-header", false, "serve the release that the header "+static.ReleaseHeader+" names; use it only where nobody but the nodes can connect")
+	c.Flags().BoolVar(&s.trust, "trust-release-header", false, "serve the release named in the header "+static.ReleaseHeader+"; use only if no one but the nodes can connect")
 	c.Flags().StringVar(&s.check, "check", "", "request this URL instead of serving; the exit code says whether it is healthy")
 	return c
 }
@@ -46,7 +45,7 @@ func (s *serveCmd) run(ctx context.Context) error {
 		return s.ask(ctx)
 	}
 	if info, err := os.Stat(s.root); err != nil || !info.IsDir() {
-		return usage("give the project's folder with --root", "%q is not a folder", s.root)
+		return usage("specify the project's folder with --root", "%q is not a folder", s.root)
 	}
 	root, err := filepath.Abs(s.root)
 	if err == nil {
@@ -88,8 +87,8 @@ func (s *serveCmd) serve(ctx context.Context, l net.Listener, root string) error
 	if err := <-drained; err != nil {
 		return fmt.Errorf("drain: %w", err)
 	}
-	// Not a success: Docker's policy on-failure starts again, after a restart of the engine or the machine, only what
-	// ended with an error. What somebody stops through the engine stays stopped all the same.
+	// Exit with an error: after a restart of the engine or the machine, Docker's on-failure policy restarts only
+	// containers that failed. A container that was stopped through the engine still stays stopped.
 	return errors.New("ended by a signal")
 }
 
@@ -98,7 +97,7 @@ func (s *serveCmd) ask(ctx context.Context) error {
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.check, nil)
 	if err != nil {
-		return usage("give a URL such as http://127.0.0.1:80/", "--check: %w", err)
+		return usage("specify a URL such as http://127.0.0.1:80/", "--check: %w", err)
 	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
@@ -107,9 +106,9 @@ func (s *serveCmd) ask(ctx context.Context) error {
 	if err := res.Body.Close(); err != nil {
 		return fmt.Errorf("check: %w", err)
 	}
-	// A project without a release yet is no failure of its server, which answers 503 by itself.
+	// The server returns 503 for a project that has no release yet, which is not a failure.
 	if res.StatusCode >= 400 && res.StatusCode != http.StatusServiceUnavailable {
-		return fmt.Errorf("check: %s answers %s", s.check, res.Status)
+		return fmt.Errorf("check: %s returned %s", s.check, res.Status)
 	}
 	return nil
 }

@@ -26,14 +26,14 @@ func newServer(a *app) *cobra.Command {
 	s := &serverCmd{app: a}
 	c := &cobra.Command{
 		Use: "server", Short: "Run this machine's node", Args: cobra.NoArgs,
-		Long: `Runs the node whose data directory kontiki init or kontiki join has made.
+		Long: `Runs the node in a data directory that kontiki init or kontiki join created.
 
-SIGINT or SIGTERM stops it. The node serves until no user request has come for a second, hands over leadership and finishes
-its answers, all within --stop-within. A second signal stops it at once.
+SIGINT or SIGTERM starts a graceful shutdown: the node serves until it has received no request for a second, transfers leadership and finishes
+in-flight requests, all within --stop-within. A second signal stops it immediately.
 
-With --dev it starts a cluster of one node to play with, at the usual ports of this machine where they are free. Your other commands
-use it while it runs, and say so if you have another cluster. When it stops, everything in it is removed, unless --data names a folder
-to keep it in: the next start with the same folder goes on with the same cluster, token and projects.`,
+--dev starts a single-node development cluster, on the default ports if they are free. Your other commands use it while it runs, and print a
+notice if you also have another cluster. Its data is deleted when it stops, unless you set --data: restarting with the same folder resumes the
+same cluster, token and projects.`,
 		Example: `  kontiki server --data /var/lib/kontiki
   kontiki server --config /etc/kontiki.yaml
   kontiki server --dev
@@ -41,12 +41,12 @@ to keep it in: the next start with the same folder goes on with the same cluster
 		RunE: func(c *cobra.Command, _ []string) error { return s.run(c.Context()) },
 	}
 	s.node = addNodeFlags(a, c)
-	c.Flags().BoolVar(&s.dev, "dev", false, "run a cluster of one node to play with")
+	c.Flags().BoolVar(&s.dev, "dev", false, "run a single-node development cluster")
 	return c
 }
 
-// gcPercent lets the heap grow to three times what lives in it. A node's heap is small, a few tens of megabytes for
-// thousands of deployments, and collecting it at every doubling was a tenth of a busy node's time.
+// gcPercent lets the heap grow to three times its live size. A node's heap is small (tens of megabytes for thousands of
+// deployments), and the default setting cost a tenth of a busy node's CPU time.
 const gcPercent = 200
 
 func (s *serverCmd) run(ctx context.Context) error {
@@ -74,7 +74,7 @@ func (s *serverCmd) run(ctx context.Context) error {
 		return configError(err)
 	}
 	if name := s.node.values["node"]; name.Text != "" && name.Text != id.NodeID {
-		return usage("leave the name out, or give the data directory of that node", "%s: the data directory is that of node %s, not of %s", name.Origin, id.NodeID, name.Text)
+		return usage("omit the name, or specify that node's data directory", "%s: the data directory belongs to node %s, not %s", name.Origin, id.NodeID, name.Text)
 	}
 	s.node.heedFile(cfg)
 	s.node.askAgain(cfg)
@@ -92,16 +92,17 @@ type serverAnswer struct {
 	API     string `json:"api"`
 	Ingress string `json:"ingress"`
 	Secure  string `json:"ingress_tls,omitempty"` // the ingress over HTTPS
-	Nodes   string `json:"nodes"`                 // where the other nodes reach it
+	Nodes   string `json:"nodes"`                 // listen address for the other nodes
 	Token   string `json:"token,omitempty"`
-	// Context is the file by which the user's other commands find a --dev node while it runs, and Data the folder that keeps its cluster.
+	// Context is the file through which other commands find a running --dev node. Data is the directory that persists
+	// its cluster.
 	Context string `json:"context,omitempty"`
 	Data    string `json:"data,omitempty"`
 
-	fingerprint string // of the cluster's authority
+	fingerprint string // of the cluster's CA
 }
 
-// runAgain runs a node, and once more whenever it has to begin anew.
+// runAgain runs a node, and reopens it whenever it has to resync from a snapshot.
 func runAgain(ctx context.Context, n *node.Node, cfg node.Config) error {
 	err := n.Run(ctx)
 	for errors.Is(err, node.ErrAnew) && ctx.Err() == nil {
@@ -128,7 +129,7 @@ func (s *serverCmd) print(out serverAnswer) error {
 	if s.app.json {
 		return s.app.printJSON(out)
 	}
-	ingress := cmp.Or(out.Ingress, "none while another process has its port")
+	ingress := cmp.Or(out.Ingress, "none (its port is in use)")
 	if out.Secure != "" {
 		ingress += " and for HTTPS " + out.Secure
 	}
@@ -139,7 +140,7 @@ func (s *serverCmd) print(out serverAnswer) error {
 	return s.sayDev(out)
 }
 
-// freePorts gives loopback addresses nobody listens on, which are ours until this process ends.
+// freePorts returns n unused loopback addresses, reserved until this process exits.
 func freePorts(n int) (addrs []string, err error) {
 	addrs = make([]string, n)
 	for i := range addrs {

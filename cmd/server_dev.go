@@ -20,14 +20,15 @@ import (
 	"kontiki/node"
 )
 
-// devToken is the file in a data directory that keeps the token of a --dev cluster. Other clusters have none: their token is shown once.
+// devToken is the file in the data directory that stores the token of a --dev cluster. Other clusters do not store
+// their token.
 const devToken = "dev-token"
 
-// runDev runs a cluster of one node to play with. Without a data directory it has a temporary one, which it removes at the end.
+// runDev runs a single-node development cluster. Without --data it uses a temporary directory and removes it on exit.
 func (s *serverCmd) runDev(ctx context.Context) (err error) {
-	// First of all: a command that is given while the node starts is for this node.
+	// This comes first, so that commands that are run during startup wait for this node.
 	if s.place, err = s.app.claimDev(); err != nil {
-		s.app.notice("other commands do not find this node by themselves: %v", err)
+		s.app.notice("other commands will not find this node automatically: %v", err)
 	}
 	defer s.place.retract()
 	defer context.AfterFunc(ctx, s.place.retract)() // before the node ends
@@ -44,7 +45,7 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	if kept == "" {
 		dir, err := os.MkdirTemp("", "kontiki-dev-")
 		if err != nil {
-			return fmt.Errorf("make temporary directory: %w", err)
+			return fmt.Errorf("create temporary directory: %w", err)
 		}
 		defer func() {
 			if removeErr := os.RemoveAll(dir); err == nil && removeErr != nil {
@@ -65,7 +66,7 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	s.node.askAgain(cfg)
 	n, err := node.Open(ctx, cfg)
 	if errs.CodeOf(err) == errs.IdentityMismatch && kept != "" {
-		return usage("use it, or stop it first: kontiki status", "the cluster in %s runs already: %s", kept, errs.From(err).Message)
+		return usage("use it, or stop it first: kontiki status", "the cluster in %s is already running: %s", kept, errs.From(err).Message)
 	}
 	if err != nil {
 		return configError(err)
@@ -73,7 +74,7 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	return s.serve(ctx, n, cfg, out)
 }
 
-// beginDev makes the cluster, or finds the one that was kept, and chooses its addresses.
+// beginDev creates the cluster or loads the existing one, and chooses its addresses.
 func (s *serverCmd) beginDev(ctx context.Context, cfg *node.Config) (out serverAnswer, err error) {
 	id, err := node.LoadIdentity(cfg.DataDir)
 	if err != nil && errs.CodeOf(err) != errs.NotFound {
@@ -83,7 +84,7 @@ func (s *serverCmd) beginDev(ctx context.Context, cfg *node.Config) (out serverA
 	if err == nil {
 		token, err := os.ReadFile(tokenFile)
 		if errors.Is(err, fs.ErrNotExist) {
-			return out, usage("start it without --dev, or name another folder", "%s has node %s, which was not made with --dev", cfg.DataDir, id.NodeID)
+			return out, usage("start it without --dev, or specify another folder", "%s has node %s, which was not created with --dev", cfg.DataDir, id.NodeID)
 		}
 		if err != nil {
 			return out, fmt.Errorf("read the token of the cluster: %w", err)
@@ -100,7 +101,8 @@ func (s *serverCmd) beginDev(ctx context.Context, cfg *node.Config) (out serverA
 	return serverAnswer{Cluster: made.ClusterID, Node: made.NodeID, Token: made.Token, fingerprint: made.Fingerprint}, disk.Replace(tokenFile, []byte(made.Token+"\n"))
 }
 
-// devAddresses fills in the addresses that nobody chose: those of before, else the usual ports of this machine's loopback, where they are free.
+// devAddresses fills in the unset addresses. It prefers the previous address, then the default loopback port, then any
+// free port.
 func devAddresses(cfg *node.Config, id node.Identity) error {
 	addresses := []struct {
 		at            *string
@@ -143,7 +145,7 @@ func portOf(address string) string {
 	return port
 }
 
-// isFree reports whether nobody has an address's port, and holds it for this process then.
+// isFree reports whether the port of address is unused, and if so reserves it for this process.
 func isFree(address string, taken map[string]bool) (bool, error) {
 	port, err := strconv.Atoi(portOf(address))
 	if err != nil || port == 0 || taken[portOf(address)] {
@@ -153,18 +155,18 @@ func isFree(address string, taken map[string]bool) (bool, error) {
 	return held != "", err
 }
 
-// sayDev says how to use a --dev node.
+// sayDev prints how to use a --dev node.
 func (s *serverCmd) sayDev(out serverAnswer) error {
 	if out.Data == "" {
 		s.app.say("\nThis is a temporary cluster: everything in it is removed when you stop it (Ctrl-C).")
 	} else {
-		s.app.say("\nThis cluster is kept in %s: the same command goes on with it.", out.Data)
+		s.app.say("\nThis cluster is stored in %s: run the same command to resume it.", out.Data)
 	}
 	if out.Context != "" {
 		s.app.say("While it runs, your commands in all shells use it. For other users and for scripts:")
 	}
 	server, ca := "http://"+out.API, ""
-	if out.Data != "" { // the token outlives the process: nobody else who listens there later may get it
+	if out.Data != "" { // the token outlives the process, so it must not be sent to another program that later listens on the port
 		server, ca = "https://"+out.API, "\n  export KONTIKI_CA="+out.fingerprint
 	}
 	s.app.say(`
@@ -175,8 +177,8 @@ func (s *serverCmd) sayDev(out serverAnswer) error {
 	return nil
 }
 
-// serveDev announces the node only when it can be used: somebody waits for it. When it is told to end it removes all
-// projects first, unless they are kept: what is on the engine would outlive its directory.
+// serveDev runs the node and announces it once it is ready. On shutdown of a temporary cluster it deletes all projects
+// first, because their containers would outlive the data directory.
 func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverAnswer) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -199,7 +201,7 @@ func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverAnswer
 		if out.Data == "" && n.Ready() == nil {
 			cleared <- s.clear(running, out)
 		} else {
-			cleared <- nil // nothing has been deployed, or it is kept
+			cleared <- nil // nothing was deployed, or the cluster is persistent
 		}
 		stop()
 	})
@@ -211,7 +213,7 @@ func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverAnswer
 	return <-cleared
 }
 
-// announce has the user's other commands find the node, and says how to use it.
+// announce publishes the node's context for other commands and prints how to use it.
 func (s *serverCmd) announce(out serverAnswer) error {
 	out.API = reachable(out.API, "127.0.0.1")
 	out.Context = s.place.file
@@ -221,7 +223,7 @@ func (s *serverCmd) announce(out serverAnswer) error {
 	return s.print(out)
 }
 
-// clear removes all projects of a throw-away node and waits until that is done.
+// clear deletes all projects of a temporary node and waits until they are gone.
 func (s *serverCmd) clear(ctx context.Context, out serverAnswer) error {
 	c, err := access{servers: []string{"http://" + out.API}, token: out.Token}.client(time.Second)
 	if err != nil {
@@ -229,7 +231,7 @@ func (s *serverCmd) clear(ctx context.Context, out serverAnswer) error {
 	}
 	defer c.Close()
 	if err := c.ClearProjects(ctx); err != nil {
-		return fmt.Errorf("remove what was deployed (containers have the label kontiki.cluster=%s): %w", out.Cluster, err)
+		return fmt.Errorf("remove deployed projects (containers have the label kontiki.cluster=%s): %w", out.Cluster, err)
 	}
 	return nil
 }

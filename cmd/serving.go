@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm"
 )
 
-// members gives the nodes, none when they cannot be had: then what serves is shown as it was deployed.
+// members returns the cluster's nodes. On error it returns nil, and replica counts fall back to the committed state.
 func members(ctx context.Context, c *client.Client) []api.Peer {
 	peers, err := c.Peers(ctx)
 	if err != nil {
@@ -18,7 +18,7 @@ func members(ctx context.Context, c *client.Client) []api.Peer {
 	return peers.Items
 }
 
-// moved reports whether what serves is elsewhere than it was deployed to, or on more or fewer nodes.
+// moved reports whether a live deployment has more or fewer instances than target nodes.
 func moved(d fsm.Deployment) bool {
 	return d.Status == fsm.StatusActive && len(d.Instances) != len(d.Targets)
 }

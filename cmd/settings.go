@@ -17,11 +17,11 @@ func newSettings(a *app) *cobra.Command {
 	get := func(c *cobra.Command, _ []string) error { return runSettingsGet(c.Context(), a) }
 	set := &cobra.Command{
 		Use: "set <name>=<value>…", Short: "Change settings", Args: cobra.MinimumNArgs(1),
-		Long: `Changes the settings that are named, and no others. An empty value removes the setting of a phase: without
-stuck_phases.<phase> the setting "stuck" holds for that phase, and without deadlines.<phase> it has no deadline.
+		Long: `Changes the given settings. An empty value removes a per-phase setting: without stuck_phases.<phase> the "stuck" setting applies to that
+phase, and without deadlines.<phase> it has no deadline.
 
-An empty value also unsets the settings of addresses, certificates, mail and backups, which kontiki settings shows once they have a value,
-and gives those of alerts their default. All settings:
+An empty value also unsets address, certificate, mail and backup settings, which kontiki settings lists only when they are set, and resets
+alert settings to their defaults. Available settings:
 
 ` + settingsHelp(),
 		Example: `  kontiki settings set base_domain=apps.example.org keep=10
@@ -93,21 +93,22 @@ func runSettingsSet(ctx context.Context, a *app, args []string) error {
 	return a.printSettings(s)
 }
 
-// sayFormerBase says what becomes of the hosts below a base domain that was replaced. A cluster below level 5 does not redirect them.
+// sayFormerBase prints how long hosts under the old base domain are redirected. A cluster below level 5 does not
+// redirect them.
 func (a *app) sayFormerBase(ctx context.Context, c *client.Client, old, now string) {
 	status, err := c.Status(ctx)
 	if err != nil {
-		return // the settings are changed all the same
+		return // the settings were changed regardless
 	}
 	for _, f := range status.FormerBases {
 		if f.Domain == old {
-			a.say("hosts below %s are redirected to those below %s for 30 days, until %s", old, now, f.Until.Std().Local().Format("2006-01-02 15:04"))
+			a.say("hosts under %s are redirected to those under %s for 30 days, until %s", old, now, f.Until.Std().Local().Format("2006-01-02 15:04"))
 		}
 	}
 }
 
-// settingChanges makes of name=value arguments what the API's PATCH takes: what is named only. A duration of a phase with no
-// value is null, which unsets it.
+// settingChanges converts name=value arguments to the body of a PATCH request. An empty per-phase duration becomes
+// null, which unsets it.
 func settingChanges(args []string) (map[string]any, error) {
 	changes := map[string]any{}
 	for _, arg := range args {
@@ -138,7 +139,7 @@ func settingChanges(args []string) (map[string]any, error) {
 	return changes, nil
 }
 
-// checkHosts refuses changes after which the base domain is the API's host too.
+// checkHosts rejects changes that would make the base domain equal to the API domain.
 func checkHosts(old fsm.Settings, changes map[string]any) error {
 	base, host := old.BaseDomain, old.APIDomain
 	for field, to := range map[string]*string{"base_domain": &base, "api_domain": &host} {
@@ -149,5 +150,5 @@ func checkHosts(old fsm.Settings, changes map[string]any) error {
 	if host == "" || host != base {
 		return nil
 	}
-	return usage("give one of them another name, such as base_domain=apps.example.org", "base_domain and api_domain would both be %s", host)
+	return usage("use different domains, such as base_domain=apps.example.org", "base_domain and api_domain would both be %s", host)
 }

@@ -10,10 +10,10 @@ import (
 	"kontiki/api"
 )
 
-// caFile names on the command line the file that the setting acme_ca is read from.
+// caFile is a CLI-only setting name that reads acme_ca from a file.
 const caFile = "acme_ca_file"
 
-// settingsHelp describes all settings by their subjects.
+// settingsHelp describes all settings, grouped by topic.
 func settingsHelp() string {
 	var out strings.Builder
 	for i, g := range api.SettingGroups {
@@ -27,7 +27,7 @@ func settingsHelp() string {
 			if name == "acme_ca" {
 				name, about = caFile, "file with the "+about
 			}
-			if group, phase, _ := strings.Cut(name, "."); x.OfPhase() { // one line says it for all phases
+			if group, phase, _ := strings.Cut(name, "."); x.OfPhase() { // one line covers all phases
 				name, about = group+".<phase>", strings.ReplaceAll(about, strings.ReplaceAll(phase, "_", " "), "<phase>")
 			}
 			if name != last {
@@ -39,7 +39,7 @@ func settingsHelp() string {
 	return strings.TrimRight(out.String(), "\n")
 }
 
-// wrapWords breaks a text into lines of at most so many characters.
+// wrapWords breaks text into lines of at most width characters.
 func wrapWords(text string, width int) []string {
 	lines := []string{""}
 	for _, word := range strings.Fields(text) {
@@ -55,11 +55,12 @@ func wrapWords(text string, width int) []string {
 	return lines
 }
 
-// fromFile reads the CA of an authority where its file is given.
+// fromFile converts acme_ca_file=<path> to the acme_ca setting by reading the file. Other settings are returned
+// unchanged.
 func fromFile(name, text string) (setting, value string, err error) {
 	switch {
 	case name == "acme_ca" && text != "" && !strings.Contains(text, "-----BEGIN"):
-		return "", "", usage("kontiki settings set "+caFile+"="+text, "acme_ca is the certificate itself")
+		return "", "", usage("kontiki settings set "+caFile+"="+text, "acme_ca must be the certificate itself, not a path")
 	case name != caFile:
 		return name, text, nil
 	case text == "":
@@ -67,12 +68,12 @@ func fromFile(name, text string) (setting, value string, err error) {
 	}
 	ca, err := readText(text)
 	if err != nil {
-		return "", "", usage("give a file with the CA's certificate in PEM", "read the CA: %w", err)
+		return "", "", usage("specify a file with the CA's certificate in PEM format", "read the CA: %w", err)
 	}
 	return "acme_ca", string(ca), nil
 }
 
-// shortCA names the certificates of a CA, where the settings are shown.
+// shortCA summarizes the certificates in a PEM bundle for the settings table.
 func shortCA(text string) string {
 	var names []string
 	for rest := []byte(text); ; {
@@ -82,7 +83,7 @@ func shortCA(text string) string {
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			names = append(names, "a certificate that cannot be read")
+			names = append(names, "unreadable certificate")
 			continue
 		}
 		names = append(names, c.Subject.String()+", until "+c.NotAfter.Local().Format(time.DateOnly))

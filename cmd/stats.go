@@ -36,9 +36,9 @@ func runStats(ctx context.Context, a *app) error {
 	return a.table(nil, statsRows(s))
 }
 
-// statsRows says what is known; what is not is said to be so, and why.
+// statsRows formats the statistics. Unavailable values are shown as unknown, with the reason.
 func statsRows(s api.Stats) [][]string {
-	unknown := "not known: " + cmp.Or(s.Unknown, "the leader was not asked")
+	unknown := "unknown: " + cmp.Or(s.Unknown, "the leader was not asked")
 	containers, zombies, pass, stuck := unknown, unknown, unknown, unknown
 	if c := s.Containers; c != nil {
 		containers = fmt.Sprintf("%d: %d healthy, %d unhealthy, %d stopped; restarted %s", c.Total, c.Healthy, c.Unhealthy, c.Stopped, count(c.Restarts, "time", "times"))
@@ -54,7 +54,7 @@ func statsRows(s api.Stats) [][]string {
 		stuck = fmt.Sprint(*d.Stuck)
 	}
 	rows := [][]string{{"leader", fmt.Sprintf("%s, term %d", orDash(s.Leader), s.Term)}, {"lag", counted(s.Lag)},
-		{"projects", counted(s.Projects)}, {"containers", containers}, {"zombies", zombies},
+		{"projects", counted(s.Projects)}, {"containers", containers}, {"orphans", zombies},
 		{"deployments", counted(d.ByStatus)}, {"in phases", counted(d.ByPhase)}, {"stuck", stuck},
 		{"last hour", outcomeText(d.LastHour)}, {"last day", outcomeText(d.LastDay)},
 		{"repairs done", counted(s.Repairs)}, {"last pass", pass}}
@@ -64,7 +64,7 @@ func statsRows(s api.Stats) [][]string {
 	return rows
 }
 
-// counted lists names with their numbers, by name.
+// counted formats names with their counts, sorted by name.
 func counted[K ~string, V int | uint64](numbers map[K]V) string {
 	var words []string
 	for _, name := range slices.Sorted(maps.Keys(numbers)) {
@@ -78,7 +78,7 @@ func counted[K ~string, V int | uint64](numbers map[K]V) string {
 
 func outcomeText(o api.OutcomeStats) string {
 	if o.Succeeded+o.Failed == 0 {
-		return "none came to its end"
+		return "none finished"
 	}
 	text := fmt.Sprintf("%d succeeded, %d failed (%.0f %% succeeded)", o.Succeeded, o.Failed, 100*o.SuccessRate)
 	if o.Succeeded > 0 {
@@ -91,17 +91,17 @@ func passText(p api.PassInfo) string {
 	if p.At == 0 {
 		return "none yet by this leader"
 	}
-	text := fmt.Sprintf("%s, took %s; %s by this leader, %s ordered", age(p.At), p.Took.Std(), count(int(p.Passes), "pass", "passes"), count(int(p.Commands), "command", "commands"))
+	text := fmt.Sprintf("%s, took %s; %s by this leader, %s issued", age(p.At), p.Took.Std(), count(int(p.Passes), "pass", "passes"), count(int(p.Commands), "command", "commands"))
 	if len(p.Errors) > 0 {
 		text += "; " + strings.Join(p.Errors, "; ")
 	}
 	return text
 }
 
-// healthText says how something is, and why.
+// healthText formats a health status with its reason and start time.
 func healthText(c fsm.Condition) string {
 	if c.Status == "" {
-		return "not judged yet"
+		return "not checked yet"
 	}
 	text := string(c.Status)
 	if c.Reason != "" {

@@ -52,16 +52,16 @@ func (s *statusCmd) cluster(ctx context.Context, c *client.Client) error {
 		}
 		return s.app.printJSON(out)
 	}
-	if herr != nil { // of another version, or it has just failed: what is known is shown all the same
-		health = api.MonitoringHealth{Status: "not known: " + herr.Error()}
+	if herr != nil { // an older node or a transient error: show the rest anyway
+		health = api.MonitoringHealth{Status: "unknown: " + herr.Error()}
 	}
 	rows := [][]string{{"cluster", status.ID}, {"health", health.Status}, {"leader", orDash(status.Leader)}, {"term", fmt.Sprint(status.Term)},
-		{"index", fmt.Sprintf("%d (as node %s has it)", status.Applied, status.Node)}}
+		{"index", fmt.Sprintf("%d (on node %s)", status.Applied, status.Node)}}
 	if b := health.Backup; b != nil {
 		rows = append(rows, []string{"backup", lastBackup(*b)})
 	}
 	if status.Stale > 0 {
-		rows = append(rows, []string{"state", fmt.Sprintf("up to %s out of date: node %s has no contact to a leader", status.Stale.Std().Round(time.Second), status.Node)})
+		rows = append(rows, []string{"state", fmt.Sprintf("up to %s out of date: node %s cannot reach a leader", status.Stale.Std().Round(time.Second), status.Node)})
 	}
 	if err := s.app.table(nil, rows); err != nil {
 		return err
@@ -74,7 +74,7 @@ func (s *statusCmd) cluster(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// clusterStatus is how the cluster is, with what an operator should look at.
+// clusterStatus is the JSON output of kontiki status: the cluster's status, health and alerts.
 type clusterStatus struct {
 	api.ClusterStatus
 	Health  string             `json:"health,omitempty"` // ok, degraded or critical
@@ -92,7 +92,7 @@ func (a *app) printAlerts(alerts []api.Alert) {
 	}
 }
 
-// projectStatus is a project with what serves and what is under way.
+// projectStatus is a project with its live and newest deployments.
 type projectStatus struct {
 	Project api.Project     `json:"project"`
 	Active  *fsm.Deployment `json:"active,omitempty"`
@@ -131,7 +131,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		rows = append(rows, []string{"maintenance", fmt.Sprintf("since %s: users get status 503; end it with: kontiki maintenance off %s", m.Since.Std().Local().Format(time.DateTime), p.Project.Name)})
 	}
 	if waits := slices.DeleteFunc(slices.Clone(p.Project.Kept), func(k fsm.KeptVolumes) bool { return k.Done }); len(waits) > 0 {
-		rows = append(rows, []string{"volumes", fmt.Sprintf("%s from before the restore on node %s, and are put back before the first container starts", count(len(waits), "copy of the data waits", "copies of the data wait"), waits[0].Holder)})
+		rows = append(rows, []string{"volumes", fmt.Sprintf("%s from the backup on node %s, to be restored before the first container starts", count(len(waits), "copy of the data waits", "copies of the data wait"), waits[0].Holder)})
 	}
 	if p.Active == nil {
 		rows = append(rows, []string{"serving", "nothing yet"})
@@ -140,20 +140,20 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		if now := api.CountReplicas(*p.Active, nodes).Confirm(health.Status); now != health.Status {
 			health = fsm.Condition{Status: now, Reason: "its nodes are unreachable"}
 		}
-		rows = append(rows, []string{"serving", fmt.Sprintf("number %d (%s) on %s nodes", p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
+		rows = append(rows, []string{"serving", fmt.Sprintf("#%d (%s) on %s nodes", p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
 			[]string{"health", healthText(health)})
 		rows = append(rows, instanceRows(*p.Active)...)
 	}
 	if p.Newest != nil && p.Newest.ID != p.Project.Active {
-		rows = append(rows, []string{"newest", fmt.Sprintf("number %d (%s) %s", p.Newest.Number, p.Newest.ID, standing(*p.Newest))})
+		rows = append(rows, []string{"newest", fmt.Sprintf("#%d (%s) %s", p.Newest.Number, p.Newest.ID, standing(*p.Newest))})
 	}
 	if r := p.Project.Rollback; r != nil {
-		rows = append(rows, []string{"rollback", fmt.Sprintf("%s goes back to %s, is %s", r.Deployment, r.Target, r.Status)})
+		rows = append(rows, []string{"rollback", fmt.Sprintf("%s rolls back to %s: %s", r.Deployment, r.Target, r.Status)})
 	}
 	return rows
 }
 
-// instanceRows show the instances that are not healthy or whose containers were restarted.
+// instanceRows returns a row for each replica that is unhealthy or has restarted.
 func instanceRows(d fsm.Deployment) [][]string {
 	var rows [][]string
 	for _, i := range d.Instances {
@@ -169,7 +169,7 @@ func instanceRows(d fsm.Deployment) [][]string {
 	return rows
 }
 
-// sourceText says what a deployment is made from, with the commit or digest that was found.
+// sourceText describes a deployment's source, with the resolved commit or digest.
 func sourceText(s fsm.Source) string {
 	switch {
 	case s.Git != nil:
@@ -191,7 +191,7 @@ func sourceText(s fsm.Source) string {
 	return fmt.Sprintf("%s, %s, %s", s.Type, s.Format, size(s.Size))
 }
 
-// originRows say how a deployment came to be and what became of it.
+// originRows returns the rows that mark a deployment as a rollback, on-demand or garbage-collected.
 func originRows(d fsm.Deployment) [][]string {
 	var rows [][]string
 	if d.RollbackOf != "" {
@@ -202,21 +202,21 @@ func originRows(d fsm.Deployment) [][]string {
 		rows = append(rows, []string{"rollback", "to " + d.RollbackOf + ", " + how})
 	}
 	if d.OnDemand() {
-		rows = append(rows, []string{"on-demand", "runs for requests to its own host, the last one " + age(d.WantedAt)})
+		rows = append(rows, []string{"on-demand", "runs on requests to its own host; last request " + age(d.WantedAt)})
 	}
 	if d.Collected {
-		rows = append(rows, []string{"collected", "retention has removed its content: it cannot run again"})
+		rows = append(rows, []string{"collected", "its content was removed by retention: it cannot run again"})
 	}
 	return rows
 }
 
-// standing says in a few words where a deployment is.
+// standing summarizes a deployment's status.
 func standing(d fsm.Deployment) string {
 	switch {
 	case d.Failure != nil:
 		return fmt.Sprintf("%s in %s: %s", d.Status, d.Failure.Phase, d.Failure.Message)
 	case d.Status == fsm.StatusRunning:
-		return fmt.Sprintf("runs: %s at %d %%, attempt %d", d.Phase, d.PhaseProgress, d.Attempt)
+		return fmt.Sprintf("is running: %s at %d %%, attempt %d", d.Phase, d.PhaseProgress, d.Attempt)
 	}
 	return "is " + string(d.Status)
 }
@@ -259,7 +259,7 @@ func stepRows(steps []fsm.Step) [][]string {
 	rows := make([][]string, len(steps))
 	for i, s := range steps {
 		took, message, state := "-", s.Message, string(s.State)
-		if s.State == fsm.StepPending { // until its node reports: that begins as soon as it is ordered
+		if s.State == fsm.StepPending { // a step stays pending until its node reports, but starts as soon as it is scheduled
 			state = "running"
 		}
 		if s.FinishedAt != 0 {
@@ -273,8 +273,8 @@ func stepRows(steps []fsm.Step) [][]string {
 	return rows
 }
 
-// triedRows say when and why attempts failed. The table of steps has the last attempt of each only. Of the timeline these are
-// the lines about a node, but for those that announce the next attempt.
+// triedRows lists when and why attempts failed, because the steps table shows only the last attempt. They are the
+// timeline events that have a node, except those that announce a retry.
 func triedRows(events []fsm.Event) [][]string {
 	var rows [][]string
 	for _, e := range events {

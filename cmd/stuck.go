@@ -12,10 +12,10 @@ import (
 
 func newStuck(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "stuck", Short: "List deployments that make no progress", Args: cobra.NoArgs,
-		Long: `Lists the deployments that are stuck: they have shown no progress and no heartbeat for too long. The cluster retries each of
-them, on another node if that helps, until max_attempts is reached; then the deployment fails. Long work that shows progress
-is never stuck. The limits are settings: stuck, stuck_phases and max_attempts (kontiki settings).`,
+		Use: "stuck", Short: "List stuck deployments", Args: cobra.NoArgs,
+		Long: `Lists deployments that have reported no progress or heartbeat for too long. The cluster retries them, on another node if that may help, and
+fails them after max_attempts. A slow deployment that reports progress is never stuck. The limits are the settings stuck, stuck_phases and
+max_attempts (see kontiki settings).`,
 		RunE: func(c *cobra.Command, _ []string) error { return runStuck(c.Context(), a) },
 	}
 }

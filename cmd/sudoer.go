@@ -9,7 +9,7 @@ import (
 	"strconv"
 )
 
-// sudoer gives the user who called sudo, nil without one who has a home here.
+// sudoer returns the user who ran sudo, or nil if there is none or the user has no home directory.
 func (a *app) sudoer() *user.User {
 	name := a.Getenv("SUDO_USER")
 	if os.Geteuid() != 0 || name == "" || name == "root" {
@@ -25,8 +25,8 @@ func (a *app) sudoer() *user.User {
 	return u
 }
 
-// storeSudoersContext stores the context also for the user who called sudo, unless that one has a context: the next commands will come
-// from there. It gives the file's path, or "".
+// storeSudoersContext also writes a context file for the user who ran sudo and will run the next commands, unless one
+// exists. It returns the path, or "".
 func (a *app) storeSudoersContext(made initAnswer) (string, error) {
 	u := a.sudoer()
 	if u == nil {
@@ -37,8 +37,8 @@ func (a *app) storeSudoersContext(made initAnswer) (string, error) {
 	return as.storeContextFor(u, made)
 }
 
-// writtenBelow gives what writing a context file will make below a user's home: the file, and the folders that are not there yet. Its own
-// folder is among them in any case.
+// writtenBelow returns the paths that writing a context file creates in a user's home directory: the file and its
+// missing parents. The default context directory is always included.
 func writtenBelow(u *user.User, file string) []string {
 	if u == nil {
 		return nil
@@ -70,7 +70,7 @@ func giveTo(u *user.User, files []string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("give the context file to user %s: %w", u.Username, err)
+		return fmt.Errorf("change the owner of the context file to %s: %w", u.Username, err)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func newToken(a *app) *cobra.Command {
-	return group("token", "Make and revoke join tokens and API tokens", nil,
+	return group("token", "Manage API tokens and join tokens", nil,
 		newTokenJoin(a), newTokenCreate(a), newTokenList(a), newTokenRevoke(a))
 }
 
@@ -27,7 +27,7 @@ type tokenJoinCmd struct {
 func newTokenJoin(a *app) *cobra.Command {
 	t := &tokenJoinCmd{app: a}
 	c := &cobra.Command{
-		Use: "join", Short: "Make a token that admits one node", Args: cobra.NoArgs,
+		Use: "join", Short: "Create a token for joining one node", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return t.run(c.Context()) },
 	}
 	c.Flags().DurationVar(&t.ttl, "ttl", time.Hour, "how long the token is valid, 1m to 168h")
@@ -51,8 +51,8 @@ func (t *tokenJoinCmd) run(ctx context.Context) error {
 	return err
 }
 
-// untilWhen says until when a token is good that was made just now. The time is that of the node that made it, whose clock may be
-// another than this machine's: then what counts is for how long.
+// untilWhen formats the expiry of a new token. The time comes from the issuing node's clock; if that differs from the
+// local clock, the lifetime and the skew are included.
 func untilWhen(expires, now time.Time, life time.Duration) string {
 	at := expires.Local().Format(time.DateTime)
 	ahead := expires.Add(-life).Sub(now).Round(time.Second)
@@ -63,7 +63,7 @@ func untilWhen(expires, now time.Time, life time.Duration) string {
 	if ahead < 0 {
 		where = "behind"
 	}
-	return fmt.Sprintf("for %s from now on, until %s by the clock of the node that made it, which is %s %s this machine's", life, at, ahead.Abs(), where)
+	return fmt.Sprintf("for %s, until %s by the clock of the issuing node, which is %s %s this machine's", life, at, ahead.Abs(), where)
 }
 
 type tokenCreateCmd struct {
@@ -76,14 +76,15 @@ type tokenCreateCmd struct {
 func newTokenCreate(a *app) *cobra.Command {
 	t := &tokenCreateCmd{app: a}
 	c := &cobra.Command{
-		Use: "create <name>", Short: "Make an API token, which is shown only once", Args: cobra.ExactArgs(1),
-		Long: `Makes an API token. Without --role it may do what you may, and is your own: it ends when you are removed from the cluster. With a role it
-is for a program, and stays when an administrator of the cluster has made it. A token never gets more than its maker has.
+		Use: "create <name>", Short: "Create an API token", Args: cobra.ExactArgs(1),
+		Long: `Creates an API token, which is shown only once. Without --role it is a personal token: it has your permissions and is revoked when you are
+removed. With --role it is meant for automation, and outlives your account if you are a cluster administrator. A token never has more
+permissions than its creator.
 
-When no admin token is left, make one on a node's machine: --data names the data directory of the node, which must run. That needs no token,
-and root or the node's own user. It is stored in the context file, unless there is one already.
+If you have lost all admin tokens, run this on a node with --data set to the running node's data directory. This requires no token, but you must
+be root or the node's user. The token is stored in the context file, unless that already exists.
 
-What each role may do: kontiki help roles`,
+For the permissions of each role, see kontiki help roles.`,
 		Example: `  kontiki token create ci --role deployer --project shop --action deploy --expires 90d
   kontiki token create prometheus --role viewer --action metrics
   sudo kontiki token create admin-2 --data /var/lib/kontiki`,
@@ -91,10 +92,10 @@ What each role may do: kontiki help roles`,
 	}
 	f := c.Flags()
 	f.StringVar(&t.in.Role, "role", "", "viewer, deployer, operator or admin")
-	f.StringSliceVarP(&t.in.Projects, "project", "p", nil, "give the role only for these `projects`; they need not exist yet")
+	f.StringSliceVarP(&t.in.Projects, "project", "p", nil, "limit the role to these `projects`, which need not exist yet")
 	f.StringSliceVar(&t.in.Actions, "action", nil, "limit the token to these `actions`: deploy, metrics")
-	f.StringVar(&t.expires, "expires", "", "for how long the token is valid, such as 90d or 12h")
-	f.StringVar(&t.data, "data", "", "make an admin token with the `data directory` of this machine's node, without having one")
+	f.StringVar(&t.expires, "expires", "", "lifetime of the token, such as 90d or 12h")
+	f.StringVar(&t.data, "data", "", "create an admin token without authenticating, using the local node's `data directory`")
 	for _, limit := range []string{"role", "project", "action", "expires"} {
 		c.MarkFlagsMutuallyExclusive("data", limit)
 	}
@@ -108,7 +109,7 @@ func (t *tokenCreateCmd) run(ctx context.Context, name string) error {
 	if t.expires != "" {
 		span, err := api.ParseSpan(t.expires)
 		if err != nil {
-			return usage("give a duration such as 90d or 12h", "--expires is %q", t.expires)
+			return usage("specify a duration such as 90d or 12h", "--expires is %q", t.expires)
 		}
 		t.in.TTL = fsm.Millis(span.Milliseconds())
 	}
@@ -131,12 +132,12 @@ func (t *tokenCreateCmd) run(ctx context.Context, name string) error {
 	case made.Token.ExpiresAt != 0:
 		until = ", valid until " + made.Token.ExpiresAt.Std().Local().Format(time.DateTime)
 	}
-	t.app.say("made token %s (%s, role %s%s); it is shown only now:", made.Token.ID, made.Token.Name, roleText(made.Token), until)
+	t.app.say("created token %s (%s, role %s%s); it is shown only once:", made.Token.ID, made.Token.Name, roleText(made.Token), until)
 	_, err = fmt.Fprintln(t.app.Out, made.Secret)
 	return err
 }
 
-// onNode makes an admin token with the identity of a node of this machine.
+// onNode creates an admin token using the identity of a local node.
 func (t *tokenCreateCmd) onNode(ctx context.Context, name string) error {
 	id, err := node.LoadIdentity(t.data)
 	if err != nil {
@@ -158,12 +159,12 @@ func (t *tokenCreateCmd) onNode(ctx context.Context, name string) error {
 	} else {
 		t.app.say("to use it: kontiki context set --server %s --ca %s --token-file -", found.Server, found.Fingerprint)
 	}
-	t.app.say("made token %s (%s, role %s); it is shown only now:", made.ID, made.Name, roleText(made))
+	t.app.say("created token %s (%s, role %s); it is shown only once:", made.ID, made.Name, roleText(made))
 	_, err = fmt.Fprintln(t.app.Out, secret)
 	return err
 }
 
-// roleText says what a token may do.
+// roleText describes a token's permissions.
 func roleText(t fsm.Token) string {
 	if t.Role != fsm.TokenLimited {
 		return t.Role
@@ -177,7 +178,7 @@ func roleText(t fsm.Token) string {
 		roles = append(roles, text)
 	}
 	if len(roles) == 0 {
-		roles = []string{"that of " + t.User}
+		roles = []string{"same as " + t.User}
 	}
 	text := strings.Join(roles, "; ")
 	if len(t.Actions) > 0 {
@@ -188,7 +189,7 @@ func roleText(t fsm.Token) string {
 
 func newTokenList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the API tokens that you may revoke, without their secrets", Args: cobra.NoArgs,
+		Use: "list", Short: "List the API tokens that you can manage", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return runTokenList(c.Context(), a) },
 	}
 }
@@ -202,7 +203,7 @@ func runTokenList(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	return printList(a, all, []string{"token", "name", "role", "created", "revoked", "of", "expires", "last used"}, func(t fsm.Token) []string {
+	return printList(a, all, []string{"token", "name", "role", "created", "revoked", "owner", "expires", "last used"}, func(t fsm.Token) []string {
 		expires := "-"
 		if t.ExpiresAt != 0 {
 			expires = t.ExpiresAt.Std().Local().Format(time.DateTime)
@@ -225,12 +226,12 @@ the ID in "kontiki token list" if several have that name.`,
 		Example: "  kontiki token revoke ci",
 		RunE:    func(c *cobra.Command, args []string) error { return t.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&t.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&t.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
 func (t *tokenRevokeCmd) run(ctx context.Context, id string) error {
-	if err := t.app.confirm(t.yes, "Revoke token "+id+" for good?"); err != nil {
+	if err := t.app.confirm(t.yes, "Permanently revoke token "+id+"?"); err != nil {
 		return err
 	}
 	c, err := t.app.client()

@@ -19,14 +19,14 @@ type upgradeCmd struct {
 	app       *app
 	finish    bool
 	check     bool
-	installed bool          // the new binary is at its path already
-	previous  string        // the earlier one then
-	resumed   bool          // an upgrade that was cut off has installed it
+	installed bool          // the new binary is already installed
+	previous  string        // path of the previous binary, if installed is set
+	resumed   bool          // an interrupted upgrade installed the new binary
 	to        string        // path of the installed binary
-	unit      string        // of systemd
-	restart   string        // command in place of that
-	data      string        // of this machine's node
-	within    time.Duration // in which the node is to serve
+	unit      string        // systemd unit
+	restart   string        // restart command, used instead of the unit
+	data      string        // data directory of this machine's node
+	within    time.Duration // timeout for the node to become ready
 	force     bool
 	yes       bool
 }
@@ -34,43 +34,43 @@ type upgradeCmd struct {
 func newUpgrade(a *app) *cobra.Command {
 	u := &upgradeCmd{app: a}
 	c := &cobra.Command{
-		Use: "upgrade", Short: "Update the node of this machine, or show the progress of an update of all", Args: cobra.NoArgs,
-		Long: `Run from the file of a new version, it replaces the installed binary by itself, restarts this machine's node and waits until that takes
-writes. When the node does not serve in time, the earlier binary is put back. With --check it only says whether the new version
-can take over, and in which order the nodes go. Update one node at a time, while the cluster works.
+		Use: "upgrade", Short: "Upgrade this machine's node, or show the cluster's upgrade progress", Args: cobra.NoArgs,
+		Long: `When run from a new binary, it replaces the installed binary, restarts this machine's node and waits until the node accepts writes. If the
+node is not ready in time, the previous binary is restored. --check only reports whether the upgrade is possible, and in which order to upgrade
+the nodes. Upgrade one node at a time; the cluster stays available.
 
-It finds the node in its service of systemd, or among the processes that run the installed binary. Without systemd it says what to
-restart, unless --restart names a command for that.
+The node is found through its systemd service, or among the processes that run the installed binary. Without systemd the command prints what to
+restart, unless you pass a command with --restart.
 
-Run from the installed binary, it shows the cluster's level and the version of each node. A new version of kontiki may bring a higher
-level. Until all nodes are updated the cluster stays at its level, and you can still go back to the old version on each node.
+When run from the installed binary, it shows the cluster's feature level and each node's version. A new version may support a higher level. The
+cluster stays at its level until all nodes are upgraded, and until then each node can be downgraded.
 
-When all nodes have been ready on the new version for ten minutes, the cluster goes to the next level by itself; with
---finish it does so at once. A node that does not answer prevents this until it is back or removed.
+Once all nodes have been ready on the new version for ten minutes, the cluster moves to the next level automatically; --finish does so
+immediately. An unreachable node blocks this until it returns or is removed.
 
-This step cannot be undone. If you start a node with an older version afterwards, it stops. It may say that its snapshot is
-damaged and that you should move its data away. The data are not damaged: keep them, and update kontiki on that node.`,
+This step cannot be undone. A node that is started with an older version afterwards exits, and may claim that its snapshot is damaged and that
+you should move its data away. The data is not damaged: keep it, and upgrade kontiki on that node.`,
 		Example: "  ./kontiki upgrade --check\n  ./kontiki upgrade\n  kontiki upgrade\n  kontiki upgrade --finish",
 		RunE:    func(c *cobra.Command, _ []string) error { return u.run(c.Context()) },
 	}
 	f := c.Flags()
-	f.BoolVar(&u.finish, "finish", false, "go to the next level now")
-	f.BoolVar(&u.check, "check", false, "only say whether this version can take over, and in which order the nodes go")
+	f.BoolVar(&u.finish, "finish", false, "move the cluster to the next level now")
+	f.BoolVar(&u.check, "check", false, "only check whether the upgrade is possible, and show the node order")
 	f.StringVar(&u.to, "to", "", "`path` of the installed binary (default that of the service, or kontiki in PATH)")
-	f.StringVar(&u.unit, "unit", "kontiki.service", "the node's `service` of systemd")
-	f.StringVar(&u.restart, "restart", "", "`command` that restarts the node, in place of systemctl restart")
+	f.StringVar(&u.unit, "unit", "kontiki.service", "the node's systemd `service`")
+	f.StringVar(&u.restart, "restart", "", "`command` that restarts the node, instead of systemctl restart")
 	f.StringVar(&u.data, "data", "", "data `directory` of this machine's node (default that of the service or process)")
-	f.DurationVar(&u.within, "within", 3*time.Minute, "how long the node may take until it serves")
-	f.BoolVar(&u.installed, "installed", false, "the new version is installed already: only restart the node")
-	f.StringVar(&u.previous, "previous", "", "with --installed: `file` with the earlier binary, which is put back when the new one does not serve")
-	f.BoolVar(&u.force, "force", false, "restart the node also while others are down and the cluster has no leader until it is back")
-	f.BoolVar(&u.yes, "yes", false, "do not ask")
+	f.DurationVar(&u.within, "within", 3*time.Minute, "how long to wait for the node to become ready")
+	f.BoolVar(&u.installed, "installed", false, "the new version is already installed: only restart the node")
+	f.StringVar(&u.previous, "previous", "", "with --installed: `file` with the previous binary, which is restored if the new one fails")
+	f.BoolVar(&u.force, "force", false, "restart the node even if other nodes are down and the cluster loses quorum meanwhile")
+	f.BoolVar(&u.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
 func (u *upgradeCmd) run(ctx context.Context) error {
 	if u.installed != (u.previous != "") {
-		return usage("kontiki upgrade --installed --previous FILE", "--installed and --previous are given together")
+		return usage("kontiki upgrade --installed --previous FILE", "--installed and --previous must be used together")
 	}
 	if u.finish {
 		return u.progress(ctx)
@@ -86,7 +86,7 @@ func (u *upgradeCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if u.installed && u.to != "" { // another one than this program
+	if u.installed && u.to != "" { // the new binary is not this program
 		if self, err = programAt(ctx, m.binary); err != nil {
 			return err
 		}
@@ -102,7 +102,7 @@ func (u *upgradeCmd) run(ctx context.Context) error {
 	return u.replace(ctx, self, m)
 }
 
-// progress shows how far the nodes are, and with --finish ends the update.
+// progress shows the upgrade status of the nodes. With --finish it first raises the cluster's level.
 func (u *upgradeCmd) progress(ctx context.Context) error {
 	c, err := u.app.client()
 	if err != nil {
@@ -125,7 +125,7 @@ func (u *upgradeCmd) progress(ctx context.Context) error {
 	return u.print(up)
 }
 
-// unaware says that the node asked knows no levels.
+// unaware returns the error for a node that predates feature levels.
 func unaware(ctx context.Context, c *client.Client) error {
 	v, err := c.Version(ctx)
 	if err != nil {
@@ -146,7 +146,7 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 		if n.Level > 0 {
 			level = fmt.Sprint(n.Level)
 		}
-		if n.Ready > 0 { // a node of commit 112726b does not say
+		if n.Ready > 0 { // not reported by nodes of commit 112726b
 			ready = round(n.Ready)
 		}
 		rows[i] = []string{n.ID, orDash(n.Version), level, ready, orDash(lacking[n.Lacks])}
@@ -156,7 +156,7 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 	}
 	if up.Pending() {
 		u.app.say(`
-  ! After the step to the next level, nodes with an older version stop. Such a node may say that its snapshot is damaged and
+  ! After the cluster moves to the next level, nodes with an older version exit. Such a node may claim that its snapshot is damaged and
     that you should move its data away. Keep the data, and update kontiki there.`)
 	}
 	if up.Next > 0 {
@@ -165,18 +165,18 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 	return nil
 }
 
-// lacking says for people what a node lacks.
+// lacking describes what an upgrade is waiting for on a node.
 var lacking = map[string]string{api.LacksContact: "an answer", api.LacksUpdate: "its update", api.LacksTime: "more time in state ready"}
 
 func nextLevel(up api.Upgrade) string {
 	switch {
 	case !up.Pending():
-		return "none: no node that answers supports a higher level"
+		return "none: no reachable node supports a higher level"
 	case up.Next == 0:
 		return fmt.Sprintf("%d, when every node is updated and has been ready for ten minutes", up.Newest)
 	}
 	return fmt.Sprintf("%d in %s, if all nodes stay ready", up.Next, round(up.In))
 }
 
-// round gives a duration in whole seconds.
+// round formats a duration in whole seconds.
 func round(d fsm.Millis) string { return d.Std().Round(1e9).String() }

@@ -19,14 +19,14 @@ import (
 	"kontiki/node"
 )
 
-// upgradePlan says whether a binary can take over a cluster, and in which order the nodes go.
+// upgradePlan reports whether a cluster can be upgraded to a binary, and in which order to upgrade the nodes.
 type upgradePlan struct {
 	Binary    program   `json:"binary"`
-	Installed *program  `json:"installed,omitempty"` // that of this machine's node
+	Installed *program  `json:"installed,omitempty"` // the binary of this machine's node
 	Data      string    `json:"data,omitempty"`      // of that node
 	Cluster   string    `json:"cluster,omitempty"`
 	Node      string    `json:"node,omitempty"`  // of this machine
-	Level     fsm.Level `json:"level,omitempty"` // the cluster's; missing when no node says it
+	Level     fsm.Level `json:"level,omitempty"` // the cluster's level; omitted if no node reports it
 	OK        bool      `json:"ok"`              // nothing is refused
 	Checks    []finding `json:"checks"`
 	Order     []turn    `json:"order"`             // of the nodes
@@ -57,10 +57,10 @@ type turn struct {
 	Role    string `json:"role"`
 	Version string `json:"version,omitempty"`
 	Updated bool   `json:"updated"`         // it runs the binary's version
-	Ready   string `json:"ready,omitempty"` // answers 200 when the next node may go
+	Ready   string `json:"ready,omitempty"` // URL that returns 200 when the next node can be upgraded
 }
 
-// plan makes the checks. Without a node of this machine it asks the cluster that the commands use.
+// plan runs the checks. If this machine has no node, it queries the cluster in the current context.
 func (u *upgradeCmd) plan(ctx context.Context, new program, m machine) (*upgradePlan, error) {
 	p := &upgradePlan{Binary: new, Data: m.data, Checks: []finding{}, Order: []turn{}}
 	if m.data != "" {
@@ -94,11 +94,11 @@ func (p *upgradePlan) add(check, result, hint, format string, args ...any) {
 	p.Checks = append(p.Checks, finding{Check: check, Result: result, Message: fmt.Sprintf(format, args...), Hint: hint})
 }
 
-// askNode asks the node of this machine, or reads its log when it does not run.
+// askNode queries this machine's node, or reads its Raft log if it is stopped.
 func (u *upgradeCmd) askNode(ctx context.Context, data string, p *upgradePlan) error {
 	standing, err := node.Look(ctx, data)
-	if errs.CodeOf(err) == errs.Conflict && standing.Node != "" { // it runs and does not answer
-		p.add("node", resultWarning, "see its log", "node %s runs and does not answer: %s", standing.Node, standing.Unready)
+	if errs.CodeOf(err) == errs.Conflict && standing.Node != "" { // running but unresponsive
+		p.add("node", resultWarning, "check its log", "node %s is running but not responding: %s", standing.Node, standing.Unready)
 		err = nil
 	}
 	if errors.Is(err, os.ErrPermission) {
@@ -108,7 +108,8 @@ func (u *upgradeCmd) askNode(ctx context.Context, data string, p *upgradePlan) e
 	return err
 }
 
-// askCluster asks the API, which takes a token. An earlier version of the node tells its own keys little.
+// askCluster queries the API, which requires a token. It is needed for older nodes, which report little when queried
+// with their own keys.
 func (u *upgradeCmd) askCluster(ctx context.Context, p *upgradePlan) error {
 	c, err := u.app.client()
 	if err != nil {
@@ -118,10 +119,10 @@ func (u *upgradeCmd) askCluster(ctx context.Context, p *upgradePlan) error {
 	if err != nil {
 		return err
 	}
-	if p.Cluster != "" && group.ID != p.Cluster { // the commands use another one
-		return errs.New(errs.IdentityMismatch, "the node belongs to cluster %s, and the commands use %s", p.Cluster, group.ID)
+	if p.Cluster != "" && group.ID != p.Cluster { // the context points to another cluster
+		return errs.New(errs.IdentityMismatch, "the node belongs to cluster %s, but the current context uses %s", p.Cluster, group.ID)
 	}
-	p.Cluster, p.Level = group.ID, max(group.Upgrade.Level, fsm.Level1) // commit 112726b says none
+	p.Cluster, p.Level = group.ID, max(group.Upgrade.Level, fsm.Level1) // commit 112726b reports no level
 	p.standing.Group = group
 	if m, err := c.Mirror(ctx); err == nil {
 		p.standing.Mirror = &m
@@ -129,7 +130,7 @@ func (u *upgradeCmd) askCluster(ctx context.Context, p *upgradePlan) error {
 	return nil
 }
 
-// checkLevel refuses a binary that does not support what the cluster's log holds.
+// checkLevel refuses a binary that does not support the cluster's level.
 func (p *upgradePlan) checkLevel() {
 	supports, follows := p.Binary.Level, p.standing.Follows
 	switch {
@@ -141,7 +142,7 @@ func (p *upgradePlan) checkLevel() {
 	case follows > 0 && follows <= supports:
 		p.add("level", resultOK, "", "the running node supports levels up to %d, and kontiki %s up to %d", follows, p.Binary.Version, supports)
 	default:
-		p.add("level", resultRefused, "give an API token with --token, or stop the node and try again", "no node says at which level the cluster is")
+		p.add("level", resultRefused, "pass an API token with --token, or stop the node and try again", "cannot determine the cluster's level")
 	}
 }
 
@@ -153,7 +154,7 @@ func (p *upgradePlan) checkPlatform() {
 	p.add("platform", resultOK, "", "both binaries are for %s", p.Binary.Platform)
 }
 
-// checkPlace looks whether the binary can be replaced, and whether there is room for it and for the node.
+// checkPlace checks that the binary can be replaced, and that there is enough disk space for it and for the node.
 func (p *upgradePlan) checkPlace(binary string, there bool) {
 	dir := filepath.Dir(binary)
 	if err := unix.Access(dir, unix.W_OK|unix.X_OK); err != nil {
@@ -175,30 +176,30 @@ func (p *upgradePlan) checkPlace(binary string, there bool) {
 	p.add("space", resultOK, "", "there is room for the binary in %s and for the node in %s", dir, p.Data)
 }
 
-// checkNodes refuses a restart that would cost the cluster its majority while another node is down.
+// checkNodes refuses a restart that would cost the cluster its quorum while another node is down.
 func (p *upgradePlan) checkNodes() {
 	group := p.standing.Group
 	if len(group.Peers) == 0 {
-		p.add(checkOfNodes, resultWarning, "to see them, give an API token with --token", "the other nodes are not known: the running version does not name them")
+		p.add(checkOfNodes, resultWarning, "to check them, pass an API token with --token", "the other nodes are not known: the running version does not report them")
 		return
 	}
 	if down := missing(group, p.Node); len(down) > 0 {
 		names := strings.Join(down, ", ")
-		result, hint := resultWarning, "first see why: kontiki status"
+		result, hint := resultWarning, "find out why first: kontiki status"
 		if costly(group, p.Node) {
-			result, hint = resultRefused, "wait until "+names+" is ready, or start it; to go on all the same: --force"
+			result, hint = resultRefused, "wait until "+names+" is ready, or start it; to continue anyway: --force"
 		}
 		p.add(checkOfNodes, result, hint, "not ready: %s", names)
 		return
 	}
 	if others := waiting(group, p.Binary, p.Node); group.Leader == p.Node && p.Node != "" && len(others) > 0 {
-		p.add(checkOfNodes, resultWarning, "update "+strings.Join(others, ", ")+" first", "node %s leads the cluster: it goes last", p.Node)
+		p.add(checkOfNodes, resultWarning, "update "+strings.Join(others, ", ")+" first", "node %s is the leader: upgrade it last", p.Node)
 		return
 	}
 	p.add(checkOfNodes, resultOK, "", "no other node is down")
 }
 
-// missing gives the nodes that do not answer or do not serve, but for one.
+// missing returns the nodes other than but that are unreachable or not ready.
 func missing(group api.ClusterStatus, but string) (names []string) {
 	for _, p := range group.Peers {
 		if p.ID != but && !serves(group, p) {
@@ -208,13 +209,14 @@ func missing(group api.ClusterStatus, but string) (names []string) {
 	return names
 }
 
-// serves reports whether a node is up; one of commit 112726b says no more than that it answers.
+// serves reports whether a node is up. A node of commit 112726b only has to be reachable.
 func serves(group api.ClusterStatus, p api.Peer) bool {
 	i := slices.IndexFunc(group.Upgrade.Nodes, func(n api.UpgradingNode) bool { return n.ID == p.ID })
 	return p.Reachable && !p.LogStalled && (i < 0 || group.Upgrade.Nodes[i].Level <= fsm.Level1 || group.Upgrade.Nodes[i].Ready > 0)
 }
 
-// costly reports whether the cluster has a majority now and has none while a node restarts, and had one if all others were up.
+// costly reports whether restarting a node would lose a quorum that the cluster has now, and would keep if all other
+// voters were up.
 func costly(group api.ClusterStatus, restarts string) bool {
 	voters, up, votes := 0, 0, false
 	for _, p := range group.Peers {
@@ -232,7 +234,7 @@ func costly(group api.ClusterStatus, restarts string) bool {
 	return votes && up < majority && up+1 >= majority && voters-1 >= majority
 }
 
-// waiting gives the nodes that do not run the binary's version, but for one.
+// waiting returns the nodes other than but that do not run the new version yet.
 func waiting(group api.ClusterStatus, new program, but string) (names []string) {
 	for _, p := range group.Peers {
 		if p.ID != but && p.Version != new.Version {
@@ -252,11 +254,11 @@ func (p *upgradePlan) checkMirror() {
 		}
 		p.add("mirror", resultWarning, "kontiki mirror status; the cluster works without it", "the mirror is in state %s%s", m.State, why)
 	default:
-		p.add("mirror", resultOK, "", "the mirror is in state %s; a leader with the new version changes its tables by itself", m.State)
+		p.add("mirror", resultOK, "", "the mirror is in state %s; an upgraded leader migrates its tables automatically", m.State)
 	}
 }
 
-// order says in which order nodes are updated: those without a vote, the followers, the leader.
+// order returns the upgrade order: learners, then followers, then the leader.
 func order(group api.ClusterStatus, new program) []turn {
 	ranks := []string{api.RoleLearner, api.RoleFollower, api.RoleLeader}
 	peers := slices.Clone(group.Peers) // sorted by ID
@@ -298,10 +300,10 @@ func (u *upgradeCmd) showPlan(p *upgradePlan) error {
 		}
 		rows[i] = []string{fmt.Sprint(i + 1), t.Node, orDash(t.Role), orDash(t.Version), state, t.Ready}
 	}
-	if err := u.app.table([]string{"order", "node", "role", "version", "state", "ready when this answers 200"}, rows); err != nil {
+	if err := u.app.table([]string{"order", "node", "role", "version", "state", "readiness URL"}, rows); err != nil {
 		return err
 	}
-	u.app.say("\n  Update one node at a time, in this order. Go on when the address of the last one answers 200.")
+	u.app.say("\n  Update one node at a time, in this order. Wait for each node's readiness URL to return 200 before you continue.")
 	return nil
 }
 

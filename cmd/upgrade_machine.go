@@ -22,15 +22,15 @@ import (
 	"kontiki/node"
 )
 
-// program is a binary of Kontiki.
+// program describes a Kontiki binary.
 type program struct {
 	Path     string    `json:"path"`
 	Version  string    `json:"version"`
-	Level    fsm.Level `json:"level,omitempty"` // the highest that it supports; earlier versions do not say
+	Level    fsm.Level `json:"level,omitempty"` // the highest supported level; not reported by older versions
 	Platform string    `json:"platform"`
 }
 
-// thisProgram is the one that runs.
+// thisProgram describes the running binary.
 func thisProgram() (program, error) {
 	path, err := os.Executable()
 	if err != nil {
@@ -39,26 +39,26 @@ func thisProgram() (program, error) {
 	return program{Path: strings.TrimSuffix(path, " (deleted)"), Version: node.Version, Level: fsm.LevelNewest, Platform: runtime.GOOS + "/" + runtime.GOARCH}, nil
 }
 
-// programAt asks a binary what it is.
+// programAt runs the binary at path to get its version.
 func programAt(ctx context.Context, path string) (program, error) {
 	p := program{Path: path}
 	f, err := elf.Open(path)
 	if err != nil {
-		return p, usage("name the binary itself with --to", "%s is no program of Kontiki", path)
+		return p, usage("specify the binary itself with --to", "%s is not a Kontiki binary", path)
 	}
 	p.Platform = runtime.GOOS + "/" + architecture(f.Machine)
-	_ = f.Close() // it was read only
+	_ = f.Close() // opened read-only
 	out, err := exec.CommandContext(ctx, path, "version", "--client", "--json").Output()
 	if err != nil {
-		return p, errs.New(errs.Invalid, "%s does not say its version: %w", path, err).WithHint("name the binary of kontiki with --to")
+		return p, errs.New(errs.Invalid, "%s did not report its version: %w", path, err).WithHint("specify the kontiki binary with --to")
 	}
 	if err := json.Unmarshal(out, &p); err != nil || p.Version == "" {
-		return p, errs.New(errs.Invalid, "%s is no program of Kontiki", path).WithHint("name the binary of kontiki with --to")
+		return p, errs.New(errs.Invalid, "%s is not a Kontiki binary", path).WithHint("specify the kontiki binary with --to")
 	}
 	return p, nil
 }
 
-// architecture gives Go's name of a machine.
+// architecture returns the GOARCH name of an ELF machine type.
 func architecture(m elf.Machine) string {
 	switch m {
 	case elf.EM_X86_64:
@@ -69,16 +69,16 @@ func architecture(m elf.Machine) string {
 	return strings.ToLower(strings.TrimPrefix(m.String(), "EM_"))
 }
 
-// machine is the node of this machine, as far as there is one.
+// machine describes this machine's node, if there is one.
 type machine struct {
 	binary string // path of its program; "" when none is known
 	data   string // its data directory; "" when none is known
 	runs   *upgrade.Process
-	by     upgrade.Supervisor // nil when nobody is known to restart it
-	nodes  int                // that run the binary, when there are several and none was chosen
+	by     upgrade.Supervisor // restarts the node; nil if unknown
+	nodes  int                // number of nodes that run the binary, if there are several and none was chosen
 }
 
-// find looks for this machine's node: in its service of systemd, else among the processes that run the binary.
+// find locates this machine's node: through its systemd service, or else among the processes that run the binary.
 func (u *upgradeCmd) find(ctx context.Context, self program) (m machine, err error) {
 	m.data = u.data
 	unit := upgrade.Unit(u.unit)
@@ -108,10 +108,10 @@ func (u *upgradeCmd) find(ctx context.Context, self program) (m machine, err err
 		return m, nil
 	}
 	if m.binary, err = filepath.Abs(m.binary); err == nil {
-		m.binary, err = filepath.EvalSymlinks(m.binary) // what a link leads to is replaced, not the link
+		m.binary, err = filepath.EvalSymlinks(m.binary) // replace the target of a symlink, not the link
 	}
 	if err != nil {
-		return m, usage("name the binary of this machine's node with --to", "find the installed binary: %w", err)
+		return m, usage("specify the node's binary with --to", "find the installed binary: %w", err)
 	}
 	if m.runs == nil {
 		switch all := u.processes(m.binary); len(all) {
@@ -124,14 +124,15 @@ func (u *upgradeCmd) find(ctx context.Context, self program) (m machine, err err
 	}
 	if m.data == "" && m.runs != nil {
 		m.data, err = dataOf(*m.runs)
-		if m.runs.PID == 0 && (err != nil || !hasNode(m.data)) { // the service is there before kontiki init
+		if m.runs.PID == 0 && (err != nil || !hasNode(m.data)) { // the service exists before kontiki init has run
 			m.data, err = "", nil
 		}
 	}
 	return m, err
 }
 
-// hasNode reports whether a node has run with a data directory: one that has only joined has nothing yet that a version could fail to read.
+// hasNode reports whether a node has run in a data directory. One that has only joined has no data yet that a version
+// could fail to read.
 func hasNode(data string) bool {
 	if _, err := node.LoadIdentity(data); errs.CodeOf(err) == errs.NotFound {
 		return false
@@ -140,7 +141,7 @@ func hasNode(data string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// processes finds those that run a node with a binary: that of --data, when it is given.
+// processes returns the node processes that run a binary, restricted to --data if it is set.
 func (u *upgradeCmd) processes(binary string) []upgrade.Process {
 	return slices.DeleteFunc(upgrade.Running(binary), func(p upgrade.Process) bool {
 		if !slices.Contains(p.Args, "server") || slices.Contains(p.Args, "--dev") {
@@ -157,10 +158,10 @@ func sameDir(a, b string) bool {
 	return err == nil && err2 == nil && os.SameFile(one, two)
 }
 
-// dataOf gives the data directory of a node by how it is run: its flags, environment and configuration file.
+// dataOf determines a node's data directory from its flags, environment and configuration file.
 func dataOf(p upgrade.Process) (string, error) {
 	c := &cobra.Command{Use: "server", FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
-	paths := []string{"data", "config"} // that may be relative to where the node runs
+	paths := []string{"data", "config"} // may be relative to the node's working directory
 	config := addNodeFlags(&app{Env: Env{Getenv: func(key string) string {
 		value := p.Getenv(key)
 		if value != "" && slices.ContainsFunc(paths, func(name string) bool { return envName(name) == key }) {
@@ -169,7 +170,7 @@ func dataOf(p upgrade.Process) (string, error) {
 		return value
 	}}}, c)
 	if err := c.ParseFlags(p.Args); err != nil {
-		return "", usage("name it with --data", "find the data directory of the node: %w", err)
+		return "", usage("specify it with --data", "find the data directory of the node: %w", err)
 	}
 	for _, name := range paths {
 		if flag := c.Flag(name); flag.Changed {
@@ -184,7 +185,7 @@ func dataOf(p upgrade.Process) (string, error) {
 	return within(p.Dir, config.text("data")), nil
 }
 
-// within gives a path that is relative to a folder.
+// within resolves path relative to dir.
 func within(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return path

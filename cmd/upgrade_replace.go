@@ -15,14 +15,14 @@ import (
 	"kontiki/node"
 )
 
-// keptAs is what the name of the earlier binary ends with, beside the installed one.
+// keptAs is the file name suffix of the previous binary, which is kept next to the installed one.
 const keptAs = ".previous"
 
 // The outcomes of an upgrade that succeeds.
 const (
 	outcomeServes  = "serves"  // the node serves with the new version
-	outcomeRestart = "restart" // the node is to be restarted by hand
-	outcomeStopped = "stopped" // the node did not run, and does not
+	outcomeRestart = "restart" // the node must be restarted manually
+	outcomeStopped = "stopped" // the node was not running and was not started
 )
 
 // isThere reports whether there is nothing to replace: this program is the installed one, or this machine has no node.
@@ -46,8 +46,8 @@ func (u *upgradeCmd) isThere(ctx context.Context, self program, m machine) (bool
 	return true, nil
 }
 
-// wasCutOff reports whether this program, which is not the installed one but a file like it, has been put in place, and the node still runs an
-// earlier version: an upgrade ended before the restart.
+// wasCutOff reports whether an upgrade was interrupted before the restart: a copy of this program is installed, but the
+// node still runs an older version.
 func wasCutOff(ctx context.Context, self program, m machine) bool {
 	at, err := os.Stat(m.binary)
 	from, fromErr := os.Stat(self.Path)
@@ -74,7 +74,7 @@ func (u *upgradeCmd) runCheck(ctx context.Context, self program, m machine) erro
 	return err
 }
 
-// refusal names what is refused.
+// refusal returns an error that lists the failed checks.
 func (p *upgradePlan) refusal() error {
 	var why, next []string
 	for _, f := range p.Checks {
@@ -85,7 +85,7 @@ func (p *upgradePlan) refusal() error {
 	return errs.New(errs.Conflict, "kontiki %s cannot take over now: %s", p.Binary.Version, strings.Join(why, "; ")).WithHint("%s", strings.Join(next, "; "))
 }
 
-// onlyNodes reports whether all that is refused is a restart while other nodes are down.
+// onlyNodes reports whether the only failed check is that other nodes are down.
 func (p *upgradePlan) onlyNodes() bool {
 	for _, f := range p.Checks {
 		if f.Result == resultRefused && f.Check != checkOfNodes {
@@ -99,7 +99,7 @@ func (p *upgradePlan) onlyNodes() bool {
 func (u *upgradeCmd) replace(ctx context.Context, self program, m machine) error {
 	switch {
 	case m.nodes > 0:
-		return usage("name the data directory of one with --data", "%d nodes of this machine run %s", m.nodes, m.binary)
+		return usage("select one by its data directory with --data", "%d nodes of this machine run %s", m.nodes, m.binary)
 	case m.data == "":
 		return u.withoutNode(self, m)
 	}
@@ -119,7 +119,7 @@ func (u *upgradeCmd) replace(ctx context.Context, self program, m machine) error
 	if !u.installed || u.resumed {
 		question := fmt.Sprintf("Replace %s, which is kontiki %s, and restart node %s?", m.binary, p.Installed.Version, p.Node)
 		if u.resumed {
-			question = fmt.Sprintf("An upgrade has replaced %s and was cut off. Restart node %s with it?", m.binary, p.Node)
+			question = fmt.Sprintf("An interrupted upgrade has already replaced %s. Restart node %s with it?", m.binary, p.Node)
 		}
 		if err := u.app.confirm(u.yes, question); err != nil {
 			return err
@@ -135,11 +135,11 @@ func (u *upgradeCmd) replace(ctx context.Context, self program, m machine) error
 	if err := s.Run(ctx); err != nil {
 		var back *upgrade.WentBack
 		if errors.As(err, &back) {
-			return &exitError{code: ExitWentBack, err: errs.New(errs.Unhealthy, "%w", err).WithHint("see why in the node's log, then try again")}
+			return &exitError{code: ExitWentBack, err: errs.New(errs.Unhealthy, "%w", err).WithHint("check the node's log for the cause, then try again")}
 		}
 		return err
 	}
-	if u.previous == m.binary+keptAs { // of an upgrade that was cut off
+	if u.previous == m.binary+keptAs { // left by an interrupted upgrade
 		if err := os.Remove(u.previous); err != nil {
 			return fmt.Errorf("remove the earlier binary: %w", err)
 		}
@@ -147,8 +147,8 @@ func (u *upgradeCmd) replace(ctx context.Context, self program, m machine) error
 	return u.done(p, outcomeServes, fmt.Sprintf("node %s serves with kontiki %s\n  next: %s", p.Node, self.Version, p.next()))
 }
 
-// refuse ends an upgrade that the checks do not allow. A binary that is installed already and cannot take over gives way to the earlier one, so
-// that the node starts with that when the machine does.
+// refuse aborts an upgrade that failed its checks. If an incompatible binary is already installed, the previous one is
+// restored, so that the node still starts after a reboot.
 func (u *upgradeCmd) refuse(p *upgradePlan, m machine) error {
 	err := p.refusal()
 	switch {
@@ -164,7 +164,7 @@ func (u *upgradeCmd) refuse(p *upgradePlan, m machine) error {
 	return &exitError{code: ExitWentBack, err: errs.New(errs.Conflict, "the earlier binary is back at %s, and the node was not restarted: %s", m.binary, errs.From(err).Message).WithHint("%s", errs.From(err).Hint)}
 }
 
-// withoutNode replaces a binary that runs no node here.
+// withoutNode replaces a binary that no local node uses.
 func (u *upgradeCmd) withoutNode(self program, m machine) error {
 	if u.installed {
 		u.app.say("no node of this machine runs %s: there is nothing to restart", m.binary)
@@ -179,7 +179,7 @@ func (u *upgradeCmd) withoutNode(self program, m machine) error {
 	return u.done(&upgradePlan{Binary: self, OK: true, Checks: []finding{}, Order: []turn{}}, outcomeStopped, m.binary+" is kontiki "+self.Version)
 }
 
-// place puts the binary at its path for a node that is not restarted here.
+// place installs the binary without restarting the node.
 func (u *upgradeCmd) place(s upgrade.Swap, p *upgradePlan, outcome, text string) error {
 	if s.New != "" {
 		if err := s.Place(); err != nil {
@@ -199,7 +199,7 @@ func (u *upgradeCmd) done(p *upgradePlan, outcome, text string) error {
 	return nil
 }
 
-// next says which node follows.
+// next returns the next step of the cluster's upgrade.
 func (p *upgradePlan) next() string {
 	for _, t := range p.Order {
 		if t.Node != p.Node && !t.Updated {
@@ -209,7 +209,7 @@ func (p *upgradePlan) next() string {
 	return "kontiki upgrade"
 }
 
-// howToRestart says it for people.
+// howToRestart returns instructions for restarting the node.
 func howToRestart(m machine) string {
 	switch {
 	case m.by != nil:
@@ -219,7 +219,7 @@ func howToRestart(m machine) string {
 		for _, arg := range m.runs.Args {
 			line = append(line, shellWord(arg))
 		}
-		return fmt.Sprintf("end process %d with SIGTERM, then start it again as it was: %s", m.runs.PID, strings.Join(line, " "))
+		return fmt.Sprintf("stop process %d with SIGTERM, then start it again: %s", m.runs.PID, strings.Join(line, " "))
 	}
 	return "kontiki server --data " + shellWord(m.data)
 }
@@ -234,23 +234,23 @@ func (u *upgradeCmd) swap(p *upgradePlan, m machine) upgrade.Swap {
 	return s
 }
 
-// watch follows a node that was restarted.
+// watch monitors a node after its restart.
 type watch struct {
 	data   string
 	before node.Standing
-	old    string    // the process that is to end
-	level  fsm.Level // the highest that the cluster was seen at
+	old    string    // the process that is being replaced
+	level  fsm.Level // the highest cluster level seen
 	within time.Duration
 }
 
 const (
 	watchPause  = 250 * time.Millisecond
-	watchSteady = 2 * time.Second // for which the same process serves before it counts
-	// patienceBack is how long the earlier version has at least: there is nothing else to go back to.
+	watchSteady = 2 * time.Second // how long one process must stay ready
+	// patienceBack is the minimum startup timeout for the previous version, because there is no further fallback.
 	patienceBack = time.Minute
 )
 
-// serves waits until another process than before serves, as well as that did.
+// serves waits until a new process is running and is as ready as the old one was.
 func (w *watch) serves(ctx context.Context, earlier bool) error {
 	within := w.within
 	if earlier {
@@ -271,7 +271,7 @@ func (w *watch) serves(ctx context.Context, earlier bool) error {
 		case why != "":
 			process = ""
 		case now.Process != process:
-			process, since, why = now.Process, time.Now(), "it has only just begun to serve"
+			process, since, why = now.Process, time.Now(), "it has only just become ready"
 		case time.Since(since) >= watchSteady:
 			return nil
 		}
@@ -279,29 +279,29 @@ func (w *watch) serves(ctx context.Context, earlier bool) error {
 			return err
 		}
 	}
-	w.old = last // what runs now is not to pass for the earlier version
-	return errs.New(errs.Unavailable, "it does not serve after %s: %s", within, why)
+	w.old = last // so that the current process is not mistaken for the previous version
+	return errs.New(errs.Unavailable, "the node is not ready after %s: %s", within, why)
 }
 
-// lacks says why a node does not serve as before, "" when it does.
+// lacks returns why the node is not as ready as before, or "" if it is.
 func (w *watch) lacks(now node.Standing, err error) string {
 	switch {
 	case errs.CodeOf(err) == errs.Unavailable:
-		return "it does not answer"
+		return "it is not responding"
 	case err != nil:
 		return errs.From(err).Message
 	case now.Process == w.old:
 		return "it was not restarted"
-	case now.Unready != "" && (w.before.Unready == "" || now.Ready == 0): // without a leader before, it needs none now
+	case now.Unready != "" && (w.before.Unready == "" || now.Ready == 0): // a node that had no leader before does not need one now
 		return now.Unready
 	}
 	return ""
 }
 
-// mayGoBack refuses the earlier binary once the cluster has gone to a level that it does not support.
+// mayGoBack returns an error if the cluster has moved to a level that the previous binary does not support.
 func (w *watch) mayGoBack(ctx context.Context, old program) error {
 	supports := max(old.Level, fsm.Level1)
-	if old.Level == 0 && w.before.Version == "" { // neither the binary nor its node says more: what it ran with, it supports
+	if old.Level == 0 && w.before.Version == "" { // neither the binary nor its node reports a level: assume that it supports the level it ran at
 		supports = max(supports, w.before.Level, w.before.Follows)
 	}
 	if now, err := node.Look(ctx, w.data); err == nil {
@@ -310,6 +310,6 @@ func (w *watch) mayGoBack(ctx context.Context, old program) error {
 	if w.level <= supports {
 		return nil
 	}
-	return errs.New(errs.UpgradePending, "the cluster has gone to level %d, and kontiki %s supports only levels up to %d", w.level, old.Version, supports).
-		WithHint("keep the new version and the node's data, and see the node's log; if it cannot be mended, remove the node and let it join again: kontiki peers remove")
+	return errs.New(errs.UpgradePending, "the cluster has moved to level %d, and kontiki %s supports only levels up to %d", w.level, old.Version, supports).
+		WithHint("keep the new version and the node's data, and check the node's log; if it cannot be fixed, remove the node and rejoin it: kontiki peers remove")
 }

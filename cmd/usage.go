@@ -20,12 +20,12 @@ type usageCmd struct {
 func newUsage(a *app) *cobra.Command {
 	u := &usageCmd{app: a}
 	c := &cobra.Command{
-		Use: "usage [project]", Short: "Show what CPU and memory nodes and containers use", Args: cobra.MaximumNArgs(1),
-		Long: `Shows what CPU and memory the nodes and their containers use now, and the most that they used in the last hour. The busiest
-containers come first. Each node measures once a minute.
+		Use: "usage [project]", Short: "Show CPU and memory usage of nodes and containers", Args: cobra.MaximumNArgs(1),
+		Long: `Shows the current CPU and memory usage of nodes and containers, and the peak in the last hour. The busiest containers come first. Each node
+takes a sample once a minute.
 
-The CPU of a node is in per cent of all its cores, that of a container in per cent of one core. Memory is without what only
-caches files. A "?" stands for what was not measured in the last minute.`,
+A node's CPU usage is a percentage of all its cores; a container's is a percentage of one core. Memory excludes the file cache. A "?" means
+that there is no sample from the last minute.`,
 		Example: "  kontiki usage\n  kontiki usage shop\n  kontiki usage --node n2",
 		RunE: func(c *cobra.Command, args []string) error {
 			project := ""
@@ -35,7 +35,7 @@ caches files. A "?" stands for what was not measured in the last minute.`,
 			return u.run(c.Context(), project)
 		},
 	}
-	c.Flags().StringVar(&u.node, "node", "", "only of this `node`")
+	c.Flags().StringVar(&u.node, "node", "", "filter by `node`")
 	return c
 }
 
@@ -70,7 +70,7 @@ func (u *usageCmd) run(ctx context.Context, project string) error {
 		return err
 	}
 	for _, node := range slices.Sorted(maps.Keys(found.Unknown)) {
-		u.app.say("not known of node %s: %s", node, found.Unknown[node])
+		u.app.say("no usage data for node %s: %s", node, found.Unknown[node])
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func usageCells(cpu, memory api.Measured) []string {
 	return []string{percent(cpu.Now), percent(cpu.Max), bytesOf(memory.Now), bytesOf(memory.Max), limit}
 }
 
-// present gives the value of now, and less than any for what is not known.
+// present returns the current value, or -1 if it is unknown.
 func present(m api.Measured) float64 {
 	if m.Now == nil {
 		return -1

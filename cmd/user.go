@@ -16,11 +16,11 @@ import (
 
 func newUser(a *app) *cobra.Command {
 	list := func(c *cobra.Command, _ []string) error { return runUserList(c.Context(), a) }
-	c := group("user", "Add, change and remove people who sign in by name", list,
-		&cobra.Command{Use: "list", Short: "List the people with their roles", Args: cobra.NoArgs, RunE: list},
+	c := group("user", "Manage users", list,
+		&cobra.Command{Use: "list", Short: "List users and their roles", Args: cobra.NoArgs, RunE: list},
 		newUserAdd(a), newUserSet(a), newUserInvite(a), newUserSignOut(a), newUserRemove(a))
-	c.Long = `People sign in at the dashboard and with kontiki login, by name and password. Each has roles: for the whole cluster, or for named
-projects. An administrator of some projects manages people within those only.`
+	c.Long = `Users sign in to the dashboard and kontiki login with a username and password. Each user has roles for the whole cluster or for specific
+projects. A project administrator manages users only within those projects.`
 	return c
 }
 
@@ -38,7 +38,7 @@ func runUserList(ctx context.Context, a *app) error {
 	})
 }
 
-// passwordText says whether the person can sign in, and if not why.
+// passwordText returns the state of a user's password or invitation.
 func passwordText(u fsm.User, now time.Time) string {
 	switch {
 	case u.PasswordAt != 0:
@@ -49,7 +49,7 @@ func passwordText(u fsm.User, now time.Time) string {
 	return "link expired"
 }
 
-// grantsText writes roles as --role takes them.
+// grantsText formats roles in the syntax of --role.
 func grantsText(grants []fsm.Grant) string {
 	texts := make([]string, len(grants))
 	for i, g := range grants {
@@ -60,18 +60,18 @@ func grantsText(grants []fsm.Grant) string {
 	return strings.Join(texts, " ")
 }
 
-// roleFlags are the flags that give somebody roles.
+// roleFlags are the flags that assign roles to a user.
 type roleFlags struct {
 	roles    []string
 	projects []string
 }
 
 func (r *roleFlags) add(c *cobra.Command) {
-	c.Flags().StringArrayVar(&r.roles, "role", nil, "viewer, deployer, operator or admin; a `role` for some projects only as deployer:shop,docs; may be repeated")
-	c.Flags().StringSliceVarP(&r.projects, "project", "p", nil, "give the role only for these `projects`; they need not exist yet")
+	c.Flags().StringArrayVar(&r.roles, "role", nil, "`role` to assign: viewer, deployer, operator or admin, optionally for specific projects (deployer:shop,docs); repeatable")
+	c.Flags().StringSliceVarP(&r.projects, "project", "p", nil, "limit the role to these `projects`, which need not exist yet")
 }
 
-// grants reads the flags. The projects of --project are those of the one role that names none itself.
+// grants parses the flags. --project applies to the one role that lists no projects itself.
 func (r *roleFlags) grants() ([]fsm.Grant, error) {
 	var out []fsm.Grant
 	open := 0
@@ -79,7 +79,7 @@ func (r *roleFlags) grants() ([]fsm.Grant, error) {
 		role, projects, some := strings.Cut(text, ":")
 		g := fsm.Grant{Role: fsm.UserRole(role), Projects: splitList(projects)}
 		if !slices.Contains(fsm.UserRoles, g.Role) || some && len(g.Projects) == 0 {
-			return nil, usage("give viewer, deployer, operator or admin, for some projects as deployer:shop,docs", "--role is %q", text)
+			return nil, usage("use viewer, deployer, operator or admin, optionally with projects: deployer:shop,docs", "--role is %q", text)
 		}
 		if !some {
 			g.Projects = r.projects
@@ -89,19 +89,19 @@ func (r *roleFlags) grants() ([]fsm.Grant, error) {
 	}
 	switch {
 	case len(r.projects) > 0 && open != 1:
-		return nil, usage("name the projects with each role: --role deployer:shop,docs", "--project is given, and %d roles without projects of their own", open)
+		return nil, usage("specify the projects with each role: --role deployer:shop,docs", "--project requires exactly one role without projects, got %d", open)
 	case len(out) == 0:
-		return nil, usage("add --role viewer, deployer, operator or admin", "no role is given")
+		return nil, usage("add --role viewer, deployer, operator or admin", "a role is required")
 	}
 	return out, nil
 }
 
-// showInvite prints the one-time link: it is the one thing on standard output.
+// showInvite prints the one-time link, and nothing else, to standard output.
 func showInvite(a *app, made api.Invited) error {
 	if a.json {
 		return a.printJSON(made)
 	}
-	a.say("send %s this link, which sets a password once, until %s; it is shown only now:", made.User.Name, made.User.InviteUntil.Std().Local().Format(time.DateTime))
+	a.say("send %s this one-time link to set a password. It is valid until %s and is shown only once:", made.User.Name, made.User.InviteUntil.Std().Local().Format(time.DateTime))
 	_, err := fmt.Fprintln(a.Out, made.Link)
 	return err
 }

@@ -16,7 +16,7 @@ type userAddCmd struct {
 func newUserAdd(a *app) *cobra.Command {
 	u := &userAddCmd{app: a}
 	c := &cobra.Command{
-		Use: "add <person>", Short: "Add a person and print a one-time link to set a password", Args: cobra.ExactArgs(1),
+		Use: "add <user>", Short: "Add a user and print a one-time link to set a password", Args: cobra.ExactArgs(1),
 		Example: `  kontiki user add ann --role admin
   kontiki user add otto --role deployer --project shop
   kontiki user add vera --role viewer --role deployer:shop,docs`,

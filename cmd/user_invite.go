@@ -8,9 +8,8 @@ import (
 
 func newUserInvite(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "invite <person>", Short: "Print another one-time link to set a password", Args: cobra.ExactArgs(1),
-		Long: `Prints a one-time link with which the person sets another password. The old password stays good until then. Earlier links are no good
-any more.`,
+		Use: "invite <user>", Short: "Print a new one-time link to set a password", Args: cobra.ExactArgs(1),
+		Long: `Prints a one-time link that lets the user set a new password. The current password stays valid until then. Earlier links are revoked.`,
 		RunE: func(c *cobra.Command, args []string) error { return runUserInvite(c.Context(), a, args[0]) },
 	}
 }

@@ -14,10 +14,10 @@ type userRemoveCmd struct {
 func newUserRemove(a *app) *cobra.Command {
 	u := &userRemoveCmd{app: a}
 	c := &cobra.Command{
-		Use: "remove <person>", Short: "Remove a person with all sessions and tokens", Args: cobra.ExactArgs(1),
+		Use: "remove <user>", Short: "Remove a user and revoke their sessions and tokens", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return u.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&u.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&u.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 

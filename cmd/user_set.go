@@ -16,10 +16,10 @@ type userSetCmd struct {
 func newUserSet(a *app) *cobra.Command {
 	u := &userSetCmd{app: a}
 	c := &cobra.Command{
-		Use: "set <person>", Short: "Give a person other roles", Args: cobra.ExactArgs(1),
-		Long: `Gives a person these roles in place of the present ones, at once: open sessions and tokens may do no more from then on.
+		Use: "set <user>", Short: "Change a user's roles", Args: cobra.ExactArgs(1),
+		Long: `Replaces a user's roles. The change applies immediately to existing sessions and tokens.
 
-An administrator of some projects changes the roles for those only; the others stay.`,
+A project administrator changes only the roles for those projects; other roles are kept.`,
 		Example: "  kontiki user set otto --role viewer --role deployer:shop,docs",
 		RunE:    func(c *cobra.Command, args []string) error { return u.run(c.Context(), args[0]) },
 	}

@@ -8,8 +8,8 @@ import (
 
 func newUserSignOut(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "sign-out <person>", Short: "End all sessions of a person, on all nodes at once", Args: cobra.ExactArgs(1),
-		Long: "Ends all sessions of a person, on all nodes at once. The password and API tokens stay good.",
+		Use: "sign-out <user>", Short: "Sign a user out of all sessions", Args: cobra.ExactArgs(1),
+		Long: "Ends all of a user's sessions immediately, on all nodes. The password and API tokens stay valid.",
 		RunE: func(c *cobra.Command, args []string) error { return runUserSignOut(c.Context(), a, args[0]) },
 	}
 }

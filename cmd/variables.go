@@ -8,8 +8,8 @@ import (
 	"kontiki/internal/config"
 )
 
-// addVariables reads variables: NAME=VALUE, or NAME whose value is in this process's environment; later ones win, and the
-// command line over files, and both over what is there.
+// addVariables adds variables to env. Each is NAME=VALUE, or a NAME to look up in this process's environment. Arguments
+// override files, files override env, and later entries override earlier ones.
 func (a *app) addVariables(env map[string]string, given, files []string) error {
 	for _, file := range files {
 		if err := a.envFile(file, env); err != nil {
@@ -27,7 +27,7 @@ func (a *app) addVariables(env map[string]string, given, files []string) error {
 func (a *app) envFile(file string, env map[string]string) error {
 	content, err := readSmall(file)
 	if err != nil {
-		return usage("give an existing file with NAME=VALUE lines", "read the environment: %w", err)
+		return usage("specify an existing file with NAME=VALUE lines", "read the environment: %w", err)
 	}
 	found, err := config.ParseEnvFile(file, content, a.lookup, a.warn)
 	if err != nil {
@@ -37,7 +37,7 @@ func (a *app) envFile(file string, env map[string]string) error {
 	return nil
 }
 
-// lookup gives a variable of this process's environment; an empty one counts as not set.
+// lookup returns a variable from this process's environment. An empty variable counts as unset.
 func (a *app) lookup(name string) (string, bool) {
 	value := a.Getenv(name)
 	return value, value != ""
@@ -45,7 +45,7 @@ func (a *app) lookup(name string) (string, bool) {
 
 func (a *app) warn(what string) { a.say("warning: %s", what) }
 
-// addVariable never repeats a value in an error.
+// addVariable adds one entry to env. Its errors never include the value.
 func (a *app) addVariable(entry string, env map[string]string) error {
 	name, value, given := strings.Cut(entry, "=")
 	if fsm.CheckEnvName("", name) != nil {

@@ -21,20 +21,20 @@ type versionCmd struct {
 func newVersion(a *app) *cobra.Command {
 	v := &versionCmd{app: a}
 	c := &cobra.Command{
-		Use: "version", Short: "Show the version of this program and of the node it talks to", Args: cobra.NoArgs,
+		Use: "version", Short: "Show the client and server versions", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return v.run(c.Context()) },
 	}
-	c.Flags().BoolVar(&v.client, "client", false, "show only the version of this program, without asking a node")
+	c.Flags().BoolVar(&v.client, "client", false, "show only the client version, without contacting a node")
 	return c
 }
 
 func (v *versionCmd) run(ctx context.Context) error {
 	out := struct {
 		Version string       `json:"version"`
-		Level   fsm.Level    `json:"level"` // the highest that it supports
+		Level   fsm.Level    `json:"level"` // the highest supported level
 		Go      string       `json:"go"`
 		Server  *api.Version `json:"server,omitempty"`
-		Problem string       `json:"problem,omitempty"` // why there is no server
+		Problem string       `json:"problem,omitempty"` // why the server's version is missing
 	}{Version: node.Version, Level: fsm.LevelNewest, Go: runtime.Version()}
 	if !v.client {
 		server, err := v.ask(ctx)
@@ -57,7 +57,7 @@ func (v *versionCmd) run(ctx context.Context) error {
 	return v.app.table(nil, rows)
 }
 
-// ask gives a node a moment: the version of this program is worth showing without one.
+// ask fetches the node's version with a short timeout, because the client version is useful without it.
 func (v *versionCmd) ask(ctx context.Context) (api.Version, error) {
 	c, err := v.app.client()
 	if err != nil {

@@ -100,7 +100,7 @@ Later backups contain the empty volumes and eventually replace those that have t
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
 	}
 	addVolumeSelector(c, &v.which)
-	c.Flags().BoolVar(&v.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -147,7 +147,7 @@ Export the data first if you need it. The old volume stays on its node until the
 			return runVolumeAcceptChange(c.Context(), a, args[0], yes)
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 

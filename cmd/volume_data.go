@@ -15,20 +15,21 @@ func newVolumeData(a *app) *cobra.Command {
 	confirmed := false
 	pack := &cobra.Command{Use: "pack <folder>", Short: "Write a folder's content to standard output", Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error { return packVolumes(a, args[0], confirmed) }}
-	pack.Flags().BoolVar(&confirmed, "confirmed", false, "write the number of bytes to standard error, and end with standard input")
+	pack.Flags().BoolVar(&confirmed, "confirmed", false, "write the byte count to standard error, and wait for standard input to close")
 	var lease time.Duration
 	hold := &cobra.Command{Use: "pause <container>...", Short: "Keep containers paused until standard input is closed (run by a node)", Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, ids []string) error {
 			return node.HoldPaused(c.Context(), ids, lease, a.In, a.Out)
 		}}
 	hold.Flags().DurationVar(&lease, "lease", 30*time.Second, "resume the containers and fail after this long without input")
-	return group("volume-data", "Pack and unpack the data of volumes (runs in containers)", nil, pack, hold,
-		&cobra.Command{Use: "unpack <folder>", Short: "Put what pack has written below a folder, in place of what is there", Args: cobra.ExactArgs(1),
+	return group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold,
+		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),
 			RunE: func(_ *cobra.Command, args []string) error { return volume.Unpack(args[0], a.In) }})
 }
 
-// packVolumes writes a folder's content. An engine passes on for two seconds at most what a container has written before its end, so whoever
-// reads confirms that it has everything: it ends the input.
+// packVolumes writes a folder's content to standard output. Docker forwards a container's output for at most two
+// seconds after it exits, so with confirmed it waits until the reader closes standard input to confirm that it has
+// everything.
 func packVolumes(a *app, folder string, confirmed bool) error {
 	out := &tally{w: a.Out}
 	if err := volume.Pack(folder, out); err != nil || !confirmed {
@@ -39,7 +40,7 @@ func packVolumes(a *app, folder string, confirmed bool) error {
 	return err
 }
 
-// tally counts what is written.
+// tally counts the bytes written.
 type tally struct {
 	w io.Writer
 	n int64

@@ -46,7 +46,7 @@ creates the Docker volume.`,
 	c.Flags().StringVar(&v.from, "from", "", "use the data that this `node` had when the backup was made")
 	c.Flags().BoolVar(&v.manual, "manual", false, "confirm that the data is already on the node's Docker engine")
 	c.Flags().StringVar(&v.to, "to", "", "with --manual, the `node` that has the data, if the original one was removed")
-	c.Flags().BoolVar(&v.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 func newWebhook(a *app) *cobra.Command {
-	return group("webhook", "Deploy a project whenever somebody pushes to its repository", nil, newWebhookSet(a), newWebhookShow(a), newWebhookRemove(a))
+	return group("webhook", "Manage webhooks that deploy on git push", nil, newWebhookSet(a), newWebhookShow(a), newWebhookRemove(a))
 }
 
 type webhookSetCmd struct {
@@ -27,29 +27,27 @@ func newWebhookSet(a *app) *cobra.Command {
 	w := &webhookSetCmd{app: a}
 	c := &cobra.Command{
 		Use: "set <project> --git <URL>", Short: "Set a project's webhook", Args: cobra.ExactArgs(1),
-		Long: `Sets a project's webhook and prints its secret, only this once. Enter the URL and the secret at GitHub, GitLab or Gitea, for
-push events. For Azure DevOps make a web hook for the event "Code pushed", with basic authentication: any user name, and the
-secret as the password.
+		Long: `Sets a project's webhook and prints its secret, which is shown only once. Add the URL and secret to GitHub, GitLab or Gitea for push events.
+For Azure DevOps, create a web hook for the "Code pushed" event with basic authentication: any username, and the secret as the password.
 
-A push to one of the branches deploys the commit that was pushed; a delivery that comes twice
-counts once. --branch names the branches; without it only the branch
-of --ref counts, or else the repository's default branch.
+A push to a matching branch deploys the pushed commit; duplicate deliveries are ignored. --branch selects the branches, and defaults to the
+branch in --ref or the repository's default branch.
 
-The kontiki.yaml in the repository says how a push is deployed, with the overlay that --environment names. Flags of earlier
-deployments do not apply to pushes: write them into that file.
+Pushes are deployed with the repository's kontiki.yaml and the overlay in --environment. Flags of earlier deployments do not apply: put them in
+that file.
 
-Git servers do not trust the certificate of the nodes, because it comes from the cluster's own CA. Give the cluster a host with a
-public certificate, which then is the one in the URL: kontiki settings set api_domain=kontiki.example.org. Or switch off
-certificate verification at the git server: deliveries are authenticated by the secret.`,
+Git servers do not trust node certificates, which are issued by the cluster's own CA. Set a domain with a public certificate for the webhook
+URL: kontiki settings set api_domain=kontiki.example.org. Or disable certificate verification on the git server; deliveries are authenticated
+by the secret.`,
 		Example: "  kontiki webhook set app --git https://git.example.org/team/app.git --branch main --branch 'release/*' --environment production",
 		RunE:    func(c *cobra.Command, args []string) error { return w.run(c, args[0]) },
 	}
 	f := c.Flags()
 	addFields(f, "git.")
-	f.Lookup("ref").Usage = "its branch to deploy"
+	f.Lookup("ref").Usage = "branch to deploy"
 	f.StringArrayVar(&w.in.Branches, "branch", nil, "a `branch` to deploy, or a pattern such as release/*; repeatable")
 	f.StringVar(&w.in.Environment, "environment", "", "apply the overlay of this environment in the repository's kontiki.yaml")
-	f.StringVar(&w.secretFile, "secret-file", "", "`file` with a secret of your own, - for standard input")
+	f.StringVar(&w.secretFile, "secret-file", "", "`file` with a custom secret, - for standard input")
 	return c
 }
 
@@ -59,7 +57,7 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 		return err
 	}
 	if w.in.Git.URL == "" {
-		return usage("kontiki webhook set "+project+" --git <URL>", "no repository is named")
+		return usage("kontiki webhook set "+project+" --git <URL>", "--git is required")
 	}
 	if w.secretFile != "" {
 		if w.in.Secret, err = w.app.secret(w.secretFile, "secret", false); err != nil {
@@ -70,7 +68,7 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 	if err != nil {
 		return err
 	}
-	settings, err := c.Settings(command.Context()) // before the change: the secret is shown this once
+	settings, err := c.Settings(command.Context()) // fetched first, because the secret is shown only once
 	if err != nil {
 		return err
 	}
@@ -86,12 +84,12 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 	if settings.APIDomain != "" {
 		url = hookURL(made.Path, settings)
 	}
-	w.app.say("enter this at the git server, for push events, with the content type application/json:\n  URL: %s\n  secret, shown only now:", url)
+	w.app.say("add this webhook to the git server, for push events, with the content type application/json:\n  URL: %s\n  secret, shown only once:", url)
 	_, err = fmt.Fprintln(w.app.Out, made.Secret)
 	return err
 }
 
-// hookURL gives the address of a webhook at the cluster's own host.
+// hookURL returns the URL of a webhook on the cluster's API domain.
 func hookURL(path string, settings fsm.Settings) string {
 	return secureURL(settings.APIDomain, settings).JoinPath(path).String()
 }
@@ -117,7 +115,7 @@ func runWebhookShow(ctx context.Context, a *app, project string) error {
 	}
 	branches := strings.Join(h.Branches, ", ")
 	if branches == "" {
-		branches = cmp.Or(h.Git.Ref, "the repository's own")
+		branches = cmp.Or(h.Git.Ref, "the default branch")
 	}
 	rows := [][]string{{"path", h.Path}}
 	if settings, err := c.Settings(ctx); err == nil && settings.APIDomain != "" {
@@ -138,7 +136,7 @@ func newWebhookRemove(a *app) *cobra.Command {
 		Use: "remove <project>", Short: "Remove a project's webhook", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return w.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&w.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&w.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 

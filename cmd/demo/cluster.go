@@ -14,7 +14,7 @@ import (
 	"kontiki/fsm"
 )
 
-// startCluster makes a cluster on the first node and lets the other two join.
+// startCluster creates a cluster on the first node and joins the other two.
 func (s *show) startCluster(ctx context.Context) error {
 	for i := range s.editions {
 		e, err := newEdition(s.dir, []string{"first", "second"}[i])
@@ -43,7 +43,7 @@ func (s *show) startCluster(ctx context.Context) error {
 	return s.awaitVoters(ctx)
 }
 
-// awaitVoters waits until every node votes.
+// awaitVoters waits until every node is a voter.
 func (s *show) awaitVoters(ctx context.Context) error {
 	c, err := s.client(s.nodes...)
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *show) initFirst(ctx context.Context, p *process) error {
 	}
 	var made struct{ Token, Fingerprint string }
 	if err := json.Unmarshal(out, &made); err != nil {
-		return fmt.Errorf("read what init printed: %w", err)
+		return fmt.Errorf("parse the output of init: %w", err)
 	}
 	s.token, s.ca = made.Token, made.Fingerprint
 	return s.startNode(ctx, p)
@@ -85,7 +85,7 @@ func (s *show) joinNext(ctx context.Context, p *process) error {
 	}
 	token, err := c.CreateJoinToken(ctx, 0)
 	if err != nil {
-		return fmt.Errorf("make join token: %w", err)
+		return fmt.Errorf("create join token: %w", err)
 	}
 	args := append([]string{"join", "--token-file", "-"}, p.addressFlags()...)
 	if _, err := p.run(ctx, token.Token, append(args, "https://"+s.nodes[0].api)...); err != nil {
@@ -106,7 +106,7 @@ func (s *show) startNode(ctx context.Context, p *process) error {
 	return p.ready(ctx, c)
 }
 
-// leader gives the leading node's process, the others, and the term.
+// leader returns the leader's process, the followers and the term.
 func (s *show) leader(ctx context.Context) (leader *process, followers []*process, term uint64, err error) {
 	c, err := s.client(s.nodes...)
 	if err != nil {
@@ -145,11 +145,12 @@ func (s *show) upload(ctx context.Context, through *process, e edition) (fsm.Dep
 	if err != nil {
 		return made, fmt.Errorf("deploy the %s edition: %w", e.name, err)
 	}
-	s.tell("the %s edition (%d files) went up through follower %s: deployment %s", e.name, len(e.files), through.name, made.ID)
+	s.tell("uploaded the %s edition (%d files) through follower %s: deployment %s", e.name, len(e.files), through.name, made.ID)
 	return made, nil
 }
 
-// follow tells the deployment's timeline until its end, which has to be active; seen is told each event first.
+// follow prints a deployment's events until it ends, and returns an error unless it went live. It calls seen with each
+// event first.
 func (s *show) follow(ctx context.Context, c *client.Client, id string, seen func(api.Event)) (fsm.Deployment, error) {
 	err := c.Follow(ctx, id, 0, func(e api.Event) error {
 		seen(e)
@@ -168,7 +169,7 @@ func (s *show) follow(ctx context.Context, c *client.Client, id string, seen fun
 	return d, err
 }
 
-// deployFirst brings the first edition into service and starts asking for it.
+// deployFirst deploys the first edition and starts the probe.
 func (s *show) deployFirst(ctx context.Context) error {
 	_, followers, _, err := s.leader(ctx)
 	if err != nil {
@@ -196,11 +197,11 @@ func (s *show) deployFirst(ctx context.Context) error {
 		}
 	}
 	s.probe.start()
-	s.tell("it serves on all nodes; from now on about %d requests/s ask them for its pages", int(probeWorkers/probePause.Seconds()))
+	s.tell("it is live on all nodes; sending about %d requests/s from now on", int(probeWorkers/probePause.Seconds()))
 	return nil
 }
 
-// serves waits until a node gives an edition's first page from its own copy.
+// serves waits until a node serves an edition's home page from its own copy.
 func (s *show) serves(ctx context.Context, n *process, e edition) error {
 	return client.Await(ctx, fmt.Sprintf("node %s to serve the %s edition", n.name, e.name), func(context.Context) (bool, error) {
 		a, err := s.probe.ask(n.ingress, "/")
@@ -208,14 +209,14 @@ func (s *show) serves(ctx context.Context, n *process, e edition) error {
 	})
 }
 
-// redeploy deploys the second edition, kills the leader in the middle of it and follows it to its end.
+// redeploy deploys the second edition, kills the leader partway through and waits for the deployment to finish.
 func (s *show) redeploy(ctx context.Context) error {
 	_, followers, _, err := s.leader(ctx)
 	if err != nil {
 		return err
 	}
-	// Asked for a moment, so that the table shows what a quiet cluster serves.
-	if err := client.Await(ctx, "some answers", func(context.Context) (bool, error) { return s.probe.made.Load() >= 300, nil }); err != nil {
+	// Let the probe run for a moment, so that the results include traffic to an undisturbed cluster.
+	if err := client.Await(ctx, "the first responses", func(context.Context) (bool, error) { return s.probe.made.Load() >= 300, nil }); err != nil {
 		return err
 	}
 	made, err := s.upload(ctx, followers[0], s.editions[1])
@@ -234,17 +235,17 @@ func (s *show) redeploy(ctx context.Context) error {
 		}
 	})
 	if err = cmp.Or(failover, err); err == nil && s.result.leader == nil {
-		err = errors.New("the deployment was over before the leader could be killed")
+		err = errors.New("the deployment finished before the leader could be killed")
 	}
 	return err
 }
 
-// inTheMiddle reports whether a deployment is at work in a phase that takes a while.
+// inTheMiddle reports whether a deployment is running one of its slow phases.
 func inTheMiddle(e api.Event) bool {
 	return e.Status == fsm.StatusRunning && (e.Phase == fsm.PhaseBuilding || e.Phase == fsm.PhaseCopyingFiles)
 }
 
-// killLeader ends the leader and measures how long the others take to acknowledge a write again.
+// killLeader kills the leader and measures the time until the others acknowledge a write.
 func (s *show) killLeader(ctx context.Context, phase fsm.Phase) error {
 	leader, others, term, err := s.leader(ctx)
 	if err != nil {
@@ -263,7 +264,7 @@ func (s *show) killLeader(ctx context.Context, phase fsm.Phase) error {
 	s.tell("SIGKILL for the leader %s in phase %s", leader.name, phase)
 	_, err = survivors.UpdateProject(ctx, siteProject, api.ProjectUpdate{Metadata: map[string]string{"demo": "failover"}})
 	if err != nil {
-		return fmt.Errorf("write after the leader's death: %w", err)
+		return fmt.Errorf("write after killing the leader: %w", err)
 	}
 	s.result.failover = time.Since(at)
 	status, err := survivors.Status(ctx)
@@ -274,9 +275,9 @@ func (s *show) killLeader(ctx context.Context, phase fsm.Phase) error {
 	return nil
 }
 
-// bringBack restarts the killed node and shows it catch up.
+// bringBack restarts the killed node and waits for it to catch up.
 func (s *show) bringBack(ctx context.Context) error {
-	s.tell("deployment %s is active; %s is started again", s.result.deployment, s.result.leader.name)
+	s.tell("deployment %s is active; restarting %s", s.result.deployment, s.result.leader.name)
 	at := time.Now()
 	if err := s.startNode(ctx, s.result.leader); err != nil {
 		return err

@@ -14,25 +14,25 @@ import (
 	"kontiki/fsm"
 )
 
-// The projects of the act with a Docker engine.
+// The projects of the container stage.
 const (
-	builtProject = "galley" // made from a Dockerfile
-	imageProject = "ferry"  // made from the image that came of it
+	builtProject = "galley" // built from a Dockerfile
+	imageProject = "ferry"  // deployed from the resulting image
 )
 
-// harbour is the act with a Docker engine; it is empty where there is none.
+// harbour is the state of the container stage. It is empty without a Docker engine.
 type harbour struct {
 	node  *process // with the engine
 	page  edition  // what the containers serve
 	probe *probe   // of imageProject, through every node
 	built fsm.Deployment
-	image []fsm.Deployment // first, second, and the way back to the first
+	image []fsm.Deployment // the first deployment, the second, and the rollback
 }
 
-// containers lets a node with a Docker engine join and runs containers on it, if there is an engine.
+// containers joins a node with a Docker engine and runs containers on it, if an engine is available.
 func (s *show) containers(ctx context.Context) error {
 	if err := s.cfg.Usable(ctx); err != nil {
-		s.tell("the demo goes on without containers: %s", errs.From(err).Message)
+		s.tell("continuing without containers: %s", errs.From(err).Message)
 		return nil
 	}
 	for _, act := range []func(context.Context) error{s.addPeer, s.buildService, s.deployImage, s.replaceImage, s.rollBack} {
@@ -43,14 +43,14 @@ func (s *show) containers(ctx context.Context) error {
 	return nil
 }
 
-// addPeer lets a fourth node join the cluster, which goes on serving.
+// addPeer joins a fourth node to the running cluster.
 func (s *show) addPeer(ctx context.Context) error {
 	p, err := newProcess(s.dir, fmt.Sprintf("n%d", len(s.nodes)+1), "docker")
 	if err != nil {
 		return err
 	}
 	p.postgres = s.postgres.dsn
-	s.tell("a Docker engine answers: node %s joins the running cluster with it", p.name)
+	s.tell("found a Docker engine: node %s joins the running cluster with it", p.name)
 	if err := s.joinNext(ctx, p); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (s *show) addPeer(ctx context.Context) error {
 	return s.awaitVoters(ctx)
 }
 
-// quickHealth judges a container as soon as it listens.
+// quickHealth returns a health check that passes as soon as the container listens.
 func quickHealth() *api.HealthSpec {
 	path, interval := "/", fsm.Millis(200)
 	return &api.HealthSpec{Path: &path, Interval: &interval}
@@ -90,7 +90,7 @@ func (s *show) buildService(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("deploy the Dockerfile: %w", err)
 	}
-	s.tell("a folder with a Dockerfile went up through follower %s: project %s, deployment %s", followers[0].name, builtProject, made.ID)
+	s.tell("uploaded a folder with a Dockerfile through follower %s: project %s, deployment %s", followers[0].name, builtProject, made.ID)
 	if s.harbour.built, err = s.follow(ctx, c, made.ID, func(api.Event) {}); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (s *show) buildService(ctx context.Context) error {
 	return s.reached(ctx, c, s.harbour.built)
 }
 
-// reached waits until every node's ingress gives the page from the deployment's container.
+// reached waits until every node's ingress serves the page from the deployment's container.
 func (s *show) reached(ctx context.Context, c *client.Client, d fsm.Deployment) error {
 	plan, err := c.Plan(ctx, d.Project, client.PlanRequest{})
 	if err != nil {
@@ -115,11 +115,11 @@ func (s *show) reached(ctx context.Context, c *client.Client, d fsm.Deployment) 
 			return err
 		}
 	}
-	s.tell("number %d of %s answers on %s, reached through each of %d nodes", d.Number, d.Project, s.harbour.node.name, len(s.nodes))
+	s.tell("#%d of %s runs on %s and is reachable through each of %d nodes", d.Number, d.Project, s.harbour.node.name, len(s.nodes))
 	return nil
 }
 
-// runImage deploys the image that was built, with that environment, and follows it until it serves.
+// runImage deploys the built image with the given GREETING variable, and waits until it is live.
 func (s *show) runImage(ctx context.Context, label, greeting string) error {
 	c, err := s.client(s.nodes...)
 	if err != nil {
@@ -135,7 +135,7 @@ func (s *show) runImage(ctx context.Context, label, greeting string) error {
 	return s.land(ctx, c, made)
 }
 
-// land follows a deployment of the image until every node leads to it.
+// land follows a deployment of the image until every node routes to it.
 func (s *show) land(ctx context.Context, c *client.Client, made fsm.Deployment) error {
 	end, err := s.follow(ctx, c, made.ID, func(api.Event) {})
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *show) land(ctx context.Context, c *client.Client, made fsm.Deployment) 
 	return s.reached(ctx, c, end)
 }
 
-// deployImage brings the image into service and starts asking for it.
+// deployImage deploys the image and starts its probe.
 func (s *show) deployImage(ctx context.Context) error {
 	if err := s.runImage(ctx, "first", "ahoy"); err != nil {
 		return err
@@ -160,11 +160,11 @@ func (s *show) deployImage(ctx context.Context) error {
 	}
 	s.harbour.probe = newProbe(plan.Host, s.nodes, [2]edition{s.harbour.page, s.harbour.page})
 	s.harbour.probe.start()
-	s.tell("from now on as many requests ask all nodes for %s as for the site", imageProject)
+	s.tell("sending requests for %s to all nodes, at the same rate as for the site", imageProject)
 	return s.awaitAnswers(ctx)
 }
 
-// replaceImage deploys the image with another environment.
+// replaceImage redeploys the image with different variables.
 func (s *show) replaceImage(ctx context.Context) error {
 	if err := s.runImage(ctx, "second", "land-ho"); err != nil {
 		return err
@@ -172,7 +172,7 @@ func (s *show) replaceImage(ctx context.Context) error {
 	return s.awaitAnswers(ctx)
 }
 
-// rollBack goes back to the first deployment of the image.
+// rollBack rolls back to the first deployment of the image.
 func (s *show) rollBack(ctx context.Context) error {
 	c, err := s.client(s.nodes...)
 	if err != nil {
@@ -182,24 +182,25 @@ func (s *show) rollBack(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("roll back: %w", err)
 	}
-	s.tell("%s is rolled back to number %d: deployment %s", imageProject, s.harbour.image[0].Number, made.ID)
+	s.tell("rolling %s back to #%d: deployment %s", imageProject, s.harbour.image[0].Number, made.ID)
 	if err := s.land(ctx, c, made); err != nil {
 		return err
 	}
 	return s.awaitAnswers(ctx)
 }
 
-// awaitAnswers lets the newest deployment of the image serve for a moment, so that the table shows it at work.
+// awaitAnswers waits until the newest deployment of the image has served some requests, so that it appears in the
+// results.
 func (s *show) awaitAnswers(ctx context.Context) error {
 	newest := s.harbour.image[len(s.harbour.image)-1]
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	return client.Await(ctx, "answers of number "+fmt.Sprint(newest.Number), func(context.Context) (bool, error) {
+	return client.Await(ctx, "responses from #"+fmt.Sprint(newest.Number), func(context.Context) (bool, error) {
 		return s.harbour.probe.answered(newest.ID) >= 100, nil
 	})
 }
 
-// deployments gives those of the act, as they are at the end.
+// deployments returns the stage's deployments in their final state.
 func (h *harbour) deployments() []fsm.Deployment {
 	if h.node == nil {
 		return nil
@@ -207,7 +208,7 @@ func (h *harbour) deployments() []fsm.Deployment {
 	return append([]fsm.Deployment{h.built}, h.image...)
 }
 
-// problems says what the act did not do as it promises.
+// problems returns the stage's failed checks.
 func (h *harbour) problems() []string {
 	if h.node == nil {
 		return nil
@@ -220,14 +221,14 @@ func (h *harbour) problems() []string {
 	return out
 }
 
-// rows are the act's part of the table.
+// rows returns the stage's rows in the results table.
 func (h *harbour) rows() [][]string {
 	if h.node == nil {
 		return nil
 	}
 	var answers []string
 	for _, d := range h.image {
-		answers = append(answers, fmt.Sprintf("%d of number %d", h.probe.answered(d.ID), d.Number))
+		answers = append(answers, fmt.Sprintf("%d from #%d", h.probe.answered(d.ID), d.Number))
 	}
-	return [][]string{{"containers", strings.Join(answers, ", ") + ", which goes back to number " + fmt.Sprint(h.image[0].Number)}}
+	return [][]string{{"containers", strings.Join(answers, ", ") + ", a rollback to #" + fmt.Sprint(h.image[0].Number)}}
 }

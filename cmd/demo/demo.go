@@ -1,8 +1,8 @@
-// Package demo shows what a cluster survives, with nodes that are processes of the running program: a site and, where there is a
-// Docker engine, containers are redeployed, the leader is killed in the middle of it, and all nodes are asked for their pages all the
-// time. Package cmd prints what it says and finds.
+// Package demo demonstrates fault tolerance, using child processes of the running program as nodes. It redeploys a site
+// (and containers, if a Docker engine is available) under continuous load, and kills the leader partway through.
+// Package cmd prints its progress and results.
 //
-// A run belongs to one goroutine; only its probes have goroutines of their own, which end with it.
+// A run uses one goroutine, plus those of its probes, which stop when it ends.
 package demo
 
 import (
@@ -18,24 +18,25 @@ import (
 
 const (
 	siteProject = "drift"
-	firstNodes  = 3               // of the cluster at its beginning
-	runLimit    = 3 * time.Minute // after which something is wrong and the demo fails
+	firstNodes  = 3               // initial cluster size
+	runLimit    = 3 * time.Minute // the demo fails after this time
 )
 
-// Config is how the demo runs and who hears of it.
+// Config configures a demo run.
 type Config struct {
 	Engine string                           // what serves the site: embedded, docker or auto
 	Keep   bool                             // leave the cluster running
-	Say    func(format string, args ...any) // tells what happens, as it happens
-	Report func(Report) error               // takes what was found, before it is judged
-	Usable func(ctx context.Context) error  // reports why no containers can run here
+	Say    func(format string, args ...any) // prints progress
+	Report func(Report) error               // receives the results before they are checked
+	Usable func(ctx context.Context) error  // returns an error if containers cannot run here
 }
 
-// Run runs the demo to its end. What was asked to be kept is given; after an error nothing is left.
+// Run runs the demo. With cfg.Keep it returns how to reach the running cluster. After an error everything is cleaned
+// up.
 func Run(ctx context.Context, cfg Config) (*Left, error) {
 	dir, err := os.MkdirTemp("", "kontiki-demo-")
 	if err != nil {
-		return nil, fmt.Errorf("make temporary directory: %w", err)
+		return nil, fmt.Errorf("create temporary directory: %w", err)
 	}
 	s := &show{cfg: cfg, dir: dir, started: time.Now()}
 	if err := s.run(ctx); err != nil || !cfg.Keep {
@@ -58,7 +59,7 @@ type show struct {
 	secure    secure
 	postgres  postgres
 	result    result
-	silent    bool // the nodes' logs explain nothing: the demo ran to its end
+	silent    bool // the demo ran to completion, so do not print the nodes' logs
 }
 
 func (s *show) run(ctx context.Context) error {
@@ -73,12 +74,12 @@ func (s *show) run(ctx context.Context) error {
 	return s.judge()
 }
 
-// tell prints what happens, as it happens.
+// tell prints a progress message with the elapsed time.
 func (s *show) tell(format string, args ...any) {
 	s.cfg.Say("%6.2fs  %s", time.Since(s.started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// end stops what the demo started and removes what it wrote; after a failure it shows the nodes' last words.
+// end stops the demo's processes and removes its files. After a failure it prints the nodes' last log lines.
 func (s *show) end(failure error) {
 	for _, p := range s.probes() {
 		p.stop()
@@ -103,7 +104,7 @@ func (s *show) end(failure error) {
 	}
 }
 
-// probes are those that have been started.
+// probes returns the probes that have been started.
 func (s *show) probes() []*probe {
 	var all []*probe
 	for _, p := range []*probe{s.probe, s.harbour.probe} {
@@ -114,7 +115,7 @@ func (s *show) probes() []*probe {
 	return all
 }
 
-// clearEngine deletes the projects, so that an engine outside our processes keeps nothing of them.
+// clearEngine deletes the projects, so that nothing is left in an external Docker engine.
 func (s *show) clearEngine() {
 	if s.token == "" || s.cfg.Engine == "embedded" && s.harbour.node == nil {
 		return
@@ -127,7 +128,7 @@ func (s *show) clearEngine() {
 		s.cfg.Say("containers and images may be left in the Docker engine: %v", err)
 		return
 	}
-	s.tell("the Docker engine is rid of what the demo made there")
+	s.tell("removed the demo's containers and images from the Docker engine")
 }
 
 func (s *show) client(nodes ...*process) (*client.Client, error) {
@@ -136,5 +137,5 @@ func (s *show) client(nodes ...*process) (*client.Client, error) {
 		servers = append(servers, "https://"+p.api)
 	}
 	return client.New(client.Config{Addresses: servers, Token: s.token, Patience: 15 * time.Second,
-		TLS: pki.PinnedTLS(s.ca, errors.New("the node is of another cluster"))})
+		TLS: pki.PinnedTLS(s.ca, errors.New("the node belongs to another cluster"))})
 }

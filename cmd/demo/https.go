@@ -26,15 +26,15 @@ const (
 	secureDomain  = "shop.example.org"
 )
 
-// secure is the act in which a project gets a domain, and with it a certificate, where there is a test authority.
+// secure is the state of the HTTPS stage, in which a project gets a domain and a certificate from a test CA.
 type secure struct {
-	authority *testca.Authority // nil without
+	authority *testca.Authority // nil if Pebble is not installed
 	dns       *testca.DNS
 	roots     string // file with the authority's root certificate
 	took      time.Duration
 }
 
-// findAuthority gives the path of Pebble: beside this program, where `make demo` puts it, or on the PATH.
+// findAuthority returns the path of Pebble: next to this program, where `make demo` puts it, or on the PATH.
 func findAuthority() (string, error) {
 	if self, err := os.Executable(); err == nil {
 		if beside := filepath.Join(filepath.Dir(self), "pebble"); exec.Command(beside, "-version").Run() == nil {
@@ -44,7 +44,7 @@ func findAuthority() (string, error) {
 	return exec.LookPath("pebble")
 }
 
-// serveDomain deploys the site once more, under a domain of its own, and waits until every node serves that over HTTPS.
+// serveDomain deploys the site again with a custom domain, and waits until every node serves it over HTTPS.
 func (s *show) serveDomain(ctx context.Context) error {
 	program, err := findAuthority()
 	if err != nil {
@@ -86,7 +86,8 @@ func (s *show) serveDomain(ctx context.Context) error {
 	return nil
 }
 
-// startAuthority starts the test authority, which looks for the domain at the last node: any can answer it.
+// startAuthority starts the test CA. It validates the domain against the last node, since any node can answer a
+// challenge.
 func (s *show) startAuthority(program string) error {
 	host, port, err := net.SplitHostPort(s.nodes[len(s.nodes)-1].ingress)
 	if err != nil {
@@ -102,7 +103,7 @@ func (s *show) startAuthority(program string) error {
 	s.secure.dns.Lead(secureDomain, host)
 	dir := filepath.Join(s.dir, "authority")
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return fmt.Errorf("make a folder for the test authority: %w", err)
+		return fmt.Errorf("create a folder for the test authority: %w", err)
 	}
 	s.secure.authority, err = testca.New(dir, testca.Options{Program: program, DNS: s.secure.dns.Addr, HTTPPort: number, TLSPort: number})
 	if err != nil {
@@ -120,7 +121,7 @@ func (s *show) startAuthority(program string) error {
 	return nil
 }
 
-// awaitHTTPS waits until every node gives the site's first page over HTTPS to a client that trusts the authority.
+// awaitHTTPS waits until every node serves the site's home page over HTTPS to a client that trusts the test CA.
 func (s *show) awaitHTTPS(ctx context.Context) error {
 	roots, err := os.ReadFile(s.secure.roots)
 	if err != nil {
@@ -144,7 +145,7 @@ func (s *show) awaitHTTPS(ctx context.Context) error {
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
-			return err == nil && bytes.Equal(body, s.editions[1].pages["/"]), errors.Join(err, fmt.Errorf("it answers %s", res.Status))
+			return err == nil && bytes.Equal(body, s.editions[1].pages["/"]), errors.Join(err, fmt.Errorf("got status %s", res.Status))
 		})
 		if err != nil {
 			return err
@@ -153,7 +154,7 @@ func (s *show) awaitHTTPS(ctx context.Context) error {
 	return nil
 }
 
-// end stops the authority and its DNS server.
+// end stops the test CA and its DNS server.
 func (x *secure) end() error {
 	if x.authority != nil {
 		x.authority.Stop()
@@ -164,7 +165,7 @@ func (x *secure) end() error {
 	return x.dns.Close()
 }
 
-// rows are the act's part of the table.
+// rows returns the stage's rows in the results table.
 func (x *secure) rows() [][]string {
 	if x.took == 0 {
 		return nil
@@ -172,7 +173,7 @@ func (x *secure) rows() [][]string {
 	return [][]string{{"https", fmt.Sprintf("%.1f s from active to https://%s on all nodes", x.took.Seconds(), secureDomain)}}
 }
 
-// hint says how to ask for the domain once the demo has ended.
+// secureHint returns a curl command that requests the domain from the running cluster.
 func (s *show) secureHint() string {
 	if s.secure.took == 0 {
 		return ""

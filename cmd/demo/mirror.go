@@ -14,14 +14,14 @@ const (
 	mirrorQuery    = "SELECT number, phase, phase_progress, status FROM deployments WHERE project = '" + siteProject + "' ORDER BY number"
 )
 
-// postgres is the database that the demo's cluster is mirrored to, where there are the programs for one.
+// postgres is the database that the demo cluster is mirrored to, if PostgreSQL is installed.
 type postgres struct {
-	server *pgserver.Server // nil without
+	server *pgserver.Server // nil if PostgreSQL is not installed
 	dsn    string
-	rows   string // what SQL said of the site's deployments at the end
+	rows   string // the final result of mirrorQuery
 }
 
-// startMirror starts a database of the demo's own; without one the demo is as good, and shows less.
+// startMirror starts a private database. The demo continues without a mirror if PostgreSQL is not installed.
 func (s *show) startMirror(context.Context) error {
 	server, err := pgserver.New(pgserver.Options{})
 	if err != nil {
@@ -41,7 +41,7 @@ func firstLine(text string) string {
 	return line
 }
 
-// askMirror asks SQL and the cluster for the site's deployments: they have to say the same, whoever has led meanwhile.
+// askMirror waits until the mirror and the cluster agree on the site's deployments, despite the leader change.
 func (s *show) askMirror(ctx context.Context) error {
 	if s.postgres.server == nil {
 		return nil
@@ -50,14 +50,14 @@ func (s *show) askMirror(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = client.Await(ctx, "SQL and the cluster to say the same of "+siteProject, func(ctx context.Context) (bool, error) {
+	err = client.Await(ctx, "the mirror and the cluster to agree on "+siteProject, func(ctx context.Context) (bool, error) {
 		want, err := phasesOf(ctx, c)
 		if err != nil {
 			return false, err
 		}
 		got, err := s.postgres.server.Query(mirrorDatabase, mirrorQuery)
 		s.postgres.rows = got
-		return err == nil && got == want, fmt.Errorf("SQL says %q, the cluster %q: %v", got, want, err)
+		return err == nil && got == want, fmt.Errorf("SQL returned %q, the cluster %q: %v", got, want, err)
 	})
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (s *show) askMirror(ctx context.Context) error {
 	return nil
 }
 
-// phasesOf gives the cluster's own answer in the form of psql's.
+// phasesOf returns the cluster's equivalent of mirrorQuery, formatted like the output of psql.
 func phasesOf(ctx context.Context, c *client.Client) (string, error) {
 	var rows []string
 	for d, err := range c.Every(ctx, client.Filter{Project: siteProject}) {
@@ -89,7 +89,7 @@ func (p *postgres) end() error {
 	return p.server.Close()
 }
 
-// farewell is what has to be done to end a database that was left running.
+// farewell returns the shell commands that stop a database that was left running.
 func (p *postgres) farewell() string {
 	if p.server == nil {
 		return ""
@@ -97,7 +97,7 @@ func (p *postgres) farewell() string {
 	return fmt.Sprintf("kill -INT %d; sleep 1; rm -r %s; ", p.server.Pid(), p.server.Dir())
 }
 
-// hint says how to ask a database that was left running.
+// hint returns a psql command that queries a database that was left running.
 func (p *postgres) hint() string {
 	if p.server == nil {
 		return ""

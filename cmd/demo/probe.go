@@ -17,9 +17,9 @@ const (
 	probePatience = 5 * time.Second
 )
 
-// probe asks the nodes for pages all the time, as a load balancer with retries would: node after node in turn; a
-// connection that is refused or breaks is tried once more on the next node. A request fails when no node answers it
-// properly: status 200 and exactly the body of the edition whose release the answer names.
+// probe requests pages continuously, like a round-robin load balancer: a refused or broken connection is retried once
+// on the next node. A request fails unless it gets status 200 and exactly the body of the release that the response
+// names.
 //
 // Its counters may be read at any time.
 type probe struct {
@@ -29,12 +29,12 @@ type probe struct {
 	http     *http.Client
 	made     atomic.Int64
 	retried  atomic.Int64
-	seen     [2]atomic.Int64 // answers of each edition
+	seen     [2]atomic.Int64 // responses per edition
 
 	mu       sync.Mutex
 	failures []string
 	release  map[string]int // release to the edition it was seen with
-	answers  map[string]int // of each release
+	answers  map[string]int // responses per release
 
 	run struct {
 		began  time.Time
@@ -52,7 +52,7 @@ func newProbe(host string, nodes []*process, editions [2]edition) *probe {
 	return p
 }
 
-// start lets the workers go until stop.
+// start runs the workers until stop is called.
 func (p *probe) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.run.began, p.run.cancel = time.Now(), cancel
@@ -73,7 +73,7 @@ func (p *probe) start() {
 	}
 }
 
-// stop ends the probe and waits for the requests that are under way.
+// stop stops the probe and waits for in-flight requests.
 func (p *probe) stop() {
 	if p.run.cancel == nil {
 		return
@@ -83,7 +83,7 @@ func (p *probe) stop() {
 	p.http.CloseIdleConnections()
 }
 
-// duration is for how long it has been asking.
+// duration returns how long the probe has been running.
 func (p *probe) duration() time.Duration { return time.Since(p.run.began) }
 
 func (p *probe) request(path string, turn int) {
@@ -105,16 +105,16 @@ func (p *probe) request(path string, turn int) {
 	}
 }
 
-// page is what a node answered.
+// page is a node's response.
 type page struct {
 	node    string // address
-	by      string // name of the node whose copy it is
+	by      string // name of the node that served the content
 	release string
 	status  int
 	body    []byte
 }
 
-// ask gets a page from one node; the error means that the connection was refused or broke.
+// ask requests a page from one node. An error means that the connection was refused or broke.
 func (p *probe) ask(node, path string) (page, error) {
 	req, err := http.NewRequest(http.MethodGet, "http://"+node+path, nil)
 	if err != nil {
@@ -133,7 +133,7 @@ func (p *probe) ask(node, path string) (page, error) {
 	return page{node: node, by: res.Header.Get("Kontiki-Node"), release: res.Header.Get("Kontiki-Release"), status: res.StatusCode, body: body}, nil
 }
 
-// check gives what is wrong with an answer, or "".
+// check returns what is wrong with a response, or "".
 func (p *probe) check(path string, a page) string {
 	if a.status != http.StatusOK {
 		return fmt.Sprintf("status %d: %.200s", a.status, a.body)
@@ -146,13 +146,13 @@ func (p *probe) check(path string, a page) string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if known, ok := p.release[a.release]; ok && known != i {
-			return fmt.Sprintf("release %s gave both editions", a.release)
+			return fmt.Sprintf("release %s served both editions", a.release)
 		}
 		p.release[a.release] = i
 		p.answers[a.release]++
 		return ""
 	}
-	return fmt.Sprintf("the body of release %q is of no edition", a.release)
+	return fmt.Sprintf("the body of release %q matches no edition", a.release)
 }
 
 func (p *probe) fail(format string, args ...any) {
@@ -161,14 +161,14 @@ func (p *probe) fail(format string, args ...any) {
 	p.failures = append(p.failures, fmt.Sprintf(format, args...))
 }
 
-// answered gives how often a release has answered so far.
+// answered returns the number of responses from a release so far.
 func (p *probe) answered(release string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.answers[release]
 }
 
-// failed gives the failures so far.
+// failed returns the failures so far.
 func (p *probe) failed() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,11 +16,11 @@ import (
 	"kontiki/internal/base/loopback"
 )
 
-// process is a node that runs as a process of its own.
+// process is a node that runs as a child process.
 type process struct {
 	name, dir             string
 	cluster, api, ingress string // addresses
-	secure                string // that of the ingress over TLS
+	secure                string // HTTPS ingress address
 	engine                string
 	postgres              string        // database to mirror to, "" for none
 	cmd                   *exec.Cmd     // nil while it does not run
@@ -44,7 +44,7 @@ func (p *process) addressFlags() []string {
 		"--ingress-addr", p.ingress, "--ingress-tls-addr", p.secure, "--engine", p.engine}
 }
 
-// run executes one of our own commands to its end and gives what it printed.
+// run runs a kontiki command and returns its output.
 func (p *process) run(ctx context.Context, stdin string, args ...string) ([]byte, error) {
 	cmd, err := ownCommand(args...)
 	if err != nil {
@@ -63,7 +63,7 @@ func (p *process) run(ctx context.Context, stdin string, args ...string) ([]byte
 	return out.Bytes(), nil
 }
 
-// ownCommand runs this binary again, away from our terminal's signals and from the user's own settings.
+// ownCommand returns a command that runs this binary, isolated from terminal signals and the user's settings.
 func ownCommand(args ...string) (*exec.Cmd, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -99,7 +99,7 @@ func (p *process) start() error {
 	}
 	p.cmd, p.ended = cmd, make(chan struct{})
 	go func(ended chan struct{}) {
-		_ = cmd.Wait() // how it ended does not matter here; its log says it
+		_ = cmd.Wait() // the log records how it exited
 		close(ended)
 	}(p.ended)
 	return nil
@@ -130,7 +130,7 @@ func (p *process) running() bool {
 	}
 }
 
-// kill ends the process at once, as a crash would.
+// kill kills the process, simulating a crash.
 func (p *process) kill() error {
 	if err := p.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("kill node %s: %w", p.name, err)
@@ -139,12 +139,12 @@ func (p *process) kill() error {
 	return nil
 }
 
-// end stops the process in good order, or at once when that takes long.
+// end stops the process gracefully, and kills it after a timeout.
 func (p *process) end() {
 	if !p.running() {
 		return
 	}
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // when it has ended by itself, the wait below sees it
+	_ = p.cmd.Process.Signal(syscall.SIGTERM) // if it has already exited, the wait below returns
 	select {
 	case <-p.ended:
 	case <-time.After(8 * time.Second):
@@ -154,7 +154,7 @@ func (p *process) end() {
 
 func (p *process) logFile() string { return p.dir + ".log" }
 
-// lastLines gives the end of the node's log.
+// lastLines returns the last n lines of the node's log.
 func (p *process) lastLines(n int) string {
 	b, err := os.ReadFile(p.logFile())
 	if err != nil {

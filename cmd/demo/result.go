@@ -13,10 +13,10 @@ import (
 	"kontiki/fsm"
 )
 
-// result is what the demo found.
+// result holds the demo's measurements.
 type result struct {
 	leader     *process // the node that was killed
-	term       uint64   // in which it led
+	term       uint64   // the term in which it was leader
 	killedIn   fsm.Phase
 	deployment string
 	failover   time.Duration // from the kill to the next acknowledged write
@@ -24,13 +24,13 @@ type result struct {
 	end        fsm.Deployment
 	hashes     api.Hashes
 	requests   int64    // of all probes
-	retried    int64    // of them, on another node
+	retried    int64    // requests that were retried on another node
 	rate       float64  // requests per second
 	failed     []string // requests
-	wrong      []string // files that a node does not serve as the second edition has them
+	wrong      []string // files that a node serves with content other than the second edition's
 }
 
-// verify stops asking and looks at the end: the states' hashes, and every file on every node.
+// verify stops the probes and checks the final state: the state hashes, and every file on every node.
 func (s *show) verify(ctx context.Context) error {
 	asked := s.probe.duration()
 	for _, p := range s.probes() {
@@ -67,7 +67,7 @@ func (s *show) verify(ctx context.Context) error {
 	return err
 }
 
-// judge reports and says whether the demo did what it promises.
+// judge reports the results and returns an error if any check failed.
 func (s *show) judge() error {
 	if err := s.cfg.Report(s.report()); err != nil {
 		return err
@@ -80,13 +80,13 @@ func (s *show) judge() error {
 		problems = append(problems, fmt.Sprintf("the nodes' states differ at index %d", s.result.hashes.Index))
 	}
 	if n := len(s.result.wrong); n > 0 {
-		problems = append(problems, fmt.Sprintf("%d files are not served as the second edition has them, the first: %s", n, s.result.wrong[0]))
+		problems = append(problems, fmt.Sprintf("%d files do not match the second edition, the first: %s", n, s.result.wrong[0]))
 	}
 	if term := s.result.lastTerm(); term <= s.result.term {
-		problems = append(problems, fmt.Sprintf("the deployment was over in term %d: the leader's death came too late", term))
+		problems = append(problems, fmt.Sprintf("the deployment finished in term %d: the leader was killed too late", term))
 	}
 	if len(problems) > 0 {
-		return fmt.Errorf("the demo did not do what it promises: %s", strings.Join(problems, "; "))
+		return fmt.Errorf("the demo failed: %s", strings.Join(problems, "; "))
 	}
 	return nil
 }
@@ -100,11 +100,11 @@ func (r *result) lastTerm() uint64 {
 	return term
 }
 
-// Report is what the demo found.
+// Report holds the demo's results.
 type Report struct {
-	Fields      map[string]any   // for programs
-	Deployments []fsm.Deployment // whose steps are worth a look
-	Rows        [][]string       // names and values, for people
+	Fields      map[string]any   // JSON output
+	Deployments []fsm.Deployment // deployments whose steps are shown
+	Rows        [][]string       // name and value rows for the text output
 }
 
 func (s *show) report() Report {
@@ -121,7 +121,7 @@ func (s *show) report() Report {
 		{"answers", fmt.Sprintf("%d of the first edition, %d of the second", s.probe.seen[0].Load(), s.probe.seen[1].Load())},
 	}
 	if s.postgres.server != nil {
-		rows = append(rows, []string{"mirror", "the phases in SQL are those of the cluster, after the leader's death"})
+		rows = append(rows, []string{"mirror", "the phases in SQL match the cluster after the failover"})
 	}
 	return Report{
 		Fields: map[string]any{"deployment": r.end, "containers": s.harbour.deployments(), "killed": r.leader.name,
@@ -136,10 +136,10 @@ func (s *show) report() Report {
 	}
 }
 
-// Left is how to use the cluster that is left running.
+// Left describes how to use a cluster that was left running.
 type Left struct {
-	Fields map[string]any // for programs
-	Text   string         // for people
+	Fields map[string]any // JSON output
+	Text   string         // text output
 }
 
 func (s *show) left() *Left {
@@ -164,7 +164,7 @@ To end it: %skill %s; %srm -r %s
 `, strings.Join(servers, ","), s.token, s.ca, s.probe.host, s.nodes[0].ingress, s.secureHint(), s.postgres.hint(), s.farewell(), strings.Join(pids, " "), s.postgres.farewell(), s.dir)}
 }
 
-// farewell is what has to be done before the nodes are ended, for what is in the Docker engine.
+// farewell returns the shell commands that clean up the Docker engine before the nodes are stopped.
 func (s *show) farewell() string {
 	if s.harbour.node == nil {
 		return ""

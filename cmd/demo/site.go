@@ -17,15 +17,15 @@ import (
 	"kontiki/testdata"
 )
 
-// editionMark is how every page of the test site says which edition it is of.
+// editionMark is the tag that identifies the edition in every page of the test site.
 const editionMark = `<meta name="edition" content="%s">`
 
 // edition is one version of the demo's site.
 type edition struct {
 	name  string
-	dir   string            // where it lies, ready to be deployed
+	dir   string            // the folder to deploy
 	pages map[string][]byte // URL path to body, of every page that carries the edition's mark
-	files map[string][]byte // the same of all files
+	files map[string][]byte // URL path to body, of all files
 }
 
 // newEdition writes the test site into a folder, its pages marked with the name.
@@ -58,7 +58,7 @@ func newEdition(dir, name string) (edition, error) {
 	return e, nil
 }
 
-// urlPath is where a file of a site is served.
+// urlPath returns the URL path of a site's file.
 func urlPath(file string) string {
 	if path.Base(file) == "index.html" {
 		return "/" + strings.TrimSuffix(file, "index.html")
@@ -66,7 +66,7 @@ func urlPath(file string) string {
 	return "/" + file
 }
 
-// paths lists where the edition's pages are served, sorted.
+// paths returns the sorted URL paths of the edition's pages.
 func (e edition) paths() []string {
 	all := make([]string, 0, len(e.pages))
 	for p := range e.pages {
@@ -80,7 +80,7 @@ func (e edition) paths() []string {
 func (e edition) pack(ctx context.Context) (*os.File, error) {
 	f, err := os.Create(e.dir + ".tar.gz")
 	if err != nil {
-		return nil, fmt.Errorf("make the archive: %w", err)
+		return nil, fmt.Errorf("create the archive: %w", err)
 	}
 	if _, err := source.Pack(ctx, e.dir, "", f); err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -88,7 +88,7 @@ func (e edition) pack(ctx context.Context) (*os.File, error) {
 	return f, nil
 }
 
-// dockerfile makes an image of this program and a page.
+// dockerfile builds an image that contains this program and a page.
 const dockerfile = `FROM scratch
 COPY kontiki /kontiki
 COPY page /page
@@ -97,7 +97,7 @@ EXPOSE 8080
 ENTRYPOINT ["/kontiki", "serve", "--root", "/page", "--listen", ":8080"]
 `
 
-// writeService makes a folder with the Dockerfile and what it asks for, and gives its one page as an edition.
+// writeService creates a folder with the Dockerfile and its inputs, and returns its single page as an edition.
 func writeService(dir string) (edition, error) {
 	e := edition{name: "page", dir: dir, pages: map[string][]byte{"/": []byte("<!doctype html>\n<title>galley</title>\n<p>Served by a container.\n")}}
 	if err := os.MkdirAll(filepath.Join(dir, "page"), 0o755); err != nil {

@@ -15,9 +15,9 @@ import (
 type decoder struct {
 	Reading
 	p     *Project
-	flag  bool   // the values are of the command line: the shell has put in variables, and empty ones are for the default
-	line  int    // of what is read now
-	below string // the user's own key that it is the value of
+	flag  bool   // values come from flags: the shell has expanded variables, and an empty value means the default
+	line  int    // the current line
+	below string // the user-defined key whose value is being read
 }
 
 func (d *decoder) warn(what string) {
@@ -26,15 +26,15 @@ func (d *decoder) warn(what string) {
 	}
 }
 
-// errForm is of a value that is of the wrong kind.
+// errForm returns the error for a value of the wrong type.
 func errForm(it *item, want form) error {
 	if it.form == empty {
-		return invalid("give a value, or leave the key out", "has no value")
+		return invalid("set a value, or remove the key", "has no value")
 	}
 	return invalid("write "+string(want), "is %s", it.form)
 }
 
-// keys reads the keys of a mapping, in the table's order: what comes later may depend on what comes before.
+// keys decodes a mapping in the order of the key table, because later keys may depend on earlier ones.
 func (d *decoder) keys(keys []key, it *item, path string) error {
 	for _, k := range keys {
 		sub := it.get(k.name)
@@ -56,7 +56,7 @@ func (d *decoder) keys(keys []key, it *item, path string) error {
 	return nil
 }
 
-// placed adds to an error where it is, unless it has been said.
+// placed adds the file position to an error, unless it already has one.
 func (d *decoder) placed(err error, path string) error {
 	var e *errs.Error
 	if !errors.As(err, &e) || strings.HasPrefix(e.Message, d.File+":") {
@@ -75,7 +75,7 @@ func join(path, name string) string {
 	return path + "." + name
 }
 
-// scalar gives a single value with its variables put in.
+// scalar returns a single value with its variables expanded.
 func (d *decoder) scalar(it *item) (string, error) {
 	d.line = it.line
 	if it.form != scalar {
@@ -87,7 +87,7 @@ func (d *decoder) scalar(it *item) (string, error) {
 	return interpolate(it.text, d.Lookup)
 }
 
-// value makes a reader of single values.
+// value returns a decoding function for a single value.
 func value[T any](parse func(string) (T, error), put func(*Project, T)) func(*decoder, *item) error {
 	return func(d *decoder, it *item) error {
 		s, err := d.scalar(it)
@@ -103,7 +103,7 @@ func value[T any](parse func(string) (T, error), put func(*Project, T)) func(*de
 	}
 }
 
-// all reads a list of single values, or one alone.
+// all reads a list of scalars, or a single scalar.
 func (d *decoder) all(it *item) ([]string, error) {
 	items := []*item{it}
 	if it.form == list {
@@ -180,7 +180,7 @@ func volumes(d *decoder, it *item) error {
 	return nil
 }
 
-// variables reads names and values; lists were made into them before.
+// variables reads a mapping of names to values. lengthen has already converted lists to mappings.
 func (d *decoder) variables(it *item) (map[string]string, error) {
 	if it.form != mapping {
 		return nil, errForm(it, mapping)
@@ -225,7 +225,7 @@ func arguments(d *decoder, it *item) (err error) {
 	return err
 }
 
-// environmentFiles reads variables from files; the key comes after env, which wins.
+// environmentFiles reads variables from files. It runs after env, whose values take precedence.
 func environmentFiles(d *decoder, it *item) error {
 	files, err := d.all(it)
 	if err != nil {
@@ -235,11 +235,11 @@ func environmentFiles(d *decoder, it *item) error {
 		return invalid("write the variables under env, or deploy the folder: kontiki deploy <folder> reads the file on your machine",
 			"env_file is not read on a node")
 	}
-	slices.Reverse(files) // the last file wins, and what is set already stays
+	slices.Reverse(files) // the last file takes precedence, because variables that are already set are kept
 	for _, name := range files {
 		content, err := d.EnvFile(name)
 		if err != nil {
-			return invalid("name a file in the project file's folder, or leave it out", "%v", err)
+			return invalid("specify a file in the project file's folder, or remove the key", "%v", err)
 		}
 		found, err := ParseEnvFile(name, content, d.Lookup, d.warn)
 		if err != nil {

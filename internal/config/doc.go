@@ -1,7 +1,6 @@
-// Package config reads what people write in YAML: a node's settings, the command line's context, and the project file
-// kontiki.yaml.
+// Package config parses Kontiki's YAML files: node settings, the CLI context, and the project file kontiki.yaml.
 //
-// All of it is read strictly. A key that nobody reads, a key that stands twice, a value of the wrong kind is an error
-// that names file, line and key. Keys that begin with "x-" are the user's own, at every level. The functions keep no
-// state, read no files but those they are told to, and ask no environment.
+// Parsing is strict. An unknown key, a duplicate key or a value of the wrong type is an error that names the file, line
+// and key. Keys that begin with "x-" are ignored at every level. The functions are stateless, read only the files they
+// are given, and do not read the process environment.
 package config

@@ -5,22 +5,22 @@ import (
 	"strings"
 )
 
-const docsHead = `kontiki.yaml, at the top of a folder or repository, says how to deploy it. All keys are optional.
-For a folder, kontiki deploy reads it where it runs. For a git repository or an archive, the node that builds reads it.
+const docsHead = `kontiki.yaml, at the top of a folder or repository, configures how it is deployed. All keys are optional.
+For a folder, kontiki deploy reads it locally. For a git repository or an archive, the build node reads it.
 
-Flags of the command line win over this file, and this file wins over the defaults. Unknown keys are refused. Keys that
-begin with x- are yours, at every level: Kontiki ignores them, except names of headers and users. Write durations as
-30s, 1m30s or 500ms, and sizes as 512MiB or 2GB.
+Command-line flags override this file, which overrides the defaults. Unknown keys are rejected. Keys that begin with x-
+are ignored at every level, except as header names and usernames. Write durations as 30s, 1m30s or 500ms, and sizes as
+512MiB or 2GB.
 
-In values, ${NAME} and ${NAME:-default} stand for variables of the environment that kontiki deploy runs in. Write
-$${ for a plain ${.
+In values, ${NAME} and ${NAME:-default} expand to variables from the environment of kontiki deploy. Write $${ for a
+literal ${.
 
 `
 
-// docsWidth is how wide the text is.
+// docsWidth is the width of the text, in columns.
 const docsWidth = 100
 
-// ProjectDocs tells of every key of the project file.
+// ProjectDocs returns the reference for every key of the project file.
 func ProjectDocs() string {
 	var b strings.Builder
 	b.WriteString(docsHead)

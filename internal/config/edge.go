@@ -53,13 +53,13 @@ func redirects(d *decoder, it *item) error {
 	return nil
 }
 
-// warnOfHosts tells of redirects from hosts that do not lead to the project. The key comes after domains.
+// warnOfHosts warns about redirects from hosts that are not routed to the project. It runs after domains is decoded.
 func (d *decoder) warnOfHosts(all []fsm.Redirect) {
 	domains := d.p.Spec.Domains
 	for _, r := range all {
 		host, _, _ := strings.Cut(r.From, "/")
 		if host != "" && len(domains) > 0 && !slices.Contains(domains, host) && !strings.HasPrefix(host, d.p.Name+".") {
-			d.warn(fmt.Sprintf("the redirect from %s works only when that host leads to the project: add %s to domains", r.From, host))
+			d.warn(fmt.Sprintf("the redirect from %s works only if that host is routed to the project: add %s to domains", r.From, host))
 		}
 	}
 }
@@ -87,17 +87,18 @@ func (d *decoder) redirect(it *item) (r fsm.Redirect, err error) {
 			r.To = s
 		default:
 			if r.Status, err = strconv.Atoi(s); err != nil || r.Status == 0 {
-				return r, invalid("give 301, 302, 303, 307 or 308", "the status of a redirect is %q", s)
+				return r, invalid("use 301, 302, 303, 307 or 308", "the status of a redirect is %q", s)
 			}
 		}
 	}
 	if r.From == "" || r.To == "" {
-		return r, invalid(hint, "a redirect lacks from or to")
+		return r, invalid(hint, "a redirect requires from and to")
 	}
 	return r, nil
 }
 
-// headers reads names and values, for all paths or below a path each. Names that begin with x- are headers, not the user's own keys.
+// headers reads header names and values, for all paths or grouped by path. Names that begin with x- are headers here,
+// not ignored keys.
 func headers(d *decoder, it *item) error {
 	if it.form != mapping {
 		return invalid("write Name: value, or a path with these below it", "is %s", it.form)
@@ -126,7 +127,7 @@ func headers(d *decoder, it *item) error {
 	return nil
 }
 
-// texts reads names and values whose names are not keys of ours.
+// texts reads a mapping with arbitrary keys.
 func (d *decoder) texts(e entry) (map[string]string, error) {
 	d.line, d.below = e.line, e.key
 	if e.value.form != mapping {
@@ -145,7 +146,7 @@ func (d *decoder) texts(e entry) (map[string]string, error) {
 	return all, nil
 }
 
-// users reads names with the hashes of their passwords. A $ that was doubled, as Compose wants it, is one: no hash has two.
+// users reads usernames and password hashes. "$$", as Compose requires it, is read as "$"; no hash contains "$$".
 func users(d *decoder, it *item) error {
 	if it.form != mapping {
 		return invalid("write the user's name, a colon and the hash that kontiki hash-password prints", "is %s", it.form)

@@ -12,15 +12,16 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-// A line that takes a variable's value from the environment, and the line that a library's error is about.
+// nameAlone matches a line that takes its value from the environment. lineOfError extracts the line number from a
+// dotenv error.
 var (
 	nameAlone   = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?([\pL\pN_.-]+)[ \t]*$`)
 	lineOfError = regexp.MustCompile(`^line (\d+): (unterminated)?`)
 )
 
-// ParseEnvFile reads a file of variables by the rules of Compose: NAME=VALUE, with quotes, comments, export, values of
-// several lines and ${OTHER}; NAME alone has the value that lookup gives. warn is told what is probably meant otherwise. An
-// error names the file and the line and repeats nothing of it: a line may be part of a secret.
+// ParseEnvFile parses an env file in the Compose format: NAME=VALUE with quotes, comments, export, multi-line values
+// and ${OTHER}. A bare NAME takes its value from lookup. warn is called for likely mistakes. Errors name the file and
+// line but never quote the line, which may contain a secret.
 func ParseEnvFile(file string, content []byte, lookup func(name string) (string, bool), warn func(string)) (map[string]string, error) {
 	content, err := textfile.Decode(file, content)
 	if err != nil {
@@ -54,21 +55,21 @@ func ParseEnvFile(file string, content []byte, lookup func(name string) (string,
 		}
 	}
 	if blank { // the name may be a part of a password
-		warn(file + ": a value has a $ with the name of a variable that is not set, or only further down: it is replaced by nothing. If the $ is part of the value, put the value in single quotes")
+		warn(file + ": a value refers to a variable that is not set, or is set only later in the file: it is replaced with an empty string. If the $ is part of the value, put the value in single quotes")
 	}
 	return env, nil
 }
 
-// inFile says of an error in which line it is, given what stands before it.
+// inFile adds the line number to an error, given the content that precedes the error.
 func inFile(file string, before []byte, err error) error {
 	e := errs.From(err)
 	return bad(file, 1+bytes.Count(before, []byte("\n")), "", e.Hint, "%s", e.Message)
 }
 
-// mostTried is how many lines are gone through for the one that an error is about.
+// mostTried is the maximum number of lines that firstBad searches.
 const mostTried = 1000
 
-// firstBad gives the line from which on a file cannot be read: behind the longest beginning that can.
+// firstBad returns the first invalid line: the one after the longest prefix that parses.
 func firstBad(content []byte, lookup func(string) (string, bool)) int {
 	lines := bytes.SplitAfter(content, []byte("\n"))
 	if len(lines) > mostTried {
@@ -84,20 +85,20 @@ func firstBad(content []byte, lookup func(string) (string, bool)) int {
 	return min(good+1, len(lines))
 }
 
-// badEnvLine puts the library's error, which repeats the line, in our own words.
+// badEnvLine rewords a dotenv error, which would quote the line.
 func badEnvLine(file string, content []byte, lookup func(string) (string, bool), err error) error {
-	line, what := 0, "that is not the name of a variable and its value"
+	line, what := 0, "invalid variable assignment"
 	if m := lineOfError.FindStringSubmatch(err.Error()); m != nil {
 		line, _ = strconv.Atoi(m[1]) // digits
 		if m[2] != "" {
-			line, what = 0, "a quote is not closed" // the library has counted up to the end
+			line, what = 0, "a quote is not closed" // the library reports the last line
 		}
 	}
 	switch {
 	case strings.Contains(err.Error(), "template"):
-		what = "a $ is followed by what is no variable: write $$ for the character itself, or put the value in single quotes"
+		what = "a $ is not followed by a variable name: write $$ for a literal $, or put the value in single quotes"
 	case strings.Contains(err.Error(), "required variable"):
-		what = "the value takes a variable that has to be set, and is not"
+		what = "the value refers to a required variable that is not set"
 	}
 	if line == 0 {
 		line = firstBad(content, lookup)

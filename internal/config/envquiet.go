@@ -11,8 +11,8 @@ import (
 	"github.com/sirupsen/logrus"
 )
 
-// quiet keeps what the library of files of variables says through the process's one logrus logger: that a variable is not set,
-// with its name, which may be a part of a secret. Everything else that is logged there goes on to where it went.
+// quiet suppresses the "variable is not set" warning that dotenv writes to the global logrus logger, because the
+// variable's name may be part of a secret. All other log output is passed through.
 type quiet struct {
 	mu   sync.Mutex  // held while a file is read
 	kept atomic.Bool // a variable was not set
@@ -34,8 +34,8 @@ func (q *quiet) Write(line []byte) (int, error) {
 	return q.on.Write(line)
 }
 
-// parseQuietly reads a file of variables and writes nothing. blank reports whether a value refers to a variable that is not set
-// where it stands.
+// parseQuietly parses an env file without logging. blank reports whether a value refers to a variable that is not set
+// at that point.
 func parseQuietly(content []byte, lookup dotenv.LookupFn) (env map[string]string, blank bool, err error) {
 	library.mu.Lock()
 	defer library.mu.Unlock()

@@ -7,30 +7,30 @@ import (
 	"kontiki/errs"
 )
 
-// Flag is how the command line gives a key of the project file.
+// Flag is the command-line flag for a key of the project file.
 type Flag struct {
 	Name  string
 	Short string // one letter, "" for none
 	Form  FlagForm
-	Help  string // the value's name stands in backquotes
+	Help  string // the value's name is in backquotes
 
 	set func(d *decoder, it *item) error
 }
 
-// FlagForm is what a flag's value is.
+// FlagForm is the type of a flag's value.
 type FlagForm int
 
-// The forms. Variables are read by package cmd, which has them as arguments too.
+// The flag types. Package cmd parses Variables, because it also accepts them as arguments.
 const (
 	Text      FlagForm = iota
-	Number             // whole
+	Number             // an integer
 	Duration           // as 1m30s
 	Switch             // true when it has no value
 	List               // separated by commas, repeatable
 	Variables          // repeatable
 )
 
-// Flags gives the flags of the keys whose paths begin so, such as "git.".
+// Flags returns the flags of the keys whose paths begin with prefix, such as "git.".
 func Flags(prefix string) []Flag { return flags(projectKeys, "", prefix) }
 
 func flags(keys []key, above, prefix string) (all []Flag) {
@@ -45,7 +45,7 @@ func flags(keys []key, above, prefix string) (all []Flag) {
 	return all
 }
 
-// Put puts what the flag was given over a project: one text, of a List any number. The errors are of code Invalid.
+// Put applies the flag's value to p: one text, or any number for a List. Errors have code Invalid.
 func (f Flag) Put(p *Project, texts ...string) error {
 	it := &item{form: list}
 	for _, text := range texts {

@@ -11,15 +11,15 @@ import (
 	"kontiki/errs"
 )
 
-// Value is a configured text and where it stands, for messages: a flag, an environment variable or file:line:key.
+// Value is a configured value and its origin for error messages: a flag, an environment variable or file:line:key.
 type Value struct{ Text, Origin string }
 
-// ReadFlat reads a flat YAML file: one single value per key, only the keys named. example is the file that shows how it
-// is to be. The errors are of code Invalid and name file, line and key.
+// ReadFlat reads a flat YAML file that has only the given keys, each with a scalar value. example names a sample file
+// for hints. Errors have code Invalid and name the file, line and key.
 func ReadFlat(file string, keys []string, example string) (map[string]Value, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "read configuration: %w", err).WithHint("give an existing file with --config")
+		return nil, errs.New(errs.Invalid, "read configuration: %w", err).WithHint("specify an existing file with --config")
 	}
 	root, err := parse(file, content, example)
 	if err != nil {
@@ -40,7 +40,7 @@ func ReadFlat(file string, keys []string, example string) (map[string]Value, err
 	return found, nil
 }
 
-// WriteFlat gives the text that ReadFlat reads, of keys and their values in the order given.
+// WriteFlat encodes key-value pairs, in order, in the format that ReadFlat reads.
 func WriteFlat(pairs ...[2]string) ([]byte, error) {
 	var all yaml.MapSlice
 	for _, p := range pairs {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// called gives for keys of other tools' files, most of them Compose's, what they are called here. Keys of both are paths.
+// called maps key paths from other tools, mostly Compose, to their Kontiki equivalents.
 var called = map[string]string{
 	"environment": "env", "environment_variables": "env", "envs": "env", "variables": "env", "vars": "env",
 	"healthcheck": "health", "health_check": "health", "health.test": "health.command", "health.cmd": "health.command",
@@ -25,36 +25,36 @@ var called = map[string]string{
 	"output": "build.output", "publish": "build.output", "build.publish": "build.output", "build.dist": "build.output", "build.directory": "build.output",
 }
 
-// instead says what to do where a key of another tool's file has no counterpart.
+// instead has the hints for keys from other tools that have no equivalent.
 var instead = map[string]string{
 	"ports":          "write port: with the port that the container listens on; users reach it at the project's host name, not at a port of the node",
 	"expose":         "write port: with the port that the container listens on",
-	"restart":        "leave it out: a container that stops is always restarted",
+	"restart":        "remove it: a container that stops is always restarted",
 	"services":       "a project has only one service: write its keys at the top level of the file, and deploy the other services as projects of their own",
-	"depends_on":     "leave it out: a project has only one service; deploy the others as projects of their own",
-	"links":          "leave it out: a project has only one service; deploy the others as projects of their own",
-	"version":        "leave it out: the file has no version",
+	"depends_on":     "remove it: a project has only one service; deploy the others as projects of their own",
+	"links":          "remove it: a project has only one service; deploy the others as projects of their own",
+	"version":        "remove it: the file has no version",
 	"deploy":         "write replicas and resources at the top level of the file",
 	"secrets":        "store them encrypted with kontiki env set",
 	"configs":        "put the files into the image or a volume, or their values under env",
-	"networks":       "leave it out: a project is reached at its host name",
-	"network_mode":   "leave it out: a project is reached at its host name",
-	"labels":         "leave it out, or begin the key with x-",
-	"logging":        "leave it out: kontiki logs shows what the container writes",
+	"networks":       "remove it: a project is reached at its host name",
+	"network_mode":   "remove it: a project is reached at its host name",
+	"labels":         "remove it, or begin the key with x-",
+	"logging":        "remove it: kontiki logs shows the container's output",
 	"working_dir":    "use WORKDIR in the Dockerfile",
-	"build.context":  "leave it out: the folder or repository that is deployed is the context; build.dockerfile is the Dockerfile's path in it",
-	"build.command":  "build the site before you deploy it, or let the steps of a Dockerfile do it",
-	"health.disable": "leave it out: a version serves only once a check has passed; health.type: tcp asks for no more than an open port",
+	"build.context":  "remove it: the folder or repository that is deployed is the context; build.dockerfile is the Dockerfile's path in it",
+	"build.command":  "build the site before you deploy it, or build it in a Dockerfile",
+	"health.disable": "remove it: a deployment goes live only after a check has passed; health.type: tcp requires only an open port",
 	"buildpacks":     "write a Dockerfile",
 	"buildpack":      "write a Dockerfile",
 }
 
-// misformed says what to do where a key that there is has another tool's kind of value.
+// misformed has the hints for known keys whose value is written as another tool expects it.
 var misformed = map[string]string{
-	"build": "leave it out: the folder or repository that is deployed is the context; build.dockerfile is the Dockerfile's path in it",
+	"build": "remove it: the folder or repository that is deployed is the context; build.dockerfile is the Dockerfile's path in it",
 }
 
-// plain gives a key's path without the environment that it is in.
+// plain returns a key's path in lower case, without its environment prefix.
 func plain(path string) string {
 	if below, in := strings.CutPrefix(path, keyEnvironments+"."); in {
 		_, path, _ = strings.Cut(below, ".")
@@ -62,7 +62,7 @@ func plain(path string) string {
 	return strings.ToLower(path)
 }
 
-// hintFor says what is meant by a key that there is not: first by its meaning to other tools, then by its looks.
+// hintFor returns the hint for an unknown key: its equivalent if another tool uses it, or else the closest spelling.
 func hintFor(path, name string, keys []key) string {
 	if here := called[plain(path)]; here != "" {
 		return fmt.Sprintf("it is called %s here", here)

@@ -12,32 +12,32 @@ import (
 	"kontiki/fsm"
 )
 
-// ProjectExample shows the project file's form.
+// ProjectExample is the name of the example project file.
 const ProjectExample = "kontiki.project.example.yaml"
 
-// Project is what a project file says of one environment.
+// Project is a project file resolved for one environment.
 type Project struct {
 	Name  string
-	Spec  api.Spec // its env is in clear
+	Spec  api.Spec // its env is not encrypted
 	Git   *fsm.Git
 	Image *fsm.Image
-	// EnvFiles are the files that env_file names, those of other environments too: all of them are secret.
+	// EnvFiles lists the env_file entries of all environments. They are all treated as secret.
 	EnvFiles []string
 }
 
-// Reading is how a project file is read.
+// Reading holds the options for reading a project file.
 type Reading struct {
 	File        string // its name, for messages
-	Environment string // whose overlay is used; "" for none
-	// Lookup gives a variable of the environment of whoever reads; nil refuses files that want one.
+	Environment string // the overlay to apply; "" for none
+	// Lookup returns a variable from the caller's environment. If it is nil, files that use variables are rejected.
 	Lookup func(name string) (string, bool)
-	// EnvFile gives the content of a file that env_file names; nil refuses files that name one.
+	// EnvFile returns the content of an env_file entry. If it is nil, files that use env_file are rejected.
 	EnvFile func(name string) ([]byte, error)
-	// Warn, when not nil, is told what is probably meant otherwise.
+	// Warn, if not nil, is called for likely mistakes.
 	Warn func(what string)
 }
 
-// ReadProject reads a project file. The errors are of code Invalid and name file, line and key.
+// ReadProject parses a project file. Errors have code Invalid and name the file, line and key.
 func ReadProject(content []byte, r Reading) (Project, error) {
 	root, err := parse(r.File, content, ProjectExample)
 	if err != nil {
@@ -58,8 +58,7 @@ func ReadProject(content []byte, r Reading) (Project, error) {
 
 var environmentName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
 
-// check refuses unknown keys everywhere, in environments that are not used too, and brings the short forms of values
-// into the long ones.
+// check rejects unknown keys, even in unused environments, and expands the short forms of values.
 func check(file string, keys []key, it *item, path string) error {
 	for i := range it.entries {
 		e := &it.entries[i]
@@ -103,11 +102,11 @@ func checkEnvironments(file string, it *item) error {
 		case userOwn(e.key):
 			continue
 		case !environmentName.MatchString(e.key):
-			return bad(file, e.line, at, "use small letters, digits and dashes", "%q cannot be the name of an environment", errs.Clip(e.key))
+			return bad(file, e.line, at, "use lower-case letters, digits and dashes", "%q cannot be the name of an environment", errs.Clip(e.key))
 		case e.value.form == empty:
 			continue
 		case e.value.form != mapping:
-			return bad(file, e.line, at, "write what differs as keys", "is %s", e.value.form)
+			return bad(file, e.line, at, "write the overrides as keys", "is %s", e.value.form)
 		}
 		if err := check(file, versionKeys(), e.value, at); err != nil {
 			return err
@@ -116,11 +115,11 @@ func checkEnvironments(file string, it *item) error {
 	return nil
 }
 
-// fromCaller is the value of a variable that is named without one.
+// fromCaller marks a variable that is listed without a value, and is read from the caller's environment.
 var fromCaller = &item{form: empty}
 
-// lengthen makes image: text and git: text into keys, and lists of NAME=VALUE into names and values, so that all that
-// is to be merged is a mapping.
+// lengthen expands the string forms of image and git, and NAME=VALUE lists, into mappings so that overlays can be
+// merged.
 func lengthen(file string, k *key, e *entry, at string) error {
 	switch {
 	case (k.name == "image" || k.name == "git") && e.value.form == scalar:
@@ -134,7 +133,7 @@ func lengthen(file string, k *key, e *entry, at string) error {
 			}
 			name, value, given := strings.Cut(sub.text, "=")
 			if i := slices.IndexFunc(vars.entries, func(e entry) bool { return e.key == name }); i >= 0 {
-				return bad(file, sub.line, at, "keep one of the two", "a variable stands twice, first at line %d", vars.entries[i].line)
+				return bad(file, sub.line, at, "keep one of the two", "duplicate variable, first set at line %d", vars.entries[i].line)
 			}
 			v := fromCaller
 			if given {
@@ -147,8 +146,8 @@ func lengthen(file string, k *key, e *entry, at string) error {
 	return nil
 }
 
-// envFiles gives what env_file names at the top and in all environments, but for names with variables that are not set:
-// the environment that is used has none.
+// envFiles returns the env_file entries at the top level and in all environments. It skips names with unset variables,
+// which would be an error in the selected environment.
 func envFiles(root *item, r Reading) (files []string) {
 	levels := []*item{root}
 	if all := root.get(keyEnvironments); all != nil {
@@ -170,7 +169,7 @@ func envFiles(root *item, r Reading) (files []string) {
 	return files
 }
 
-// overlaid puts the overlay of the environment over the rest.
+// overlaid merges the selected environment's overlay into root.
 func overlaid(root *item, r Reading) (*item, error) {
 	if r.Environment == "" {
 		return root, nil
@@ -193,7 +192,7 @@ func overlaid(root *item, r Reading) (*item, error) {
 	return nil, bad(r.File, 1, keyEnvironments, hint, "there is no environment %q", errs.Clip(r.Environment))
 }
 
-// merged gives base with over: maps key by key, all else replaced.
+// merged merges over into base. Mappings are merged by key; other values are replaced.
 func merged(base, over *item) *item {
 	if over.form == empty && over != fromCaller {
 		return base
@@ -213,15 +212,15 @@ func merged(base, over *item) *item {
 	return out
 }
 
-// check holds the whole to what a deployment may be, and says where it is not.
+// check validates the project as a deployment. Errors name the line in the file.
 func (p *Project) check(file string, root *item) error {
 	switch {
 	case p.Git != nil && p.Image != nil:
-		return bad(file, root.get("image").line, "image", "keep one of the two", "a version is made from git or from an image, not from both")
+		return bad(file, root.get("image").line, "image", "keep one of the two", "git and image cannot both be set")
 	case p.Git != nil && p.Git.URL == "":
-		return bad(file, root.get("git").line, "git.url", "give the repository's address", "is missing")
+		return bad(file, root.get("git").line, "git.url", "set the repository's URL", "is missing")
 	case p.Image != nil && p.Image.Reference == "":
-		return bad(file, root.get("image").line, "image.reference", "give the image", "is missing")
+		return bad(file, root.get("image").line, "image.reference", "set the image reference", "is missing")
 	}
 	if p.Name != "" {
 		if err := fsm.CheckName("project", p.Name); err != nil {
@@ -229,7 +228,7 @@ func (p *Project) check(file string, root *item) error {
 		}
 	}
 	if access := root.get("access"); access != nil && (p.Spec.Edge == nil || p.Spec.Edge.Access == nil || !p.Spec.Edge.Access.Restricted()) {
-		return bad(file, access.line, "access", "name users or networks, or leave access out to admit everybody", "names neither a user nor a network, so everybody could use the project")
+		return bad(file, access.line, "access", "list users or networks, or remove access to make the project public", "names neither a user nor a network, so the project would be public")
 	}
 	if err := p.Spec.Over(fsm.DefaultSpec()).Validate(); err != nil {
 		return at(file, root, errs.From(err).Field, err)
@@ -237,8 +236,7 @@ func (p *Project) check(file string, root *item) error {
 	return nil
 }
 
-// at says of an error about a field which line of the file is meant: that of the field, or of the innermost key that
-// is there.
+// at adds a file position to a field error: the field's line, or that of its nearest parent in the file.
 func at(file string, root *item, field string, err error) error {
 	if field == "resources.milli_cpu" {
 		field = "resources.cpus"

@@ -17,7 +17,7 @@ func ParseSize(s string) (int64, error) {
 	units := map[string]int64{"": 1, "B": 1, "KB": 1e3, "kB": 1e3, "MB": 1e6, "GB": 1e9, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 	unit, known := units[strings.TrimSpace(s[len(digits):])]
 	if err != nil || !known || n < 1 || n > 1<<40/unit {
-		return 0, invalid("give bytes, or a number with KiB, MiB or GiB, up to 1024GiB", "%q is not a size", s)
+		return 0, invalid("specify bytes, or a number with KiB, MiB or GiB, up to 1024GiB", "%q is not a size", s)
 	}
 	return n * unit, nil
 }
@@ -46,7 +46,7 @@ func parseCPUs(s string) (int64, error) {
 		n *= 1000
 	}
 	if err != nil || len(part) > 3 || dotted && part == "" || n == 0 {
-		return 0, invalid("give cores, such as 2 or 0.5, with at most three decimals", "%q is not a number of CPUs", s)
+		return 0, invalid("specify cores, such as 2 or 0.5, with at most three decimals", "%q is not a number of CPUs", s)
 	}
 	return int64(n), nil
 }
@@ -75,51 +75,52 @@ func parseReplicas(s string) (fsm.Replicas, error) {
 	}
 	n, err := fsm.ParseReplicas(s)
 	if err != nil {
-		return 0, invalid("give a number from 1 to 1000, all or auto", "%q is not a number of replicas", s)
+		return 0, invalid("specify a number from 1 to 1000, all or auto", "%q is not a number of replicas", s)
 	}
 	return n, nil
 }
 
 // parseVolume reads name:/path or name:/path:ro.
 func parseVolume(s string) (fsm.Volume, error) {
-	const hint = "write it as name:/path/in/the/container, with :ro behind it for read-only"
+	const hint = "write it as name:/path/in/the/container, followed by :ro for read-only"
 	parts := strings.Split(s, ":")
 	switch {
 	case len(parts) < 2 || len(parts) > 3 || parts[0] == "" || parts[1] == "":
 		return fsm.Volume{}, invalid(hint, "%q is not a volume", s)
 	case strings.ContainsAny(parts[0], "/.~"):
-		return fsm.Volume{}, invalid("name a volume; directories of the node are not mounted", "%q is not the name of a volume", parts[0])
+		return fsm.Volume{}, invalid("use a named volume; host directories cannot be mounted", "%q is not the name of a volume", parts[0])
 	case len(parts) == 3 && parts[2] != "ro" && parts[2] != "rw":
 		return fsm.Volume{}, invalid(hint, "%q is neither ro nor rw", parts[2])
 	}
 	return fsm.Volume{Name: parts[0], Path: parts[1], ReadOnly: len(parts) == 3 && parts[2] == "ro"}, nil
 }
 
-// parseWords splits a plain command. Anything that a shell would look at is for a list, where it is clear what is meant.
+// parseWords splits a simple command into words. Shell syntax is rejected, because the list form states the intent
+// unambiguously.
 func parseWords(s string) ([]string, error) {
 	if strings.ContainsAny(s, "'\"\\$&|;<>*?()`~#") {
 		return nil, invalid(`write it as a list of words, such as ["sh", "-c", "…"]`, "%q needs a shell, and none is used here", s)
 	}
 	words := strings.Fields(s)
 	if len(words) == 0 {
-		return nil, invalid("give the program to run, or leave it out", "the command is empty")
+		return nil, invalid("specify the program to run, or remove the key", "the command is empty")
 	}
 	return words, nil
 }
 
-// checkVariable refuses what cannot name a variable. What it is may be part of a secret: it is not shown.
+// checkVariable rejects an invalid variable name. The error omits the name, which may be part of a secret.
 func checkVariable(name string) error {
 	if fsm.CheckEnvName("", name) != nil {
-		return invalid("write NAME=VALUE, the name in letters, digits, _ and ., beginning with a letter or _", "that is not the name of a variable")
+		return invalid("write NAME=VALUE, the name in letters, digits, _ and ., beginning with a letter or _", "invalid variable name")
 	}
 	return nil
 }
 
-// fromEnvironment gives the value of a variable of the caller's environment.
+// fromEnvironment returns the value of a variable in the caller's environment.
 func fromEnvironment(name, fallback string, hasFallback bool, lookup func(name string) (string, bool)) (string, error) {
 	if lookup == nil {
 		return "", invalid("remove the line and store the value with kontiki env set, or deploy the folder: kontiki deploy <folder> reads the file on your machine",
-			"the value of %s is to come from an environment, and a node has none for projects", name)
+			"the value of %s comes from your environment, which is not available on a node", name)
 	}
 	value, set := lookup(name)
 	switch {
@@ -131,7 +132,7 @@ func fromEnvironment(name, fallback string, hasFallback bool, lookup func(name s
 	return value, nil
 }
 
-// interpolate puts in what ${NAME} and ${NAME:-default} stand for; $${ stands for ${ itself.
+// interpolate expands ${NAME} and ${NAME:-default}. $${ is a literal ${.
 func interpolate(s string, lookup func(name string) (string, bool)) (string, error) {
 	var out strings.Builder
 	for {

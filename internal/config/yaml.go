@@ -17,8 +17,8 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-// What a document may be, and come to when its aliases are followed. The library's parser takes time and memory by the
-// square of the tokens of some documents, so they are bounded before it sees them.
+// Limits on a document's size, including after alias expansion. The YAML parser needs quadratic time and memory for
+// some documents, so tokens are counted before parsing.
 const (
 	mostNodes   = 20_000
 	mostTokens  = 10_000
@@ -26,7 +26,7 @@ const (
 	largestFile = 64 << 10 // bytes
 )
 
-// form is what a part of a document is.
+// form is the type of a YAML node.
 type form string
 
 const (
@@ -36,7 +36,7 @@ const (
 	empty   form = "empty"
 )
 
-// item is a part of a document with its place.
+// item is a YAML node with its line number.
 type item struct {
 	form    form
 	line    int
@@ -60,10 +60,10 @@ func (it *item) get(key string) *item {
 	return nil
 }
 
-// userOwn reports whether a key is one that Kontiki does not look at.
+// userOwn reports whether a key is an extension that Kontiki ignores.
 func userOwn(key string) bool { return strings.HasPrefix(key, "x-") }
 
-// bad makes the error for a place in a file.
+// bad returns an error for a position in a file.
 func bad(file string, line int, key, hint, format string, args ...any) error {
 	where := fmt.Sprintf("%s:%d", file, line)
 	if key != "" {
@@ -74,10 +74,10 @@ func bad(file string, line int, key, hint, format string, args ...any) error {
 	return e
 }
 
-// quoted is what the library's errors repeat of a document. It may be a secret.
+// quoted matches the document text that parser errors quote, which may be a secret.
 var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 
-// parse reads a document of keys. An empty one has none.
+// parse parses a document whose root is a mapping. An empty document is an empty mapping.
 func parse(file string, content []byte, example string) (*item, error) {
 	hint := "see the example: " + example
 	if len(content) > largestFile {
@@ -123,16 +123,15 @@ func parse(file string, content []byte, example string) (*item, error) {
 	return root, nil
 }
 
-// replaced reports whether the library has put a replacement character where a text escapes half of a character, or none.
+// replaced reports whether the lexer substituted U+FFFD for an invalid escape, such as half of a surrogate pair.
 func replaced(t *token.Token) bool {
 	return t.Type == token.DoubleQuoteType && strings.Count(t.Value, "\ufffd") > strings.Count(t.Origin, "\ufffd")
 }
 
-// tooMuch gives the line at which a document has more tokens or is nested deeper than the parser is given, 0 when it is
-// neither.
+// tooMuch returns the line at which a document exceeds the token or nesting limit, or 0 if it does not.
 func tooMuch(tokens token.Tokens) int {
 	brackets := 0
-	var columns []int // of the lists and keys that the token stands in
+	var columns []int // columns of the enclosing lists and keys
 	for i, t := range tokens {
 		at := t
 		switch t.Type {
@@ -163,7 +162,7 @@ func tooMuch(tokens token.Tokens) int {
 	return 0
 }
 
-// builder makes items of the library's tree. What aliases refer to is built anew each time, and counted.
+// builder converts the parser's tree to items. Aliases are expanded at each use and count toward the node limit.
 type builder struct {
 	file    string
 	anchors map[string]ast.Node
@@ -184,7 +183,7 @@ func (b *builder) build(n ast.Node, depth int) (*item, error) {
 	}
 	it := &item{line: lineOf(n)}
 	switch n := n.(type) {
-	case *ast.TagNode: // which is a scalar to the library too
+	case *ast.TagNode: // the library also treats a tag as a scalar
 	case ast.MapNode:
 		return b.mapping(it, n, depth)
 	case *ast.SequenceNode:
@@ -212,14 +211,14 @@ func (b *builder) build(n ast.Node, depth int) (*item, error) {
 		it.form, it.text = scalar, n.GetToken().Value
 		return it, nil
 	}
-	return nil, bad(b.file, it.line, "", "write plain keys, values and lists", "%s is not read here", strings.ToLower(n.Type().String()))
+	return nil, bad(b.file, it.line, "", "write plain keys, values and lists", "%s is not supported", strings.ToLower(n.Type().String()))
 }
 
 func (b *builder) alias(n *ast.AliasNode, depth int) (*item, error) {
 	name := n.Value.GetToken().Value
 	value, ok := b.anchors[name]
 	if !ok || b.within[name] {
-		return nil, bad(b.file, lineOf(n), "", "put quotes around a text that begins with *, or write &name before what *name is to stand for", "a * refers to nothing")
+		return nil, bad(b.file, lineOf(n), "", "quote a string that begins with *, or define the anchor &name before the alias *name", "a * refers to nothing")
 	}
 	b.within[name] = true
 	defer delete(b.within, name)
@@ -244,7 +243,7 @@ func (b *builder) mapping(it *item, n ast.MapNode, depth int) (*item, error) {
 			continue
 		}
 		if i := slices.IndexFunc(it.entries, func(e entry) bool { return e.key == key }); i >= 0 {
-			return nil, bad(b.file, line, key, "keep one of the two", "stands twice, first at line %d", it.entries[i].line)
+			return nil, bad(b.file, line, key, "keep one of the two", "duplicate key, first set at line %d", it.entries[i].line)
 		}
 		it.entries = append(it.entries, entry{key, line, value})
 	}
@@ -256,7 +255,7 @@ func (b *builder) mapping(it *item, n ast.MapNode, depth int) (*item, error) {
 	return it, nil
 }
 
-// merge adds what "<<" refers to and the mapping does not say itself.
+// merge adds the keys that "<<" refers to, unless the mapping sets them itself.
 func (b *builder) merge(it, from *item) error {
 	if from.form == list {
 		for _, f := range from.items {

@@ -11,27 +11,28 @@ import (
 	"kontiki/internal/config"
 )
 
-// What kontiki init, join and restore are told is kept in the data directory, so that kontiki server need not be told again. Addresses
-// are in the node's identity, which follows when it moves. The rest is in node.SettingsFile: what flags and the environment said, and
-// where the configuration file is, which is read at each start (node_recall.go). What has a password in it is not kept, only that it was
-// given.
+// The settings passed to kontiki init, join and restore are saved in the data directory, so that kontiki server does
+// not need them again. Addresses are in the node's identity, which is updated when the node moves. node.SettingsFile
+// has the rest: values from flags and the environment, and the path of the configuration file, which is read at every
+// start (node_load.go). For a setting that contains a password, only its name is saved.
 
-// The keys of node.SettingsFile that are no settings.
+// Keys in node.SettingsFile that are not settings.
 const (
-	keyConfig = "config"     // where the configuration file is
-	keyAgain  = "give_again" // settings with a password, which are not kept
-	// keyThen, before a setting's key, has what the configuration file said of a setting that was told otherwise, or is in the identity.
+	keyConfig = "config"     // path of the configuration file
+	keyAgain  = "give_again" // names of settings that were not saved because they contain a password
+	// keyThen prefixes the configuration file's original value of a setting that was overridden or is stored in the
+	// identity.
 	keyThen = "config_"
 )
 
-// ofIdentity are the settings that are not in node.SettingsFile; peers are for one start.
+// ofIdentity lists the settings that are not saved in node.SettingsFile. peers applies to one start only.
 var ofIdentity = []string{"data", "node", "advertise", "peers", "cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"}
 
-// moving are those that the identity keeps.
+// moving lists the settings that are stored in the identity.
 var moving = []string{"node", "advertise", "cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"}
 
-// chosen gives the settings that flags or the environment have given, or a configuration file that will not be there again, but for those
-// of the identity. An empty one counts where it takes the place of the file's.
+// chosen returns the settings to save: those from flags, the environment or a temporary configuration file, except
+// identity settings. An empty value is included if it overrides the file.
 func (n *nodeConfig) chosen() (keys []string) {
 	passing := n.file != "" && !n.readsAgain()
 	for _, s := range nodeSettings {
@@ -44,12 +45,12 @@ func (n *nodeConfig) chosen() (keys []string) {
 	return keys
 }
 
-// readsAgain reports whether later starts read the configuration file: the package's service reads its own only.
+// readsAgain reports whether later starts will read the configuration file. The package's service reads only its own.
 func (n *nodeConfig) readsAgain() bool {
 	return checkLasting(n.file) == nil && (!n.system || absolute(n.file) == absolute(n.app.SystemConfig))
 }
 
-// secrets gives those of the chosen settings that have a password in them.
+// secrets returns the chosen settings that contain a password.
 func (n *nodeConfig) secrets() (keys []string) {
 	for _, key := range n.chosen() {
 		if (key == "postgres" || key == "docker_host") && hasPassword(n.text(key)) {
@@ -59,7 +60,7 @@ func (n *nodeConfig) secrets() (keys []string) {
 	return keys
 }
 
-// remembered gives the content of node.SettingsFile for a new node, nil when there is nothing to remember.
+// remembered returns the content of node.SettingsFile for a new node, or nil if there is nothing to save.
 func (n *nodeConfig) remembered() []byte {
 	var pairs [][2]string
 	if n.file != "" && n.readsAgain() {
@@ -84,17 +85,17 @@ func (n *nodeConfig) remembered() []byte {
 	}
 	content, err := config.WriteFlat(pairs...)
 	if err != nil {
-		return nil // cannot be: they are texts
+		return nil // unreachable: strings always encode
 	}
 	return append([]byte(settingsHead), content...)
 }
 
-const settingsHead = `# What this node was told when it was made. Flags, the environment and a configuration file that is given to kontiki server win over it.
-# Of the file in config, what was changed since wins: config_<key> is what it said then.
+const settingsHead = `# Settings saved when this node was created. Flags, the environment and a configuration file passed to kontiki server override them.
+# Later edits to the file in config also override them: config_<key> records the file's original value.
 `
 
-// overruled gives what the configuration file says of settings that it does not decide. The package's file decides all that it names: its
-// service is always started with it.
+// overruled returns the configuration file's values for the settings that are overridden. The package's file is never
+// overridden, because the service always starts with it.
 func (n *nodeConfig) overruled() (pairs [][2]string) {
 	if n.system {
 		return nil
@@ -108,7 +109,8 @@ func (n *nodeConfig) overruled() (pairs [][2]string) {
 	return pairs
 }
 
-// mark gives by what a text is known again, on one line. Of one with a password it is too little to find that.
+// mark returns a single-line fingerprint of text, for detecting changes. For text with a password it is a checksum too
+// short to reveal the password.
 func mark(text string) string {
 	if !hasPassword(text) && !strings.ContainsAny(text, "\r\n") {
 		return text
@@ -117,7 +119,8 @@ func mark(text string) string {
 	return fmt.Sprintf("not kept, checksum %x", sum[:2])
 }
 
-// checkLasting gives why a configuration file will not be there at later starts, nil if it may: a shell's <(…) is a pipe.
+// checkLasting returns an error if a configuration file will not be readable at later starts, such as the pipe of a
+// shell's <(…).
 func checkLasting(file string) error {
 	file = absolute(file)
 	info, err := os.Stat(file)
@@ -125,7 +128,7 @@ func checkLasting(file string) error {
 		return err
 	}
 	if !info.Mode().IsRegular() || strings.HasPrefix(file, "/dev/") || strings.HasPrefix(file, "/proc/") {
-		return fmt.Errorf("%s is not a file on a disk", file)
+		return fmt.Errorf("%s is not a regular file on disk", file)
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -141,7 +144,7 @@ func absolute(file string) string {
 	return file
 }
 
-// serverLine is the command that starts the node.
+// serverLine returns the command that starts the node.
 func (n *nodeConfig) serverLine() string {
 	if n.system {
 		return "systemctl start " + packageUnit

@@ -13,10 +13,11 @@ import (
 	"kontiki/node"
 )
 
-// What was told when a node was made (node_told.go) is read at each start. It wins over the configuration file of that time, as it did
-// then, until somebody changes the file's value: from then on the file decides that setting.
+// The settings saved when a node was created (node_save.go) are read at every start. They keep overriding the
+// configuration file until a value in the file is edited; from then on the file decides that setting.
 
-// recall reads what the node in the data directory was told when it was made, and its configuration file when no other one is given.
+// recall loads the saved settings from the data directory, and the saved configuration file unless another one is
+// specified.
 func (n *nodeConfig) recall(keys []string) error {
 	dir := n.values["data"].Text
 	if env := n.app.Getenv(envName("data")); env != "" {
@@ -43,7 +44,7 @@ func (n *nodeConfig) recall(keys []string) error {
 		return nil
 	}
 	if n.lost = checkLasting(told[keyConfig].Text); n.lost != nil {
-		return nil // the node runs without it, as one does that was never told of a file
+		return nil // run as if no configuration file had been specified
 	}
 	n.file = told[keyConfig].Text
 	if err := n.readFile(keys); err != nil {
@@ -53,9 +54,10 @@ func (n *nodeConfig) recall(keys []string) error {
 	return nil
 }
 
-// preferTold has what the node was told, and where it is by now, win over what its configuration file has said since it was made.
+// preferTold makes the saved settings and the node's current addresses override the configuration file values that have
+// not been edited since the node was created.
 func (n *nodeConfig) preferTold(dir string) {
-	if id, err := node.LoadIdentity(dir); err == nil { // else there is no node, which others say
+	if id, err := node.LoadIdentity(dir); err == nil { // a missing identity is reported elsewhere
 		for i, text := range []string{id.NodeID, id.Advertise, id.ClusterAddr, id.APIAddr, id.IngressAddr, id.IngressTLSAddr} {
 			n.told[moving[i]] = config.Value{Text: text, Origin: filepath.Join(dir, "identity.json") + ":" + moving[i]}
 		}
@@ -78,12 +80,13 @@ func (n *nodeConfig) preferTold(dir string) {
 	}
 }
 
-// heedFile says where the configuration file and what the node was told differ, and has the file decide from now on what was changed in it.
+// heedFile logs differences between the configuration file and the saved settings, and permanently hands edited
+// settings over to the file.
 func (n *nodeConfig) heedFile(cfg node.Config) {
 	settings := filepath.Join(cfg.DataDir, node.SettingsFile)
 	if n.lost != nil {
-		cfg.Logger.Warn("the node runs without the configuration file that it was made with", "error", n.lost,
-			"hint", "give the file that the node is to have with --config, or remove "+keyConfig+" from "+settings)
+		cfg.Logger.Warn("running without the configuration file that the node was created with", "error", n.lost,
+			"hint", "specify the file with --config, or remove "+keyConfig+" from "+settings)
 	}
 	for _, s := range nodeSettings {
 		told, filed, used := n.told[s.key], n.filed[s.key], n.values[s.key].Origin
@@ -94,14 +97,14 @@ func (n *nodeConfig) heedFile(cfg node.Config) {
 		if used == unused {
 			unused = filed.Origin
 		}
-		cfg.Logger.Info("the configuration file says otherwise than what the node was told", "setting", s.key, "used", used, "unused", unused)
+		cfg.Logger.Info("the configuration file differs from the saved settings", "setting", s.key, "used", used, "unused", unused)
 	}
 	if err := n.forget(settings); err != nil {
-		cfg.Logger.Warn("a change of the configuration file is not remembered: undone, it will not count", "path", settings, "error", err)
+		cfg.Logger.Warn("cannot record a change to the configuration file: reverting that change will restore the saved setting", "path", settings, "error", err)
 	}
 }
 
-// forget takes out of the settings what the configuration file said of those that were changed there.
+// forget removes the recorded original values of the settings that were edited in the configuration file.
 func (n *nodeConfig) forget(settings string) error {
 	if len(n.edited) == 0 {
 		return nil
@@ -120,7 +123,7 @@ func (n *nodeConfig) forget(settings string) error {
 	return disk.Replace(settings, []byte(left.String()))
 }
 
-// missing gives the settings that the node was made with, that are not kept, and that nobody has given again.
+// missing returns the settings that were not saved because they contain a password, and were not passed again.
 func (n *nodeConfig) missing() (keys []string) {
 	for _, key := range splitList(n.told[keyAgain].Text) {
 		if n.text(key) == "" {
@@ -130,11 +133,11 @@ func (n *nodeConfig) missing() (keys []string) {
 	return keys
 }
 
-// askAgain warns of what the node lacks.
+// askAgain logs a warning for each missing setting.
 func (n *nodeConfig) askAgain(cfg node.Config) {
 	for _, key := range n.missing() {
-		err := errs.New(errs.Invalid, "%s was given when the node was made, and is not kept because it has a password in it", key)
-		cfg.Logger.Warn("the node runs without a setting that it was made with", "setting", key, "error", err,
-			"hint", "give it again as "+envName(key)+", or remove "+keyAgain+" from "+filepath.Join(cfg.DataDir, node.SettingsFile))
+		err := errs.New(errs.Invalid, "%s was set when the node was created, but was not saved because it contains a password", key)
+		cfg.Logger.Warn("running without a setting that the node was created with", "setting", key, "error", err,
+			"hint", "set it again with "+envName(key)+", or remove "+keyAgain+" from "+filepath.Join(cfg.DataDir, node.SettingsFile))
 	}
 }
