@@ -13,10 +13,10 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// alertFilter chooses alerts; empty fields choose all.
+// alertFilter selects alerts. An empty field matches everything.
 type alertFilter struct {
 	state, kind, project string
-	since                fsm.Time // ended then or later, or still open
+	since                fsm.Time // resolved at or after this time, or still open
 }
 
 func (c *call) alertFilter() (f alertFilter, err error) {
@@ -37,7 +37,8 @@ func (f alertFilter) matches(a *fsm.Alert) bool {
 		(open || a.EndedAt >= f.since)
 }
 
-// placeOfAlert is where an alert is in the list, which is sorted backwards by it: open ones, then the others, newest first.
+// alertSortKey returns the key by which alerts are sorted in descending order: open alerts first, each group newest
+// first.
 func placeOfAlert(a *fsm.Alert) string {
 	if a.EndedAt == 0 {
 		return fmt.Sprintf("1 %020d %s", a.BeganAt, a.ID)
@@ -59,7 +60,7 @@ func (s *server) listAlerts(c *call) error {
 		return err
 	}
 	if level := state.Level(); level < fsm.Level6 {
-		return fsm.UpgradePending(fsm.Level6, level, nil).WithHint("see what needs somebody now: kontiki status; and what the cluster waits for: kontiki upgrade")
+		return fsm.UpgradePending(fsm.Level6, level, nil).WithHint("run 'kontiki status' to see current problems, or 'kontiki upgrade' to see what blocks the upgrade")
 	}
 	var all []*fsm.Alert
 	for a := range state.Alerts() {
@@ -88,7 +89,8 @@ func (s *server) listAlerts(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// projectOfAlert gives the project that alerts of a kind about an object belong to; "" for the cluster, and for all objects.
+// projectOfAlert returns the project that owns the alerts of this kind and object. It returns "" for cluster alerts and
+// for an empty object.
 func projectOfAlert(s *fsm.State, kind, object string) string {
 	if object == "" {
 		return ""
@@ -100,7 +102,7 @@ func projectOfAlert(s *fsm.State, kind, object string) string {
 		return object
 	}
 	project := ""
-	for a := range s.Alerts() { // the last one
+	for a := range s.Alerts() { // the last match wins
 		if a.Kind == kind && a.Object == object {
 			project = a.Project
 		}
@@ -108,21 +110,21 @@ func projectOfAlert(s *fsm.State, kind, object string) string {
 	return project
 }
 
-// maySilence refuses kinds that there are not, and what is not the caller's to silence.
+// maySilence returns an error if the alert kind is unknown or the caller may not silence it.
 func (s *server) maySilence(c *call, kind, object string) error {
 	if kinds := monitor.AlertKinds(); !slices.Contains(kinds, kind) {
-		e := errs.New(errs.Invalid, "%q is no kind of alert", errs.Clip(kind)).WithField("kind")
+		e := errs.New(errs.Invalid, "unknown alert kind %q", errs.Clip(kind)).WithField("kind")
 		if near := errs.Nearest(kind, kinds); near != "" {
 			return e.WithHint("did you mean %s", near)
 		}
-		return e.WithHint("see which there are: kontiki alerts")
+		return e.WithHint("list the alerts with: kontiki alerts")
 	}
 	state := s.Replica.State()
 	switch project := projectOfAlert(state, kind, object); {
 	case project != "" && c.sees(project):
 		return c.mayIn(project)
-	case !c.sees("") && object != "" && state.Node(object) == nil: // what is others' is answered as what there is not
-		return errs.New(errs.NotFound, "there is no alert %s about %q", kind, errs.Clip(object)).WithHint("see which there are: kontiki alerts")
+	case !c.sees("") && object != "" && state.Node(object) == nil: // report another project's alert as not found
+		return errs.New(errs.NotFound, "alert %s for %q not found", kind, errs.Clip(object)).WithHint("list the alerts with: kontiki alerts")
 	}
 	return refusal(c.rights.Role(""), c.route.rule.Role, inWords(""))
 }
@@ -136,7 +138,7 @@ func (s *server) putSilence(c *call) error {
 		return err
 	}
 	if in.For <= 0 || in.For > fsm.Longest {
-		return errs.New(errs.Invalid, "the silence would last %s", in.For.Std()).WithField("for").WithHint("give a duration above zero, at most 720h, such as 4h")
+		return errs.New(errs.Invalid, "invalid silence duration %s", in.For.Std()).WithField("for").WithHint("use a positive duration of at most 720h, such as 4h")
 	}
 	body := fsm.AlertSilence{Alert: in.Kind, Object: in.Object, Until: fsm.Now() + fsm.Time(in.For), Reason: in.Reason}
 	if _, err := s.propose(c, body, c.doc); err != nil {
@@ -147,7 +149,7 @@ func (s *server) putSilence(c *call) error {
 			return c.reply(http.StatusOK, x)
 		}
 	}
-	return errs.New(errs.Conflict, "the silence was ended by somebody else meanwhile").WithHint("see what is silenced: kontiki alerts")
+	return errs.New(errs.Conflict, "the silence was removed by another request").WithHint("list the silences with: kontiki alerts")
 }
 
 func (s *server) deleteSilence(c *call) error {
@@ -161,7 +163,7 @@ func (s *server) deleteSilence(c *call) error {
 	return c.empty()
 }
 
-// sinceWhen adds to alerts that are seen now since when the state has them, and until when they are silenced.
+// addAlertTimes adds the recorded start time and the end of any silence to each current alert.
 func sinceWhen(state *fsm.State, alerts []api.Alert) {
 	for i := range alerts {
 		a := &alerts[i]

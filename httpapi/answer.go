@@ -14,25 +14,25 @@ import (
 	"kontiki/fsm"
 )
 
-// fail answers with an error, in the one format, unless an answer has begun.
+// fail writes err in the API's error format, unless the response has already started.
 func (s *server) fail(c *call, err error) {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded) && errs.CodeOf(err) == errs.Internal:
-		err = errs.New(errs.Timeout, "the cluster did not answer in time: %w", err).
-			WithHint("retry under the same Idempotency-Key")
+		err = errs.New(errs.Timeout, "timed out waiting for the cluster: %w", err).
+			WithHint("retry with the same Idempotency-Key")
 	case errors.Is(err, context.Canceled) && errs.CodeOf(err) == errs.Internal:
-		err = errs.New(errs.Unavailable, "the request was cancelled: %w", err).WithHint("retry under the same Idempotency-Key")
+		err = errs.New(errs.Unavailable, "the request was cancelled: %w", err).WithHint("retry with the same Idempotency-Key")
 	}
 	e := errs.From(err)
 	status := errs.Status(e.Code)
 	if e.Code == errs.Internal {
 		s.Logger.Error("request failed", "request_id", c.id, "route", c.route.path, "error", err)
-		e = errs.New(errs.Internal, "%s", e.Message).WithHint("look for the request ID in the node's log")
+		e = errs.New(errs.Internal, "%s", e.Message).WithHint("search the node's log for the request ID")
 	}
 	if c.Writer.Written() {
 		return
 	}
-	_ = http.NewResponseController(c.Writer).SetWriteDeadline(time.Now().Add(streamWrite)) // the request may have outlasted its deadline
+	_ = http.NewResponseController(c.Writer).SetWriteDeadline(time.Now().Add(streamWrite)) // the original deadline may have passed
 	h := c.Writer.Header()
 	switch status {
 	case http.StatusServiceUnavailable:
@@ -43,51 +43,50 @@ func (s *server) fail(c *call, err error) {
 		h.Set("WWW-Authenticate", "Bearer")
 	}
 	if c.Request.ContentLength != 0 {
-		c.readWithin(readRest) // net/http reads on, to keep the connection
+		c.readWithin(readRest) // net/http drains the body so that it can reuse the connection
 	}
 	body, merr := json.Marshal(api.ErrorBody{Error: api.Error{Error: *e, RequestID: c.id}})
 	if merr != nil {
-		s.Logger.Error("error cannot be encoded", "request_id", c.id, "error", merr)
+		s.Logger.Error("failed to encode error response", "request_id", c.id, "error", merr)
 	}
 	c.send(status, body)
 }
 
 var typeJSON = []string{"application/json; charset=utf-8"}
 
-// send answers with encoded JSON.
+// send writes a response whose body is encoded JSON.
 func (c *call) send(status int, body []byte) {
 	h := c.Writer.Header()
 	h["Content-Type"] = typeJSON
 	c.set(h, "Content-Length", strconv.Itoa(len(body)))
 	c.Writer.WriteHeader(status)
-	_, _ = c.Writer.Write(body) // an error here means that nobody listens any more
+	_, _ = c.Writer.Write(body) // fails only if the client has disconnected
 }
 
-// reply answers with a value as JSON.
+// reply writes v as a JSON response.
 func (c *call) reply(status int, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
-		return errs.New(errs.Internal, "encode the answer: %w", err)
+		return errs.New(errs.Internal, "encode the response: %w", err)
 	}
 	c.send(status, body)
 	return nil
 }
 
-// empty answers a request that leaves nothing to say.
+// empty responds with 204 No Content.
 func (c *call) empty() error {
 	c.Writer.WriteHeader(http.StatusNoContent)
 	c.Writer.WriteHeaderNow()
 	return nil
 }
 
-// object answers a read with a committed object. Such objects never change, a change makes a new one: what was encoded is
-// encoded for good.
+// object responds with a committed object. Committed objects are immutable, so their JSON can be cached by address.
 func object[T any](s *server, c *call, o *T) error {
 	body, ok := s.bodies.get(o)
 	if !ok {
 		var err error
 		if body, err = json.Marshal(o); err != nil {
-			return errs.New(errs.Internal, "encode the answer: %w", err)
+			return errs.New(errs.Internal, "encode the response: %w", err)
 		}
 		s.bodies.put(o, body)
 	}
@@ -98,7 +97,8 @@ func object[T any](s *server, c *call, o *T) error {
 // maxCached bounds the bytes of each of the cache's two generations.
 const maxCached = 8 << 20
 
-// bodyCache remembers the JSON of committed objects by their address. What is used stays, in two generations.
+// bodyCache caches the JSON of committed objects by address. It keeps two generations, so that recently used entries
+// survive eviction.
 type bodyCache struct {
 	mu    sync.RWMutex
 	young map[any][]byte
@@ -130,7 +130,7 @@ func (b *bodyCache) put(o any, body []byte) {
 	b.young[o] = body
 }
 
-// view gives the state a read is answered from, as fresh as the request asks for.
+// view returns the state to serve a read from, at the consistency that the request asks for.
 func (s *server) view(c *call) (*fsm.State, error) {
 	consistent, err := c.query.flag(paramConsistent)
 	if err != nil {
@@ -152,7 +152,7 @@ func (s *server) view(c *call) (*fsm.State, error) {
 	return state, nil
 }
 
-// stamp says what an answer reflects.
+// stamp sets the response headers that report the log index, the node, the leader and the staleness.
 func (s *server) stamp(c *call, index uint64) {
 	h := c.Writer.Header()
 	c.set(h, api.HeaderIndex, strconv.FormatUint(index, 10))
@@ -164,7 +164,7 @@ func (s *server) stamp(c *call, index uint64) {
 	c.set(h, api.HeaderStale, strconv.FormatInt(ago.Milliseconds(), 10))
 }
 
-// waitForMinIndex waits until this node has applied what the request has seen elsewhere.
+// waitForMinIndex waits until this node has applied the index in the request's minimum index header, if there is one.
 func (s *server) waitForMinIndex(c *call) error {
 	text := c.Request.Header.Get(api.HeaderMinIndex)
 	if text == "" {
@@ -172,8 +172,8 @@ func (s *server) waitForMinIndex(c *call) error {
 	}
 	index, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return errs.New(errs.Invalid, "%s is %q", api.HeaderMinIndex, errs.Clip(text)).WithField(api.HeaderMinIndex).
-			WithHint("send the number from the header %s of an earlier answer", api.HeaderIndex)
+		return errs.New(errs.Invalid, "invalid %s header %q", api.HeaderMinIndex, errs.Clip(text)).WithField(api.HeaderMinIndex).
+			WithHint("use the value of the %s header from an earlier response", api.HeaderIndex)
 	}
 	return s.waitFor(c, index)
 }
@@ -187,16 +187,16 @@ func (s *server) waitFor(c *call, index uint64) error {
 	return s.reach(ctx, index)
 }
 
-// reach waits until this node has applied the log up to an index, for as long as ctx says: waitForIndex at most.
+// reach waits until this node has applied the log up to index. Callers limit ctx to waitForIndex.
 func (s *server) reach(ctx context.Context, index uint64) error {
 	if err := s.Replica.Wait(ctx, index); err != nil {
 		return errs.New(errs.Timeout, "this node did not reach log index %d within %s: %w", index, waitForIndex, err).
-			WithHint("ask another node, or try again")
+			WithHint("retry, or use another node")
 	}
 	return nil
 }
 
-// catchUp makes this node's state at least as new as everything acknowledged before the request.
+// catchUp waits until this node has applied every write that was acknowledged before the request.
 func (s *server) catchUp(c *call) error {
 	ctx, cancel := context.WithTimeout(c.Request.Context(), waitForIndex)
 	defer cancel()
@@ -207,19 +207,20 @@ func (s *server) catchUp(c *call) error {
 	return s.reach(ctx, index)
 }
 
-// How long a body may take: one of JSON, and what is left of one that is refused.
+// Timeouts for reading a JSON body and for draining the body of a rejected request.
 const (
 	readJSON = 30 * time.Second
 	readRest = 5 * time.Second
 )
 
-// readWithin bounds the reading of this request's body. An error means that the connection has no deadlines.
+// readWithin sets the deadline for reading the request body. It does nothing if the connection does not support
+// deadlines.
 func (c *call) readWithin(d time.Duration) {
 	_ = http.NewResponseController(c.Writer).SetReadDeadline(time.Now().Add(d))
 }
 
-// extend gives a long request time to go on: the server's own limits are for short ones. An error means that the
-// connection has no deadlines, which is as good.
+// extend replaces the server's default deadlines, which suit only short requests. It does nothing if the connection
+// does not support deadlines.
 func (c *call) extend(read, write time.Time) {
 	rc := http.NewResponseController(c.Writer)
 	_ = rc.SetReadDeadline(read)

@@ -15,17 +15,17 @@ import (
 	"kontiki/fsm"
 )
 
-// allAudit is more than there ever are.
+// allAudit is a limit larger than the audit log can ever be.
 const allAudit = 1 << 20
 
-// auditParams are the parameters of GET /api/audit besides those of every list.
+// auditParams are the query parameters of GET /api/audit, in addition to listParams.
 var auditParams = []string{"who", "action", "object", "refused", "since", "until", "format"}
 
-// auditFilter chooses audit records; empty fields choose all.
+// auditFilter selects audit records. An empty field matches everything.
 type auditFilter struct {
 	who     string // actor, token or address
-	user    bool   // who is a user's name, which no token of that name may match
-	action  string // kind of command, or what it begins with up to a dot
+	user    bool   // who is a username, so a token of the same name must not match
+	action  string // command kind, or its prefix before a dot
 	object  string // object or project
 	refused string // "true" or "false"
 	since   fsm.Time
@@ -57,7 +57,7 @@ func (f auditFilter) matches(a *fsm.Audit) bool {
 		a.At >= f.since && (f.until == 0 || a.At <= f.until)
 }
 
-// listAudit lists what was changed, newest first, as far as it is about what the caller operates.
+// listAudit lists audit records, newest first, limited to the projects on which the caller has the route's role.
 func (s *server) listAudit(c *call) error {
 	l, err := c.listing("audit")
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *server) listAudit(c *call) error {
 	if l.after == "" && operates && f == (auditFilter{}) {
 		n = l.limit + 1
 	}
-	// The place of a record is its entry and how many records of that entry came before in the list.
+	// A record's cursor is its log index plus its position among the records of that index.
 	p := &page[fsm.Audit]{listing: l}
 	var index uint64
 	nth := 0
@@ -101,7 +101,7 @@ func (s *server) listAudit(c *call) error {
 	return p.answer(c)
 }
 
-// exportAudit answers with all records at once, newest first, for other programs.
+// exportAudit writes all matching records in one response, newest first, as CSV or JSON lines.
 func (s *server) exportAudit(c *call, format string, wanted func(*fsm.Audit) bool) error {
 	c.extend(time.Time{}, time.Now().Add(longWrite))
 	defer c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
@@ -115,19 +115,19 @@ func (s *server) exportAudit(c *call, format string, wanted func(*fsm.Audit) boo
 	h.Set("Content-Disposition", `attachment; filename="audit.`+format+`"`)
 	c.Writer.WriteHeader(http.StatusOK)
 	if err := write(nil); err != nil {
-		return fmt.Errorf("send the audit: %w", err)
+		return fmt.Errorf("send the audit log: %w", err)
 	}
 	for _, a := range s.Node.Audit(allAudit) {
 		if wanted(&a) {
 			if err := write(&a); err != nil {
-				return fmt.Errorf("send the audit: %w", err)
+				return fmt.Errorf("send the audit log: %w", err)
 			}
 		}
 	}
 	return nil
 }
 
-// auditLines writes a record as a line of JSON; nothing comes before the first.
+// auditLines returns a function that writes a record as one line of JSON. A nil record (the header) writes nothing.
 func auditLines(w http.ResponseWriter) func(*fsm.Audit) error {
 	enc := json.NewEncoder(w)
 	return func(a *fsm.Audit) error {
@@ -138,7 +138,7 @@ func auditLines(w http.ResponseWriter) func(*fsm.Audit) error {
 	}
 }
 
-// auditTable writes a record as a row of CSV, and the head for nil.
+// auditTable returns a function that writes a record as a CSV row. A nil record writes the header.
 func auditTable(w http.ResponseWriter) func(*fsm.Audit) error {
 	out := csv.NewWriter(w)
 	return func(a *fsm.Audit) error {
@@ -157,9 +157,9 @@ func auditTable(w http.ResponseWriter) func(*fsm.Audit) error {
 	}
 }
 
-// calculated finds what spreadsheets would calculate: at the beginning of a cell, which some take to begin after a semicolon, a tab or a
-// line's end too, whatever quotes there are.
+// csvFormula matches text that a spreadsheet would evaluate as a formula. Some spreadsheets also start a new cell after
+// a semicolon, tab or line break, regardless of quoting.
 var calculated = regexp.MustCompile(`((?:^|[;\t\r\n]) *)([=+\-@\x{ff1d}\x{ff0b}\x{ff0d}\x{ff20}])`)
 
-// cell gives a text that spreadsheets take for text.
+// cell escapes text so that spreadsheets do not evaluate it as a formula.
 func cell(text string) string { return calculated.ReplaceAllString(text, "$1'$2") }

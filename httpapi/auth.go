@@ -10,15 +10,15 @@ import (
 	"kontiki/fsm"
 )
 
-// admit lets a request in: its query is known, it comes from no foreign page and its token is good.
+// admit validates the query, rejects cross-origin writes and authenticates the request.
 func (s *server) admit(c *call) error {
 	if err := c.parseQuery(); err != nil {
 		return err
 	}
 	if c.Request.Method != http.MethodGet && c.Request.Method != http.MethodHead {
 		if err := s.origin.Check(c.Request); err != nil {
-			return errs.New(errs.Forbidden, "requests from web pages of another origin are refused").
-				WithHint("use the command line, or a program that sends no Origin header")
+			return errs.New(errs.Forbidden, "cross-origin requests are not allowed").
+				WithHint("use the CLI, or a client that sends no Origin header")
 		}
 	}
 	if c.route.open {
@@ -27,11 +27,11 @@ func (s *server) admit(c *call) error {
 	return s.authorise(c)
 }
 
-// authorise finds the token that the request carries.
+// authorise authenticates the request's bearer token and checks its permissions.
 func (s *server) authorise(c *call) error {
 	scheme, secret, _ := strings.Cut(c.Request.Header.Get("Authorization"), " ")
 	if secret = strings.TrimSpace(secret); !strings.EqualFold(scheme, "Bearer") || secret == "" {
-		return unauthorised("the request carries no token")
+		return unauthorised("an API token is required")
 	}
 	c.hash = sha256.Sum256([]byte(secret))
 	c.state = s.Replica.State()
@@ -51,7 +51,7 @@ func (s *server) authorise(c *call) error {
 	}
 	var err error
 	if c.rights, err = c.state.RightsOf(c.token, fsm.Now()); err != nil {
-		return errs.From(err).WithHint("ask an administrator for another token, or sign in again")
+		return errs.From(err).WithHint("sign in again, or ask an administrator for a new token")
 	}
 	if c.token.Session {
 		c.session, c.token = c.token, c.rights.Token
@@ -74,8 +74,9 @@ func (s *server) findToken(state *fsm.State, hash []byte) *fsm.Token {
 	return s.people.local.find(hash)
 }
 
-// lookAgain is for a token that was not found. A node that has just started or that is cut off may not know it yet, and no node
-// knows at once what was made through another one: it must not say that it is none.
+// retryTokenLookup catches up with the leader and looks for the token again. The token may just have been created
+// through another node, or this node may be starting or partitioned, so a local miss does not prove that the token is
+// invalid.
 func (s *server) lookAgain(c *call) error {
 	ready := s.Node.Ready()
 	if ready == nil && s.Renew != nil {
@@ -87,17 +88,17 @@ func (s *server) lookAgain(c *call) error {
 	case c.token != nil:
 		return nil
 	case ready != nil:
-		return errs.New(errs.Unavailable, "this node cannot check the token yet: %w", ready).
-			WithHint("ask another node, or try again in a moment")
+		return errs.New(errs.Unavailable, "this node cannot verify the token yet: %w", ready).
+			WithHint("retry in a moment, or use another node")
 	}
-	return unauthorised("the token is not known")
+	return unauthorised("invalid token")
 }
 
 func unauthorised(why string) error {
 	return errs.New(errs.Unauthorized, "%s", why).WithHint("send the header Authorization: Bearer <token>")
 }
 
-// stillGood reports whether the token of a long request has not been revoked since.
+// stillAuthorised reports whether the token of a long-running request is still valid and permitted.
 func (s *server) stillGood(c *call) bool {
 	state := s.Replica.State()
 	t := s.findToken(state, c.hash[:])

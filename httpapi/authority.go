@@ -25,5 +25,5 @@ func (s *server) replaceAuthority(c *call) error {
 }
 
 func noAuthority() error {
-	return errs.New(errs.Unavailable, "this node does not keep the cluster's certificate authority").WithHint("ask another node")
+	return errs.New(errs.Unavailable, "this node does not manage the cluster CA").WithHint("use another node")
 }

@@ -11,10 +11,11 @@ import (
 	"kontiki/fsm"
 )
 
-// makeBackup answers with a backup. What fails after its beginning breaks the connection: the file is cut off then, and known to be.
+// makeBackup streams a backup. A failure after the response has started aborts the connection, so that the client can
+// tell that the file is truncated.
 func (s *server) makeBackup(c *call) error {
 	if s.Backup == nil {
-		return errs.New(errs.Unavailable, "this node cannot make a backup")
+		return errs.New(errs.Unavailable, "this node cannot create backups")
 	}
 	var in api.Backup
 	if err := c.decodeJSON(&in); err != nil {
@@ -37,18 +38,18 @@ func (s *server) makeBackup(c *call) error {
 	}
 	c.Writer.WriteHeader(http.StatusOK)
 	if err := write(patient{c}); err != nil {
-		s.Logger.Warn("a backup was cut off", "error", err, "actor", c.actor(), "request_id", c.id)
+		s.Logger.Warn("backup was interrupted", "error", err, "actor", c.actor(), "request_id", c.id)
 		panic(http.ErrAbortHandler)
 	}
 	c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
-	s.Logger.Info("made a backup", "actor", c.actor(), "request_id", c.id)
+	s.Logger.Info("backup created", "actor", c.actor(), "request_id", c.id)
 	return nil
 }
 
-// backupWrite is how long whoever reads a backup may not take anything.
+// backupWrite is how long a client that downloads a backup may stall.
 const backupWrite = time.Minute
 
-// patient writes for as long as somebody reads.
+// deadlineWriter extends the write deadline before each write, so a download lasts as long as the client keeps reading.
 type patient struct{ c *call }
 
 var _ io.Writer = patient{}

@@ -9,12 +9,12 @@ import (
 	"kontiki/fsm"
 )
 
-// backupRoutes are those about the backups that the cluster makes by itself.
+// backupRoutes returns the routes for scheduled backups.
 func (s *server) backupRoutes() []route {
 	return []route{
-		{method: http.MethodGet, path: "/api/backups", serve: (*server).listBackups, about: "Lists the backups that the cluster has made by itself, newest first, and says when the next one comes."},
-		{method: http.MethodPost, path: "/api/backups", write: true, serve: (*server).askBackup, about: "Has the cluster make a backup now, to the place and for the keys that its settings name. Answers with the backup, which is not whole yet."},
-		{method: http.MethodDelete, path: "/api/backups/:name", write: true, serve: (*server).forgetBackup, about: "Has the cluster know no more of a backup; its file stays."},
+		{method: http.MethodGet, path: "/api/backups", serve: (*server).listBackups, about: "Lists the cluster's scheduled backups, newest first, and the time of the next one."},
+		{method: http.MethodPost, path: "/api/backups", write: true, serve: (*server).askBackup, about: "Starts a backup now, using the destination and recipients in the cluster settings. Returns the backup while it is still in progress."},
+		{method: http.MethodDelete, path: "/api/backups/:name", write: true, serve: (*server).forgetBackup, about: "Removes a backup from the list. Its file is not deleted."},
 	}
 }
 
@@ -48,7 +48,7 @@ func (s *server) forgetBackup(c *call) error {
 		return err
 	}
 	name := c.Param("name")
-	cmd := fsm.BackupForget{ID: name} // of a repetition the backup is not there any more
+	cmd := fsm.BackupForget{ID: name} // on a retried request the backup is already gone
 	for b := range s.Replica.State().Backups() {
 		if b.Name == name {
 			cmd.ID = b.ID

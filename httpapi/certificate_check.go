@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// The limits of a user's own certificate.
+// Limits on an uploaded certificate.
 const (
 	maxInChain   = 10
 	maxCertHosts = 100
@@ -30,8 +30,8 @@ func badKey(format string, args ...any) *errs.Error {
 	return errs.New(errs.Invalid, format, args...).WithField("key")
 }
 
-// checkCertificate refuses a certificate that users of the host would not accept at that time, and says why. What it gives is
-// what is stored: certificates alone in the chain, and the key in one form. roots are the authorities that this node knows.
+// checkCertificate returns an error if browsers would reject the certificate at the time now. Otherwise it returns the
+// form to store: a chain of certificates only, and the key as PKCS #8. roots are the CAs that this node trusts.
 func checkCertificate(name string, in api.CertificateSet, roots *x509.CertPool, now time.Time) (made fsm.Issued, key string, err error) {
 	chain, err := readChain(in.Chain)
 	if err != nil {
@@ -59,13 +59,13 @@ func checkCertificate(name string, in api.CertificateSet, roots *x509.CertPool, 
 		}
 	}
 	if len(made.Hosts) > maxCertHosts || len(made.Chain) > maxChain {
-		return made, "", badChain("the certificate of %s is for %d hosts and has %d bytes", name, len(made.Hosts), len(made.Chain)).
-			WithHint("give one for at most %d hosts and of at most %d bytes", maxCertHosts, maxChain)
+		return made, "", badChain("the certificate for %s is too large: %d hosts, %d bytes", name, len(made.Hosts), len(made.Chain)).
+			WithHint("use a certificate with at most %d hosts and %d bytes", maxCertHosts, maxChain)
 	}
 	return made, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded})), nil
 }
 
-// readChain gives the certificates of a file in PEM. Anything else in it is left out, such as a key.
+// readChain returns the certificates in PEM text. Other blocks, such as keys, are ignored.
 func readChain(text string) ([]*x509.Certificate, error) {
 	var chain []*x509.Certificate
 	for rest := []byte(text); ; {
@@ -78,31 +78,31 @@ func readChain(text string) ([]*x509.Certificate, error) {
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, badChain("certificate %d of the chain cannot be read: %w", len(chain)+1, err).WithHint("ask the authority for the file again")
+			return nil, badChain("cannot parse certificate %d in the chain: %w", len(chain)+1, err).WithHint("download the file from your CA again")
 		}
 		if chain = append(chain, c); len(chain) > maxInChain {
-			return nil, badChain("the chain has more than %d certificates", maxInChain).WithHint("give the host's certificate and its intermediates only")
+			return nil, badChain("the chain has more than %d certificates", maxInChain).WithHint("include only the host's certificate and its intermediates")
 		}
 	}
 	if len(chain) == 0 {
-		return nil, badChain("there is no certificate in the chain").
-			WithHint("give a file in PEM, with lines that begin with -----BEGIN CERTIFICATE-----; from DER: openssl x509 -inform der -in <file> -out cert.pem")
+		return nil, badChain("the chain contains no certificate").
+			WithHint("use a PEM file that contains -----BEGIN CERTIFICATE-----; to convert from DER: openssl x509 -inform der -in <file> -out cert.pem")
 	}
 	return chain, nil
 }
 
-// readKey gives the private key of a file in PEM.
+// readKey returns the private key in PEM text.
 func readKey(text string) (crypto.Signer, error) {
 	for rest := []byte(text); ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
-			return nil, badKey("there is no private key in the key's file").WithHint("give a file in PEM, with a line such as -----BEGIN PRIVATE KEY-----")
+			return nil, badKey("the key file contains no private key").WithHint("use a PEM file that contains a line such as -----BEGIN PRIVATE KEY-----")
 		}
 		switch {
 		case block.Type == "OPENSSH PRIVATE KEY":
-			return nil, badKey("the private key is one for SSH").WithHint("give the key that the certificate was requested with")
+			return nil, badKey("the private key is an SSH key").WithHint("use the key that the certificate was requested with")
 		case block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "":
-			return nil, badKey("the private key is encrypted with a password").WithHint("decrypt it first; the cluster encrypts it anew: openssl pkey -in <file> -out key.pem")
+			return nil, badKey("the private key is encrypted with a password").WithHint("decrypt it first (the cluster stores it encrypted): openssl pkey -in <file> -out key.pem")
 		case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
 			continue // parameters, or a certificate
 		}
@@ -114,36 +114,36 @@ func readKey(text string) (crypto.Signer, error) {
 				}
 			}
 		}
-		return nil, badKey("the private key cannot be read").WithHint("give an RSA, ECDSA or Ed25519 key in PEM")
+		return nil, badKey("cannot parse the private key").WithHint("use an RSA, ECDSA or Ed25519 key in PEM format")
 	}
 }
 
-// checkKey finds the key's certificate, which has to be the first.
+// checkKey checks that the key matches the first certificate in the chain.
 func checkKey(chain []*x509.Certificate, key crypto.Signer) error {
 	public, _ := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	at := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return public != nil && public.Equal(c.PublicKey) })
 	switch {
 	case at < 0:
-		return badKey("the private key does not belong to the certificate of %s", subject(chain[0])).WithHint("give the key that this certificate was requested with")
+		return badKey("the private key does not match the certificate for %s", subject(chain[0])).WithHint("use the key that this certificate was requested with")
 	case at > 0:
-		return badChain("the chain is in the wrong order: the certificate of %s is number %d in it", subject(chain[at]), at+1).WithHint("%s", orderHint)
+		return badChain("the chain is in the wrong order: the certificate for %s is at position %d", subject(chain[at]), at+1).WithHint("%s", orderHint)
 	}
 	return nil
 }
 
 const orderHint = "put the host's certificate first, then the one that issued it, and so on"
 
-// checkOrder holds each certificate against the next one, which has to be its issuer's.
+// checkOrder checks that each certificate is signed by the next one.
 func checkOrder(chain []*x509.Certificate) error {
 	for i, c := range chain[:len(chain)-1] {
 		if c.CheckSignatureFrom(chain[i+1]) == nil {
 			continue
 		}
 		if slices.ContainsFunc(chain, func(other *x509.Certificate) bool { return other != c && c.CheckSignatureFrom(other) == nil }) {
-			return badChain("the chain is in the wrong order: %s comes after %s, and did not issue it", subject(chain[i+1]), subject(c)).WithHint("%s", orderHint)
+			return badChain("the chain is in the wrong order: %s follows %s but did not issue it", subject(chain[i+1]), subject(c)).WithHint("%s", orderHint)
 		}
-		return badChain("the chain has a gap: %s was issued by %s, and %s comes after it", subject(c), issuerOf(c), subject(chain[i+1])).
-			WithHint("put the certificate of %s there; authorities offer a file with the whole chain", issuerOf(c))
+		return badChain("the chain has a gap: %s was issued by %s but is followed by %s", subject(c), issuerOf(c), subject(chain[i+1])).
+			WithHint("insert the certificate of %s, or use the full-chain file from your CA", issuerOf(c))
 	}
 	return nil
 }
@@ -153,25 +153,25 @@ func checkHost(name string, leaf *x509.Certificate) error {
 	case leaf.VerifyHostname(name) == nil:
 		return nil
 	case len(leaf.DNSNames) == 0:
-		return badChain("the certificate names no host as its subjectAltName, which is all that browsers look at").WithHint("request one with %s there", name)
+		return badChain("the certificate has no DNS name in subjectAltName, which browsers require").WithHint("request a certificate with %s in subjectAltName", name)
 	}
-	return badChain("the certificate is for %s, and not for %s", errs.Line(strings.Join(leaf.DNSNames, ", ")), name).
-		WithHint("store it under one of its own hosts, or give the certificate of %s", name)
+	return badChain("the certificate is valid for %s, not for %s", errs.Line(strings.Join(leaf.DNSNames, ", ")), name).
+		WithHint("store it under one of its own hosts, or use a certificate for %s", name)
 }
 
 func checkDates(leaf *x509.Certificate, now time.Time) error {
 	switch {
 	case now.After(leaf.NotAfter):
-		return badChain("the certificate of %s ended on %s", subject(leaf), leaf.NotAfter.UTC().Format(time.DateOnly)).WithHint("give one that is valid now")
+		return badChain("the certificate for %s expired on %s", subject(leaf), leaf.NotAfter.UTC().Format(time.DateOnly)).WithHint("use a certificate that is currently valid")
 	case now.Before(leaf.NotBefore):
-		return badChain("the certificate of %s is valid from %s on", subject(leaf), leaf.NotBefore.UTC().Format("2006-01-02 15:04 MST")).
-			WithHint("store it then; if that has passed, this node's clock is wrong: timedatectl")
+		return badChain("the certificate for %s is not valid until %s", subject(leaf), leaf.NotBefore.UTC().Format("2006-01-02 15:04 MST")).
+			WithHint("upload it after that time; if that time has passed, check this node's clock: timedatectl")
 	}
 	return nil
 }
 
-// checkTrust follows the chain to an authority that this node knows, or to one that the chain has itself. A node that knows none
-// can only take the chain as it is.
+// checkTrust verifies the chain against the node's trusted CAs, or against a self-signed root at the end of the chain.
+// If there is neither, the chain is accepted unverified.
 func checkTrust(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
 	last := chain[len(chain)-1]
 	own := last.CheckSignature(last.SignatureAlgorithm, last.RawTBSCertificate, last.Signature) == nil
@@ -192,17 +192,17 @@ func checkTrust(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) 
 	case err == nil:
 		return nil
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return badChain("an intermediate certificate is missing: %s was issued by %s, which is neither in the chain nor an authority that this node knows", subject(last), issuerOf(last)).
-			WithHint("append the certificate of %s; authorities offer a file with the whole chain. For an authority of your own append its root", issuerOf(last))
+		return badChain("an intermediate certificate is missing: %s was issued by %s, which is neither in the chain nor a CA that this node trusts", subject(last), issuerOf(last)).
+			WithHint("append the certificate of %s, or use the full-chain file from your CA; for a private CA, append its root certificate", issuerOf(last))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return badChain("the certificate of %s in the chain is not valid now: %w", subject(invalid.Cert), err).WithHint("ask the authority for the present chain")
+		return badChain("the certificate of %s in the chain has expired or is not yet valid: %w", subject(invalid.Cert), err).WithHint("download the current chain from your CA")
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
-		return badChain("the certificate of %s is not one for servers", subject(chain[0])).WithHint("request one with the extended key usage serverAuth")
+		return badChain("the certificate for %s is not a server certificate", subject(chain[0])).WithHint("request one with the extended key usage serverAuth")
 	}
-	return badChain("browsers would refuse the certificate of %s: %w", subject(chain[0]), err).WithHint("ask the authority for another one")
+	return badChain("browsers would reject the certificate for %s: %w", subject(chain[0]), err).WithHint("request a new certificate from your CA")
 }
 
-// subject is what people know a certificate by.
+// subject returns a display name for the certificate.
 func subject(c *x509.Certificate) string {
 	first := ""
 	if len(c.DNSNames) > 0 {
@@ -211,8 +211,8 @@ func subject(c *x509.Certificate) string {
 	return errs.Clip(cmp.Or(errs.Line(first), errs.Line(c.Subject.CommonName), errs.Line(c.Subject.String()), "an unnamed host"))
 }
 
-// issuerOf is what people know a certificate's authority by, such as Let's Encrypt R11.
+// issuerOf returns a display name for the certificate's issuer, such as "Let's Encrypt R11".
 func issuerOf(c *x509.Certificate) string {
 	names := append(slices.Clone(c.Issuer.Organization), c.Issuer.CommonName)
-	return errs.Clip(cmp.Or(errs.Line(strings.Join(names, " ")), errs.Line(c.Issuer.String()), "an unnamed authority"))
+	return errs.Clip(cmp.Or(errs.Line(strings.Join(names, " ")), errs.Line(c.Issuer.String()), "an unnamed CA"))
 }

@@ -37,7 +37,7 @@ func (s *server) getCertificate(c *call) error {
 	return certificateNow(c, state, c.Param("name"))
 }
 
-// certificateNow answers with what the host is served with.
+// certificateNow responds with the certificate that is served for host.
 func certificateNow(c *call, state *fsm.State, host string) error {
 	for o := range monitor.CertificatesFrom(state, host, fsm.Now()) {
 		if o.Host != host || !c.sees(o.Project) {
@@ -49,10 +49,11 @@ func certificateNow(c *call, state *fsm.State, host string) error {
 }
 
 func noHost(host string) error {
-	return errs.New(errs.NotFound, "no project has the host %q, and there is no certificate for it", errs.Clip(host)).WithHint("see what there is: kontiki certificate")
+	return errs.New(errs.NotFound, "host %q not found in any project or certificate", errs.Clip(host)).WithHint("list the certificates with: kontiki certificate")
 }
 
-// putCertificate stores a certificate of the user's own, after it was checked as browsers will. No answer ever has its key.
+// putCertificate validates an uploaded certificate as a browser would, and stores it. No response ever contains its
+// key.
 func (s *server) putCertificate(c *call) error {
 	var in api.CertificateSet
 	if err := c.decodeJSON(&in); err != nil {
@@ -66,7 +67,7 @@ func (s *server) putCertificate(c *call) error {
 		return err
 	}
 	roots, err := x509.SystemCertPool()
-	if err != nil { // it has none
+	if err != nil { // the system has no CA bundle
 		roots = x509.NewCertPool()
 	}
 	made, key, err := checkCertificate(name, in, roots, time.Now())

@@ -31,7 +31,7 @@ func (s *server) version(c *call) error {
 	return c.reply(http.StatusOK, v)
 }
 
-// clusterStatus says how the nodes stand, and how they are.
+// clusterStatus returns the Raft status and the health of every node.
 func (s *server) clusterStatus(c *call) (api.ClusterStatus, error) {
 	state, err := s.view(c)
 	if err != nil {
@@ -66,7 +66,7 @@ func (s *server) peers(c *call) error {
 	return p.answer(c)
 }
 
-// confirmRemovals lets the leader order the removals that it holds back.
+// confirmRemovals lets the leader proceed with the removals that exceeded its safety limit.
 func (s *server) confirmRemovals(c *call) error {
 	var in api.RemovalsConfirm
 	if err := c.decodeJSON(&in); err != nil {
@@ -107,8 +107,8 @@ func (s *server) join(c *call) error {
 
 func checkJoin(in api.JoinRequest) error {
 	if in.Token == "" || len(in.Token) > 1024 {
-		return errs.New(errs.JoinToken, "the request has no join token").WithField("token").
-			WithHint("make one with: kontiki token join")
+		return errs.New(errs.JoinToken, "a join token is required").WithField("token").
+			WithHint("create one with: kontiki token join")
 	}
 	if err := checkName("node.id", "node", in.Node.ID); err != nil {
 		return err
@@ -120,7 +120,7 @@ func checkJoin(in api.JoinRequest) error {
 		}
 	}
 	if len(in.CSR) == 0 {
-		return errs.New(errs.Invalid, "the request has no certificate request (csr)").WithField("csr").WithHint("join with: kontiki join")
+		return errs.New(errs.Invalid, "a certificate signing request (csr) is required").WithField("csr").WithHint("join with: kontiki join")
 	}
 	return nil
 }
@@ -129,17 +129,17 @@ func checkAddress(field, address string) error {
 	host, port, err := net.SplitHostPort(address)
 	n, perr := strconv.ParseUint(port, 10, 16)
 	if err != nil || perr != nil || n == 0 || host == "" || len(host) > 253 || !fsm.Printable(host) {
-		return errs.New(errs.Invalid, "%q is not an address", errs.Clip(address)).WithField(field).WithHint("give host:port, by which the other nodes reach this one")
+		return errs.New(errs.Invalid, "invalid address %q", errs.Clip(address)).WithField(field).WithHint("use the host:port at which other nodes can reach this node")
 	}
 	return nil
 }
 
-// repairFilter chooses repairs; empty fields choose all.
+// repairFilter selects repairs. An empty field matches everything.
 type repairFilter struct {
 	node, project string
 	state         fsm.StepState
 	kind          fsm.RepairKind
-	since         fsm.Time // ordered then or later, or still open
+	since         fsm.Time // ordered at or after this time, or still pending
 }
 
 func (c *call) repairFilter() (f repairFilter, err error) {
@@ -179,7 +179,7 @@ func (s *server) listRepairs(c *call) error {
 			all = append(all, r)
 		}
 	}
-	// Newest first; the place of a repair in the list is the entry that ordered it, then its own ID.
+	// Sort newest first: by the index of the log entry that ordered the repair, then by ID.
 	place := func(r *fsm.Repair) string { return fmt.Sprintf("%020d %s", r.CreateIndex, r.ID) }
 	slices.SortFunc(all, func(a, b *fsm.Repair) int { return cmp.Compare(place(b), place(a)) })
 	p := &page[*fsm.Repair]{listing: l}

@@ -13,7 +13,7 @@ import (
 
 var credentialKinds = []fsm.CredentialKind{fsm.CredentialRegistry, fsm.CredentialGit, fsm.CredentialSSH, fsm.CredentialACME, fsm.CredentialRFC2136, fsm.CredentialSMTP, fsm.CredentialS3}
 
-// maxSecret bounds a credential's secret and its known hosts: a deploy key is far smaller.
+// maxSecret limits the size of a credential's secret and known hosts. A deploy key is far smaller.
 const maxSecret = 16 << 10
 
 func (s *server) listCredentials(c *call) error {
@@ -46,7 +46,7 @@ func (s *server) getCredential(c *call) error {
 	return object(s, c, o)
 }
 
-// putCredential stores a credential, or replaces the one of that name. The answer never has its secret.
+// putCredential creates or replaces a credential. The response never contains the secret.
 func (s *server) putCredential(c *call) error {
 	var in api.CredentialSet
 	if err := c.decodeJSON(&in); err != nil {
@@ -75,14 +75,14 @@ func (s *server) putCredential(c *call) error {
 	return c.reply(http.StatusOK, made)
 }
 
-// allowCredential changes who may use a credential, without its secret.
+// allowCredential changes which projects may use a credential. It does not require the secret.
 func (s *server) allowCredential(c *call) error {
 	var in api.CredentialAllow
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
 	if in.Projects == nil {
-		return errs.New(errs.Invalid, "no projects are given").WithField("projects").WithHint("give their names, or [] for all projects")
+		return errs.New(errs.Invalid, "projects is required").WithField("projects").WithHint("list the project names, or use [] for all projects")
 	}
 	name := c.Param("name")
 	if _, err := s.propose(c, fsm.CredentialAllow{Name: name, Projects: in.Projects}, nil); err != nil {
@@ -101,43 +101,43 @@ func checkCredential(name string, in api.CredentialSet) error {
 	}
 	switch {
 	case !slices.Contains(credentialKinds, in.Kind):
-		return errs.New(errs.Invalid, "%q is not a kind of credential", errs.Clip(string(in.Kind))).WithField("kind").
-			WithHint("give registry, git, ssh, acme, rfc2136 or smtp")
+		return errs.New(errs.Invalid, "unknown credential kind %q", errs.Clip(string(in.Kind))).WithField("kind").
+			WithHint("use registry, git, ssh, acme, rfc2136, smtp or s3")
 	case !serverName(in.Server):
-		return errs.New(errs.Invalid, "%q is not the name of a server", errs.Clip(in.Server)).WithField("server").
-			WithHint("give a host or host:port, such as registry.example.org:5000, without a scheme, path or user")
+		return errs.New(errs.Invalid, "invalid server name %q", errs.Clip(in.Server)).WithField("server").
+			WithHint("use a host or host:port, such as registry.example.org:5000, without a scheme, path or user")
 	case len(in.Username) > 256 || !fsm.Printable(in.Username):
-		return errs.New(errs.Invalid, "the user name is too long or has control characters").WithField("username").WithHint("give at most 256 bytes, without control characters")
+		return errs.New(errs.Invalid, "the username is too long or contains control characters").WithField("username").WithHint("use at most 256 bytes, without control characters")
 	case in.Secret == "" || len(in.Secret) > maxSecret || strings.ContainsRune(in.Secret, 0):
-		return errs.New(errs.Invalid, "the secret cannot be stored: it has %d bytes, or a zero byte in it", len(in.Secret)).WithField("secret").WithHint("give 1 to %d bytes", maxSecret)
+		return errs.New(errs.Invalid, "invalid secret (%d bytes): it is empty, too long or contains a NUL byte", len(in.Secret)).WithField("secret").WithHint("use 1 to %d bytes", maxSecret)
 	case in.Kind == fsm.CredentialSSH && (in.KnownHosts == "" || len(in.KnownHosts) > maxSecret):
-		return errs.New(errs.Invalid, "the known hosts cannot be stored: they have %d bytes", len(in.KnownHosts)).WithField("known_hosts").
-			WithHint("give the server's host keys, as ssh-keyscan prints them; Kontiki needs them to recognize the server")
+		return errs.New(errs.Invalid, "known hosts are missing or too long (%d bytes)", len(in.KnownHosts)).WithField("known_hosts").
+			WithHint("provide the server's host keys, as printed by ssh-keyscan; Kontiki needs them to verify the server")
 	case in.Kind != fsm.CredentialSSH && in.KnownHosts != "":
-		return errs.New(errs.Invalid, "known hosts are only for credentials of kind ssh").WithField("known_hosts").WithHint("leave them out")
+		return errs.New(errs.Invalid, "known hosts are only for credentials of kind ssh").WithField("known_hosts").WithHint("omit them")
 	}
 	return checkSigningKey(in)
 }
 
-// checkSigningKey refuses what is no key for requests to a certificate authority, or to a DNS server.
+// checkSigningKey validates the key of an ACME (external account binding) or RFC 2136 (TSIG) credential.
 func checkSigningKey(in api.CredentialSet) error {
-	hint := "give the HMAC key as the authority shows it, in base64url"
+	hint := "use the HMAC key from your CA, in base64url"
 	switch in.Kind {
 	case fsm.CredentialACME:
 	case fsm.CredentialRFC2136:
-		hint = "give the secret of the TSIG key as tsig-keygen prints it, in base64"
+		hint = "use the TSIG secret printed by tsig-keygen, in base64"
 	default:
 		return nil
 	}
 	if in.Username == "" {
-		return errs.New(errs.Invalid, "the key has no name").WithField("username").WithHint("give the key's ID or name as the user name")
+		return errs.New(errs.Invalid, "the key's name is required").WithField("username").WithHint("use the key's ID or name as the username")
 	}
 	key := strings.TrimRight(strings.TrimSpace(in.Secret), "=")
-	if in.Kind == fsm.CredentialACME { // authorities show it in either alphabet
+	if in.Kind == fsm.CredentialACME { // CAs use either base64 alphabet
 		key = strings.NewReplacer("-", "+", "_", "/").Replace(key)
 	}
 	if b, err := base64.RawStdEncoding.DecodeString(key); err != nil || len(b) == 0 {
-		return errs.New(errs.Invalid, "the secret is not a key in base64").WithField("secret").WithHint("%s", hint)
+		return errs.New(errs.Invalid, "the secret is not a base64-encoded key").WithField("secret").WithHint("%s", hint)
 	}
 	return nil
 }
@@ -156,12 +156,13 @@ func serverName(s string) bool {
 	return s[0] != '-' && s[0] != '.' && s[0] != ':'
 }
 
-// deleteCredential refuses to remove one that the settings name: certificates and mail would fail later only.
+// deleteCredential refuses to delete a credential that the settings refer to, because certificates and email would fail
+// only later.
 func (s *server) deleteCredential(c *call) error {
 	settings, name := s.Replica.State().Settings(), c.Param("name")
 	for field, used := range map[string]string{"acme_credential": settings.ACMECredential, "dns_credential": settings.DNSCredential, "mail_credential": settings.MailCredential} {
 		if used == name {
-			return errs.New(errs.Conflict, "the setting %s names the credential %q", field, name).WithHint("name another one, or unset it first: kontiki settings set %s=", field)
+			return errs.New(errs.Conflict, "the setting %s uses the credential %q", field, name).WithHint("change or unset the setting first: kontiki settings set %s=", field)
 		}
 	}
 	if _, err := s.propose(c, fsm.CredentialDelete{Name: c.Param("name")}, nil); err != nil {

@@ -18,8 +18,8 @@ import (
 	"kontiki/fsm"
 )
 
-// decodeJSON reads the body into out, a pointer to a struct. What out does not have is refused, by its full path; so
-// is what comes twice, after the document, or in another form. What the body leaves out stays as it is in out.
+// decodeJSON decodes the body into out, a pointer to a struct. It rejects unknown fields (naming their full path),
+// duplicate keys, trailing data and values of the wrong type. Fields that the body omits keep their value in out.
 func (c *call) decodeJSON(out any) error {
 	raw, err := c.readJSON()
 	if err != nil {
@@ -39,12 +39,12 @@ func (c *call) decode(raw []byte, out any) error {
 	}
 	c.doc = doc
 	if err := json.Unmarshal(doc, out); err != nil {
-		return errs.New(errs.InvalidJSON, "the body is not valid: %w", err)
+		return errs.New(errs.InvalidJSON, "invalid request body: %w", err)
 	}
 	return nil
 }
 
-// sentJSON is a JSON document as it came. It is encoded in a form that is the same for all that say the same.
+// sentJSON is a JSON document as received. It marshals to a canonical form, so that equivalent documents compare equal.
 type sentJSON []byte
 
 // MarshalJSON implements json.Marshaler.
@@ -59,17 +59,17 @@ func (d sentJSON) MarshalJSON() ([]byte, error) {
 	return json.Marshal(content)
 }
 
-// readJSON reads the whole body of a request that says it is JSON.
+// readJSON checks that the Content-Type is JSON and reads the complete body.
 func (c *call) readJSON() ([]byte, error) {
 	r := c.Request
 	media, args, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	charset := strings.ToLower(args["charset"])
 	if err != nil || media != api.ContentTypeJSON || charset != "" && charset != "utf-8" {
-		return nil, errs.New(errs.UnsupportedType, "this request does not take the Content-Type %q", errs.Clip(r.Header.Get("Content-Type"))).
+		return nil, errs.New(errs.UnsupportedType, "unsupported Content-Type %q", errs.Clip(r.Header.Get("Content-Type"))).
 			WithField("Content-Type").WithHint("send application/json in UTF-8")
 	}
 	tooLarge := func() error {
-		return errs.New(errs.TooLarge, "the body is larger than the limit of %d bytes", maxJSON).WithHint("send less")
+		return errs.New(errs.TooLarge, "the body is larger than the limit of %d bytes", maxJSON).WithHint("send a smaller request")
 	}
 	if r.ContentLength > maxJSON {
 		return nil, tooLarge()
@@ -85,39 +85,39 @@ func (c *call) readJSON() ([]byte, error) {
 	return raw, nil
 }
 
-// brokenBody says that a body ended before it should.
+// brokenBody returns the error for a truncated request body.
 func brokenBody(r *http.Request, n int64, err error) error {
 	if r.ContentLength > 0 {
-		return errs.New(errs.Invalid, "the body ended after %d of %d bytes: %w", n, r.ContentLength, err).WithHint("send it again")
+		return errs.New(errs.Invalid, "the body ended after %d of %d bytes: %w", n, r.ContentLength, err).WithHint("retry the request")
 	}
-	return errs.New(errs.Invalid, "the body ended too early, after %d bytes: %w", n, err).WithHint("send it again")
+	return errs.New(errs.Invalid, "the body ended too early, after %d bytes: %w", n, err).WithHint("retry the request")
 }
 
-// singleDocument checks that raw is exactly one JSON document in UTF-8 that says each thing once.
+// singleDocument checks that raw is exactly one JSON document in UTF-8 without duplicate keys.
 func singleDocument(raw []byte) (sentJSON, error) {
 	bad := func(format string, args ...any) error { return errs.New(errs.InvalidJSON, format, args...) }
 	if len(bytes.TrimSpace(raw)) == 0 {
-		return nil, bad("the body is empty, a JSON object is expected")
+		return nil, bad("the body is empty; expected a JSON object")
 	}
 	if !utf8.Valid(raw) {
-		return nil, bad("the body is not UTF-8 from offset %d on", firstInvalid(raw))
+		return nil, bad("the body contains invalid UTF-8 at offset %d", firstInvalid(raw))
 	}
 	if json.Valid(raw) {
 		return raw, checkValues(raw)
 	}
-	dec := json.NewDecoder(bytes.NewReader(raw)) // knows what is wrong
+	dec := json.NewDecoder(bytes.NewReader(raw)) // decode it to get a precise error
 	var doc json.RawMessage
 	if err := dec.Decode(&doc); err != nil {
 		var syntax *json.SyntaxError
 		if errors.As(err, &syntax) {
-			return nil, bad("the body is not JSON at offset %d: %w", syntax.Offset, err)
+			return nil, bad("the body contains invalid JSON at offset %d: %w", syntax.Offset, err)
 		}
-		return nil, bad("the JSON in the body is cut off at offset %d", len(raw))
+		return nil, bad("the JSON body is truncated at offset %d", len(raw))
 	}
-	return nil, bad("there is something behind the JSON document, from offset %d on", dec.InputOffset())
+	return nil, bad("unexpected data after the JSON document at offset %d", dec.InputOffset())
 }
 
-// firstInvalid is the offset of the first byte that is not UTF-8.
+// firstInvalid returns the offset of the first byte that is not valid UTF-8.
 func firstInvalid(raw []byte) int {
 	at := 0
 	for at < len(raw) {
@@ -132,7 +132,7 @@ func firstInvalid(raw []byte) int {
 
 var unmarshaler = reflect.TypeFor[json.Unmarshaler]()
 
-// checkFields compares a document with the type it is for and names the first part that does not fit.
+// checkFields checks doc against the type t and returns an error that names the first mismatch.
 func checkFields(doc []byte, t reflect.Type, path string) error {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -163,7 +163,7 @@ func checkFields(doc []byte, t reflect.Type, path string) error {
 	})
 }
 
-// checkElements compares each element of a list with the struct it is for.
+// checkElements checks each element of a JSON array against the element type of t.
 func checkElements(doc json.RawMessage, t reflect.Type, path string) error {
 	var elements []json.RawMessage
 	if err := json.Unmarshal(doc, &elements); err != nil {
@@ -181,7 +181,7 @@ func checkElements(doc json.RawMessage, t reflect.Type, path string) error {
 	return nil
 }
 
-// collectFields finds the JSON names of a struct, those of embedded structs among them.
+// collectFields adds the JSON field names of a struct, including those of embedded structs, to fields.
 func collectFields(t reflect.Type, fields map[string]reflect.Type) {
 	for i := range t.NumField() {
 		f := t.Field(i)
@@ -196,7 +196,7 @@ func collectFields(t reflect.Type, fields map[string]reflect.Type) {
 	}
 }
 
-// eachField visits the members of an object, which doc must be.
+// eachField calls visit for each member of doc, which must be a JSON object.
 func eachField(doc json.RawMessage, path string, visit func(name, path string, value json.RawMessage) error) error {
 	dec := json.NewDecoder(bytes.NewReader(doc))
 	if open, err := dec.Token(); err != nil || open != json.Delim('{') {
@@ -226,7 +226,7 @@ func orBody(path string) string {
 	return path
 }
 
-// checkLeaf decodes a value that is no struct by itself, so that an error can name it.
+// checkLeaf decodes a non-struct value on its own, so that an error can name its path.
 func checkLeaf(doc json.RawMessage, t reflect.Type, path string) error {
 	err := json.Unmarshal(doc, reflect.New(t).Interface())
 	var coded *errs.Error
@@ -245,7 +245,7 @@ func checkLeaf(doc json.RawMessage, t reflect.Type, path string) error {
 	return errs.New(errs.InvalidJSON, "%s is not valid: %w", path, err).WithField(path)
 }
 
-// describe names a type for people who know JSON and not Go.
+// describe returns the name of a Go type in JSON terms.
 func describe(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
@@ -257,9 +257,9 @@ func describe(t reflect.Type) string {
 	case reflect.Map, reflect.Struct:
 		return "an object"
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return "a whole number from 0 on"
+		return "a non-negative integer"
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return "a whole number"
+		return "an integer"
 	}
-	return "another value"
+	return "a different type"
 }

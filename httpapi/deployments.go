@@ -13,12 +13,12 @@ import (
 
 var statuses = []fsm.Status{fsm.StatusQueued, fsm.StatusRunning, fsm.StatusActive, fsm.StatusSuperseded, fsm.StatusPreview, fsm.StatusFailed, fsm.StatusCancelled}
 
-// filter chooses deployments; empty fields choose all.
+// filter selects deployments. An empty field matches everything.
 type filter struct {
 	project string
 	status  fsm.Status
 	phase   fsm.Phase
-	rights  *fsm.Rights // of a caller who may not see all; nil for all, and when the project is one that he sees
+	rights  *fsm.Rights // limits the result to the caller's projects; nil if no such limit is needed
 }
 
 func (f filter) matches(d *fsm.Deployment) bool {
@@ -39,15 +39,16 @@ func (c *call) filter() (filter, error) {
 	return f, err
 }
 
-// brief leaves out what makes a deployment long.
+// brief returns a copy of d without its steps and events.
 func brief(d *fsm.Deployment) fsm.Deployment {
 	b := *d
 	b.Steps, b.Events = nil, nil
 	return b
 }
 
-// deploymentsFor visits the deployments among which the filter's are, newest first, below the one given. The few that
-// are queued, running or active are found by their index, and those of somebody's projects project by project.
+// deploymentsFor iterates over the candidates for the filter that are older than before, newest first. It uses the
+// status index for queued, running and active deployments, and the project index for a caller who is limited to some
+// projects.
 func deploymentsFor(s *fsm.State, f filter, before string) func(yield func(*fsm.Deployment) bool) {
 	var few []*fsm.Deployment
 	add := func(found func(yield func(*fsm.Deployment) bool)) {
@@ -88,7 +89,7 @@ func newestFirst(all []*fsm.Deployment) func(yield func(*fsm.Deployment) bool) {
 	return slices.Values(all)
 }
 
-// deploymentNow answers a write with the deployment as it is now.
+// deploymentNow responds to a write with the deployment's current state.
 func (s *server) deploymentNow(c *call, status int, id string) error {
 	d := s.Replica.State().Deployment(id)
 	if d == nil {
@@ -128,7 +129,7 @@ func noProject(name string) error {
 	return notFound("project", name).WithHint("create it first, or send create=true")
 }
 
-// replicas reads the parameter of that name.
+// replicas parses the "replicas" query parameter.
 func (c *call) replicas() (fsm.Replicas, error) {
 	s, ok := c.query["replicas"]
 	if !ok {
@@ -137,7 +138,8 @@ func (c *call) replicas() (fsm.Replicas, error) {
 	return fsm.ParseReplicas(s)
 }
 
-// since reads where a stream is to resume: the header that browsers send, or the parameter. ok is false without both.
+// since returns the index at which to resume a stream, from the Last-Event-ID header or the "since" parameter. ok is
+// false if neither is set.
 func (c *call) since() (index uint64, ok bool, err error) {
 	name, text := "Last-Event-ID", c.Request.Header.Get("Last-Event-ID")
 	if text == "" {
@@ -148,8 +150,8 @@ func (c *call) since() (index uint64, ok bool, err error) {
 	}
 	index, err = strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, false, errs.New(errs.Invalid, "%s is %q", name, errs.Clip(text)).WithField(name).
-			WithHint("give the id of the last event that was received")
+		return 0, false, errs.New(errs.Invalid, "invalid %s %q", name, errs.Clip(text)).WithField(name).
+			WithHint("use the id of the last event received")
 	}
 	return index, true, nil
 }

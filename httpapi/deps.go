@@ -13,173 +13,181 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// Replica is the node's replica of the state, and the way to change it.
+// Replica reads this node's copy of the replicated state and proposes changes to it.
 type Replica interface {
-	// State gives a view of what is committed here.
+	// State returns a snapshot of the state that this node has applied.
 	State() *fsm.State
-	// Changed gives a channel that is closed when the next entry has been applied.
+	// Changed returns a channel that is closed when the next entry has been applied.
 	Changed() <-chan struct{}
 	// Wait returns when the entry at index has been applied here, or with the context's error.
 	Wait(ctx context.Context, index uint64) error
-	// Propose commits a command through the leader, whichever node that is, and answers as cluster.Cluster.Propose does.
+	// Propose commits a command through the current leader. It returns what cluster.Cluster.Propose returns.
 	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
-	// ReadIndex gives an index at which everything acknowledged before the call is applied; errs.NoLeader.
+	// ReadIndex returns an index that covers every write acknowledged before the call. It can fail with errs.NoLeader.
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// Stored is an upload that a majority of the nodes has.
+// Stored describes an upload that is stored on a majority of the nodes.
 type Stored struct {
 	Digest string // sha256:<hex>
 	Size   int64
-	Nodes  []string // those that have it
+	Nodes  []string // nodes that store it
 }
 
-// Uploads takes what users upload.
+// Uploads stores uploaded archives.
 type Uploads interface {
-	// StoreUpload returns when the content is on a majority of the nodes; errs.TooLarge over limit bytes.
+	// StoreUpload returns once the content is on a majority of the nodes. It fails with errs.TooLarge beyond limit
+	// bytes.
 	StoreUpload(ctx context.Context, body io.Reader, limit int64) (Stored, error)
-	// CheckHead refuses content that cannot be an archive by its first HeadSize bytes, or fewer when that is all there
-	// are; errs.InvalidArchive. What it lets pass DetectFormat may still refuse.
+	// CheckHead fails with errs.InvalidArchive if the first HeadSize bytes (fewer for a short upload) cannot start an
+	// archive. DetectFormat may still reject content that passes.
 	CheckHead(head []byte, contentType string) error
-	// DetectFormat tells the format of a stored archive; errs.InvalidArchive when it is none.
+	// DetectFormat returns the format of a stored archive, or errs.InvalidArchive if it is not an archive.
 	DetectFormat(ctx context.Context, digest, contentType string) (string, error)
 }
 
-// Members is the Raft group.
+// Members manages the membership of the Raft group.
 type Members interface {
-	// Admit takes in a node with a join token; errs.JoinToken, errs.RemovedPeer, errs.IdentityMismatch.
+	// Admit adds a node that presents a join token. It can fail with errs.JoinToken, errs.RemovedPeer or
+	// errs.IdentityMismatch.
 	Admit(ctx context.Context, r api.JoinRequest) (api.JoinAnswer, error)
-	// CheckRemoval refuses the removal of a node that the group could not do without; errs.QuorumLoss.
+	// CheckRemoval fails with errs.QuorumLoss if removing the node would cost the cluster its quorum.
 	CheckRemoval(id string) error
-	// Status says how the nodes stand in the group.
+	// Status returns the Raft status of every node.
 	Status(ctx context.Context) (api.ClusterStatus, error)
-	// Hashes gives the nodes' state hashes at one index.
+	// Hashes returns the state hash of every node at the same log index.
 	Hashes(ctx context.Context) (api.Hashes, error)
 }
 
-// Logs gives what the steps of a deployment have written, of all nodes, oldest line first.
+// Logs returns the output of a deployment's steps from all nodes, oldest line first.
 type Logs interface {
 	Logs(ctx context.Context, deployment string) ([]api.LogLine, error)
 }
 
-// Node is the node that answers.
+// Node is the node that serves the request.
 type Node interface {
 	ID() string
 	Version() string
-	// Ready says why the node should get no writes: nil when it knows a leader and has caught up.
+	// Ready returns nil if the node knows a leader and has caught up, and otherwise the reason why it should not
+	// receive writes.
 	Ready() error
-	// Serves says why users should go to other nodes: nil when this one serves what is deployed, with a leader or without.
+	// Serves returns nil if the node can serve user traffic, which needs no leader, and otherwise the reason why it
+	// cannot.
 	Serves() error
-	// Leader gives the ID of the leader as this node knows it ("" for none) and how long ago it heard of one, or had
-	// all that was committed when it does not keep up.
+	// Leader returns the ID of the leader ("" if unknown) and the time since the last contact with a leader. If the
+	// node is lagging, ago is the time since it was last up to date.
 	Leader() (id string, ago time.Duration)
-	// Audit gives the newest n audit records, newest first.
+	// Audit returns the newest n audit records, newest first.
 	Audit(n int) []fsm.Audit
 }
 
-// Deps is what the API is made of.
+// Deps holds the API's dependencies and limits.
 type Deps struct {
 	Replica Replica
 	Uploads Uploads
 	Members Members
 	Logs    Logs
 	Node    Node
-	// JoinToken puts a secret into the form that a joiner is given.
+	// JoinToken formats a secret as a join token.
 	JoinToken func(secret string) string
-	// Renew returns when this node has everything that was committed when it was called; errs.NoLeader, at once, or another error
-	// when nobody can say what that is. It stands a flood of calls. nil for taking this node's state as it is.
+	// Renew is a read barrier: it returns once this node has applied everything that was committed before the call. It
+	// fails at once with errs.NoLeader if there is no leader, or with another error if the commit index cannot be
+	// obtained. It is safe to call at a high rate. If nil, the local state is used as it is.
 	Renew func(ctx context.Context) error
-	// ClientAddress gives the address that a request comes from, behind the proxies that are trusted; nil for the connection's own.
+	// ClientAddress returns the client's address, taking trusted proxies into account. If nil, the connection's remote
+	// address is used.
 	ClientAddress func(*http.Request) string
-	// Ledger notes who uses the API; nil for nobody.
+	// Ledger records token use and denied requests. It may be nil.
 	Ledger *Ledger
-	// MaxUpload is the most bytes of an archive; 0 means 512 MiB.
+	// MaxUpload is the maximum size of an archive in bytes; 0 means 512 MiB.
 	MaxUpload int64
-	// MaxUploads is the most uploads at a time; 0 means 128.
+	// MaxUploads is the maximum number of concurrent uploads; 0 means 128.
 	MaxUploads int
-	// MaxStreams is the most streams of events at a time; 0 means 1000.
+	// MaxStreams is the maximum number of concurrent event streams; 0 means 1000.
 	MaxStreams int
 	// Fencer is nil for a node that is never fenced.
 	Fencer Fencer
-	// Heartbeat is the pause after which a silent stream shows that it is alive; 0 means 15 s.
+	// Heartbeat is the keep-alive interval of an idle stream; 0 means 15 s.
 	Heartbeat time.Duration
 	Logger    *slog.Logger
 	Apps
 	Operations
 }
 
-// Apps is what the API needs for sources that are not uploaded, for containers and for secrets. What of it is nil makes
-// the requests that need it fail with errs.Unavailable.
+// Apps holds the dependencies for git and image sources, containers and secrets. A request that needs a nil field fails
+// with errs.Unavailable.
 type Apps struct {
 	Secrets     Secrets
 	ProjectLogs ProjectLogs
 	Channels    Channels
-	// Fingerprint gives a keyed digest of a request with secrets in it, the same for the life of the cluster and on every
-	// node; nil for one keyed with the caller's own token.
+	// Fingerprint returns a keyed digest of a request that contains secrets. The key is the same on every node and
+	// never changes. If nil, the caller's token is used as the key.
 	Fingerprint func(content []byte) []byte
-	// NormalizeImage gives an image reference in full, such as docker.io/library/nginx:1.27; errs.Invalid.
+	// NormalizeImage returns the fully qualified image reference, such as docker.io/library/nginx:1.27, or
+	// errs.Invalid.
 	NormalizeImage func(reference string) (string, error)
-	// CheckGit refuses what must not be cloned under the cluster's rules; errs.Invalid, errs.Policy. It asks nobody, and
-	// gives the URL in the form that is kept.
+	// CheckGit validates a repository against the cluster's source rules, without network access, and returns the URL
+	// to store. It can fail with errs.Invalid or errs.Policy.
 	CheckGit func(url, ref string, rules fsm.SourceRules) (string, error)
-	// Collectable says what retention would collect now, each with its reason.
+	// Collectable returns the deployments that retention would collect now, each with its reason.
 	Collectable func(s *fsm.State) []fsm.DeploymentCollect
-	// Unneeded gives the blobs that the leader drops now, by digest.
+	// Unneeded returns the blobs that the leader would delete now, sorted by digest.
 	Unneeded func(s *fsm.State) []*fsm.Blob
-	// Obtainable fails with errs.ImageMissing when no node can get the image of a deployment from an engine or from its
-	// registry; nil for not asking.
+	// Obtainable fails with errs.ImageMissing if no node can get the deployment's image from a Docker engine or its
+	// registry. If nil, the check is skipped.
 	Obtainable func(ctx context.Context, d *fsm.Deployment) error
-	// LogPause is the pause between two looks for new lines of a project's logs that are followed; 0 means 500 ms.
+	// LogPause is the polling interval when following a project's logs; 0 means 500 ms.
 	LogPause time.Duration
 }
 
-// Secrets closes values with the cluster's present key, and opens them. Every method may fail with errs.KeyMissing.
+// Secrets encrypts and decrypts values with the cluster's current key. Every method may fail with errs.KeyMissing.
 type Secrets interface {
-	// SealEnv closes the values of an environment.
+	// SealEnv encrypts the values of environment variables.
 	SealEnv(ctx context.Context, env map[string]string) (map[string]fsm.Sealed, error)
-	// SealSecret closes one value for a scope, such as credential/<name> or hook/<project>, and OpenSecret opens it for the same one.
+	// SealSecret encrypts a value for a scope, such as credential/<name> or hook/<project>. OpenSecret needs the same
+	// scope to decrypt it.
 	SealSecret(ctx context.Context, scope, value string) (fsm.Sealed, error)
 	OpenSecret(ctx context.Context, scope string, sealed fsm.Sealed) (string, error)
-	// Rotate makes a new key and seals everything in the state anew with it, on behalf of actor.
+	// Rotate creates a new key and re-encrypts every secret in the state with it, on behalf of actor.
 	Rotate(ctx context.Context, actor string) (api.SecretsRotated, error)
 }
 
-// ProjectLogs reads what single nodes have of a project's logs.
+// ProjectLogs reads a project's logs from individual nodes.
 type ProjectLogs interface {
-	// ReadLogs gives lines of a project that a node has, at most q.Limit. A stream is what one deployment's containers, or
-	// its steps, wrote on the node: a stream's lines come in their order, its times do not go back, and streams are merged
-	// by time. It fails with errs.Unavailable when the node does not answer.
+	// ReadLogs returns at most q.Limit log lines from a node. A stream is the output of one deployment's containers, or
+	// of its steps, on that node. Lines within a stream are in order and their timestamps never decrease; streams are
+	// merged by time. It fails with errs.Unavailable if the node is unreachable.
 	ReadLogs(ctx context.Context, node string, q LogQuery) ([]NodeLine, error)
 }
 
-// LogQuery chooses lines of a project's logs on one node.
+// LogQuery selects lines of a project's logs on one node.
 type LogQuery struct {
 	Project    string
-	Deployment string            // only of this one; "" for all
-	Build      bool              // also what the deployments' steps wrote
+	Deployment string            // limits the query to one deployment; "" for all
+	Build      bool              // include the output of deployment steps
 	Since      fsm.Time          // for streams that are not in After
-	After      map[string]string // by stream, the place of the last line that is known
+	After      map[string]string // position of the last line already read, by stream
 	Limit      int
 }
 
-// NodeLine is a line with its place: a later question for what follows Place in Stream gives the next line. Both are
-// the node's own names, of at most 80 bytes.
+// NodeLine is a log line with its position. Passing Stream and Place in LogQuery.After resumes at the next line. Both
+// are opaque values of at most 80 bytes that the node chooses.
 type NodeLine struct {
 	api.LogLine
 	Stream, Place string
 }
 
-// The limits of a request.
+// Request limits.
 const (
 	defaultMaxUpload = 512 << 20
-	// HeadSize is how many bytes of an upload are looked at before any of it is stored.
+	// HeadSize is the number of bytes of an upload that are checked before anything is stored.
 	HeadSize     = 512
 	maxJSON      = 1 << 20
 	waitForIndex = 5 * time.Second
 	waitForWrite = 12 * time.Second
 )
 
-// New makes the API's handler.
+// New returns the API's HTTP handler.
 func New(d Deps) http.Handler {
 	if d.MaxUpload == 0 {
 		d.MaxUpload = defaultMaxUpload

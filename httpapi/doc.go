@@ -1,10 +1,11 @@
-// Package httpapi is the HTTP API of a node: routes, authorisation, validation, errors, lists, streams of events.
+// Package httpapi implements a node's HTTP API: routes, authorisation, validation, errors, pagination and event
+// streams.
 //
-// Every handler is the same on leader and follower: reads come from the node's own replica of the state, writes go
-// through Replica.Propose, which finds the leader by itself, and are answered when this node has applied them. There
-// is no forwarding of HTTP requests.
+// Handlers behave the same on the leader and on followers. Reads use the node's local copy of the state. Writes go
+// through Replica.Propose, which locates the leader, and return once this node has applied them. HTTP requests are
+// never forwarded.
 //
-// The handler that New gives is safe for concurrent use, as everything in Deps must be. No goroutine outlives the
-// request it was started for; a stream of events lasts as long as its request's context, so a server that stops ends
-// the BaseContext of its requests.
+// The handler that New returns is safe for concurrent use, and everything in Deps must be too. No goroutine outlives
+// its request. An event stream lasts as long as its request's context, so a server must cancel its BaseContext to shut
+// down.
 package httpapi

@@ -12,7 +12,8 @@ import (
 func (s *server) drain(c *call) error   { return s.setDrain(c, false) }
 func (s *server) undrain(c *call) error { return s.setDrain(c, true) }
 
-// setDrain answers with the node as it is then: it is drained when it serves nothing any more.
+// setDrain starts or cancels a drain and responds with the node. The drain is complete only once the node serves
+// nothing.
 func (s *server) setDrain(c *call, undrain bool) error {
 	id := c.Param("id")
 	if _, err := s.propose(c, fsm.NodeDrain{ID: id, Undrain: undrain}, nil); err != nil {
@@ -25,7 +26,7 @@ func (s *server) setDrain(c *call, undrain bool) error {
 	return c.reply(http.StatusOK, n)
 }
 
-// drainPlan says what the node serves and where that goes, and changes nothing.
+// drainPlan reports what the node serves and where a drain would move it. It changes nothing.
 func (s *server) drainPlan(c *call) error {
 	state, err := s.view(c)
 	if err != nil {

@@ -19,7 +19,8 @@ func (s *server) getEnv(c *call) error {
 	return c.reply(http.StatusOK, envNames(state, p))
 }
 
-// envNames says which variables a project has, who changed them and which changes its active version lacks. A site has no use for them.
+// envNames returns a project's variable names, who changed them and which changes are not live yet. Static sites do not
+// use variables, so they never have pending changes.
 func envNames(state *fsm.State, p *fsm.Project) api.EnvNames {
 	var pending []string
 	active := state.ActiveOf(p)
@@ -50,7 +51,7 @@ func envNames(state *fsm.State, p *fsm.Project) api.EnvNames {
 	return out
 }
 
-// changeEnv sets and removes variables of the deployments to come. Values are sealed before they go anywhere.
+// changeEnv sets and removes variables for future deployments. Values are encrypted before they leave this node.
 func (s *server) changeEnv(c *call) error {
 	var in api.EnvChange
 	if err := c.decodeJSON(&in); err != nil {
@@ -66,7 +67,7 @@ func (s *server) changeEnv(c *call) error {
 		in.Set = found
 	}
 	if len(in.Set)+len(in.Unset) == 0 {
-		return errs.New(errs.Invalid, "the request changes nothing").WithField("set").WithHint("give set, unset or both")
+		return errs.New(errs.Invalid, "the request contains no changes").WithField("set").WithHint("provide set, unset or both")
 	}
 	if err := checkEnv("set", in.Set); err != nil {
 		return err
@@ -76,7 +77,7 @@ func (s *server) changeEnv(c *call) error {
 			return err
 		}
 		if _, both := in.Set[name]; both {
-			return errs.New(errs.Invalid, "%s is both in set and in unset", name).WithField("unset").WithHint("name it in one of them")
+			return errs.New(errs.Invalid, "%s is in both set and unset", name).WithField("unset").WithHint("list it in only one of them")
 		}
 	}
 	sealed, err := s.sealEnv(c.Request.Context(), in.Set)
@@ -97,7 +98,7 @@ func (s *server) changeEnv(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// rotateSecrets makes a new key and seals everything anew with it.
+// rotateSecrets creates a new key and re-encrypts every secret with it.
 func (s *server) rotateSecrets(c *call) error {
 	secrets, err := s.secrets()
 	if err != nil {

@@ -14,10 +14,10 @@ import (
 	"kontiki/fsm"
 )
 
-// streamWrite is how long a reader of a stream may not take anything before it is let go.
+// streamWrite is how long a stream's client may stall before it is disconnected.
 const streamWrite = 10 * time.Second
 
-// viewSince gives the index after which a request wants events, if it says one, and a state that has it.
+// viewSince returns the index after which the request wants events, if given, and a state that includes that index.
 func (s *server) viewSince(c *call) (since uint64, given bool, state *fsm.State, err error) {
 	if since, given, err = c.since(); err != nil {
 		return 0, false, nil, err
@@ -28,10 +28,10 @@ func (s *server) viewSince(c *call) (since uint64, given bool, state *fsm.State,
 	if _, err := s.view(c); err != nil {
 		return 0, false, nil, err
 	}
-	return since, given, s.Replica.State(), nil // it may be newer than what the token was found in
+	return since, given, s.Replica.State(), nil // may be newer than c.state
 }
 
-// deploymentEvents streams one deployment, from its beginning unless the request says from where.
+// deploymentEvents streams the events of one deployment, by default from its start.
 func (s *server) deploymentEvents(c *call) error {
 	since, _, state, err := s.viewSince(c)
 	if err != nil {
@@ -45,7 +45,7 @@ func (s *server) deploymentEvents(c *call) error {
 	return s.stream(c, &feed{since: since, only: id, project: d.Project, number: d.Number})
 }
 
-// allEvents streams all deployments, or those of a project, from now on unless the request says from where.
+// allEvents streams the events of all deployments, or of one project's, by default from now on.
 func (s *server) allEvents(c *call) error {
 	since, given, state, err := s.viewSince(c)
 	if err != nil {
@@ -57,8 +57,8 @@ func (s *server) allEvents(c *call) error {
 	return s.stream(c, &feed{since: since, project: c.query["project"]})
 }
 
-// stream sends what the feed finds, each time the state has changed, until the feed or the request ends or
-// the token is revoked.
+// stream sends the feed's new events after each state change, until the feed or the request ends or the token is
+// revoked.
 func (s *server) stream(c *call, f *feed) error {
 	out, done, err := s.beginStream(c)
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *server) stream(c *call, f *feed) error {
 			}
 			messages = slices.DeleteFunc(messages, func(e api.Event) bool { return !c.sees(e.Project) })
 		}
-		if len(messages) > 0 { // what others have done is no sign of life to this reader
+		if len(messages) > 0 { // events that the caller cannot see must not delay the heartbeat
 			beat.Reset(s.Heartbeat)
 		}
 		if err = out.messages(messages); err != nil || f.ended {
@@ -95,15 +95,15 @@ func (s *server) stream(c *call, f *feed) error {
 			return nil
 		}
 	}
-	return nil // the reader is gone or has all there is
+	return nil // the client disconnected, or the feed has ended
 }
 
-// beginStream counts a stream, refuses one too many and begins the answer; done ends it.
+// beginStream enforces MaxStreams and writes the response headers. The caller must call done when the stream ends.
 func (s *server) beginStream(c *call) (out *eventWriter, done func(), err error) {
 	if s.streams.Add(1) > int64(s.MaxStreams) {
 		s.streams.Add(-1)
 		return nil, nil, errs.New(errs.TooMany, "this node already has %d open event streams", s.MaxStreams).
-			WithHint("close some, or ask another node")
+			WithHint("close some streams, or use another node")
 	}
 	h := c.Writer.Header()
 	h.Set("Content-Type", api.ContentTypeEvent)
@@ -115,17 +115,17 @@ func (s *server) beginStream(c *call) (out *eventWriter, done func(), err error)
 	}, nil
 }
 
-// feed finds what has happened since an index. A message's place in the log is the index of the entry that caused it;
-// of one entry's messages all are found or none.
+// feed produces the events after a log index. An event has the index of the entry that caused it, and the events of one
+// entry are always returned together.
 type feed struct {
 	since   uint64
-	only    string // ID of the one deployment, "" for all
-	project string // of all, only those of this project; "" for all
-	number  uint64 // of the one deployment
-	ended   bool   // there will be nothing more
+	only    string // deployment ID; "" for all deployments
+	project string // limits the feed to one project; "" for all
+	number  uint64 // number of the deployment in only
+	ended   bool   // no more events will follow
 }
 
-// next gives what happened between since and the state, in the order of the log, and moves since on.
+// next returns the events between f.since and the state's index in log order, and advances f.since.
 func (f *feed) next(s *fsm.State) []api.Event {
 	var out []api.Event
 	if f.only != "" {
@@ -155,13 +155,14 @@ func (f *feed) one(s *fsm.State) []api.Event {
 	if d.ModifyIndex > f.since {
 		return f.of(d)
 	}
-	if f.ended { // the reader has all of it, but did not see that it was the end
+	if f.ended { // the client has every event except the end marker
 		return []api.Event{endOf(d, f.since)}
 	}
 	return nil
 }
 
-// of gives what happened to a deployment that has changed since: its new lines, then where it is, then its end.
+// of returns the events of a changed deployment: its new timeline entries, its progress and, if it has finished, its
+// end.
 func (f *feed) of(d *fsm.Deployment) []api.Event {
 	var out []api.Event
 	for i := range d.Events {
@@ -171,7 +172,7 @@ func (f *feed) of(d *fsm.Deployment) []api.Event {
 			out = append(out, e)
 		}
 	}
-	finished := f.only != "" || len(out) > 0 // an end comes with a line; what changes later is no other end
+	finished := f.only != "" || len(out) > 0 // finishing always adds a timeline entry; a later change must not repeat the end event
 	out = append(out, event(api.EventProgress, d, d.ModifyIndex))
 	if d.Status.Terminal() && finished {
 		out = append(out, endOf(d, d.ModifyIndex))
@@ -190,15 +191,15 @@ func event(t api.EventType, d *fsm.Deployment, index uint64) api.Event {
 		Status: d.Status, Phase: d.Phase, PhaseProgress: d.PhaseProgress, PhaseMetadata: d.PhaseMetadata, Attempt: d.Attempt}}
 }
 
-// eventWriter writes a stream; a reader that does not read is an error after a while.
+// eventWriter writes server-sent events. A write fails if the client stalls for streamWrite.
 type eventWriter struct {
 	call  *call
 	flush *http.ResponseController
 	buf   []byte
 }
 
-// messages sends messages in the order of their index. Only the last one of an index carries it as its id: who was cut
-// off between two of them gets both again rather than missing one.
+// messages sends events in index order. Only the last event of an index carries that index as its id, so a client that
+// disconnects between two events receives both again instead of missing one.
 func (w *eventWriter) messages(events []api.Event) error {
 	if len(events) == 0 {
 		return nil
@@ -218,7 +219,7 @@ func (w *eventWriter) messages(events []api.Event) error {
 	return w.send()
 }
 
-// add adds one message; an empty id is left out.
+// add buffers one event. An empty id is omitted.
 func (w *eventWriter) add(id string, t api.EventType, data []byte) {
 	if id != "" {
 		w.buf = append(append(append(w.buf, "id: "...), id...), '\n')

@@ -11,7 +11,7 @@ import (
 	"kontiki/inventory"
 )
 
-// garbage says what retention would collect now and what else the leader is to remove, and changes nothing.
+// garbage reports the deployments, blobs and orphans that are due for removal. It changes nothing.
 func (s *server) garbage(c *call) error {
 	if s.Collectable == nil || s.Unneeded == nil {
 		return notHere("retention")
@@ -39,8 +39,8 @@ func (s *server) garbage(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// collect orders now what the leader would order with one of its next passes. The state machine checks each order again, so one
-// that is not due any more is left out. Doing it twice collects nothing twice.
+// collect runs garbage collection now instead of waiting for the leader's next pass. The state machine rechecks each
+// deployment and skips those that are no longer due, so the request is idempotent.
 func (s *server) collect(c *call) error {
 	if s.Collectable == nil {
 		return notHere("retention")
@@ -56,7 +56,7 @@ func (s *server) collect(c *call) error {
 		switch errs.CodeOf(err) {
 		case "":
 			done = append(done, order)
-		case errs.Conflict, errs.Exists, errs.NotFound: // others were faster, or it is needed again
+		case errs.Conflict, errs.Exists, errs.NotFound: // already collected, or in use again
 		default:
 			return err
 		}

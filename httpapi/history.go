@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// paramBefore begins a list below the deployment of this ID.
+	// paramBefore lists only deployments older than the one with this ID.
 	paramBefore = "before"
-	// maxVisited bounds the deployments looked at for one part of a list: a filter that matches few gives short parts.
+	// maxVisited limits the deployments scanned for one page, so a selective filter may produce short pages.
 	maxVisited = 10_000
-	// askMirror is how long a list waits for the mirror: without its answer it is still one.
+	// askMirror is how long a list request waits for the mirror before it responds without it.
 	askMirror = 2 * time.Second
-	// silentMirror is how long lists do not ask a mirror again that did not answer.
+	// silentMirror is how long list requests skip the mirror after it has failed.
 	silentMirror = 5 * time.Second
 )
 
-// silence remembers that the mirror did not answer.
+// mirrorOutage records that the mirror recently failed to respond.
 type silence struct {
 	mu     sync.Mutex
 	until  time.Time
 	reason string
 }
 
-// lasts gives the reason while the silence lasts, "" otherwise.
+// lasts returns the reason for the outage, or "" if there is none.
 func (x *silence) lasts() string {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -46,7 +46,7 @@ func (x *silence) begin(reason string) {
 	x.until, x.reason = time.Now().Add(silentMirror), reason
 }
 
-// listDeployments lists without steps and timeline, which one deployment's own answer has.
+// listDeployments lists deployments without their steps and timeline, which getDeployment returns.
 func (s *server) listDeployments(c *call) error {
 	f, err := c.filter()
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *server) listDeployments(c *call) error {
 		return err
 	}
 	switch {
-	case c.sees(f.project): // with "" all
+	case c.sees(f.project): // for "", the caller sees all projects
 	case f.project != "":
 		return notFound("project", f.project)
 	default:
@@ -88,28 +88,28 @@ func (c *call) deploymentListing() (listing, error) {
 		return l, err
 	}
 	if l.after != "" && !fsm.ValidID(l.after) {
-		return l, errs.New(errs.Invalid, "the cursor does not belong to this list").WithField("cursor").WithHint("send next_cursor of the previous answer, or none to begin at the start")
+		return l, errs.New(errs.Invalid, "the cursor does not belong to this list").WithField("cursor").WithHint("use next_cursor from the previous response, or omit it to start at the beginning")
 	}
 	before, ok := c.query[paramBefore]
 	switch {
 	case !ok:
 		return l, nil
 	case !fsm.ValidID(before):
-		return l, errs.New(errs.Invalid, "before is %q, which is not the ID of a deployment", errs.Clip(before)).WithField(paramBefore).WithHint("give the ID of a deployment")
+		return l, errs.New(errs.Invalid, "before is %q, which is not a deployment ID", errs.Clip(before)).WithField(paramBefore).WithHint("use the ID of a deployment")
 	case l.after != "":
-		return l, errs.New(errs.Invalid, "before and cursor cannot be combined").WithField(paramBefore).WithHint("give one of them")
+		return l, errs.New(errs.Invalid, "before and cursor cannot be combined").WithField(paramBefore).WithHint("use only one of them")
 	}
 	l.after = before
 	return l, nil
 }
 
-// part is what one source has of a list.
+// part is what one source (the state or the mirror) contributes to a page.
 type part struct {
 	found []*fsm.Deployment // newest first
-	floor string            // ID down to which the source was searched, "" when it has nothing below
+	floor string            // lowest ID searched; "" if the source has nothing older
 }
 
-// keptPart is the part of the state itself.
+// keptPart returns the deployments for a page that are in the replicated state.
 func keptPart(state *fsm.State, f filter, l listing) (p part) {
 	visited, last := 0, ""
 	for d := range deploymentsFor(state, f, l.after) {
@@ -129,14 +129,17 @@ func keptPart(state *fsm.State, f filter, l listing) (p part) {
 	return p
 }
 
-// pastPart is the part of the mirror. It is asked for what the state may no longer keep only: the newest of a project that
-// there is are always kept, and of all unless a project was deleted, so the beginning of the list needs nobody's answer. What
-// a filter leaves of them is not the beginning of anything. history says what came of it, nil when all is kept. A project that was made again under an old
-// name has no part in what the one before it deployed; that is in the list of all.
+// pastPart returns the deployments for a page that only the mirror has. history reports the outcome, and is nil if the
+// state has everything.
+//
+// The mirror is queried only if the state may have pruned something. The state always keeps the newest deployments of
+// each existing project, so the first page of an unfiltered list needs no query unless a project was deleted. A
+// filtered list has no such guarantee. A project that reuses an old name does not list its predecessor's deployments;
+// those appear only in the list of all deployments.
 func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept part) (past part, history *api.History) {
 	switch f.status {
 	case fsm.StatusQueued, fsm.StatusRunning, fsm.StatusActive:
-		return past, nil // those are all kept
+		return past, nil // these are never pruned
 	}
 	p := state.Project(f.project)
 	if p != nil && (l.after == "" && l.limit <= fsm.KeepDeployments && kept.floor != "" && f == filter{project: f.project} || complete(state, p)) {
@@ -152,7 +155,7 @@ func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept p
 		if kept.floor != "" || f.project != "" && p == nil {
 			return past, nil
 		}
-		return past, &api.History{Reason: "this node is not configured with a mirror: what the cluster no longer keeps cannot be shown"}
+		return past, &api.History{Reason: "no mirror is configured on this node, so older deployments cannot be shown"}
 	}
 	if reason := s.silence.lasts(); reason != "" {
 		return past, &api.History{Reason: reason}
@@ -162,7 +165,7 @@ func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept p
 	rows, err := s.Mirror.Past(ctx, PastQuery{Project: f.project, Before: l.after, Limit: l.limit + 1})
 	if err != nil {
 		reason := errs.From(err).Message
-		if c.Request.Context().Err() == nil { // else it may be the asker who has gone
+		if c.Request.Context().Err() == nil { // otherwise the client disconnected, and the mirror may be fine
 			s.silence.begin(reason)
 		}
 		return past, &api.History{Reason: reason}
@@ -187,8 +190,8 @@ func complete(state *fsm.State, p *fsm.Project) bool {
 	return kept+1 == p.NextNumber
 }
 
-// newest reports whether nothing belongs between the first part of the list of all, or after it when it is the whole list,
-// that the state no longer has.
+// newest reports whether the first page of all deployments is complete without the mirror: no pruned deployment belongs
+// within it or, if it is the only page, after it.
 func newest(state *fsm.State, kept part) bool {
 	since := uint64(0)
 	for i, d := range kept.found {
@@ -199,14 +202,14 @@ func newest(state *fsm.State, kept part) bool {
 	return !state.MayLack(kept.floor, since)
 }
 
-// merged puts the parts together by ID, down to where both have been searched.
+// merged merges both parts by ID, down to the lowest ID that both sources have searched.
 func merged(l listing, kept, past part, history *api.History) *page[fsm.Deployment] {
 	p := &page[fsm.Deployment]{listing: l}
 	floor := max(kept.floor, past.floor)
 	all := slices.Clone(kept.found)
 	for _, d := range past.found {
 		at := len(all)
-		for at > 0 && all[at-1].ID < d.ID { // those that are kept stay in their own order, by number
+		for at > 0 && all[at-1].ID < d.ID { // deployments from the state stay ordered by number
 			at--
 		}
 		all = slices.Insert(all, at, d)
@@ -266,13 +269,14 @@ func (s *server) pastDeployment(c *call, id string) (*fsm.Deployment, error) {
 	return c.past, nil
 }
 
-// unasked refuses to say whether there is something that the cluster does not keep: only the mirror knows.
+// mirrorUnreachable returns the error for an object that is not in the state when the mirror, which may have it, cannot
+// be queried.
 func unasked(kind, id, reason string) *errs.Error {
-	return errs.New(errs.Unavailable, "the cluster no longer has the %s %q, and the mirror, which may have it, does not answer: %s", kind, errs.Clip(id), reason).
-		WithHint("try again when the PostgreSQL server answers; see: kontiki mirror status")
+	return errs.New(errs.Unavailable, "%s %q is not in the cluster, and the mirror, which may still have it, is unreachable: %s", kind, errs.Clip(id), reason).
+		WithHint("retry when the PostgreSQL server is reachable; check it with: kontiki mirror status")
 }
 
-// markHistory says in a header what of the answer is history.
+// markHistory sets the header that reports whether the response uses the mirror, or the mirror was unavailable.
 func (c *call) markHistory(h *api.History) {
 	switch {
 	case h == nil:

@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// The limits of a project's webhook.
+// Limits on a project's webhook.
 const (
 	maxPatterns   = 50
 	maxPattern    = 200
@@ -29,13 +29,14 @@ func (s *server) getHook(c *call) error {
 	}
 	name := p.Name
 	if p.Hook == nil {
-		return errs.New(errs.NotFound, "project %q has no webhook", errs.Clip(name)).WithHint("make one with: kontiki webhook set %s --git URL", name)
+		return errs.New(errs.NotFound, "project %q has no webhook", errs.Clip(name)).WithHint("create one with: kontiki webhook set %s --git URL", name)
 	}
 	return c.reply(http.StatusOK, api.Hook{Path: hookPath(name), Git: p.Hook.Git, Branches: p.Hook.Branches, Key: p.Hook.Secret.Key,
 		Environment: p.Hook.Environment})
 }
 
-// putHook sets the project's webhook, with a secret of its own unless one is given. The secret is answered this once.
+// putHook sets the project's webhook and generates a secret unless one is given. Only this response contains the
+// secret.
 func (s *server) putHook(c *call) error {
 	var in api.HookSet
 	if err := c.decodeJSON(&in); err != nil {
@@ -60,8 +61,8 @@ func (s *server) putHook(c *call) error {
 		}
 	}
 	if len(in.Secret) < minHookSecret || len(in.Secret) > maxHookSecret || !fsm.Printable(in.Secret) {
-		return errs.New(errs.Invalid, "the webhook's secret is not valid: it has %d bytes, or control characters in it", len(in.Secret)).WithField("secret").
-			WithHint("give %d to %d bytes, or none to have one made", minHookSecret, maxHookSecret)
+		return errs.New(errs.Invalid, "invalid webhook secret (%d bytes): it has the wrong length or contains control characters", len(in.Secret)).WithField("secret").
+			WithHint("use %d to %d bytes, or omit it to generate one", minHookSecret, maxHookSecret)
 	}
 	secrets, err := s.secrets()
 	if err != nil {
@@ -80,11 +81,11 @@ func (s *server) putHook(c *call) error {
 
 func checkPatterns(patterns []string) error {
 	if len(patterns) > maxPatterns {
-		return errs.New(errs.Invalid, "there are %d branch patterns, which is too many", len(patterns)).WithField("branches").WithHint("keep it to %d", maxPatterns)
+		return errs.New(errs.Invalid, "too many branch patterns (%d)", len(patterns)).WithField("branches").WithHint("use at most %d", maxPatterns)
 	}
 	for _, p := range patterns {
 		if _, err := path.Match(p, "x"); err != nil || p == "" || len(p) > maxPattern || !fsm.Printable(p) {
-			return errs.New(errs.Invalid, "%q is not a branch pattern", errs.Clip(p)).WithField("branches").WithHint("give names such as main, or patterns such as release/*")
+			return errs.New(errs.Invalid, "invalid branch pattern %q", errs.Clip(p)).WithField("branches").WithHint("use names such as main, or patterns such as release/*")
 		}
 	}
 	return nil

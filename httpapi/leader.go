@@ -15,13 +15,13 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// askLeader is how long the leader is waited for where its answer is only a part of what is asked.
+// askLeader is how long to wait for the leader when a response is still useful without it.
 const askLeader = 500 * time.Millisecond
 
-// leaderStatus asks the leader, nil and why when it cannot be asked.
+// leaderStatus returns the leader's status, or nil and the reason if it is unavailable.
 func (s *server) leaderStatus(ctx context.Context) (*api.LeaderStatus, string) {
 	if s.Monitor == nil {
-		return nil, "this node cannot ask the leader"
+		return nil, "this node cannot query the leader"
 	}
 	ctx, cancel := context.WithTimeout(ctx, askLeader)
 	defer cancel()
@@ -32,8 +32,8 @@ func (s *server) leaderStatus(ctx context.Context) (*api.LeaderStatus, string) {
 	return &status, ""
 }
 
-// lookAround asks the nodes how they stand and, at the same time, the leader for its account: who looks at a cluster in
-// trouble is not to wait for one after the other. It fails only when this node itself cannot say.
+// clusterView queries the nodes and the leader concurrently, so that their timeouts do not add up in an unhealthy
+// cluster. It fails only if this node cannot report its own status.
 func (s *server) lookAround(ctx context.Context, state *fsm.State) (monitor.View, error) {
 	out := monitor.View{State: state, Now: fsm.Now()}
 	if s.Raft != nil {
@@ -44,17 +44,17 @@ func (s *server) lookAround(ctx context.Context, state *fsm.State) (monitor.View
 	group, err := s.Members.Status(ctx)
 	wg.Wait()
 	if err != nil {
-		return monitor.View{}, fmt.Errorf("ask for the cluster's status: %w", err)
+		return monitor.View{}, fmt.Errorf("get the cluster status: %w", err)
 	}
 	out.Group = group
 	monitor.Describe(state, out.Group.Peers, out.Leader)
 	return out, nil
 }
 
-// trigger makes the leader do a full pass now.
+// trigger makes the leader run a full reconciliation pass now.
 func (s *server) trigger(c *call) error {
 	if s.Monitor == nil {
-		return notHere("leader's passes")
+		return notHere("reconciler")
 	}
 	dry, err := c.query.flag("dry_run")
 	if err != nil {
@@ -74,7 +74,7 @@ func (s *server) trigger(c *call) error {
 
 func (s *server) stuck(c *call) error {
 	if s.Monitor == nil {
-		return notHere("leader's account")
+		return notHere("leader monitor")
 	}
 	if _, err := s.view(c); err != nil {
 		return err

@@ -15,38 +15,40 @@ import (
 )
 
 const (
-	// ledgerPause is for how long uses are gathered into one command.
+	// ledgerPause is how long token uses are batched into one command.
 	ledgerPause = 5 * time.Second
-	// Of one caller so many refusals are noted within refusalSpan, each kind of request once: nobody can fill the audit with them.
+	// At most mostRefusals denied requests are recorded per caller and refusalSpan, each route once, so that a caller
+	// cannot flood the audit log.
 	mostRefusals = 10
 	refusalSpan  = fsm.Time(60 * 60 * 1000)
 )
 
-// Ledger notes who uses the API until that is committed: when tokens were last used, and which changes were refused for want of a role.
-// That takes few commands, and none while nobody asks. Before fsm.Level6 it notes nothing. It may be used by many goroutines at once.
+// Ledger buffers and commits the last use of each token and the writes that were denied for lack of a role. It batches
+// token uses and proposes nothing while the API is idle. Below fsm.Level6 it records nothing. It is safe for concurrent
+// use.
 type Ledger struct {
 	replica Replica
 	logger  *slog.Logger
 	wake    chan struct{}
 
 	mu      sync.Mutex
-	uses    map[string]fsm.Time // by the token's ID; not committed yet
+	uses    map[string]fsm.Time // uncommitted uses, by token ID
 	refused map[string]*refusals
-	waiting []fsm.Command // refusals that are not committed yet
+	waiting []fsm.Command // uncommitted denials
 }
 
-// refusals are those of one caller that were noted since a time.
+// refusals holds one caller's denied requests in the current window.
 type refusals struct {
 	since  fsm.Time
 	routes []string
 }
 
-// NewLedger makes a ledger, which commits what it notes while it runs.
+// NewLedger returns a Ledger. It commits only while Run is running.
 func NewLedger(replica Replica, logger *slog.Logger) *Ledger {
 	return &Ledger{replica: replica, logger: logger, wake: make(chan struct{}, 1), uses: map[string]fsm.Time{}, refused: map[string]*refusals{}}
 }
 
-// Run commits what is noted, until ctx ends.
+// Run commits the buffered records until ctx is cancelled.
 func (l *Ledger) Run(ctx context.Context) {
 	for {
 		select {
@@ -58,12 +60,12 @@ func (l *Ledger) Run(ctx context.Context) {
 			return
 		}
 		if err := l.commit(ctx); err != nil && ctx.Err() == nil {
-			l.logger.Debug("who used the API is not noted", "error", err)
+			l.logger.Debug("failed to record API usage", "error", err)
 		}
 	}
 }
 
-// commit proposes what was noted. What cannot be committed is forgotten: a token that is used again is noted again.
+// commit proposes the buffered records. It drops them on failure; a token's next use is recorded again.
 func (l *Ledger) commit(ctx context.Context) error {
 	l.mu.Lock()
 	uses, waiting := make([]fsm.TokenUse, 0, len(l.uses)), l.waiting
@@ -81,14 +83,14 @@ func (l *Ledger) commit(ctx context.Context) error {
 		within, cancel := context.WithTimeout(ctx, waitForWrite)
 		result, err := l.replica.Propose(within, cmd)
 		cancel()
-		if err != nil && result.Err == nil { // a refusal is what is noted
+		if err != nil && result.Err == nil { // Apply rejects a denial by design, which is what records it
 			return err
 		}
 	}
 	return nil
 }
 
-// used notes that a token was used, unless that was committed not long ago.
+// used records a use of the token, unless a recent one is already committed.
 func (l *Ledger) used(s *fsm.State, t *fsm.Token, now fsm.Time) {
 	if l == nil || now < t.LastUsedAt+fsm.TokenUseStep || s.Level() < fsm.Level6 {
 		return
@@ -102,11 +104,11 @@ func (l *Ledger) used(s *fsm.State, t *fsm.Token, now fsm.Time) {
 func (l *Ledger) stir() {
 	select {
 	case l.wake <- struct{}{}:
-	default: // it will look anyway
+	default: // a wake-up is already pending
 	}
 }
 
-// refuse notes a refusal, unless there were too many of the caller.
+// refuse records a denied request, unless the caller has reached the limit.
 func (l *Ledger) refuse(cmd fsm.Command, route string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -128,7 +130,7 @@ func (l *Ledger) refuse(cmd fsm.Command, route string) {
 	l.stir()
 }
 
-// noteRefusal has the audit say that a change was refused for want of a role.
+// noteRefusal adds a write that was denied for lack of a role to the audit log.
 func (s *server) noteRefusal(c *call, err error) {
 	reads := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
 	if s.Ledger == nil || reads || c.rights.Token == nil || errs.CodeOf(err) != errs.Forbidden || c.state.Level() < fsm.Level6 {

@@ -15,11 +15,11 @@ const (
 	maxLimit     = 200
 )
 
-// listing is the part of a list that is asked for.
+// listing holds the pagination parameters of a request.
 type listing struct {
-	kind  string // of the list: a cursor of another one is refused
+	kind  string // which list; another list's cursor is rejected
 	limit int
-	after string // where the part before ended, "" at the beginning
+	after string // last position of the previous page; "" for the first page
 }
 
 func (c *call) listing(kind string) (listing, error) {
@@ -36,13 +36,13 @@ func (c *call) listing(kind string) (listing, error) {
 	after, ours := strings.CutPrefix(string(b), kind+":")
 	if err != nil || !ours || after == "" || !fsm.Printable(after) {
 		return l, errs.New(errs.Invalid, "the cursor does not belong to this list").WithField("cursor").
-			WithHint("send next_cursor of the previous answer, or none to begin at the start")
+			WithHint("use next_cursor from the previous response, or omit it to start at the beginning")
 	}
 	l.after = after
 	return l, nil
 }
 
-// page collects one part of a list: add is called with each item in order until it says that the part is full.
+// page collects one page of a list. Call add with each item in order until it returns false.
 type page[T any] struct {
 	listing
 	items []T
@@ -52,7 +52,7 @@ type page[T any] struct {
 	history *api.History
 }
 
-// add takes an item, whose place in the list is at; it reports whether to go on.
+// add appends the item at list position at. It returns false if the page is already full.
 func (p *page[T]) add(item T, at string) bool {
 	if len(p.items) == p.limit {
 		p.more = true
@@ -63,7 +63,7 @@ func (p *page[T]) add(item T, at string) bool {
 	return true
 }
 
-// part is what was collected.
+// part returns the collected page.
 func (p *page[T]) part() api.Page[T] {
 	out := api.Page[T]{Items: p.items, History: p.history}
 	if out.Items == nil {
@@ -75,7 +75,7 @@ func (p *page[T]) part() api.Page[T] {
 	return out
 }
 
-// answer sends the part.
+// answer writes the page as the response.
 func (p *page[T]) answer(c *call) error {
 	c.markHistory(p.history)
 	return c.reply(http.StatusOK, p.part())

@@ -9,13 +9,12 @@ import (
 	"kontiki/fsm"
 )
 
-// logCursor is how far a reader of a project's logs has got. It names, for each node, the place of the last line of each
-// stream that has written lately, so lines of the same instant are told once each, wherever a reader was cut off between
-// them and through whichever node it goes on. What a node could not be asked for the cursor stays in front of.
+// logCursor is a client's position in a project's logs. For each node it holds the position of the last line of each
+// recently active stream. Lines with equal timestamps are therefore delivered exactly once, wherever the client
+// disconnects and through whichever node it resumes. The cursor does not advance for a node that is unreachable.
 //
-// Streams that have been silent for logMargin are left out, else a cursor would grow with every deployment; they, and
-// those that are new, go on with their lines since From. What that passes over is a line of such a stream that a node
-// stamps more than logMargin earlier than one that it gave before: its clock was set back by as much.
+// Streams that have been idle for logMargin are dropped, or the cursor would grow with every deployment. Dropped and
+// new streams resume at From. A line is skipped only if the node's clock is set back by more than logMargin.
 type logCursor struct {
 	Project string                 `json:"p"`
 	Since   fsm.Time               `json:"s,omitempty"` // for nodes that are not in Nodes
@@ -27,7 +26,7 @@ type nodeCursor struct {
 	Places map[string]logPlace `json:"s"` // by stream
 }
 
-// logPlace is the place of a stream's last line, and its time in milliseconds.
+// logPlace is the position of a stream's last line and its time in milliseconds.
 type logPlace struct {
 	Place string `json:"p"`
 	At    int64  `json:"a"`
@@ -35,7 +34,7 @@ type logPlace struct {
 
 const (
 	logMargin = fsm.Time(10 * 60 * 1000)
-	maxCursor = 64 << 10 // bytes that are read of one
+	maxCursor = 64 << 10 // maximum length in bytes
 )
 
 func (k *logCursor) String() string {
@@ -55,12 +54,12 @@ func parseLogCursor(project, text string) (*logCursor, error) {
 	}
 	if bad {
 		return nil, errs.New(errs.Invalid, "the cursor does not belong to these logs").WithField("cursor").
-			WithHint("send the cursor of an earlier answer, or the id of the last event, or none")
+			WithHint("use the cursor from an earlier response or the id of the last event, or omit it")
 	}
 	return &k, nil
 }
 
-// pass moves the cursor behind a line of a node.
+// pass advances the cursor past a line.
 func (k *logCursor) pass(line NodeLine, now time.Time) {
 	n := k.Nodes[line.Node]
 	if n == nil {
@@ -74,7 +73,7 @@ func (k *logCursor) pass(line NodeLine, now time.Time) {
 		n.Places = map[string]logPlace{}
 	}
 	n.Places[line.Stream] = logPlace{Place: line.Place, At: int64(line.At)}
-	from := min(line.At, fsm.Time(now.UnixMilli())) - logMargin // a clock that is ahead for a while hides nothing later
+	from := min(line.At, fsm.Time(now.UnixMilli())) - logMargin // a clock that briefly runs ahead must not hide later lines
 	if from <= n.From {
 		return
 	}
@@ -86,7 +85,7 @@ func (k *logCursor) pass(line NodeLine, now time.Time) {
 	}
 }
 
-// after says from where a node is asked.
+// after returns the time and the stream positions from which to read a node's logs.
 func (k *logCursor) after(node string) (since fsm.Time, places map[string]string) {
 	n := k.Nodes[node]
 	if n == nil {

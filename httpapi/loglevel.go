@@ -11,7 +11,7 @@ import (
 
 var logLevels = []string{"debug", "info", "warn", "error"}
 
-// longestLevel is how long a log level may be set for before it goes back.
+// longestLevel is the maximum duration of a temporary log level.
 const longestLevel = fsm.Millis(7 * 24 * 60 * 60 * 1000)
 
 func (s *server) logLevel(c *call) error {
@@ -23,11 +23,11 @@ func (s *server) logLevel(c *call) error {
 		return err
 	}
 	if !slices.Contains(logLevels, in.Level) {
-		return errs.New(errs.Invalid, "%q is not a log level", errs.Clip(in.Level)).WithField("level").WithHint("give one of: debug, info, warn, error")
+		return errs.New(errs.Invalid, "unknown log level %q", errs.Clip(in.Level)).WithField("level").WithHint("use one of: debug, info, warn, error")
 	}
 	if in.For < 0 || in.For > longestLevel {
-		return errs.New(errs.Invalid, "a log level cannot be set for %s", in.For.Std()).WithField("for").
-			WithHint("give a duration up to 168h, or none to keep the level until the node restarts")
+		return errs.New(errs.Invalid, "invalid log level duration %s", in.For.Std()).WithField("for").
+			WithHint("use a duration of at most 168h, or omit it to keep the level until the node restarts")
 	}
 	node := c.Param("id")
 	if state := s.Replica.State(); state.Node(node) == nil && (!s.knowsMore(c, state.Index) || s.Replica.State().Node(node) == nil) {

@@ -10,10 +10,10 @@ import (
 	"kontiki/fsm"
 )
 
-// maxPage is in bytes, of the page that users get during maintenance.
+// maxPage is the maximum size of a maintenance page in bytes.
 const maxPage = 256 << 10
 
-// putMaintenance has all nodes answer the project's users with 503 from the same log entry on.
+// putMaintenance makes every node respond to the project's visitors with 503, starting at the same log entry.
 func (s *server) putMaintenance(c *call) error {
 	var in api.MaintenanceSet
 	if err := c.decodeJSON(&in); err != nil {
@@ -22,11 +22,11 @@ func (s *server) putMaintenance(c *call) error {
 	pass, err := hex.DecodeString(in.Pass)
 	switch {
 	case err != nil || len(pass) != sha256.Size:
-		return errs.New(errs.Invalid, "the pass is no SHA-256 in hex").WithField("pass").WithHint("choose a text that nobody guesses and send its digest")
+		return errs.New(errs.Invalid, "pass must be a hex-encoded SHA-256 digest").WithField("pass").WithHint("choose a secret that is hard to guess and send its digest")
 	case len(in.Page) > maxPage:
-		return errs.New(errs.Invalid, "the page has %d bytes", len(in.Page)).WithField("page").WithHint("give HTML of at most %d bytes", maxPage)
+		return errs.New(errs.Invalid, "the maintenance page is too large (%d bytes)", len(in.Page)).WithField("page").WithHint("use at most %d bytes of HTML", maxPage)
 	case in.RetryAfter < 0 || in.RetryAfter > fsm.Longest:
-		return errs.New(errs.Invalid, "retry_after is %s", in.RetryAfter.Std()).WithField("retry_after").WithHint("give at most 720h")
+		return errs.New(errs.Invalid, "invalid retry_after %s", in.RetryAfter.Std()).WithField("retry_after").WithHint("use at most 720h")
 	}
 	name := c.Param("project")
 	m := &fsm.Maintenance{Page: []byte(in.Page), Pass: pass, RetryAfter: in.RetryAfter}

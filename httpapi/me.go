@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// me says who asks, for those who have to know what to offer.
+// me returns the caller's identity and roles, so that clients can offer only the permitted actions.
 func (s *server) me(c *call) error {
 	state, err := s.view(c)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-// mirrorStatus answers from the leader's account; without it with what this node knows.
+// mirrorStatus responds with the leader's mirror status, or with what this node knows if the leader is unreachable.
 func (s *server) mirrorStatus(c *call) error {
 	state, err := s.view(c)
 	if err != nil {
@@ -55,15 +55,15 @@ func (s *server) rebuildMirror(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// forgetMirror is refused while there is one: it would be remembered again at once.
+// forgetMirror fails while a mirror is configured, because the leader would register it again at once.
 func (s *server) forgetMirror(c *call) error {
 	leader, unknown := s.leaderStatus(c.Request.Context())
 	switch {
 	case leader == nil:
-		return errs.New(errs.NoLeader, "the leader did not say whether it has a mirror: %s", unknown).WithHint("try again in a moment")
+		return errs.New(errs.NoLeader, "cannot check whether the leader has a mirror: %s", unknown).WithHint("retry in a moment")
 	case leader.Mirror != nil:
 		return errs.New(errs.Conflict, "the leader, node %q, is configured with a mirror", leader.Leader).
-			WithHint("first restart every node without postgres")
+			WithHint("restart every node without the postgres setting first")
 	}
 	if _, err := s.propose(c, fsm.MirrorForget{}, nil); err != nil {
 		return err

@@ -10,11 +10,11 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// paramStrict makes a critical health an error for who looks at the status code only.
+// paramStrict makes critical health respond with 503, for monitors that check only the status code.
 const paramStrict = "strict"
 
-// monitoringHealth answers 200 with a word, whatever that is: a monitor that reads it is to tell a cluster in trouble
-// from a node that cannot answer. With strict=true a critical one is answered with 503, for monitors that read nothing.
+// monitoringHealth responds with 200 whatever the health is, so that a monitor can tell an unhealthy cluster from an
+// unreachable node. With strict=true, critical health responds with 503.
 func (s *server) monitoringHealth(c *call) error {
 	strict, err := c.query.flag(paramStrict)
 	if err != nil {

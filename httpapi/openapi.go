@@ -16,7 +16,7 @@ func (s *server) openapi(c *call) error {
 	return nil
 }
 
-// document describes the table of routes as an OpenAPI document.
+// document returns the OpenAPI document for the routes.
 func document(routes []route) []byte {
 	paths, named := map[string]map[string]any{}, schemas{"Error": errorSchema()}
 	for i := range routes {
@@ -30,7 +30,7 @@ func document(routes []route) []byte {
 	doc := map[string]any{
 		"openapi": "3.1.0",
 		"info": map[string]any{"title": "Kontiki", "version": "1",
-			"description": "Every node answers every request. Errors have the form of the schema Error."},
+			"description": "Any node can serve any request. Errors use the Error schema."},
 		"paths": paths,
 		"components": map[string]any{
 			"securitySchemes": map[string]any{"token": map[string]any{"type": "http", "scheme": "bearer"}},
@@ -44,7 +44,7 @@ func document(routes []route) []byte {
 	return b
 }
 
-// openPath writes a path's parameters as OpenAPI does.
+// openPath converts a route's :name parameters to OpenAPI's {name} syntax.
 func openPath(path string) string {
 	parts := strings.Split(path, "/")
 	for i, p := range parts {
@@ -81,13 +81,13 @@ func (r *route) operation(named schemas) map[string]any {
 	if r.open {
 		security = []any{}
 	}
-	form, done := shapes[r.method+" "+r.path], map[string]any{"description": "Done."}
+	form, done := shapes[r.method+" "+r.path], map[string]any{"description": "Success."}
 	if form.out != nil {
 		done["content"] = map[string]any{api.ContentTypeJSON: map[string]any{"schema": named.of(form.out)}}
 	}
 	op := map[string]any{"summary": r.about, "parameters": params, "security": security, "responses": map[string]any{
 		"2XX": done,
-		"default": map[string]any{"description": "Refused or failed.", "content": map[string]any{
+		"default": map[string]any{"description": "The request was rejected or failed.", "content": map[string]any{
 			api.ContentTypeJSON: map[string]any{"schema": map[string]any{"$ref": "#/components/schemas/Error"}}}},
 	}}
 	media := r.body

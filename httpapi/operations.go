@@ -10,69 +10,73 @@ import (
 	"kontiki/inventory"
 )
 
-// Operations is what the API needs for those who run the cluster. Requests that need what is nil fail with
+// Operations holds the dependencies for cluster administration. A request that needs a nil field fails with
 // errs.Unavailable.
 type Operations struct {
 	Monitor Monitor
-	// SetLogLevel changes what the named node logs, whichever that is, and gives what is in force there now;
-	// errs.Unavailable when the node does not answer.
+	// SetLogLevel sets the log level of any node and returns the level now in effect. It fails with errs.Unavailable if
+	// the node is unreachable.
 	SetLogLevel func(ctx context.Context, node string, level api.LogLevel) (api.LogLevel, error)
-	// Usage asks a node, which may be this one, what its machine and its containers use: those of a project, or all for "". Earlier
-	// versions do not measure: errs.NotFound.
+	// Usage returns the resource usage of any node and of its containers, limited to one project unless project is "".
+	// It fails with errs.NotFound if the node's version does not measure usage.
 	Usage func(ctx context.Context, node, project string) (api.Usage, error)
-	// Elsewhere says which nodes would take up what the node serves if it were drained, by deployment, sorted; none when
-	// those that serve it already are enough. It goes by what the leader knows of disks and engines. Without it a plan
-	// names only those that serve already.
+	// Elsewhere returns, by deployment, the sorted nodes that would take over if node were drained; none if the
+	// remaining replicas suffice. It uses the leader's knowledge of disks and Docker engines. If nil, a drain plan
+	// lists only the nodes that already serve the deployment.
 	Elsewhere func(s *fsm.State, node string, known map[string]api.NodeSummary) map[string][]string
-	// Belongings asks a node what it has on its engine, and gives that engine's address, "" without one. An error says nothing
-	// about what it has.
+	// Belongings returns the containers and volumes that a node owns, and the address of its Docker engine ("" if it
+	// has none). After an error the node may still own resources.
 	Belongings func(ctx context.Context, node string) (engine string, has inventory.Belongings, err error)
-	// CleanupLine is the command that takes down what a node has on the engine of the machine where it is called.
+	// CleanupLine returns the command that removes a node's resources from the Docker engine of the machine it is run
+	// on.
 	CleanupLine func(cluster, node string) string
-	// Backup prepares a backup of the cluster and gives what writes it; nil for a node that makes none.
+	// Backup prepares a backup and returns the function that writes it. It is nil if the node cannot create backups.
 	Backup func(ctx context.Context, in api.Backup) (write func(io.Writer) error, lacks string, err error)
 	// VolumeData restores missing volumes; nil for a node that cannot.
 	VolumeData VolumeData
-	// CheckRecipients refuses keys that no backup can be encrypted for; nil takes any.
+	// CheckRecipients rejects keys that a backup cannot be encrypted to. If nil, all keys are accepted.
 	CheckRecipients func(keys []string) error
-	// Authority tells of the cluster's certificate authority, and ReplaceAuthority makes a new one, which takes its place at once, on behalf of
-	// actor; nil for a node that keeps none.
+	// Authority describes the cluster CA. ReplaceAuthority replaces it with a new one immediately, on behalf of actor.
+	// Both are nil if the node does not manage a CA.
 	Authority        func() api.Authority
 	ReplaceAuthority func(ctx context.Context, actor string) error
-	// Mirror is what this node can do with the mirror in Postgres; nil when it is not configured with one.
+	// Mirror accesses the PostgreSQL mirror. It is nil if none is configured.
 	Mirror Mirror
-	// Metrics is what the node counts; nil for one that only the API fills.
+	// Metrics holds the node's metrics. If nil, the API creates its own.
 	Metrics *monitor.NodeMetrics
-	// Ingress gives the counters of the node's ingress; nil leaves them out of the metrics.
+	// Ingress returns the counters of the node's ingress. If nil, they are omitted from the metrics.
 	Ingress func() monitor.IngressStats
-	// Raft gives this node's place in the log, without asking anybody; nil leaves it out of the metrics.
+	// Raft returns this node's local Raft statistics. If nil, they are omitted from the metrics.
 	Raft func() monitor.RaftStats
 }
 
-// Monitor is the leader's account of its work, asked for through any node. Every method fails with errs.NoLeader, or
-// with errs.Unavailable when the leader does not answer.
+// Monitor queries the leader from any node. Every method can fail with errs.NoLeader, or with errs.Unavailable if the
+// leader is unreachable.
 type Monitor interface {
 	Status(ctx context.Context) (api.LeaderStatus, error)
-	// Trigger makes a full pass: all nodes are asked, and what follows is ordered, or only told with dry.
+	// Trigger runs a full reconciliation pass over all nodes. With dry it only reports the commands that it would
+	// propose.
 	Trigger(ctx context.Context, dry bool) (api.Pass, error)
-	// Stuck gives the deployments that are stuck now, by the leader's own clock.
+	// Stuck returns the deployments that are stuck, by the leader's clock.
 	Stuck(ctx context.Context) ([]api.StuckDeployment, error)
 }
 
-// Mirror asks the mirror, which the leader writes. Its status is part of the leader's account.
+// Mirror accesses the PostgreSQL mirror, which the leader writes. Monitor.Status reports its status.
 type Mirror interface {
-	// Verify compares everything in the mirror with the state, and mends what differs; errs.NoLeader, or the mirror's own.
+	// Verify compares the mirror with the state and repairs any differences. It fails with errs.NoLeader or a database
+	// error.
 	Verify(ctx context.Context) (api.MirrorVerification, error)
-	// Rebuild writes everything in the mirror anew; errs.NoLeader, or the mirror's own.
+	// Rebuild rewrites the mirror from the state. It fails with errs.NoLeader or a database error.
 	Rebuild(ctx context.Context) (api.MirrorRebuilt, error)
-	// Past gives deployments that the mirror has, newest first, at most q.Limit; errs.Unavailable when it does not answer.
+	// Past returns at most q.Limit deployments from the mirror, newest first. It fails with errs.Unavailable if the
+	// mirror is unreachable.
 	Past(ctx context.Context, q PastQuery) ([]fsm.Deployment, error)
 }
 
-// PastQuery chooses deployments in the mirror.
+// PastQuery selects deployments in the mirror.
 type PastQuery struct {
-	ID      string // this one only, with its timeline
+	ID      string // selects one deployment, with its timeline
 	Project string // "" for all
-	Before  string // with a lower ID than this; "" for all
+	Before  string // only IDs lower than this; "" for all
 	Limit   int
 }

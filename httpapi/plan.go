@@ -25,7 +25,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	plan.Supposed = plan.Unread && !in.exclusive && !d.Preview && in.kind != fsm.ArtifactStatic && live != nil && live.IsImage()
 	plan.ImageData, plan.LeavesData = in.imageData(live)
 	if in.kind == fsm.ArtifactStatic {
-		plan.LeavesData = nil // about new containers; Changes has the warning
+		plan.LeavesData = nil // LeavesData applies only to containers; Changes has the warning
 	}
 	plan.SharesImageData = len(plan.ImageData) > 0 && in.knowsImage()
 	if len(plan.ImageData) > 0 && !d.Spec.Container.Overlap {
@@ -40,7 +40,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 		planContainers(&plan, state, project, in)
 	}
 	if followsAnother(state, plan) && len(state.VolumeNodes(d.WithImageData(plan.ImageData))) == 0 && len(certain) < len(slices.Collect(state.Nodes())) {
-		certain = nil // it stays where that one ends up
+		certain = nil // placement will follow that of the earlier deployment
 	}
 	plan.Nodes, plan.NodesPending = append([]string{}, certain...), len(certain) < len(possible)
 	return plan
@@ -85,7 +85,7 @@ func followsAnother(state *fsm.State, plan api.Plan) bool {
 	return slices.ContainsFunc(plan.Waits, func(w api.PlanDeployment) bool { return !state.Deployment(w.ID).Preview })
 }
 
-// planAround says what the new deployment would do to those that are there.
+// planAround adds the deployments that the new one would replace, wait for or cancel.
 func planAround(plan *api.Plan, state *fsm.State, project *fsm.Project) {
 	if d := state.ActiveOf(project); d != nil && !plan.Preview {
 		active := planned(d)
@@ -112,8 +112,7 @@ func planned(d *fsm.Deployment) api.PlanDeployment {
 	return api.PlanDeployment{ID: d.ID, Number: d.Number, Label: d.Source.Label, Status: d.Status, Nodes: d.Targets}
 }
 
-// planContainers says which containers the new deployment puts out of service, and whether it has to do so before it can
-// begin.
+// planContainers adds the containers that the new deployment stops, and whether they must stop before it starts.
 func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in planRequest) {
 	planOwnHostOnly(plan, state, project, in)
 	active := state.ActiveOf(project)
@@ -121,7 +120,7 @@ func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in p
 		return
 	}
 	stopFirst := in.exclusive && in.kind != fsm.ArtifactStatic
-	others := false // containers that go on serving meanwhile
+	others := false // some containers keep serving in the meantime
 	for _, i := range active.Instances {
 		shared := stopFirst && slices.Contains(plan.Nodes, i.Node)
 		if plan.Preview && !shared {
@@ -137,8 +136,8 @@ func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in p
 	}
 }
 
-// planOwnHostOnly names the previews and releases on demand that stop for a new exclusive deployment. Its volumes are not known
-// here, so each release that has some is named.
+// planOwnHostOnly adds the previews and on-demand deployments that must stop for a new deployment with exclusive
+// volumes. The new volumes are not known here, so it lists every such deployment that has volumes.
 func planOwnHostOnly(plan *api.Plan, state *fsm.State, project *fsm.Project, in planRequest) {
 	if plan.Preview || !in.exclusive || in.kind == fsm.ArtifactStatic {
 		return

@@ -16,9 +16,10 @@ type planRequest struct {
 	queued *fsm.Deployment  // as the leader sees it when it picks the targets
 	next   *fsm.Deployment  // with its project file, if that is known
 	kind   fsm.ArtifactKind // "" if unknown
-	// unread lists what a project file that no one has read may still set; nil if there is no such file.
+	// unread lists the kinds of change that a project file may still make once it is read. It is nil if there is no
+	// unread file.
 	unread []api.ChangeKind
-	// exclusive says that it has volumes which it cannot share, also where next does not list them.
+	// exclusive is true if the deployment has volumes that it cannot share, even if next does not list them.
 	exclusive bool
 }
 
@@ -66,9 +67,9 @@ func sourceType(in api.Deploy) fsm.SourceType {
 func checkKind(kind fsm.ArtifactKind, image bool) error {
 	switch {
 	case kind != "" && !slices.Contains(artifactKinds, kind):
-		return errs.New(errs.Invalid, "kind is %q", errs.Clip(string(kind))).WithField("kind").WithHint("use static or image, or omit it")
+		return errs.New(errs.Invalid, "invalid kind %q", errs.Clip(string(kind))).WithField("kind").WithHint("use static or image, or omit it")
 	case image && kind == fsm.ArtifactStatic:
-		return errs.New(errs.Invalid, "kind=static cannot be combined with source=image").WithField("kind").WithHint("leave it out, or give %s", fsm.ArtifactImage)
+		return errs.New(errs.Invalid, "kind=static cannot be combined with source=image").WithField("kind").WithHint("omit it, or use %s", fsm.ArtifactImage)
 	}
 	return nil
 }

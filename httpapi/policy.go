@@ -11,13 +11,13 @@ import (
 	"kontiki/fsm"
 )
 
-// hostRights are names under which other systems let a container have rights on its node, without "_" and "-".
+// hostRights lists the field names, without "_" and "-", that other systems use to give a container access to its host.
 var hostRights = []string{"privileged", "networkmode", "network", "hostnetwork", "net", "pid", "pidmode", "hostpid", "ipc", "ipcmode", "hostipc",
 	"uts", "utsmode", "userns", "usernsmode", "cgroup", "cgroupns", "cgroupparent", "capadd", "capabilities", "devices", "devicerequests",
 	"gpus", "binds", "bind", "mounts", "mount", "volumesfrom", "hostpath", "securityopt", "securitycontext", "sysctls", "runtime",
 	"hostconfig", "oomscoreadj", "tmpfs", "extrahosts", "links", "publish", "portbindings"}
 
-// volumeRights are the same for a volume.
+// volumeRights lists the corresponding field names of a volume.
 var volumeRights = []string{"type", "source", "src", "host", "hostpath", "bind", "driver", "driveropts", "options", "propagation"}
 
 var (
@@ -26,8 +26,7 @@ var (
 	volumeType = reflect.TypeFor[fsm.Volume]()
 )
 
-// forbidden refuses a field that would give a container rights on its node: that such a field is unknown here is not
-// all there is to say.
+// forbidden rejects a field that would give a container access to its host, with a clearer error than "unknown field".
 func forbidden(t reflect.Type, name, path string) error {
 	plain := strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name))
 	switch {
@@ -38,11 +37,11 @@ func forbidden(t reflect.Type, name, path string) error {
 }
 
 func againstPolicy(path string) error {
-	return errs.New(errs.Policy, "%s is not allowed: it would give the container rights on its node", errs.Clip(path)).WithField(errs.Clip(path)).
-		WithHint("leave it out; use a named volume for files that must stay: {\"name\":\"data\",\"path\":\"/data\"}")
+	return errs.New(errs.Policy, "%s is not allowed: it would give the container access to the host", errs.Clip(path)).WithField(errs.Clip(path)).
+		WithHint("remove it; to persist files, use a named volume: {\"name\":\"data\",\"path\":\"/data\"}")
 }
 
-// hostPath refuses a volume in the short form "/on/the/node:/in/the/container".
+// hostPath rejects a bind mount in the short form "/host/path:/container/path".
 func hostPath(t reflect.Type, element json.RawMessage, path string) error {
 	var short string
 	if t != volumeType || json.Unmarshal(element, &short) != nil {
@@ -54,7 +53,7 @@ func hostPath(t reflect.Type, element json.RawMessage, path string) error {
 	return nil
 }
 
-// isHostPath reports whether a volume's name is a path of the node instead.
+// isHostPath reports whether a volume name is actually a host path.
 func isHostPath(name string) bool {
 	return strings.ContainsAny(name, `/\`) || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "~")
 }

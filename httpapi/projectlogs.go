@@ -15,22 +15,22 @@ import (
 )
 
 const (
-	maxLogLines = 1000            // in one answer
-	askForLogs  = 3 * time.Second // how long a node may take to answer
+	maxLogLines = 1000            // per response
+	askForLogs  = 3 * time.Second // timeout per node
 )
 
-// logReader reads a project's logs of all nodes.
+// logReader reads a project's logs from all nodes.
 type logReader struct {
 	server *server
 	query  LogQuery
 	cursor *logCursor
 }
 
-// logPart is what a reader finds at a time.
+// logPart is the result of one read.
 type logPart struct {
 	lines  []NodeLine // merged by time
 	silent map[string]string
-	more   bool // there are more lines already
+	more   bool // more lines are available now
 }
 
 func (s *server) projectLogs(c *call) error {
@@ -48,7 +48,7 @@ func (s *server) projectLogs(c *call) error {
 		}
 	}
 	if s.ProjectLogs == nil {
-		return notHere("logs of containers")
+		return notHere("container logs")
 	}
 	if follow {
 		return s.followLogs(c, r)
@@ -63,7 +63,7 @@ func (s *server) projectLogs(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// logReader reads what the request asks for.
+// logReader creates a reader from the request's parameters.
 func (s *server) logReader(c *call) (r *logReader, follow bool, err error) {
 	r = &logReader{server: s, query: LogQuery{Project: c.Param("project"), Deployment: c.query["deployment"], Build: true}}
 	if follow, err = c.query.flag("follow"); err != nil {
@@ -87,7 +87,7 @@ func (s *server) logReader(c *call) (r *logReader, follow bool, err error) {
 	return r, follow, err
 }
 
-// instant reads a time: RFC 3339, or a duration before now; 0 when it is not given.
+// instant parses a parameter as an RFC 3339 time or as a duration before now. It returns 0 if the parameter is absent.
 func (p params) instant(name string) (fsm.Time, error) {
 	text, ok := p[name]
 	if !ok {
@@ -99,12 +99,12 @@ func (p params) instant(name string) (fsm.Time, error) {
 	if d, err := api.ParseSpan(text); err == nil {
 		return fsm.Time(time.Now().Add(-d).UnixMilli()), nil
 	}
-	return 0, errs.New(errs.Invalid, "%s is %q", name, errs.Clip(text)).WithField(name).
-		WithHint("give a duration such as 10m, or a time such as 2006-01-02T15:04:05Z")
+	return 0, errs.New(errs.Invalid, "invalid %s %q", name, errs.Clip(text)).WithField(name).
+		WithHint("use a duration such as 10m, or a time such as 2006-01-02T15:04:05Z")
 }
 
-// next asks all nodes at once and merges what they have by time, in each node's own order. It ends where a node that has
-// more could be next.
+// next queries all nodes concurrently and merges their lines by time, preserving each node's order. It stops where a
+// line that has not been fetched yet could come next.
 func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
 	ctx, cancel := context.WithTimeout(ctx, askForLogs)
 	defer cancel()
@@ -138,8 +138,8 @@ func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
 	return part
 }
 
-// mergeLines merges the nodes' lines by time, at most limit of them. Each node was asked for limit lines: one that gave
-// as many may have more, and what comes after the end of its lines has to wait for them.
+// mergeLines merges at most limit lines by time. A node that returned limit lines may have more, so merging stops when
+// its lines run out.
 func mergeLines(nodes map[string][]NodeLine, limit int) (merged []NodeLine, more bool) {
 	at := map[string]int{}
 	for {
@@ -167,8 +167,8 @@ func mergeLines(nodes map[string][]NodeLine, limit int) (merged []NodeLine, more
 	}
 }
 
-// followLogs streams a project's logs, each line with the cursor behind it as its id, until the request ends, the token
-// is revoked or there is nothing more to come.
+// followLogs streams a project's logs until the request ends, the token is revoked or no more lines can follow. Each
+// event's id is the cursor after that line.
 func (s *server) followLogs(c *call, r *logReader) error {
 	out, done, err := s.beginStream(c)
 	if err != nil {
@@ -210,7 +210,7 @@ func (s *server) followLogs(c *call, r *logReader) error {
 		}
 		pause.Reset(s.pauseAfter(part))
 	}
-	return nil // the reader is gone
+	return nil // the client disconnected
 }
 
 func (s *server) pauseAfter(part logPart) time.Duration {
@@ -220,8 +220,8 @@ func (s *server) pauseAfter(part logPart) time.Duration {
 	return s.LogPause
 }
 
-// ended reports whether no more lines will come: of a deployment when it is over, no node in contact has a container of it and
-// none has still to clean up after it, which is when a container's last lines come.
+// ended reports whether no more lines can follow. For a single deployment that is when it has finished and no reachable
+// node still has a container or a pending cleanup for it. A container's last lines arrive during cleanup.
 func (r *logReader) ended(state *fsm.State) bool {
 	if state.Project(r.query.Project) == nil {
 		return true
@@ -252,7 +252,7 @@ func (r *logReader) ended(state *fsm.State) bool {
 	return true
 }
 
-// lines sends lines and moves the cursor with each.
+// lines sends the lines and advances the cursor past each one.
 func (w *eventWriter) lines(cursor *logCursor, lines []NodeLine) error {
 	if len(lines) == 0 {
 		return nil
@@ -268,11 +268,11 @@ func (w *eventWriter) lines(cursor *logCursor, lines []NodeLine) error {
 	return w.send()
 }
 
-// silent says which nodes cannot be asked.
+// silent sends an event that lists the unreachable nodes.
 func (w *eventWriter) silent(nodes map[string]string) error {
 	data, err := json.Marshal(nodes)
 	if err != nil {
-		return fmt.Errorf("encode the silent nodes: %w", err)
+		return fmt.Errorf("encode the unreachable nodes: %w", err)
 	}
 	w.add("", api.EventSilent, data)
 	return w.send()

@@ -29,7 +29,7 @@ func (s *server) listProjects(c *call) error {
 	return p.answer(c)
 }
 
-// viewProject gives the project in the path, and the state that a read is answered from.
+// viewProject returns the state to read from and the project named in the path.
 func (s *server) viewProject(c *call) (*fsm.State, *fsm.Project, error) {
 	state, err := s.view(c)
 	if err != nil {
@@ -53,7 +53,8 @@ func (s *server) getProject(c *call) error {
 	return object(s, c, p)
 }
 
-// rollbackAtWork finds the project's rollback that is queued or runs. It is newer than what is active.
+// rollbackAtWork returns the project's queued or running rollback, or nil. Such a rollback is always newer than the
+// live deployment.
 func rollbackAtWork(state *fsm.State, p *fsm.Project) *api.RollbackAtWork {
 	for d := range state.DeploymentsOf(p.Name, 0) {
 		if d.ID == p.Active {
@@ -91,7 +92,7 @@ func (s *server) createProject(c *call) error {
 	return s.projectNow(c, http.StatusCreated, in.Name)
 }
 
-// checkName names the field of the request, not the kind of object, as the one that is wrong.
+// checkName validates a name and attributes any error to the request's field.
 func checkName(field, what, name string) error {
 	if err := fsm.CheckName(what, name); err != nil {
 		return errs.From(err).WithField(field)
@@ -108,7 +109,7 @@ func checkDomains(domains []string) error {
 	return nil
 }
 
-// projectNow answers a write with the project as it is now.
+// projectNow responds to a write with the project's current state.
 func (s *server) projectNow(c *call, status int, name string) error {
 	p := s.Replica.State().Project(name)
 	if p == nil {
@@ -117,9 +118,9 @@ func (s *server) projectNow(c *call, status int, name string) error {
 	return c.reply(status, p)
 }
 
-// goneSince is the answer to a write whose object was removed before it could be shown.
+// goneSince returns the error for a write whose object was deleted before the response could be built.
 func goneSince(what, name string) error {
-	return errs.New(errs.NotFound, "the %s %q was changed, and has been deleted since", what, errs.Clip(name))
+	return errs.New(errs.NotFound, "%s %q was updated but has since been deleted", what, errs.Clip(name))
 }
 
 func (s *server) updateProject(c *call) error {

@@ -24,12 +24,12 @@ import (
 	"kontiki/fsm"
 )
 
-// The limits of deliveries, which come from anybody: their bytes, how many are read at a time, and for how long each.
+// Limits on the size, concurrency and duration of webhook deliveries, which are read before they can be authenticated.
 const (
-	maxDelivery   = 25 << 20 // as much as GitHub sends
+	maxDelivery   = 25 << 20 // GitHub's maximum
 	maxDeliveries = 32
-	largeDelivery = 1 << 20         // what is longer takes one of a few places as soon as so much has come, and keeps it while so much comes
-	largePart     = 5 * time.Second // within this time
+	largeDelivery = 1 << 20         // a larger delivery needs one of the maxLarge slots
+	largePart     = 5 * time.Second // time allowed for each further largeDelivery bytes
 	maxLarge      = 4
 	readDelivery  = 30 * time.Second
 	maxDeliveryID = 200
@@ -43,13 +43,13 @@ type delivery struct {
 	verified func(secret string) bool
 }
 
-// headersOf reads what says which git server this is, and how the delivery is to be verified against its body. Gitea
-// also sends GitHub's headers, so it is looked for first.
+// headersOf identifies the git server from the headers and chooses how to verify the delivery. Gitea also sends
+// GitHub's headers, so it is checked first.
 func headersOf(h http.Header, raw []byte) delivery {
 	switch {
 	case h.Get("X-Gitea-Event") != "":
 		if payload, is := formPayload(h.Get("Content-Type"), raw); is {
-			raw = payload // it signs that alone
+			raw = payload // Gitea signs only the payload field
 		}
 		return delivery{"gitea", h.Get("X-Gitea-Event"), h.Get("X-Gitea-Delivery"), signed(h.Get("X-Gitea-Signature"), raw)}
 	case h.Get("X-GitHub-Event") != "":
@@ -64,7 +64,7 @@ func headersOf(h http.Header, raw []byte) delivery {
 	return azureDelivery(h)
 }
 
-// read gives what was pushed, when the event is a push.
+// read parses the delivery. It returns a zero pushEvent if the event is not a push.
 func (d *delivery) read(contentType string, raw []byte, hook *fsm.Hook) (pushEvent, error) {
 	if d.server == azure {
 		return d.readAzure(raw, hook)
@@ -77,7 +77,7 @@ func (d *delivery) read(contentType string, raw []byte, hook *fsm.Hook) (pushEve
 
 func (d *delivery) isPush() bool { return d.event == "push" || d.event == "Push Hook" }
 
-// signed compares with the HMAC over the raw body, in hexadecimal.
+// signed returns a function that checks a hex-encoded HMAC of the raw body.
 func signed(signature string, raw []byte) func(string) bool {
 	return func(secret string) bool {
 		mac := hmac.New(sha256.New, []byte(secret))
@@ -87,7 +87,7 @@ func signed(signature string, raw []byte) func(string) bool {
 	}
 }
 
-// sameToken compares in a time that depends on neither of the two.
+// sameToken returns a function that compares token with the secret in constant time.
 func sameToken(token string) func(string) bool {
 	return func(secret string) bool {
 		a, b := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(secret))
@@ -95,8 +95,8 @@ func sameToken(token string) func(string) bool {
 	}
 }
 
-// push takes a git server's delivery. The signature over the raw body is verified before anything is read out of it; a
-// delivery that is not signed with the project's secret learns nothing, not even whether there is such a project.
+// push handles a webhook delivery from a git server. It verifies the signature before parsing the body. The response to
+// a delivery without a valid signature does not reveal whether the project exists.
 func (s *server) push(c *call) error {
 	raw, err := s.readDelivery(c)
 	if err != nil {
@@ -117,18 +117,18 @@ func (s *server) push(c *call) error {
 		return err
 	}
 	if !d.isPush() {
-		return c.ignored("the event is " + errs.Clip(d.event) + ", only pushes deploy")
+		return c.ignored("the event is " + errs.Clip(d.event) + ", and only push events trigger a deployment")
 	}
 	branch, why := p.branch(hook)
 	if why != "" {
 		return c.ignored(why)
 	}
-	if d.id == "" { // an old GitLab: the push itself is what there is to tell it by
+	if d.id == "" { // old GitLab versions send no delivery ID, so derive one from the push
 		sum := sha256.Sum256([]byte(p.Ref + "\x00" + p.Before + "\x00" + p.After))
 		d.id = "push " + hex.EncodeToString(sum[:16])
 	}
 	if len(d.id) > maxDeliveryID || !fsm.Printable(d.id) {
-		return errs.New(errs.Invalid, "the delivery's ID is too long or cannot be printed").WithField("delivery").WithHint("send at most %d printable bytes", maxDeliveryID)
+		return errs.New(errs.Invalid, "the delivery ID is too long or contains unprintable characters").WithField("delivery").WithHint("send at most %d printable bytes", maxDeliveryID)
 	}
 	push := fsm.HookPush{Project: project, Delivery: d.server + ":" + d.id, Ref: branch, Commit: p.After}
 	if err := s.inheritForPush(c, &push); err != nil {
@@ -137,11 +137,11 @@ func (s *server) push(c *call) error {
 	return s.pushed(c, push)
 }
 
-// readDelivery reads the raw body, a few at a time: they come from anybody.
+// readDelivery reads the raw body. Concurrency is limited because the sender is not authenticated yet.
 func (s *server) readDelivery(c *call) ([]byte, error) {
 	defer s.deliveries.Add(-1)
 	if s.deliveries.Add(1) > maxDeliveries {
-		return nil, errs.New(errs.TooMany, "this node is already reading %d deliveries", maxDeliveries).WithHint("try again")
+		return nil, errs.New(errs.TooMany, "this node is already receiving %d webhook deliveries", maxDeliveries).WithHint("retry later")
 	}
 	if c.Request.ContentLength > maxDelivery {
 		return nil, tooLargeDelivery()
@@ -162,13 +162,13 @@ func tooLargeDelivery() error {
 	return errs.New(errs.TooLarge, "the delivery is larger than the limit of %d bytes", maxDelivery).WithHint("push fewer commits at a time")
 }
 
-// readLarge reads the rest of a delivery that is large. Who sends nothing, or slowly, does not keep others from it.
+// readLarge reads the rest of a large delivery. A slow or stalled sender times out, so that it cannot hold a slot.
 func (s *server) readLarge(c *call, begun []byte, until time.Time) ([]byte, error) {
 	defer s.large.Add(-1)
 	if s.large.Add(1) > maxLarge {
-		return nil, errs.New(errs.TooMany, "this node is already reading %d large deliveries", maxLarge).WithHint("try again")
+		return nil, errs.New(errs.TooMany, "this node is already receiving %d large webhook deliveries", maxLarge).WithHint("retry later")
 	}
-	defer c.readWithin(readDelivery) // the connection is watched while the push is committed
+	defer c.readWithin(readDelivery) // net/http keeps reading the connection while the push is committed
 	raw := bytes.NewBuffer(begun)
 	for raw.Len() <= maxDelivery {
 		c.readWithin(min(largePart, time.Until(until)))
@@ -183,8 +183,8 @@ func (s *server) readLarge(c *call, begun []byte, until time.Time) ([]byte, erro
 	return nil, tooLargeDelivery()
 }
 
-// verify gives the project's hook when the delivery was made with its secret. Without a hook the same work is done with
-// a secret that nobody has.
+// verify returns the project's webhook if the delivery was signed with its secret. If there is no webhook it verifies
+// against a random secret, so that the timing is similar.
 func (s *server) verify(c *call, project string, d delivery) (*fsm.Hook, error) {
 	secrets, err := s.secrets()
 	if err != nil {
@@ -201,13 +201,13 @@ func (s *server) verify(c *call, project string, d delivery) (*fsm.Hook, error) 
 		}
 	}
 	if !d.verified(secret) || hook == nil {
-		return nil, errs.New(errs.Unauthorized, "the delivery is not signed with the secret of this project's webhook").
-			WithHint("enter the webhook's secret at the git server; if it is lost, make a new one: kontiki webhook set")
+		return nil, errs.New(errs.Unauthorized, "the delivery is not signed with this project's webhook secret").
+			WithHint("enter the webhook secret on the git server; if it is lost, create a new one: kontiki webhook set")
 	}
 	return hook, nil
 }
 
-// pushEvent is the part of a push that GitHub, GitLab and Gitea send in the same form.
+// pushEvent holds the fields of a push that GitHub, GitLab and Gitea have in common.
 type pushEvent struct {
 	Ref        string `json:"ref"`
 	Before     string `json:"before"`
@@ -218,7 +218,7 @@ type pushEvent struct {
 	} `json:"repository"`
 	Project struct {
 		DefaultBranch string `json:"default_branch"`
-	} `json:"project"` // of GitLab
+	} `json:"project"` // GitLab only
 }
 
 var (
@@ -226,41 +226,41 @@ var (
 	noCommit   = regexp.MustCompile(`^0+$`)
 )
 
-// readPush reads the verified body: JSON, or a form with JSON in it, as GitHub sends unless told otherwise. Git servers
-// add fields as they like, so unknown ones are passed over.
+// readPush parses the verified body: JSON, or a form that contains JSON, which is GitHub's default. Unknown fields are
+// ignored, because git servers add them freely.
 func readPush(contentType string, raw []byte) (pushEvent, error) {
 	var p pushEvent
 	if payload, is := formPayload(contentType, raw); is {
 		raw = payload
 	}
 	if err := json.Unmarshal(raw, &p); err != nil {
-		return p, errs.New(errs.InvalidJSON, "the delivery cannot be read: %w", err).WithHint("set the content type application/json at the git server")
+		return p, errs.New(errs.InvalidJSON, "cannot parse the delivery: %w", err).WithHint("set the content type to application/json on the git server")
 	}
 	return p, nil
 }
 
-// formPayload gives the JSON in a form; is says that there is a form.
+// formPayload returns the form's payload field and whether the body is a form.
 func formPayload(contentType string, raw []byte) (payload []byte, is bool) {
 	if media, _, _ := mime.ParseMediaType(contentType); media != "application/x-www-form-urlencoded" {
 		return nil, false
 	}
 	form, err := url.ParseQuery(string(raw))
 	if err != nil {
-		return nil, true // which is no JSON either
+		return nil, true // an empty payload fails to parse as JSON
 	}
 	return []byte(form.Get("payload")), true
 }
 
-// branch gives the branch that was pushed, or why the push is none of this hook's.
+// branch returns the pushed branch, or the reason why the webhook ignores the push.
 func (p pushEvent) branch(hook *fsm.Hook) (branch, ignored string) {
 	branch, ok := strings.CutPrefix(p.Ref, "refs/heads/")
 	switch {
 	case !ok:
-		return "", errs.Clip(p.Ref) + " is no branch"
+		return "", errs.Clip(p.Ref) + " is not a branch"
 	case p.Deleted || noCommit.MatchString(p.After):
 		return "", "the branch " + errs.Clip(branch) + " was deleted"
 	case !commitForm.MatchString(p.After):
-		return "", "the push names no commit"
+		return "", "the push has no commit ID"
 	}
 	if len(hook.Branches) == 0 {
 		own := first(hook.Git.Ref, first(p.Repository.DefaultBranch, p.Project.DefaultBranch))
@@ -274,22 +274,22 @@ func (p pushEvent) branch(hook *fsm.Hook) (branch, ignored string) {
 			return branch, ""
 		}
 	}
-	return "", "the branch " + errs.Clip(branch) + " is none of " + strings.Join(hook.Branches, ", ")
+	return "", "the branch " + errs.Clip(branch) + " does not match any of " + strings.Join(hook.Branches, ", ")
 }
 
 func (c *call) ignored(why string) error {
 	return c.reply(http.StatusOK, api.HookAnswer{Ignored: why})
 }
 
-// pushRounds is how often a delivery that was refused can be sent again.
+// pushRounds is how many times a rejected delivery can be redelivered.
 const pushRounds = 16
 
-// pushed commits a push. The command's ID comes of the delivery, so the same delivery through any node is one. One that
-// was refused before, for want of room or of a credential that is there by now, or whose deployment has failed, is not that
-// one's repetition: it is tried under the next ID.
+// pushed commits a push. The command ID is derived from the delivery, so a redelivery through any node is deduplicated.
+// If the earlier attempt was rejected (for example, because the queue was full or a credential was missing) or its
+// deployment failed, the push is retried under the next ID.
 func (s *server) pushed(c *call, push fsm.HookPush) error {
 	sum := sha256.Sum256([]byte(push.Project + "\x00" + push.Delivery))
-	content := sha256.Sum256([]byte(push.Ref + "\x00" + push.Commit)) // kept as long as clients' own keys are
+	content := sha256.Sum256([]byte(push.Ref + "\x00" + push.Commit)) // makes the result last as long as that of an idempotency key
 	for round := 0; ; round++ {
 		push.ID = fsm.NewID()
 		cmd := fsm.NewCommand(push, "webhook:"+push.Project)
@@ -309,7 +309,7 @@ func (s *server) pushed(c *call, push fsm.HookPush) error {
 		}
 		var made fsm.HookPushed
 		if err := result.Decode(&made); err != nil {
-			return errs.New(errs.Internal, "read what became of the push: %w", err)
+			return errs.New(errs.Internal, "decode the result of the push: %w", err)
 		}
 		state := s.Replica.State()
 		if d := state.Deployment(made.ID); result.Replayed && round < pushRounds && d != nil && d.Status.InVain() && state.LastPush(push.Project, push.Commit) != nil {
@@ -318,7 +318,7 @@ func (s *server) pushed(c *call, push fsm.HookPush) error {
 		if made.ID == "" {
 			return c.ignored(made.Ignored)
 		}
-		// 202 also when it was there before: who sends a push again asks for its deployment.
+		// A redelivery also gets 202, with the existing deployment.
 		return c.reply(http.StatusAccepted, api.HookAnswer{Deployment: made.ID, Ignored: made.Ignored})
 	}
 }

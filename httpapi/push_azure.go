@@ -9,11 +9,11 @@ import (
 	"kontiki/fsm"
 )
 
-// Azure DevOps signs nothing and says in the body alone what it sends: it is known by the password of its basic
-// authentication.
+// Azure DevOps does not sign deliveries and names the event only in the body. It is authenticated by its basic
+// authentication password.
 const azure = "azure"
 
-// noSubscription is what Azure DevOps sends its examples for, when somebody presses Test.
+// noSubscription is the subscription ID in the sample events that the Test button in Azure DevOps sends.
 const noSubscription = "00000000-0000-0000-0000-000000000000"
 
 func azureDelivery(h http.Header) delivery {
@@ -21,7 +21,7 @@ func azureDelivery(h http.Header) delivery {
 	return delivery{server: azure, verified: func(secret string) bool { return password != "" && sameToken(password)(secret) }}
 }
 
-// azureEvent is the part of an event of a service hook that pushes are known by.
+// azureEvent holds the fields of a service hook event that describe a push.
 type azureEvent struct {
 	ID           string `json:"id"`
 	Subscription string `json:"subscriptionId"`
@@ -38,13 +38,13 @@ type azureEvent struct {
 	} `json:"resource"`
 }
 
-// readAzure reads a verified event in the form that the other servers send. Of several branches that were pushed at once
-// the first that the hook is for counts.
+// readAzure converts a verified event to a pushEvent. If several branches were pushed, it uses the first one that the
+// webhook matches.
 func (d *delivery) readAzure(raw []byte, hook *fsm.Hook) (pushEvent, error) {
 	var e azureEvent
 	var p pushEvent
 	if err := json.Unmarshal(raw, &e); err != nil {
-		return p, errs.New(errs.InvalidJSON, "the delivery cannot be read: %w", err).WithHint("make the web hook for the event Code pushed, with all resource details")
+		return p, errs.New(errs.InvalidJSON, "cannot parse the delivery: %w", err).WithHint("configure the web hook for the \"Code pushed\" event, with all resource details")
 	}
 	d.id, d.event = e.ID, e.Type
 	if e.Type != "git.push" {

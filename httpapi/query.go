@@ -11,14 +11,14 @@ import (
 	"kontiki/fsm"
 )
 
-// params are the parameters of a query, each given once at most.
+// params holds the query parameters. Each may appear only once.
 type params map[string]string
 
-// everyRead are the parameters of all reads.
+// paramConsistent requests a linearizable read. Every authenticated read accepts it.
 const paramConsistent = "consistent"
 
-// parseQuery reads the query and refuses what the route does not know. A token in the URL is refused by name: URLs are
-// logged and remembered everywhere.
+// parseQuery parses the query and rejects parameters that the route does not accept. A token in the URL gets its own
+// error, because URLs end up in logs and histories.
 func (c *call) parseQuery() error {
 	raw := c.Request.URL.RawQuery
 	if raw == "" {
@@ -27,14 +27,14 @@ func (c *call) parseQuery() error {
 	values, err := url.ParseQuery(raw)
 	for _, name := range []string{"token", "access_token"} {
 		if values.Has(name) {
-			return unauthorised("a token does not belong into a URL, where it is logged and remembered").(*errs.Error).WithField(name)
+			return unauthorised("tokens are not accepted in the URL, where they could be logged").(*errs.Error).WithField(name)
 		}
 	}
 	if err != nil {
-		return errs.New(errs.Invalid, "the URL's query is not valid").WithHint("escape special characters as %%XX")
+		return errs.New(errs.Invalid, "invalid query string").WithHint("escape special characters as %%XX")
 	}
 	if c.route.method == "" {
-		return nil // there is no such route: the answer says so
+		return nil // unknown route; its handler reports that
 	}
 	known := c.route.query
 	if !c.route.write && !c.route.open {
@@ -46,18 +46,18 @@ func (c *call) parseQuery() error {
 			return unknown("parameter", name, name, known)
 		}
 		if len(v) != 1 {
-			return errs.New(errs.Invalid, "the parameter %s occurs %d times", name, len(v)).WithField(name).WithHint("give it once")
+			return errs.New(errs.Invalid, "the parameter %s occurs %d times", name, len(v)).WithField(name).WithHint("specify it only once")
 		}
 		if !fsm.Printable(v[0]) {
-			return errs.New(errs.Invalid, "the parameter %s has control characters or is not UTF-8", name).WithField(name).
-				WithHint("leave them out")
+			return errs.New(errs.Invalid, "the parameter %s contains control characters or invalid UTF-8", name).WithField(name).
+				WithHint("remove those characters")
 		}
 		c.query[name] = v[0]
 	}
 	return nil
 }
 
-// flag reads a parameter that is true or false.
+// flag parses a boolean parameter.
 func (p params) flag(name string) (bool, error) {
 	switch p[name] {
 	case "", "false", "0":
@@ -65,10 +65,10 @@ func (p params) flag(name string) (bool, error) {
 	case "true", "1":
 		return true, nil
 	}
-	return false, errs.New(errs.Invalid, "%s is %q", name, errs.Clip(p[name])).WithField(name).WithHint("give true or false")
+	return false, errs.New(errs.Invalid, "invalid %s %q", name, errs.Clip(p[name])).WithField(name).WithHint("use true or false")
 }
 
-// number reads a whole number from lowest to highest; def when it is not given.
+// number parses an integer parameter between lowest and highest. It returns def if the parameter is absent.
 func (p params) number(name string, def, lowest, highest int) (int, error) {
 	s, ok := p[name]
 	if !ok {
@@ -76,13 +76,13 @@ func (p params) number(name string, def, lowest, highest int) (int, error) {
 	}
 	n, err := strconv.Atoi(s)
 	if err != nil || n < lowest || n > highest {
-		return 0, errs.New(errs.Invalid, "%s is %q", name, errs.Clip(s)).WithField(name).
-			WithHint("give a number from %d to %d", lowest, highest)
+		return 0, errs.New(errs.Invalid, "invalid %s %q", name, errs.Clip(s)).WithField(name).
+			WithHint("use a number from %d to %d", lowest, highest)
 	}
 	return n, nil
 }
 
-// duration reads a duration above zero; def when it is not given.
+// duration parses a positive duration. It returns def if the parameter is absent.
 func (p params) duration(name string, def fsm.Millis) (fsm.Millis, error) {
 	s, ok := p[name]
 	if !ok {
@@ -90,12 +90,12 @@ func (p params) duration(name string, def fsm.Millis) (fsm.Millis, error) {
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil || d < time.Millisecond {
-		return 0, errs.New(errs.Invalid, "%s is %q", name, errs.Clip(s)).WithField(name).WithHint("give a duration such as 30s")
+		return 0, errs.New(errs.Invalid, "invalid %s %q", name, errs.Clip(s)).WithField(name).WithHint("use a duration such as 30s")
 	}
 	return fsm.Millis(d.Milliseconds()), nil
 }
 
-// oneOf reads a parameter that is one of a few words; "" when it is not given.
+// oneOf parses a parameter that must be one of words. It returns "" if the parameter is absent.
 func oneOf[T ~string](p params, name string, words []T) (T, error) {
 	s, ok := p[name]
 	if !ok {
@@ -108,17 +108,17 @@ func oneOf[T ~string](p params, name string, words []T) (T, error) {
 	for i, w := range words {
 		list[i] = string(w)
 	}
-	return "", errs.New(errs.Invalid, "%s is %q", name, errs.Clip(s)).WithField(name).WithHint("give one of: %s", strings.Join(list, ", "))
+	return "", errs.New(errs.Invalid, "invalid %s %q", name, errs.Clip(s)).WithField(name).WithHint("use one of: %s", strings.Join(list, ", "))
 }
 
-// unknown refuses a name nobody reads and says which one may be meant.
+// unknown returns the error for an unknown name, with a suggestion if a known name is similar.
 func unknown(what, name, path string, known []string) error {
-	e := errs.New(errs.UnknownField, "there is no %s %q", what, errs.Clip(name)).WithField(errs.Clip(path))
+	e := errs.New(errs.UnknownField, "unknown %s %q", what, errs.Clip(name)).WithField(errs.Clip(path))
 	if near := errs.Nearest(name, known); near != "" {
 		return e.WithHint("did you mean %s", near)
 	}
 	if len(known) == 0 {
-		return e.WithHint("this request takes none")
+		return e.WithHint("this request accepts none")
 	}
-	return e.WithHint("known are: %s", strings.Join(known, ", "))
+	return e.WithHint("valid names: %s", strings.Join(known, ", "))
 }

@@ -10,13 +10,14 @@ import (
 	"kontiki/fsm"
 )
 
-// paramFor says what a node is asked to be ready for.
+// paramFor selects the kind of readiness to check.
 const paramFor = "for"
 
-// unconfirmed is how long ago a leader may have been heard of for the state to pass for that of the cluster.
+// unconfirmed is the time without leader contact after which this node's state counts as stale.
 const unconfirmed = 3 * time.Second
 
-// ready answers load balancers: those that send users, and with for=writes those that send what changes something.
+// ready is the readiness check for load balancers. It checks for user traffic by default, and for API writes with
+// for=writes.
 func (s *server) ready(c *call) error {
 	use, err := oneOf(c.query, paramFor, []string{api.ForWrites})
 	if err != nil {
@@ -33,12 +34,12 @@ func (s *server) ready(c *call) error {
 	}
 	out := api.Health{Status: "ok", Node: s.Node.ID(), For: use, Stale: s.outdated()}
 	if out.Stale > 0 {
-		out.Notice = "no leader confirms the state of this node: users are served what was committed last"
+		out.Notice = "no contact with a leader: serving the last committed state"
 	}
 	return c.reply(http.StatusOK, out)
 }
 
-// unready says what the node is not ready for.
+// unready returns a 503 error that names what the node is not ready for.
 func unready(use string, why error) error {
 	if errs.Status(errs.CodeOf(why)) != http.StatusServiceUnavailable {
 		return errs.New(errs.Unavailable, "the node is not ready for %s: %w", use, why)
@@ -48,7 +49,7 @@ func unready(use string, why error) error {
 	return &e
 }
 
-// outdated says how old this node's state may be, 0 while a leader confirms it, or did a moment ago.
+// outdated returns how stale this node's state may be, or 0 if it had recent contact with a leader.
 func (s *server) outdated() fsm.Millis {
 	if _, ago := s.Node.Leader(); ago >= unconfirmed {
 		return fsm.Millis(ago.Milliseconds())
@@ -56,14 +57,15 @@ func (s *server) outdated() fsm.Millis {
 	return 0
 }
 
-// knowsMore reports whether this node's state goes beyond an index once it has everything that was committed when this was
-// called. It is asked before anybody is told that something is not there, which may have been made a moment ago, through another
-// node. Without a leader the answer is no, at once.
+// refreshState catches up with the leader and reports whether the state is now newer than the index than. Call it
+// before reporting "not found", because the object may just have been created through another node. Without a leader it
+// returns false at once.
 func (s *server) knowsMore(c *call, than uint64) bool {
 	return s.Renew != nil && s.Renew(c.Request.Context()) == nil && s.Replica.State().Index > than
 }
 
-// serveRoute does the route's own work. A read that did not find something looks again when the cluster is further than this node was.
+// serveRoute calls the route's handler. A read that fails with "not found" is retried once if this node was behind the
+// leader.
 func (s *server) serveRoute(c *call) error {
 	if err := s.checkFence(c.route); err != nil {
 		return err

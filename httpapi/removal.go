@@ -11,13 +11,13 @@ import (
 	"kontiki/inventory"
 )
 
-// paramReport has a removal answered with what becomes of what the node has.
+// paramReport makes a node removal respond with what happens to the node's containers and volumes.
 const paramReport = "report"
 
-// paramDiscard gives up the data of volumes that have waited on the node since a restore.
+// paramDiscard discards restored volume data that is still waiting on the node.
 const paramDiscard = "discard_kept_volumes"
 
-// askOwner is how long a node may take to say what it has on its engine.
+// askOwner is how long a node may take to list its containers and volumes.
 const askOwner = 3 * time.Second
 
 func (s *server) removePeer(c *call) error {
@@ -37,7 +37,7 @@ func (s *server) removePeer(c *call) error {
 	if err != nil {
 		return err
 	}
-	// A node that is gone already may be a repetition of this request, which the state machine knows.
+	// If the node is already gone this may be a retry, which the state machine detects.
 	if s.Replica.State().Node(id) != nil {
 		if err := s.Members.CheckRemoval(id); err != nil {
 			return err
@@ -57,8 +57,8 @@ func (s *server) removePeer(c *call) error {
 	return c.empty()
 }
 
-// discardKept gives up the data that wait on a node which can be removed otherwise. All data of a project wait on one node, the first of the
-// restored cluster.
+// discardKept discards the restored volume data waiting on a node, provided that nothing else prevents its removal. All
+// of a project's data waits on one node, the first node of the restored cluster.
 func (s *server) discardKept(c *call, node string) error {
 	if err := s.catchUp(c); err != nil {
 		return err
@@ -73,8 +73,8 @@ func (s *server) discardKept(c *call, node string) error {
 	kept := state.KeptOn(node)
 	for _, k := range kept {
 		if state.PutsBack(k) {
-			return errs.New(errs.Conflict, "node %q is putting back the data of project %q that node %q keeps", k.Node, k.Project, node).
-				WithHint("wait until they are back: kontiki status %s; if that fails again and again, stop node %s: once it is lost, it can be removed with them", k.Project, node)
+			return errs.New(errs.Conflict, "node %q is restoring volume data of project %q that is stored on node %q", k.Node, k.Project, node).
+				WithHint("wait for the restore to finish: kontiki status %s; if it keeps failing, stop node %s: once it is marked lost, it can be removed along with the data", k.Project, node)
 		}
 	}
 	for i, k := range kept {
@@ -88,7 +88,7 @@ func (s *server) discardKept(c *call, node string) error {
 	return nil
 }
 
-// planRemoval says what becomes of what a node has when it is removed, or was.
+// planRemoval reports what happens, or has happened, to a node's containers and volumes when it is removed.
 func (s *server) planRemoval(c *call) error {
 	state, err := s.view(c)
 	if err != nil {
@@ -105,7 +105,7 @@ func (s *server) removalOf(ctx context.Context, state *fsm.State, id string) (ap
 	out := api.PeerRemoval{Node: id, State: api.StateRemoved, Containers: []inventory.Belonging{}, Volumes: []inventory.Belonging{}, Kept: state.KeptOn(id)}
 	n := state.Node(id)
 	if n == nil && !state.Removed(id) {
-		return out, errs.New(errs.NotFound, "there is no node %q", errs.Clip(id)).WithHint("see the nodes: kontiki peers")
+		return out, errs.New(errs.NotFound, "node %q not found", errs.Clip(id)).WithHint("list the nodes with: kontiki peers")
 	}
 	if n != nil {
 		out.State = n.State
@@ -113,7 +113,7 @@ func (s *server) removalOf(ctx context.Context, state *fsm.State, id string) (ap
 	var err error
 	switch {
 	case n == nil || s.Belongings == nil:
-		out.Unknown = "the node is no member any more"
+		out.Unknown = "the node is no longer a member of the cluster"
 	default:
 		ctx, cancel := context.WithTimeout(ctx, askOwner)
 		defer cancel()

@@ -10,12 +10,13 @@ import (
 	"kontiki/fsm"
 )
 
-// allowed refuses a request whose token may not ask for it. Of a project that the caller may not see it says that there is none.
+// allowed returns an error if the token may not make the request. A project that the caller may not see is reported as
+// not found.
 func (s *server) allowed(c *call) error {
 	rule := c.route.rule
 	if !c.rights.May(rule.Action) {
-		return errs.New(errs.Forbidden, "the token is good for %s only, and this request is something else", strings.Join(c.token.Actions, " and ")).
-			WithHint("ask an administrator for a token without that limit")
+		return errs.New(errs.Forbidden, "this token is limited to the %s scope", strings.Join(c.token.Actions, " and ")).
+			WithHint("ask an administrator for a token without this limit")
 	}
 	switch rule.Of {
 	case api.OfProject:
@@ -30,7 +31,8 @@ func (s *server) allowed(c *call) error {
 	return refusal(c.rights.Role(""), rule.Role, inWords(""))
 }
 
-// mayIn refuses what takes a higher role than the caller has for a project, and says that there is none when the caller may not see it.
+// mayIn returns an error if the caller lacks the route's role on the project. A project that the caller may not see is
+// reported as not found.
 func (c *call) mayIn(project string) error {
 	c.about = project
 	has := c.rights.Role(project)
@@ -40,11 +42,11 @@ func (c *call) mayIn(project string) error {
 	return refusal(has, c.route.rule.Role, inWords(project))
 }
 
-// sees reports whether the caller may know of a project; "" is the cluster itself, and with it all projects.
+// sees reports whether the caller may view the project. "" means the cluster, which includes all projects.
 func (c *call) sees(project string) bool { return c.rights.Role(project).Covers(fsm.Viewer) }
 
-// projectOf gives the project that a path is about: it names that, or one of its deployments. It is "" for a deployment that is not known
-// here, if the caller's role is for all of them.
+// projectOf returns the project that the path names, directly or through a deployment. It returns "" for an unknown
+// deployment if the caller has the required role on the whole cluster.
 func (s *server) projectOf(c *call) (string, error) {
 	if name := c.Param("project"); name != "" {
 		return name, nil
@@ -54,7 +56,7 @@ func (s *server) projectOf(c *call) (string, error) {
 	if d == nil && c.rights.Role("").Covers(c.route.rule.Role) {
 		return "", nil
 	}
-	if d == nil { // whose it is decides
+	if d == nil { // permission depends on the deployment's project
 		var err error
 		if d, err = s.findDeployment(c, id); err != nil {
 			return "", err
@@ -66,7 +68,8 @@ func (s *server) projectOf(c *call) (string, error) {
 	return d.Project, nil
 }
 
-// findDeployment looks for a deployment that this node did not have: it may be new, or only the mirror may still have it.
+// findDeployment looks for a deployment that is missing from the local state. It may be new, or exist only in the
+// mirror.
 func (s *server) findDeployment(c *call, id string) (*fsm.Deployment, error) {
 	if err := s.waitForMinIndex(c); err != nil {
 		return nil, err
@@ -79,7 +82,7 @@ func (s *server) findDeployment(c *call, id string) (*fsm.Deployment, error) {
 	return s.pastDeployment(c, id)
 }
 
-// inWords says what a role is for.
+// scopeName returns "the cluster" or "project <name>", for use in messages.
 func inWords(project string) string {
 	if project == "" {
 		return "the cluster"
@@ -87,19 +90,20 @@ func inWords(project string) string {
 	return "project " + errs.Clip(project)
 }
 
-// refusal is nil when one role covers the other, and says which role it takes, and of what, when not.
+// requireRole returns nil if the role has covers the role needed, and otherwise an error that names the required role
+// and its scope.
 func refusal(has, needed fsm.UserRole, of string) error {
 	if has.Covers(needed) && has != "" || needed == "" {
 		return nil
 	}
 	hint := "ask an administrator for that role"
 	if has == "" {
-		return errs.New(errs.Forbidden, "this takes the role %s for %s, and the token has none for it", needed, of).WithHint("%s", hint)
+		return errs.New(errs.Forbidden, "this request requires the %s role on %s, but the token has no role there", needed, of).WithHint("%s", hint)
 	}
-	return errs.New(errs.Forbidden, "this takes the role %s for %s, and the token has the role %s", needed, of, has).WithHint("%s", hint)
+	return errs.New(errs.Forbidden, "this request requires the %s role on %s, but the token has the %s role", needed, of, has).WithHint("%s", hint)
 }
 
-// address gives the address that a request comes from, behind the proxies that are trusted.
+// address returns the client's address, taking trusted proxies into account.
 func (s *server) address(r *http.Request) string {
 	if s.ClientAddress != nil {
 		return s.ClientAddress(r)

@@ -46,10 +46,10 @@ func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRoll
 		return b, err
 	}
 	if in.Deployment != "" {
-		return b, errs.New(errs.Invalid, "variables are applied to the version that serves, and deployment %s is named", errs.Clip(in.Deployment)).WithField("deployment").
-			WithHint("leave it out, or roll back first")
+		return b, errs.New(errs.Invalid, "variables can only be applied to the live deployment, but deployment %s was specified", errs.Clip(in.Deployment)).WithField("deployment").
+			WithHint("omit the deployment, or roll back first")
 	}
-	b.Reason = "the same version with the variables as they are now, by " + c.actor()
+	b.Reason = "redeployed with the current variables by " + c.actor()
 	return b, nil
 }
 
@@ -91,8 +91,8 @@ func (s *server) planRollback(c *call) error {
 	return c.reply(http.StatusOK, plan)
 }
 
-// unobtainable says why no node could get the image of a deployment any more, "" when one could or nobody knows. The cluster
-// has no copy of its own of what a registry gives.
+// unobtainable returns the reason why no node can get the deployment's image, or "" if one can or that is unknown. The
+// cluster keeps no copy of images that come from a registry.
 func (s *server) unobtainable(c *call, d *fsm.Deployment) string {
 	if s.Obtainable == nil || d.Artifact.Image == nil || d.Artifact.Content != "" {
 		return ""
@@ -104,15 +104,15 @@ func (s *server) unobtainable(c *call, d *fsm.Deployment) string {
 	return errs.Line(err.Error())
 }
 
-// rollbackTarget gives the ID of the project's deployment that is named by ID or number, "" for none. This node may not
-// know it yet: in doubt the leader is asked how far the log is.
+// rollbackTarget resolves a deployment ID or number within the project to an ID. It returns "" for an empty name. If
+// the deployment is not found locally, it catches up with the leader and looks again.
 func (s *server) rollbackTarget(c *call, project, name string) (string, error) {
 	if name == "" {
 		return "", nil
 	}
 	number, err := strconv.ParseUint(name, 10, 64)
 	if err != nil && !fsm.ValidID(name) || err == nil && number == 0 {
-		return "", errs.New(errs.Invalid, "%q is neither a deployment's number nor its ID", errs.Clip(name)).WithField("deployment").WithHint("give its number or its ID")
+		return "", errs.New(errs.Invalid, "%q is not a deployment number or ID", errs.Clip(name)).WithField("deployment").WithHint("use the deployment's number or ID")
 	}
 	for round := range 2 {
 		state := s.Replica.State()
@@ -129,7 +129,7 @@ func (s *server) rollbackTarget(c *call, project, name string) (string, error) {
 		return "", notFound("project", project)
 	}
 	return "", errs.New(errs.NotFound, "project %q has no deployment %s", errs.Clip(project), errs.Clip(name)).WithField("deployment").
-		WithHint("see the project's deployments: kontiki deployments --project %s", project)
+		WithHint("list the project's deployments with: kontiki deployments --project %s", project)
 }
 
 func deploymentNamed(state *fsm.State, project, name string, number uint64) *fsm.Deployment {

@@ -15,23 +15,23 @@ import (
 	"kontiki/fsm"
 )
 
-// Channels reaches what messages go to.
+// Channels validates and tests notification channels.
 type Channels interface {
-	// CheckURL refuses a URL that a channel of the project cannot have, "" for the cluster, and gives what people may know it by;
-	// errs.Invalid, errs.Policy. It asks nobody.
+	// CheckURL validates the URL of a project's channel ("" for the cluster), without network access, and returns a
+	// form that is safe to display. It can fail with errs.Invalid or errs.Policy.
 	CheckURL(kind fsm.ChannelKind, url, project string) (string, error)
-	// Test sends a message to a channel now. The error says why it was not delivered.
+	// Test sends a test message to the channel and returns any delivery error.
 	Test(ctx context.Context, c *fsm.Channel) error
 }
 
-// channelRoutes are those about channels that are told.
+// channelRoutes returns the routes for notification channels.
 func (s *server) channelRoutes() []route {
 	return []route{
-		{method: http.MethodGet, path: "/api/channels", query: listParams, serve: (*server).listChannels, about: "Lists the channels that messages go to, without their URLs."},
+		{method: http.MethodGet, path: "/api/channels", query: listParams, serve: (*server).listChannels, about: "Lists notification channels, without their URLs."},
 		{method: http.MethodGet, path: "/api/channels/:name", serve: (*server).getChannel, about: "Gets a channel, without its URL."},
-		{method: http.MethodPut, path: "/api/channels/:name", write: true, body: jsonBody, serve: (*server).putChannel, about: "Makes a channel, or changes what the body names of it. The key that webhooks are signed with is shown when it is made."},
-		{method: http.MethodDelete, path: "/api/channels/:name", write: true, serve: (*server).deleteChannel, about: "Removes a channel with what waits for it."},
-		{method: http.MethodPost, path: "/api/channels/:name/test", write: true, serve: (*server).testChannel, about: "Sends a test message from the node that is asked, and says what came of it."},
+		{method: http.MethodPut, path: "/api/channels/:name", write: true, body: jsonBody, serve: (*server).putChannel, about: "Creates a channel, or updates the fields in the body. A webhook's signing key is returned only when it is created."},
+		{method: http.MethodDelete, path: "/api/channels/:name", write: true, serve: (*server).deleteChannel, about: "Deletes a channel and its pending notifications."},
+		{method: http.MethodPost, path: "/api/channels/:name/test", write: true, serve: (*server).testChannel, about: "Sends a test message from this node and returns the result."},
 	}
 }
 
@@ -68,7 +68,7 @@ func (s *server) listChannels(c *call) error {
 	return p.answer(c)
 }
 
-// channel finds the one that the path names, for somebody who may change it.
+// channel returns the channel named in the path, if the caller may manage it.
 func (s *server) channel(c *call) (*fsm.State, *fsm.Channel, error) {
 	state, err := s.view(c)
 	if err != nil {
@@ -89,7 +89,7 @@ func (s *server) getChannel(c *call) error {
 	return c.reply(http.StatusOK, channelNow(state, o))
 }
 
-// putChannel makes a channel, or changes one. Its secrets are sealed, and stay when they are left out.
+// putChannel creates or updates a channel. Its secrets are encrypted, and keep their value if omitted.
 func (s *server) putChannel(c *call) error {
 	var in api.ChannelSet
 	if err := c.decodeJSON(&in); err != nil {
@@ -117,7 +117,7 @@ func (s *server) putChannel(c *call) error {
 		return goneSince("channel", name)
 	}
 	answer := api.ChannelSaved{Channel: channelNow(state, made)}
-	if sealed, signs := made.Secrets["key"]; signs { // a repetition of the request that made it shows it too
+	if sealed, signs := made.Secrets["key"]; signs { // a retry of the request that created the key also returns it
 		if now, err := s.Secrets.OpenSecret(c.Request.Context(), channelScope(name), sealed); err == nil && now == key {
 			answer.SigningKey = key
 		}
@@ -125,15 +125,15 @@ func (s *server) putChannel(c *call) error {
 	return c.reply(http.StatusOK, answer)
 }
 
-// channelSet makes the command from what the body names and what there is.
+// channelSet builds the command from the request and the existing channel, if any.
 func (c *call) channelSet(name string, in api.ChannelSet, old *fsm.Channel) (fsm.ChannelSet, error) {
 	cmd := fsm.ChannelSet{Name: name, Project: in.Project, Type: in.Kind, To: in.To, Events: in.Events}
 	if old != nil {
 		switch {
 		case !c.operates(old.Project):
-			return cmd, errs.New(errs.Exists, "the name %q is taken", name).WithField("name").WithHint("give the channel another name")
+			return cmd, errs.New(errs.Exists, "the name %q is already in use", name).WithField("name").WithHint("choose another name")
 		case in.Project != "" && in.Project != old.Project:
-			return cmd, errs.New(errs.Conflict, "the channel %q is for %s", name, cmp.Or(old.Project, "the cluster")).WithField("project").WithHint("give the new one another name, or remove this one first: kontiki channel delete %s", name)
+			return cmd, errs.New(errs.Conflict, "the channel %q belongs to %s", name, cmp.Or(old.Project, "the cluster")).WithField("project").WithHint("choose another name, or delete the existing channel first: kontiki channel delete %s", name)
 		}
 		cmd.From, cmd.Project, cmd.Type = old.CreateIndex, old.Project, cmp.Or(in.Kind, old.Kind)
 		if cmd.Type == old.Kind {
@@ -156,10 +156,11 @@ func (c *call) channelSet(name string, in api.ChannelSet, old *fsm.Channel) (fsm
 	return cmd, refusal(c.rights.Role(""), fsm.Operator, inWords(""))
 }
 
-// sealChannel puts the URL that the body has into the command, and a key when webhooks need one. It gives the key that this request makes.
+// sealChannel adds the encrypted URL to the command, and a signing key if a webhook needs one. It returns the key for
+// this request.
 func (s *server) sealChannel(c *call, cmd *fsm.ChannelSet, in api.ChannelSet) (string, error) {
 	if cmd.Type == fsm.ChannelEmail && in.URL != "" {
-		return "", errs.New(errs.Invalid, "a channel for e-mail has no URL").WithField("url").WithHint("leave it out")
+		return "", errs.New(errs.Invalid, "an email channel cannot have a URL").WithField("url").WithHint("omit it")
 	}
 	key, err := s.signingKey(c, in.SigningKey)
 	if err != nil {
@@ -168,7 +169,7 @@ func (s *server) sealChannel(c *call, cmd *fsm.ChannelSet, in api.ChannelSet) (s
 	values := map[string]string{}
 	if in.URL != "" {
 		if s.Channels == nil {
-			return "", errs.New(errs.Unavailable, "this node sends no messages").WithHint("ask another node")
+			return "", errs.New(errs.Unavailable, "this node cannot send notifications").WithHint("use another node")
 		}
 		if cmd.Host, err = s.Channels.CheckURL(cmd.Type, in.URL, cmd.Project); err != nil {
 			return "", err
@@ -196,13 +197,13 @@ func (s *server) sealChannel(c *call, cmd *fsm.ChannelSet, in api.ChannelSet) (s
 	return key, nil
 }
 
-// signingKey gives the key that the body has, or else a new one.
+// signingKey validates and returns own, or generates a key if own is empty.
 func (s *server) signingKey(c *call, own string) (string, error) {
 	const prefix = "whsec_"
 	if own != "" {
 		text, ok := strings.CutPrefix(own, prefix)
 		if b, err := base64.StdEncoding.DecodeString(text); !ok || err != nil || len(b) < 24 || len(b) > 64 {
-			return "", errs.New(errs.Invalid, "that is no signing key").WithField("signing_key").WithHint("give %s and 24 to 64 bytes in base64, or leave it out to have one made", prefix)
+			return "", errs.New(errs.Invalid, "invalid signing key").WithField("signing_key").WithHint("use %s followed by 24 to 64 bytes in base64, or omit it to generate one", prefix)
 		}
 		return own, nil
 	}
@@ -214,8 +215,9 @@ func (s *server) signingKey(c *call, own string) (string, error) {
 	return prefix + base64.StdEncoding.EncodeToString(sum[:]), nil
 }
 
-// ownChannel finds the channel that a change is about. This node may not know it yet: in doubt the leader is asked how far the log is, for
-// whose it is decides. It is nil for one that is not there: the request may be a repetition.
+// ownChannel returns the channel that a write refers to. Permission depends on the channel's project, so it catches up
+// with the leader if the channel is not found locally. It returns nil if the channel does not exist, because the
+// request may be a retry.
 func (s *server) ownChannel(c *call) (*fsm.Channel, error) {
 	o := s.Replica.State().Channel(c.Param("name"))
 	if o == nil {
@@ -240,7 +242,8 @@ func (s *server) deleteChannel(c *call) error {
 	return c.empty()
 }
 
-// testChannel sends a message now. When that works, what waits after failures is sent soon too.
+// testChannel sends a test message. On success it resets the channel's retry backoff, so that pending notifications are
+// sent soon.
 func (s *server) testChannel(c *call) error {
 	o, err := s.ownChannel(c)
 	if err != nil {
@@ -250,7 +253,7 @@ func (s *server) testChannel(c *call) error {
 		return notFound("channel", c.Param("name"))
 	}
 	if s.Channels == nil {
-		return errs.New(errs.Unavailable, "this node sends no messages").WithHint("ask another node")
+		return errs.New(errs.Unavailable, "this node cannot send notifications").WithHint("use another node")
 	}
 	if err := s.Channels.Test(c.Request.Context(), o); err != nil {
 		e := errs.From(err)

@@ -10,17 +10,17 @@ import (
 	"kontiki/errs"
 )
 
-// usageRoutes are those about what machines and containers use.
+// usageRoutes returns the routes for resource usage.
 func (s *server) usageRoutes() []route {
 	return []route{
-		{method: http.MethodGet, path: "/api/monitoring/usage", query: []string{"node", "project"}, serve: (*server).usage, about: "Says what CPU and memory the nodes and their containers use now, and used in the last hour; of all nodes, or of one, and of one project's containers only."},
+		{method: http.MethodGet, path: "/api/monitoring/usage", query: []string{"node", "project"}, serve: (*server).usage, about: "Returns the CPU and memory usage of nodes and containers, now and over the last hour. Can be filtered by node and project."},
 	}
 }
 
-// usage asks the nodes at the same time. Whoever has no role for the cluster is told of their own projects' containers only.
+// usage queries the nodes concurrently. A caller without a cluster role sees only the containers of their own projects.
 func (s *server) usage(c *call) error {
 	if s.Usage == nil {
-		return notHere("measurements")
+		return notHere("usage metrics")
 	}
 	state, err := s.view(c)
 	if err != nil {
@@ -60,21 +60,22 @@ func (s *server) usage(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// whyUnmeasured says why a node did not tell, without its address: not everybody who may ask is to know that.
+// whyUnmeasured returns the reason why a node reported no usage. It omits the node's address, which not every caller
+// may see.
 func whyUnmeasured(ctx context.Context, err error) string {
 	if ctx.Err() == nil && errs.CodeOf(err) == errs.NotFound {
-		return "its version of Kontiki does not measure"
+		return "the node's version of Kontiki does not report usage"
 	}
-	return "it does not answer"
+	return "the node is unreachable"
 }
 
-// ownUsage gives what this node uses, for its metrics; nil when it does not measure.
+// ownUsage returns a function that reports this node's usage for the metrics, or nil if usage is not measured.
 func (s *server) ownUsage() func() api.Usage {
 	if s.Usage == nil {
 		return nil
 	}
 	return func() api.Usage {
-		out, _ := s.Usage(context.Background(), s.Node.ID(), "") // a node has its own at hand
+		out, _ := s.Usage(context.Background(), s.Node.ID(), "") // reading the local usage cannot fail
 		return out
 	}
 }

@@ -11,12 +11,13 @@ import (
 	"kontiki/inventory"
 )
 
-// shape is the JSON that a route reads and answers; nil for none, or none that has one form.
+// shape holds the types of a route's JSON request and response. A type is nil if there is no body or it has no fixed
+// form.
 type shape struct{ in, out reflect.Type }
 
 func of[T any]() reflect.Type { return reflect.TypeFor[T]() }
 
-// shapes are those of the routes, by method and path.
+// shapes maps each route's method and path to its shape.
 var shapes = map[string]shape{
 	"GET /healthz": {out: of[api.Health]()}, "GET /readyz": {out: of[api.Health]()}, "GET /api/version": {out: of[api.Version]()},
 	"POST /api/backup":                        {in: of[api.Backup]()},
@@ -47,7 +48,7 @@ var shapes = map[string]shape{
 	"PATCH /api/projects/:project/env":        {of[api.EnvChange](), of[api.EnvNames]()},
 	"GET /api/projects/:project/hook":         {out: of[api.Hook]()},
 	"PUT /api/projects/:project/hook":         {of[api.HookSet](), of[api.HookCreated]()},
-	"POST /hooks/:project":                    {out: of[api.HookAnswer]()}, // what it reads is the git server's to say
+	"POST /hooks/:project":                    {out: of[api.HookAnswer]()}, // the git server defines the request format
 	"GET /api/deployments":                    {out: of[api.Page[fsm.Deployment]]()},
 	"GET /api/deployments/:id":                {out: of[api.PastDeployment]()},
 	"POST /api/deployments/:id/cancel":        {out: of[fsm.Deployment]()},
@@ -109,8 +110,7 @@ var shapes = map[string]shape{
 	"POST /api/projects/:project/volumes/accept-change": {of[api.VolumeAcceptChange](), of[api.Volumes]()},
 }
 
-// schemas makes JSON schemas of the types that the API sends, as encoding/json writes them. Types with a name become
-// components that others refer to.
+// schemas generates JSON schemas that match the output of encoding/json. Named types become reusable components.
 type schemas map[string]any
 
 var own = map[reflect.Type]any{
@@ -121,7 +121,7 @@ var own = map[reflect.Type]any{
 	of[errs.Code]():       map[string]any{"type": "string"},
 }
 
-// of gives the schema of a type.
+// of returns the schema of a type.
 func (s schemas) of(t reflect.Type) map[string]any {
 	if known, ok := own[t]; ok {
 		return known.(map[string]any)
@@ -150,11 +150,11 @@ func (s schemas) of(t reflect.Type) map[string]any {
 	return map[string]any{"type": "integer"}
 }
 
-// named gives a reference to the schema of a struct; one of a list has no name of its own.
+// named returns a reference to a struct's schema. Generic types, such as pages, are inlined instead.
 func (s schemas) named(t reflect.Type) map[string]any {
 	name := t.String() // such as fsm.Project
 	if t == of[inventory.Zombie]() {
-		name = "inventory.Stray" // as the released description of the API has it
+		name = "inventory.Stray" // the name in the released OpenAPI document
 	}
 	if strings.Contains(name, "[") {
 		return s.object(t)
@@ -167,7 +167,7 @@ func (s schemas) named(t reflect.Type) map[string]any {
 	return map[string]any{"$ref": "#/components/schemas/" + name}
 }
 
-// object gives the schema of a struct: what is always written is required.
+// object returns the schema of a struct. Fields that are never omitted are required.
 func (s schemas) object(t reflect.Type) map[string]any {
 	properties, required := map[string]any{}, []string{}
 	s.fields(t, properties, &required)
@@ -186,12 +186,13 @@ func (s schemas) fields(t reflect.Type, properties map[string]any, required *[]s
 			if _, again := properties[name]; !again && !strings.Contains(options, "omit") {
 				*required = append(*required, name)
 			}
-			properties[name] = s.of(f.Type) // one of the struct itself comes after those it embeds
+			properties[name] = s.of(f.Type) // a struct's own fields come after, and override, embedded ones
 		}
 	}
 }
 
-// request is the schema of a body: whatever is left out stays, or has its default.
+// request returns the schema of a request body. No field is required: an omitted one keeps its current or default
+// value.
 func (s schemas) request(t reflect.Type) map[string]any {
 	whole := s.object(t)
 	delete(whole, "required")

@@ -18,22 +18,22 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// server is the API with its state: little more than caches and counters.
+// server implements the API. Its own state is mostly caches and counters.
 type server struct {
 	Deps
 	origin     *http.CrossOriginProtection
-	nodeID     []string      // as a header's value
-	boot       string        // begins the request IDs given here
-	requests   atomic.Uint64 // counts them
-	streams    atomic.Int64  // open ones
-	uploads    atomic.Int64  // under way
-	deliveries atomic.Int64  // of webhooks, being read
-	large      atomic.Int64  // of them, those of which much has come
+	nodeID     []string      // preallocated header value
+	boot       string        // prefix of generated request IDs
+	requests   atomic.Uint64 // counter for generated request IDs
+	streams    atomic.Int64  // open streams
+	uploads    atomic.Int64  // uploads in progress
+	deliveries atomic.Int64  // webhook deliveries being read
+	large      atomic.Int64  // those deliveries that exceed largeDelivery
 	bodies     bodyCache
 	document   []byte // the OpenAPI document
 	exporter   *monitor.Exporter
-	silence    silence // of the mirror
-	people     people  // who sign in
+	silence    silence
+	people     people
 }
 
 func newBootID() string {
@@ -42,7 +42,7 @@ func newBootID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// engine registers the routes. No gin middleware is used: what every request needs is done by serve.
+// engine registers the routes. It uses no gin middleware; serve does the work common to all requests.
 func (s *server) engine() *gin.Engine {
 	gin.SetMode(gin.ReleaseMode)
 	e := gin.New()
@@ -61,8 +61,8 @@ func (s *server) engine() *gin.Engine {
 	}
 	s.document = document(routes)
 	unknown := &route{path: "unknown", open: true, serve: func(_ *server, c *call) error {
-		return errs.New(errs.NotFound, "the API has no path %s", errs.Clip(c.Request.URL.Path)).
-			WithHint("see all paths: GET /api/openapi.json")
+		return errs.New(errs.NotFound, "API path %s not found", errs.Clip(c.Request.URL.Path)).
+			WithHint("list all paths with: GET /api/openapi.json")
 	}}
 	wrong := &route{path: "unknown", open: true, serve: func(_ *server, c *call) error {
 		return errs.New(errs.MethodNotAllowed, "the method %s is not allowed for %s", errs.Clip(c.Request.Method), errs.Clip(c.Request.URL.Path)).
@@ -73,38 +73,38 @@ func (s *server) engine() *gin.Engine {
 	return e
 }
 
-// route is one row of the table of routes.
+// route is one entry in the route table.
 type route struct {
 	method string
 	path   string // in gin's form
 	about  string // one sentence for the OpenAPI document
 	query  []string
 	open   bool     // needs no API token
-	rule   api.Rule // who may ask for it, when it is not open; of api.Rules
-	stream bool     // answers with a stream
-	write  bool     // takes an Idempotency-Key
-	body   []string // media types it reads
+	rule   api.Rule // required role, from api.Rules; unused if open
+	stream bool     // responds with a stream
+	write  bool     // accepts an Idempotency-Key
+	body   []string // accepted media types
 	serve  func(s *server, c *call) error
 }
 
-// call is one request on its way.
+// call holds the state of one request.
 type call struct {
 	*gin.Context
 	route  *route
 	id     string
-	token  *fsm.Token // who asks; nil on open routes
-	rights fsm.Rights // of the token
+	token  *fsm.Token // the caller; nil on open routes
+	rights fsm.Rights // the token's permissions
 	// session is nil if the request carries an API token. If the session was started with an API token, token is that token.
 	session *fsm.Token
-	state   *fsm.State // in which token was found
-	hash    [32]byte   // of its secret
+	state   *fsm.State // the state in which token was found
+	hash    [32]byte   // hash of the bearer secret
 	query   params
-	about   string          // project that it is about, as far as that is known; "" for the cluster
-	past    *fsm.Deployment // found in the mirror when the caller's rights were looked at
-	doc     sentJSON        // the JSON body, also for telling a repetition from another request
+	about   string          // the project concerned, if known; "" for the cluster
+	past    *fsm.Deployment // deployment fetched from the mirror during authorisation
+	doc     sentJSON        // the JSON body, also used to recognise a retry
 
-	round  int       // proposals of this request that others' changes came before
-	values [6]string // of headers: one allocation for all of them
+	round  int       // number of proposals that lost to a concurrent change
+	values [6]string // backing array for header values, to save allocations
 	used   int
 }
 
@@ -119,16 +119,16 @@ func (c *call) set(h http.Header, name, value string) {
 	h[name] = c.values[c.used-1 : c.used : c.used]
 }
 
-// longWrite is how long a write may take that is many.
+// longWrite is the response deadline for a slow request, such as one that commits many commands.
 const longWrite = 2 * time.Minute
 
-// takeLong gives a write that is many the time for it; done takes it back.
+// takeLong extends the response deadline to longWrite. Call done to clear it.
 func (c *call) takeLong() (done func()) {
 	c.extend(time.Time{}, time.Now().Add(longWrite))
 	return func() { c.extend(time.Time{}, time.Time{}) } // the connection may serve other requests
 }
 
-// serve does what every request needs, around the route's own work.
+// serve wraps a route's handler with request IDs, authorisation, error handling and metrics.
 func (s *server) serve(g *gin.Context, r *route) {
 	c := &call{Context: g, route: r}
 	began := time.Now()
@@ -168,7 +168,7 @@ func (s *server) run(c *call) (err error) {
 	return s.serveRoute(c)
 }
 
-// requestID takes the caller's ID when it is harmless and makes one otherwise.
+// requestID returns the client's request ID if it is safe to log, and otherwise generates one.
 func (s *server) requestID(r *http.Request) string {
 	if id := r.Header.Get(api.HeaderRequestID); id != "" && len(id) <= 64 && harmless(id) {
 		return id
@@ -185,7 +185,7 @@ func harmless(id string) bool {
 	return true
 }
 
-// finished counts and logs the request: its route, never its path or query, which may hold what is nobody's business.
+// finished records metrics and logs the request. It logs only the route, because the path and query may be sensitive.
 func (s *server) finished(c *call, began time.Time) {
 	took := time.Since(began)
 	if !c.route.stream {

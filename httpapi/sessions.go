@@ -30,7 +30,7 @@ func (s *server) listSessions(c *call) error {
 	return p.answer(c)
 }
 
-// endSessions ends sessions of the caller's own.
+// endSessions signs out one or all of the caller's sessions.
 func (s *server) endSessions(c *call) error {
 	id, one := c.query["id"]
 	end := fsm.SessionEnd{ID: id, User: c.token.User}
@@ -40,9 +40,9 @@ func (s *server) endSessions(c *call) error {
 			return c.empty()
 		}
 	case c.rights.User == nil || id == api.ThisSession:
-		return errs.New(errs.Conflict, "the request comes with an API token, which is no session").WithHint("end it with: kontiki token revoke %s", c.token.ID)
+		return errs.New(errs.Conflict, "the request uses an API token, not a session").WithHint("revoke the token with: kontiki token revoke %s", c.token.ID)
 	case one && id == "":
-		return errs.New(errs.Invalid, "the ID is empty").WithField("id").WithHint("leave it out to end all sessions")
+		return errs.New(errs.Invalid, "the ID is empty").WithField("id").WithHint("omit it to sign out all sessions")
 	case id == "":
 		s.people.local.end(func(t *fsm.Token) bool { return t.User == end.User })
 	}

@@ -20,20 +20,20 @@ func (s *server) getSettings(c *call) error {
 	return c.reply(http.StatusOK, c.settingsFor(state.Settings()))
 }
 
-// settingsRounds is how many changes of others, made between reading and committing, one change of settings gets over.
+// settingsRounds is the maximum number of attempts when a settings update conflicts with concurrent ones.
 const settingsRounds = 16
 
-// settingsChange is the body of a change of settings: what it does not name stays, and a duration that is null is unset.
+// settingsChange is the body of a settings update. Omitted fields are unchanged, and a null duration is unset.
 type settingsChange struct {
 	fsm.Settings
 	Deadlines   phaseChange `json:"deadlines"`
 	StuckPhases phaseChange `json:"stuck_phases"`
 }
 
-// phaseChange has new durations for single phases; nil unsets one.
+// phaseChange holds new durations for individual phases. A nil value unsets one.
 type phaseChange map[fsm.Phase]*fsm.Millis
 
-// over gives durations as they are with the change, and leaves the old ones alone.
+// over returns a copy of old with the change applied.
 func (p phaseChange) over(old map[fsm.Phase]fsm.Millis) map[fsm.Phase]fsm.Millis {
 	out := maps.Clone(old)
 	for phase, d := range p {
@@ -49,9 +49,9 @@ func (p phaseChange) over(old map[fsm.Phase]fsm.Millis) map[fsm.Phase]fsm.Millis
 	return out
 }
 
-// updateSettings changes what the body names. What it leaves out stays as it is, also when others change that at the
-// same time: settings are committed only on top of those they were made from, else they are made anew. Each round has a
-// command ID of its own, so a repetition under the same key goes through the same rounds to the same answer.
+// updateSettings updates the settings in the body. It uses compare-and-swap and retries on conflict, so concurrent
+// changes to other settings are preserved. Each round has its own command ID, so a retry with the same idempotency key
+// replays the same rounds and gets the same response.
 func (s *server) updateSettings(c *call) error {
 	if err := s.catchUp(c); err != nil {
 		return err
@@ -81,17 +81,17 @@ func (s *server) updateSettings(c *call) error {
 	}
 }
 
-// putSettings proposes the settings this node knows with what the body changes in them.
+// putSettings proposes this node's current settings with the body's changes applied.
 func (s *server) putSettings(c *call) (fsm.Result, error) {
 	cluster := s.Replica.State().Cluster()
 	if cluster == nil {
-		return fsm.Result{}, errs.New(errs.NotFound, "there is no cluster yet").WithHint("make one with: kontiki init")
+		return fsm.Result{}, errs.New(errs.NotFound, "the cluster is not initialised").WithHint("create it with: kontiki init")
 	}
 	change := settingsChange{Settings: cluster.Settings}
-	change.PublicAddresses = slices.Clone(change.PublicAddresses) // else a new list is written over the committed one
+	change.PublicAddresses = slices.Clone(change.PublicAddresses) // otherwise Unmarshal would overwrite the committed slice
 	change.BackupRecipients = slices.Clone(change.BackupRecipients)
 	if err := json.Unmarshal(c.doc, &change); err != nil {
-		return fsm.Result{}, errs.New(errs.InvalidJSON, "the body is not valid: %w", err)
+		return fsm.Result{}, errs.New(errs.InvalidJSON, "invalid request body: %w", err)
 	}
 	settings := change.Settings
 	settings.Deadlines, settings.StuckPhases = change.Deadlines.over(settings.Deadlines), change.StuckPhases.over(settings.StuckPhases)
@@ -101,7 +101,7 @@ func (s *server) putSettings(c *call) (fsm.Result, error) {
 	return s.propose(c, fsm.SettingsPut{From: cluster.ModifyIndex, Settings: settings}, c.doc)
 }
 
-// checkPhases refuses a duration of the setting for what is no phase.
+// checkPhases rejects unknown phase names in a setting.
 func checkPhases(setting string, durations phaseChange) error {
 	for phase := range durations {
 		if phase.Order() < 0 {
@@ -115,7 +115,7 @@ func checkPhases(setting string, durations phaseChange) error {
 	return nil
 }
 
-// checkCredentials refuses to name a credential that is not there, or is for something else.
+// checkCredentials rejects a setting that refers to a missing credential or one of the wrong kind.
 func (s *server) checkCredentials(old, now fsm.Settings) error {
 	for _, x := range []struct {
 		field, old, now string
@@ -126,25 +126,26 @@ func (s *server) checkCredentials(old, now fsm.Settings) error {
 		if x.now == x.old || x.now == "" {
 			continue
 		}
-		hint := "store it first: kontiki credential set " + x.now + " --kind " + string(x.kind) + " …"
+		hint := "create it first: kontiki credential set " + x.now + " --kind " + string(x.kind) + " …"
 		switch c := s.Replica.State().Credential(x.now); {
 		case c == nil:
-			return errs.New(errs.Invalid, "%s names the credential %q, which there is not", x.field, x.now).WithField(x.field).WithHint("%s", hint)
+			return errs.New(errs.Invalid, "%s refers to the credential %q, which does not exist", x.field, x.now).WithField(x.field).WithHint("%s", hint)
 		case c.Kind != x.kind:
-			return errs.New(errs.Invalid, "%s names the credential %q, which is of the kind %s", x.field, x.now, c.Kind).WithField(x.field).WithHint("%s", hint)
+			return errs.New(errs.Invalid, "%s refers to the credential %q, which has the wrong kind (%s)", x.field, x.now, c.Kind).WithField(x.field).WithHint("%s", hint)
 		}
 	}
 	return nil
 }
 
-// checkRecipients refuses to change who can open backups for anybody but an administrator: a backup has the keys to everything.
+// checkRecipients allows only administrators to change the backup recipients, because a backup contains all of the
+// cluster's keys.
 func (s *server) checkRecipients(c *call, old, now fsm.Settings) error {
 	if slices.Equal(old.BackupRecipients, now.BackupRecipients) {
 		return nil
 	}
 	if has := c.rights.Role(""); !has.Covers(fsm.Admin) {
-		return errs.New(errs.Forbidden, "backup_recipients takes the role %s for the cluster, and the token has the role %s", fsm.Admin, has).WithField("backup_recipients").
-			WithHint("whoever opens a backup has the keys to everything: ask an administrator")
+		return errs.New(errs.Forbidden, "changing backup_recipients requires the %s role on the cluster, but the token has the %s role", fsm.Admin, has).WithField("backup_recipients").
+			WithHint("ask an administrator: anyone who can decrypt a backup has all of the cluster's keys")
 	}
 	if s.CheckRecipients == nil {
 		return nil

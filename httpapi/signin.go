@@ -15,11 +15,11 @@ import (
 	"kontiki/internal/auth"
 )
 
-// people is what this node knows of those who sign in.
+// signInState holds this node's rate limits, password checker and local sessions.
 type people struct {
 	guard     *auth.Guard
 	passwords *auth.Checker
-	digest    func([]byte) []byte // with a key that all nodes have
+	digest    func([]byte) []byte // keyed digest; every node has the same key
 	failed    failures
 	local     localSessions
 }
@@ -37,16 +37,16 @@ func newPeople(digest func([]byte) []byte) people {
 	return people{guard: auth.NewGuard(), passwords: auth.NewChecker(), digest: digest}
 }
 
-// from gives the address that a request comes from.
+// from returns the client's address.
 func (s *server) from(c *call) string { return s.address(c.Request) }
 
-// client is whom attempts are counted for.
+// client returns the key under which the client's attempts are rate-limited.
 func (s *server) client(c *call) string { return auth.Client(s.from(c)) }
 
-// wrongToken slows down who shows many tokens that nobody has. refused is what the caller is told otherwise.
+// wrongToken rate-limits clients that present many invalid tokens. It returns refused unless the limit is exceeded.
 func (s *server) wrongToken(c *call, refused error) error {
 	if errs.CodeOf(refused) != errs.Unauthorized {
-		return refused // whether it is one is not known
+		return refused // the token could not be checked
 	}
 	if err := s.people.guard.WrongToken(s.client(c)); err != nil {
 		return err
@@ -54,14 +54,14 @@ func (s *server) wrongToken(c *call, refused error) error {
 	return refused
 }
 
-// signIn makes a session: a token with a secret that nobody had before, whatever the request brought.
+// signIn creates a session. Its secret is always newly generated, which prevents session fixation.
 func (s *server) signIn(c *call) error {
 	var in api.SignIn
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
 	if in.Name == "" || in.Password == "" {
-		return errs.New(errs.Invalid, "the name or the password is missing").WithField("name").WithHint("give both")
+		return errs.New(errs.Invalid, "a username and a password are required").WithField("name").WithHint("provide both")
 	}
 	state, err := s.newest(c)
 	if err != nil {
@@ -91,20 +91,22 @@ func (s *server) session(c *call, name, hash, secret string) fsm.SessionBegin {
 	return fsm.SessionBegin{Password: hash, Token: fsm.Token{ID: fsm.NewID(), Hash: sum[:], User: name, Address: s.from(c), ExpiresAt: fsm.Now() + fsm.SessionSpan}}
 }
 
-// newest gives a state that has everything acknowledged before the request: a password may have been set through another node.
+// newest returns a state that includes every write acknowledged before the request, because a password may have been
+// set through another node.
 func (s *server) newest(c *call) (*fsm.State, error) {
 	if err := s.waitForMinIndex(c); err != nil {
 		return nil, err
 	}
 	if s.Renew != nil {
 		if err := s.Renew(c.Request.Context()); err != nil {
-			return nil, errs.New(errs.Unavailable, "nobody can sign in through this node now: %w", err).WithHint("ask another node, or try again in a moment")
+			return nil, errs.New(errs.Unavailable, "sign-in is temporarily unavailable on this node: %w", err).WithHint("retry in a moment, or use another node")
 		}
 	}
 	return s.Replica.State(), nil
 }
 
-// checkPassword gives the hash that the password is of. A wrong name is answered as a wrong password is, and takes as long.
+// checkPassword verifies the password and returns its stored hash. An unknown username gets the same error as a wrong
+// password, and takes as long.
 func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string, error) {
 	client := s.client(c)
 	attempt := auth.Attempt{Client: client, Account: in.Name, Known: s.known(state, in, client)}
@@ -116,18 +118,19 @@ func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string
 		hash = u.Password
 	}
 	right, err := s.people.passwords.Check(c.Request.Context(), client, hash, in.Password)
-	if err != nil { // it stays counted: who breaks off requests could guess without a pause otherwise
+	if err != nil { // the attempt still counts, or cancelling requests would bypass the rate limit
 		return "", err
 	}
 	if !right {
 		s.tellFailure(c, state, in.Name)
-		return "", errs.New(errs.Unauthorized, "the name or the password is not right").WithHint("try again, or ask an administrator for a new link: kontiki user invite")
+		return "", errs.New(errs.Unauthorized, "incorrect username or password").WithHint("try again, or ask an administrator for a new link: kontiki user invite")
 	}
 	s.people.guard.Right(attempt)
 	return hash, nil
 }
 
-// known tells the browser, or else the address, when the person has signed in from there before.
+// known returns the browser's marker, or else the client's address, if the user has signed in from there before.
+// Otherwise it returns "".
 func (s *server) known(state *fsm.State, in api.SignIn, client string) string {
 	if own := auth.Marked(s.people.digest, in.Name, in.Browser); own != "" {
 		return own
@@ -140,14 +143,14 @@ func (s *server) known(state *fsm.State, in api.SignIn, client string) string {
 	return ""
 }
 
-// setPassword sets a password with the key of a one-time link, or in place of the old one.
+// setPassword sets a password, authenticated by the key of a one-time link or by the old password.
 func (s *server) setPassword(c *call) error {
 	var in api.PasswordSet
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
 	if (in.Key == "") == (in.Old == "") {
-		return errs.New(errs.Invalid, "it takes the key of a one-time link, or the old password").WithField("old").WithHint("give one of the two")
+		return errs.New(errs.Invalid, "either the key from a one-time link or the old password is required").WithField("old").WithHint("provide exactly one of them")
 	}
 	if err := auth.Accept(in.Name, in.Password); err != nil {
 		return err
@@ -161,7 +164,7 @@ func (s *server) setPassword(c *call) error {
 		sum := sha256.Sum256([]byte(in.Key))
 		set.Invite = sum[:]
 		if u := state.UserByInvite(set.Invite, fsm.Now()); u == nil || u.Name != in.Name {
-			return s.wrongToken(c, errs.New(errs.Unauthorized, "the link is no longer good: it was used, or has expired").WithHint("ask an administrator for another one: kontiki user invite"))
+			return s.wrongToken(c, errs.New(errs.Unauthorized, "the link has expired or was already used").WithHint("ask an administrator for a new link: kontiki user invite"))
 		}
 	} else if set.Replaces, err = s.checkPassword(c, state, api.SignIn{Name: in.Name, Password: in.Old}); err != nil {
 		return err
@@ -175,21 +178,21 @@ func (s *server) setPassword(c *call) error {
 	return c.empty()
 }
 
-// commandOf makes the command of a request without a token.
+// commandOf builds the command for a request that has no token.
 func (s *server) commandOf(c *call, body fsm.Body, actor string) fsm.Command {
 	cmd := fsm.NewCommand(body, actor)
 	cmd.Caller = &fsm.Caller{Via: api.Via(c.Request.Context()), Address: s.from(c), Request: c.id}
 	return cmd
 }
 
-// How many failed sign-ins of one node become part of the audit.
+// Limits on the failed sign-ins that one node adds to the audit log.
 const (
 	failuresSpan = 10 * time.Minute
-	mostFailures = 30 // in that time, each of another name
+	mostFailures = 30 // distinct usernames per failuresSpan
 	failureWait  = 2 * time.Second
 )
 
-// failures are the names whose failed sign-ins were told.
+// failures holds the usernames whose failed sign-ins were recently audited.
 type failures struct {
 	mu    sync.Mutex
 	since time.Time
@@ -209,8 +212,8 @@ func (f *failures) first(name string) bool {
 	return true
 }
 
-// tellFailure puts a failed sign-in into the audit, by a command that is refused. It takes as long for a name that nobody has, which is
-// not told: people type passwords there.
+// auditFailedSignIn records a failed sign-in by proposing a command that Apply rejects. An unknown username takes as
+// long, but is not recorded, because users sometimes type their password in that field.
 func (s *server) tellFailure(c *call, state *fsm.State, name string) {
 	if state.Level() < fsm.Level6 || !s.people.failed.first(errs.Clip(name)) {
 		return
@@ -222,6 +225,6 @@ func (s *server) tellFailure(c *call, state *fsm.State, name string) {
 	defer cancel()
 	refused := s.session(c, name, "", rand.Text())
 	if _, err := s.Replica.Propose(ctx, s.commandOf(c, refused, "sign-in:"+name)); errs.CodeOf(err) != errs.Unauthorized {
-		s.Logger.Warn("failed sign-in is not in the audit", "request_id", c.id, "error", err)
+		s.Logger.Warn("failed to add a failed sign-in to the audit log", "request_id", c.id, "error", err)
 	}
 }

@@ -15,17 +15,17 @@ import (
 	"kontiki/internal/plantext"
 )
 
-// request is a deployment on its way into the log.
+// request is a deployment request and the command being built from it.
 type request struct {
 	api.Deploy
 	cmd     fsm.DeploymentCreate
-	content any // tells this request from another one under the same key
+	content any // identifies the request, to detect reuse of an idempotency key
 }
 
 const typeMultipart = "multipart/form-data"
 
-// deploy takes an archive as the body with the rest in the query, a git repository or an image as JSON, or an archive
-// with JSON before it.
+// deploy creates a deployment. The body is an archive (with options in the query), a JSON document that names a git
+// repository or an image, or a multipart body with a JSON document followed by an archive.
 func (s *server) deploy(c *call) error {
 	if _, err := c.idempotencyKey(); err != nil {
 		return err
@@ -34,7 +34,7 @@ func (s *server) deploy(c *call) error {
 	if err := checkName("project", "project", r.cmd.Project); err != nil {
 		return err
 	}
-	media, args, _ := mime.ParseMediaType(c.Request.Header.Get("Content-Type")) // what cannot be read is no archive's type
+	media, args, _ := mime.ParseMediaType(c.Request.Header.Get("Content-Type")) // deployArchive rejects an invalid type
 	switch media {
 	case api.ContentTypeJSON:
 		return s.deployJSON(c, r)
@@ -44,7 +44,7 @@ func (s *server) deploy(c *call) error {
 	return s.deployArchive(c, r)
 }
 
-// deployArchive is for an archive that is the whole body.
+// deployArchive handles a request whose body is the archive.
 func (s *server) deployArchive(c *call, r *request) error {
 	var err error
 	if r.Deploy, err = c.deployQuery(); err != nil {
@@ -72,7 +72,7 @@ func (s *server) deployArchive(c *call, r *request) error {
 	return s.create(c, r)
 }
 
-// deployJSON is for what is fetched by the cluster: a git repository or an image.
+// deployJSON handles a source that the cluster fetches: a git repository or an image.
 func (s *server) deployJSON(c *call, r *request) error {
 	if err := c.noQuery(); err != nil {
 		return err
@@ -81,8 +81,8 @@ func (s *server) deployJSON(c *call, r *request) error {
 		return err
 	}
 	if r.Git == nil && r.Image == nil {
-		return errs.New(errs.Invalid, "the request does not say what to deploy").WithField("git").
-			WithHint("give git or image; an archive is sent as multipart/form-data or as the body itself")
+		return errs.New(errs.Invalid, "the request does not specify what to deploy").WithField("git").
+			WithHint("set git or image, or send an archive as the body or as multipart/form-data")
 	}
 	if err := s.check(c, r, "spec"); err != nil {
 		return err
@@ -94,14 +94,14 @@ func (s *server) deployJSON(c *call, r *request) error {
 	return s.create(c, r)
 }
 
-// deployParts is for an archive behind a JSON document about it.
+// deployParts handles a multipart body: a JSON document followed by an archive.
 func (s *server) deployParts(c *call, r *request, boundary string) error {
 	if err := c.noQuery(); err != nil {
 		return err
 	}
 	if boundary == "" {
 		return errs.New(errs.UnsupportedType, "the Content-Type %s has no boundary", typeMultipart).WithField("Content-Type").
-			WithHint("let the HTTP library make the Content-Type")
+			WithHint("let your HTTP library set the Content-Type")
 	}
 	parts := multipart.NewReader(c.Request.Body, boundary)
 	c.readWithin(readJSON)
@@ -114,7 +114,7 @@ func (s *server) deployParts(c *call, r *request, boundary string) error {
 		return brokenBody(c.Request, int64(len(raw)), err)
 	}
 	if len(raw) > maxJSON {
-		return errs.New(errs.TooLarge, "the part deployment is larger than the limit of %d bytes", maxJSON).WithHint("send less")
+		return errs.New(errs.TooLarge, "the deployment part is larger than the limit of %d bytes", maxJSON).WithHint("send a smaller request")
 	}
 	if err := c.decode(raw, &r.Deploy); err != nil {
 		return err
@@ -132,7 +132,7 @@ func (s *server) deployParts(c *call, r *request, boundary string) error {
 	return s.deployPart(c, r, parts)
 }
 
-// deployPart goes on with the archive, which must be the last part.
+// deployPart reads the archive, which must be the last part.
 func (s *server) deployPart(c *call, r *request, parts *multipart.Reader) error {
 	done, err := s.beginUpload(c)
 	if err != nil {
@@ -151,7 +151,7 @@ func (s *server) deployPart(c *call, r *request, parts *multipart.Reader) error 
 		return err
 	}
 	if _, err := parts.NextRawPart(); err != io.EOF {
-		return errs.New(errs.Invalid, "the request has another part after the archive").WithField("archive").WithHint("send only the parts deployment and archive, in this order")
+		return errs.New(errs.Invalid, "the request has another part after the archive").WithField("archive").WithHint("send only the deployment and archive parts, in that order")
 	}
 	r.content = confidential{[]any{c.doc, r.cmd.Source.Digest}}
 	return s.create(c, r)
@@ -164,29 +164,29 @@ func first(a, b string) string {
 	return a
 }
 
-// nextPart gives the next part of the body, which must have that name.
+// nextPart returns the next part of the body, which must have the given name.
 func nextPart(parts *multipart.Reader, name string) (*multipart.Part, error) {
 	p, err := parts.NextRawPart()
 	if err == io.EOF || err == nil && p.FormName() != name {
 		got := "the end of the body"
 		if err == nil {
-			got = "a part " + errs.Clip(p.FormName())
+			got = "the part " + errs.Clip(p.FormName())
 		}
-		return nil, errs.New(errs.Invalid, "the request should have the part %s here, and has %s", name, got).WithField(name).
-			WithHint("send the part deployment, which is JSON, and after it the part archive")
+		return nil, errs.New(errs.Invalid, "expected the %s part, but found %s", name, got).WithField(name).
+			WithHint("send the deployment part (JSON), followed by the archive part")
 	}
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "the body is incomplete, or its parts do not match its Content-Type: %w", err).
-			WithField(name).WithHint("send the part deployment, which is JSON, and after it the part archive")
+			WithField(name).WithHint("send the deployment part (JSON), followed by the archive part")
 	}
 	return p, nil
 }
 
-// noQuery refuses parameters that belong into the JSON document.
+// noQuery rejects query parameters, because they belong in the JSON document.
 func (c *call) noQuery() error {
 	for name := range c.query {
-		return errs.New(errs.Invalid, "the parameter %s is only for requests whose whole body is the archive", name).WithField(name).
-			WithHint("write it into the JSON document")
+		return errs.New(errs.Invalid, "the parameter %s is only allowed when the body is an archive", name).WithField(name).
+			WithHint("set it in the JSON document")
 	}
 	return nil
 }
@@ -200,11 +200,11 @@ func (s *server) resolve(c *call, r *request, field string) (inheritance, error)
 	return base, err
 }
 
-// check refuses what need not go any further and resolves the rest: into the spec to be run, and the source to be
-// fetched. field is where the spec stands in the request.
+// check validates the request and resolves its spec and source into r.cmd. field is the path of the spec in the
+// request.
 func (s *server) check(c *call, r *request, field string) error {
 	if len(r.Label) > 200 || !fsm.Printable(r.Label) {
-		return errs.New(errs.Invalid, "the label is not valid: it has %d bytes, or control characters in it", len(r.Label)).WithField("label").WithHint("give at most 200 bytes, without control characters")
+		return errs.New(errs.Invalid, "invalid label (%d bytes): it is too long or contains control characters", len(r.Label)).WithField("label").WithHint("use at most 200 bytes, without control characters")
 	}
 	if r.Environment != "" {
 		if err := checkName("environment", "environment", r.Environment); err != nil {
@@ -219,7 +219,7 @@ func (s *server) check(c *call, r *request, field string) error {
 	r.cmd.Source = fsm.Source{Type: fsm.SourceUpload, Label: r.Label}
 	switch {
 	case r.Git != nil && r.Image != nil:
-		return errs.New(errs.Invalid, "a git repository cannot be combined with an image").WithField("image").WithHint("give one of the two")
+		return errs.New(errs.Invalid, "a git repository cannot be combined with an image").WithField("image").WithHint("use only one of them")
 	case r.Git != nil:
 		r.cmd.Source.Type = fsm.SourceGit
 		r.cmd.Source.Git, err = s.checkGit(c, r.Git)
@@ -237,15 +237,15 @@ func (s *server) check(c *call, r *request, field string) error {
 	return nil
 }
 
-// checkGit refuses a repository that must not be cloned.
+// checkGit validates a git source and returns the form to store.
 func (s *server) checkGit(c *call, g *fsm.Git) (*fsm.Git, error) {
 	switch {
 	case s.CheckGit == nil:
 		return nil, notHere("git")
 	case g.URL == "":
-		return nil, errs.New(errs.Invalid, "no repository is named").WithField("git.url").WithHint("give one such as https://git.example.org/team/app.git")
+		return nil, errs.New(errs.Invalid, "a repository URL is required").WithField("git.url").WithHint("use a URL such as https://git.example.org/team/app.git")
 	case g.Commit != "":
-		return nil, errs.New(errs.Invalid, "git.commit cannot be set: the cluster fills it in").WithField("git.commit").WithHint("name the commit in git.ref")
+		return nil, errs.New(errs.Invalid, "git.commit cannot be set: the cluster fills it in").WithField("git.commit").WithHint("put the commit in git.ref")
 	}
 	kept := *g
 	var err error
@@ -255,15 +255,15 @@ func (s *server) checkGit(c *call, g *fsm.Git) (*fsm.Git, error) {
 	return &kept, s.checkSource(c, fsm.Source{Type: fsm.SourceGit, Git: &kept})
 }
 
-// checkImage refuses what names no image.
+// checkImage validates an image source and returns the form to store.
 func (s *server) checkImage(c *call, in *fsm.Image) (*fsm.Image, error) {
 	switch {
 	case s.NormalizeImage == nil:
-		return nil, notHere("engine for images")
+		return nil, notHere("Docker engine for images")
 	case in.Reference == "":
-		return nil, errs.New(errs.Invalid, "no image is named").WithField("image.reference").WithHint("give one such as nginx:1.27")
+		return nil, errs.New(errs.Invalid, "an image reference is required").WithField("image.reference").WithHint("use a reference such as nginx:1.27")
 	case in.Digest != "":
-		return nil, errs.New(errs.Invalid, "image.digest cannot be set: the cluster fills it in").WithField("image.digest").WithHint("write the digest into the reference: name@sha256:…")
+		return nil, errs.New(errs.Invalid, "image.digest cannot be set: the cluster fills it in").WithField("image.digest").WithHint("put the digest in the reference: name@sha256:…")
 	}
 	image := *in
 	var err error
@@ -273,8 +273,8 @@ func (s *server) checkImage(c *call, in *fsm.Image) (*fsm.Image, error) {
 	return &image, s.checkSource(c, fsm.Source{Type: fsm.SourceImage, Image: &image})
 }
 
-// checkSource asks the state whether such a source can be deployed. This node may not know its credential yet: in doubt
-// the leader is asked how far the log is.
+// checkSource checks the source against the state. If its credential is not found locally, it catches up with the
+// leader and checks again.
 func (s *server) checkSource(c *call, source fsm.Source) error {
 	err := s.Replica.State().CheckSource(c.Param("project"), source)
 	if errs.CodeOf(err) != errs.NotFound {
@@ -286,8 +286,8 @@ func (s *server) checkSource(c *call, source fsm.Source) error {
 	return s.Replica.State().CheckSource(c.Param("project"), source)
 }
 
-// inField names the part of the request that an error of another package is about: what it names itself below an object,
-// or else a part of its own.
+// inField attributes another package's error to a request field: the error's own field prefixed with object, or
+// otherwise if it names none.
 func inField(err error, object, otherwise string) error {
 	e := *errs.From(err)
 	if e.Field == "" {
@@ -299,11 +299,11 @@ func inField(err error, object, otherwise string) error {
 	return e.WithField(object + "." + e.Field)
 }
 
-// beginUpload counts an upload and refuses one too many; done ends it.
+// beginUpload enforces MaxUploads. The caller must call done when the upload ends.
 func (s *server) beginUpload(c *call) (done func(), err error) {
 	if s.uploads.Add(1) > int64(s.MaxUploads) {
 		s.uploads.Add(-1)
-		return nil, errs.New(errs.TooMany, "this node is already receiving %d uploads", s.MaxUploads).WithHint("ask another node, or try again")
+		return nil, errs.New(errs.TooMany, "this node is already receiving %d uploads", s.MaxUploads).WithHint("retry, or use another node")
 	}
 	return func() {
 		c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
@@ -311,7 +311,7 @@ func (s *server) beginUpload(c *call) (done func(), err error) {
 	}, nil
 }
 
-// create commits the deployment and answers with it.
+// create commits the deployment and responds with it.
 func (s *server) create(c *call, r *request) error {
 	r.cmd.ID = fsm.NewID()
 	r.cmd.ClusterWide = s.Replica.State().Level() >= fsm.Level8 && c.rights.Role("").Covers(fsm.Deployer)
@@ -324,7 +324,7 @@ func (s *server) create(c *call, r *request) error {
 	return s.created(c, result, warnings)
 }
 
-// created answers with the deployment that a command has queued, and the warnings of its plan.
+// created responds with the queued deployment and the warnings of its plan.
 func (s *server) created(c *call, result fsm.Result, warnings []string) error {
 	var made fsm.DeploymentCreated
 	if err := result.Decode(&made); err != nil {

@@ -12,14 +12,14 @@ import (
 	"kontiki/fsm"
 )
 
-// The limits of an environment. It is sealed afterwards, so nobody behind the door can look at it any more.
+// Limits on environment variables. They must be enforced here, because the values are encrypted afterwards.
 const (
 	maxEnvNames = 200
 	maxEnvValue = 32 << 10
-	maxEnv      = 128 << 10 // all names and values together: an entry of the log stays below 512 KiB
+	maxEnv      = 128 << 10 // all names and values together; keeps a log entry below 512 KiB
 )
 
-// checkEnv refuses an environment that no container could be given. field is where it stands in the request.
+// checkEnv rejects variables that cannot be passed to a container. field is their path in the request.
 func checkEnv(field string, env map[string]string) error {
 	names := make([]string, 0, len(env))
 	total := 0
@@ -27,7 +27,7 @@ func checkEnv(field string, env map[string]string) error {
 		names = append(names, name)
 		total += len(name) + len(value)
 	}
-	slices.Sort(names) // the least of several bad ones is named
+	slices.Sort(names) // report errors in a deterministic order
 	for _, name := range names {
 		at := field + "." + errs.Clip(name)
 		if err := fsm.CheckEnvName(at, name); err != nil {
@@ -35,20 +35,20 @@ func checkEnv(field string, env map[string]string) error {
 		}
 		switch value := env[name]; {
 		case len(value) > maxEnvValue:
-			return errs.New(errs.Invalid, "the value of %s has %d bytes", name, len(value)).WithField(at).WithHint("keep it to %d", maxEnvValue)
+			return errs.New(errs.Invalid, "the value of %s is too long (%d bytes)", name, len(value)).WithField(at).WithHint("use at most %d bytes", maxEnvValue)
 		case strings.ContainsRune(value, 0) || !utf8.ValidString(value):
-			return errs.New(errs.Invalid, "the value of %s has a zero byte or is not UTF-8", name).WithField(at).WithHint("encode it, for example as base64")
+			return errs.New(errs.Invalid, "the value of %s contains a NUL byte or invalid UTF-8", name).WithField(at).WithHint("encode it, for example as base64")
 		}
 	}
 	if len(env) > maxEnvNames || total > maxEnv {
-		return errs.New(errs.Invalid, "the environment has %d variables of %d bytes", len(env), total).WithField(field).
-			WithHint("give at most %d variables with %d bytes in total", maxEnvNames, maxEnv)
+		return errs.New(errs.Invalid, "the environment is too large: %d variables, %d bytes", len(env), total).WithField(field).
+			WithHint("use at most %d variables and %d bytes in total", maxEnvNames, maxEnv)
 	}
 	return nil
 }
 
-// checkSpec gives the spec of a request over base, without env, and refuses what makes no sense. field is where
-// the spec stands in the request, "" for a query.
+// checkSpec applies the request's spec to base and validates the result, which has no env. field is the path of the
+// spec in the request, or "" if it comes from the query.
 func checkSpec(field string, in api.Spec, base fsm.Spec) (fsm.Spec, error) {
 	for i, v := range in.Volumes {
 		if isHostPath(v.Name) {
@@ -56,7 +56,7 @@ func checkSpec(field string, in api.Spec, base fsm.Spec) (fsm.Spec, error) {
 		}
 	}
 	if in.Port != nil && *in.Port == 0 {
-		return fsm.Spec{}, errs.New(errs.Invalid, "port is 0").WithField(below(field, "port")).WithHint("give 1 to 65535, or leave it out to use the one that the image exposes")
+		return fsm.Spec{}, errs.New(errs.Invalid, "invalid port 0").WithField(below(field, "port")).WithHint("use 1 to 65535, or omit it to use the port that the image exposes")
 	}
 	if err := checkEnv(below(field, "env"), in.Env); err != nil {
 		return fsm.Spec{}, err
@@ -82,7 +82,8 @@ func below(field, name string) string {
 	return field + "." + name
 }
 
-// sealSpec puts the environment of a request into its spec, and keeps what was asked for beside it unless that was all.
+// sealSpec encrypts the request's variables into the command. Unless the spec is complete, it also records which
+// settings the request specified.
 func (s *server) sealSpec(ctx context.Context, cmd *fsm.DeploymentCreate, in api.Deploy) error {
 	env, err := s.sealEnv(ctx, in.Spec.Env)
 	if err != nil {
@@ -106,7 +107,7 @@ func (s *server) sealEnv(ctx context.Context, env map[string]string) (map[string
 	}
 	sealed, err := secrets.SealEnv(ctx, env)
 	if err != nil {
-		return nil, fmt.Errorf("seal the environment: %w", err)
+		return nil, fmt.Errorf("encrypt the environment: %w", err)
 	}
 	return sealed, nil
 }
@@ -118,7 +119,7 @@ func (s *server) secrets() (Secrets, error) {
 	return s.Secrets, nil
 }
 
-// notHere says that the node that answers was not given what it takes.
+// unsupported returns the error for a feature that this node is not configured with.
 func notHere(what string) error {
-	return errs.New(errs.Unavailable, "this node has no %s", what).WithHint("ask another node")
+	return errs.New(errs.Unavailable, "this node has no %s", what).WithHint("use another node")
 }

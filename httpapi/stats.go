@@ -19,7 +19,7 @@ func (s *server) stats(c *call) error {
 	}
 	out.Leader, out.Term, out.Lag, out.Unknown = seen.Group.Leader, seen.Group.Term, map[string]uint64{}, seen.Unknown
 	if !c.sees("") {
-		out.Unknown = "what the machines have is shown to those who have a role for the cluster"
+		out.Unknown = "node statistics require a role on the cluster"
 		return c.reply(http.StatusOK, out)
 	}
 	for _, p := range seen.Group.Peers {

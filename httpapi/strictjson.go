@@ -12,26 +12,26 @@ import (
 	"kontiki/errs"
 )
 
-// checkValues refuses what the decoder takes and would change: of a key that comes twice in an object it keeps the last, and half
-// a character it replaces. doc is a JSON document in UTF-8.
+// checkValues rejects input that encoding/json would silently alter: duplicate keys and unpaired surrogates. doc must
+// be valid JSON in UTF-8.
 func checkValues(doc []byte) error {
 	if at := halfCharacter(doc); at >= 0 {
-		return errs.New(errs.InvalidJSON, `the body has only half of a surrogate pair (%s) at offset %d`, doc[at:at+6], at).
+		return errs.New(errs.InvalidJSON, `the body contains an unpaired surrogate (%s) at offset %d`, doc[at:at+6], at).
 			WithHint(`write the character itself, or both halves, as in \ud83d\ude00`)
 	}
 	return checkTwice(doc)
 }
 
-// level is an object or an array that is being read. Anybody may send one inside another ten thousand times, as deep as a valid
-// document is: a level holds its own step of the path alone, and the path is made when there is something to say of it.
+// level is an object or array that is being read. An unauthenticated client can nest ten thousand of them, so each
+// level holds only its own path segment, and the full path is built only for an error.
 type level struct {
 	seen  map[string]bool // the keys of an object, nil in an array
 	key   bool            // a key comes next
-	name  string          // of the field that is being read
-	index int             // of the element that is being read
+	name  string          // current field
+	index int             // current element
 }
 
-// checkTwice refuses a key that comes twice in an object. doc is valid JSON.
+// checkTwice rejects duplicate keys in an object. doc must be valid JSON.
 func checkTwice(doc []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(doc))
 	dec.UseNumber()
@@ -53,7 +53,7 @@ func checkTwice(doc []byte) error {
 			at.name, _ = token.(string)
 			if at.key = false; at.seen[at.name] {
 				twice := errs.Clip(pathOf(levels[1:]))
-				return errs.New(errs.InvalidJSON, "the field %s comes twice", twice).WithField(twice).WithHint("keep one of the two")
+				return errs.New(errs.InvalidJSON, "duplicate field %s", twice).WithField(twice).WithHint("remove one of them")
 			}
 			at.seen[at.name] = true
 			continue
@@ -69,7 +69,7 @@ func checkTwice(doc []byte) error {
 	}
 }
 
-// pathOf tells what is being read, such as spec.volumes[1].path.
+// pathOf returns the path of the current value, such as spec.volumes[1].path.
 func pathOf(levels []level) string {
 	var path strings.Builder
 	for _, l := range levels {
@@ -85,7 +85,7 @@ func pathOf(levels []level) string {
 	return path.String()
 }
 
-// within is the path of a field of the object at a path.
+// within returns the path of the field name in the object at path.
 func within(path, name string) string {
 	if path == "" {
 		return name
@@ -93,7 +93,7 @@ func within(path, name string) string {
 	return path + "." + name
 }
 
-// halfCharacter gives the offset of the first escape that is half of a pair (a lone surrogate), -1 for none. doc is valid JSON.
+// loneSurrogate returns the offset of the first escape that is an unpaired surrogate, or -1. doc must be valid JSON.
 func halfCharacter(doc []byte) int {
 	for at := 0; at < len(doc); at++ {
 		if doc[at] != '\\' {
@@ -112,7 +112,7 @@ func halfCharacter(doc []byte) int {
 	return -1
 }
 
-// escaped gives the number in the \u that a text begins with, 0 without one.
+// escaped returns the value of the Unicode escape at the start of text, or 0 if there is none.
 func escaped(text []byte) uint64 {
 	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
 		return 0

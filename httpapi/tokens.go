@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// listTokens lists the tokens that the caller may revoke. Sessions are none of them.
+// listTokens lists the tokens that the caller may revoke. It excludes sessions.
 func (s *server) listTokens(c *call) error {
 	l, err := c.listing("tokens")
 	if err != nil {
@@ -34,8 +34,9 @@ func (s *server) listTokens(c *call) error {
 	return p.answer(c)
 }
 
-// governs reports whether the caller may see and revoke a token: an administrator all, everybody his own and what was made with it, and who
-// is administrator of projects also those that are good for these only.
+// governs reports whether the caller may see and revoke a token. A cluster administrator governs all tokens. Other
+// callers govern their own tokens, those created with the current token, and those limited to projects that they
+// administer.
 func (c *call) governs(t *fsm.Token) bool {
 	switch {
 	case t.Session:
@@ -50,7 +51,7 @@ func (c *call) governs(t *fsm.Token) bool {
 	})
 }
 
-// secretPrefix begins every API token, whoever made it, so that one can be told from other secrets.
+// secretPrefix starts every API token, so that tokens can be told apart from other secrets.
 const secretPrefix = "kt_"
 
 func (s *server) createToken(c *call) error {
@@ -69,7 +70,7 @@ func (s *server) createToken(c *call) error {
 	secret = secretPrefix + secret
 	hash := sha256.Sum256([]byte(secret))
 	token.Hash = hash[:]
-	if in.Hash != "" { // kontiki login has made the secret itself
+	if in.Hash != "" { // kontiki login generated the secret on the client
 		if token.Hash, err = loginHash(in.Hash); err != nil {
 			return err
 		}
@@ -86,7 +87,7 @@ func (s *server) createToken(c *call) error {
 	return c.reply(http.StatusCreated, api.TokenCreated{Token: *made, Secret: secret})
 }
 
-// newToken makes of a request a token that may do no more than the caller may, and for no longer. Its secret is still to come.
+// newToken builds a token, without its secret, whose permissions and lifetime do not exceed the caller's.
 func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 	t := fsm.Token{ID: fsm.NewID(), Name: in.Name, Role: fsm.TokenLimited}
 	if err := checkName("name", "token", in.Name); err != nil {
@@ -100,16 +101,16 @@ func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 		return t, err
 	}
 	if in.TTL != 0 && (in.TTL < shortestTTL || in.TTL > longestToken) {
-		return t, errs.New(errs.Invalid, "a token cannot be valid for %s", in.TTL.Std()).WithField("ttl").WithHint("give a duration from 1m to 87600h, or none")
+		return t, errs.New(errs.Invalid, "invalid token lifetime %s", in.TTL.Std()).WithField("ttl").WithHint("use a duration from 1m to 87600h, or omit it")
 	}
 	if in.TTL != 0 {
 		t.ExpiresAt = now + fsm.Time(in.TTL)
 	}
 	if !c.rights.Covers(t.Grants) {
-		return t, errs.New(errs.Forbidden, "nobody can give a token more than his own role, which is %s", c.roles()).WithField("role").
-			WithHint("ask an administrator to make it, or leave the role out: the token may do what you may")
+		return t, errs.New(errs.Forbidden, "a token cannot have more permissions than your own role (%s)", c.roles()).WithField("role").
+			WithHint("ask an administrator to create it, or omit the role to give the token your own permissions")
 	}
-	own := c.rights.User != nil && (len(t.Grants) == 0 || in.Hash != "") // it stands for the person, not for a program
+	own := c.rights.User != nil && (len(t.Grants) == 0 || in.Hash != "") // a personal token, not a service token
 	if own || c.rights.Role("") != fsm.Admin {
 		return t, c.bound(&t)
 	}
@@ -123,8 +124,9 @@ func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 	return t, nil
 }
 
-// bound ties a token to who makes it: to the person, and to the token that was shown when that has limits of its own. It ends with them. What
-// somebody makes in a session, or on a command line that kontiki login has let in, stays when that ends.
+// bound ties a token to the calling user, and to the caller's token if that has its own limits, so that it becomes
+// invalid with them. A token that is created from a session, or from a CLI signed in with kontiki login, outlives that
+// sign-in.
 func (c *call) bound(t *fsm.Token) error {
 	t.User = c.token.User
 	if c.token.Session || t.User != "" && len(c.token.Grants) == 0 && c.token.ExpiresAt == 0 {
@@ -140,22 +142,22 @@ func (c *call) bound(t *fsm.Token) error {
 	case t.ExpiresAt == 0:
 		t.ExpiresAt = end
 	case t.ExpiresAt > end:
-		return errs.New(errs.Forbidden, "the token would be valid for longer than the one that it is made with, which ends on %s", end.Std().Format("2006-01-02 15:04 UTC")).
-			WithField("ttl").WithHint("leave it out: both end then")
+		return errs.New(errs.Forbidden, "the new token would outlive the token that creates it, which expires on %s", end.Std().Format("2006-01-02 15:04 UTC")).
+			WithField("ttl").WithHint("omit the lifetime so that both expire together")
 	}
 	return nil
 }
 
-// loginHash reads the hash of a secret that kontiki login has made.
+// loginHash parses the hash of a secret that kontiki login generated.
 func loginHash(text string) ([]byte, error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != sha256.Size {
-		return nil, errs.New(errs.Invalid, "the hash is not a SHA-256 in hex").WithField("hash").WithHint("leave it out: the answer then has the token's secret")
+		return nil, errs.New(errs.Invalid, "hash must be a hex-encoded SHA-256 digest").WithField("hash").WithHint("omit it to have the server generate the token's secret")
 	}
 	return b, nil
 }
 
-// roles names what the caller may do, for a refusal.
+// roles describes the caller's roles for an error message.
 func (c *call) roles() string {
 	var out []string
 	if r := c.rights.Role(""); r != "" {
@@ -172,22 +174,22 @@ func (c *call) roles() string {
 	return strings.Join(out, ", ")
 }
 
-// grantsOf reads the roles that a token is to have; none for those of its maker.
+// grantsOf returns the requested grants. None means that the token gets its creator's roles.
 func grantsOf(in api.TokenCreate) ([]fsm.Grant, error) {
 	switch {
 	case len(in.Grants) > 0 && (in.Role != "" || len(in.Projects) > 0):
-		return nil, errs.New(errs.Invalid, "grants cannot be combined with role and projects").WithField("grants").WithHint("give one or the other")
+		return nil, errs.New(errs.Invalid, "grants cannot be combined with role and projects").WithField("grants").WithHint("use one or the other")
 	case len(in.Grants) > 0:
 		return fsm.CheckGrants(in.Grants)
 	case in.Role != "":
 		return fsm.CheckGrants([]fsm.Grant{{Role: fsm.UserRole(in.Role), Projects: in.Projects}})
 	case len(in.Projects) > 0:
-		return nil, errs.New(errs.Invalid, "there are projects, and no role for them").WithField("role").WithHint("give viewer, deployer, operator or admin")
+		return nil, errs.New(errs.Invalid, "a role is required when projects are specified").WithField("role").WithHint("use viewer, deployer, operator or admin")
 	}
 	return nil, nil
 }
 
-// actionsOf checks what a token is to be good for only, and puts it in order.
+// actionsOf validates, sorts and deduplicates the actions that a token is limited to.
 func actionsOf(actions []string) ([]string, error) {
 	known := slices.Sorted(maps.Keys(api.Actions))
 	for _, a := range actions {
@@ -254,8 +256,8 @@ func (s *server) createJoinToken(c *call) error {
 		return err
 	}
 	if in.TTL < shortestTTL || in.TTL > longestTTL {
-		return errs.New(errs.Invalid, "a join token cannot be valid for %s", in.TTL.Std()).WithField("ttl").
-			WithHint("give a duration from 1m to 168h")
+		return errs.New(errs.Invalid, "invalid join token lifetime %s", in.TTL.Std()).WithField("ttl").
+			WithHint("use a duration from 1m to 168h")
 	}
 	secret, err := s.newSecret(c, "join token")
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// joinerLevel is the highest level that a node which asks to join follows: 1 when it does not say, as commit 112726b does not.
+// joinerLevel returns the highest level that a joining node supports. It is 1 if the header is absent, as with release
+// 112726b.
 func joinerLevel(h http.Header) fsm.Level {
 	n, err := strconv.Atoi(h.Get(api.HeaderLevel))
 	if err != nil {
@@ -27,11 +28,11 @@ func (s *server) upgrade(c *call) error {
 	return c.reply(http.StatusOK, status.Upgrade)
 }
 
-// mostLooks is how often nodes are asked before one counts as silent to who is waiting for a step.
+// upgradeAttempts is how many times the nodes are queried before one counts as unreachable for an upgrade.
 const mostLooks = 3
 
-// finishUpgrade takes the step to the next level now. Where there is none it answers how things are: it may have been taken
-// already, by the leader or by the same request before.
+// finishUpgrade raises the cluster's level now. If there is nothing to raise it responds with the current status,
+// because the leader or an earlier attempt of this request may already have done it.
 func (s *server) finishUpgrade(c *call) error {
 	up, err := s.upgrading(c)
 	if err != nil {
@@ -61,16 +62,16 @@ func (s *server) upgrading(c *call) (up api.Upgrade, err error) {
 	return up, nil
 }
 
-// heldBack is the error that names the nodes for which the cluster stays at its level.
+// heldBack returns an error that names the nodes that block the upgrade.
 func heldBack(up api.Upgrade) error {
 	why, next := []string(nil), []string(nil)
 	if old := up.Lacking(api.LacksUpdate); len(old) > 0 {
 		names := strings.Join(old, ", ")
-		why, next = append(why, "it waits for the update of "+names), append(next, "update kontiki on "+names)
+		why, next = append(why, "waiting for an upgrade of "+names), append(next, "upgrade kontiki on "+names)
 	}
 	if silent := up.Lacking(api.LacksContact); len(silent) > 0 {
 		names := strings.Join(silent, ", ")
-		why, next = append(why, "it waits for an answer of "+names), append(next, "start "+names+"; if a node will not come back, remove it: kontiki peers remove "+silent[0])
+		why, next = append(why, "waiting for a response from "+names), append(next, "start "+names+"; if a node will not come back, remove it: kontiki peers remove "+silent[0])
 	}
 	return errs.New(errs.UpgradePending, "the cluster stays at level %d: %s", up.Level, strings.Join(why, "; ")).
 		WithHint("%s", strings.Join(next, "; "))

@@ -14,17 +14,17 @@ import (
 	"kontiki/fsm"
 )
 
-// archiveTypes are the media types read as archives; what it is indeed is told by the content.
+// archiveTypes are the media types accepted for archives. The actual format is detected from the content.
 var archiveTypes = []string{"application/gzip", "application/x-gzip", "application/x-tar", "application/tar", "application/x-gtar",
 	"application/zstd", "application/x-zstd", "application/x-xz", "application/x-bzip2", "application/x-bzip", "application/zip", "application/x-zip-compressed", "application/octet-stream"}
 
-// uploadPause is how long the content of an upload may pause, and how long its answer may take.
+// uploadPause is how long an upload may stall, and uploadAnswer is how long its response may take.
 const (
 	uploadPause  = 30 * time.Second
 	uploadAnswer = 5 * time.Minute
 )
 
-// deployQuery reads what the query says of the deployment.
+// deployQuery parses the deployment options in the query.
 func (c *call) deployQuery() (api.Deploy, error) {
 	in := api.Deploy{Label: c.query["label"], Environment: c.query["environment"]}
 	var err error
@@ -45,7 +45,7 @@ func (c *call) deployQuery() (api.Deploy, error) {
 	return in, err
 }
 
-// healthQuery reads what the query says of the health check; nil when it says nothing.
+// healthQuery parses the health check options in the query. It returns nil if there are none.
 func (c *call) healthQuery() (*api.HealthSpec, error) {
 	var h api.HealthSpec
 	given := false
@@ -74,7 +74,8 @@ func (c *call) healthQuery() (*api.HealthSpec, error) {
 	return &h, nil
 }
 
-// checkUpload refuses what need not be read: another type, nothing, or too much. It gives the media type.
+// checkUpload rejects an upload by its headers if it is empty, too large or of the wrong type. It returns the media
+// type.
 func (s *server) checkUpload(r *http.Request) (string, error) {
 	media, err := archiveMedia(r.Header.Get("Content-Type"))
 	if err != nil {
@@ -89,11 +90,11 @@ func (s *server) checkUpload(r *http.Request) (string, error) {
 	return media, nil
 }
 
-// archiveMedia gives the media type in a Content-Type, which must be one of archives.
+// archiveMedia returns the media type in a Content-Type header, which must be one of archiveTypes.
 func archiveMedia(header string) (string, error) {
 	media, _, err := mime.ParseMediaType(header)
 	if err != nil || !slices.Contains(archiveTypes, media) {
-		return "", errs.New(errs.UnsupportedType, "this request does not take the Content-Type %q", errs.Clip(header)).WithField("Content-Type").
+		return "", errs.New(errs.UnsupportedType, "unsupported Content-Type %q", errs.Clip(header)).WithField("Content-Type").
 			WithHint("send the archive itself, as application/gzip, application/x-tar, application/zstd, application/zip or application/octet-stream, " +
 				"or application/json for a git repository or an image")
 	}
@@ -102,11 +103,11 @@ func archiveMedia(header string) (string, error) {
 
 func (s *server) overLimit() error {
 	return errs.New(errs.TooLarge, "the upload is larger than the limit of %d bytes", s.MaxUpload).
-		WithHint("send less, or raise max_upload in the nodes' configuration")
+		WithHint("upload a smaller archive, or raise max_upload in the node configuration")
 }
 
-// mustExist refuses a deployment for a project that is not there, unless it is to be made, before anything is done. This
-// node may not know the project yet: in doubt the leader is asked how far the log is.
+// mustExist rejects a deployment early if its project does not exist and is not to be created. If the project is not
+// found locally, it catches up with the leader and looks again.
 func (s *server) mustExist(c *call, r *request) error {
 	project := r.cmd.Project
 	if r.Create || s.Replica.State().Project(project) != nil {
@@ -121,7 +122,7 @@ func (s *server) mustExist(c *call, r *request) error {
 	return nil
 }
 
-// storeSource reads an archive into the cluster and makes it the deployment's source.
+// storeSource stores an archive in the cluster and sets it as the deployment's source.
 func (s *server) storeSource(c *call, r *request, archive io.Reader, media string) error {
 	stored, err := s.store(c, archive, media)
 	if err != nil {
@@ -136,12 +137,12 @@ func (s *server) storeSource(c *call, r *request, archive io.Reader, media strin
 	return nil
 }
 
-// store reads the upload into the cluster, once its beginning passes for an archive's: what is refused by that leaves
-// nothing behind on any node. What is wrong with the request's body is said in place of what the store made of it.
+// store checks that the upload starts like an archive and then stores it, so an upload rejected by that check leaves
+// nothing on any node. An error from reading the body takes precedence over the store's error.
 func (s *server) store(c *call, archive io.Reader, media string) (Stored, error) {
 	body := &uploadBody{call: c, from: archive, limit: s.MaxUpload, over: s.overLimit}
 	head := make([]byte, HeadSize)
-	n, _ := io.ReadFull(body, head) // body remembers its error; a short upload is none
+	n, _ := io.ReadFull(body, head) // body records any read error; a short upload is not an error
 	if body.err != nil {
 		return Stored{}, body.err
 	}
@@ -159,15 +160,15 @@ func (s *server) store(c *call, archive io.Reader, media string) (Stored, error)
 	return stored, nil
 }
 
-// uploadBody is the body of an upload: it may take long, but not pause, and not go over the limit.
+// uploadBody reads an upload that may take any time in total, but must not stall or exceed the limit.
 type uploadBody struct {
 	call     *call
 	from     io.Reader
 	n, limit int64
 	over     func() error
 	extended time.Time
-	ended    bool  // from then on net/http reads the connection by itself, and a deadline would end the request
-	err      error // what was wrong with it
+	ended    bool  // after EOF net/http reads the connection itself, and a deadline would cancel the request
+	err      error // first read error
 }
 
 // Read implements io.Reader.

@@ -14,13 +14,13 @@ import (
 	"kontiki/fsm"
 )
 
-// inviteSpan is for how long a one-time link is good.
+// inviteSpan is how long a one-time link is valid.
 const inviteSpan = fsm.Time(3 * 24 * 60 * 60 * 1000)
 
-// administers reports whether the caller gives others their roles for a project, or for the cluster with "".
+// administers reports whether the caller has the admin role on the project, or on the cluster for "".
 func (c *call) administers(project string) bool { return c.rights.Role(project) == fsm.Admin }
 
-// administersAll reports that for everything that the grants are for.
+// administersAll reports whether the caller administers everything that the grants cover.
 func (c *call) administersAll(grants []fsm.Grant) bool {
 	return !slices.ContainsFunc(grants, func(g fsm.Grant) bool {
 		if len(g.Projects) == 0 {
@@ -30,10 +30,10 @@ func (c *call) administersAll(grants []fsm.Grant) bool {
 	})
 }
 
-// ownGrants gives the part of the grants that the caller may change.
+// ownGrants returns the part of the grants that the caller may change.
 func (c *call) ownGrants(grants []fsm.Grant) []fsm.Grant { return partOf(grants, c.administers) }
 
-// partOf gives the part of the grants that is for what in chooses, "" being the cluster.
+// partOf returns the part of the grants whose projects satisfy in. The project "" stands for the cluster.
 func partOf(grants []fsm.Grant, in func(project string) bool) (part []fsm.Grant) {
 	for _, g := range grants {
 		switch projects := slices.DeleteFunc(slices.Clone(g.Projects), func(p string) bool { return !in(p) }); {
@@ -46,7 +46,7 @@ func partOf(grants []fsm.Grant, in func(project string) bool) (part []fsm.Grant)
 	return part
 }
 
-// united gives one grant for each role, and one more when that is for the cluster.
+// mergeGrants merges the grants into at most one cluster grant and one project grant per role.
 func united(grants []fsm.Grant) (out []fsm.Grant) {
 	for _, role := range fsm.UserRoles {
 		var projects []string
@@ -65,20 +65,20 @@ func united(grants []fsm.Grant) (out []fsm.Grant) {
 	return out
 }
 
-// mayGive refuses grants that are not the caller's to give.
+// mayGive returns an error if the grants are invalid or the caller may not assign them.
 func (c *call) mayGive(grants []fsm.Grant) error {
 	if _, err := fsm.CheckGrants(grants); err != nil {
 		return err
 	}
 	if !c.administersAll(grants) {
-		return errs.New(errs.Forbidden, "you can give roles only for what you are an administrator of").WithField("grants").
-			WithHint("name those projects, or ask somebody who is an administrator of all that it is for")
+		return errs.New(errs.Forbidden, "you can only grant roles on projects that you administer").WithField("grants").
+			WithHint("list only those projects, or ask an administrator of all the affected projects")
 	}
 	return nil
 }
 
-// user finds whom the path names. This node may not know everybody yet: in doubt the leader is asked how far the log is, for whoever is
-// not found is nobody whose roles could be looked at.
+// user returns the user named in the path, or nil. If the user is not found locally it catches up with the leader,
+// because permission checks need the user's roles.
 func (s *server) user(c *call) (*fsm.User, error) {
 	if u := s.Replica.State().User(c.Param("name")); u != nil {
 		return u, nil
@@ -89,8 +89,9 @@ func (s *server) user(c *call) (*fsm.User, error) {
 	return s.Replica.State().User(c.Param("name")), nil
 }
 
-// person finds whom a request is about. Whoever has roles beyond what the caller administers is refused: a new link, for one, would let the
-// caller in as that person. It is nil for somebody who is not there: the request may be a repetition.
+// managedUser returns the user named in the path. It fails if the user has roles that the caller does not administer,
+// because a new link, for example, would let the caller sign in as that user. It returns nil if the user does not
+// exist, because the request may be a retry.
 func (s *server) person(c *call) (*fsm.User, error) {
 	u, err := s.user(c)
 	switch {
@@ -101,8 +102,8 @@ func (s *server) person(c *call) (*fsm.User, error) {
 	case len(c.ownGrants(u.Grants)) == 0:
 		return nil, notFound("user", u.Name)
 	}
-	return nil, errs.New(errs.Forbidden, "%s also has roles for what you are no administrator of", u.Name).
-		WithHint("change the roles for your own projects, or ask an administrator of the cluster")
+	return nil, errs.New(errs.Forbidden, "%s also has roles that you do not administer", u.Name).
+		WithHint("change only the roles on your own projects, or ask a cluster administrator")
 }
 
 func (s *server) listUsers(c *call) error {
@@ -160,7 +161,7 @@ func (s *server) inviteUser(c *call) error {
 	return s.invite(c, http.StatusOK, fsm.UserPut{Name: u.Name, Had: u.Grants})
 }
 
-// invite commits the person with a new link, and shows that.
+// invite commits the user with a new one-time link and responds with the link.
 func (s *server) invite(c *call, status int, put fsm.UserPut) error {
 	secret, err := s.newSecret(c, "invite")
 	if err != nil {
@@ -176,13 +177,13 @@ func (s *server) invite(c *call, status int, put fsm.UserPut) error {
 	if u == nil {
 		return goneSince("user", put.Name)
 	}
-	// What comes after # stays in the browser: no server and no proxy logs it.
+	// Browsers do not send the fragment, so no server or proxy can log the key.
 	link := s.pages(c, state) + "/invite#" + url.Values{"name": {u.Name}, "key": {secret}}.Encode()
 	return c.reply(status, api.Invited{User: *u, Link: link})
 }
 
-// pages gives the URL under which others reach the dashboard: the cluster's own host, else what the caller has asked, unless that is good on
-// this machine only.
+// dashboardURL returns the URL at which others can reach the dashboard. It prefers api_domain, then the request's host
+// unless that is a loopback address or a project's host, then this node's API address.
 func (s *server) pages(c *call, state *fsm.State) string {
 	settings, host := state.Settings(), c.Request.Host
 	if settings.APIDomain != "" {
@@ -205,7 +206,7 @@ func (s *server) pages(c *call, state *fsm.State) string {
 	return "http://" + host
 }
 
-// onlyHere reports whether a host leads nowhere but to the machine that asks.
+// isLocalHost reports whether host is empty, or a loopback or unspecified address.
 func onlyHere(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -224,7 +225,7 @@ func (s *server) setUser(c *call) error {
 	if err != nil {
 		return err
 	}
-	// Somebody who has no role here can be given one; there is none to take away.
+	// A user without a role on the caller's projects can be given one, but has none to remove.
 	if u == nil || len(in.Grants) == 0 && len(c.ownGrants(u.Grants)) == 0 {
 		return notFound("user", c.Param("name"))
 	}

@@ -7,9 +7,9 @@ import (
 	"kontiki/fsm"
 )
 
-// What follows is for callers who have a role for single projects only: of what all share they get what they need to use their own.
+// The functions in this file filter cluster-wide data for callers whose roles are limited to some projects.
 
-// nodesFor gives nodes as the caller may see them: others than those of the cluster learn where each one is and whether it works.
+// nodesFor filters nodes for the caller. Without a cluster role it sees only their addresses and basic status.
 func (c *call) nodesFor(all []api.Peer) []api.Peer {
 	if c.sees("") {
 		return all
@@ -22,7 +22,7 @@ func (c *call) nodesFor(all []api.Peer) []api.Peer {
 	return out
 }
 
-// settingsFor gives the settings that steer deployments, and to those of the cluster all.
+// settingsFor filters settings for the caller. Without a cluster role it sees only those that affect deployments.
 func (c *call) settingsFor(s fsm.Settings) fsm.Settings {
 	if c.sees("") {
 		return s
@@ -32,7 +32,7 @@ func (c *call) settingsFor(s fsm.Settings) fsm.Settings {
 	return s
 }
 
-// healthFor leaves out of the cluster's health what is about others' projects, and about the machines.
+// healthFor removes other projects' alerts and node details for a caller without a cluster role.
 func (c *call) healthFor(h api.MonitoringHealth) api.MonitoringHealth {
 	if c.sees("") {
 		return h

@@ -31,7 +31,7 @@ func (s *server) volumeRoutes() []route {
 			about: "Restores the volumes that are missing on a node from the body: one node's volume data from a backup."},
 		{method: post, path: path + "/adopt", write: true, body: jsonBody, serve: (*server).adoptVolumes, about: "Confirms that missing volumes were restored manually on a Docker engine."},
 		{method: post, path: path + "/accept-empty", write: true, body: jsonBody, serve: (*server).acceptEmptyVolumes,
-			about: "Gives up the data of missing volumes and starts the project with empty ones. confirm must be the project's name."},
+			about: "Abandons the data of missing volumes and starts the project with empty ones. confirm must be the project's name."},
 		{method: post, path: path + "/accept-change", write: true, body: jsonBody, serve: (*server).acceptVolumeChange,
 			about: "Allows the volume paths of a deployment that was refused because it would start without the existing data."},
 	}
@@ -102,7 +102,7 @@ func (s *server) acceptEmptyVolumes(c *call) error {
 	}
 	project := c.Param("project")
 	if in.Confirm != project {
-		return errs.New(errs.Invalid, "giving up the data of a volume requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+		return errs.New(errs.Invalid, "abandoning a volume's data requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
 	}
 	return s.changeVolumes(c, fsm.VolumeAcceptEmpty{Project: project, Name: in.Name, Node: in.Node}, c.doc)
 }
@@ -125,7 +125,7 @@ func (s *server) acceptVolumeChange(c *call) error {
 
 func (s *server) restoreVolumes(c *call) error {
 	if s.VolumeData == nil {
-		return notHere("storage for volume data")
+		return notHere("volume data storage")
 	}
 	project, node := c.Param("project"), c.query["node"]
 	if node == "" {
