@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	alertsEvery  = 2 * time.Second // the leader looks for alerts
+	alertsEvery  = 2 * time.Second // interval at which the leader evaluates alerts
 	alertsAsk    = 500 * time.Millisecond
-	alertsAtOnce = 50 // in one command, which has a limit
+	alertsAtOnce = 50 // per command, which has a size limit
 )
 
-// raiseAlerts tells the state which alerts have begun and which are over, for as long as this node leads in the term. Below Level6 the
-// state has none.
+// raiseAlerts commits new and resolved alerts while this node is the leader in term. Below Level6 the state has no
+// alerts.
 func (n *Node) raiseAlerts(ctx context.Context, term uint64) {
 	tick := time.NewTicker(alertsEvery)
 	defer tick.Stop()
@@ -33,7 +33,7 @@ func (n *Node) raiseAlerts(ctx context.Context, term uint64) {
 		}
 		seen, leads := n.lookAround(ctx)
 		if !leads {
-			continue // it has just begun, or does not lead any more
+			continue // leadership has just started or has ended
 		}
 		for notes := range slices.Chunk(watch.Look(seen, time.Now()), alertsAtOnce) {
 			n.noteAlerts(ctx, term, notes)
@@ -41,7 +41,7 @@ func (n *Node) raiseAlerts(ctx context.Context, term uint64) {
 	}
 }
 
-// lookAround gives what this node sees of the cluster as its leader.
+// lookAround returns the leader's view of the cluster. leads is false if this node is not the leader.
 func (n *Node) lookAround(ctx context.Context) (seen monitor.View, leads bool) {
 	loop := n.loop.Load()
 	if loop == nil {
@@ -54,7 +54,7 @@ func (n *Node) lookAround(ctx context.Context) (seen monitor.View, leads bool) {
 	return seen, ctx.Err() == nil && seen.Group.Leader == n.ID()
 }
 
-// noteAlerts commits what has changed. What is not committed is noted at the next look.
+// noteAlerts commits alert changes. If that fails, the next evaluation produces them again.
 func (n *Node) noteAlerts(ctx context.Context, term uint64, notes []fsm.AlertNote) {
 	for i := range notes {
 		if notes[i].ID == "" {
@@ -64,6 +64,6 @@ func (n *Node) noteAlerts(ctx context.Context, term uint64, notes []fsm.AlertNot
 	cmd := fsm.NewCommand(fsm.AlertsNote{Alerts: notes}, fsm.NodeActor(n.ID()))
 	cmd.Term = term
 	if _, err := n.cluster.Propose(ctx, cmd); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
-		n.cfg.Logger.Warn("alerts were not noted", "term", term, "error", err)
+		n.cfg.Logger.Warn("failed to record alerts", "term", term, "error", err)
 	}
 }

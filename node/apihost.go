@@ -8,14 +8,14 @@ import (
 	"kontiki/internal/base/deadline"
 )
 
-// How long a request to the API may take to come and to be answered. The API itself gives uploads and streams their own times.
+// Default read and write timeouts for API requests. The API extends them for uploads and streams.
 const (
 	apiRead  = 30 * time.Second
 	apiWrite = time.Minute
 )
 
-// throughIngress serves the API to those who come to its host at the ingress, by the limits of its own listener: the one for users has none.
-// n.api is there before the first request is.
+// throughIngress returns the handler that serves the API on its domain at the ingress. It applies the API listener's
+// timeouts, because the ingress listener has none. n.api is set before the first request arrives.
 func (n *Node) throughIngress() http.Handler {
 	n.apiEnds, n.endAPI = context.WithCancel(context.Background())
 	n.onClose(n.endAPI)

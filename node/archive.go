@@ -11,7 +11,7 @@ import (
 	"kontiki/internal/source"
 )
 
-// CheckArchive refuses an archive that the node which builds it would refuse for what is in it, in the same words: before it is sent.
+// CheckArchive validates an archive before it is uploaded. It returns the same errors as the node that would build it.
 func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 	format, err := source.Detect(archive, "")
 	if err != nil {
@@ -23,7 +23,7 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 	if d.Requested, err = json.Marshal(in.Spec); err != nil {
 		return fmt.Errorf("encode the spec: %w", err)
 	}
-	// Which credentials a project file may name is the cluster's to say.
+	// Only the cluster can decide which credentials a project file may use.
 	_, err = sources{approved: func(string, string) bool { return true }}.Inspect(ctx, archive, d)
 	return err
 }

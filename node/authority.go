@@ -15,14 +15,14 @@ import (
 	"kontiki/pki"
 )
 
-// The authority by which nodes know each other is replaced before it ends. The leader makes the next one and commits it, with its key sealed.
-// Each node takes it up, trusts it beside the one before, and has its own certificate signed by it when the one before is about to end, or
-// at once when an operator wants that. Then the one before is given up as soon as no node in contact needs it.
+// The cluster CA is rotated before it expires. The leader creates the next CA and commits it with its key encrypted.
+// Each node then trusts both CAs, and switches its own certificate to the new one when the old one is about to expire,
+// or immediately if an operator requests it. In that case the old CA is retired as soon as no reachable node needs it.
 
-// bundle gives the node's keys and the authorities that it trusts now.
+// bundle returns the node's keys and the CAs that it currently trusts.
 func (n *Node) bundle() *pki.Bundle { return n.trusted.Load() }
 
-// keepCertified keeps the node's certificate and its authorities as the cluster has them, until ctx ends.
+// keepCertified keeps the node's certificate and trusted CAs in sync with the cluster state until ctx is cancelled.
 func (n *Node) keepCertified(ctx context.Context) {
 	tick := time.NewTicker(pki.LookEvery())
 	defer tick.Stop()
@@ -32,9 +32,9 @@ func (n *Node) keepCertified(ctx context.Context) {
 		err := n.certify(ctx)
 		if err != nil && err.Error() != told && ctx.Err() == nil {
 			told = err.Error()
-			n.cfg.Logger.Warn("this node's certificate is not as it is to be", "error", err)
+			n.cfg.Logger.Warn("failed to update this node's certificate", "error", err)
 		}
-		for look := true; look; { // most entries are about something else
+		for look := true; look; { // most log entries do not change the cluster object
 			select {
 			case <-changed:
 				changed = n.fsm.Changed()
@@ -48,7 +48,7 @@ func (n *Node) keepCertified(ctx context.Context) {
 	}
 }
 
-// certify takes each step that is due, and tells the cluster what the node has then.
+// certify performs every pending renewal step, then reports the node's certificate to the cluster.
 func (n *Node) certify(ctx context.Context) error {
 	wish, err := n.wish(ctx)
 	if err != nil {
@@ -69,7 +69,7 @@ func (n *Node) certify(ctx context.Context) error {
 	}
 }
 
-// wish gives what the state wants of the node's certificate and its authorities.
+// wish returns the desired hosts and CAs for the node's certificate.
 func (n *Node) wish(ctx context.Context) (w pki.Wish, err error) {
 	w.Hosts = hosts(n.cfg)
 	c := n.fsm.State().Cluster()
@@ -90,7 +90,7 @@ func (n *Node) wish(ctx context.Context) (w pki.Wish, err error) {
 	return w, nil
 }
 
-// authority gives one of the state's authorities with its key.
+// authority returns a CA from the state with its decrypted key.
 func (n *Node) authority(ctx context.Context, a fsm.Authority) (*pki.CA, error) {
 	for _, ca := range n.bundle().Authorities() {
 		if ca.Fingerprint() == a.Fingerprint {
@@ -99,16 +99,16 @@ func (n *Node) authority(ctx context.Context, a fsm.Authority) (*pki.CA, error) 
 	}
 	key, err := n.secrets.OpenSecret(ctx, secret.ScopeAuthority, a.Key)
 	if err != nil {
-		return nil, fmt.Errorf("open the key of the new authority: %w", err)
+		return nil, fmt.Errorf("decrypt the key of the new CA: %w", err)
 	}
 	ca, err := pki.ParseCA(a.Cert, []byte(key))
 	if err != nil {
-		return nil, fmt.Errorf("read the new authority: %w", err)
+		return nil, fmt.Errorf("read the new CA: %w", err)
 	}
 	return ca, nil
 }
 
-// adopt makes a bundle the node's own: first on disk, then for new connections.
+// adopt saves the bundle to disk and then uses it for new connections.
 func (n *Node) adopt(next *pki.Bundle) error {
 	before := n.bundle()
 	if err := next.Save(n.cfg.path("tls")); err != nil {
@@ -121,12 +121,12 @@ func (n *Node) adopt(next *pki.Bundle) error {
 	if n.port != nil {
 		n.port.Renew(next)
 	}
-	n.cfg.Logger.Info("the node's certificate or its authorities have changed", "authority", next.CA.Fingerprint(), "until", next.Span().Until,
+	n.cfg.Logger.Info("node certificate or trusted CAs changed", "authority", next.CA.Fingerprint(), "until", next.Span().Until,
 		"trusted", len(next.Authorities()))
 	return n.remember(func(id *Identity) { id.Fingerprint = next.CA.Fingerprint() })
 }
 
-// tellCertificate has the state know what this node has, which the leader goes by.
+// tellCertificate records this node's certificate in the state, where the leader uses it to track a rotation.
 func (n *Node) tellCertificate(ctx context.Context) error {
 	s, b := n.fsm.State(), n.bundle()
 	own, latest := b.Span(), b.Latest()
@@ -139,7 +139,8 @@ func (n *Node) tellCertificate(ctx context.Context) error {
 	return err
 }
 
-// leadAuthorities is the leader's part: it makes the next authority in time, and has the one before given up where that was wanted.
+// leadAuthorities runs on the leader. It creates the next CA in time, and retires the old one after a requested
+// replacement.
 func (n *Node) leadAuthorities(ctx context.Context, term uint64) {
 	tick := time.NewTicker(pki.LookEvery())
 	defer tick.Stop()
@@ -150,7 +151,7 @@ func (n *Node) leadAuthorities(ctx context.Context, term uint64) {
 			return
 		}
 		if err := n.succeed(ctx, term); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
-			n.cfg.Logger.Warn("the cluster's authority is not replaced yet", "term", term, "error", err)
+			n.cfg.Logger.Warn("failed to rotate the cluster CA", "term", term, "error", err)
 		}
 	}
 }
@@ -162,7 +163,7 @@ func (n *Node) succeed(ctx context.Context, term uint64) error {
 	case s.Level() < fsm.Level7:
 		return nil
 	case last != nil && last.Fingerprint != latest.Fingerprint():
-		return nil // this node is about to take it up
+		return nil // this node has not adopted the new CA yet
 	case last != nil && last.AtOnce && !last.Alone:
 		for node := range s.Nodes() {
 			if node.State == fsm.NodeReady && node.Certificate.Authority != last.Fingerprint {
@@ -176,7 +177,7 @@ func (n *Node) succeed(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// addAuthority commits a new authority.
+// addAuthority creates and commits a new CA.
 func (n *Node) addAuthority(ctx context.Context, atOnce bool, actor string, term uint64) error {
 	latest := n.bundle().Latest()
 	next, err := latest.Successor()
@@ -194,7 +195,7 @@ func (n *Node) addAuthority(ctx context.Context, atOnce bool, actor string, term
 	return cmp.Or(n.commitAuthority(ctx, body, actor, term), fault.Point("authority.add.after"))
 }
 
-// giveUpOthers has the nodes trust one authority only.
+// giveUpOthers makes the nodes trust only the CA with the given fingerprint.
 func (n *Node) giveUpOthers(ctx context.Context, but string, term uint64) error {
 	if err := fault.Point("authority.alone.before"); err != nil {
 		return err
@@ -212,23 +213,24 @@ func (n *Node) commitAuthority(ctx context.Context, body fsm.Body, actor string,
 	return err
 }
 
-// knowsAuthority reports whether a fingerprint, such as that of a join token, is of one of the cluster's authorities, or of one before them.
+// knowsAuthority reports whether a fingerprint, such as that in a join token, belongs to a current or former CA of the
+// cluster.
 func (n *Node) knowsAuthority(fingerprint string) bool {
 	return slices.ContainsFunc(n.bundle().Authorities(), func(ca *pki.CA) bool { return ca.Follows(fingerprint) })
 }
 
-// ReplaceAuthority makes a new authority, which takes the place of the one in use at once, on behalf of actor.
+// ReplaceAuthority replaces the cluster CA immediately, on behalf of actor.
 func (n *Node) ReplaceAuthority(ctx context.Context, actor string) error {
 	if err := n.catchUp(ctx); err != nil {
 		return err
 	}
 	if last := n.fsm.State().Authority(); last != nil && last.Fingerprint != n.bundle().Latest().Fingerprint() {
-		return errs.New(errs.Conflict, "the cluster has got a new authority a moment ago, which node %q does not use yet", n.ID()).WithHint("see it with: kontiki authority")
+		return errs.New(errs.Conflict, "the cluster CA was just replaced, and node %q has not adopted the new one yet", n.ID()).WithHint("check the progress with: kontiki authority")
 	}
 	return n.addAuthority(ctx, true, actor, 0)
 }
 
-// authorities tells of the authority and of the nodes' certificates.
+// authorities returns the status of the CA and of the nodes' certificates.
 func (n *Node) authorities() api.Authority {
 	b, s := n.bundle(), n.fsm.State()
 	newest := b.Latest()

@@ -17,8 +17,8 @@ import (
 	"kontiki/pki"
 )
 
-// Backup prepares a backup of everything that was acknowledged before the call, and gives what writes it. Until it has been prepared
-// nothing is written, so that a refusal can be told, and what it lacks.
+// Backup prepares a backup of everything acknowledged before the call and returns the function that writes it. Nothing
+// is written during preparation, so errors and missing content can be reported first.
 func (n *Node) Backup(ctx context.Context, in api.Backup) (write func(io.Writer) error, without string, err error) {
 	p, err := n.prepareBackup(ctx, in, func() {})
 	if err != nil {
@@ -30,7 +30,7 @@ func (n *Node) Backup(ctx context.Context, in api.Backup) (write func(io.Writer)
 	return func(w io.Writer) error { return errors.Join(p.write(w), p.release()) }, lacks(p.Manifest), nil
 }
 
-// prepared is a backup that can be written. What it needs is held until its release.
+// prepared is a backup that is ready to be written. Its blobs are pinned until release is called.
 type prepared struct {
 	backup.Content
 	to      backup.Recipients
@@ -47,7 +47,7 @@ func (p *prepared) write(w io.Writer) error {
 	return fault.Point("backup.write.after")
 }
 
-// size is about how many bytes it will have.
+// size returns the approximate size of the backup in bytes.
 func (p *prepared) size() int64 {
 	size := p.StateSize
 	for _, b := range p.Blobs {
@@ -59,7 +59,7 @@ func (p *prepared) size() int64 {
 	return size
 }
 
-// prepareBackup calls alive whenever it got on.
+// prepareBackup collects the content of a backup. It calls alive whenever it makes progress.
 func (n *Node) prepareBackup(ctx context.Context, in api.Backup, alive func()) (*prepared, error) {
 	to, err := backup.For(in.Passphrase, in.Recipients)
 	if err != nil {
@@ -72,7 +72,7 @@ func (n *Node) prepareBackup(ctx context.Context, in api.Backup, alive func()) (
 		return nil, fsm.UpgradePending(fsm.Level7, level, nil)
 	}
 	if in.Volumes && in.StateOnly {
-		return nil, errs.New(errs.Invalid, "a backup of the state only has no data of volumes").WithField("volumes").WithHint("leave out state_only")
+		return nil, errs.New(errs.Invalid, "a state-only backup cannot include volume data").WithField("volumes").WithHint("omit state_only")
 	}
 	snapshot := n.fsm.Snapshot().(*fsm.Snapshot)
 	state := snapshot.State()
@@ -120,7 +120,7 @@ func backupContent(snapshot *fsm.Snapshot, term uint64, bundle *pki.Bundle, keys
 	return c, err
 }
 
-// volumesOf gives the volumes of what serves a project.
+// volumesOf returns the volumes of the project's live deployment.
 func volumesOf(s *fsm.State, p *fsm.Project) (out []backup.Volume) {
 	d := s.ActiveOf(p)
 	if d == nil {
@@ -133,9 +133,9 @@ func volumesOf(s *fsm.State, p *fsm.Project) (out []backup.Volume) {
 	return out
 }
 
-// collect holds the blobs that deployments need until release: while a backup is written, which takes as long as its reader does, deployments may
-// be forgotten, and other nodes may go. What is not here is copied from them first. What no node can give is missing in the backup, and named
-// there.
+// collect pins the blobs that deployments need until the hold is released. Writing a backup takes as long as its reader
+// does, and in that time deployments may be pruned and nodes may fail. Blobs that are not local are fetched first;
+// those that no node has are listed as missing in the backup.
 func (b *blobs) collect(ctx context.Context, s *fsm.State, c *backup.Content, alive func()) (*blob.Hold, error) {
 	if err := fault.Point("backup.hold.before"); err != nil {
 		return nil, err
@@ -161,7 +161,7 @@ func (b *blobs) collect(ctx context.Context, s *fsm.State, c *backup.Content, al
 		}
 	}
 	c.Blob = func(blob backup.Blob) (io.ReadCloser, error) { return held.Get(blob.Digest) }
-	err = cmp.Or(ctx.Err(), err) // what was not found then may well be there
+	err = cmp.Or(ctx.Err(), err) // after cancellation, blobs reported as missing may well exist
 	if err == nil {
 		err = fault.Point("backup.hold.after")
 	}
@@ -171,7 +171,8 @@ func (b *blobs) collect(ctx context.Context, s *fsm.State, c *backup.Content, al
 	return held, nil
 }
 
-// hold holds a blob that is here and whole, or a copy of another node's. The error is of code BlobMissing when no node gives it.
+// hold pins a verified local blob, or else a copy fetched from another node. It fails with errs.BlobMissing if no node
+// has the blob.
 func (b *blobs) hold(ctx context.Context, held *blob.Hold, digest string, alive func()) (blob.Ref, error) {
 	alive()
 	err := held.Add(digest)
@@ -181,7 +182,7 @@ func (b *blobs) hold(ctx context.Context, held *blob.Hold, digest string, alive 
 	if err == nil {
 		return held.Stat(digest)
 	}
-	if err := held.Remove(digest); err != nil && errs.CodeOf(err) != errs.NotFound { // it may be damaged
+	if err := held.Remove(digest); err != nil && errs.CodeOf(err) != errs.NotFound { // it may be corrupt
 		return blob.Ref{}, err
 	}
 	err = b.fromOthers(ctx, digest, func(url string) error {
@@ -190,8 +191,8 @@ func (b *blobs) hold(ctx context.Context, held *blob.Hold, digest string, alive 
 		return err
 	})
 	if errs.CodeOf(err) == errs.DiskFull {
-		return blob.Ref{}, errs.New(errs.DiskFull, "node %s has no room for a copy of %s, which only other nodes have: %w", b.self, digest, err).
-			WithHint("make room there, or make the backup through another node: --server")
+		return blob.Ref{}, errs.New(errs.DiskFull, "node %s does not have enough disk space to copy %s from another node: %w", b.self, digest, err).
+			WithHint("free disk space on it, or use --server to create the backup on another node")
 	}
 	if err != nil {
 		return blob.Ref{}, err

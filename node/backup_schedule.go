@@ -16,21 +16,21 @@ import (
 	"kontiki/internal/backup/store"
 )
 
-// openBackups puts together what makes the cluster's own backups.
+// openBackups sets up the backup scheduler.
 func (n *Node) openBackups() {
 	n.backups = schedule.New(schedule.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Renew: n.Renew, Logger: n.cfg.Logger,
 		Propose: func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) { return n.cluster.Propose(ctx, cmd) },
 		Make:    n.makeBackup, Remove: n.removeBackup})
 }
 
-// backupStore opens the place where a backup is, or is to be.
+// backupStore opens the destination of a backup.
 func (n *Node) backupStore(ctx context.Context, b *fsm.Backup, alive func()) (store.Store, error) {
 	p := store.Place{To: b.To, Alive: alive}
 	if fsm.BucketOf(b.To) == "" {
 		for other := range n.fsm.State().Backups() {
 			switch {
 			case !other.Made() || other.To != b.To:
-			case other.Node == n.ID(): // also before it was recovered
+			case other.Node == n.ID(): // includes backups from before a recovery
 				p.Known = append(p.Known, other.Name)
 			default:
 				p.Others = append(p.Others, other.Name)
@@ -40,7 +40,7 @@ func (n *Node) backupStore(ctx context.Context, b *fsm.Backup, alive func()) (st
 	}
 	key, err := n.secrets.Credential(ctx, n.fsm.State().Settings().BackupCredential)
 	if err != nil {
-		return nil, fmt.Errorf("open the credential for backups: %w", err)
+		return nil, fmt.Errorf("decrypt the backup credential: %w", err)
 	}
 	p.Endpoint, p.AccessKey, p.Secret = b.Service, key.Username, key.Secret
 	return store.Open(p)
@@ -93,7 +93,8 @@ func lacks(m backup.Manifest) string {
 	return strings.Join(words, "; ")
 }
 
-// removeLeft removes what nodes that were given up have left at a backup's place: also of other backups, for a folder need not be a share.
+// removeLeft removes the partial files that abandoned attempts left at a backup's destination. It includes those of
+// other backups, because a directory may be local to this node.
 func (n *Node) removeLeft(ctx context.Context, at store.Store, b *fsm.Backup) error {
 	for other := range n.fsm.State().Backups() {
 		if other.Former || other.To != b.To || other.Service != b.Service {
@@ -108,7 +109,7 @@ func (n *Node) removeLeft(ctx context.Context, at store.Store, b *fsm.Backup) er
 	return nil
 }
 
-// telling tells how much was written.
+// telling is a writer that reports the number of bytes written so far.
 type telling struct {
 	w    io.Writer
 	n    int64
@@ -136,13 +137,13 @@ func (n *Node) removeBackup(ctx context.Context, b *fsm.Backup) error {
 	return nil
 }
 
-// checkRecipients refuses what is no public key that a backup can be encrypted for.
+// checkRecipients rejects keys that are not valid age recipients.
 func checkRecipients(keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
 	if _, err := backup.For("", keys); err != nil {
-		return errs.From(err).WithField("backup_recipients").WithHint("give public keys of age, age1…; kontiki backup key makes one")
+		return errs.From(err).WithField("backup_recipients").WithHint("use age public keys (age1…); create one with: kontiki backup key")
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 
 var _ agent.Blobs = (*blobs)(nil)
 
-// blobs is the node's own store and the way to the other nodes'.
+// blobs combines the local blob store with replication to and from other nodes.
 type blobs struct {
 	self   string
 	store  *blob.Store
@@ -32,11 +32,11 @@ type blobs struct {
 }
 
 const (
-	pushTime = 2 * time.Minute  // how long another node may take to take a blob over
+	pushTime = 2 * time.Minute  // timeout for pushing a blob to another node
 	dropAge  = 15 * time.Second // longer than an upload waits for its deployment to be committed
 )
 
-// Ensure implements agent.Blobs: those that are known to hold the blob are asked first, then the others.
+// Ensure implements agent.Blobs. It tries the nodes known to hold the blob first.
 func (b *blobs) Ensure(ctx context.Context, digest string) error {
 	_, err := b.store.Stat(digest)
 	if err == nil || errs.CodeOf(err) != errs.NotFound {
@@ -58,7 +58,7 @@ func (b *blobs) Verify(ctx context.Context, digest string, pace agent.Pace) erro
 	return b.store.Verify(ctx, digest, pace)
 }
 
-// fromOthers fetches a blob from the first node that gives it.
+// fromOthers fetches a blob from the first node that has it.
 func (b *blobs) fromOthers(ctx context.Context, digest string, fetch func(url string) error) error {
 	var tried []error
 	for _, n := range b.others(digest) {
@@ -76,8 +76,8 @@ func (b *blobs) fromOthers(ctx context.Context, digest string, fetch func(url st
 		}
 		return nil
 	}
-	return errs.New(errs.BlobMissing, "no node that answers has %s: %w", digest, errs.Join(tried...)).
-		WithHint("start a node that had it, or deploy again")
+	return errs.New(errs.BlobMissing, "no reachable node has %s: %w", digest, errs.Join(tried...)).
+		WithHint("start a node that had it, or redeploy")
 }
 
 // others lists the other nodes: ready ones that hold the digest first, then ready ones, then the rest.
@@ -100,8 +100,8 @@ func (b *blobs) others(digest string) []*fsm.Node {
 // Open implements agent.Blobs.
 func (b *blobs) Open(digest string) (*os.File, error) { return b.store.Get(digest) }
 
-// Drop implements agent.Blobs. What was stored a moment ago stays for now: an upload is stored before the deployment that
-// refers to it is committed, and may be of content that nothing else refers to any more.
+// Drop implements agent.Blobs. It refuses to remove a blob that was just stored: an upload is stored before its
+// deployment is committed, and may have the same content as an unused blob.
 func (b *blobs) Drop(_ context.Context, digest string) error {
 	at, err := b.store.Stored(digest)
 	if errs.CodeOf(err) == errs.NotFound {
@@ -119,7 +119,7 @@ func (b *blobs) Drop(_ context.Context, digest string) error {
 // Put implements agent.Blobs.
 func (b *blobs) Put(ctx context.Context, r io.Reader) (fsm.Held, error) { return b.keep(ctx, r, 0) }
 
-// keep stores what r gives here and on others, and returns when a majority has it. A limit of 0 is none.
+// keep stores and replicates the content of r, and returns once a majority has it. A limit of 0 means no limit.
 func (b *blobs) keep(ctx context.Context, r io.Reader, limit int64) (fsm.Held, error) {
 	ref, err := b.store.Put(ctx, r, limit)
 	if err != nil {
@@ -129,8 +129,8 @@ func (b *blobs) keep(ctx context.Context, r io.Reader, limit int64) (fsm.Held, e
 	return fsm.Held{Digest: ref.Digest, Size: ref.Size, Nodes: nodes}, err
 }
 
-// spread pushes a blob to the other nodes, all at once, until enough have it: a majority of the voters, or all of
-// fewer than three. Those that are slower go on by themselves for a while.
+// spread pushes a blob to the other nodes concurrently and returns once a majority of the voters has it (all of them,
+// if there are fewer than three). Slower pushes continue in the background for up to pushTime.
 func (b *blobs) spread(ctx context.Context, digest string) ([]string, error) {
 	held, need := []string{b.self}, fsm.Majority(b.voters())
 	others := b.others(digest)
@@ -163,8 +163,8 @@ func (b *blobs) spread(ctx context.Context, digest string) ([]string, error) {
 		}
 	}
 	if len(held) < need {
-		return nil, errs.New(errs.Unavailable, "%s is on %d of the %d nodes it needs: %w", digest, len(held), need, errors.Join(failed...)).
-			WithHint("try again when more nodes can be reached")
+		return nil, errs.New(errs.Unavailable, "%s was stored on only %d of the %d required nodes: %w", digest, len(held), need, errors.Join(failed...)).
+			WithHint("retry when more nodes are reachable")
 	}
 	slices.Sort(held)
 	return held, nil

@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/certs"
 )
 
-// openCerts puts together what serves and orders certificates.
+// openCerts sets up the service that orders and serves certificates.
 func (n *Node) openCerts() error {
 	tickets, err := n.bundle().CA.DeriveKey("session tickets")
 	if err != nil {
@@ -26,7 +26,7 @@ func (n *Node) openCerts() error {
 	return nil
 }
 
-// askProject has a project answer a GET request as it answers its users over HTTPS, wherever it runs, and gives the answer's status.
+// askProject sends a GET request to a project through the ingress, as if over HTTPS, and returns the status code.
 func (n *Node) askProject(ctx context.Context, project, path string) (status int, err error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+project+"."+n.fsm.State().Settings().BaseDomain+path, http.NoBody)
 	if err != nil {
@@ -35,15 +35,15 @@ func (n *Node) askProject(ctx context.Context, project, path string) (status int
 	r.RemoteAddr, r.RequestURI, r.TLS = "127.0.0.1:0", r.URL.RequestURI(), &tls.ConnectionState{}
 	w := &statusOnly{header: http.Header{}}
 	defer func() {
-		if p := recover(); p != nil { // the ingress gives up answers that way
-			status, err = 0, errs.New(errs.Unavailable, "project %q did not answer", project)
+		if p := recover(); p != nil { // the ingress aborts a response by panicking
+			status, err = 0, errs.New(errs.Unavailable, "project %q did not respond", project)
 		}
 	}()
 	n.traffic.Handler().ServeHTTP(w, r)
 	return w.status, nil
 }
 
-// statusOnly takes an answer of which only the status matters.
+// statusOnly is an http.ResponseWriter that keeps only the status code.
 type statusOnly struct {
 	header http.Header
 	status int

@@ -13,28 +13,28 @@ import (
 	"kontiki/pki"
 )
 
-// CleanupOptions say whose containers are to be taken down on this machine, without the cluster. The node is named by its data
-// directory, or by cluster and ID.
+// CleanupOptions identifies the node whose containers to remove from this machine, without contacting the cluster. Set
+// either the data directory or the cluster and node IDs.
 type CleanupOptions struct {
 	Config            // DataDir, DockerHost and Logger
 	ClusterID, NodeID string
 }
 
-// Remains is what a node has on one engine.
+// Remains lists a node's leftover containers and volumes on one engine.
 type Remains struct {
 	Engine string `json:"engine"` // address
 	inventory.Belongings
 }
 
-// Cleanup takes down what a node has on the engines of this machine. Close ends it.
+// Cleanup removes a node's resources from this machine's Docker engines. The caller must call Close.
 type Cleanup struct {
 	ClusterID, NodeID string
-	Found             []Remains // of every engine that is known
+	Found             []Remains // one entry per known engine
 	engines           map[string]engine.Engine
 }
 
-// OpenCleanup looks for what there is, and changes nothing. A node that runs is errs.Conflict, an engine that does not answer an
-// error too.
+// OpenCleanup finds the node's resources and changes nothing. It fails with errs.Conflict if the node is running, and
+// also fails if an engine is unreachable.
 func OpenCleanup(ctx context.Context, o CleanupOptions) (*Cleanup, error) {
 	o.Config = o.Config.withDefaults()
 	c := &Cleanup{ClusterID: o.ClusterID, NodeID: o.NodeID, engines: map[string]engine.Engine{}}
@@ -49,8 +49,8 @@ func OpenCleanup(ctx context.Context, o CleanupOptions) (*Cleanup, error) {
 		}
 	}
 	if c.ClusterID == "" || c.NodeID == "" {
-		return nil, errs.New(errs.Invalid, "no node is named whose containers to remove").
-			WithHint("give the node's data directory with --data; if it is lost, give --cluster and --node, as kontiki peers remove printed them")
+		return nil, errs.New(errs.Invalid, "no node is specified").
+			WithHint("pass the node's data directory with --data; if it is lost, pass --cluster and --node as printed by kontiki peers remove")
 	}
 	for _, host := range hosts {
 		if err := c.look(ctx, host, o); err != nil {
@@ -60,7 +60,7 @@ func OpenCleanup(ctx context.Context, o CleanupOptions) (*Cleanup, error) {
 	return c, nil
 }
 
-// identify takes the names from the data directory, and gives the engines that the node has run on.
+// identify reads the IDs from the data directory and returns the engines that the node has used.
 func (c *Cleanup) identify(o CleanupOptions) ([]string, error) {
 	id, err := LoadIdentity(o.DataDir)
 	if err != nil {
@@ -68,15 +68,15 @@ func (c *Cleanup) identify(o CleanupOptions) ([]string, error) {
 	}
 	if o.NodeID != "" && o.NodeID != id.NodeID || o.ClusterID != "" && o.ClusterID != id.ClusterID {
 		return nil, errs.New(errs.IdentityMismatch, "%s is the data directory of node %q of cluster %s", o.DataDir, id.NodeID, id.ClusterID).
-			WithHint("leave --cluster and --node out, or leave --data out")
+			WithHint("omit either --cluster and --node, or --data")
 	}
 	c.ClusterID, c.NodeID = id.ClusterID, id.NodeID
 	if keys, err := pki.Load(o.path("tls")); err == nil && alone(id, keys) != nil { // without keys it cannot run
-		return nil, errs.New(errs.Conflict, "node %q is running, and would start its containers again", id.NodeID).
-			WithHint("stop it first; to take it out of the cluster: kontiki peers remove %s", id.NodeID)
+		return nil, errs.New(errs.Conflict, "node %q is running and would restart its containers", id.NodeID).
+			WithHint("stop it first; to remove it from the cluster: kontiki peers remove %s", id.NodeID)
 	}
 	known, err := o.loadEngines()
-	if known.Host != "" || id.Docker && len(known.Left) == 0 { // an earlier version has not written down which
+	if known.Host != "" || id.Docker && len(known.Left) == 0 { // older versions did not record the engine
 		known.Left = append(known.Left, known.Host)
 	}
 	return known.Left, err
@@ -97,7 +97,7 @@ func (c *Cleanup) look(ctx context.Context, host string, o CleanupOptions) error
 	return err
 }
 
-// Run removes the containers that were found and, if they are to go too, the volumes with what is in them.
+// Run removes the containers that were found. If volumes is true, it also deletes the volumes and their data.
 func (c *Cleanup) Run(ctx context.Context, volumes bool) error {
 	var failed error
 	for _, r := range c.Found {
@@ -106,13 +106,13 @@ func (c *Cleanup) Run(ctx context.Context, volumes bool) error {
 			err = c.engines[r.Engine].Discard(ctx, r.Volumes)
 		}
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("at the engine %s: %w", r.Engine, err))
+			failed = errors.Join(failed, fmt.Errorf("on the Docker engine %s: %w", r.Engine, err))
 		}
 	}
 	return failed
 }
 
-// Close ends the connections to the engines.
+// Close closes the connections to the engines.
 func (c *Cleanup) Close() error {
 	var failed error
 	for _, e := range c.engines {

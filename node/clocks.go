@@ -13,30 +13,31 @@ import (
 const (
 	// clockEvery is how often a leader asks the other nodes for the time.
 	clockEvery = 20 * time.Second
-	// clockHurry is how soon an answer has to come to say anything of a clock: its date is of a moment between question and answer.
+	// clockHurry is the longest round trip that still gives a useful reading, because the Date header may be from any
+	// moment within it.
 	clockHurry = 2 * time.Second
 )
 
-// clocks is by how much the other nodes' clocks are ahead of this one's, by the dates of their answers. Every version gives those.
-// The zero value is ready.
+// clocks tracks how far other nodes' clocks are ahead of this node's, using the Date header that every version sends.
+// The zero value is ready to use.
 type clocks struct {
 	mu sync.Mutex
 	by map[string]reading
 }
 
 type reading struct {
-	ahead time.Duration // to the second
+	ahead time.Duration // rounded to a second
 	at    time.Time
 }
 
-// note takes the date of a node's answer, which came between two moments.
+// note records the Date header of a response, given the times of the request and the response.
 func (c *clocks) note(node string, asked, answered time.Time, header http.Header) {
 	date, err := http.ParseTime(header.Get("Date"))
 	took := answered.Sub(asked)
 	if err != nil || took > clockHurry {
 		return
 	}
-	date = date.Add(time.Second / 2) // what is left out of it is between nothing and a second
+	date = date.Add(time.Second / 2) // the header truncates to a second, so add the mean error
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.by == nil {
@@ -45,7 +46,7 @@ func (c *clocks) note(node string, asked, answered time.Time, header http.Header
 	c.by[node] = reading{date.Sub(asked.Add(took / 2)).Round(time.Second), answered}
 }
 
-// ahead gives the clocks that were read lately, by node.
+// ahead returns the recently measured clock offsets, by node.
 func (c *clocks) ahead() map[string]fsm.Millis {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,7 +59,7 @@ func (c *clocks) ahead() map[string]fsm.Millis {
 	return out
 }
 
-// compareClocks has the other nodes tell the time, now and then, until ctx ends.
+// compareClocks polls the other nodes periodically to measure their clocks, until ctx is cancelled.
 func (n *Node) compareClocks(ctx context.Context) {
 	tick := time.NewTicker(clockEvery)
 	defer tick.Stop()
@@ -67,7 +68,7 @@ func (n *Node) compareClocks(ctx context.Context) {
 		for node := range n.fsm.State().Nodes() {
 			if node.ID != n.ID() {
 				wg.Go(func() {
-					_ = n.askPeer(ctx, node.ID, peer.Call{Path: "/cluster/status", Within: shortly}, nil) // of one that does not answer the clock is not known
+					_ = n.askPeer(ctx, node.ID, peer.Call{Path: "/cluster/status", Within: shortly}, nil) // an unreachable node has no reading
 				})
 			}
 		}

@@ -17,31 +17,32 @@ import (
 	"kontiki/pki"
 )
 
-// Nodes at one log index have one state. When they have not, such as after a fault of a disk or of memory, nothing in the log
-// mends it: each goes on from what it has. So the leader has all of them hash their state at one index from time to time. What a
-// majority of the voters has is right. A node that has something else loses its vote and begins anew, with a snapshot of the
-// leader; below Level2 that is left to an operator, as it always is when no majority agrees.
+// Nodes at the same log index must have the same state. If a disk or memory fault makes one diverge, the log cannot
+// repair it, so the leader periodically compares state hashes at one index. The hash that a majority of the voters has
+// is taken as correct. A diverged node loses its vote and resyncs from the leader's snapshot. Below Level2, or if no
+// majority agrees, an operator must intervene.
 
 const (
 	compareEvery = 45 * time.Second // so that a difference is found within a minute
-	compareFirst = 10 * time.Second // after the beginning of a term
-	compareAgain = 3 * time.Second  // when a difference was found
-	compareShare = 100              // of a node's time one part at most goes into it
-	compareLimit = 30 * time.Second // for a node to answer
-	// compareSettle is how long a node may take to let its users go and begin anew.
+	compareFirst = 10 * time.Second // delay after the start of a term
+	compareAgain = 3 * time.Second  // interval after a difference was found
+	compareShare = 100              // hashing takes at most 1/compareShare of a node's time
+	compareLimit = 30 * time.Second // timeout per node
+	// compareSettle is how long a node may take to drain its traffic and resync.
 	compareSettle = time.Minute
-	// sameAgain is how long a node is left alone that differs although it was filled anew: something else is wrong there.
+	// sameAgain is how long after a resync a node that diverges again is not resynced, because something else is wrong
+	// with it.
 	sameAgain = time.Hour
-	// astrayFor is for how long such a node serves nobody after the leader has said so; it says it at each comparison.
+	// astrayFor is how long such a node stops serving after the leader's notice, which is repeated at each comparison.
 	astrayFor = 2 * time.Minute
 )
 
-// states is what this node, as leader, knows of the others' states.
+// states holds the leader's results of the state comparison.
 type states struct {
 	mu    sync.Mutex
 	check api.StateCheck
-	// unproven are members that had no vote when this node began to lead: an earlier leader may have taken it because of their
-	// state. They get none until theirs is found to be right.
+	// unproven are the members that had no vote when this node became leader. An earlier leader may have demoted them
+	// for diverging, so they get no vote until their state is verified.
 	unproven map[string]bool
 }
 
@@ -59,7 +60,8 @@ func (s *states) change(f func(*api.StateCheck)) {
 	f(&s.check)
 }
 
-// begin forgets everything. It is called when this node begins to lead, with the members that have no vote, and when it ends.
+// begin resets the results. It is called with the non-voters when this node becomes leader, and with nil when it steps
+// down.
 func (s *states) begin(without []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +71,7 @@ func (s *states) begin(without []string) {
 	}
 }
 
-// prove takes note of who has the right state. It gives the unproven members that have not answered.
+// prove marks the members with the right hash as verified, and returns the unproven members that did not respond.
 func (s *states) prove(hashes map[string]string, right string) (open []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,7 +86,7 @@ func (s *states) prove(hashes map[string]string, right string) (open []string) {
 	return open
 }
 
-// apart reports whether a node is to have no vote: it is given the others' state, or was and differs again, or nobody knows yet.
+// apart reports whether a node must not vote because it is resyncing, has diverged again or is not verified yet.
 func (s *states) apart(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,14 +94,14 @@ func (s *states) apart(id string) bool {
 	return s.unproven[id] || what == api.StateReplacing || what == api.StateAgain
 }
 
-// verdict is what the hashes of one index say.
+// verdict is the result of comparing the hashes at one index.
 type verdict struct {
-	right  string   // what a majority of the voters has; "" without one
-	differ []string // nodes that have something else, sorted
-	split  bool     // voters differ, and none of their states has a majority
+	right  string   // the hash that a majority of the voters has; "" if none
+	differ []string // nodes with another hash, sorted
+	split  bool     // the voters disagree and no hash has a majority
 }
 
-// judge is a pure function. A node without a hash has not answered, which says nothing of its state.
+// judge compares the hashes. A node without a hash did not respond and is ignored.
 func judge(voters []string, hashes map[string]string) verdict {
 	var v verdict
 	have := map[string]int{}
@@ -123,13 +125,13 @@ func judge(voters []string, hashes map[string]string) verdict {
 	return v
 }
 
-// compareStates is part of the leader's role.
+// compareStates runs the periodic state comparison on the leader.
 func (n *Node) compareStates(ctx context.Context) {
 	var last verdict
-	whole := uint64(0) // the index at which all had the same
+	whole := uint64(0) // the last index at which all hashes were equal
 	wait, limit := min(compareFirst, n.comparePause(0)), compareLimit
 	open := n.states.prove(nil, "")
-	if len(open) > 0 { // somebody waits for a vote: a node that hangs must not hold that up
+	if len(open) > 0 { // a node is waiting for its vote, and a hung node must not delay that
 		wait, limit = 0, compareAgain
 	}
 	for {
@@ -143,7 +145,7 @@ func (n *Node) compareStates(ctx context.Context) {
 		wait, limit = n.comparePause(hashing), compareLimit
 		if err != nil {
 			wait = min(wait, compareAgain)
-			continue // whether there is a leader is for others to say
+			continue // a missing leader is reported elsewhere
 		}
 		now := judge(n.voting(), h.Hashes)
 		open = n.states.prove(h.Hashes, cmp.Or(now.right, h.Hashes[n.ID()]))
@@ -154,7 +156,7 @@ func (n *Node) compareStates(ctx context.Context) {
 		n.note(h, now)
 		if n.fsm.Level() >= fsm.Level2 && len(now.differ) > 0 {
 			wait = min(wait, compareAgain)
-			if slices.Equal(now.differ, last.differ) { // nothing is overwritten for what was seen once
+			if slices.Equal(now.differ, last.differ) { // resync only after seeing the same difference twice
 				n.mendStates(ctx, h, now)
 			}
 		}
@@ -162,8 +164,8 @@ func (n *Node) compareStates(ctx context.Context) {
 	}
 }
 
-// awaitComparison waits for the next comparison, which comes sooner when one of the nodes that have not answered is in contact. It reports
-// false when the leader's role ends before.
+// awaitComparison waits for the next comparison, which comes early if one of the open nodes becomes reachable. It
+// returns false if ctx is cancelled first.
 func (n *Node) awaitComparison(ctx context.Context, wait time.Duration, open []string) bool {
 	for end := time.Now().Add(wait); ; {
 		select {
@@ -177,12 +179,13 @@ func (n *Node) awaitComparison(ctx context.Context, wait time.Duration, open []s
 	}
 }
 
-// inContact reports whether a node of the cluster answers this leader.
+// inContact reports whether this leader has had recent contact with the node.
 func (n *Node) inContact(id string) bool {
 	return n.fsm.State().Node(id) != nil && n.silence()[id] < compareAgain
 }
 
-// comparePause is how long to wait after a comparison for which a node hashed its state for so long; waiting for others costs nothing.
+// comparePause returns the delay before the next comparison, given the time spent hashing. Time spent waiting for other
+// nodes is free and does not count.
 func (n *Node) comparePause(hashing time.Duration) time.Duration {
 	usual := compareEvery
 	if full := n.fsm.State().Settings().FullPass.Std(); full > 0 {
@@ -191,7 +194,7 @@ func (n *Node) comparePause(hashing time.Duration) time.Duration {
 	return max(usual, compareShare*hashing)
 }
 
-// note remembers what was found, for the alerts, and logs what is new.
+// note records the result for the alerts and logs any changes.
 func (n *Node) note(h api.Hashes, v verdict) {
 	n.states.change(func(c *api.StateCheck) {
 		was := c.Differ
@@ -203,11 +206,11 @@ func (n *Node) note(h api.Hashes, v verdict) {
 				n.cfg.Logger.Error("the state of a node differs from that of the majority", "differs", id, "index", h.Index)
 			}
 		}
-		for id, what := range was { // one that does not answer has no vote again for that
+		for id, what := range was { // not responding must not restore a node's vote
 			if h.Hashes[id] == "" && (what == api.StateReplacing || what == api.StateAgain) {
 				c.Differ[id] = what
 			} else if c.Differ[id] == "" {
-				n.cfg.Logger.Info("a node has the state of the majority again", "node_id", id, "index", h.Index)
+				n.cfg.Logger.Info("a node's state matches the majority again", "node_id", id, "index", h.Index)
 			}
 		}
 		if v.split {
@@ -216,12 +219,12 @@ func (n *Node) note(h api.Hashes, v verdict) {
 	})
 }
 
-// mendStates has the first node that differs begin anew; a leader that differs makes way for one that does not.
+// mendStates resyncs the first diverged node. A diverged leader transfers leadership to a correct node instead.
 func (n *Node) mendStates(ctx context.Context, h api.Hashes, v verdict) {
 	if slices.Contains(v.differ, n.ID()) {
 		for _, id := range n.voting() {
 			if h.Hashes[id] == v.right {
-				n.cfg.Logger.Warn("this leader's state differs from that of the majority: it hands over leadership", "to", id, "error", n.cluster.HandOver(ctx, id))
+				n.cfg.Logger.Warn("this leader's state differs from that of the majority: transferring leadership", "to", id, "error", n.cluster.HandOver(ctx, id))
 				return
 			}
 		}
@@ -234,14 +237,14 @@ func (n *Node) mendStates(ctx context.Context, h api.Hashes, v verdict) {
 			case ago < sameAgain:
 				n.states.change(func(c *api.StateCheck) { c.Differ[id] = api.StateAgain })
 				if err := n.order(ctx, id, "/astray", compareAgain); err != nil {
-					n.cfg.Logger.Warn("a node whose state differs again could not be told to stop serving users", "differs", id, "error", err)
+					n.cfg.Logger.Warn("failed to tell a node that diverged again to stop serving traffic", "differs", id, "error", err)
 				}
 				continue
 			}
 		}
-		n.states.change(func(c *api.StateCheck) { c.Differ[id] = api.StateReplacing }) // from here on it is to have no vote
+		n.states.change(func(c *api.StateCheck) { c.Differ[id] = api.StateReplacing }) // from here on it must not vote
 		if err := n.replaceState(ctx, id); err != nil {
-			n.cfg.Logger.Warn("the state of a node that differs could not be replaced yet", "differs", id, "error", err)
+			n.cfg.Logger.Warn("failed to resync a diverged node", "differs", id, "error", err)
 			return
 		}
 		n.states.change(func(c *api.StateCheck) {
@@ -254,7 +257,7 @@ func (n *Node) mendStates(ctx context.Context, h api.Hashes, v verdict) {
 	}
 }
 
-// replaceState waits until a node has no vote, which ManageMembers takes, and orders it to begin anew.
+// replaceState waits until ManageMembers has demoted the node, then tells it to resync.
 func (n *Node) replaceState(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, compareLimit)
 	defer cancel()
@@ -262,7 +265,7 @@ func (n *Node) replaceState(ctx context.Context, id string) error {
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-ctx.Done():
-			return errs.New(errs.QuorumLoss, "node %s keeps its vote: without it the cluster would have no majority", id)
+			return errs.New(errs.QuorumLoss, "cannot demote node %s: the cluster would lose its quorum", id)
 		}
 	}
 	if err := n.cluster.Compact(ctx); err != nil {
@@ -271,7 +274,7 @@ func (n *Node) replaceState(ctx context.Context, id string) error {
 	return n.order(ctx, id, "/anew", compareLimit)
 }
 
-// order has a node do what only its leader may say.
+// order sends a leader-only command to a node.
 func (n *Node) order(ctx context.Context, id, path string, limit time.Duration) error {
 	err := n.askPeer(ctx, id, peer.Call{Method: http.MethodPost, Path: path, Within: limit}, nil)
 	if n.fsm.State().Node(id) == nil {
@@ -280,27 +283,27 @@ func (n *Node) order(ctx context.Context, id, path string, limit time.Duration) 
 	return err
 }
 
-// ErrAnew ends Run when the leader has found that this node's state is not that of the others. The caller opens the node
-// again, in the same process or another one: it then begins with an empty log and is given the leader's state.
-var ErrAnew = errors.New("the node's state is not that of the other nodes: it is started again, to be given theirs")
+// ErrAnew is returned by Run when the leader has found that this node's state has diverged. The caller must open the
+// node again, in the same or a new process. It then starts with an empty log and receives the leader's snapshot.
+var ErrAnew = errors.New("the node's state differs from that of the other nodes: it is started again to resync from the leader")
 
-// ordered is an error unless this node's leader asks.
+// ordered returns an error unless the request comes from this node's leader.
 func (n *Node) ordered(r *http.Request) error {
 	leader, _, _ := n.cluster.Leader()
-	asker := pki.NodeID(*r.TLS) // there is none without, for known has looked
+	asker := pki.NodeID(*r.TLS) // peerHandler has already checked that TLS is set
 	if asker == leader && leader != n.ID() {
 		return nil
 	}
 	return errs.New(errs.NotLeader, "node %q is not the leader, and must not replace the state of node %q", asker, n.ID())
 }
 
-// takeAstray takes the leader's word that this node's state is not that of the others, though it was given theirs.
+// takeAstray handles the leader's notice that this node has diverged again after a resync.
 func (n *Node) takeAstray(w http.ResponseWriter, _ *http.Request) {
 	n.astray.Store(int64(time.Since(n.began) + astrayFor))
 	peer.Answer(w, true)
 }
 
-// isAstray says why the node serves nobody, nil unless its state is not that of the others.
+// isAstray returns an error while the node must not serve because its state has diverged.
 func (n *Node) isAstray() error {
 	if int64(time.Since(n.began)) >= n.astray.Load() {
 		return nil
@@ -308,7 +311,7 @@ func (n *Node) isAstray() error {
 	return errs.New(errs.Unavailable, "the state of node %q differs from that of the other nodes", n.ID()).WithHint("check its disk and its memory")
 }
 
-// takeAnew takes the leader's order to begin anew.
+// takeAnew handles the leader's command to resync from a snapshot.
 func (n *Node) takeAnew(w http.ResponseWriter, r *http.Request) {
 	if err := n.cluster.BeginAnew(); err != nil {
 		peer.Refuse(w, err)

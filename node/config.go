@@ -15,39 +15,40 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Version is this build's, set by the linker.
+// Version is the version of this build, set by the linker.
 var Version = "dev"
 
-// Config is what a running node needs. Empty addresses are taken from the node's identity.
+// Config configures a node. Empty addresses are taken from the node's identity.
 type Config struct {
 	DataDir     string
 	ClusterAddr string // listen address for the other nodes
-	APIAddr     string // listen address for users
-	IngressAddr string // listen address for the users of what is deployed
-	// IngressTLSAddr is the listen address for the same users over TLS; "" for the port of DefaultIngressTLSAddr at the host of IngressAddr.
+	APIAddr     string // listen address for the API and the dashboard
+	IngressAddr string // listen address for HTTP traffic to projects
+	// IngressTLSAddr is the listen address for HTTPS traffic to projects. If empty, it is the host of IngressAddr with
+	// the port of DefaultIngressTLSAddr.
 	IngressTLSAddr string
 	Advertise      string            // host name or IP by which the others reach this node
-	Peers          map[string]string // cluster addresses of other nodes, by ID, where this one may not find them: all have moved
-	Trusted        []netip.Prefix    // proxies in front of the ingress whose X-Forwarded headers and PROXY protocol are believed
+	Peers          map[string]string // cluster addresses by node ID, for when all nodes have changed address
+	Trusted        []netip.Prefix    // proxies whose X-Forwarded headers and PROXY protocol are trusted
 	Engine         string            // EngineAuto, EngineEmbedded or EngineDocker
-	EngineHint     string            // how this node gets a Docker engine when it has none, "" for the usual way
-	DockerHost     string            // address of the Docker engine, "" for the usual one
+	EngineHint     string            // hint on how to get a Docker engine; "" for the default hint
+	DockerHost     string            // address of the Docker engine; "" for the default
 	Mirror         MirrorConfig
 	Settings       []byte         // what Init, Join and Restore write to SettingsFile; nil for nothing
 	MaxUpload      int64          // bytes, 0 for 512 MiB
 	Timing         cluster.Timing // of the Raft group; zero fields for the defaults
-	Builds         int            // images this node builds at a time, 0 for half its cores
-	StopWithin     time.Duration  // for users when the node is told to stop, 0 for DefaultStopWithin
+	Builds         int            // maximum concurrent image builds; 0 for half the cores
+	StopWithin     time.Duration  // graceful shutdown timeout; 0 for DefaultStopWithin
 	Logger         *slog.Logger
-	LogLevel       *slog.LevelVar // what Logger goes by, which can be changed while the node runs; nil for one that cannot
-	FullPass       time.Duration  // how often this node, as leader, asks all nodes what they have; 0 for the usual minute
-	Distance       time.Duration  // between two messages to a channel; 0 for the usual 30 s
-	Steady         time.Duration  // how long all nodes are to be ready on a version before the cluster goes on to its level; 0 for DefaultSteady
+	LogLevel       *slog.LevelVar // Logger's level, adjustable at run time; nil if it is fixed
+	FullPass       time.Duration  // interval of the leader's full reconciliation pass; 0 for one minute
+	Distance       time.Duration  // minimum interval between notifications to a channel; 0 for 30 s
+	Steady         time.Duration  // how long all nodes must be ready on a new version before the cluster's level is raised; 0 for DefaultSteady
 }
 
-// The engines.
+// Values of Config.Engine.
 const (
-	EngineAuto     = "auto"     // docker when it answers or the node has run on it, else embedded
+	EngineAuto     = "auto"     // docker if it is reachable or the node has used it before, otherwise embedded
 	EngineEmbedded = "embedded" // static sites, served by the node itself
 	EngineDocker   = "docker"
 )
@@ -57,14 +58,15 @@ const (
 	DefaultAPIAddr     = ":7400"
 	DefaultClusterAddr = ":7401"
 	DefaultIngressAddr = ":7480"
-	// DefaultIngressTLSAddr has the host of IngressAddr: a node that serves users on one address only does so over TLS too.
+	// DefaultIngressTLSAddr supplies only the port. The host comes from IngressAddr, so that HTTPS listens on the same
+	// interfaces as HTTP.
 	DefaultIngressTLSAddr = ":7443"
 )
 
-// DefaultStopWithin is how long a node that is told to stop takes at most for users to go elsewhere and have their answers.
+// DefaultStopWithin is the default time allowed for draining traffic and finishing requests at shutdown.
 const DefaultStopWithin = 30 * time.Second
 
-// DefaultSteady is the time in which an administrator sees whether a new version is good, and can go back.
+// DefaultSteady is the default time that an administrator has to check a new version and still downgrade.
 const DefaultSteady = 10 * time.Minute
 
 // The default timings of the Raft group.
@@ -74,29 +76,29 @@ const (
 	DefaultRaftLease     = cluster.DefaultLease
 )
 
-// InitOptions make a cluster.
+// InitOptions configures a new cluster.
 type InitOptions struct {
 	Config
 	NodeID     string
 	BaseDomain string       // "" for the default
 	Settings   fsm.Settings // zero for the defaults
-	Level      fsm.Level    // that the cluster begins at; 0 for the newest
+	Level      fsm.Level    // initial feature level; 0 for the newest
 }
 
-// InitResult is what Init made. Token is the first admin's and stored nowhere.
+// InitResult describes the new cluster. Token is the first admin token, and is not stored anywhere.
 type InitResult struct {
 	ClusterID, NodeID, Token, Fingerprint string
 }
 
-// JoinOptions make a node of an existing cluster.
+// JoinOptions configures a node that joins an existing cluster.
 type JoinOptions struct {
 	Config
 	NodeID string
-	URL    string // of any node's API
-	Token  string // as kontiki token join shows it
+	URL    string // API address of any node
+	Token  string // as printed by kontiki token join
 }
 
-// JoinResult is what Join made.
+// JoinResult identifies the node that joined.
 type JoinResult struct {
 	ClusterID, NodeID string
 }
@@ -119,41 +121,41 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate refuses what cannot work; the error is of code Invalid and names the field.
+// validate checks the configuration. Its errors have the code errs.Invalid and name the field.
 func (c Config) validate() error {
 	if c.DataDir == "" {
-		return errs.New(errs.Invalid, "no data directory is given").WithField("data").WithHint("name one with --data")
+		return errs.New(errs.Invalid, "a data directory is required").WithField("data").WithHint("specify one with --data")
 	}
 	ports := map[string]string{}
 	for _, a := range []struct{ field, addr string }{
 		{"cluster_addr", c.ClusterAddr}, {"api_addr", c.APIAddr}, {"ingress_addr", c.IngressAddr}, {"ingress_tls_addr", c.IngressTLSAddr},
 	} {
-		if a.addr == "" { // the default gives way to the others
+		if a.addr == "" { // the default is skipped if its port is taken
 			continue
 		}
 		_, port, err := net.SplitHostPort(a.addr)
 		if err != nil {
-			return errs.New(errs.Invalid, "%s is %q, which is not a listen address", a.field, a.addr).WithField(a.field).WithHint("give host:port or :port")
+			return errs.New(errs.Invalid, "%s is %q, which is not a listen address", a.field, a.addr).WithField(a.field).WithHint("use host:port or :port")
 		}
 		if other, taken := ports[port]; taken && port != "0" {
-			return errs.New(errs.Invalid, "%s and %s have the same port %s", other, a.field, port).WithField(a.field).WithHint("give each its own")
+			return errs.New(errs.Invalid, "%s and %s have the same port %s", other, a.field, port).WithField(a.field).WithHint("use a different port for each")
 		}
 		ports[port] = a.field
 	}
 	if c.Builds < 0 || c.Builds > 1000 {
-		return errs.New(errs.Invalid, "builds is %d", c.Builds).WithField("builds").WithHint("give 1 to 1000, or leave it out for half the cores")
+		return errs.New(errs.Invalid, "invalid builds %d", c.Builds).WithField("builds").WithHint("use 1 to 1000, or omit it for half the cores")
 	}
 	switch c.Engine {
 	case EngineAuto, EngineEmbedded, EngineDocker:
 		return nil
 	}
-	return errs.New(errs.Invalid, "engine is %q", c.Engine).WithField("engine").WithHint("give auto, embedded or docker")
+	return errs.New(errs.Invalid, "unknown engine %q", c.Engine).WithField("engine").WithHint("use auto, embedded or docker")
 }
 
-// SettingsFile is where the data directory keeps what its node was told at the beginning, for who starts it.
+// SettingsFile stores the settings given at init, join or restore in the data directory, for later starts.
 const SettingsFile = "settings.yaml"
 
-// keepSettings writes down what the node was told. It comes before the identity, without which there is no node.
+// keepSettings writes SettingsFile. It must be written before the identity, which marks the node as created.
 func (c Config) keepSettings() error {
 	if len(c.Settings) == 0 {
 		return nil
@@ -165,17 +167,17 @@ func (c Config) path(parts ...string) string {
 	return filepath.Join(append([]string{c.DataDir}, parts...)...)
 }
 
-// tlsAddr gives the listen address for users over TLS.
+// tlsAddr returns the HTTPS listen address of the ingress.
 func (c Config) tlsAddr() string {
 	if c.IngressTLSAddr != "" {
 		return c.IngressTLSAddr
 	}
-	host, _, _ := net.SplitHostPort(c.IngressAddr) // it was checked
+	host, _, _ := net.SplitHostPort(c.IngressAddr) // already validated
 	_, port, _ := net.SplitHostPort(DefaultIngressTLSAddr)
 	return net.JoinHostPort(host, port)
 }
 
-// advertised gives the address by which others reach a listen address of this node.
+// advertised returns the address at which others reach one of this node's listen addresses.
 func (c Config) advertised(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {

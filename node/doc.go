@@ -1,6 +1,6 @@
-// Package node puts a Kontiki node together: it opens the parts in order, runs them, gives the leader role to the
-// cluster, and takes everything down in the reverse order. It holds no logic of deployments.
+// Package node assembles a Kontiki node. It opens the components in order, runs them, runs the leader's tasks while the
+// node leads, and closes everything in reverse order. It contains no deployment logic.
 //
-// Open binds the listeners, so a taken port is known at once; Run works until its context ends or something fatal
-// happens, and returns when every goroutine has ended.
+// Open binds the listeners, so a port conflict is reported at once. Run blocks until its context is cancelled or a
+// fatal error occurs, and returns after all its goroutines have exited.
 package node

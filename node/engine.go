@@ -18,26 +18,26 @@ import (
 	"kontiki/internal/static"
 )
 
-// openContainerEngine opens the engine that cfg.Host names. Another kind of engine is a package like docker, and is told apart here
-// by its address.
+// openContainerEngine opens the engine at cfg.Host. To support another kind of engine, add a package like docker and
+// select it here by address.
 func openContainerEngine(ctx context.Context, cfg engine.Config) (engine.Engine, error) {
 	e, err := docker.Open(ctx, cfg)
 	if err != nil {
-		return nil, err // with no engine in the interface
+		return nil, err // avoid a non-nil interface that holds a nil pointer
 	}
 	return e, nil
 }
 
-// engineHost gives the address of the engine that a containers.Config with this Host opens.
+// engineHost resolves host to the address of the engine that would be opened.
 func engineHost(host string) (string, error) { return docker.HostOf(host) }
 
-// EngineUsable reports why a node of this program could not run containers with the engine at host, "" for the usual one.
+// EngineUsable returns an error if a node could not run containers on the engine at host ("" for the default).
 func EngineUsable(ctx context.Context, host string) error { return docker.Usable(ctx, host) }
 
 // manualVolume returns the engine's name for a missing volume on a node, and the command that creates it there.
 var manualVolume = docker.ManualVolume
 
-// VolumeCommands gives the command lines that show a volume of the engine at host and that remove it.
+// VolumeCommands returns the commands that inspect and remove a volume on the engine at host.
 func VolumeCommands(host, id string) (inspect, remove string) { return docker.VolumeCommands(host, id) }
 
 // HoldPaused is the watchdog process that keeps containers paused while their volumes are copied; see docker.HoldPaused.
@@ -51,8 +51,9 @@ type served interface {
 	ingress.Local
 }
 
-// openEngine chooses what runs the sites' servers. A Docker engine runs applications too. A node that has run on one stays with
-// it while it does not answer: after a reboot it may come up later than the node, and what it runs nothing else can serve.
+// openEngine selects the engine that serves sites; a Docker engine also runs applications. A node that has used Docker
+// keeps it even while it is unreachable, because Docker may start later than the node after a reboot, and nothing else
+// can serve its containers.
 func (n *Node) openEngine(ctx context.Context, local *static.Sites) (served, error) {
 	n.engine = EngineEmbedded
 	if n.cfg.Engine != EngineEmbedded {
@@ -76,7 +77,7 @@ func (n *Node) openEngine(ctx context.Context, local *static.Sites) (served, err
 	return n.containers, nil
 }
 
-// rememberEngine writes down for the next start what the node runs on.
+// rememberEngine records whether the node uses Docker, for the next start.
 func (n *Node) rememberEngine() error {
 	n.identity.Docker = n.engine == EngineDocker
 	return n.remember(func(id *Identity) { id.Docker = n.identity.Docker })
@@ -96,7 +97,7 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	return e, nil
 }
 
-// agentApps is what the agent needs for applications in containers, and for what was not uploaded.
+// agentApps returns the agent's dependencies for containers and for git and image sources.
 func (n *Node) agentApps() agent.Apps {
 	none := agent.NoEngine{Hint: n.cfg.EngineHint}
 	apps := agent.Apps{Sources: sources{dir: n.cfg.path(clonesDir), state: n.fsm.State, rules: func() fsm.SourceRules { return n.fsm.State().Settings().Sources },
@@ -110,27 +111,27 @@ func (n *Node) agentApps() agent.Apps {
 	return apps
 }
 
-// releases serves what is on this node: an application by its container, a site by what serves sites.
+// releases serves local deployments: applications from their containers, and sites from the site server.
 type releases struct {
 	sites ingress.Local
-	apps  engine.Engine // nil without
+	apps  engine.Engine // nil if the node has no Docker engine
 	state func() *fsm.State
-	early func() ingress.Local // serves sites whose servers do not run; gives nil when somebody sees to those
-	rules *siteRules           // nil for serving all sites as they are
-	plain *plainSites          // nil for looking at the state each time
+	early func() ingress.Local // fallback for sites whose servers are not running; returns nil once the agent manages them
+	rules *siteRules           // nil ignores _redirects and _headers
+	plain *plainSites          // nil disables the cache
 }
 
-// plainSites remembers which releases are sites that nothing is to be done for but to give their files. Looking that up in the state
-// takes longer than finding a page. It holds until the next log entry is applied.
+// plainSites caches which deployments are static sites without rules, because looking that up in the state takes longer
+// than finding the file. The cache is valid until the next log entry is applied.
 type plainSites struct {
-	changed func() <-chan struct{} // as that of fsm.FSM
+	changed func() <-chan struct{} // see fsm.FSM.Changed
 
 	mu    sync.RWMutex
 	as    <-chan struct{}
-	known map[string]bool // by deployment; of those that the state has, so it is bounded
+	known map[string]bool // by deployment; bounded, because it holds only deployments in the state
 }
 
-// has reports whether a release is known to be such a site, and gives what remember needs.
+// has reports whether the deployment is cached as a plain site, and returns the cache generation to pass to remember.
 func (p *plainSites) has(deployment string) (known bool, as <-chan struct{}) {
 	if p == nil {
 		return false, nil
@@ -153,7 +154,8 @@ func (p *plainSites) remember(d *fsm.Deployment, as <-chan struct{}) {
 	p.known[d.ID] = true
 }
 
-// early serves sites itself until the agent starts: after a reboot their servers do not run, and without a leader nobody starts them.
+// early returns the embedded site server until the agent starts. After a reboot the sites' servers are not running, and
+// without a leader they are not started.
 func (n *Node) early() ingress.Local {
 	if n.isCaughtUp() {
 		return nil
@@ -194,27 +196,28 @@ func (l releases) serveSite(w http.ResponseWriter, r *http.Request, project, dep
 	return err
 }
 
-// sweepPulls settles what pulls of a process that was killed have brought. The agent must not run yet.
+// sweepPulls cleans up after image pulls that a killed process left unfinished. It must run before the agent starts.
 func (n *Node) sweepPulls(ctx context.Context) {
 	if n.containers == nil {
 		return
 	}
 	if err := n.containers.SweepPulls(ctx, n.agent.NeedsImage); err != nil && ctx.Err() == nil {
-		n.cfg.Logger.Warn("pulled images cannot be cleaned up", "error", err)
+		n.cfg.Logger.Warn("failed to clean up pulled images", "error", err)
 	}
 }
 
-// sweepCopies ends what copies of volumes have left that a process was killed in: a paused application answers nobody.
+// sweepCopies cleans up after volume copies that a killed process left unfinished, which may have left an application
+// paused.
 func (n *Node) sweepCopies(ctx context.Context) {
 	if n.containers == nil {
 		return
 	}
 	if err := n.containers.SweepCopies(ctx); err != nil && ctx.Err() == nil {
-		n.cfg.Logger.Warn("what copies of volumes have left cannot be cleaned up", "error", err)
+		n.cfg.Logger.Warn("failed to clean up after interrupted volume copies", "error", err)
 	}
 }
 
-// tidyEngine has the engine remove what builds and pulls leave that are cut off, until ctx ends.
+// tidyEngine removes the leftovers of interrupted builds and pulls, until ctx is cancelled.
 func (n *Node) tidyEngine(ctx context.Context) {
 	if n.containers != nil {
 		n.containers.Tidy(ctx, n.agent.NeedsImage)

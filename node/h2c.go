@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	lookAgain  = 500 * time.Millisecond // what the engine said a moment ago is not asked again
-	quietFor   = 300 * time.Millisecond // an application without requests for so long is taken to get no more
+	lookAgain  = 500 * time.Millisecond // minimum interval between endpoint lookups
+	quietFor   = 300 * time.Millisecond // idle time after which an application is assumed to get no more requests
 	quietLook  = 20 * time.Millisecond
-	runsNotNow = "the application does not run on node %q"
+	runsNotNow = "the application is not running on node %q"
 )
 
-// multiplexed is an engine whose containers may speak HTTP/2 without TLS. Requests to those go to them directly, and count like those that
-// the engine passes on: a container that is replaced may finish what it has.
+// multiplexed adds cleartext HTTP/2 (h2c) to an engine. Requests to h2c containers bypass the engine's proxy but are
+// counted in the same way, so a container that is being replaced can finish them.
 type multiplexed struct {
 	engine.Engine
 	node   string
@@ -33,18 +33,18 @@ type multiplexed struct {
 	apps map[string]*callee // by deployment
 }
 
-// callee is a container with its requests.
+// callee tracks a container's endpoint and requests.
 type callee struct {
-	turn     chan struct{} // held while the engine is asked; guards what follows
-	endpoint string        // URL, "" when it is not known
+	turn     chan struct{} // held during a lookup; guards the next four fields
+	endpoint string        // URL; "" if unknown
 	asked    time.Time
-	failed   error // the engine
-	as       int64 // changes when it was asked
+	failed   error // error of the last lookup
+	as       int64 // value of changes at the last lookup
 
-	changes atomic.Int64 // to the container: what was known before one holds no more
+	changes atomic.Int64 // counts container events; each one invalidates the endpoint
 
-	under int       // requests under way, guarded by multiplexed.mu
-	last  time.Time // when one began or ended, likewise
+	under int       // requests in flight; guarded by multiplexed.mu
+	last  time.Time // when a request last started or ended; guarded by multiplexed.mu
 }
 
 func (n *Node) multiplex(e engine.Engine) engine.Engine {
@@ -57,7 +57,7 @@ func (n *Node) multiplex(e engine.Engine) engine.Engine {
 	return &multiplexed{Engine: e, node: n.ID(), speaks: speaks, h2c: ingress.NewH2C(n.cfg.Logger), apps: map[string]*callee{}}
 }
 
-// ServeContainer implements containers.Engine.
+// ServeContainer implements engine.Engine.
 func (m *multiplexed) ServeContainer(w http.ResponseWriter, r *http.Request, project, deployment string, within time.Duration) error {
 	if m.speaks(deployment) != fsm.ProtocolH2C {
 		return m.Engine.ServeContainer(w, r, project, deployment, within)
@@ -72,7 +72,7 @@ func (m *multiplexed) ServeContainer(w http.ResponseWriter, r *http.Request, pro
 	if err == nil || wasSent(err) {
 		return err
 	}
-	if now, lookErr := m.find(r.Context(), c, project, deployment, endpoint); lookErr == nil && now != endpoint { // it was started again, at another port
+	if now, lookErr := m.find(r.Context(), c, project, deployment, endpoint); lookErr == nil && now != endpoint { // it restarted on another port
 		return m.h2c.Pass(w, r, now, deployment, within)
 	}
 	return err
@@ -83,7 +83,7 @@ func wasSent(err error) bool {
 	return ok && e.Sent()
 }
 
-// count notes that a request begins or ends.
+// count adds n to the deployment's requests in flight.
 func (m *multiplexed) count(deployment string, n int) *callee {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -97,13 +97,14 @@ func (m *multiplexed) count(deployment string, n int) *callee {
 	return c
 }
 
-// find gives where the container is. The engine is asked when that is not known, or was wrong.
+// find returns the container's endpoint. It queries the engine if the cached endpoint is missing, outdated or equal to
+// wrong.
 func (m *multiplexed) find(ctx context.Context, c *callee, project, deployment, wrong string) (string, error) {
 	select {
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
 	case <-ctx.Done():
-		return "", errs.New(errs.Timeout, "ask the engine where the application is: %w", ctx.Err())
+		return "", errs.New(errs.Timeout, "look up the application's endpoint: %w", ctx.Err())
 	}
 	changes := c.changes.Load()
 	if changes == c.as && c.endpoint != wrong && c.endpoint != "" {
@@ -114,7 +115,7 @@ func (m *multiplexed) find(ctx context.Context, c *callee, project, deployment, 
 	}
 	all, err := m.Containers(ctx, project)
 	if ctx.Err() != nil {
-		return "", ctx.Err() // the user is gone, which says nothing of the engine
+		return "", ctx.Err() // the client disconnected; do not cache this as an engine failure
 	}
 	if c.asked, c.as, c.endpoint, c.failed = time.Now(), changes, "", err; err != nil {
 		return "", err
@@ -130,8 +131,8 @@ func (m *multiplexed) find(ctx context.Context, c *callee, project, deployment, 
 	return c.endpoint, nil
 }
 
-// Watch implements containers.Engine. With what happens to a container it is forgotten where that was: the port may be another one's by
-// now.
+// Watch implements engine.Engine. Any container event invalidates the cached endpoint, because another container may
+// have its port by now.
 func (m *multiplexed) Watch(ctx context.Context, tell func(engine.Change)) {
 	m.Engine.Watch(ctx, func(change engine.Change) {
 		m.mu.Lock()
@@ -145,7 +146,7 @@ func (m *multiplexed) Watch(ctx context.Context, tell func(engine.Change)) {
 	})
 }
 
-// Busy implements containers.Engine.
+// Busy implements engine.Engine.
 func (m *multiplexed) Busy(project, deployment string) bool {
 	m.mu.Lock()
 	c := m.apps[deployment]
@@ -154,7 +155,7 @@ func (m *multiplexed) Busy(project, deployment string) bool {
 	return busy || m.Engine.Busy(project, deployment)
 }
 
-// StopContainer implements containers.Engine.
+// StopContainer implements engine.Engine.
 func (m *multiplexed) StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error {
 	if err := m.awaitQuiet(ctx, deployment, grace); err != nil {
 		return err
@@ -170,7 +171,7 @@ func (m *multiplexed) StopContainer(ctx context.Context, project, deployment str
 	return nil
 }
 
-// awaitQuiet waits until a container has had no requests for a moment, for the grace at most.
+// awaitQuiet waits until the container has been idle for quietFor, or until grace has passed.
 func (m *multiplexed) awaitQuiet(ctx context.Context, deployment string, grace time.Duration) error {
 	limit, look := time.NewTimer(grace), time.NewTicker(quietLook)
 	defer limit.Stop()
@@ -194,7 +195,7 @@ func (m *multiplexed) quiet(deployment string) bool {
 	return c == nil || c.under == 0 && time.Since(c.last) >= quietFor
 }
 
-// Close implements containers.Engine.
+// Close implements engine.Engine.
 func (m *multiplexed) Close() error {
 	m.h2c.Close()
 	return m.Engine.Close()

@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	hintPause = 50 * time.Millisecond // in which what happens to one project is one hint
-	hintLimit = 2 * time.Second       // for the leader to take hints
+	hintPause = 50 * time.Millisecond // window in which a project's events are coalesced
+	hintLimit = 2 * time.Second       // timeout for sending hints to the leader
 	hintAgain = 500 * time.Millisecond
-	mostHints = 1000 // told at a time; of more the node as a whole is told
+	mostHints = 1000 // per batch; more are replaced by one hint for the whole node
 )
 
-// hints tells the leader that something has changed here, whoever that is. What is lost the leader's next full pass finds.
+// hints notifies the current leader of changes on this node. Delivery is best effort: the leader's next full pass finds
+// anything that is lost.
 type hints struct {
 	n    *Node
-	feed chan inventory.Hint // of this node's own loop, while it leads
+	feed chan inventory.Hint // read by this node's reconciliation loop while it leads
 	wake chan struct{}
 
 	mu      sync.Mutex
@@ -35,12 +36,12 @@ func newHints(n *Node) *hints {
 	return &hints{n: n, feed: make(chan inventory.Hint, 4*mostHints), wake: make(chan struct{}, 1), pending: map[string]string{}}
 }
 
-// tell has the leader told that something of the project, or with "" of the node as a whole, has changed.
+// tell queues a hint that a project has changed, or the whole node if project is "".
 func (h *hints) tell(project, what string) {
 	h.mu.Lock()
 	if len(h.pending) >= mostHints {
 		clear(h.pending)
-		project, what = "", "many things have changed"
+		project, what = "", "too many changes to list"
 	}
 	if _, known := h.pending[project]; !known {
 		h.pending[project] = what
@@ -63,7 +64,7 @@ func (h *hints) take() []inventory.Hint {
 	return out
 }
 
-// run sends hints until ctx ends: the first one at once, and what comes right after it together.
+// run sends hints until ctx is cancelled. The first is sent at once, and those that follow closely are batched.
 func (h *hints) run(ctx context.Context) {
 	for {
 		select {
@@ -82,7 +83,7 @@ func (h *hints) run(ctx context.Context) {
 	}
 }
 
-// send gives hints to the leader. When that fails there may be another one in a moment, which is tried once.
+// send delivers hints to the leader. It retries once, because the leader may be changing.
 func (h *hints) send(ctx context.Context, told []inventory.Hint) {
 	for _, t := range told {
 		h.n.cfg.Logger.Info("a project changed on this node", "project", t.Project, "what", t.What)
@@ -97,7 +98,7 @@ func (h *hints) send(ctx context.Context, told []inventory.Hint) {
 		err = h.post(ctx, told)
 	}
 	if err != nil && ctx.Err() == nil {
-		h.n.cfg.Logger.Debug("a change was not reported to the leader; its next pass finds it", "error", err)
+		h.n.cfg.Logger.Debug("failed to report a change to the leader; its next pass will find it", "error", err)
 	}
 }
 
@@ -113,7 +114,8 @@ func (h *hints) post(ctx context.Context, told []inventory.Hint) error {
 	return h.n.askPeer(ctx, leader, peer.Call{Method: http.MethodPost, Path: "/hint", In: told, Within: hintLimit}, nil)
 }
 
-// offer gives hints to this node's own loop; what it has no room for its next full pass finds.
+// offer passes hints to the local reconciliation loop. If the queue is full they are dropped, and the next full pass
+// finds the changes.
 func (h *hints) offer(told []inventory.Hint) {
 	for _, t := range told {
 		select {
@@ -124,22 +126,22 @@ func (h *hints) offer(told []inventory.Hint) {
 	}
 }
 
-// takeHints takes another node's hints for the loop, when this node leads.
+// takeHints receives another node's hints on the leader.
 func (n *Node) takeHints(r *http.Request, told []inventory.Hint) (int, error) {
 	if len(told) > mostHints+1 {
-		return 0, errs.New(errs.TooMany, "%d hints at once are over the limit of %d", len(told), mostHints+1)
+		return 0, errs.New(errs.TooMany, "too many hints: %d exceeds the limit of %d", len(told), mostHints+1)
 	}
 	if !n.cluster.IsLeader() {
 		return 0, errs.New(errs.NotLeader, "node %q is not the leader", n.ID())
 	}
 	for i := range told {
-		told[i].Node = pki.NodeID(*r.TLS) // nobody speaks for another node
+		told[i].Node = pki.NodeID(*r.TLS) // a node may report only its own changes
 	}
 	n.hints.offer(told)
 	return 1, nil
 }
 
-// watchEngine tells of what happens to the containers of what serves here.
+// watchEngine turns events of this node's serving containers into hints.
 func (n *Node) watchEngine(ctx context.Context) {
 	if n.containers == nil {
 		return
@@ -157,7 +159,7 @@ func (n *Node) watchEngine(ctx context.Context) {
 	})
 }
 
-// servesSite reports whether this node serves a site of the project, what is active or a preview.
+// servesSite reports whether this node serves a live or preview static site of the project.
 func (n *Node) servesSite(project string) bool {
 	for d := range n.fsm.State().DeploymentsOf(project, 0) {
 		if d.Live() && !d.IsImage() && d.Serves(n.ID()) {
@@ -167,8 +169,8 @@ func (n *Node) servesSite(project string) bool {
 	return false
 }
 
-// watchSites tells of what happens to the releases and links of what serves here. What it is told of it looks at first: most
-// of it this node has done itself.
+// watchSites turns file changes in this node's live sites into hints. It verifies each change first, because the node
+// makes most of them itself.
 func (n *Node) watchSites(ctx context.Context) {
 	served := func() map[string]string {
 		out := map[string]string{}
@@ -185,6 +187,6 @@ func (n *Node) watchSites(ctx context.Context) {
 		}
 	})
 	if err != nil && ctx.Err() == nil {
-		n.cfg.Logger.Warn("the sites' files cannot be watched; the leader's passes check them", "error", err)
+		n.cfg.Logger.Warn("cannot watch site files; the leader's periodic passes will check them instead", "error", err)
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Identity says whose data directory this is. It is written once, and again when the node has state, another engine or another address.
+// Identity identifies the node that owns a data directory. It is rewritten when the node first has state, or changes
+// its engine or addresses.
 type Identity struct {
 	ClusterID   string `json:"cluster_id"`
 	NodeID      string `json:"node_id"`
@@ -22,18 +23,19 @@ type Identity struct {
 	ClusterAddr string `json:"cluster_addr"` // listen addresses
 	APIAddr     string `json:"api_addr"`
 	IngressAddr string `json:"ingress_addr"`
-	// IngressTLSAddr is "" where nobody chose one.
+	// IngressTLSAddr is "" if the default is used.
 	IngressTLSAddr string `json:"ingress_tls_addr,omitempty"`
 	Advertise      string `json:"advertise"` // host others reach this node by
-	// Started is set once the node has had Raft state: from then on an empty log is damage, not a beginning.
+	// Started is set once the node has had Raft state. From then on an empty log means data loss, not a new node.
 	Started bool `json:"started"`
-	// Served is set once the node has served users: from then on it goes on without their port while another process has that.
+	// Served is set once the node has served traffic. From then on it starts even if another process holds its ingress
+	// port.
 	Served bool `json:"served,omitempty"`
-	// Docker is set while the node runs on a Docker engine, and stays when that is away.
+	// Docker is set if the node uses a Docker engine, even while that engine is unreachable.
 	Docker bool `json:"docker,omitempty"`
 }
 
-// noted is what the data directory says.
+// noted is the identity as currently stored on disk.
 type noted struct {
 	sync.Mutex
 	Identity
@@ -41,14 +43,14 @@ type noted struct {
 
 const identityFile = "identity.json"
 
-// LoadIdentity reads a data directory's identity. NotFound: the directory belongs to no node yet.
+// LoadIdentity reads a data directory's identity. It fails with errs.NotFound if the directory belongs to no node.
 func LoadIdentity(dataDir string) (Identity, error) {
 	var id Identity
 	path := filepath.Join(dataDir, identityFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, errs.New(errs.NotFound, "%s is not the data directory of a node", dataDir).WithField("data").
-			WithHint("make a cluster with kontiki init, or join one with kontiki join")
+			WithHint("create a cluster with kontiki init, or join one with kontiki join")
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		return id, disk.Denied(dataDir, path, err)
@@ -75,7 +77,7 @@ func (id Identity) save(dataDir string) error {
 	return nil
 }
 
-// remember changes what the data directory says of this node. n.identity stays what it was at the start.
+// remember updates the identity on disk. n.identity keeps its value from startup.
 func (n *Node) remember(change func(*Identity)) error {
 	n.noted.Lock()
 	defer n.noted.Unlock()
@@ -91,15 +93,15 @@ func (n *Node) remember(change func(*Identity)) error {
 	return nil
 }
 
-// claim makes an empty data directory; one with anything in it is refused.
+// claim creates the data directory. It fails if the directory is not empty.
 func claim(dataDir string) error {
 	if err := os.MkdirAll(dataDir, 0o711); err != nil {
-		return errs.New(errs.Invalid, "make data directory: %w", err).WithField("data")
+		return errs.New(errs.Invalid, "create the data directory: %w", err).WithField("data")
 	}
 	return vacant(dataDir)
 }
 
-// vacant refuses a data directory with anything in it.
+// vacant returns an error if the data directory is not empty.
 func vacant(dataDir string) error {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -108,7 +110,7 @@ func vacant(dataDir string) error {
 	if len(entries) > 0 {
 		e := errs.New(errs.Exists, "the data directory %s is not empty", dataDir).WithField("data")
 		if _, err := LoadIdentity(dataDir); errs.CodeOf(err) == errs.NotFound {
-			return e.WithHint("choose another one; it has no node: if an interrupted kontiki init, join or restore left it, remove it and try again")
+			return e.WithHint("choose another directory; this one belongs to no node, so if an interrupted kontiki init, join or restore left it, remove it and try again")
 		}
 		return e.WithHint("choose another one, or start the node that it belongs to: kontiki server --data %s", dataDir)
 	}

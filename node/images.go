@@ -20,16 +20,16 @@ import (
 var _ agent.Peers = peerImages{}
 
 const (
-	headerImage  = "Kontiki-Image" // the ID of the image that the answer holds
+	headerImage  = "Kontiki-Image" // ID of the image in the response
 	headerSame   = "Kontiki-Image-Identity"
-	headerFor    = "Kontiki-Image-Platform"   // one for each that it can be had for
+	headerFor    = "Kontiki-Image-Platform"   // one value per available platform
 	headerFrom   = "Kontiki-Image-Provenance" // agent.Provenance as JSON
 	imageBegins  = 10 * time.Second
-	imageStaged  = 3 * time.Minute // until the first byte of an image: the engine writes out all of it before, and is given up before
-	imageStalled = time.Minute     // without a byte of an image after that
+	imageStaged  = 3 * time.Minute // timeout for the first byte: the engine exports the whole image first, and has a shorter timeout
+	imageStalled = time.Minute     // idle timeout after the first byte
 )
 
-// serveImage gives another node an image that this node's engine has, as docker save writes it.
+// serveImage streams a local image to another node, in the format of docker save.
 func (n *Node) serveImage(w http.ResponseWriter, r *http.Request) {
 	ref := r.URL.Query().Get("ref")
 	if n.containers == nil {
@@ -56,20 +56,20 @@ func (n *Node) serveImage(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerSame, img.Identity)
 	w.Header()[headerFor] = img.Platforms
 	w.WriteHeader(http.StatusOK)
-	if err := http.NewResponseController(w).Flush(); err != nil { // who asks waits for it a short time only
-		n.cfg.Logger.Warn("an image cannot be sent to another node", "image", img.ID, "error", err)
+	if err := http.NewResponseController(w).Flush(); err != nil { // the peer waits only briefly for the headers
+		n.cfg.Logger.Warn("failed to send an image to another node", "image", img.ID, "error", err)
 		panic(http.ErrAbortHandler)
 	}
 	if err := n.containers.Save(r.Context(), img, w); err != nil {
-		n.cfg.Logger.Warn("an image was sent to another node only in part", "image", img.ID, "error", err)
-		panic(http.ErrAbortHandler) // an end would look like the image's
+		n.cfg.Logger.Warn("sending an image to another node was interrupted", "image", img.ID, "error", err)
+		panic(http.ErrAbortHandler) // a clean end would make the image look complete
 	}
 }
 
-// peerImages has the images of other nodes' engines.
+// peerImages fetches images from other nodes' engines.
 type peerImages struct{ n *Node }
 
-// FetchImage implements agent.Peers: the ready nodes with an engine are asked one after the other.
+// FetchImage implements agent.Peers. It tries each ready node that has a Docker engine in turn.
 func (p peerImages) FetchImage(ctx context.Context, reference string) (agent.Image, io.ReadCloser, error) {
 	var failed []error
 	asked := false
@@ -92,12 +92,12 @@ func (p peerImages) FetchImage(ctx context.Context, reference string) (agent.Ima
 	case !asked:
 		return agent.Image{}, nil, errs.New(errs.ImageMissing, "no other node has a Docker engine")
 	case len(failed) > 0:
-		return agent.Image{}, nil, errs.New(errs.Unavailable, "no other node that answers has the image: %w", errs.Join(failed...))
+		return agent.Image{}, nil, errs.New(errs.Unavailable, "no other reachable node has the image: %w", errs.Join(failed...))
 	}
 	return agent.Image{}, nil, errs.New(errs.ImageMissing, "no other node's engine has the image")
 }
 
-// fetch asks one node. It has to begin its answer soon, and then to go on with it.
+// fetch requests an image from one node. It times out if the response does not start promptly, or stalls.
 func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string) (agent.Image, io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	late := time.AfterFunc(imageBegins, cancel)
@@ -106,7 +106,7 @@ func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string)
 		late.Stop()
 		cancel()
 		var text peer.Text
-		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) { // 112726b gives no code
+		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) { // release 112726b sends no error code
 			err = errs.New(errs.ImageMissing, "%w", err)
 		}
 		return agent.Image{}, nil, err
@@ -125,7 +125,7 @@ func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string)
 	return agent.Image{ImageRef: img, Provenance: from}, archive, nil
 }
 
-// steady is a body that is given up when nothing comes any more.
+// steady is a response body with an idle timeout.
 type steady struct {
 	io.ReadCloser
 	cancel context.CancelFunc

@@ -13,12 +13,13 @@ import (
 	"kontiki/pki"
 )
 
-// leaderWait is how long this node may take to learn of the leader that asks it something: a leader asks at once.
+// leaderWait is how long to wait to learn of a new leader, which sends its first requests immediately after the
+// election.
 const leaderWait = time.Second
 
-// fromLeader refuses a question that does not come from the leader, as this node knows it.
+// fromLeader returns an error unless the request comes from the leader that this node knows.
 func (n *Node) fromLeader(r *http.Request) error {
-	asks := pki.NodeID(*r.TLS) // there is TLS, or the request would not be here
+	asks := pki.NodeID(*r.TLS) // peer requests always use TLS
 	for end := time.Now().Add(leaderWait); ; {
 		leader, _, _ := n.cluster.Leader()
 		if leader == asks {
@@ -35,7 +36,7 @@ func (n *Node) fromLeader(r *http.Request) error {
 	}
 }
 
-// answerInventory tells the leader, and nobody else, what this node has: GET /inventory?deep=1&project=…&within=ms.
+// answerInventory serves GET /inventory?deep=1&project=…&within=ms, to the leader only.
 func (n *Node) answerInventory(r *http.Request) (out inventory.Report, err error) {
 	if err := n.fromLeader(r); err != nil {
 		return out, err
@@ -50,14 +51,14 @@ func (n *Node) answerInventory(r *http.Request) (out inventory.Report, err error
 	return n.has(ctx, inventory.Query{Projects: values["project"], Deep: values.Get("deep") != ""})
 }
 
-// has says what this node has.
+// has returns this node's inventory.
 func (n *Node) has(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	out, err := n.agent.Inventory(ctx, q)
 	out.Unserved = n.unserved()
 	return out, err
 }
 
-// inventoryOf asks a node, which may be this one, what it has; whatever goes wrong is an error and no empty answer.
+// inventoryOf returns the inventory of any node. A failure is always an error, never an empty report.
 func (n *Node) inventoryOf(ctx context.Context, id string, q inventory.Query) (out inventory.Report, err error) {
 	if id == n.ID() {
 		return n.has(ctx, q)

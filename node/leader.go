@@ -19,7 +19,7 @@ import (
 
 var _ httpapi.Monitor = viaLeader{}
 
-// apiOperations is what the API needs for those who run the cluster.
+// apiOperations returns the API's dependencies for cluster administration.
 func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 	return httpapi.Operations{Monitor: viaLeader{n}, SetLogLevel: n.setLogLevel, Usage: n.usageOf, Elsewhere: elsewhere, Backup: n.Backup, Authority: n.authorities, ReplaceAuthority: n.ReplaceAuthority, CheckRecipients: checkRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
 		VolumeData: n.kept, Belongings: n.belongingsOf, CleanupLine: CleanupLine,
@@ -30,7 +30,7 @@ func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 		}}
 }
 
-// elsewhere says where what a node serves would go, by the function that the leader goes by.
+// elsewhere returns where a drain would move a node's replicas, using the leader's placement function.
 func elsewhere(s *fsm.State, node string, known map[string]api.NodeSummary) map[string][]string {
 	hosts := map[string]reconcile.Host{}
 	for id, n := range known {
@@ -39,10 +39,10 @@ func elsewhere(s *fsm.State, node string, known map[string]api.NodeSummary) map[
 	return reconcile.Elsewhere(s, node, hosts)
 }
 
-// triggerLimit is how long a pass that was asked for may take: nodes have some time to answer.
+// triggerLimit is the timeout for a manually triggered pass, which waits for every node.
 const triggerLimit = time.Minute
 
-// viaLeader gives the leader's account of its work through any node.
+// viaLeader implements httpapi.Monitor by querying the leader.
 type viaLeader struct{ n *Node }
 
 // Status implements httpapi.Monitor.
@@ -66,22 +66,22 @@ func (m viaLeader) Trigger(ctx context.Context, dry bool) (api.Pass, error) {
 	return askLeader(ctx, m.n, http.MethodPost, path, func(l *reconcile.Loop) (api.Pass, error) { return m.n.trigger(ctx, l, dry) })
 }
 
-// askLeader has the leader answer: this node, when it leads, by here.
+// askLeader sends a request to the leader, or calls here if this node is the leader.
 func askLeader[T any](ctx context.Context, n *Node, method, path string, here func(*reconcile.Loop) (T, error)) (out T, err error) {
 	if l := n.loop.Load(); l != nil && n.cluster.IsLeader() {
 		return here(l)
 	}
 	leader, _, _ := n.cluster.Leader()
-	if n.fsm.State().Node(leader) == nil || leader == n.ID() { // one that has just begun has no loop yet
-		return out, errs.New(errs.NoLeader, "node %q does not know a leader", n.ID()).WithHint("try again in a moment")
+	if n.fsm.State().Node(leader) == nil || leader == n.ID() { // a newly elected leader has no loop yet
+		return out, errs.New(errs.NoLeader, "node %q does not know a leader", n.ID()).WithHint("retry in a moment")
 	}
 	if err = n.askPeer(ctx, leader, peer.Call{Method: method, Path: path}, &out); errs.CodeOf(err) == errs.NotLeader {
-		err = errs.New(errs.NoLeader, "node %q is no longer the leader: %w", leader, err).WithHint("try again in a moment")
+		err = errs.New(errs.NoLeader, "node %q is no longer the leader: %w", leader, err).WithHint("retry in a moment")
 	}
 	return out, err
 }
 
-// serveLeader has this node answer, while it leads, what other nodes are asked about its work.
+// serveLeader registers the handlers for askLeader's requests. They fail unless this node is the leader.
 func (n *Node) serveLeader(mux *http.ServeMux) {
 	for pattern, answer := range map[string]func(r *http.Request, l *reconcile.Loop) (any, error){
 		"GET /reconcile/status": func(_ *http.Request, l *reconcile.Loop) (any, error) { return n.leaderStatus(l), nil },
@@ -102,7 +102,7 @@ func (n *Node) serveLeader(mux *http.ServeMux) {
 	}
 }
 
-// oldReport is after how many full passes a node's last report is an old one.
+// oldReport is the number of full passes after which a node's last report is stale.
 const oldReport = 3
 
 func (n *Node) leaderStatus(l *reconcile.Loop) api.LeaderStatus {
@@ -123,7 +123,7 @@ func (n *Node) leaderStatus(l *reconcile.Loop) api.LeaderStatus {
 		if silent {
 			out.Pass.Errors = append(out.Pass.Errors, node.ID+": "+why)
 		}
-		if node.State == fsm.NodeAway || node.State == fsm.NodeLost { // its last report says nothing about it now
+		if node.State == fsm.NodeAway || node.State == fsm.NodeLost { // its last report is no longer meaningful
 			out.Silent[node.ID] = "it is " + string(node.State)
 			continue
 		}
@@ -134,7 +134,7 @@ func (n *Node) leaderStatus(l *reconcile.Loop) api.LeaderStatus {
 			out.Nodes[node.ID] = sum
 			continue
 		}
-		out.Silent[node.ID] = cmp.Or(why, "it has not said yet, or long ago, what it has")
+		out.Silent[node.ID] = cmp.Or(why, "the node has not reported its inventory recently")
 	}
 	return out
 }
@@ -146,7 +146,7 @@ func timeOf(t time.Time) fsm.Time {
 	return fsm.Time(t.UnixMilli())
 }
 
-// stuck gives the deployments that have shown neither progress nor heartbeat for longer than they may.
+// stuck returns the deployments that have shown no progress or heartbeat within their phase's limit.
 func (n *Node) stuck(l *reconcile.Loop) []api.StuckDeployment {
 	out := []api.StuckDeployment{}
 	s := n.fsm.State()
@@ -190,7 +190,7 @@ func (n *Node) trigger(ctx context.Context, l *reconcile.Loop, dry bool) (api.Pa
 	return out, nil
 }
 
-// planned says a decision for people.
+// planned describes a reconciliation command in readable form.
 func planned(b fsm.Body) api.PlannedCommand {
 	out := api.PlannedCommand{Kind: b.Kind()}
 	switch b := b.(type) {
@@ -206,7 +206,7 @@ func planned(b fsm.Body) api.PlannedCommand {
 	case fsm.DeploymentStart:
 		out.What = fmt.Sprintf("start deployment %s with builder %s", b.ID, b.Builder)
 	case fsm.DeploymentRetry:
-		out.What, out.Reason = fmt.Sprintf("try %s of deployment %s again on %s", b.Phase, b.ID, b.Node), b.Reason
+		out.What, out.Reason = fmt.Sprintf("retry %s of deployment %s on %s", b.Phase, b.ID, b.Node), b.Reason
 	case fsm.DeploymentCollect:
 		out.What, out.Reason = "collect deployment "+b.ID, b.Reason
 	default:

@@ -11,11 +11,12 @@ import (
 	"kontiki/fsm"
 )
 
-// readiness is since when the node has been ready for its users without a break, as it looked once a second; nil while it is not.
-// A moment without a leader is no break: a group whose leadership flaps must get to the level that has what helps against it.
+// readiness holds the time since which the node has continuously been able to serve, sampled once a second, or nil.
+// Losing the leader does not reset it, because a cluster with unstable leadership must still reach the level that
+// stabilises it.
 type readiness struct{ since atomic.Pointer[time.Time] }
 
-// keepReady follows whether the node is ready, until ctx is done.
+// keepReady tracks the node's readiness until ctx is cancelled.
 func (n *Node) keepReady(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -39,7 +40,7 @@ func (n *Node) noteReady() {
 	}
 }
 
-// readyFor is for how long the node has been ready without a break, 0 when it is not.
+// readyFor returns how long the node has continuously been ready, or 0 if it is not.
 func (n *Node) readyFor() time.Duration {
 	if since := n.ready.since.Load(); since != nil {
 		return time.Since(*since)
@@ -47,9 +48,9 @@ func (n *Node) readyFor() time.Duration {
 	return 0
 }
 
-// upgrading says how far the nodes are with a version that follows a higher level than the cluster's. said is what each peer
-// answered, nil for one that did not: what it runs is not known, so it holds the cluster where it is. An answer without a
-// level is that of commit 112726b. The step to the next level is due when Next is not 0 and In is.
+// upgrading returns the progress of a rolling upgrade. said holds each peer's status, or nil if it did not respond; its
+// version is then unknown, so it blocks the upgrade. A status without a level comes from release 112726b. The level is
+// due to be raised when Next is non-zero and In is zero.
 func upgrading(level fsm.Level, peers []api.Peer, said []*cluster.Status, steady time.Duration) api.Upgrade {
 	out := api.Upgrade{Level: level, Newest: level, Nodes: make([]api.UpgradingNode, len(peers))}
 	lowest, shortest := fsm.LevelNewest, steady
@@ -81,12 +82,12 @@ func upgrading(level fsm.Level, peers []api.Peer, said []*cluster.Status, steady
 	return out
 }
 
-// raiseLevel is the leader's part in an upgrade: when all nodes follow a higher level and have been ready for long enough, the
-// cluster goes on to it.
+// raiseLevel runs on the leader. It raises the cluster's level once all nodes support a higher one and have been ready
+// for long enough.
 func (n *Node) raiseLevel(ctx context.Context, term uint64) {
 	tick := time.NewTicker(max(n.cfg.Steady/60, 10*time.Millisecond))
 	defer tick.Stop()
-	for n.fsm.Level() < fsm.LevelNewest { // beyond that it takes another version of this node
+	for n.fsm.Level() < fsm.LevelNewest { // a higher level needs a newer binary
 		if err := n.raiseOnce(ctx, term); err != nil && ctx.Err() == nil {
 			n.cfg.Logger.Warn("the cluster's level cannot be raised", "term", term, "error", err)
 		}
@@ -106,16 +107,17 @@ func (n *Node) raiseOnce(ctx context.Context, term uint64) error {
 	cmd := fsm.NewCommand(fsm.ClusterLevel{Level: up.Next}, fsm.NodeActor(n.ID()))
 	cmd.Term = term
 	_, err := n.cluster.Propose(ctx, cmd)
-	if err == nil || errs.CodeOf(err) == errs.Conflict { // somebody else has taken the step
+	if err == nil || errs.CodeOf(err) == errs.Conflict { // a conflict means that it was already raised
 		n.cfg.Logger.Info("every node is updated: the cluster is at a new level", "level", up.Next, "term", term)
 		return nil
 	}
 	return err
 }
 
-// checkJoinLevel refuses a node that joins with a version that does not follow the cluster's level: it would stop at once.
+// checkJoinLevel rejects a joining node whose version does not support the cluster's level, because it would halt at
+// once.
 func (n *Node) checkJoinLevel(ctx context.Context, joiner fsm.Level) error {
-	if joiner >= fsm.LevelNewest { // this node follows the cluster's level too
+	if joiner >= fsm.LevelNewest { // it supports every level that this node does
 		return nil
 	}
 	if err := n.catchUp(ctx); err != nil { // the level may have been raised a moment ago
@@ -126,5 +128,5 @@ func (n *Node) checkJoinLevel(ctx context.Context, joiner fsm.Level) error {
 		return nil
 	}
 	return errs.New(errs.Conflict, "the cluster is at level %d, and the kontiki of the joining node supports only levels up to %d", level, joiner).
-		WithHint("install the version of node %s on it, kontiki %s, then join again with the same token", n.ID(), Version)
+		WithHint("install the version that node %s runs (kontiki %s), then join again with the same token", n.ID(), Version)
 }

@@ -13,17 +13,17 @@ import (
 	"kontiki/internal/peer"
 )
 
-// logLevel changes what a node logs while it runs.
+// logLevel adjusts a node's log level at run time.
 type logLevel struct {
 	of *slog.LevelVar // nil when it cannot be changed
 
 	mu      sync.Mutex
-	usual   slog.Level  // to which it goes back
-	back    *time.Timer // nil when nothing is to go back
+	usual   slog.Level  // the level to revert to
+	back    *time.Timer // nil if no revert is pending
 	changes int
 }
 
-// set changes the level, for a while or until the node is started again, and gives what is in force.
+// set changes the level for a duration or until the node restarts, and returns the level in effect.
 func (l *logLevel) set(in api.LogLevel) (api.LogLevel, error) {
 	var level slog.Level
 	if l.of == nil {
@@ -31,7 +31,7 @@ func (l *logLevel) set(in api.LogLevel) (api.LogLevel, error) {
 	}
 	if err := level.UnmarshalText([]byte(in.Level)); err != nil || in.For < 0 {
 		return in, errs.New(errs.Invalid, "%q for %d ms is not a valid log level", in.Level, in.For).WithField("level").
-			WithHint("give debug, info, warn or error")
+			WithHint("use debug, info, warn or error")
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -50,7 +50,7 @@ func (l *logLevel) set(in api.LogLevel) (api.LogLevel, error) {
 	return api.LogLevel{Level: strings.ToLower(level.String()), For: in.For}, nil
 }
 
-// revert goes back unless another change has come in between.
+// revert restores the usual level, unless it has been changed again since.
 func (l *logLevel) revert(change int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -60,7 +60,7 @@ func (l *logLevel) revert(change int) {
 	}
 }
 
-// close keeps nothing waiting.
+// close cancels a pending revert.
 func (l *logLevel) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,7 +69,7 @@ func (l *logLevel) close() {
 	}
 }
 
-// setLogLevel changes what a node logs, whichever it is.
+// setLogLevel sets the log level of any node.
 func (n *Node) setLogLevel(ctx context.Context, node string, level api.LogLevel) (out api.LogLevel, err error) {
 	if node == n.ID() {
 		return n.changeLogLevel(level)
@@ -80,7 +80,7 @@ func (n *Node) setLogLevel(ctx context.Context, node string, level api.LogLevel)
 func (n *Node) changeLogLevel(level api.LogLevel) (api.LogLevel, error) {
 	out, err := n.level.set(level)
 	if err == nil {
-		n.cfg.Logger.Warn("the log level was changed", "level", out.Level, "for", out.For.Std()) // told at every level but the last
+		n.cfg.Logger.Warn("the log level was changed", "level", out.Level, "for", out.For.Std()) // a warning, so that every level except error logs it
 	}
 	return out, err
 }

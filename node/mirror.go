@@ -16,13 +16,13 @@ import (
 
 var _ httpapi.Mirror = (*mirroring)(nil)
 
-// MirrorConfig says where the state is mirrored to.
+// MirrorConfig configures the PostgreSQL mirror.
 type MirrorConfig struct {
-	DSN      string // of a PostgreSQL database, "" for no mirror
-	Password string // in place of one in DSN, "" for none
+	DSN      string // PostgreSQL connection string; "" disables the mirror
+	Password string // overrides the password in DSN
 }
 
-// Check refuses a connection string that cannot be read; the error is of code Invalid and shows no password.
+// Check validates the connection string. Its error has the code errs.Invalid and never contains the password.
 func (c MirrorConfig) Check() error {
 	m, err := mirror.Open(mirror.Config{DSN: c.DSN, Password: c.Password})
 	if err == nil {
@@ -31,20 +31,20 @@ func (c MirrorConfig) Check() error {
 	return err
 }
 
-// How often the mirror's progress is told to the cluster, and looked at for that: then it is told too when so many entries
-// are new, for with that much going on much waits. An idle cluster tells nothing.
+// The mirror's progress is checked every lookAtMirror and committed every reportMirror. After manyEntries new entries
+// it is committed early, because history is retained until then. An idle cluster commits nothing.
 const (
 	reportMirror = 5 * time.Second
 	lookAtMirror = time.Second
 	manyEntries  = 200
 )
 
-// mirroring is what a node does for the mirror: while it leads it writes it, and it reads history from it at any time.
+// mirroring writes the mirror while this node is the leader, and reads history from it on any node.
 type mirroring struct {
 	n *Node
 	*mirror.Mirror
 
-	mu     sync.Mutex // guards what follows: when verification set something right last
+	mu     sync.Mutex // guards the fields below, which track when verification last repaired something
 	mended uint64
 	found  time.Time
 }
@@ -62,7 +62,7 @@ func (n *Node) openMirror() error {
 	return nil
 }
 
-// lead writes the mirror and tells the cluster how far it is, until ctx ends.
+// lead writes the mirror and commits its progress until ctx is cancelled.
 func (m *mirroring) lead(ctx context.Context, term uint64) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.Run(ctx, term) })
@@ -91,35 +91,35 @@ func (m *mirroring) report(ctx context.Context, term uint64) {
 	}
 }
 
-// tell commits a report. One that comes to nothing is made again: nothing but the length of history depends on it.
+// tell commits a progress report. A failed report is repeated later; it affects only how much history is retained.
 func (m *mirroring) tell(ctx context.Context, cmd fsm.Command) {
 	_, err := m.n.cluster.Propose(ctx, cmd)
 	if err != nil && ctx.Err() == nil {
-		m.n.cfg.Logger.Warn("the mirror's progress cannot be reported", "error", err)
+		m.n.cfg.Logger.Warn("failed to report the mirror's progress", "error", err)
 	}
 }
 
-// mirrorReport gives what the cluster is to be told of the mirror, and whether it has to be: that there is one, that it has
-// more than was told, but for the entry that told it, or that it has less than the cluster believes. What was committed in
-// one entry with a report is told with the next one.
+// mirrorReport returns the next progress report and whether it is due. It is due if the mirror is not registered yet,
+// has advanced by more than the previous report's own entry, or is behind the recorded position. Commands that share a
+// log entry with a report are covered by the next report.
 func mirrorReport(known *fsm.Mirrored, s mirror.Status) (b fsm.MirrorReport, due bool) {
 	reading := s.State == mirror.StateStreaming || s.State == mirror.StateCatchingUp
 	switch {
 	case known == nil:
 		return fsm.MirrorReport{Applied: s.Applied}, true
 	case !reading:
-		return b, false // how far it is has yet to be read
+		return b, false // its position has not been read yet
 	case s.Applied < known.Applied:
 		return fsm.MirrorReport{Applied: s.Applied, Reset: true}, true
 	}
 	told := known.Applied
-	if known.ModifyIndex == told+1 { // nothing came between what was told and the telling
+	if known.ModifyIndex == told+1 { // the only new entry is the report itself
 		told = known.ModifyIndex
 	}
 	return fsm.MirrorReport{Applied: s.Applied}, s.Applied > told
 }
 
-// look gives the writer's status, and remembers when something was set right last.
+// look returns the writer's status and records when verification last repaired something.
 func (m *mirroring) look() mirror.Status {
 	s := m.Mirror.Status()
 	m.mu.Lock()
@@ -131,7 +131,7 @@ func (m *mirroring) look() mirror.Status {
 	return s
 }
 
-// status is the mirror's part of the leader's account; nil without one.
+// status returns the mirror's part of the leader status, or nil if there is no mirror.
 func (m *mirroring) status() *api.MirrorStatus {
 	if m == nil {
 		return nil
@@ -153,7 +153,7 @@ func (m *mirroring) status() *api.MirrorStatus {
 
 func seconds(s float64) fsm.Millis { return fsm.Millis(s * 1000) }
 
-// apiMirror is what the API asks; nil without a mirror.
+// apiMirror returns the mirror for the API, or nil if there is none.
 func (n *Node) apiMirror() httpapi.Mirror {
 	if n.mirror == nil {
 		return nil
@@ -176,7 +176,7 @@ func (m *mirroring) Past(ctx context.Context, q httpapi.PastQuery) ([]fsm.Deploy
 	return m.History(ctx, mirror.HistoryQuery(q))
 }
 
-// verifyMirror and rebuildMirror work on the node that leads.
+// verifyMirror and rebuildMirror run on the leader.
 func (n *Node) verifyMirror(ctx context.Context) (out api.MirrorVerification, err error) {
 	if n.mirror == nil {
 		return out, n.noMirror()

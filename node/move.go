@@ -24,24 +24,24 @@ import (
 	"kontiki/pki"
 )
 
-// A node may be started at another address than the cluster has it at: its machine was given another one, its port was taken, or its data
-// went to another machine. Then it tells the others where it is, for they would look for it where it was. Whoever hears of it makes
-// sure that no other process runs as that node, and reaches it there from then on. So the node gets to know the leader, and proposes
-// its new address (fsm.NodeMove). When all nodes have moved, an operator says where some are (Config.Peers), and they tell each other
-// the rest.
+// A node may start at a different address from the one in the cluster state: its IP address changed, its port was
+// taken, or its data moved to another machine. It then announces its address to the other nodes. Each one checks that
+// no other process runs as that node, and uses the new address from then on. The node thereby finds the leader and
+// proposes its new address (fsm.NodeMove). If all nodes have moved, an operator supplies some addresses (Config.Peers)
+// and the nodes exchange the rest.
 //
-// Raft's configuration keeps the address that a node had when it became a member: Raft's goroutines read a member while its address is
-// changed. Connections are made to wherever the node is, and each node writes down where that is: when all are started at once, none
-// can have the state before it has found others.
+// Raft's configuration keeps the address that a node joined with, because Raft's goroutines would read it while it
+// changes. Connections are dialled to the current address instead. Each node also saves the addresses to disk, because
+// when all nodes start at once, none can load the state before it has found the others.
 
-// sightings is where nodes are said to be, beside where the state has them. A wrong one costs a connection that fails: each end of one
-// shows who it is.
+// sightings holds candidate peer addresses in addition to those in the state. A wrong one costs only a failed
+// connection, because both ends authenticate.
 type sightings struct {
 	mu sync.Mutex
 	at map[string][]string // by node, the newest first
 }
 
-// mostSightings is how many are kept of a node.
+// mostSightings is the number of addresses kept per node.
 const mostSightings = 3
 
 func (s *sightings) note(node, addr string) {
@@ -66,18 +66,18 @@ func (s *sightings) all() map[string][]string {
 	return maps.Clone(s.at)
 }
 
-// peersFile says where the other nodes were when this one last knew.
+// peersFile stores the last known addresses of the other nodes.
 const peersFile = "peers.json"
 
-// loadSightings takes up what was written down, and what an operator says.
+// loadSightings loads the addresses from peersFile and Config.Peers.
 func (n *Node) loadSightings() error {
 	text, err := os.ReadFile(n.cfg.path(peersFile))
 	if err == nil {
-		if err = json.Unmarshal(text, &n.wrote); err != nil { // it is written anew
-			n.cfg.Logger.Warn("it is not known where the other nodes were", "path", n.cfg.path(peersFile), "error", err)
+		if err = json.Unmarshal(text, &n.wrote); err != nil { // the file is rewritten later
+			n.cfg.Logger.Warn("cannot parse the saved peer addresses", "path", n.cfg.path(peersFile), "error", err)
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read where the other nodes were: %w", err)
+		return fmt.Errorf("read the saved peer addresses: %w", err)
 	}
 	for _, places := range []map[string]string{n.wrote, n.cfg.Peers} {
 		for id, addr := range places {
@@ -87,11 +87,11 @@ func (n *Node) loadSightings() error {
 	return nil
 }
 
-// rememberPeers writes down where the other nodes are.
+// rememberPeers saves the other nodes' addresses to peersFile.
 func (n *Node) rememberPeers() error {
 	select {
 	case <-n.caughtUp:
-	default: // the state is that of some time ago
+	default: // the state is still stale
 		return nil
 	}
 	now := map[string]string{}
@@ -108,13 +108,14 @@ func (n *Node) rememberPeers() error {
 		err = disk.Replace(n.cfg.path(peersFile), append(text, '\n'))
 	}
 	if err != nil {
-		return fmt.Errorf("write down where the other nodes are: %w", err)
+		return fmt.Errorf("save the peer addresses: %w", err)
 	}
 	n.wrote = now
 	return nil
 }
 
-// placesOf gives where a node may be: where the state and Raft's configuration have it, which may be behind, and where it was seen.
+// placesOf returns a node's candidate addresses: those in the state and in Raft's configuration, which may be stale,
+// and those that were announced.
 func (n *Node) placesOf(node string) (addrs []string) {
 	add := func(addr string) {
 		if addr != "" && !slices.Contains(addrs, addr) {
@@ -137,8 +138,8 @@ func (n *Node) placesOf(node string) (addrs []string) {
 	return addrs
 }
 
-// whereabouts gives for a connection where another node may be, beside where Raft has it. It asks nothing of Raft, which makes
-// connections itself.
+// whereabouts returns the addresses to dial in addition to the one in Raft's configuration. It must not call into Raft,
+// because Raft itself dials connections.
 func (n *Node) whereabouts(node string) []string {
 	addrs := n.sightings.of(node)
 	if known := n.fsm.State().Node(node); known != nil {
@@ -147,22 +148,23 @@ func (n *Node) whereabouts(node string) []string {
 	return addrs
 }
 
-// settled reports whether the others look for this node where it is.
+// settled reports whether the state has this node's current address.
 func (n *Node) settled() bool {
 	known := n.fsm.State().Node(n.ID())
 	return known != nil && known.ClusterAddr == n.port.Addr()
 }
 
-// mind keeps the node in touch with its cluster. It ends the node when another process runs as it, or when it was removed and the entry
-// that says so never got here: once that is applied elsewhere nobody sends it anything more, and all it sees is that there is no leader.
+// mind announces this node's address while it has moved or has no leader. It stops the node if another process runs as
+// the same node, or if the node was removed. A removed node may never receive the entry that removes it, and would
+// otherwise see only that there is no leader.
 func (n *Node) mind(ctx context.Context, fatal context.CancelCauseFunc) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	told := ""
-	tell := func(err error) { // each obstacle once
+	tell := func(err error) { // do not log the same error twice in a row
 		if err != nil && err.Error() != told && ctx.Err() == nil {
 			told = err.Error()
-			n.cfg.Logger.Warn("this node is not where the cluster has it, or has no leader", "addr", n.port.Addr(), "error", err)
+			n.cfg.Logger.Warn("this node has changed address or has no leader", "addr", n.port.Addr(), "error", err)
 		}
 	}
 	for {
@@ -193,17 +195,17 @@ func (n *Node) mind(ctx context.Context, fatal context.CancelCauseFunc) {
 	}
 }
 
-// bearing is what a node says of where it is.
+// bearing is a node's announcement of its address.
 type bearing struct {
 	Addr    string `json:"addr"`
-	Process string `json:"process"` // tells it from another one that runs as the same node
+	Process string `json:"process"` // distinguishes processes that run as the same node
 }
 
-// pathWhereabouts is asked of other nodes. Earlier versions answer it with 404.
+// pathWhereabouts is the peer endpoint for address announcements. Earlier versions respond with 404.
 const pathWhereabouts = "/whereabouts"
 
-// report tells the other members where this node is. reached says that one of them has reached it there, or that there are none. The error
-// is that of one that refuses this node, before that of one that cannot reach it.
+// report announces this node's address to the other members. reached is true if one of them could connect to it, or if
+// there are none. An error that rejects this node takes precedence over a connection error.
 func (n *Node) report(ctx context.Context) (reached bool, err error) {
 	type answer struct {
 		places map[string][]string
@@ -218,19 +220,19 @@ func (n *Node) report(ctx context.Context) (reached bool, err error) {
 			a := &answers[i]
 			a.err = n.peers().Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Method: http.MethodPost, Path: pathWhereabouts, In: me, Within: 2 * shortly}, &a.places)
 			if refusesCertificate(a.err) {
-				a.err = errs.New(errs.Unauthorized, "node %q does not take this node's certificate: %w", m.ID, a.err).
-					WithHint("if the cluster has given up its authority while this node was down, remove it with `kontiki peers remove %s` on another one, and join again under a new ID", n.ID())
+				a.err = errs.New(errs.Unauthorized, "node %q rejects this node's certificate: %w", m.ID, a.err).
+					WithHint("if the cluster replaced its CA while this node was down, run `kontiki peers remove %s` on another node, and join again under a new ID", n.ID())
 			}
 			if errs.CodeOf(a.err) == errs.NotFound {
-				a.err = errs.New(errs.UpgradePending, "node %q runs a version that does not follow nodes to another address", m.ID).
-					WithHint("start this node at the address that it had until all nodes are updated: see `kontiki upgrade`")
+				a.err = errs.New(errs.UpgradePending, "node %q runs a version that does not support address changes", m.ID).
+					WithHint("start this node at its previous address until all nodes are updated: see `kontiki upgrade`")
 			}
 		})
 	}
 	wg.Wait()
 	reached = len(members) == 0
 	silent := 0
-	for _, a := range answers { // in the members' order, so that the same trouble is the same error
+	for _, a := range answers { // in member order, so that the same problem yields the same error
 		if unanswered(a.err) {
 			silent++
 		}
@@ -246,24 +248,24 @@ func (n *Node) report(ctx context.Context) (reached bool, err error) {
 		err = nil
 	}
 	if silent > 0 && silent == len(members) {
-		err = errs.From(err).WithHint("check that it runs and can be reached; if all nodes have moved at once, start this one with --peers %s=<host>:<port>, where that node is now", members[0].ID)
+		err = errs.From(err).WithHint("check that it is running and reachable; if all nodes have moved at once, start this one with --peers %s=<host>:<port>, using that node's new address", members[0].ID)
 	}
 	return reached, err
 }
 
-// unanswered reports whether a question to another node got no answer at all.
+// unanswered reports whether a peer request failed without any response.
 func unanswered(err error) bool {
 	var failed *url.Error
 	return errs.CodeOf(err) == errs.Unavailable && errors.As(err, &failed)
 }
 
-// refusesCertificate reports whether the other end has ended the handshake.
+// refusesCertificate reports whether the peer aborted the TLS handshake.
 func refusesCertificate(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "remote error"
 }
 
-// learn notes where another node has the others.
+// learn records the peer addresses that another node returned.
 func (n *Node) learn(places map[string][]string) {
 	for id, addrs := range places {
 		known := n.placesOf(id)
@@ -275,8 +277,8 @@ func (n *Node) learn(places map[string][]string) {
 	}
 }
 
-// takeWhereabouts hears where another node is, and answers where all are. It looks there, and wherever else that node may be: one that
-// nobody reaches is told so, and so is one that runs twice.
+// takeWhereabouts handles an address announcement and returns the addresses of all nodes. It probes the announced and
+// all known addresses of the node, and returns an error if the node is unreachable or is running twice.
 func (n *Node) takeWhereabouts(r *http.Request, in bearing) (map[string][]string, error) {
 	id := pki.NodeID(*r.TLS)
 	if host, _, err := net.SplitHostPort(in.Addr); err != nil || host == "" || len(in.Addr) > 300 {
@@ -290,8 +292,8 @@ func (n *Node) takeWhereabouts(r *http.Request, in bearing) (map[string][]string
 		}
 	}
 	if found[in.Addr] == "" {
-		return nil, errs.New(errs.Unavailable, "node %q does not reach node %q at %s", n.ID(), id, in.Addr).
-			WithHint("see that this is its machine's address, and that no firewall is between them; else start it with another --advertise or --cluster-addr")
+		return nil, errs.New(errs.Unavailable, "node %q cannot reach node %q at %s", n.ID(), id, in.Addr).
+			WithHint("check that this is its machine's address and that no firewall blocks it; otherwise start it with another --advertise or --cluster-addr")
 	}
 	if !slices.Contains(known, in.Addr) {
 		n.cfg.Logger.Info("a node has moved", "peer", id, "addr", in.Addr, "from", known)
@@ -305,7 +307,7 @@ func (n *Node) takeWhereabouts(r *http.Request, in bearing) (map[string][]string
 	return out, nil
 }
 
-// lookAt gives the processes that answer as a node at these addresses, by address.
+// lookAt probes the addresses and returns the IDs of the processes that respond as the node, by address.
 func (n *Node) lookAt(ctx context.Context, id string, addrs []string) map[string]string {
 	found := map[string]string{}
 	var mu sync.Mutex
@@ -327,7 +329,7 @@ func (n *Node) lookAt(ctx context.Context, id string, addrs []string) map[string
 	return found
 }
 
-// doubled reports whether another process answers as this node where the others may look for it, as an error of code IdentityMismatch.
+// doubled returns errs.IdentityMismatch if another process responds as this node at one of its other known addresses.
 func (n *Node) doubled(ctx context.Context) error {
 	places := append(n.placesOf(n.ID()), n.identity.clusterAddr())
 	places = slices.DeleteFunc(places, func(addr string) bool { return addr == n.port.Addr() })
@@ -340,7 +342,7 @@ func (n *Node) doubled(ctx context.Context) error {
 	return nil
 }
 
-// move has the cluster look for this node where it is.
+// move commits this node's current address.
 func (n *Node) move(ctx context.Context) error {
 	if n.settled() {
 		return nil
@@ -356,15 +358,15 @@ func (n *Node) move(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.cfg.Logger.Info("the cluster has this node at its new address", "addr", n.port.Addr())
+	n.cfg.Logger.Info("the cluster has recorded this node's new address", "addr", n.port.Addr())
 	return fault.Point("node.move.after")
 }
 
-// rememberAddresses has the next start take the addresses of this one, when it is given none.
+// rememberAddresses saves the current addresses as the defaults for the next start.
 func (n *Node) rememberAddresses() error {
 	for _, addr := range []string{n.cfg.ClusterAddr, n.cfg.APIAddr, n.cfg.IngressAddr} {
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "0" {
-			return nil // they are others at each start
+			return nil // ephemeral ports change at every start
 		}
 	}
 	return n.remember(func(id *Identity) {

@@ -41,18 +41,18 @@ type Node struct {
 	identity   Identity // as it was at the start
 	noted      noted
 	sightings  sightings
-	wrote      map[string]string // of peersFile
+	wrote      map[string]string // last content of peersFile
 	trusted    atomic.Pointer[pki.Bundle]
-	gaveUp     atomic.Bool // an authority, since the start
+	gaveUp     atomic.Bool // a CA has been retired since startup
 	fsm        *fsm.FSM
 	port       *cluster.Port
 	cluster    *cluster.Cluster
 	blobs      *blobs
-	containers engine.Engine // what runs containers; nil for a node that serves sites only
+	containers engine.Engine // nil if the node serves only static sites
 	keys       *secret.Keyring
 	secrets    *secret.Sealer
 	certs      *certs.Certs
-	mirror     *mirroring // nil without
+	mirror     *mirroring // nil if no mirror is configured
 	notify     *notify.Notifier
 	fence      *fence.Service
 	backups    *schedule.Schedule
@@ -65,7 +65,7 @@ type Node struct {
 	metrics    *monitor.NodeMetrics
 	level      logLevel
 	usage      *usage.Meter
-	led        atomic.Int64 // since when this node leads, in Unix milliseconds
+	led        atomic.Int64 // when this node became leader, in Unix milliseconds
 	servers    []server
 	ingress    *http.Server // serves once this node has caught up
 	traffic    *ingress.Ingress
@@ -74,17 +74,17 @@ type Node struct {
 	stopping   atomic.Bool
 	renewal    renewal
 	began      time.Time
-	letIn      atomic.Bool   // users are served
+	letIn      atomic.Bool   // the node accepts user traffic
 	caughtUp   chan struct{} // closed when what was committed before this start is applied here
-	pace       pace          // from the first of the two on
+	pace       pace          // measured once the node serves traffic
 	ready      readiness
 	states     states // while this node leads
 
-	anew         chan struct{} // closed when the leader has this node begin anew
+	anew         chan struct{} // closed when the leader tells this node to resync
 	beginAnew    func()
-	astray       atomic.Int64 // until when this node's state is not that of the others, from its beginning
+	astray       atomic.Int64 // time after began until which this node counts as diverged
 	tokens       tokenAges
-	fingerprints []byte // the key that they are made with
+	fingerprints []byte // HMAC key for request fingerprints
 	clocks       clocks
 
 	entrances
@@ -170,7 +170,7 @@ func (n *Node) open(ctx context.Context) error {
 	return n.listen(engine, sites{local})
 }
 
-// output gives the engine whose containers write logs, nil without one.
+// output returns the engine to read container logs from, or nil.
 func (n *Node) output() logs.Engine {
 	if n.containers == nil {
 		return nil
@@ -232,7 +232,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	return err
 }
 
-// listen puts the handlers and the agent together.
+// listen creates the HTTP handlers and the agent.
 func (n *Node) listen(engine served, local sites) error {
 	releases := releases{sites: engine, apps: n.containers, state: n.fsm.State, early: n.early, rules: newSiteRules(n.local.Server()),
 		plain: &plainSites{changed: n.fsm.Changed}}
@@ -258,7 +258,7 @@ func taken(field, addr string, err error) error {
 	return errs.New(errs.Invalid, "listen on %s: %w", addr, err).WithField(field).WithHint("if another process uses the port, choose another one")
 }
 
-// serve remembers a server for Run.
+// serve registers a server for Run to start.
 func (n *Node) serve(name string, l net.Listener, h http.Handler) *http.Server {
 	n.onClose(func() { _ = l.Close() }) // a server that ran has closed it already
 	s := n.httpServer(h)
@@ -266,13 +266,14 @@ func (n *Node) serve(name string, l net.Listener, h http.Handler) *http.Server {
 	return s
 }
 
-// httpServer limits headers and idle connections; not bodies, for uploads and streams take their time.
+// httpServer returns a server with header and idle limits. Bodies have no timeout, because uploads and streams can be
+// long.
 func (n *Node) httpServer(h http.Handler) *http.Server {
 	return &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		ErrorLog: quiet(n.cfg.Logger)}
 }
 
-// peerHandler is what other nodes may ask of this one, over mTLS.
+// peerHandler returns the handler for requests from other nodes, over mTLS.
 func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/cluster/", n.cluster.Handler())
@@ -299,7 +300,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	relay := in.RelayHandler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := n.known(r); err != nil && !(ingress.IsRelayed(r) && n.justRemoved(r)) {
-			peer.Refuse(w, err) // as a new connection is told: whether a node was removed must not depend on which one it asks on
+			peer.Refuse(w, err) // the same error as for a new connection, so that a removed node always learns of its removal
 			return
 		}
 		if ingress.IsRelayed(r) {
@@ -310,7 +311,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	})
 }
 
-// Addrs gives the addresses that are listened on. That for users is "" while another process has it.
+// Addrs returns the listen addresses. ingressAddr is "" while another process holds that port.
 func (n *Node) Addrs() (clusterAddr, apiAddr, ingressAddr string) {
 	for _, s := range n.servers {
 		if s.name == "api" {
@@ -320,7 +321,7 @@ func (n *Node) Addrs() (clusterAddr, apiAddr, ingressAddr string) {
 	return n.port.Addr(), apiAddr, n.plain.addr()
 }
 
-// TLSAddr gives the address at which users are served over TLS, "" when another process has it.
+// TLSAddr returns the HTTPS ingress address, or "" while another process holds it.
 func (n *Node) TLSAddr() string { return n.overTLS.addr() }
 
 func (n *Node) onClose(f func()) { n.closers = append(n.closers, f) }
@@ -331,7 +332,7 @@ func (n *Node) warn(what string, err error) {
 	}
 }
 
-// close takes down what was opened, last first.
+// close closes the components in the reverse order of opening.
 func (n *Node) close() {
 	if n.cluster != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -343,8 +344,9 @@ func (n *Node) close() {
 	}
 }
 
-// Run works until ctx ends or something fatal happens: a failing disk under the log, a log this version cannot follow,
-// this node's removal, or the leader's order to begin anew (ErrAnew). It returns nil only for the end of ctx.
+// Run runs the node until ctx is cancelled or a fatal error occurs: a disk failure under the log, a log that this
+// version does not support, the node's removal, or the leader's command to resync (ErrAnew). It returns nil only if ctx
+// was cancelled.
 func (n *Node) Run(ctx context.Context) error {
 	run, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
@@ -390,7 +392,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return context.Cause(run)
 }
 
-// lead is the leader's role: membership and reconciliation, for as long as this node leads in this term.
+// lead runs the leader's tasks, such as membership and reconciliation, while this node leads in term.
 func (n *Node) lead(ctx context.Context, term uint64) {
 	n.led.Store(time.Now().UnixMilli())
 	n.states.begin(n.learning())
@@ -429,7 +431,7 @@ func (n *Node) desired() []cluster.DesiredMember {
 	return out
 }
 
-// silence says for how long each member of the Raft group has been without contact, as this leader has seen it.
+// silence returns the time since this leader's last contact with each Raft member.
 func (n *Node) silence() map[string]time.Duration {
 	health := n.cluster.PeerHealth()
 	out := map[string]time.Duration{}
@@ -441,7 +443,7 @@ func (n *Node) silence() map[string]time.Duration {
 
 func (n *Node) voters() int { return len(n.voting()) }
 
-// voting gives the members that vote, and learning those that do not.
+// voting returns the voters, and learning the non-voters.
 func (n *Node) voting() []string   { return n.members(true) }
 func (n *Node) learning() []string { return n.members(false) }
 

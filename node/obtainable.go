@@ -15,15 +15,17 @@ import (
 	"kontiki/internal/peer"
 )
 
-// obtainableWithin is how long the nodes have to say whether they could get an image: who asks waits for it.
+// obtainableWithin is the timeout for asking the nodes whether they can get an image. A user's request is waiting for
+// the result.
 const obtainableWithin = 3 * time.Second
 
-// answerObtainable tells another node whether this one could get the image of a deployment: GET /images/obtainable?deployment=ID.
+// answerObtainable serves GET /images/obtainable?deployment=ID, which reports whether this node can get a deployment's
+// image.
 func (n *Node) answerObtainable(r *http.Request) (out struct{}, err error) {
 	id := r.URL.Query().Get("deployment")
 	d := n.fsm.State().Deployment(id)
 	if d == nil || d.Artifact == nil || d.Artifact.Image == nil {
-		return out, errs.New(errs.Unavailable, "node %q knows no image of deployment %q", n.ID(), id) // it may be behind
+		return out, errs.New(errs.Unavailable, "node %q knows no image of deployment %q", n.ID(), id) // this node may be lagging
 	}
 	return out, n.agent.Obtainable(r.Context(), d)
 }
@@ -33,8 +35,8 @@ func (n *Node) obtainable(ctx context.Context, d *fsm.Deployment) error {
 	return someObtains(ctx, slices.Collect(n.fsm.State().Nodes()), func(ctx context.Context, peer *fsm.Node) error { return n.obtainableAt(ctx, peer, d) })
 }
 
-// someObtains asks the nodes that have an engine. One that cannot say, because it is away or does not answer, is believed to be
-// able to get the image; one that is lost is not.
+// someObtains asks the nodes that have a Docker engine. A node that is away or does not respond is assumed to be able
+// to get the image; a lost node is not.
 func someObtains(ctx context.Context, nodes []*fsm.Node, ask func(context.Context, *fsm.Node) error) error {
 	ctx, cancel := context.WithTimeout(ctx, obtainableWithin)
 	var wg sync.WaitGroup

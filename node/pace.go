@@ -7,32 +7,33 @@ import (
 )
 
 const (
-	// askPace is how often a node asks how far the cluster is, and late how long it may take to get there.
+	// askPace is how often a node asks for the commit index, and late is how long it may take to reach it.
 	askPace = time.Second
 	late    = 3 * time.Second
 )
 
-// pace is how a node keeps up with the others. Its own log does not tell: of entries that do not reach it, or that it cannot
-// store because its disk hangs, it knows nothing, while it goes on hearing from its leader.
+// pace tracks the node's replication lag. Its own log cannot show this: the node may still hear from the leader while
+// entries do not arrive, or cannot be stored because its disk hangs.
 type pace struct {
-	committed atomic.Uint64             // as the leader said last
-	behind    atomic.Pointer[time.Time] // when the node last had all that was committed; nil while it keeps up
-	leader    atomic.Pointer[time.Time] // when one last showed that it is at work; nil for never
+	committed atomic.Uint64             // commit index last reported by the leader
+	behind    atomic.Pointer[time.Time] // when the node was last up to date; nil if it is not lagging
+	leader    atomic.Pointer[time.Time] // when a working leader was last seen; nil if never
 }
 
-// led reports whether a leader is at work, so that others have what this node may lack.
+// led reports whether a working leader was seen recently, in which case other nodes may be ahead of this one.
 func (p *pace) led() bool {
 	at := p.leader.Load()
 	return at != nil && time.Since(*at) < late
 }
 
-// goal is what was committed at a time, and what the node is to have by late.
+// goal is the commit index at a given time. The node must reach it within late.
 type goal struct {
 	index uint64
 	since time.Time
 }
 
-// keepPace follows how the node keeps up, until ctx is done. When no leader answers, that says nothing of this node.
+// keepPace measures replication lag until ctx is cancelled. An unreachable leader alone does not mark this node as
+// lagging.
 func (n *Node) keepPace(ctx context.Context) {
 	tick := time.NewTicker(askPace)
 	defer tick.Stop()
@@ -66,8 +67,8 @@ func (n *Node) keepPace(ctx context.Context) {
 	}
 }
 
-// howFar asks the leader how far the log is committed. When none answers, the other nodes are asked whether one of them leads: a
-// leader whose disk hangs does not know that it has a successor, nor does a node that hears nothing from it.
+// howFar asks the leader for the commit index. If that fails, it checks whether another node leads: neither a leader
+// with a hung disk nor a partitioned follower learns of a new leader.
 func (n *Node) howFar(ctx context.Context) (uint64, error) {
 	patience := late
 	if n.cluster.Stats().DiskStalled {
@@ -92,12 +93,12 @@ func (n *Node) anotherLeads(ctx context.Context) bool {
 	return false
 }
 
-// reaches waits a moment for the entry at an index to be applied here.
+// reaches reports whether the entry at index is applied within askPace.
 func (n *Node) reaches(ctx context.Context, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, askPace)
 	defer cancel()
 	return n.fsm.Wait(ctx, index) == nil
 }
 
-// committed is the last log entry that this node knows to be committed.
+// committed returns the highest index that this node knows to be committed.
 func (n *Node) committed() uint64 { return max(n.cluster.Stats().CommitIndex, n.pace.committed.Load()) }

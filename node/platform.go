@@ -7,7 +7,8 @@ import (
 	"kontiki/fsm"
 )
 
-// tellPlatform tells the cluster what this node's engine runs, once the engine answers and the cluster's level has a place for it.
+// tellPlatform commits the platform of this node's Docker engine, once the engine responds and the cluster's level
+// supports it.
 func (n *Node) tellPlatform(ctx context.Context) {
 	if n.containers == nil {
 		return
@@ -26,12 +27,12 @@ func (n *Node) tellPlatform(ctx context.Context) {
 func (n *Node) platformTold(ctx context.Context) bool {
 	s := n.fsm.State()
 	own := s.Node(n.ID())
-	if s.Level() < fsm.Level4 || own == nil || own.Engine == "" { // it has to introduce itself first
+	if s.Level() < fsm.Level4 || own == nil || own.Engine == "" { // the node must register itself first
 		return false
 	}
 	platform, err := n.containers.Platform(ctx)
 	if err != nil {
-		return false // that the engine does not answer is told elsewhere
+		return false // an unreachable engine is reported elsewhere
 	}
 	if own.Platform == platform {
 		return true

@@ -13,13 +13,14 @@ import (
 const (
 	// maxBehind is how many log entries a node may lag and still be sent requests.
 	maxBehind = 100
-	// leaderless is how long a node that has started goes without a leader that confirms what is committed before it serves users
-	// from its last committed state, and recallAfter how long before it gets that out of its log.
+	// leaderless is how long a starting node waits for a leader before it serves traffic from its last committed state.
+	// recallAfter is how long it waits before it replays its local log to get that state.
 	leaderless  = 10 * time.Second
 	recallAfter = time.Second
 )
 
-// Ready says why the node should get no writes, nil when it knows a leader and has caught up.
+// Ready returns nil if the node knows a leader and has caught up, and otherwise the reason why it should not receive
+// writes.
 func (n *Node) Ready() error {
 	if n.stopping.Load() {
 		return errs.New(errs.Unavailable, "node %q is stopping", n.ID())
@@ -36,9 +37,9 @@ func (n *Node) Ready() error {
 	return n.lag()
 }
 
-// Serves says why users should go to other nodes, nil when this one serves what is deployed. That takes no leader: without one
-// nothing changes, and what this node has is as good as what the others have. Only while a leader is at work, here or elsewhere,
-// is a node that does not keep up worse than the rest.
+// Serves returns nil if the node can serve user traffic, and otherwise the reason why it cannot. Serving needs no
+// leader: without one nothing changes, so this node is as current as any other. Lag counts only while there is a
+// working leader.
 func (n *Node) Serves() error {
 	if n.stopping.Load() {
 		return errs.New(errs.Unavailable, "node %q is stopping", n.ID())
@@ -51,7 +52,7 @@ func (n *Node) Serves() error {
 			WithHint("without a leader it serves its last committed state after %s", leaderless)
 	}
 	if n.plain.addr() == "" {
-		return errs.New(errs.Unavailable, "another process has %s, where node %q should serve users", n.plain.want, n.ID()).WithHint("see what to do: kontiki status")
+		return errs.New(errs.Unavailable, "another process is using %s, where node %q should serve traffic", n.plain.want, n.ID()).WithHint("for details, run: kontiki status")
 	}
 	if err := n.leaving(); err != nil {
 		return err
@@ -71,7 +72,7 @@ func (n *Node) isCaughtUp() bool {
 	}
 }
 
-// leaving says why the node is not to be used whatever it has, nil when it may be.
+// leaving returns an error if the node is being removed or has diverged.
 func (n *Node) leaving() error {
 	if self := n.fsm.State().Node(n.ID()); self != nil && self.State == fsm.NodeLeaving {
 		return errs.New(errs.Unavailable, "node %q is being removed", n.ID())
@@ -79,11 +80,11 @@ func (n *Node) leaving() error {
 	return n.isAstray()
 }
 
-// lag says why the node has not what is committed, nil when it keeps up.
+// lag returns an error if the node is not keeping up with the committed log.
 func (n *Node) lag() error {
 	stats := n.cluster.Stats()
 	if stats.DiskStalled {
-		return errs.New(errs.Unavailable, "node %q waits for its disk: a write to its log does not finish", n.ID()).WithHint("check the disk with %s", n.cfg.DataDir)
+		return errs.New(errs.Unavailable, "node %q is waiting for its disk: a write to its log has stalled", n.ID()).WithHint("check the disk that holds %s", n.cfg.DataDir)
 	}
 	if n.pace.behind.Load() != nil || stats.CommitIndex > stats.AppliedIndex+maxBehind || n.fsm.State().Node(n.ID()) == nil {
 		return errs.New(errs.Unavailable, "node %q is %d log entries behind", n.ID(), n.committed()-min(stats.AppliedIndex, n.committed()))
@@ -91,9 +92,9 @@ func (n *Node) lag() error {
 	return nil
 }
 
-// awaitState waits until there is a state to serve users from: one that has caught up or, when no leader confirms for some time
-// what is committed, the last one that is known to be. confirm asks for that (cluster.ReadIndex): that a leader is known says
-// little, for its disk may hang, or the next one may lead a moment later. It reports false when the node ends before.
+// awaitState waits until there is a state to serve traffic from: an up-to-date one or, if no leader confirms the commit
+// index for some time, the last committed one. confirm is cluster.ReadIndex. Merely knowing a leader is not enough,
+// because its disk may hang or it may be about to be replaced. awaitState returns false if ctx is cancelled first.
 func (n *Node) awaitState(ctx context.Context, confirm func(context.Context) (uint64, error)) bool {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -127,7 +128,7 @@ func (n *Node) awaitState(ctx context.Context, confirm func(context.Context) (ui
 		if time.Since(*confirmed.Load()) < leaderless || n.fsm.State().Node(n.ID()) == nil {
 			continue
 		}
-		// A leader that replays a long log confirms nothing until that is done, and its state is an old one as long.
+		// A leader that is replaying a long log confirms nothing, and its state is stale until it finishes.
 		if stats := n.cluster.Stats(); stats.CommitIndex > stats.AppliedIndex+maxBehind && time.Since(moved) < late {
 			continue
 		}
@@ -137,7 +138,7 @@ func (n *Node) awaitState(ctx context.Context, confirm func(context.Context) (ui
 	}
 }
 
-// keepAsking notes when a leader last confirmed what is committed, until ctx is done.
+// keepAsking records when a leader last confirmed the commit index, until ctx is cancelled.
 func keepAsking(ctx context.Context, confirm func(context.Context) (uint64, error), confirmed *atomic.Pointer[time.Time]) {
 	for ctx.Err() == nil {
 		if _, err := confirm(ctx); err == nil {

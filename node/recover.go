@@ -18,31 +18,31 @@ import (
 	"kontiki/pki"
 )
 
-// Recovery is what is left of a cluster on one of its nodes.
+// Recovery describes the cluster that can be recovered from one node's data.
 type Recovery struct {
 	Cluster  string   `json:"cluster"`
 	Node     string   `json:"node"`
 	Index    uint64   `json:"index"`    // of the last log entry
-	At       fsm.Time `json:"at"`       // when that was made
+	At       fsm.Time `json:"at"`       // time of that entry
 	Projects int      `json:"projects"` // in the state
 	Missing  []string `json:"missing"`  // digests of blobs that only other nodes had
-	Leave    []string `json:"leave"`    // nodes that are no members afterwards, and are refused
-	// Volumes are those that have data on nodes that are given up. Their projects stay stopped until an operator decides.
+	Leave    []string `json:"leave"`    // nodes that the recovery removes and then rejects
+	// Volumes lists the volumes with data on the removed nodes. Their projects stay stopped until an operator decides.
 	Volumes []LostVolumes `json:"volumes"`
-	// Running are those of them that answer, and have no majority.
+	// Running lists the removed nodes that are still running, without a quorum.
 	Running []Survivor `json:"running"`
-	Copy    string     `json:"copy_path"` // of the log as it was; "" before the recovery
+	Copy    string     `json:"copy_path"` // path of the copy of the original log; "" before the recovery
 }
 
-// LostVolumes are the volumes of a project that have data on a node which is given up.
+// LostVolumes lists a project's volumes with data on a node that the recovery removes.
 type LostVolumes struct {
 	Project string   `json:"project"`
 	Node    string   `json:"node"`
 	Names   []string `json:"names"`
 }
 
-// LookBehind says what Recover would make of a node's data, without changing them. The node must not run. It asks the other nodes first: the
-// error is of code Conflict when the majority is not lost. start is the command that starts this node, for the advice.
+// LookBehind reports what Recover would do with a stopped node's data, without changing it. It queries the other nodes,
+// and fails with errs.Conflict if the quorum is not lost. start is the command that starts this node, for use in hints.
 func LookBehind(ctx context.Context, dataDir, start string) (Recovery, error) {
 	r, _, err := lookBehind(ctx, dataDir, start)
 	return r, err
@@ -57,8 +57,8 @@ func lookBehind(ctx context.Context, dataDir, start string) (r Recovery, v visit
 	if anew, err := cluster.BeginsAnew(dir); err != nil {
 		return r, v, err
 	} else if anew {
-		return r, v, errs.New(errs.Conflict, "the state of node %q differed from that of the other nodes, and was to be replaced by theirs", id.NodeID).
-			WithHint("recover the cluster on another node, or make a new one of a backup: kontiki restore")
+		return r, v, errs.New(errs.Conflict, "the state of node %q differed from that of the other nodes, and was about to be replaced", id.NodeID).
+			WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
 	machine := fsm.New()
 	log, err := cluster.Review(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: dir, Expect: true, Machine: machine, Logger: v.cfg.Logger})
@@ -68,9 +68,9 @@ func lookBehind(ctx context.Context, dataDir, start string) (r Recovery, v visit
 	s := machine.State()
 	switch n := s.Node(id.NodeID); {
 	case n == nil:
-		return r, v, errs.New(errs.RemovedPeer, "node %q is no member of its cluster any more", id.NodeID).WithHint("recover the cluster on a node that is")
+		return r, v, errs.New(errs.RemovedPeer, "node %q is no longer a member of its cluster", id.NodeID).WithHint("recover the cluster on a node that is still a member")
 	case n.State == fsm.NodeLeaving: // it could not lead a cluster that it is about to leave
-		return r, v, errs.New(errs.Conflict, "node %q was being removed from its cluster", id.NodeID).WithHint("recover the cluster on another node, or make a new one of a backup: kontiki restore")
+		return r, v, errs.New(errs.Conflict, "node %q was being removed from its cluster", id.NodeID).WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
 	r = whatIsLeft(s, id)
 	r.Index = log.Last
@@ -80,7 +80,7 @@ func lookBehind(ctx context.Context, dataDir, start string) (r Recovery, v visit
 	return r, v, refuseMajority(id.NodeID, log.Members, r.Running, start)
 }
 
-// whatIsLeft says what of the cluster a node has, and what it has not.
+// whatIsLeft summarises what survives on a node and what is lost with the others.
 func whatIsLeft(s *fsm.State, id Identity) Recovery {
 	r := Recovery{Cluster: id.ClusterID, Node: id.NodeID, At: s.LogTime, Missing: []string{}, Leave: []string{}, Volumes: []LostVolumes{}}
 	for b := range s.Blobs() {
@@ -104,8 +104,8 @@ func whatIsLeft(s *fsm.State, id Identity) Recovery {
 	return r
 }
 
-// Recover makes a cluster of one node of what that node has, when the majority is gone for good, and returns; nothing keeps running. It
-// copies the log first. What LookBehind refuses it refuses too: others may have been started since somebody looked.
+// Recover turns one node's data into a single-node cluster after the quorum is permanently lost. It does not start the
+// node. It copies the log first, and repeats the checks of LookBehind, because other nodes may have been started since.
 func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 	r, v, err := lookBehind(ctx, dataDir, start)
 	if err != nil {
@@ -146,7 +146,7 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 // goOnAlone returns the commands that make a recovered node the only member. The other nodes may return as a majority and continue as
 // the former cluster, so its backups are left alone, as after a restore.
 func goOnAlone(s *fsm.State, id string) (out []fsm.Body) {
-	leave := leaveBehind(s, id, "the majority of the cluster was lost for good")
+	leave := leaveBehind(s, id, "the cluster permanently lost its quorum")
 	if len(leave) > 0 && s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{})
 	}
@@ -157,14 +157,14 @@ func goOnAlone(s *fsm.State, id string) (out []fsm.Body) {
 	return append(out, leave...)
 }
 
-// copyLog copies the Raft log and its snapshots, whole or not at all, for this user only.
+// copyLog copies the Raft log and its snapshots into a private directory. It leaves no partial copy.
 func copyLog(cfg Config) (dir string, err error) {
 	dir = cfg.path("before-recovery-" + time.Now().UTC().Format("20060102T150405.000Z"))
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return "", disk.Error(err, "copy the log as it is")
+		return "", disk.Error(err, "copy the Raft log")
 	}
 	if err := os.CopyFS(filepath.Join(dir, "raft"), os.DirFS(cfg.path("raft"))); err != nil {
-		return "", errors.Join(disk.Error(err, "copy the log as it is"), os.RemoveAll(dir))
+		return "", errors.Join(disk.Error(err, "copy the Raft log"), os.RemoveAll(dir))
 	}
 	return dir, nil
 }

@@ -9,30 +9,30 @@ import (
 )
 
 const (
-	renewPause = 20 * time.Millisecond // between two questions to the leader
-	renewLimit = time.Second           // for one of them, and for this node to get there
+	renewPause = 20 * time.Millisecond // minimum interval between requests to the leader
+	renewLimit = time.Second           // timeout for one request, including catching up
 )
 
-// renewal brings this node's state up to date for those who did not find in it what they were asked for: it may have been made
-// a moment ago, through another node. Anybody can ask for what is not there, as often as he likes. So one question to the leader
-// is for all who wait when it is sent, and a pause lies between two.
+// renewal is a read barrier for requests that found nothing locally, because the object may just have been created
+// through another node. Any client can trigger it at any rate, so concurrent callers share one rate-limited request to
+// the leader.
 type renewal struct {
 	ask func(ctx context.Context) error
 
 	mu   sync.Mutex
-	next *round // what who comes now waits for; nil when nobody does
-	busy bool   // rounds are being asked
+	next *round // the round that new callers join; nil if none is waiting
+	busy bool   // run is active
 	last time.Time
 }
 
-// round is one question.
+// round is one request to the leader.
 type round struct {
 	done chan struct{} // closed when err is set
 	err  error
 }
 
-// renew returns when everything is applied here that was committed when it was called, or with an error when nobody can say
-// what that is.
+// renew returns once everything committed before the call has been applied locally. It fails if the commit index cannot
+// be obtained.
 func (r *renewal) renew(ctx context.Context) error {
 	r.mu.Lock()
 	if r.next == nil {
@@ -52,8 +52,8 @@ func (r *renewal) renew(ctx context.Context) error {
 	}
 }
 
-// run asks for as long as anybody waits. Who comes while a question is under way waits for the next one: the answer may be of the
-// time before.
+// run sends rounds while callers are waiting. A caller that arrives during a round waits for the next one, because the
+// current response may predate its call.
 func (r *renewal) run() {
 	for {
 		time.Sleep(time.Until(r.last.Add(renewPause)))
@@ -77,8 +77,8 @@ func (r *renewal) run() {
 	}
 }
 
-// Renew returns when this node has everything that was committed when it was called. The error says that it cannot know: at once
-// when there is no leader.
+// Renew returns once this node has applied everything that was committed before the call. It fails at once if there is
+// no leader.
 func (n *Node) Renew(ctx context.Context) error {
 	if leader, _, _ := n.cluster.Leader(); leader == "" {
 		return errs.New(errs.NoLeader, "node %q does not know a leader", n.ID())

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reservation holds a TCP address that is not listened on yet: others cannot take it, and a load balancer that tries it
-// is refused at once and goes on to the next node, instead of being answered from a state that is not caught up.
+// reservation is a TCP socket that is bound but not yet listening. No other process can take the address, and a load
+// balancer is refused at once and tries the next node, instead of being served from a stale state.
 type reservation struct {
 	file *os.File
 	addr net.Addr
@@ -41,7 +41,7 @@ func reserve(addr string) (*reservation, error) {
 	return r, nil
 }
 
-// bindSocket opens a socket of the address's family; an unspecified address takes both families where there are two.
+// bindSocket binds a socket of the address's family. An unspecified address is dual-stack if IPv6 is available.
 func bindSocket(tcp *net.TCPAddr) (int, error) {
 	if ip4 := tcp.IP.To4(); ip4 != nil {
 		return bound(unix.AF_INET, &unix.SockaddrInet4{Port: tcp.Port, Addr: [4]byte(ip4)})
@@ -73,7 +73,7 @@ func bound(family int, sa unix.Sockaddr) (int, error) {
 	return fd, nil
 }
 
-// listen begins to accept. The reservation is used up.
+// listen starts accepting connections and consumes the reservation.
 func (r *reservation) listen() (net.Listener, error) {
 	defer r.close()
 	if err := unix.Listen(int(r.file.Fd()), unix.SOMAXCONN); err != nil {
@@ -82,4 +82,4 @@ func (r *reservation) listen() (net.Listener, error) {
 	return net.FileListener(r.file)
 }
 
-func (r *reservation) close() { _ = r.file.Close() } // closing twice is no harm
+func (r *reservation) close() { _ = r.file.Close() } // closing twice is harmless

@@ -18,26 +18,26 @@ import (
 	"kontiki/pki"
 )
 
-// RestoreOptions make the first node of a cluster from a backup.
+// RestoreOptions configures the first node of a cluster that is restored from a backup.
 type RestoreOptions struct {
 	Config
 	NodeID string
-	Open   func() (io.ReadCloser, error) // the file, from its beginning; it is read twice
+	Open   func() (io.ReadCloser, error) // opens the backup file, which is read twice
 	With   backup.Openers
 }
 
-// restoreTime is how long the first log entries of a restored cluster may take.
+// restoreTime is the timeout for committing the first log entries of a restored cluster.
 const restoreTime = 10 * time.Minute
 
-// Restore makes a cluster of one node from a backup on an empty data directory, and returns; nothing keeps running. It reads the whole file
-// before it writes anything. The cluster keeps its ID, its authority, its tokens and its secrets; the nodes of before are no members any
-// more, and are refused.
+// Restore creates a single-node cluster from a backup in an empty data directory. It does not start the node. It
+// verifies the whole file before it writes anything. The cluster keeps its ID, CA, tokens and secrets; its former nodes
+// are removed and rejected.
 func Restore(ctx context.Context, o RestoreOptions) (backup.Manifest, error) {
 	o.Config = o.Config.withDefaults()
 	if err := errors.Join(o.Config.validate(), fsm.CheckName("node", o.NodeID)); err != nil {
 		return backup.Manifest{}, errs.From(err)
 	}
-	if err := vacant(o.DataDir); err != nil { // what is wrong with the command is told before the file is read whole
+	if err := vacant(o.DataDir); err != nil { // fail early, before reading the whole file
 		return backup.Manifest{}, err
 	}
 	m, err := o.read(o.dryRun)
@@ -57,7 +57,7 @@ func Restore(ctx context.Context, o RestoreOptions) (backup.Manifest, error) {
 func (o RestoreOptions) read(with func(io.Reader) (backup.Manifest, error)) (backup.Manifest, error) {
 	f, err := o.Open()
 	if err != nil {
-		return backup.Manifest{}, errs.New(errs.Invalid, "read the backup: %w", err).WithHint("give a file that kontiki backup has made")
+		return backup.Manifest{}, errs.New(errs.Invalid, "read the backup: %w", err).WithHint("use a file created by kontiki backup")
 	}
 	defer f.Close()
 	return with(f)
@@ -69,7 +69,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	}
 	store, err := blob.Open(o.path("blobs"))
 	if err != nil {
-		return fmt.Errorf("make the store of blobs: %w", err)
+		return fmt.Errorf("create the blob store: %w", err)
 	}
 	var bundle *pki.Bundle
 	var id Identity
@@ -101,7 +101,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	}
 	machine := fsm.New()
 	err = groupOfOne(ctx, o.Config, id, bundle, machine, restoreTime, func(ctx context.Context, c *cluster.Cluster) error {
-		if _, err := c.ReadIndex(ctx); err != nil { // it leads, and has applied all that there is
+		if _, err := c.ReadIndex(ctx); err != nil { // wait until it leads and has applied the whole log
 			return err
 		}
 		return proposeAll(ctx, c, id, takeOver(machine.State(), id, m))
@@ -124,7 +124,7 @@ func (o RestoreOptions) issue(k backup.Keys) (*pki.Bundle, error) {
 	}
 	bundle, err := pki.Issue(all, o.NodeID, hosts(o.Config))
 	if err != nil {
-		return nil, fmt.Errorf("make the node's certificate: %w", err)
+		return nil, fmt.Errorf("create the node's certificate: %w", err)
 	}
 	return bundle, nil
 }
@@ -141,8 +141,8 @@ func (o RestoreOptions) trust(k backup.Keys) (*pki.Bundle, error) {
 	return bundle, saveKeys(o.path(secretsDir), k.Secrets)
 }
 
-// takeOver gives the commands after which a node is the only member, in the place of those that the state has. They are those of a node that
-// joins while all others are lost. It joins under an address that nobody has first: its own may be that of one of them.
+// takeOver returns the commands that make this node the only member: it joins, and all other nodes are marked lost and
+// removed. It first joins under a placeholder address, because a former node may have had its real one.
 func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	token := rand.Text()
 	expires := max(fsm.Now(), s.LogTime) + fsm.Time(restoreTime.Milliseconds())
@@ -150,7 +150,7 @@ func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	first.ClusterAddr, first.Incarnation = "restored.invalid:1", first.Incarnation+"-restored"
 	out := []fsm.Body{fsm.JoinTokenCreate{ID: hexHash(token), ExpiresAt: expires}, fsm.NodeJoin{TokenID: hexHash(token), Node: first}}
 	if s.Level() >= fsm.Level7 {
-		out = append(out, fsm.BackupDisown{}) // the cluster of before may still run, and need its backups
+		out = append(out, fsm.BackupDisown{}) // the original cluster may still be running and need its backups
 	}
 	if s.Level() < fsm.Level8 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
 		// Level 8 accepts the names of image volumes, and records the volumes while their nodes are still members.
@@ -163,7 +163,7 @@ func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	return append(append(out, leaveBehind(s, id.NodeID, "the cluster was restored from a backup")...), fsm.NodeJoin{TokenID: hexHash(token), Node: id.node("")})
 }
 
-// leaveBehind gives the commands after which no other node than one is a member.
+// leaveBehind returns the commands that remove all nodes but one.
 func leaveBehind(s *fsm.State, but, reason string) (out []fsm.Body) {
 	for n := range s.Nodes() {
 		switch {

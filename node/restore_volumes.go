@@ -17,10 +17,10 @@ import (
 	"kontiki/internal/blob"
 )
 
-// keptDir has the data of volumes of a restored cluster until they are put back.
+// keptDir holds volume data from a backup until it has been restored to the volumes.
 const keptDir = "kept-volumes"
 
-// keepVolumes gives the commands that tell a restored cluster which data wait on its first node.
+// keepVolumes returns the commands that record which volume data is waiting on a restored cluster's first node.
 func keepVolumes(holder string, data []backup.VolumeData) (out []fsm.Body) {
 	for _, d := range data {
 		kept := fsm.KeptVolumes{Digest: d.Digest, Size: d.Size, Names: d.Names, From: d.Node, Holder: holder}
@@ -33,8 +33,8 @@ func keepVolumes(holder string, data []backup.VolumeData) (out []fsm.Body) {
 	return out
 }
 
-// putBack implements agent.Apps. The state names the data that this node gets before it has any of them, and forgets them only when they are
-// there: whatever is cut off in between is done again.
+// putBack restores a deployment's volume data, for agent.Apps. The node claims the data in the state before it writes
+// any, and marks it as done only afterwards, so an interrupted restore is repeated.
 func (n *Node) putBack(ctx context.Context, d *fsm.Deployment) error {
 	p := n.fsm.State().Project(d.Project)
 	if p == nil || len(p.Kept) == 0 {
@@ -55,7 +55,7 @@ func (n *Node) putBack(ctx context.Context, d *fsm.Deployment) error {
 	}
 	var kept fsm.KeptVolumes
 	if err := result.Decode(&kept); err != nil {
-		return fmt.Errorf("read which data are for this node: %w", err)
+		return fmt.Errorf("decode the volume data claim: %w", err)
 	}
 	if kept.Digest == "" || kept.Done {
 		return n.fsm.Wait(ctx, result.Index)
@@ -73,7 +73,7 @@ func (n *Node) putBack(ctx context.Context, d *fsm.Deployment) error {
 	if err != nil && errs.CodeOf(err) != errs.StaleReport {
 		return err
 	}
-	n.cfg.Logger.Info("the data of volumes are back", "project", d.Project, "deployment", d.ID, "of_node", kept.From, "bytes", kept.Size)
+	n.cfg.Logger.Info("volume data restored", "project", d.Project, "deployment", d.ID, "of_node", kept.From, "bytes", kept.Size)
 	return n.fsm.Wait(ctx, result.Index) // the agent checks the records next
 }
 
@@ -88,7 +88,7 @@ func (n *Node) fillVolumes(ctx context.Context, d *fsm.Deployment, kept fsm.Kept
 		return err
 	}
 	if got := "sha256:" + hex.EncodeToString(sum.Sum(nil)); got != kept.Digest {
-		return errs.New(errs.Digest, "the data have the digest %s, and are to have %s", got, kept.Digest).WithHint("look at the disk of node %s; it is tried again", kept.Holder)
+		return errs.New(errs.Digest, "the volume data has the digest %s, expected %s", got, kept.Digest).WithHint("check the disk of node %s; the restore will be retried", kept.Holder)
 	}
 	return nil
 }
@@ -103,12 +103,12 @@ func (n *Node) openKeptData(ctx context.Context, kept fsm.KeptVolumes) (io.ReadC
 	}
 	holder := n.fsm.State().Node(kept.Holder)
 	if holder == nil {
-		return nil, errs.New(errs.NodeLost, "node %s had them, and is no member any more", kept.Holder).WithHint("restore the cluster from its backup again, or delete the project and deploy it anew")
+		return nil, errs.New(errs.NodeLost, "node %s held the volume data, but is no longer a member of the cluster", kept.Holder).WithHint("restore the cluster from its backup again, or delete the project and redeploy it")
 	}
 	return blob.Read(ctx, n.port.Client(), cluster.PeerURL(holder.ID, holder.ClusterAddr, "")+"/kept", kept.Digest)
 }
 
-// keptLook is how often a node looks whether it still has to keep data.
+// keptLook is how often a node checks whether its stored volume data is still needed.
 const keptLook = 2 * time.Second
 
 // dropKept removes volume data once it has been restored, until ctx ends.

@@ -10,10 +10,10 @@ import (
 	"kontiki/internal/secret"
 )
 
-// secretsDir is where a node keeps the keys that values in the state are sealed with, below its data directory.
+// secretsDir holds the keys that encrypt secrets in the state. It is relative to the data directory.
 var secretsDir = filepath.Join("tls", "secrets")
 
-// openSecrets loads the node's keys. What the sealer takes of other parts of the node is used once it runs.
+// openSecrets loads the node's keys. The sealer uses the node's other components only once the node runs.
 func (n *Node) openSecrets() (err error) {
 	if n.keys, err = secret.Open(n.cfg.path(secretsDir)); err != nil {
 		return err
@@ -24,11 +24,11 @@ func (n *Node) openSecrets() (err error) {
 	return err
 }
 
-// maskSecrets gives a function that hides the values in a text.
+// maskSecrets returns a function that masks the values in a text.
 func maskSecrets(values []string) func(text string) string { return secret.NewMasker(values).Mask }
 
-// Fingerprint gives a digest of a request's content to tell its repetition by. It is made with a key that every node
-// has and that stays the same: whoever has the log alone cannot try out what the content may have been.
+// Fingerprint returns an HMAC of a request's content, used to recognise retries. Every node has the same permanent key,
+// so someone who has only the Raft log cannot brute-force the content.
 func (n *Node) Fingerprint(content []byte) []byte {
 	mac := hmac.New(sha256.New, n.fingerprints)
 	_, _ = mac.Write(content) // never fails

@@ -22,7 +22,7 @@ import (
 	"kontiki/pki"
 )
 
-// Init makes a cluster of one node on an empty data directory, and returns; nothing keeps running.
+// Init creates a single-node cluster in an empty data directory. It does not start the node.
 func Init(ctx context.Context, o InitOptions) (InitResult, error) {
 	o.Config = o.Config.withDefaults()
 	if err := errors.Join(o.Config.validate(), fsm.CheckName("node", o.NodeID)); err != nil {
@@ -46,14 +46,14 @@ func Init(ctx context.Context, o InitOptions) (InitResult, error) {
 	return r, err
 }
 
-// removeClaim empties a data directory that claim had found empty: nothing half made is left.
+// removeClaim empties a data directory that was empty before, so that a failed setup leaves nothing behind.
 func removeClaim(dataDir string) {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil {
 		return
 	}
 	for _, e := range entries {
-		_ = os.RemoveAll(dataDir + string(os.PathSeparator) + e.Name()) // the first error is the one that is told
+		_ = os.RemoveAll(dataDir + string(os.PathSeparator) + e.Name()) // the caller reports the original error
 	}
 }
 
@@ -61,11 +61,11 @@ func initIn(ctx context.Context, o InitOptions, settings fsm.Settings) (InitResu
 	clusterID := fsm.NewID()
 	ca, err := pki.NewCA(clusterID)
 	if err != nil {
-		return InitResult{}, fmt.Errorf("make the cluster's CA: %w", err)
+		return InitResult{}, fmt.Errorf("create the cluster's CA: %w", err)
 	}
 	bundle, err := ca.Issue(o.NodeID, hosts(o.Config))
 	if err != nil {
-		return InitResult{}, fmt.Errorf("make the node's certificate: %w", err)
+		return InitResult{}, fmt.Errorf("create the node's certificate: %w", err)
 	}
 	if err := bundle.Save(o.path("tls")); err != nil {
 		return InitResult{}, err
@@ -105,7 +105,8 @@ func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bund
 	})
 }
 
-// groupOfOne runs the group of a node that is its one voter, for as long as do takes: nobody else reaches it, and nothing is served.
+// groupOfOne runs a Raft group with this node as the only voter while do runs. Other nodes cannot reach it, and it
+// serves nothing.
 func groupOfOne(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, machine *fsm.FSM, within time.Duration, do func(context.Context, *cluster.Cluster) error) error {
 	port, err := cluster.NewPort(cluster.PortConfig{Bind: "127.0.0.1:0", Bundle: bundle, Logger: cfg.Logger})
 	if err != nil {
@@ -132,7 +133,7 @@ func proposeAll(ctx context.Context, c *cluster.Cluster, id Identity, commands [
 	return nil
 }
 
-// Join makes an empty data directory that of a new node of an existing cluster; kontiki server then starts it.
+// Join sets up an empty data directory as a new node of an existing cluster. It does not start the node.
 func Join(ctx context.Context, o JoinOptions) (JoinResult, error) {
 	o.Config = o.Config.withDefaults()
 	if err := errors.Join(o.Config.validate(), fsm.CheckName("node", o.NodeID)); err != nil {
@@ -155,14 +156,14 @@ func Join(ctx context.Context, o JoinOptions) (JoinResult, error) {
 func joinIn(ctx context.Context, o JoinOptions, fingerprint string) (JoinResult, error) {
 	key, err := pki.NewKey()
 	if err != nil {
-		return JoinResult{}, fmt.Errorf("make a key: %w", err)
+		return JoinResult{}, fmt.Errorf("generate a key: %w", err)
 	}
 	csr, err := pki.NewCSR(key, o.NodeID)
 	if err != nil {
-		return JoinResult{}, fmt.Errorf("make a certificate request: %w", err)
+		return JoinResult{}, fmt.Errorf("create a certificate signing request: %w", err)
 	}
 	stranger := errs.New(errs.JoinToken, "the server does not belong to the cluster that the join token names").
-		WithHint("check the address; make a new token with `kontiki token join` on a node of the cluster")
+		WithHint("check the address, or create a new token with `kontiki token join` on a node of the cluster")
 	c, err := client.New(client.Config{Addresses: []string{o.URL}, TLS: pki.PinnedTLS(fingerprint, stranger)})
 	if err != nil {
 		return JoinResult{}, err
@@ -200,7 +201,7 @@ func joinIn(ctx context.Context, o JoinOptions, fingerprint string) (JoinResult,
 	return JoinResult{ClusterID: id.ClusterID, NodeID: o.NodeID}, id.save(o.DataDir)
 }
 
-// saveKeys makes the keyring of a node that joins.
+// saveKeys creates the keyring of a joining or restored node.
 func saveKeys(dir string, keys map[string][]byte) error {
 	ring, err := secret.Open(dir)
 	if err != nil {
@@ -220,14 +221,14 @@ func identityOf(cfg Config, clusterID, nodeID, fingerprint string) Identity {
 		IngressTLSAddr: cfg.IngressTLSAddr, Advertise: cfg.Advertise}
 }
 
-// node is the identity as the replicated state has it.
+// node returns the identity as a node of the replicated state.
 func (id Identity) node(engine string) fsm.Node {
 	cfg := Config{Advertise: id.Advertise}
 	return fsm.Node{ID: id.NodeID, ClusterAddr: id.clusterAddr(), APIAddr: cfg.advertised(id.APIAddr),
 		IngressAddr: cfg.advertised(id.IngressAddr), Engine: engine, Version: Version, Incarnation: id.Incarnation}
 }
 
-// hosts are the names the node's certificate is good for.
+// hosts returns the names for the node's certificate.
 func hosts(cfg Config) []string {
 	set := []string{cfg.Advertise}
 	for _, a := range []string{cfg.ClusterAddr, cfg.APIAddr} {
@@ -238,10 +239,10 @@ func hosts(cfg Config) []string {
 	return set
 }
 
-// newTokenSecret makes what an API token is shown as.
+// newTokenSecret generates the secret of an API token.
 func newTokenSecret() string { return "kt_" + rand.Text() }
 
-// hashSecret is what is stored of a token.
+// hashSecret returns the hash under which a token is stored.
 func hashSecret(secret string) []byte {
 	sum := sha256.Sum256([]byte(secret))
 	return sum[:]

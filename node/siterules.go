@@ -20,14 +20,14 @@ import (
 )
 
 const (
-	mostSiteRules = 32 << 20 // bytes that the rules of all sites may take in memory
-	siteCost      = 200      // bytes that those of one take besides
+	mostSiteRules = 32 << 20 // memory limit in bytes for the rules of all sites
+	siteCost      = 200      // fixed overhead in bytes per site
 )
 
-// siteRules applies the rules that sites bring in their files _redirects and _headers. It reads them of a release once, which never
-// changes, and keeps what was read as long as there is room.
+// siteRules applies the rules in a site's _redirects and _headers files. A release is immutable, so its rules are
+// parsed once and cached up to mostSiteRules.
 type siteRules struct {
-	files   ingress.Local // shows them as they are
+	files   ingress.Local // serves files without applying rules
 	reading lock.Locks    // by deployment
 
 	mu    sync.Mutex
@@ -44,7 +44,7 @@ func newSiteRules(files ingress.Local) *siteRules {
 	return &siteRules{files: files, known: map[string]readRules{}}
 }
 
-// serve answers a request to a site within its rules, if it has some. An error means that nothing was written.
+// serve serves a request to a site, applying its rules if it has any. If it returns an error, nothing was written.
 func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deployment, give rules.Give) error {
 	if s == nil || d == nil || d.Artifact == nil || !d.Artifact.Rules {
 		return give(w, r, true)
@@ -56,7 +56,7 @@ func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deploym
 	return site.Serve(w, r, give)
 }
 
-// of gives the rules of a site that is on this node.
+// of returns the rules of a site on this node.
 func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*rules.Site, error) {
 	if site := s.recall(d.ID); site != nil {
 		return site, nil
@@ -66,7 +66,7 @@ func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*rules.Site, err
 		return nil, fmt.Errorf("wait for the rules of release %s: %w", d.ID, err)
 	}
 	defer release()
-	if site := s.recall(d.ID); site != nil { // a request beside it has read them
+	if site := s.recall(d.ID); site != nil { // a concurrent request has loaded them
 		return site, nil
 	}
 	var texts [2]string
@@ -77,19 +77,19 @@ func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*rules.Site, err
 		}
 		texts[i] = text
 	}
-	site, _ := rules.ReadSite(texts[0], texts[1]) // what is not understood was said when it was built
+	site, _ := rules.ReadSite(texts[0], texts[1]) // invalid lines were reported at build time
 	s.keep(d.ID, readRules{site, siteCost + site.Size()})
 	return site, nil
 }
 
-// recall gives rules that are kept, nil for others.
+// recall returns the cached rules, or nil.
 func (s *siteRules) recall(deployment string) *rules.Site {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.known[deployment].site
 }
 
-// read gives a file at the top of a release, "" when the release has none of the name.
+// read returns the content of a file in a release's root directory, or "" if it does not exist.
 func (s *siteRules) read(ctx context.Context, d *fsm.Deployment, name string) (string, error) {
 	r := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/" + name}, Header: http.Header{}}).WithContext(ctx)
 	file := &fileText{header: http.Header{}}
@@ -121,7 +121,7 @@ func (s *siteRules) keep(deployment string, read readRules) {
 	}
 }
 
-// fileText takes an answer as a text, and no more of it than is used.
+// fileText is an http.ResponseWriter that buffers the body, up to the size limit of a rules file.
 type fileText struct {
 	header http.Header
 	status int
@@ -138,7 +138,7 @@ func (f *fileText) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// ruleFiles gives the entries of a site's archive that have its rules, by the names of their files.
+// ruleFiles maps the names of a site's rules files to their archive entries.
 func ruleFiles(site source.Manifest) map[string]string {
 	var found map[string]string
 	for _, f := range site.Files {
@@ -152,11 +152,11 @@ func ruleFiles(site source.Manifest) map[string]string {
 	return found
 }
 
-// unreadRules names the lines of a site's rules that are not understood.
+// unreadRules returns a warning for each invalid line in a site's rules.
 func unreadRules(ctx context.Context, archive *os.File, format source.Format, site source.Manifest) ([]string, error) {
 	entries, texts := ruleFiles(site), map[string]string{}
 	limits := source.DefaultLimits
-	limits.Links = true // as the site was found
+	limits.Links = true // as when the site was inspected
 	err := source.Walk(ctx, archive, format, limits, func(e source.Entry, r io.Reader) error {
 		for name, entry := range entries {
 			if e.Name != entry {

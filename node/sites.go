@@ -43,7 +43,7 @@ func manifestOf(m source.Manifest) *agent.Manifest {
 		Dated: func(before *os.File, made time.Time) []byte {
 			old := source.Manifest{}
 			if before != nil {
-				old, _ = readManifest(before) // without it each file has its own time
+				old, _ = readManifest(before) // on failure each file keeps its own modification time
 			}
 			return m.After(old, made).Encode()
 		}}
@@ -130,7 +130,7 @@ func (s sites) Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File,
 	return s.Sites.Verify(d.Project, d.ID, m, func(r io.Reader) io.Reader { return slow{ctx, r, pace} })
 }
 
-// slow reads no faster than its pace lets it.
+// slow is a rate-limited reader.
 type slow struct {
 	ctx  context.Context
 	r    io.Reader
@@ -165,10 +165,10 @@ func (s sites) Releases(ctx context.Context) (map[string][]string, error) {
 	return out, nil
 }
 
-// embedded is the engine that needs nothing installed: the node itself serves static sites.
+// embedded is the engine without Docker, in which the node serves static sites itself.
 type embedded struct{ server *static.Server }
 
-// EnsureServer implements agent.SiteServers: the node is running, or it would not be asked.
+// EnsureServer implements agent.SiteServers. The node itself is the server, so there is nothing to start.
 func (embedded) EnsureServer(context.Context, string, fsm.Health, agent.Say) (string, error) {
 	return "embedded", nil
 }
@@ -191,7 +191,8 @@ func (e embedded) ServeRelease(w http.ResponseWriter, r *http.Request, project, 
 	return e.server.ServeRelease(w, r, project, deployment)
 }
 
-// askedOfSite gives the request with what its site wants for what is not there, for whichever server answers. An earlier one ignores it.
+// askedOfSite returns the request with headers that carry the site's SPA and not-found settings to the site server.
+// Older servers ignore them.
 func askedOfSite(r *http.Request, d *fsm.Deployment) *http.Request {
 	if d == nil || !d.Spec.Edge.SPA && d.Spec.Edge.NotFound == "" {
 		return r

@@ -12,8 +12,8 @@ import (
 // tlsFirstByte begins every TLS connection: the record type of a handshake.
 const tlsFirstByte = 0x16
 
-// sniffer lets one port speak TLS to everybody and plain HTTP to this machine: curl and a local load balancer need no
-// certificate, and no token crosses a network in clear. Plain connections from elsewhere are closed.
+// sniffer serves TLS to any client and plain HTTP to loopback clients on the same port. curl and a local load balancer
+// need no certificate, and no token crosses a network unencrypted. Other plain connections are closed.
 type sniffer struct {
 	net.Listener
 	config *tls.Config
@@ -44,13 +44,13 @@ func (s *sniffer) run() {
 	}
 }
 
-// look waits for the first byte, in its own goroutine: a client that says nothing holds up nobody.
+// look waits for the first byte. It runs in its own goroutine, so that an idle client blocks no others.
 func (s *sniffer) look(conn net.Conn) {
 	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second)) // a closed connection fails in Peek
 	r := bufio.NewReaderSize(conn, 16)
 	first, err := r.Peek(1)
 	if err != nil {
-		_ = conn.Close() // nothing was said
+		_ = conn.Close() // the client sent nothing
 		return
 	}
 	_ = conn.SetReadDeadline(time.Time{}) // a closed connection fails in its first read
@@ -59,18 +59,18 @@ func (s *sniffer) look(conn net.Conn) {
 	case first[0] == tlsFirstByte:
 		out = tls.Server(out, s.config)
 	case !isLoopback(conn.RemoteAddr()):
-		_, _ = conn.Write([]byte(plainRefused)) // as a favour, before it is closed
+		_, _ = conn.Write([]byte(plainRefused)) // best effort
 		_ = conn.Close()
 		return
 	}
 	select {
 	case s.ready <- out:
 	case <-s.done:
-		_ = out.Close() // nobody takes it any more
+		_ = out.Close() // the listener is closed
 	}
 }
 
-const plainBody = `{"error":{"code":"forbidden","message":"plain HTTP is answered to this machine only","hint":"use https with the cluster's CA certificate"}}` + "\n"
+const plainBody = `{"error":{"code":"forbidden","message":"plain HTTP is accepted only from this machine","hint":"use https with the cluster's CA certificate"}}` + "\n"
 
 var plainRefused = "HTTP/1.1 403 Forbidden\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n" + plainBody
 
@@ -79,7 +79,7 @@ func isLoopback(a net.Addr) bool {
 	return ok && tcp.IP.IsLoopback()
 }
 
-// Accept gives the next connection that has shown what it speaks.
+// Accept returns the next connection whose protocol has been detected.
 func (s *sniffer) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.ready:

@@ -14,21 +14,22 @@ import (
 	"kontiki/pki"
 )
 
-// Standing is how a node of this machine is, and its cluster as far as that can be told.
+// Standing is the status of a node on this machine, and of its cluster as far as it is known.
 type Standing struct {
 	Cluster, Node string
-	Process       string        // tells one run of the node from another; "" when it does not answer
-	Version       string        // of that process; "" from versions that do not say
-	Follows       fsm.Level     // the highest level that it follows
-	Ready         time.Duration // for how long it has served users without a break
-	Unready       string        // why it takes no writes, "" when it does
+	Process       string        // identifies the running process; "" if the node is unreachable
+	Version       string        // version of that process; "" if it does not report one
+	Follows       fsm.Level     // highest level that it supports
+	Ready         time.Duration // how long it has continuously been able to serve traffic
+	Unready       string        // why it accepts no writes; "" if it does
 	Level         fsm.Level     // the cluster's; 0 when that is not known
-	// Group has no peers when nobody can tell. Mirror is nil then, and when the leader does not answer.
+	// Group has no peers if the cluster's status is unknown. Mirror is nil in that case, and if the leader is
+	// unreachable.
 	Group  api.ClusterStatus
 	Mirror *api.MirrorStatus
 }
 
-// standingAnswer is what a node answers to GET /standing, which earlier versions do not have.
+// standingAnswer is the response to GET /standing, which earlier versions do not serve.
 type standingAnswer struct {
 	Version string            `json:"version"`
 	Unready string            `json:"unready,omitempty"`
@@ -43,8 +44,8 @@ func (n *Node) answerStanding(r *http.Request) (standingAnswer, error) {
 	return out, nil
 }
 
-// Look says how the node is whose data directory this is. Of one that does not answer it reads the log, and asks the others: no process may be about
-// to run as the node meanwhile. It changes nothing.
+// Look returns the status of the node that owns dataDir, and changes nothing. If the node is unreachable, Look reads
+// its log and queries the other nodes; the node must not be started in the meantime.
 func Look(ctx context.Context, dataDir string) (Standing, error) {
 	v, err := visit(dataDir)
 	if err != nil {
@@ -59,7 +60,8 @@ func Look(ctx context.Context, dataDir string) (Standing, error) {
 	return out, err
 }
 
-// Ask asks the node whose data directory this is, with the keys that lie there. The error is of code Unavailable when it does not answer.
+// Ask queries the node that owns dataDir, using the keys stored there. It fails with errs.Unavailable if the node is
+// unreachable.
 func Ask(ctx context.Context, dataDir string) (Standing, error) {
 	v, err := visit(dataDir)
 	if err != nil {
@@ -69,7 +71,7 @@ func Ask(ctx context.Context, dataDir string) (Standing, error) {
 	return v.running(ctx)
 }
 
-// visitor asks nodes with the keys of one of them.
+// visitor is a peer client that authenticates with the keys in a node's data directory.
 type visitor struct {
 	peer.Client
 	cfg Config
@@ -104,7 +106,7 @@ func (v visitor) running(ctx context.Context) (Standing, error) {
 	case errs.CodeOf(err) != errs.NotFound:
 		out.Unready = err.Error()
 	case status.Leader == "": // an earlier version
-		out.Unready = "it knows no leader"
+		out.Unready = "it has no leader"
 	}
 	out.Mirror = v.mirror(ctx, out.Group)
 	return out, nil
@@ -114,7 +116,7 @@ func (v visitor) ask(ctx context.Context, m cluster.Member, path string, out any
 	return v.Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: path, Within: shortly}, out)
 }
 
-// offline fills in what the log of a stopped node and the other nodes say.
+// offline fills in the status of a stopped node from its log and from the other nodes.
 func (v visitor) offline(ctx context.Context, out *Standing) error {
 	machine, cfg, id := fsm.New(), v.cfg, v.id
 	if _, err := cluster.Review(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: cfg.path("raft"), Expect: id.Started, Machine: machine, Logger: cfg.Logger}); err != nil {
@@ -138,7 +140,7 @@ func (v visitor) offline(ctx context.Context, out *Standing) error {
 	return nil
 }
 
-// mirror asks the leader how the mirror is, nil when it cannot be asked.
+// mirror returns the mirror's status, or nil if the leader is unreachable.
 func (v visitor) mirror(ctx context.Context, group api.ClusterStatus) *api.MirrorStatus {
 	for _, p := range group.Peers {
 		var said api.LeaderStatus

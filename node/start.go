@@ -16,7 +16,7 @@ import (
 	"kontiki/fsm"
 )
 
-// from completes a configuration with what the identity says.
+// from fills in missing addresses from the identity, and applies the defaults.
 func (c Config) from(id Identity) Config {
 	c.Advertise = cmp.Or(c.Advertise, id.Advertise)
 	c.ClusterAddr = cmp.Or(c.ClusterAddr, id.ClusterAddr)
@@ -26,14 +26,14 @@ func (c Config) from(id Identity) Config {
 	return c.withDefaults()
 }
 
-// introduce records that the node has state, and tells the cluster how it runs now. A refusal is fatal: it means that
-// this node is not, or no longer, who it says.
+// introduce commits the node's current addresses, engine and version, and records that it has state. A rejection is
+// fatal, because it means that the cluster does not recognise this node.
 func (n *Node) introduce(ctx context.Context, fatal context.CancelCauseFunc) {
 	cmd := fsm.NewCommand(n.account(), fsm.NodeActor(n.ID()))
 	for ctx.Err() == nil {
 		r, err := n.cluster.Propose(ctx, cmd)
 		if r.Err != nil {
-			fatal(r.Err) // the state machine's answer, and final
+			fatal(r.Err) // a rejection by the state machine is final
 			return
 		}
 		if err == nil {
@@ -51,14 +51,14 @@ func (n *Node) introduce(ctx context.Context, fatal context.CancelCauseFunc) {
 	}
 }
 
-// account is how the node runs now.
+// account returns the node's current addresses, engine and version.
 func (n *Node) account() fsm.NodeUpdate {
 	return fsm.NodeUpdate{ID: n.ID(), APIAddr: n.cfg.advertised(n.cfg.APIAddr), IngressAddr: n.cfg.advertised(n.cfg.IngressAddr),
 		Engine: n.engine, Version: Version, Incarnation: n.identity.Incarnation}
 }
 
-// turnedAway asks the members this node knows of whether they still take it for one of theirs: after it was removed no
-// leader talks to it, and its own log may end before its removal.
+// turnedAway asks the known members whether this node was removed. No leader contacts a removed node, and its own log
+// may end before its removal.
 func (n *Node) turnedAway(ctx context.Context) error {
 	for _, m := range n.cluster.Members() {
 		if m.ID == n.ID() || n.fence.SplitFrom(m.ID) {
@@ -78,9 +78,9 @@ func (s server) run(fatal context.CancelCauseFunc) {
 	}
 }
 
-// work lets in user traffic when there is a state to serve it from, and starts the agent once the node has caught up. While the
-// log is replayed the state is that of some time ago: a route would lead to what was active then, and an agent would do over
-// what was long done.
+// work accepts user traffic once there is a state to serve it from, and starts the agent once the node has caught up.
+// The state is stale while the log is replayed: routes would lead to old deployments, and the agent would repeat
+// finished work.
 func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -100,7 +100,7 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 		n.letIn.Store(true)
 	})
 	if err := n.remember(func(id *Identity) { id.Served = true }); err != nil {
-		n.cfg.Logger.Warn("the data directory does not say that this node has served users", "error", err)
+		n.cfg.Logger.Warn("failed to record in the data directory that this node has served traffic", "error", err)
 	}
 	wg.Go(func() { n.keepPace(ctx) })
 	select {
@@ -154,7 +154,7 @@ func (n *Node) rememberStart(fatal context.CancelCauseFunc) {
 	}
 }
 
-// watch ends the node when its log fails, when the log has commands this version does not know, or when the node is
+// watch stops the node if its log fails, if the log has commands that this version does not support, or if the node is
 // removed.
 func (n *Node) watch(ctx context.Context, fatal context.CancelCauseFunc) {
 	cut := map[string]bool{}
@@ -187,7 +187,7 @@ func (n *Node) watch(ctx context.Context, fatal context.CancelCauseFunc) {
 	}
 }
 
-// cutOff closes the Raft connections of nodes that were removed since it last looked.
+// cutOff closes the Raft connections of removed nodes that are not in cut yet.
 func (n *Node) cutOff(cut map[string]bool) {
 	for gone := range n.fsm.State().RemovedNodes() {
 		if !cut[gone.ID] {
@@ -209,13 +209,13 @@ func (p peers) Peer(id string) (string, http.RoundTripper, bool) {
 	return cluster.PeerURL(id, node.ClusterAddr, ""), p.n.port.Client().Transport, true
 }
 
-// startOnDemand commits that there are requests for the own host of a replaced release.
+// startOnDemand requests that a superseded deployment is started, because its own hostname has received a request.
 func (n *Node) startOnDemand(ctx context.Context, deployment string) error {
 	_, err := n.cluster.Propose(ctx, fsm.NewCommand(fsm.ReleaseWanted{ID: deployment}, fsm.NodeActor(n.ID())))
 	return err
 }
 
-// quiet sends what net/http has to say, mostly of clients that went away, to the debug log.
+// quiet returns a logger that sends net/http's errors, which are mostly client disconnects, to the debug log.
 func quiet(l *slog.Logger) *log.Logger {
 	return slog.NewLogLogger(l.Handler(), slog.LevelDebug)
 }

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// streams is how long what may have no end, such as events and logs that somebody follows, goes on when the node stops.
+// streams is how long endless responses, such as event and log streams, may continue during shutdown.
 const streams = 3 * time.Second
 
-// letUsersGo serves on until users have gone elsewhere, which a load balancer has them do when the node is not ready any more:
-// for half of the time to stop at most. Everything works meanwhile.
+// letUsersGo marks the node as not ready and keeps serving normally until load balancers have moved its traffic, for at
+// most half of StopWithin.
 func (n *Node) letUsersGo(ctx context.Context) {
 	n.stopping.Store(true)
 	if len(n.cluster.Members()) < 2 {
@@ -22,9 +22,9 @@ func (n *Node) letUsersGo(ctx context.Context) {
 	n.traffic.AwaitDeparture(ctx)
 }
 
-// stop gives up leadership first, so that the others go on at once, and has them relay nothing more here. Then requests under way
-// end, those of users within the other half of the time to stop. The Raft group does not wait for them: a node that is in contact is
-// expected to work.
+// stop shuts the node down. It transfers leadership first, so that the cluster continues without delay, and tells the
+// other nodes to stop relaying to it. Requests in flight then get the other half of StopWithin. Raft is closed without
+// waiting for them, because a reachable node is expected to do work.
 func (n *Node) stop() {
 	n.stopping.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -37,7 +37,7 @@ func (n *Node) stop() {
 	var wg sync.WaitGroup
 	wg.Go(func() { n.shut(answers, "ingress") })
 	wg.Go(func() {
-		told, enough := context.WithTimeout(answers, n.cfg.StopWithin/4) // a relayed stream keeps the others from saying that all is answered
+		told, enough := context.WithTimeout(answers, n.cfg.StopWithin/4) // a relayed stream would keep the other nodes from ever confirming
 		n.traffic.Leave(told)
 		enough()
 		go func() {
@@ -54,7 +54,7 @@ func (n *Node) stop() {
 	wg.Wait()
 }
 
-// shut has servers take nothing new and finish what they answer; what is left when ctx ends is cut off.
+// shut gracefully shuts down the named servers, and closes any connections that remain when ctx ends.
 func (n *Node) shut(ctx context.Context, names ...string) {
 	var wg sync.WaitGroup
 	for _, s := range append(slices.Clip(n.servers), server{name: "ingress", http: n.ingress}, server{name: "ingress", http: n.ingressTLS}) {
@@ -63,7 +63,7 @@ func (n *Node) shut(ctx context.Context, names ...string) {
 		}
 		wg.Go(func() {
 			if err := s.http.Shutdown(ctx); err != nil {
-				n.cfg.Logger.Info("stopping closes open connections", "server", s.name, "error", err)
+				n.cfg.Logger.Info("closing connections that are still open at shutdown", "server", s.name, "error", err)
 				n.warn("close connections of "+s.name, s.http.Close())
 			}
 		})

@@ -10,18 +10,18 @@ import (
 	"kontiki/fsm"
 )
 
-// A cluster is made of one node when its majority is lost for good. If it were not lost, there would be two clusters with the same ID, projects
-// and keys. So the other nodes are asked first.
+// A recovery is safe only if the quorum is permanently lost. Otherwise there would be two clusters with the same ID,
+// projects and keys, so the other nodes are queried first.
 
-// Survivor is another node of the cluster, which runs.
+// Survivor is another node of the cluster that is still running.
 type Survivor struct {
 	Node   string `json:"node"`
 	Index  uint64 `json:"index"` // of the last entry of its log
-	leader string // that it follows
+	leader string // the leader that it follows
 }
 
-// survivors asks all members at the same time how they are, where the state has them; those that do not answer shortly are left out. The error is
-// that of one that takes this node for a stranger, or of another process that runs as this node.
+// survivors queries all members concurrently and returns those that respond in time. It fails if one of them rejects
+// this node, or if another process runs as this node.
 func (v visitor) survivors(ctx context.Context, s *fsm.State) ([]Survivor, error) {
 	type answer struct {
 		said cluster.Status
@@ -56,38 +56,38 @@ func (v visitor) survivors(ctx context.Context, s *fsm.State) ([]Survivor, error
 	return running, refused
 }
 
-// disowned gives the error of another node that runs and has no such member as this one; nil for one that does not answer.
+// disowned returns an error if err shows that the other node is running and rejects this one, and otherwise nil.
 func (v visitor) disowned(node string, err error) error {
-	code, why := errs.CodeOf(err), "does not take its certificate"
+	code, why := errs.CodeOf(err), "rejects its certificate"
 	switch {
 	case code == errs.RemovedPeer:
-		why = "says that it was removed"
+		why = "reports that it was removed"
 	case code == errs.Unauthorized, refusesCertificate(err):
 	default:
 		return nil
 	}
-	return errs.New(errs.RemovedPeer, "the cluster has gone on without node %q: node %q runs, and %s", v.id.NodeID, node, why).
-		WithHint("join it under a new ID, on an empty data directory: kontiki join; if node %s is the one to give up, stop that first", node)
+	return errs.New(errs.RemovedPeer, "the cluster has continued without node %q: node %q is running and %s", v.id.NodeID, node, why).
+		WithHint("join it under a new ID, on an empty data directory: kontiki join; to abandon node %s instead, stop that node first", node)
 }
 
-// refuseMajority refuses to give up others that have a leader, or elect one as soon as this node is started. members are those of the group by this
-// node's log.
+// refuseMajority returns an error if the running nodes have a leader, or could elect one once this node starts. members
+// is the Raft configuration in this node's log.
 func refuseMajority(self string, members []cluster.Member, running []Survivor, start string) error {
 	var names []string
 	leader := ""
 	for _, s := range running {
 		names = append(names, s.Node)
-		if s.leader != "" && s.leader != self { // this node may have ended a moment ago
+		if s.leader != "" && s.leader != self { // this node may have stopped only a moment ago
 			leader = s.leader
 		}
 	}
 	who := strings.Join(names, ", ")
 	if leader != "" {
-		e := errs.New(errs.Conflict, "the majority is not lost: node %s leads it, and these nodes answer: %s", leader, who)
-		if len(members) == 1 { // it would lead itself
-			return e.WithHint("a recovery of this node was cut off, so do not start it: on one of those, kontiki peers remove %s; then join again under a new ID, on an empty data directory", self)
+		e := errs.New(errs.Conflict, "the majority is not lost: node %s is the leader, and these nodes are running: %s", leader, who)
+		if len(members) == 1 { // it would elect itself
+			return e.WithHint("a recovery of this node was interrupted, so do not start it: on one of those nodes, run kontiki peers remove %s; then join again under a new ID, on an empty data directory", self)
 		}
-		return e.WithHint("start this node, and it catches up: %s; or take it out for good, on one of those: kontiki peers remove %s", start, self)
+		return e.WithHint("start this node to let it catch up: %s; or remove it permanently, on one of those nodes: kontiki peers remove %s", start, self)
 	}
 	voters, present, others := 0, 0, 0
 	for _, m := range members {
@@ -105,6 +105,6 @@ func refuseMajority(self string, members []cluster.Member, running []Survivor, s
 	if others == 0 || present <= voters/2 {
 		return nil
 	}
-	return errs.New(errs.Conflict, "the majority is not lost: with this node there are %d of the %d that vote, and these nodes answer: %s", present, voters, who).
-		WithHint("start this node: %s; if they find no leader even then, kontiki status says why", start)
+	return errs.New(errs.Conflict, "the majority is not lost: with this node, %d of the %d voters are available, and these nodes are running: %s", present, voters, who).
+		WithHint("start this node: %s; if there is still no leader, kontiki status shows why", start)
 }

@@ -14,41 +14,41 @@ import (
 	"kontiki/pki"
 )
 
-// Two processes that run as one node, from one data directory and a copy of it, could both vote in one term. So none starts
-// while another one answers where the node was at its last start, or where the other nodes have it by now, and one that runs elsewhere, or
-// is alone, keeps looking (move.go).
+// Two processes that run as the same node, from a data directory and a copy of it, could both vote in one term. A node
+// therefore refuses to start while another process responds at its previous address, or at an address that the other
+// nodes have for it. A node that has moved or has no leader keeps checking (see move.go).
 
-// clusterAddr is where the other nodes looked for this one when it last ran.
+// clusterAddr returns the cluster address that the node advertised when it last ran.
 func (id Identity) clusterAddr() string {
 	return Config{Advertise: id.Advertise}.advertised(id.ClusterAddr)
 }
 
-// alone makes sure, before anything of this process listens, that no other one answers as this node; the error is of code
-// IdentityMismatch.
+// alone returns errs.IdentityMismatch if another process responds as this node. It must be called before this process
+// listens.
 func alone(id Identity, keys *pki.Bundle) error {
 	d := tls.Dialer{NetDialer: &net.Dialer{}, Config: keys.ClientTLS(id.NodeID, cluster.ProtoRaft)}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	conn, err := d.DialContext(ctx, "tcp", id.clusterAddr())
 	if err != nil {
-		return nil // nobody is there, or somebody else, whom the listener will meet
+		return nil // nothing listens there, or an unrelated process that binding will detect
 	}
-	_ = conn.Close() // nothing was said
+	_ = conn.Close() // nothing was sent
 	return twice(id.NodeID, id.clusterAddr())
 }
 
-// dialPeers is how long another node's machine may take to answer at the start: one that is off must not hold this node up.
+// dialPeers is the dial timeout at startup, so that a machine that is down does not delay this node.
 const dialPeers = time.Second
 
-// missed makes sure, before Raft begins, that the other nodes do not reach another process as this one: a copy of the data may have moved
-// since this node last ran. Each of them looks wherever it has this node, and says so in an error of code IdentityMismatch. Those that do
-// not answer shortly are not waited for; this node looks again while it runs.
+// missed checks, before Raft starts, that the other nodes do not reach another process as this node: a copy of the data
+// may have moved since this node last ran. Each peer probes the addresses that it knows, and responds with
+// errs.IdentityMismatch if it finds one. Slow peers are skipped, because the check is repeated while the node runs.
 func (n *Node) missed(ctx context.Context, keys *pki.Bundle) error {
 	ctx, cancel := context.WithTimeout(ctx, shortly)
 	defer cancel()
 	client := cluster.Visitor(keys, dialPeers)
 	defer client.CloseIdleConnections()
-	me := bearing{Addr: n.cfg.advertised(n.cfg.ClusterAddr), Process: rand.Text()} // no process has that name
+	me := bearing{Addr: n.cfg.advertised(n.cfg.ClusterAddr), Process: rand.Text()} // matches no real process
 	answers := make(chan error)
 	asked := 0
 	for id, addrs := range n.sightings.all() {

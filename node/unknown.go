@@ -9,19 +9,19 @@ import (
 	"kontiki/fsm"
 )
 
-// An upload is stored before its deployment is committed. One that is refused or given up leaves a blob that the state does
-// not know. The node reports such blobs, and the leader orders their removal as that of any other unused blob.
+// An upload is stored before its deployment is committed, so a rejected or abandoned upload leaves an orphan blob. The
+// node reports such blobs, and the leader removes them like any other unused blob.
 const (
 	unknownEvery = time.Hour
-	unknownAge   = 10 * time.Minute // younger content may belong to an upload under way
-	unknownMost  = 1000             // reported at a time
+	unknownAge   = 10 * time.Minute // a younger blob may belong to an upload in progress
+	unknownMost  = 1000             // per report
 )
 
-// reportUnknown reports the blobs of this node that the state does not know, until ctx ends.
+// reportUnknown periodically reports local blobs that are not in the state, until ctx is cancelled.
 func (n *Node) reportUnknown(ctx context.Context) {
 	for {
 		if err := n.reportUnknownOnce(ctx); err != nil && ctx.Err() == nil {
-			n.cfg.Logger.Warn("this node cannot report the objects that the state does not know", "error", err)
+			n.cfg.Logger.Warn("failed to report orphan blobs", "error", err)
 		}
 		select {
 		case <-time.After(unknownEvery):
@@ -31,7 +31,8 @@ func (n *Node) reportUnknown(ctx context.Context) {
 	}
 }
 
-// reportUnknownOnce reports them together. The leader must not see a few of many: it would order their removal, and ask nobody.
+// reportUnknownOnce reports the blobs in one batch. If the leader saw only a few of many, it would stay below its
+// removal limit and delete them without confirmation.
 func (n *Node) reportUnknownOnce(ctx context.Context) error {
 	refs, err := n.blobs.store.List()
 	if err != nil {

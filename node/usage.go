@@ -18,12 +18,12 @@ func (n *Node) openUsage() {
 	n.usage = usage.New(cfg)
 }
 
-// answerUsage tells another node what this one uses: GET /usage?project=…
+// answerUsage serves this node's resource usage: GET /usage?project=…
 func (n *Node) answerUsage(r *http.Request) (api.Usage, error) {
 	return n.usage.Report(r.URL.Query().Get("project")), nil
 }
 
-// usageOf asks a node, which may be this one, what it uses.
+// usageOf returns the resource usage of any node.
 func (n *Node) usageOf(ctx context.Context, id, project string) (out api.Usage, err error) {
 	if id == n.ID() {
 		return n.usage.Report(project), nil

@@ -17,31 +17,32 @@ import (
 	"kontiki/inventory"
 )
 
-// secured is what serves users over TLS, and the API to them.
+// secured holds the HTTPS ingress server and the API that is served through it.
 type secured struct {
-	ingressTLS *http.Server // beside Node.ingress
+	ingressTLS *http.Server // the HTTPS counterpart of Node.ingress
 
 	apiListener net.Listener
 	api         http.Handler
-	apiEnds     context.Context // when what the API streams through the ingress is cut off
+	apiEnds     context.Context // cancelled to end API streams that go through the ingress
 	endAPI      context.CancelFunc
 }
 
-// entrances are where users come in.
+// entrances holds the ingress listeners.
 type entrances struct {
 	plain, overTLS entrance
-	// checks is where this node looks at what it serves while another process has the port for plain HTTP; nil when none had it at the start.
+	// checks is a loopback address for health checks, used if another process held the HTTP port at startup; otherwise
+	// nil.
 	checks *reservation
 }
 
-// entrance is an address at which users are served, over HTTP or HTTPS.
+// entrance is an HTTP or HTTPS ingress address.
 type entrance struct {
 	scheme string
-	want   string                      // host:port, as the node is configured
-	held   atomic.Pointer[reservation] // nil while another process has the address
+	want   string                      // configured host:port
+	held   atomic.Pointer[reservation] // nil while another process holds the address
 }
 
-// addr gives the address, "" while another process has it.
+// addr returns the bound address, or "" while another process holds it.
 func (e *entrance) addr() string {
 	if r := e.held.Load(); r != nil {
 		return r.addr.String()
@@ -49,9 +50,9 @@ func (e *entrance) addr() string {
 	return ""
 }
 
-// bind takes the addresses for users. That for TLS comes last and is taken when it is free: several nodes may share a machine, and one of them
-// has the port. A node that has served users before goes on without its port for plain HTTP too: the cluster needs its vote and its containers,
-// and the other nodes lead users there.
+// bind binds the ingress and API addresses. The HTTPS port comes last and is optional, because several nodes on one
+// machine compete for it. A node that has served traffic before also starts without its HTTP port: the cluster needs
+// its vote and its containers, and other nodes relay traffic to it.
 func (n *Node) bind() error {
 	n.plain.scheme, n.plain.want = "http", n.cfg.IngressAddr
 	n.overTLS.scheme, n.overTLS.want = "https", n.cfg.tlsAddr()
@@ -78,7 +79,7 @@ func (n *Node) bind() error {
 	return nil
 }
 
-// hold reserves the address of an entrance. The error is EADDRINUSE when another process has it.
+// hold reserves a listener's address. It fails with EADDRINUSE if another process holds it.
 func (n *Node) hold(e *entrance) error {
 	r, err := reserve(e.want)
 	if err == nil {
@@ -88,13 +89,13 @@ func (n *Node) hold(e *entrance) error {
 	return err
 }
 
-// sayTaken tells that this node goes on without serving users at an address.
+// sayTaken logs, and tells the leader, that an ingress address is in use by another process.
 func (n *Node) sayTaken(e *entrance, err error) {
-	n.cfg.Logger.Warn("another process has a port for users: this node serves nobody there until it is free", "address", e.want, "scheme", e.scheme, "error", err)
-	n.hints.tell("", "another process has the port for "+e.scheme)
+	n.cfg.Logger.Warn("ingress port is in use by another process; this node cannot serve traffic on it until it is free", "address", e.want, "scheme", e.scheme, "error", err)
+	n.hints.tell("", "another process is using the port for "+e.scheme)
 }
 
-// unserved gives the addresses at which this node should serve users, and which other processes have.
+// unserved returns the ingress addresses that other processes hold.
 func (n *Node) unserved() (out []inventory.Unserved) {
 	for _, e := range []*entrance{&n.plain, &n.overTLS} {
 		if e.addr() == "" {
@@ -104,7 +105,7 @@ func (n *Node) unserved() (out []inventory.Unserved) {
 	return out
 }
 
-// probed gives where this node's health checks find its ingress.
+// probed returns the ingress address for this node's health checks.
 func (n *Node) probed() string {
 	if n.checks != nil {
 		return n.checks.addr.String()
@@ -112,14 +113,16 @@ func (n *Node) probed() string {
 	return n.plain.addr()
 }
 
-// tlsPort is the port to which users are led who came to one of this node's; 0 when it has none for TLS: another node that has the port may end.
+// tlsPort returns the port for HTTPS redirects, or 0 if this node has no HTTPS port. Another node's port is not used,
+// because that node may stop.
 func (n *Node) tlsPort() int {
-	_, port, _ := net.SplitHostPort(n.overTLS.addr()) // it was checked
+	_, port, _ := net.SplitHostPort(n.overTLS.addr()) // already validated
 	number, _ := strconv.Atoi(port)
 	return number
 }
 
-// letUsersIn begins to accept users, over plain HTTP and over TLS. Where another process has the address, that begins when it is free.
+// letUsersIn starts the HTTP and HTTPS ingress servers. If another process holds an address, that server starts once it
+// is free.
 func (n *Node) letUsersIn(ctx context.Context, wg *sync.WaitGroup, fatal context.CancelCauseFunc) error {
 	if n.checks != nil {
 		l, err := n.checks.listen()
@@ -149,7 +152,7 @@ func (n *Node) letUsersIn(ctx context.Context, wg *sync.WaitGroup, fatal context
 	return nil
 }
 
-// enter begins to listen at an entrance. The error is EADDRINUSE when another process has the address.
+// enter starts listening on an ingress address. It fails with EADDRINUSE if another process holds it.
 func (n *Node) enter(e *entrance) (s server, err error) {
 	r := e.held.Load()
 	if r == nil {
@@ -170,7 +173,7 @@ func (n *Node) enter(e *entrance) (s server, err error) {
 	return s, nil
 }
 
-// enterLater waits until the address of an entrance is free, and begins to listen there. It reports false when ctx ends before.
+// enterLater waits until the address is free and starts listening. It returns false if ctx is cancelled first.
 func (n *Node) enterLater(ctx context.Context, e *entrance) (server, bool) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -184,16 +187,17 @@ func (n *Node) enterLater(ctx context.Context, e *entrance) (server, bool) {
 		if err != nil {
 			continue
 		}
-		n.cfg.Logger.Info("a port for users is free again: this node serves them there", "address", e.want, "scheme", e.scheme)
-		n.hints.tell("", "it has its port for "+e.scheme+" again")
+		n.cfg.Logger.Info("ingress port is free again; serving traffic on it", "address", e.want, "scheme", e.scheme)
+		n.hints.tell("", "the port for "+e.scheme+" is available again")
 		return s, true
 	}
 }
 
-// handshakeWithin is how long a TLS handshake may take: one for a host whose first certificate is being ordered waits for that.
+// handshakeWithin is the TLS handshake timeout. It is long because a handshake may wait for a host's first certificate
+// to be issued.
 const handshakeWithin = 30 * time.Second
 
-// serveUsers makes the servers for users.
+// serveUsers creates the HTTP and HTTPS ingress servers.
 func (n *Node) serveUsers(h http.Handler) {
 	n.ingress, n.ingressTLS = n.httpServer(h), n.httpServer(h)
 	n.ingress.Protocols, n.ingressTLS.Protocols = ingress.Protocols(), ingress.Protocols()
