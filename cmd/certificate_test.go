@@ -59,7 +59,7 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 	}
 	l.has("certificate list", "own", "Test CA", "(in 60 days)")
 	l.has("certificates --json", `{"items":[{"host":"shop.example.org","project":"shop","from":"own"`)
-	if _, said := l.run(ExitFailed, "certificate", "set", "www.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(said, "the certificate is for shop.example.org, and not for www.example.org") {
+	if _, said := l.run(ExitFailed, "certificate", "set", "www.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(said, "the certificate is valid for shop.example.org, not for www.example.org") {
 		t.Errorf("it says:\n%s", said)
 	}
 	l.run(ExitUsage, "certificate", "set", "www.example.org", "--cert-file", certFile)

@@ -81,7 +81,7 @@ func TestAnAdminTokenIsMadeOnANodesMachine(t *testing.T) {
 	}
 
 	stop()
-	if code, _, said := make.run(t); code != ExitUnreachable || !strings.Contains(said, "must run") {
+	if code, _, said := make.run(t); code != ExitUnreachable || !strings.Contains(said, "must be running") {
 		t.Errorf("when the node does not run, exit code %d:\n%s", code, said)
 	}
 }

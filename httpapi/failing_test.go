@@ -98,8 +98,8 @@ func TestReplayOfWhatIsGone(t *testing.T) {
 func TestWrongTypesAreNamed(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	for body, says := range map[string]string{
-		`{"builds":"x"}`:    "builds must be a whole number, not a JSON string",
-		`{"builds":1.5}`:    "builds must be a whole number",
+		`{"builds":"x"}`:    "builds must be an integer, not a JSON string",
+		`{"builds":1.5}`:    "builds must be an integer",
 		`{"deadlines":[]}`:  "deadlines must be an object",
 		`{"node_lost":"x"}`: "node_lost",
 	} {

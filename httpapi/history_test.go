@@ -240,7 +240,7 @@ func TestWithoutAMirrorAListSaysWhereItEnds(t *testing.T) {
 	for path, said := range map[string]bool{"/api/projects/busy/deployments?limit=200": true, "/api/projects/quiet/deployments": false, "/api/projects/busy/deployments?limit=20": false, "/api/deployments?limit=200": true} {
 		res := g.ask(t, "GET", path, "")
 		body := read(t, res)
-		if got := strings.Contains(body, "not configured with a mirror"); res.StatusCode != http.StatusOK || got != said || (res.Header.Get(api.HeaderHistory) == api.HistoryUnavailable) != said {
+		if got := strings.Contains(body, "no mirror is configured"); res.StatusCode != http.StatusOK || got != said || (res.Header.Get(api.HeaderHistory) == api.HistoryUnavailable) != said {
 			t.Errorf("%s: %s, said %v, header %q", path, res.Status, got, res.Header.Get(api.HeaderHistory))
 		}
 	}
@@ -268,7 +268,7 @@ func TestAForgottenDeploymentIsInTheMirror(t *testing.T) {
 	}
 	m.err = errs.New(errs.Unavailable, "the database does not answer")
 	for _, path := range []string{"/api/deployments/" + oldest, "/api/projects/nothing/deployments"} { // nobody knows whether it was there
-		if res := g.ask(t, "GET", path, ""); res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(read(t, res), "which may have it, does not answer: the database does not answer") {
+		if res := g.ask(t, "GET", path, ""); res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(read(t, res), "which may still have it, is unreachable: the database does not answer") {
 			t.Errorf("%s, while the mirror does not answer: %s", path, res.Status)
 		}
 	}

@@ -120,7 +120,7 @@ func (s *server) projectNow(c *call, status int, name string) error {
 
 // goneSince returns the error for a write whose object was deleted before the response could be built.
 func goneSince(what, name string) error {
-	return errs.New(errs.NotFound, "%s %q was updated but has since been deleted", what, errs.Clip(name))
+	return errs.New(errs.NotFound, "%s %q was updated but has been deleted since", what, errs.Clip(name))
 }
 
 func (s *server) updateProject(c *call) error {

@@ -43,12 +43,12 @@ func TestPushesOfAzureDevOpsDeploy(t *testing.T) {
 		t.Errorf("the same delivery through another node: %+v", again)
 	}
 	for says, body := range map[string]string{
-		"deleted":    azureBody("03c2", "5c0f", "refs/heads/main", strings.Repeat("0", 40)),
-		"none of":    azureBody("03c3", "5c0f", "refs/heads/feature", commitB),
-		"no branch":  azureBody("03c4", "5c0f", "refs/tags/v1", commitB),
-		"is test":    azureBody("03c5", "00000000-0000-0000-0000-000000000000", "refs/heads/main", commitB),
-		"workitem":   `{"id":"03c6","eventType":"workitem.created","resource":{"id":5}}`,
-		"the event ": `{}`,
+		"deleted":      azureBody("03c2", "5c0f", "refs/heads/main", strings.Repeat("0", 40)),
+		"not match":    azureBody("03c3", "5c0f", "refs/heads/feature", commitB),
+		"not a branch": azureBody("03c4", "5c0f", "refs/tags/v1", commitB),
+		"is test":      azureBody("03c5", "00000000-0000-0000-0000-000000000000", "refs/heads/main", commitB),
+		"workitem":     `{"id":"03c6","eventType":"workitem.created","resource":{"id":5}}`,
+		"the event ":   `{}`,
 	} {
 		if status, answer, e := g.deliver(t, 0, "app", body, basic(hookSecret)...); status != http.StatusOK || !strings.Contains(answer.Ignored, says) {
 			t.Errorf("%d %+v %+v, want %q", status, answer, e, says)

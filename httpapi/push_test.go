@@ -222,9 +222,9 @@ func TestWhatIsIgnored(t *testing.T) {
 	for _, row := range []struct{ name, event, body, says string }{
 		{"ping", "ping", `{"zen":"x"}`, "ping"},
 		{"another event", "issues", `not even JSON`, "issues"},
-		{"tag", "push", pushBody("refs/tags/v1", commitB), "no branch"},
-		{"another branch", "push", pushBody("refs/heads/feature", commitB), "none of main, release/*"},
-		{"branch below a pattern's", "push", pushBody("refs/heads/release/1/2", commitB), "none of"},
+		{"tag", "push", pushBody("refs/tags/v1", commitB), "not a branch"},
+		{"another branch", "push", pushBody("refs/heads/feature", commitB), "does not match any of main, release/*"},
+		{"branch below a pattern's", "push", pushBody("refs/heads/release/1/2", commitB), "does not match any of"},
 		{"deleted branch", "push", pushBody("refs/heads/main", strings.Repeat("0", 40)), "deleted"},
 		{"deleted branch, by the flag", "push", `{"ref":"refs/heads/main","after":"` + commitB + `","deleted":true}`, "deleted"},
 		{"no commit", "push", `{"ref":"refs/heads/main"}`, "no commit"},

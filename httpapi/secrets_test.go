@@ -77,7 +77,7 @@ func TestVariablesAreAppliedToWhatServes(t *testing.T) {
 	wantCode(t, err, errs.Conflict)
 	_, err = c.ApplyEnv(t.Context(), "nobody")
 	wantCode(t, err, errs.NotFound)
-	if text := read(t, g.ask(t, "POST", "/api/projects/app/rollback", `{"variables":true,"deployment":"1"}`)); !strings.Contains(text, "leave it out") {
+	if text := read(t, g.ask(t, "POST", "/api/projects/app/rollback", `{"variables":true,"deployment":"1"}`)); !strings.Contains(text, "omit the deployment") {
 		t.Errorf("with a deployment it answers %s", text)
 	}
 }

@@ -26,7 +26,7 @@ func TestWhatADecoderWouldChangeIsRefused(t *testing.T) {
 			}
 			continue
 		}
-		if e := errs.From(err); e.Code != errs.InvalidJSON || e.Field != field || !strings.Contains(e.Error(), field+" comes twice") {
+		if e := errs.From(err); e.Code != errs.InvalidJSON || e.Field != field || !strings.Contains(e.Error(), "duplicate field "+field) {
 			t.Errorf("%s: %v (%s)", doc, err, e.Field)
 		}
 	}

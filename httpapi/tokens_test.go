@@ -195,7 +195,7 @@ func TestATokenForDeployingOnly(t *testing.T) {
 		t.Error(err)
 	}
 	res := g.ask(t, http.MethodPost, "/api/projects/shop/rollback", "{}", "Authorization", "Bearer "+made.Secret)
-	if body := read(t, res); res.StatusCode != http.StatusForbidden || !strings.Contains(body, "good for deploy only") {
+	if body := read(t, res); res.StatusCode != http.StatusForbidden || !strings.Contains(body, "limited to the deploy scope") {
 		t.Errorf("a rollback is answered with %d %s", res.StatusCode, body)
 	}
 }

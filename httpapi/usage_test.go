@@ -80,8 +80,8 @@ func TestUsageOfNodesThatDoNotTell(t *testing.T) {
 		err  error
 		says string
 	}{
-		{errs.New(errs.NotFound, "node n2 has no /usage"), "its version of Kontiki does not measure"},
-		{errs.New(errs.Unavailable, "node n2 does not answer: dial 10.0.0.2"), "it does not answer"},
+		{errs.New(errs.NotFound, "node n2 has no /usage"), "the node's version of Kontiki does not report usage"},
+		{errs.New(errs.Unavailable, "node n2 does not answer: dial 10.0.0.2"), "the node is unreachable"},
 	} {
 		g := newGroup(t, 1, measures(map[string]error{"n2": row.err}))
 		got, err := g.client(t, adminSecret, 0).Usage(t.Context(), "", "")

@@ -16,9 +16,9 @@ import (
 	"kontiki/fsm"
 )
 
-// propose commits what the request asks for and waits until this node has applied it. content is what the request
-// brought, for telling a repetition from another request under the same key; nil for nothing. The error is the
-// command's own when it was refused.
+// propose commits body and waits until this node has applied it. content is the request's payload (nil if none), which
+// distinguishes a retry from a different request with the same idempotency key. If Apply rejects the command, its error
+// is returned.
 func (s *server) propose(c *call, body fsm.Body, content any) (fsm.Result, error) {
 	if err := c.checkHostClaims(s.Replica.State(), body); err != nil {
 		return fsm.Result{}, err
@@ -32,7 +32,7 @@ func (s *server) propose(c *call, body fsm.Body, content any) (fsm.Result, error
 		if cmd.Request, err = s.fingerprint(c, content); err != nil {
 			return fsm.Result{}, err
 		}
-		sum := sha256.Sum256([]byte(c.token.ID + ":" + key)) // of one length, whatever the key's
+		sum := sha256.Sum256([]byte(c.token.ID + ":" + key)) // fixed length, whatever the key's length
 		cmd.ID = "k:" + hex.EncodeToString(sum[:])
 		if c.round > 0 {
 			cmd.ID += "#" + strconv.Itoa(c.round)
@@ -41,7 +41,7 @@ func (s *server) propose(c *call, body fsm.Body, content any) (fsm.Result, error
 	return s.commit(c, cmd)
 }
 
-// command makes the command of a request, with what the audit is to know of that.
+// command builds the command for a request, including the caller's details for the audit log.
 func (s *server) command(c *call, body fsm.Body) fsm.Command {
 	cmd := fsm.NewCommand(body, c.actor())
 	if s.Replica.State().Level() >= fsm.Level6 {
@@ -55,7 +55,7 @@ func (s *server) commit(c *call, cmd fsm.Command) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(c.Request.Context(), waitForWrite)
 	defer cancel()
 	result, err := s.Replica.Propose(ctx, cmd)
-	if err != nil && result.Err == nil { // a refusal is committed
+	if err != nil && result.Err == nil { // a command that Apply rejected was still committed
 		return fsm.Result{}, err
 	}
 	if result.Replayed {
@@ -63,13 +63,13 @@ func (s *server) commit(c *call, cmd fsm.Command) (fsm.Result, error) {
 	}
 	if err := s.Replica.Wait(ctx, result.Index); err != nil {
 		return fsm.Result{}, errs.New(errs.Timeout, "the change is committed, but this node has not applied it yet: %w", err).
-			WithHint("ask another node, or retry under the same Idempotency-Key")
+			WithHint("retry with the same Idempotency-Key, or use another node")
 	}
 	s.stamp(c, result.Index)
 	return result, err
 }
 
-// idempotencyKey gives the request's key, "" when it has none.
+// idempotencyKey returns the request's idempotency key, or "" if it has none.
 func (c *call) idempotencyKey() (string, error) {
 	values := c.Request.Header.Values(api.HeaderKey)
 	if len(values) == 0 {
@@ -81,21 +81,21 @@ func (c *call) idempotencyKey() (string, error) {
 		ok = ok && key[i] > ' ' && key[i] <= '~'
 	}
 	if !ok {
-		return "", errs.New(errs.Invalid, "the header %s is not valid", api.HeaderKey).WithField(api.HeaderKey).
+		return "", errs.New(errs.Invalid, "invalid %s header", api.HeaderKey).WithField(api.HeaderKey).
 			WithHint("send it once, with 1 to 100 printable ASCII characters and no spaces")
 	}
 	return key, nil
 }
 
-// confidential is content with secrets in it. What goes into the log to tell its repetition is made with a key, so that
-// nobody who has the log can try out what the content may have been.
+// confidential marks content that contains secrets. Its fingerprint is keyed, so that someone with a copy of the Raft
+// log cannot brute-force the content.
 type confidential struct{ content any }
 
 // MarshalJSON implements json.Marshaler.
 func (x confidential) MarshalJSON() ([]byte, error) { return json.Marshal(x.content) }
 
-// fingerprint tells this request from another one: its method, path, query and content. Where the cluster has no key for
-// confidential content the caller's own secret is it: idempotency keys are per token, so a repetition comes with the same.
+// fingerprint returns a digest of the request's method, path, query and content. If the cluster has no key for
+// confidential content, the caller's secret is the key; idempotency keys are per token, so a retry has the same secret.
 func (s *server) fingerprint(c *call, content any) ([]byte, error) {
 	names := make([]string, 0, len(c.query))
 	for name := range c.query {
@@ -120,7 +120,7 @@ func (s *server) fingerprint(c *call, content any) ([]byte, error) {
 	return sum[:], nil
 }
 
-// keyed gives a digest that nobody can make without the caller's token.
+// keyed returns an HMAC of content that is keyed with the caller's token.
 func (s *server) keyed(c *call, purpose string, content []byte) []byte {
 	_, own, _ := strings.Cut(c.Request.Header.Get("Authorization"), " ")
 	if c.session != nil && c.session != c.token { // the sessions of a token share its idempotency keys, so they share this key too
@@ -131,8 +131,8 @@ func (s *server) keyed(c *call, purpose string, content []byte) []byte {
 	return mac.Sum(nil)
 }
 
-// newSecret makes the secret of a new token. Under an idempotency key it depends on nothing but the key and the
-// caller's own secret, so the request can be repeated and gives the same answer, though the secret is stored nowhere.
+// newSecret generates a secret. With an idempotency key, the secret is derived from that key and the caller's own
+// secret, so a retry gets the same response although the secret is never stored.
 func (s *server) newSecret(c *call, purpose string) (string, error) {
 	key, err := c.idempotencyKey()
 	if err != nil {

@@ -17,14 +17,14 @@ import (
 	"kontiki/inventory"
 )
 
-// enginesFile is in the data directory, once the node has run on a Docker engine, and says on which: what it had on an earlier one
-// is to be taken down there, which may not answer now.
+// enginesFile records the Docker engines that the node has used. It must remove its containers from earlier engines,
+// which may be unreachable at the moment.
 const enginesFile = "engines.json"
 
-// engines are addresses.
+// engines holds Docker engine addresses.
 type engines struct {
-	Host string   `json:"host,omitempty"` // of the present one, "" for none
-	Left []string `json:"left,omitempty"` // of earlier ones that may still have something of this node's
+	Host string   `json:"host,omitempty"` // current engine; "" for none
+	Left []string `json:"left,omitempty"` // earlier engines that may still have this node's containers
 }
 
 func (c Config) loadEngines() (engines, error) {
@@ -37,7 +37,7 @@ func (c Config) loadEngines() (engines, error) {
 		err = json.Unmarshal(b, &known)
 	}
 	if err != nil {
-		return known, fmt.Errorf("read on which engines the node has run: %w", err)
+		return known, fmt.Errorf("read the list of Docker engines: %w", err)
 	}
 	return known, nil
 }
@@ -48,12 +48,12 @@ func (c Config) saveEngines(known engines) error {
 		err = disk.Replace(c.path(enginesFile), append(b, '\n'))
 	}
 	if err != nil {
-		return fmt.Errorf("write on which engines the node has run: %w", err)
+		return fmt.Errorf("write the list of Docker engines: %w", err)
 	}
 	return nil
 }
 
-// moved gives what is known when the node runs on the engine at host, "" for none.
+// moved returns the list after switching to the engine at host ("" for none).
 func (e engines) moved(host string) engines {
 	left := e.Left
 	if e.Host != "" {
@@ -64,8 +64,8 @@ func (e engines) moved(host string) engines {
 	return engines{Host: host, Left: slices.DeleteFunc(slices.Clone(left), func(h string) bool { return h == host })}
 }
 
-// noteEngine writes down which engine the node runs on now. hadDocker says that it ran on one before; which, a version without
-// the file has not written down: if the node has none any more, it was the one that is configured.
+// noteEngine records the engine that the node uses now. hadDocker means that it used one before. Older versions did not
+// record which, so if the node no longer has an engine, the configured one is assumed.
 func (n *Node) noteEngine(hadDocker bool) error {
 	known, err := n.cfg.loadEngines()
 	if err != nil {
@@ -91,7 +91,7 @@ const (
 	mostLook  = 5 * time.Minute
 )
 
-// leaveEngines takes down what the node has on engines that it ran on before, as soon as they can be reached.
+// leaveEngines removes the node's containers from engines that it no longer uses, retrying until they are reachable.
 func (n *Node) leaveEngines(ctx context.Context) {
 	for pause := firstLook; ; pause = min(2*pause, mostLook) {
 		known, err := n.cfg.loadEngines()
@@ -123,15 +123,15 @@ func (n *Node) leaveEngines(ctx context.Context) {
 	}
 }
 
-// leaveEngine takes down the containers that this node has on the engine at host and not on the present one, which may be the same
-// by another address. Volumes stay, and are named in the log.
+// leaveEngine removes this node's containers from the engine at host. It spares those that are also on the present
+// engine, which may be the same engine under another address. Volumes are kept and logged.
 func (n *Node) leaveEngine(ctx context.Context, host string, present engine.Engine, keep func(context.Context, engine.Ending) error) error {
 	e, err := openContainerEngine(ctx, engine.Config{Host: host, ClusterID: n.identity.ClusterID, NodeID: n.ID(), Leave: true, Logger: n.cfg.Logger, Keep: keep})
 	if err != nil {
 		return err
 	}
 	defer e.Close()
-	all, err := e.Belongings(ctx) // first: what is made from now on is on the present one only
+	all, err := e.Belongings(ctx) // list these first, so that containers created later are never removed
 	if err == nil && present != nil {
 		var has inventory.Belongings
 		has, err = present.Belongings(ctx)
@@ -152,7 +152,7 @@ func (n *Node) leaveEngine(ctx context.Context, host string, present engine.Engi
 	return err
 }
 
-// vacateLimit is for how long a node that was removed goes on to take down its containers after it was told to end.
+// vacateLimit is how long a removed node keeps removing its containers after it is told to stop.
 const vacateLimit = time.Minute
 
 // removed reports whether the node ended because it was removed from the cluster. A node that a recovery removed keeps
@@ -161,15 +161,16 @@ func (n *Node) removed(why error) bool {
 	return errs.CodeOf(why) == errs.RemovedPeer && errs.From(why).Field != fieldRecovery || n.fsm.State().Removed(n.ID())
 }
 
-// outlast gives a context that goes on for a while when ctx is done, and without an end before.
+// outlast returns a context that is cancelled the duration by after ctx is.
 func outlast(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() { time.AfterFunc(by, cancel) })
 	return longer, cancel
 }
 
-// vacate takes down what a node has on its engines that was removed. Nobody is led there any more, and nobody else would do it.
-// Containers may take as long to stop as their projects say, up to an hour; an engine that does not answer is bounded call by call.
+// vacate removes a removed node's containers from its engines. They no longer receive traffic, and no other node would
+// remove them. A container may take its stop grace period, up to an hour; each call to an unresponsive engine has its
+// own timeout.
 func (n *Node) vacate(told context.Context) {
 	ctx, cancel := outlast(told, vacateLimit)
 	defer cancel()
@@ -188,21 +189,21 @@ func (n *Node) vacate(told context.Context) {
 	}
 }
 
-// cleanupLine is the command that takes down what a node has on this machine's engine.
+// cleanupLine returns CleanupLine for this node.
 func cleanupLine(id Identity) string { return CleanupLine(id.ClusterID, id.NodeID) }
 
-// CleanupLine is the command that takes down, on the machine where it is called, what a node of a cluster has on the engine there.
+// CleanupLine returns the command that removes a node's resources from the Docker engine of the machine it is run on.
 func CleanupLine(clusterID, nodeID string) string {
 	return fmt.Sprintf("kontiki node cleanup --cluster %s --node %s", clusterID, nodeID)
 }
 
-// held is a node's account of what it would leave on its engine.
+// held lists the containers and volumes that a node owns on its engine.
 type held struct {
-	Engine string `json:"engine"` // address, "" without one
+	Engine string `json:"engine"` // address; "" if the node has no engine
 	inventory.Belongings
 }
 
-// belongings gives what this node has on its engine.
+// belongings returns the containers and volumes that this node owns.
 func (n *Node) belongings(ctx context.Context) (out held, err error) {
 	if n.containers == nil {
 		return out, nil
@@ -212,7 +213,7 @@ func (n *Node) belongings(ctx context.Context) (out held, err error) {
 	return out, err
 }
 
-// belongingsOf asks a node, which may be this one, what it has on its engine, and gives that engine's address.
+// belongingsOf returns the engine address and the owned containers and volumes of any node.
 func (n *Node) belongingsOf(ctx context.Context, id string) (string, inventory.Belongings, error) {
 	var out held
 	var err error

@@ -173,7 +173,7 @@ func TestAnEarlierVersionIsToldAtTheDoor(t *testing.T) {
 	request := joinRequest(t, "n2", tok.Token)
 	for _, level := range []fsm.Level{0, fsm.LevelNewest - 1} {
 		request.Level = level
-		if _, err := c.Join(t.Context(), request); errs.CodeOf(err) != errs.Conflict || !strings.Contains(errs.From(err).Hint, "install the version of node n1") {
+		if _, err := c.Join(t.Context(), request); errs.CodeOf(err) != errs.Conflict || !strings.Contains(errs.From(err).Hint, "install the version that node n1 runs") {
 			t.Errorf("level %d: %v", level, err)
 		}
 	}

@@ -17,18 +17,18 @@ import (
 	"kontiki/pki"
 )
 
-// Admit takes in a node that shows a good join token: the token is used up and the node recorded in one log entry, then
-// its certificate is made here.
+// Admit adds a node that presents a valid join token, and issues its certificate. One log entry both consumes the token
+// and records the node.
 func (n *Node) Admit(ctx context.Context, r api.JoinRequest) (api.JoinAnswer, error) {
 	fingerprint, secret, err := pki.ParseJoinToken(r.Token)
 	if err != nil {
 		return api.JoinAnswer{}, err
 	}
 	if !n.knowsAuthority(fingerprint) {
-		return api.JoinAnswer{}, errs.New(errs.JoinToken, "the join token belongs to another cluster").WithHint("make one here with: kontiki token join")
+		return api.JoinAnswer{}, errs.New(errs.JoinToken, "the join token belongs to another cluster").WithHint("create one in this cluster with: kontiki token join")
 	}
 	if r.Node.ClusterAddr == "" || len(r.CSR) == 0 {
-		return api.JoinAnswer{}, errs.New(errs.Invalid, "the request has no addresses or no certificate request of the joining node").WithField("node")
+		return api.JoinAnswer{}, errs.New(errs.Invalid, "the joining node's addresses and certificate signing request are required").WithField("node")
 	}
 	trusted := n.bundle()
 	cert, err := trusted.CA.IssueNode(r.Node.ID, r.CSR, hostsOf(r.Node.ClusterAddr, r.Node.APIAddr))
@@ -62,7 +62,7 @@ func (n *Node) Admit(ctx context.Context, r api.JoinRequest) (api.JoinAnswer, er
 	return answer, nil
 }
 
-// hostsOf gives the hosts of the addresses, for the certificate.
+// hostsOf returns the hosts of the addresses, for use in a certificate.
 func hostsOf(addrs ...string) []string {
 	var out []string
 	for _, a := range addrs {
@@ -73,7 +73,7 @@ func hostsOf(addrs ...string) []string {
 	return out
 }
 
-// CheckRemoval refuses the removal of a node that the group could not do without.
+// CheckRemoval returns an error if removing the node would cost the cluster its quorum.
 func (n *Node) CheckRemoval(id string) error { return n.cluster.CheckRemoval(id) }
 
 // fieldRecovery marks the error for a node that a recovery removed.
@@ -93,41 +93,40 @@ func (n *Node) authorize(nodeID string) error {
 	return nil
 }
 
-// known refuses a request of a node that was removed after it had connected.
+// known authorises each peer request, because the node may have been removed, or its CA retired, after it connected.
 func (n *Node) known(r *http.Request) error {
 	if r.TLS == nil {
-		return errs.New(errs.Unauthorized, "this path is only for other nodes, with their certificates")
+		return errs.New(errs.Unauthorized, "this path requires a node certificate")
 	}
-	if n.gaveUp.Load() && !n.bundle().Signed(*r.TLS) { // the connection is older than that
-		return errs.New(errs.Unauthorized, "the certificate of node %q is of an authority that this cluster has given up", pki.NodeID(*r.TLS))
+	if n.gaveUp.Load() && !n.bundle().Signed(*r.TLS) { // the connection predates the CA's retirement
+		return errs.New(errs.Unauthorized, "the certificate of node %q was issued by a CA that this cluster has retired", pki.NodeID(*r.TLS))
 	}
 	return n.authorize(pki.NodeID(*r.TLS))
 }
 
-// lastRequests is for how long a node that was removed may pass on what users ask of it: it has to learn of its removal, and they
-// have to go elsewhere.
+// lastRequests is how long a removed node may still relay user requests, while it learns of its removal and its traffic
+// moves elsewhere.
 const lastRequests = 10 * time.Second
 
-// justRemoved reports whether a request is one of the last of a node that was removed a moment ago.
+// justRemoved reports whether the request comes from a node that was removed within lastRequests.
 func (n *Node) justRemoved(r *http.Request) bool {
 	if r.TLS == nil {
 		return false
 	}
 	for gone := range n.fsm.State().RemovedNodes() {
 		if gone.ID == pki.NodeID(*r.TLS) {
-			return time.Since(gone.At.Std()).Abs() < lastRequests // not for as long as a clock is ahead
+			return time.Since(gone.At.Std()).Abs() < lastRequests // Abs keeps a fast clock from extending the period
 		}
 	}
 	return false
 }
 
-// Status says how the nodes stand in the Raft group; those that do not answer within half a second count as not
-// reachable.
+// Status returns the Raft status of all nodes. A node that does not respond within half a second counts as unreachable.
 func (n *Node) Status(ctx context.Context) (api.ClusterStatus, error) {
 	return n.stand(ctx, 500*time.Millisecond), nil
 }
 
-// stand is Status for nodes that are given so long to answer.
+// stand is Status with a custom timeout.
 func (n *Node) stand(ctx context.Context, within time.Duration) api.ClusterStatus {
 	leader, _, term := n.cluster.Leader()
 	s := n.fsm.State()
@@ -155,7 +154,7 @@ func (n *Node) stand(ctx context.Context, within time.Duration) api.ClusterStatu
 	return out
 }
 
-// ask fills in what a node says of itself, and gives it; nil when the node does not answer.
+// ask requests a node's status, copies it into p and returns it. It returns nil if the node is unreachable.
 func (n *Node) ask(ctx context.Context, p *api.Peer, leader string) *cluster.Status {
 	p.Role = n.roleOf(p.ID, leader)
 	var st cluster.Status
@@ -190,7 +189,7 @@ func (n *Node) Hashes(ctx context.Context) (api.Hashes, error) {
 	return h, err
 }
 
-// hashes is Hashes for nodes that have so long to answer. It says, too, for how long this node hashed its own state.
+// hashes is Hashes with a custom timeout. It also returns the time that this node spent hashing.
 func (n *Node) hashes(ctx context.Context, limit time.Duration) (out api.Hashes, hashing time.Duration, err error) {
 	r, err := n.cluster.Propose(ctx, fsm.NewCommand(fsm.Checkpoint{}, fsm.NodeActor(n.identity.NodeID)))
 	if err != nil {
@@ -236,7 +235,7 @@ func (n *Node) hashOf(ctx context.Context, node *fsm.Node, index uint64) (string
 	return hash, n.askPeer(ctx, node.ID, peer.Call{Path: "/hash/" + strconv.FormatUint(index, 10)}, &hash)
 }
 
-// answerHash answers another node's question for this node's hash at a checkpoint.
+// answerHash serves this node's state hash at a checkpoint.
 func (n *Node) answerHash(r *http.Request) (string, error) {
 	index, err := strconv.ParseUint(r.PathValue("index"), 10, 64)
 	if err != nil {

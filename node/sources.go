@@ -22,18 +22,18 @@ var _ agent.Sources = sources{}
 // clonesDir is where repositories are cloned to, below the data directory.
 const clonesDir = "clones"
 
-// sources reads what is deployed, under the rules that are in force when it does.
+// sources clones and inspects deployment sources, under the cluster's current source rules.
 type sources struct {
 	dir   string // for clones
 	rules func() fsm.SourceRules
-	// approved reports whether the version that serves the project was built with the credential; nil for none.
+	// approved reports whether the project's live deployment was built with the credential. If nil, none is approved.
 	approved func(project, credential string) bool
-	level    func() fsm.Level  // the cluster's; nil where nobody is warned
-	state    func() *fsm.State // likewise
+	level    func() fsm.Level  // the cluster's level; nil disables the warnings that need it
+	state    func() *fsm.State // nil disables the warnings that need it
 }
 
-// approvedFor reports whether the version that serves the project was built with the credential: it was named at the door then, or
-// for one before it.
+// approvedFor reports whether the project's live deployment was built with the credential, which means that its
+// request, or an earlier one, allowed it.
 func (n *Node) approvedFor(project, credential string) bool {
 	s := n.fsm.State()
 	active := s.ActiveOf(s.Project(project))
@@ -53,8 +53,8 @@ func (s sources) Clone(ctx context.Context, g fsm.Git, c agent.Credential, say a
 	return agent.Tree{Archive: tree, Format: string(tree.Format), Commit: tree.Commit}, nil
 }
 
-// outputOf gives the directory that a project file has published, "" for none. What is wrong with the file is said when it is read for
-// the deployment.
+// outputOf returns the build output directory in a project file, or "". Errors in the file are reported later, by
+// Inspect.
 func outputOf(text []byte) string {
 	p, err := projectfile.ReadProject(text, projectfile.Reading{File: source.ProjectFile})
 	if err != nil || p.Spec.Build == nil {
@@ -63,7 +63,7 @@ func outputOf(text []byte) string {
 	return p.Spec.Build.Output
 }
 
-// Inspect implements agent.Sources. The archive is read once: what it is decided by is what a site's manifest is made of.
+// Inspect implements agent.Sources. One pass over the archive both decides its kind and builds a site's manifest.
 func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (agent.Found, error) {
 	survey, err := source.LookThrough(ctx, archive, source.Format(d.Source.Format), source.DefaultLimits)
 	if err != nil {
@@ -109,11 +109,11 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	return found, nil
 }
 
-// warnings are about files that lack their content.
+// warnings returns warnings about Git LFS pointers whose content is missing.
 func warnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (all []string) {
 	instead := source.PullPointers
 	if d.Source.Git != nil {
-		instead = "deploy with --lfs to get it, and set a webhook with --lfs too"
+		instead = "deploy with --lfs to fetch it, and set any webhook with --lfs too"
 	}
 	if about := source.AboutPointers(survey.Pointers(site), instead); about != "" {
 		all = append(all, about)
@@ -121,15 +121,15 @@ func warnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (a
 	return all
 }
 
-// withProject reads the tree's project file, nil when it has none: over the defaults or inherited settings goes the file
-// with the overlay of the deployment's environment, and over that the request.
+// withProject resolves the spec from the source's project file, which is nil if there is none. In increasing
+// precedence: the defaults or inherited settings, the file with its environment overlay, and the request.
 func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Found, error) {
 	if file == nil {
 		if d.Environment == "" {
 			return agent.Found{}, nil
 		}
 		return agent.Found{}, errs.New(errs.Invalid, "the environment %q does not exist, because the source has no %s", d.Environment, source.ProjectFile).
-			WithField("environment").WithHint("leave it out, or add the file at the top of the source")
+			WithField("environment").WithHint("omit the environment, or add the file to the root of the source")
 	}
 	p, err := projectfile.ReadProject(file, projectfile.Reading{File: source.ProjectFile, Environment: d.Environment})
 	if err != nil {
@@ -137,9 +137,9 @@ func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Found, error
 	}
 	var asked api.Spec
 	if err := json.Unmarshal(d.Requested, &asked); err != nil {
-		return agent.Found{}, errs.New(errs.Internal, "what was asked for of deployment %s is no spec: %w", d.ID, err)
+		return agent.Found{}, errs.New(errs.Internal, "decode the requested spec of deployment %s: %w", d.ID, err)
 	}
-	spec, setBy := asked.OverFile(p.Spec, d) // without env: the deployment's own is put over the file's in the log
+	spec, setBy := asked.OverFile(p.Spec, d) // excludes env, which Apply merges
 	if err := spec.Validate(); err != nil {
 		return agent.Found{}, err
 	}
@@ -170,9 +170,9 @@ func (s sources) removals(found agent.Found, d *fsm.Deployment) []string {
 	return plantext.Warnings(changes)
 }
 
-// checkCredential refuses that a tree chooses a stored credential for its build: who may push to what is deployed may not have
-// any of them shown. It is named by who asks for the deployment, or was by who asked for the version that serves, whose project
-// file could then name it as well.
+// checkCredential prevents a project file from choosing a stored credential for its build, because anyone who can push
+// to the repository could then extract it. The deployment request must name the credential, or the live deployment must
+// have been built with it.
 func (s sources) checkCredential(found agent.Found, d *fsm.Deployment) error {
 	if found.Spec == nil {
 		return nil
@@ -181,8 +181,8 @@ func (s sources) checkCredential(found agent.Found, d *fsm.Deployment) error {
 		if x.name == "" || x.name == x.named || s.approved != nil && s.approved(d.Project, x.name) {
 			continue
 		}
-		return errs.New(errs.Policy, "the source's %s names the credential %q for its build, and the deployment does not allow it", source.ProjectFile, x.name).
-			WithField("build."+x.key).WithHint("allow it: kontiki deploy --build-%s %s; pushes may use it as long as the active version was deployed with it", x.key, x.name)
+		return errs.New(errs.Policy, "the source's %s uses the credential %q for its build, but the deployment does not allow it", source.ProjectFile, x.name).
+			WithField("build."+x.key).WithHint("allow it: kontiki deploy --build-%s %s; pushes can then use it as long as the live deployment was built with it", x.key, x.name)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 		}
 		return nil
 	})
-	refused(errs.Conflict, "3 of the 5 that vote", "answer: n2, n3", "the command that starts it")
+	refused(errs.Conflict, "3 of the 5 voters", "answer: n2, n3", "the command that starts it")
 	stop(all[2])
 	for _, n := range all[2:] { // their machines take connections and say nothing
 		silent, err := net.Listen("tcp", n.cfg.ClusterAddr)
