@@ -239,14 +239,31 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 			again[instance{r.Project, r.Deployment, r.Node}]++
 		}
 	}
+	for p := range o.State.Projects("") {
+		d := o.State.ActiveOf(p)
+		if d == nil {
+			continue
+		}
+		for _, x := range d.Instances {
+			// The Docker engine restarts containers without a repair.
+			if i := (instance{p.Name, d.ID, x.Node}); x.InCrashLoop() && x.Restarts >= rules.Restarts && again[i] < rules.Restarts {
+				out = append(out, restartLoop(i, times(x.Restarts)))
+			}
+		}
+	}
 	for i, n := range again {
 		if p := o.State.Project(i.project); n >= rules.Restarts && p != nil && p.Active == i.deployment {
-			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: i.project, Project: i.project,
-				Message: fmt.Sprintf("project %s was restarted %d times in %s on node %s", i.project, n, rules.RestartsWithin.Std(), i.node),
-				Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or go back to the version before: kontiki rollback %s", i.project, i.project)})
+			out = append(out, restartLoop(i, fmt.Sprintf("%d times in %s", n, rules.RestartsWithin.Std())))
 		}
 	}
 	return out
+}
+
+// restartLoop returns the alert for a replica that was restarted as often as count says.
+func restartLoop(i instance, count string) api.Alert {
+	return api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: i.project, Project: i.project,
+		Message: fmt.Sprintf("project %s was restarted %s on node %s", i.project, count, i.node),
+		Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or roll back: kontiki rollback %s", i.project, i.project)}
 }
 
 // repairText says what a repair is to do, as in "n2 cannot run shop".

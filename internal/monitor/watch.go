@@ -77,6 +77,13 @@ func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 			note(s)
 		}
 	}
+	for s, x := range before {
+		// A crash loop alternates between these two. The hold time of each keeps running until the project has recovered.
+		pending := (s.kind == "project_unhealthy" || s.kind == "project_degraded") && x.severity != "" && now[s].Kind == "" && open[s] == nil
+		if pending && !o.certain(&fsm.Alert{Kind: s.kind, Object: s.object}, at.Sub(w.began)) {
+			w.seen[s] = x
+		}
+	}
 	slices.SortFunc(out, func(a, b fsm.AlertNote) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Object, b.Object), cmp.Compare(a.ID, b.ID))
 	})

@@ -213,3 +213,25 @@ func TestThresholdsAreSettings(t *testing.T) {
 	o.State = l.State()
 	want(t, "with others", kinds(o.Alerts()), "warning disk_low n2")
 }
+
+// A container that the engine restarts within seconds is never degraded or unhealthy for a whole alerts.hold, and needs no repair.
+func TestAFastCrashLoopRaisesAlerts(t *testing.T) {
+	l := atLevel6(t)
+	id, x := l.active("hello", "n1", "n2"), lead(l)
+	var noted []string
+	becomes := func(after time.Duration, status fsm.HealthStatus, reason string, restarts int) {
+		t.Helper()
+		l.Must(t, fsm.HealthNote{Deployment: id, Status: status, Instances: []fsm.InstanceNote{{Node: "n1", Status: status, Reason: reason, Restarts: restarts}}})
+		noted = append(noted, x.looks(after, nil)...)
+	}
+	for restarts := 1; restarts <= 2; restarts++ {
+		becomes(time.Minute, fsm.HealthUnhealthy, "container exited with code 3", restarts)
+		becomes(time.Second, fsm.HealthHealthy, "", restarts)
+	}
+	want(t, "single crashes", noted)
+	for i := range 4 {
+		becomes(12*time.Second, fsm.HealthUnhealthy, fsm.CrashLoop, rules.Restarts+i)
+		becomes(time.Second, fsm.HealthDegraded, fsm.CrashLoop, rules.Restarts+i)
+	}
+	want(t, "a crash loop", noted, "new critical project_unhealthy hello", "new warning restart_loop hello", "new warning project_degraded hello")
+}
