@@ -55,6 +55,7 @@ func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *blob.Hold
 				return err
 			}
 		}
+		c.DataMissing = append(c.DataMissing, missingUnused(p, expected)...)
 		for _, k := range p.Kept {
 			if k.Done {
 				continue
@@ -97,6 +98,18 @@ func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.Vol
 		return nil
 	}
 	return errs.New(errs.NotFound, "%s", strings.Join(problems, ", "))
+}
+
+// missingUnused describes the project's missing volumes that its live deployment does not mount. An earlier backup may hold the only
+// copy of their data, so a new one is incomplete until they are restored or their loss is accepted.
+func missingUnused(p *fsm.Project, expected []fsm.VolumeRecord) (out []string) {
+	for _, r := range p.Volumes {
+		if r.Missing != "" && !slices.Contains(expected, r) && !p.Restoring(r) {
+			out = append(out, fmt.Sprintf("project %s on node %s: unused volume %s is missing (if it is not needed, run `kontiki volume accept-empty %s --volume %s`)",
+				p.Name, r.Node, r.Name, p.Name, r.Name))
+		}
+	}
+	return out
 }
 
 // holdKept copies data that wait since an earlier restore.

@@ -78,6 +78,17 @@ func TestABackupIsComparedWithTheRecordedVolumes(t *testing.T) {
 	}
 }
 
+// A rollback to a deployment without the missing volume must not let a backup replace the last one that has its data.
+func TestAMissingVolumeThatIsNotMountedMakesABackupIncomplete(t *testing.T) {
+	mounted := fsm.VolumeRecord{Name: "mounted", Node: "n1", Missing: "gone"}
+	p := &fsm.Project{Name: "db", Kept: []fsm.KeptVolumes{{From: "n1", Names: []string{"restoring"}}}, Volumes: []fsm.VolumeRecord{
+		mounted, {Name: "old", Node: "n1", Missing: "gone"}, {Name: "present", Node: "n1"}, {Name: "restoring", Node: "n1", Missing: "gone"}}}
+	got := missingUnused(p, []fsm.VolumeRecord{mounted})
+	if len(got) != 1 || !strings.Contains(got[0], "project db on node n1: unused volume old is missing") {
+		t.Errorf("the backup lacks %q", got)
+	}
+}
+
 func TestABackupWithoutABlobIsRefusedUnlessAllowed(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n := start(t, cfg)
