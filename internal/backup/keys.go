@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -29,7 +30,7 @@ func For(passphrase string, keys []string) ([]age.Recipient, error) {
 	case len(keys) == 0:
 		return nil, errs.New(errs.Invalid, "a backup is not made without a passphrase or a public key").WithField("passphrase").WithHint("the file has the keys to the whole cluster: say who may open it")
 	}
-	to, err := age.ParseRecipients(strings.NewReader(strings.Join(keys, "\n")))
+	to, err := age.ParseRecipients(trimLines(strings.Join(keys, "\n")))
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "a public key cannot be used: %w", err).WithField("recipients").WithHint("give keys that age-keygen prints: age1…")
 	}
@@ -38,18 +39,27 @@ func For(passphrase string, keys []string) ([]age.Recipient, error) {
 
 // With gives what opens a backup: a passphrase, or the private keys in the text of a file of age's.
 func With(passphrase, keys string) ([]age.Identity, error) {
-	if keys == "" {
+	if passphrase != "" {
 		id, err := age.NewScryptIdentity(passphrase)
 		if err != nil {
 			return nil, errs.New(errs.Invalid, "the passphrase cannot be used: %w", err).WithField("passphrase")
 		}
 		return []age.Identity{id}, nil
 	}
-	ids, err := age.ParseIdentities(strings.NewReader(keys))
+	ids, err := age.ParseIdentities(trimLines(keys))
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "the file has no private key of age: %w", err).WithField("identity").WithHint("give the file that age-keygen has written")
 	}
 	return ids, nil
+}
+
+// trimLines removes the spaces that copying and pasting leaves around keys, which age rejects.
+func trimLines(text string) io.Reader {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		b.WriteString(strings.TrimSpace(line) + "\n")
+	}
+	return strings.NewReader(b.String())
 }
 
 // Recipients are those that a backup is encrypted for; For makes them.
