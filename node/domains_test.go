@@ -22,7 +22,7 @@ func TestDomainsOfAProjectFile(t *testing.T) {
 		"another project's customer":      {fsm.Level7, "customer.example.net", false, true},
 	} {
 		d := asking(t, "", &api.Spec{})
-		d.Project, d.ClusterWide = "shop", tt.clusterWide
+		d.Project, d.Actor, d.ClusterWide = "shop", "token:ci", tt.clusterWide
 		l := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1"})
 		l.Must(t, fsm.ClusterLevel{Level: tt.level}, fsm.ProjectCreate{Name: "shop", Domains: []string{"10.0.0.2"}},
 			fsm.ProjectCreate{Name: "blog"}, fsm.CertificateVouch{Host: "customer.example.net", Project: "blog"})
