@@ -1,5 +1,5 @@
 # What `promtool test rules` tries the shipped rules with: each alert fires once here, and not while all is well.
-rule_files: [../../docs/monitoring/prometheus-rules.yaml]
+rule_files: [../../../docs/monitoring/prometheus-rules.yaml]
 evaluation_interval: 30s
 tests:
   - name: all is well, but for information and a silenced alert
