@@ -261,7 +261,7 @@ func TestFilesThatAreOnlyPointersAreSpokenOf(t *testing.T) {
 			if err != nil || found.Kind != kind {
 				t.Fatalf("%s: %+v, %v", kind, found, err)
 			}
-			if len(found.Warnings) != 1 || !strings.Contains(found.Warnings[0], "1 file is a pointer of Git LFS, without the content: a.png; ") || !strings.Contains(found.Warnings[0], instead) {
+			if len(found.Warnings) != 1 || !strings.Contains(found.Warnings[0], "1 file is a Git LFS pointer, not the actual content: a.png; ") || !strings.Contains(found.Warnings[0], instead) {
 				t.Errorf("%s: %q, want %s", kind, found.Warnings, instead)
 			}
 		}

@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	mostQuestions = 20              // asked at once
-	questionLimit = 5 * time.Second // for the answers of all projects about a host
-	answerLimit   = 3 * time.Second // for those of the projects alone
-	askedAtOnce   = 20              // projects, about one host
-	refusedFor    = time.Minute     // a host that nobody knows is not asked about again
-	unsureFor     = 2 * time.Second // nor is one about which a project did not answer
-	mostRefused   = 10_000          // hosts that are remembered
+	mostQuestions = 20              // hosts checked concurrently
+	questionLimit = 5 * time.Second // timeout for the whole check of a host
+	answerLimit   = 3 * time.Second // timeout for the projects' responses
+	askedAtOnce   = 20              // projects queried concurrently per host
+	refusedFor    = time.Minute     // how long a rejected host is cached
+	unsureFor     = 2 * time.Second // how long an inconclusive result is cached
+	mostRefused   = 10_000          // maximum number of cached hosts
 )
 
-// Vouch asks the projects that have a domain_check whether a host is one of their customers'. It returns nil as soon as the host leads to a
-// project: its certificate is ordered then. errs.NotFound when nobody knows it, errs.TooMany when too many hosts are asked about.
+// Vouch is the on-demand TLS check: it asks the projects with a domain_check whether host is a customer domain. It
+// returns nil once the host is routed to a project, which triggers its certificate order. It returns errs.NotFound if
+// no project accepts the host, and errs.TooMany if too many checks are running.
 func (c *Certs) Vouch(ctx context.Context, host string) error {
 	host = hostName(host)
 	if c.cfg.State().ProjectOfHost(host) != nil {
@@ -35,12 +36,12 @@ func (c *Certs) Vouch(ctx context.Context, host string) error {
 }
 
 func unknownHost(host string) *errs.Error {
-	return errs.New(errs.NotFound, "no project knows the host %q", errs.Clip(host)).WithHint("add it to a project's domains")
+	return errs.New(errs.NotFound, "no project serves the host %q", errs.Clip(host)).WithHint("add it to a project's domains")
 }
 
 func (c *Certs) vouch(ctx context.Context, host string) error {
 	s := c.cfg.State()
-	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil { // or below a former base domain
+	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil { // or under a former base domain
 		return unknownHost(host)
 	}
 	project, err := c.whoKnows(ctx, s, host)
@@ -54,13 +55,14 @@ func (c *Certs) vouch(ctx context.Context, host string) error {
 	return nil
 }
 
-// whoKnows gives the first project that says yes. All are asked, some at once, so that one which hangs keeps no other's customers waiting.
+// whoKnows returns the first project that accepts host. Projects are queried concurrently, so one that hangs does not
+// delay the others' customers.
 func (c *Certs) whoKnows(ctx context.Context, s *fsm.State, host string) (project string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerLimit)
 	defer cancel()
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	defer cancel() // the others need not answer any more
+	defer cancel() // cancel the remaining requests before waiting
 	answers, places, asked := make(chan answer), make(chan struct{}, askedAtOnce), 0
 	for p := range s.Projects("") {
 		d := s.ActiveOf(p)
@@ -82,14 +84,14 @@ func (c *Certs) whoKnows(ctx context.Context, s *fsm.State, host string) (projec
 			}
 		})
 	}
-	unsure := errs.New(errs.Unavailable, "not all projects have said whether they know the host %q", errs.Clip(host)).WithHint("try again in a moment")
+	unsure := errs.New(errs.Unavailable, "not all projects responded to the domain check for %q", errs.Clip(host)).WithHint("try again in a moment")
 	err = unknownHost(host)
 	for range asked {
 		select {
 		case a := <-answers:
 			switch {
 			case a.err != nil || a.status == 0 || a.status >= 500:
-				c.cfg.Logger.Warn("a project did not say whether it knows a host", "project", a.project, "host", host, "status", a.status, "error", a.err)
+				c.cfg.Logger.Warn("project did not respond to the domain check", "project", a.project, "host", host, "status", a.status, "error", a.err)
 				err = unsure
 			case a.status >= 200 && a.status < 300:
 				return a.project, nil
@@ -101,23 +103,23 @@ func (c *Certs) whoKnows(ctx context.Context, s *fsm.State, host string) (projec
 	return "", err
 }
 
-// answer is what a project says about a host.
+// answer is a project's response to a domain check.
 type answer struct {
 	project string
 	status  int
 	err     error
 }
 
-// checkPath is what a project is asked for about a host.
+// checkPath returns the request path of the domain check for host.
 func checkPath(d *fsm.Deployment, host string) string {
 	return d.Spec.Edge.DomainCheck + "?domain=" + url.QueryEscape(host)
 }
 
-// command makes a command of this node.
+// command returns a command with this node as the actor.
 func (c *Certs) command(b fsm.Body) fsm.Command { return fsm.NewCommand(b, fsm.NodeActor(c.cfg.Node)) }
 
-// questions are about hosts that nobody configured. Anybody can ask for any host, so one question is for all who wait for it, their number
-// is bounded, and a host that nobody knew is refused for a while.
+// questions tracks the checks of unconfigured hosts. Any client can trigger one, so concurrent callers share one check
+// per host, the number of checks is limited, and rejections are cached.
 type questions struct {
 	mu    sync.Mutex
 	about map[string]*question
@@ -127,7 +129,7 @@ type questions struct {
 type question struct {
 	done  chan struct{} // closed when err is set
 	err   error
-	until time.Time // that the answer counts
+	until time.Time // when the result expires
 }
 
 func (q *questions) ask(ctx context.Context, host string, answer func(context.Context) error) error {
@@ -136,7 +138,7 @@ func (q *questions) ask(ctx context.Context, host string, answer func(context.Co
 	if mine == nil || !mine.until.IsZero() && time.Now().After(mine.until) {
 		if q.open >= mostQuestions {
 			q.mu.Unlock()
-			return errs.New(errs.TooMany, "too many unknown hosts are asked about at once").WithHint("try again in a moment")
+			return errs.New(errs.TooMany, "too many unknown hosts are being checked at once").WithHint("try again in a moment")
 		}
 		q.forget()
 		mine = &question{done: make(chan struct{})}
@@ -170,7 +172,7 @@ func (q *questions) answer(ctx context.Context, mine *question, answer func(cont
 	close(mine.done)
 }
 
-// forget makes room for one more host: those whose answers count no more go, and all answered ones when that is not enough.
+// forget makes room for one more host. It evicts expired results and, if that is not enough, all completed ones.
 func (q *questions) forget() {
 	if q.about == nil {
 		q.about = map[string]*question{}

@@ -174,7 +174,7 @@ func TestWhatCannotBeDeployed(t *testing.T) {
 		{"by a viewer", c.may(t, fsm.Viewer), http.StatusForbidden, "deployer", []one{{"file", "a/index.html", "x"}}},
 		{"by a stranger", "", http.StatusUnauthorized, "token", []one{{"file", "a/index.html", "x"}}},
 		{"nothing", c.may(t, fsm.Admin), http.StatusBadRequest, "No folder and no archive is chosen", []one{{"archive", "", ""}, {"file", "", ""}}},
-		{"a way out", c.may(t, fsm.Admin), http.StatusBadRequest, "leads out", []one{{"file", "a/../../x", "x"}}},
+		{"a way out", c.may(t, fsm.Admin), http.StatusBadRequest, "points outside", []one{{"file", "a/../../x", "x"}}},
 		{"no archive", c.may(t, fsm.Admin), http.StatusUnprocessableEntity, "archive", []one{{"archive", "site.zip", "plain text"}}},
 		{"names that are none", c.may(t, fsm.Admin), http.StatusBadRequest, "cannot be read", []one{{name: "files", value: "{"}, {"file", "a", "x"}}},
 	} {

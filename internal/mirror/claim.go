@@ -9,11 +9,11 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// claim makes the mirror this leader's: from then on nobody of an earlier term can write to it. force is for an operator who
-// has everything written anew: it goes over a mirror that is ahead of the cluster.
+// claim makes this leader the mirror's writer and fences off earlier terms. force is set for a rebuild: it also claims
+// a mirror that is ahead of the cluster.
 func (s *session) claim(ctx context.Context, force bool) error {
 	if s.cluster() == "" {
-		return errs.New(errs.Unavailable, "there is no cluster yet to be mirrored")
+		return errs.New(errs.Unavailable, "there is no cluster to mirror yet")
 	}
 	if err := fault.Point("mirror.claim.before"); err != nil {
 		return err
@@ -28,7 +28,7 @@ func (s *session) claim(ctx context.Context, force bool) error {
 func (s *session) take(ctx context.Context, force bool) error {
 	h, err := s.lock(ctx)
 	if err != nil {
-		return err // claim looks at what the server said
+		return err // claim inspects the server's error
 	}
 	state := s.m.cfg.Source.State()
 	if h == nil {
@@ -42,7 +42,7 @@ func (s *session) take(ctx context.Context, force bool) error {
 		if err := s.refuse(h, state.Index, force); err != nil {
 			return err
 		}
-		if h.applied > state.Index { // by force
+		if h.applied > state.Index { // only with force
 			h.life, h.applied, s.fresh = rand.Text(), state.Index, true
 		}
 		if err := s.exec(ctx, "UPDATE mirror_state SET life = $1, applied_index = $2, writer_term = $3, writer_node = $4, updated_at = now()",
@@ -56,26 +56,26 @@ func (s *session) take(ctx context.Context, force bool) error {
 	return nil
 }
 
-// refuse says why the mirror is not for this leader.
+// refuse returns an error if this leader must not write to the mirror.
 func (s *session) refuse(h *head, committed uint64, force bool) error {
 	const again = "if the cluster was restored from a backup: kontiki mirror rebuild"
 	switch {
 	case h.cluster != s.cluster():
-		return errs.New(errs.ForeignMirror, "database %s is the mirror of cluster %s, this is cluster %s", s.m.where(), h.cluster, s.cluster()).
-			WithHint("give the mirror a database or a schema of its own")
-	case force: // also over a later term: a cluster that was restored from a backup begins with an earlier one
+		return errs.New(errs.ForeignMirror, "database %s is the mirror of cluster %s, but this is cluster %s", s.m.where(), h.cluster, s.cluster()).
+			WithHint("use a separate database or schema for the mirror")
+	case force: // even over a later term: a cluster restored from a backup restarts at an earlier one
 		return nil
 	case h.term > s.term:
 		return errs.New(errs.MirrorAhead, "the mirror in database %s is written by node %s, leader of term %d; this is term %d",
 			s.m.where(), h.node, h.term, s.term).WithHint(again)
 	case h.applied > committed:
-		return errs.New(errs.MirrorAhead, "the mirror in database %s is at log index %d, the cluster only at %d", s.m.where(), h.applied, committed).
+		return errs.New(errs.MirrorAhead, "the mirror in database %s is at log index %d, but the cluster is only at %d", s.m.where(), h.applied, committed).
 			WithHint(again)
 	}
 	return nil
 }
 
-// blocked gives a failure; when it was to wait for somebody's lock, it ends those who should not have it any more.
+// blocked wraps err. If it is a lock timeout, it first terminates the stale sessions that may hold the lock.
 func (s *session) blocked(ctx context.Context, doing string, err error) error {
 	if stateOf(err) == stateLockTimeout {
 		if ended := s.endOthers(ctx); ended != nil {
@@ -85,9 +85,9 @@ func (s *session) blocked(ctx context.Context, doing string, err error) error {
 	return s.m.failure(doing, err)
 }
 
-// endOthers ends the sessions of this cluster's leaders up to this one but for the present one: a process that was stopped, or a
-// connection that was lost without the server's knowing, in the middle of a transaction holds the lock. A leader has one
-// session at a time.
+// endOthers terminates all other sessions of this cluster's leaders, up to this term. A frozen process, or a connection
+// that was lost without the server noticing, can hold the lock in an open transaction. A leader has only one session at
+// a time.
 func (s *session) endOthers(ctx context.Context) error {
 	mine := s.name()
 	prefix := mine[:strings.LastIndexByte(mine, ' ')+1]

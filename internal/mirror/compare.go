@@ -13,29 +13,29 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// pass is one way through everything the mirror has, part by part.
+// pass is one verification of the whole mirror, done in batches (parts).
 type pass struct {
-	step   int    // of steps
-	cursor string // within it
+	step   int    // index into steps
+	cursor string // position within the step
 	began  time.Time
-	next   time.Time // the next part is due
+	next   time.Time // when the next part is due
 	parts  int       // so far
-	before int       // in the last pass, or as estimated; 0 when that is not known yet
+	before int       // parts in the previous pass, or an estimate; 0 if unknown
 	rows   uint64
 	found  Verification
-	last   Verification // what the pass before has found
+	last   Verification // results of the previous pass
 }
 
 func (p *pass) begin(now time.Time) {
 	before := p.before
-	if p.step == len(steps) { // it was a whole one
+	if p.step == len(steps) { // the pass was completed
 		before = p.parts
 	}
 	*p = pass{began: now, next: now, before: before, last: p.found}
 }
 
-// steps are the kinds of parts: each compares one, beginning at the cursor, and gives the cursor of the next, "" when it was
-// the last.
+// steps lists the stages of a pass. Each call compares one batch from the cursor and returns the next cursor, or ""
+// after the last batch.
 var steps = makeSteps()
 
 type step func(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error)
@@ -47,7 +47,7 @@ func makeSteps() (all []step) {
 	return append(all, compareOrphanEvents, compareAudit, compareOldAudit)
 }
 
-// compare compares the next part; when that was the last one, the next pass begins.
+// compare verifies the next batch, and starts a new pass after the last one.
 func (s *session) compare(ctx context.Context) error {
 	if s.state == nil || s.state.Index != s.applied {
 		return nil
@@ -97,13 +97,13 @@ func (s *session) comparePart(ctx context.Context) error {
 		return err
 	}
 	if mended := found.Mended(); mended > 0 || found.Altered > 0 {
-		s.m.cfg.Logger.Warn("rows of the mirror were changed by somebody else", "database", s.m.where(), "missing", found.Missing,
+		s.m.cfg.Logger.Warn("mirror rows were modified externally", "database", s.m.where(), "missing", found.Missing,
 			"differing", found.Differing, "foreign", found.Foreign, "altered_history", found.Altered)
 	}
 	p.parts++
 	p.rows += uint64(rows)
 	p.found.add(found)
-	found.Altered = 0 // of a whole pass only
+	found.Altered = 0 // reported only for a complete pass
 	s.m.update(func(to *progress) { to.Verified.Verification.add(found) })
 	if p.cursor = next; next == "" {
 		p.step++
@@ -118,13 +118,13 @@ func (v *Verification) add(o Verification) {
 	v.Altered += o.Altered
 }
 
-// pause is the time between two parts that makes a pass take half of what it may.
+// pause returns the delay between batches, so that a pass uses half its time budget.
 func (s *session) pause() time.Duration {
 	return s.m.cfg.VerifyWithin / time.Duration(2*max(s.pass.before, s.pass.parts))
 }
 
-// estimate sets how many parts the first pass will have, by what the server believes its tables have; a table that it has
-// not counted lately has a row in a kilobyte.
+// estimate predicts the number of batches in the first pass from the server's table statistics. For stale statistics it
+// assumes one row per kilobyte.
 func (s *session) estimate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
 	defer cancel()
@@ -134,10 +134,10 @@ func (s *session) estimate(ctx context.Context) error {
 		FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND relkind = 'r' AND relname = ANY($1)`,
 		ours, eventRows, auditRows, chunkRows).Scan(&parts)
 	s.pass.before = len(steps) + parts
-	return s.m.failure("look at", err)
+	return s.m.failure("inspect", err)
 }
 
-// do does a job.
+// do runs a job and sends its result.
 func (s *session) do(ctx context.Context, j *job) error {
 	var o outcome
 	if j.anew {
@@ -160,7 +160,7 @@ func (s *session) rebuild(ctx context.Context) (Rebuilt, error) {
 	return Rebuilt{Applied: s.applied, Rows: rows, Took: time.Since(began).Seconds()}, nil
 }
 
-// compareAll makes a whole pass at once; what is committed meanwhile is written in between.
+// compareAll runs a complete pass without pauses, writing new commits between batches.
 func (s *session) compareAll(ctx context.Context) (Verification, error) {
 	s.pass.begin(time.Now())
 	for {
@@ -185,7 +185,7 @@ func (t *table) compareLive(ctx context.Context, s *session, cursor string) (str
 	return c.next, len(c.objects), found, err
 }
 
-// compareGone compares rows of what the cluster has forgotten with their checksums.
+// compareGone verifies the checksums of rows whose objects the cluster has deleted.
 func (t *table) compareGone(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
 	defer cancel()
@@ -202,7 +202,7 @@ func (t *table) compareGone(ctx context.Context, s *session, cursor string) (nex
 	return next, rows, found, s.m.failure("compare with", err)
 }
 
-// eventRows is how many events are looked at a time, and those of one deployment more.
+// eventRows is the number of events per batch, rounded up to a whole deployment.
 const eventRows = 10_000
 
 // compareOrphanEvents removes events of deployments that neither the mirror nor the state has.
@@ -238,7 +238,7 @@ func compareOrphanEvents(ctx context.Context, s *session, cursor string) (next s
 // auditRows is how many audit records are compared at a time.
 const auditRows = 2000
 
-// compareAudit compares the audit records that are remembered.
+// compareAudit compares the audit records that the cluster still has.
 func compareAudit(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error) {
 	after, _ := strconv.ParseUint(cursor, 10, 64) // "" is 0
 	records, after := s.records(s.state, after)
@@ -260,7 +260,7 @@ func compareAudit(ctx context.Context, s *session, cursor string) (next string, 
 	return next, len(records), found, err
 }
 
-// settleAudit makes the records after an index, up to another, the ones that are there.
+// settleAudit makes the audit rows in the index range (after, upTo] equal to records.
 func (s *session) settleAudit(ctx context.Context, records []record, after, upTo int64) (found Verification, err error) {
 	if err := s.clean(ctx, "stage_audit"); err != nil {
 		return found, err
@@ -281,7 +281,7 @@ var upsertAudit = fmt.Sprintf(`INSERT INTO audit AS t (%s) SELECT %s FROM stage_
 	DO UPDATE SET (%s) = ROW(%s) WHERE (%s) IS DISTINCT FROM (%s)`, list("", auditColumns), list("", auditColumns), list("", auditColumns),
 	list("EXCLUDED.", auditColumns), list("t.", auditColumns), list("EXCLUDED.", auditColumns))
 
-// compareOldAudit compares the audit records that the cluster has forgotten with their checksums.
+// compareOldAudit verifies the checksums of audit records that the cluster no longer has.
 func compareOldAudit(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error) {
 	after, _ := strconv.ParseUint(cursor, 10, 64) // "" is 0
 	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)

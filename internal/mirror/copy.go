@@ -8,10 +8,10 @@ import (
 	"kontiki/fsm"
 )
 
-// copyMost is how many rows one COPY takes: a statement has a time limit.
+// copyMost limits the rows per COPY, so that it finishes within the statement timeout.
 const copyMost = 20_000
 
-// copy streams rows into a table; it gives how many there were.
+// copy streams rows into a table and returns their number.
 func (s *session) copy(ctx context.Context, table string, columns []string, next func(*line) bool) (int, error) {
 	total := 0
 	for more := true; more; {
@@ -39,7 +39,7 @@ func (s *session) copyOnce(ctx context.Context, table string, columns []string, 
 	_, err := s.conn.PgConn().CopyFrom(ctx, &rows{next: next}, "COPY "+table+" ("+strings.Join(columns, ", ")+") FROM STDIN")
 	if err != nil {
 		if stateOf(err) == stateUnique {
-			return err // it is looked at
+			return err // the caller inspects it
 		}
 		return s.m.failure("write to", err)
 	}
@@ -62,7 +62,7 @@ func (s *session) copyObjects(ctx context.Context, into string, t *table, object
 	return err
 }
 
-// copyEvents writes the deployments' events after an index. With also it appends a further column to each row.
+// copyEvents writes the deployments' events after an index. also, if not nil, appends an extra column to each row.
 func (s *session) copyEvents(ctx context.Context, into string, columns []string, of []*fsm.Deployment, after uint64,
 	also func(*line, *fsm.Deployment)) (int, error) {
 	if len(of) == 0 {

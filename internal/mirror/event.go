@@ -8,25 +8,26 @@ import (
 	"kontiki/fsm"
 )
 
-// sumBytes is how much of a SHA-256 a checksum keeps: it is there for hands that slip, not against forgers, who could
-// make another one.
+// sumBytes is the length of a checksum, a truncated SHA-256. It detects accidental changes, not tampering: an attacker
+// could recompute it.
 const sumBytes = 8
 
-// separator stands between the parts that a checksum is taken over.
+// separator separates the fields of a checksum's input.
 const separator = "\x1f"
 
-// eventSum is the checksum of an event of a table alias e, in SQL; event.sum gives the same.
+// eventSum is the SQL for the checksum of an event with the table alias e. It matches the sum in event.write.
 const eventSum = `substring(sha256(convert_to(concat_ws(E'\x1f', e.deployment, e.index, e.term, ` + eventAt + `, e.phase, e.progress,
 	e.attempt, coalesce(e.node, ''), e.message), 'UTF8')) from 1 for 8)`
 
-// auditSum is the checksum of an audit record, likewise. One that says nothing of its caller has the sum that earlier versions made.
+// auditSum is the SQL for the checksum of an audit record. A record without caller details has the same sum as in older
+// versions.
 const auditSum = `substring(sha256(convert_to(concat_ws(E'\x1f', e.index, e.ordinal, ` + eventAt + `, e.actor, e.action,
 	coalesce(e.object, ''), coalesce(e.refused, ''), CASE WHEN coalesce(e.project, e.token, e.via, e.address, e.request) IS NOT NULL THEN
 	concat_ws(E'\x1f', coalesce(e.project, ''), coalesce(e.token, ''), coalesce(e.via, ''), coalesce(e.address, ''), coalesce(e.request, '')) END), 'UTF8')) from 1 for 8)`
 
 const eventAt = `coalesce((extract(epoch FROM e.at) * 1000)::bigint::text, '')`
 
-// sum gives the checksum of the parts.
+// sum returns the checksum of the parts.
 func sum(parts ...string) []byte {
 	h := sha256.New()
 	for i, p := range parts {
@@ -74,7 +75,7 @@ type record struct {
 	*fsm.Audit
 }
 
-// recordsOf gives the audit records up to an index as rows.
+// recordsOf returns the audit records up to an index as rows.
 func recordsOf(records []fsm.Audit, upTo uint64) (out []record) {
 	ordinal := 0
 	for i := range records {

@@ -12,19 +12,19 @@ import (
 	"kontiki/errs"
 )
 
-// SQLSTATE codes, and classes of them, that are told apart.
+// The SQLSTATE codes and classes that get special handling.
 const (
 	stateUnique      = "23505"
 	stateLockTimeout = "55P03"
 	stateReadOnly    = "25006"
 	classResources   = "53" // insufficient resources: 53100 is a full disk
 	classLogin       = "28"
-	classIntegrity   = "23" // a constraint or a unique index refuses a row
-	classRaised      = "P0" // a function, and so a trigger, refuses it
+	classIntegrity   = "23" // a constraint or unique index rejected a row
+	classRaised      = "P0" // a function, such as a trigger, raised an error
 	classRights      = "42501"
 )
 
-// stateOf gives the SQLSTATE of what the server said, "" when it said nothing.
+// stateOf returns the SQLSTATE of a server error, or "" for other errors.
 func stateOf(err error) string {
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) {
@@ -33,8 +33,8 @@ func stateOf(err error) string {
 	return ""
 }
 
-// failure gives what the database or the way to it did as an error for people: what was being done, to which database, and
-// what the server said. An Error stays as it is.
+// failure turns a database or network error into a user-facing one that names the action, the database and the cause.
+// An errs.Error is returned unchanged.
 func (m *Mirror) failure(doing string, err error) error {
 	var known *errs.Error
 	if err == nil || errors.As(err, &known) {
@@ -45,47 +45,47 @@ func (m *Mirror) failure(doing string, err error) error {
 		return m.refusal(doing, refused)
 	}
 	if errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err) {
-		return errs.New(errs.Unavailable, "%s database %s: it does not answer", doing, m.where()).
-			WithHint("look after the PostgreSQL server; the mirror catches up when it answers")
+		return errs.New(errs.Unavailable, "%s database %s: timed out", doing, m.where()).
+			WithHint("check the PostgreSQL server; the mirror catches up when it responds")
 	}
-	hint := "look after the PostgreSQL server and the way to it; the mirror catches up when it answers"
+	hint := "check the PostgreSQL server and the network; the mirror catches up when it responds"
 	var unknown *tls.CertificateVerificationError
 	if errors.As(err, &unknown) {
-		hint = "sslrootcert names the file of who certified the server, and the certificate has to be for the host in the connection string"
+		hint = "set sslrootcert to the file of the CA that signed the server's certificate, which must be valid for the host in the connection string"
 	}
-	// The client's own words may tell the user and the address, which is fine, and never the password.
+	// The driver's message may include the user and address, but never the password.
 	return errs.New(errs.Unavailable, "%s database %s: %s", doing, m.where(), lastOf(err)).WithHint("%s", hint)
 }
 
-// refusal is failure for what the server itself said.
+// refusal is failure for errors returned by the server.
 func (m *Mirror) refusal(doing string, pg *pgconn.PgError) error {
 	said := pg.Message + " (SQLSTATE " + pg.Code + ")"
 	switch {
 	case pg.Code == stateReadOnly:
 		return errs.New(errs.Unavailable, "%s database %s: %s", doing, m.where(), said).
-			WithHint("it is a standby: name the primary, or several hosts with target_session_attrs=read-write")
+			WithHint("it is a standby: connect to the primary, or list several hosts with target_session_attrs=read-write")
 	case strings.HasPrefix(pg.Code, classResources):
 		return errs.New(errs.DiskFull, "%s database %s: %s", doing, m.where(), said).
-			WithHint("make room on the PostgreSQL server; the mirror catches up then")
+			WithHint("free up disk space or other resources on the PostgreSQL server; the mirror then catches up")
 	case strings.HasPrefix(pg.Code, classLogin):
 		return errs.New(errs.Unavailable, "%s database %s: %s", doing, m.where(), said).
-			WithHint("look at the role's name, at the file with its password, and at what the server's pg_hba.conf lets in")
+			WithHint("check the role name, the password file and the server's pg_hba.conf")
 	case pg.Code == classRights:
 		return errs.New(errs.Unavailable, "%s database %s: %s", doing, m.where(), said).
-			WithHint("the role needs the rights to make tables in its schema and temporary tables in the database")
+			WithHint("the role needs permission to create tables in its schema and temporary tables in the database")
 	case strings.HasPrefix(pg.Code, classIntegrity) && pg.ConstraintName != pg.TableName+"_pkey" || strings.HasPrefix(pg.Code, classRaised):
-		return errs.New(errs.SchemaMismatch, "%s database %s: rows of the mirror are refused by %s, which it did not make: %s",
+		return errs.New(errs.SchemaMismatch, "%s database %s: mirror rows are rejected by %s, which Kontiki did not create: %s",
 			doing, m.where(), refuser(pg), said).
-			WithHint("drop it; what is added to the mirror's tables has to take every row: see docs/MIRROR.md")
-	case strings.HasPrefix(pg.Code, "42"): // what is there is not what the migrations made
+			WithHint("drop it; anything added to the mirror's tables must accept every row: see docs/MIRROR.md")
+	case strings.HasPrefix(pg.Code, "42"): // the schema differs from the migrations
 		return errs.New(errs.SchemaMismatch, "%s database %s: %s", doing, m.where(), said).
-			WithHint("somebody has changed the mirror's tables; see docs/MIRROR.md")
+			WithHint("the mirror's tables were modified; see docs/MIRROR.md")
 	}
 	return errs.New(errs.Unavailable, "%s database %s: %s", doing, m.where(), said).
-		WithHint("the mirror tries again and catches up")
+		WithHint("the mirror retries and catches up")
 }
 
-// refuser names what on a table refuses a row.
+// refuser names the constraint, column or trigger that rejected a row.
 func refuser(pg *pgconn.PgError) string {
 	switch {
 	case pg.ConstraintName != "":
@@ -101,7 +101,7 @@ func refuser(pg *pgconn.PgError) string {
 	return strings.TrimSuffix("a trigger: "+where, ": ")
 }
 
-// lastOf gives the innermost words of an error: those around them repeat the address.
+// lastOf returns the innermost error's message. The wrappers only repeat the address.
 func lastOf(err error) string {
 	for {
 		inner := errors.Unwrap(err)

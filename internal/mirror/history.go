@@ -13,20 +13,20 @@ import (
 	"kontiki/fsm"
 )
 
-// HistoryQuery asks for deployments, the newest first.
+// HistoryQuery selects deployments, newest first.
 type HistoryQuery struct {
 	ID      string // of one deployment; "" for all
 	Project string // "" for all
 	Before  string // ID: only older ones; "" for the newest
-	Limit   int    // at most so many; 0 means 50, 1000 is the most
+	Limit   int    // 0 means 50; the maximum is 1000
 }
 
-// mostHistory bounds an answer.
+// mostHistory is the maximum number of deployments per query.
 const mostHistory = 1000
 
-// History gives deployments as they were last, one that is asked for by its ID with its whole timeline, also those that the cluster has forgotten. Any
-// node may ask. The error is of code Unavailable when the database does not answer or is not this cluster's mirror, and of code
-// SchemaMismatch when what is there is nobody's.
+// History returns the last known state of deployments, including those the cluster has deleted. A query by ID includes
+// the full timeline. Any node may call it. It returns Unavailable if the database is unreachable or is not this
+// cluster's mirror, and SchemaMismatch if the tables were not created by Kontiki.
 func (m *Mirror) History(ctx context.Context, q HistoryQuery) ([]fsm.Deployment, error) {
 	select {
 	case m.read <- struct{}{}:
@@ -46,7 +46,7 @@ func (m *Mirror) History(ctx context.Context, q HistoryQuery) ([]fsm.Deployment,
 	defer func() {
 		closing, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = conn.Close(closing) // it was for reading only
+		_ = conn.Close(closing) // read-only connection
 	}()
 	if err := m.readable(ctx, conn); err != nil {
 		return nil, err
@@ -54,14 +54,14 @@ func (m *Mirror) History(ctx context.Context, q HistoryQuery) ([]fsm.Deployment,
 	return m.history(ctx, conn, q)
 }
 
-// readable refuses a database that is not the mirror of this cluster.
+// readable returns an error unless the database is this cluster's mirror.
 func (m *Mirror) readable(ctx context.Context, conn *pgx.Conn) error {
 	version, err := m.version(ctx, conn)
 	if err != nil {
 		return err
 	}
 	if version == 0 {
-		return errs.New(errs.Unavailable, "database %s has no mirror", m.where()).WithHint("the leader makes it when it can write there")
+		return errs.New(errs.Unavailable, "database %s has no mirror", m.where()).WithHint("the leader creates it once it can write to the database")
 	}
 	var cluster string
 	err = conn.QueryRow(ctx, "SELECT coalesce(min(cluster_id), '') FROM mirror_state").Scan(&cluster)
@@ -89,7 +89,7 @@ func (m *Mirror) history(ctx context.Context, conn *pgx.Conn, q HistoryQuery) ([
 	for i, d := range documents {
 		if err := json.Unmarshal([]byte(d), &out[i]); err != nil {
 			return nil, errs.New(errs.Unavailable, "database %s: a document in deployments cannot be read: %w", m.where(), err).
-				WithHint("somebody has changed it: kontiki mirror verify")
+				WithHint("it was modified externally: run kontiki mirror verify")
 		}
 	}
 	if q.ID == "" {

@@ -16,36 +16,36 @@ import (
 
 // Source is the committed state of this node. *fsm.FSM is one.
 type Source interface {
-	// State gives what is committed, exactly that of its index.
+	// State returns a snapshot of the committed state at one index.
 	State() *fsm.State
-	// Changed gives a channel that is closed with the next entry; taken before State, nothing is missed.
+	// Changed returns a channel that is closed when the next entry is applied. Call it before State to miss nothing.
 	Changed() <-chan struct{}
-	// AuditSince gives the audit records of the entries after index, oldest first.
+	// AuditSince returns the audit records of the entries after index, oldest first.
 	AuditSince(index uint64) []fsm.Audit
-	// AuditFrom is the index after which no audit record has been forgotten.
+	// AuditFrom returns the index after which all audit records are still available.
 	AuditFrom() uint64
 }
 
 var _ Source = (*fsm.FSM)(nil)
 
-// Config says where the mirror is and what it shows.
+// Config configures the mirror's database and source.
 type Config struct {
-	// DSN is a connection string as libpq knows them: postgres://user@host:5432/name?sslmode=verify-full, or key=value pairs.
+	// DSN is a libpq connection string: postgres://user@host:5432/name?sslmode=verify-full, or key=value pairs.
 	DSN string
-	// Password goes over one that DSN has; "" leaves that.
+	// Password, if set, overrides the one in DSN.
 	Password string
 	Node     string // ID of this node
 	Source   Source
 	Logger   *slog.Logger
-	// Interval is the least time between two transactions; 0 means 200 ms.
+	// Interval is the minimum time between transactions; 0 means 200 ms.
 	Interval time.Duration
-	// VerifyWithin is the time in which every live row is compared with the state, and every other row with its checksum,
-	// once; 0 means 10 minutes. It takes longer when the database is too slow for that.
+	// VerifyWithin is the target duration of a pass that compares every live row with the state and every other row
+	// with its checksum; 0 means 10 minutes. A slow database can take longer.
 	VerifyWithin time.Duration
-	// Patience is how long one statement may take before the database counts as not answering, and how long a transaction of
-	// a leader that has stopped in the middle of it keeps its locks; 0 means 30 s.
+	// Patience is the statement timeout, and how long a stalled leader's open transaction keeps its locks; 0 means 30
+	// s.
 	Patience time.Duration
-	// Rest is the longest time between two tries when the database does not answer or must not be written to; 0 means 5 s.
+	// Rest is the maximum retry delay when the database is unreachable or must not be written to; 0 means 5 s.
 	Rest time.Duration
 }
 
@@ -54,28 +54,28 @@ type Mirror struct {
 	cfg  Config
 	conn *pgx.ConnConfig
 	jobs chan *job       // for the goroutine of Run
-	read chan struct{}   // a place for each reader of history
-	open context.Context // ended by Close
+	read chan struct{}   // semaphore for history readers
+	open context.Context // cancelled by Close
 	shut context.CancelFunc
-	pass pass       // of the goroutine of Run
+	pass pass       // used only by Run's goroutine
 	mu   sync.Mutex // guards what follows
 	now  progress
 }
 
-// readers is how many callers read history at a time: each has a connection of its own.
+// readers is the maximum number of concurrent history readers. Each uses its own connection.
 const readers = 4
 
-// Open makes a Mirror. It reads the DSN and connects to nothing; the error is of code Invalid.
+// Open returns a Mirror without connecting. An invalid DSN is an Invalid error.
 func Open(cfg Config) (*Mirror, error) {
 	cfg.Interval = cmp.Or(cfg.Interval, 200*time.Millisecond)
 	cfg.VerifyWithin = cmp.Or(cfg.VerifyWithin, 10*time.Minute)
 	cfg.Patience = cmp.Or(cfg.Patience, 30*time.Second)
 	cfg.Rest = cmp.Or(cfg.Rest, 5*time.Second)
 	conn, err := pgx.ParseConfig(cfg.DSN)
-	if err != nil { // its words may have parts of the DSN, and so of a password
-		return nil, errs.New(errs.Invalid, "the PostgreSQL connection string cannot be read").WithField("postgres").
-			WithHint("write it as postgres://user@host:5432/database?sslmode=verify-full, the password in a file; the files that " +
-				"sslrootcert, sslcert and sslkey name have to be there and readable")
+	if err != nil { // the error may quote the DSN, including a password
+		return nil, errs.New(errs.Invalid, "invalid PostgreSQL connection string").WithField("postgres").
+			WithHint("use the form postgres://user@host:5432/database?sslmode=verify-full, with the password in a file; the files in " +
+				"sslrootcert, sslcert and sslkey must exist and be readable")
 	}
 	if cfg.Password != "" {
 		conn.Password = cfg.Password
@@ -87,7 +87,7 @@ func Open(cfg Config) (*Mirror, error) {
 	return m, nil
 }
 
-// Close ends what is under way and waits for readers of history.
+// Close cancels running work and waits for history readers.
 func (m *Mirror) Close() {
 	m.shut()
 	for range readers {
@@ -98,7 +98,7 @@ func (m *Mirror) Close() {
 	}
 }
 
-// settings are those of every session: how values are written must not depend on the server's defaults.
+// settings returns the parameters of every session, so that value formats do not depend on the server's defaults.
 func (m *Mirror) settings(name string) map[string]string {
 	patience := number(int(m.cfg.Patience.Milliseconds()))
 	return map[string]string{"application_name": name, "timezone": "UTC", "datestyle": "ISO", "client_encoding": "UTF8",
@@ -106,7 +106,7 @@ func (m *Mirror) settings(name string) map[string]string {
 		"idle_in_transaction_session_timeout": patience, "default_transaction_isolation": "read committed"}
 }
 
-// lockPatience is how long a leader waits for one before it to let go of the lock.
+// lockPatience returns how long a leader waits for its predecessor to release the lock.
 func (m *Mirror) lockPatience() time.Duration { return m.cfg.Patience / 10 }
 
 // dial connects. The error is of code Unavailable.
@@ -123,7 +123,7 @@ func (m *Mirror) dial(ctx context.Context, name string) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// where names the database without what is secret of the way to it.
+// where names the database for messages, without credentials.
 func (m *Mirror) where() string {
 	host := m.conn.Host
 	if !strings.HasPrefix(host, "/") {

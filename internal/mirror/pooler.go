@@ -14,12 +14,12 @@ import (
 	"kontiki/errs"
 )
 
-// atStart are the parameters that a session may begin with: PgBouncer refuses any other, and keeps these apart for each
-// of its clients. The last two cannot be set later.
+// atStart lists the parameters that may be sent at connection start-up. PgBouncer tracks these per client and rejects
+// all others. The last two cannot be set later.
 var atStart = []string{"application_name", "client_encoding", "datestyle", "timezone", "standard_conforming_strings", "options", "replication"}
 
-// settled makes a connection begin with few parameters and take the others when it stands, so that it may lead through a
-// pooler, and refuses one that does not keep a session to itself.
+// settled makes conf work through a pooler: it sends only the atStart parameters at start-up and sets the rest after
+// connecting. It rejects poolers that share sessions.
 func settled(conf *pgx.ConnConfig) {
 	later := map[string]string{}
 	for name, value := range conf.RuntimeParams {
@@ -28,7 +28,7 @@ func settled(conf *pgx.ConnConfig) {
 			delete(conf.RuntimeParams, name)
 		}
 	}
-	another := conf.Config.Copy() // without what follows
+	another := conf.Config.Copy() // without the AfterConnect hook
 	conf.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error {
 		if err := keepsSessions(ctx, c, another); err != nil {
 			return err
@@ -43,9 +43,9 @@ func settled(conf *pgx.ConnConfig) {
 	}
 }
 
-// keepsSessions refuses a pooler that gives each transaction another session. There is a pooler when the server's process is
-// not the one that the connection was told of. When another connection then gets the same process, which this one still
-// has, or this one gets another, they are shared. A connection that gets no process at all shows that this one's is kept.
+// keepsSessions rejects a pooler in transaction mode. A pooler is present if the backend PID differs from the one
+// announced at start-up. Sessions are shared if a second connection then gets the same backend, or this one gets a
+// different one. If the second connection gets no backend at all, this one's is dedicated.
 func keepsSessions(ctx context.Context, c *pgconn.PgConn, conf *pgconn.Config) error {
 	mine, err := backend(ctx, c)
 	if err != nil || strings.HasPrefix(mine, fmt.Sprint(c.PID(), " ")) {
@@ -60,7 +60,7 @@ func keepsSessions(ctx context.Context, c *pgconn.PgConn, conf *pgconn.Config) e
 	theirs, err := backend(ctx, other)
 	closing, done := context.WithTimeout(context.Background(), time.Second)
 	defer done()
-	_ = other.Close(closing) // it was for this question
+	_ = other.Close(closing) // opened only for this check
 	if err != nil {
 		return nil
 	}
@@ -72,19 +72,19 @@ func keepsSessions(ctx context.Context, c *pgconn.PgConn, conf *pgconn.Config) e
 }
 
 func sharesSessions() error {
-	return errs.New(errs.Unavailable, "the pooler before the mirror's database gives each transaction another session").
-		WithHint("the mirror needs sessions of its own: set pool_mode=session for this database in PgBouncer, or connect to PostgreSQL itself")
+	return errs.New(errs.Unavailable, "the pooler in front of the mirror's database uses transaction pooling").
+		WithHint("the mirror needs dedicated sessions: set pool_mode=session for this database in PgBouncer, or connect directly to PostgreSQL")
 }
 
-// backend tells which of the server's processes answers, and since when there is that one.
+// backend returns the PID and start time of the connection's server process.
 func backend(ctx context.Context, c *pgconn.PgConn) (string, error) {
 	results, err := c.Exec(ctx, "SELECT pid || ' ' || backend_start FROM pg_stat_activity WHERE pid = pg_backend_pid()").ReadAll()
 	if err != nil {
 		return "", err
 	}
 	if len(results) != 1 || len(results[0].Rows) != 1 {
-		return "", errs.New(errs.Unavailable, "the mirror's database does not say which process answers").
-			WithHint("the role has to see its own sessions in pg_stat_activity")
+		return "", errs.New(errs.Unavailable, "cannot identify the server process of the mirror's database connection").
+			WithHint("the role must be able to see its own sessions in pg_stat_activity")
 	}
 	return string(results[0].Rows[0][0]), nil
 }

@@ -59,7 +59,7 @@ func TestAPoolerOfTransactionsIsRefused(t *testing.T) {
 			mirror := newMirror(t, m, db.DSNThrough(pooler.Dir), func(c *Config) { c.Rest = 10 * time.Millisecond })
 			running(t, mirror, 1)
 			failed(t, mirror, errs.Unavailable)
-			if e := mirror.Status().LastError; !strings.Contains(e.Message, "each transaction another session") || !strings.Contains(e.Hint, "pool_mode=session") {
+			if e := mirror.Status().LastError; !strings.Contains(e.Message, "uses transaction pooling") || !strings.Contains(e.Hint, "pool_mode=session") {
 				t.Errorf("it says %q (%s)", e.Message, e.Hint)
 			}
 			pooler.Stop(t) // the database goes with the test

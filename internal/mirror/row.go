@@ -12,14 +12,14 @@ import (
 	"kontiki/fsm"
 )
 
-// rows is a reader of rows in the text form of COPY, made one at a time when they are read.
+// rows is a reader that generates rows in COPY text format on demand.
 type rows struct {
 	next func(*line) bool // appends the next row; false when there are no more
 	line line
-	at   int // of line, read so far
+	at   int // bytes of line read so far
 }
 
-// batch is how many bytes of rows are made at a time.
+// batch is the number of bytes of rows generated at a time.
 const batch = 64 << 10
 
 func (r *rows) Read(p []byte) (int, error) {
@@ -40,7 +40,7 @@ func (r *rows) Read(p []byte) (int, error) {
 // line appends the columns of a row in the text form of COPY.
 type line struct {
 	b     []byte
-	inner bool // a column of this row is there already
+	inner bool // the current row already has a column
 	n     int  // rows so far
 }
 
@@ -83,7 +83,7 @@ func (l *line) text(s string) {
 	l.escape(storable(s))
 }
 
-// maybe is text, NULL when empty.
+// maybe appends text, or NULL if s is empty.
 func (l *line) maybe(s string) {
 	if s == "" {
 		l.null()
@@ -109,7 +109,7 @@ func (l *line) escape(s string) {
 	}
 }
 
-// texts is an array of text.
+// texts appends a text array.
 func (l *line) texts(set []string) {
 	l.column()
 	var array strings.Builder
@@ -128,7 +128,7 @@ func (l *line) texts(set []string) {
 
 var arrayEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
-// json is a JSON document. PostgreSQL has no character 0, which takes the place of one that cannot be read.
+// json appends a JSON document. PostgreSQL cannot store NUL, so it is replaced with U+FFFD.
 func (l *line) json(document []byte) {
 	l.column()
 	for {
@@ -170,10 +170,10 @@ var (
 	latest   = fsm.Time(time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).UnixMilli())
 )
 
-// bounded gives a time that PostgreSQL and people can read: times come from the clocks of whoever proposed something.
+// bounded clamps t to the years 1 to 9999. Times come from the proposing node's clock, which may be wrong.
 func bounded(t fsm.Time) fsm.Time { return min(max(t, earliest), latest) }
 
-// storable gives text as PostgreSQL can have it: valid UTF-8 without the character 0.
+// storable returns s as valid UTF-8 without NUL, as PostgreSQL requires.
 func storable(s string) string {
 	if utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 {
 		return s

@@ -8,13 +8,13 @@ import (
 	"kontiki/errs"
 )
 
-// firstRest is the time between the first two tries; it doubles each time, up to the longest. When only a person can change
-// what is wrong it is the longest at once.
+// firstRest is the initial retry delay. It doubles up to Config.Rest. Errors that need an operator use the maximum
+// immediately.
 const firstRest = 100 * time.Millisecond
 
 // job is work for the goroutine of Run.
 type job struct {
-	anew  bool // write everything anew, whatever the mirror says of itself; else compare everything
+	anew  bool // rebuild, whatever state the mirror is in; otherwise verify
 	reply chan outcome
 }
 
@@ -24,7 +24,7 @@ type outcome struct {
 	err     error
 }
 
-// Run mirrors the state as the leader of the term until ctx ends. Whatever fails is tried again, with back-off.
+// Run mirrors the state as the leader of term until ctx is done. Failures are retried with backoff.
 func (m *Mirror) Run(ctx context.Context, term uint64) {
 	m.begin(term)
 	defer m.end()
@@ -41,13 +41,13 @@ func (m *Mirror) repeat(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		first := next
-		next = nil // the session answers it, whatever comes
+		next = nil // the session always replies to it
 		err := m.session(ctx, term, first)
 		if ctx.Err() != nil {
 			break
 		}
 		if m.note(err) {
-			m.cfg.Logger.Warn("the mirror is interrupted", "term", term, "error", err)
+			m.cfg.Logger.Warn("mirroring failed", "term", term, "error", err)
 		}
 		switch {
 		case final(err):
@@ -63,7 +63,7 @@ func (m *Mirror) repeat(ctx context.Context, term uint64) {
 	}
 }
 
-// rest waits. A job to compare is told why it cannot be done; one to write anew ends the wait, and is the next thing to do.
+// rest waits for d. A verify job fails with because; a rebuild job ends the wait and is returned.
 func (m *Mirror) rest(ctx context.Context, d time.Duration, because error) *job {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -87,7 +87,7 @@ func (m *Mirror) rest(ctx context.Context, d time.Duration, because error) *job 
 }
 
 func ended() error {
-	return errs.New(errs.NotLeader, "this node writes no mirror").WithHint("ask the leader, when it has a PostgreSQL database")
+	return errs.New(errs.NotLeader, "this node is not writing a mirror").WithHint("send the request to the leader, which must have a PostgreSQL database configured")
 }
 
 // ask hands a job to the goroutine of Run and waits for it.
@@ -113,23 +113,23 @@ func (m *Mirror) ask(ctx context.Context, anew bool) (outcome, error) {
 	}
 }
 
-// Verify compares everything in the mirror with the state now, and sets right what differs. It gives what it found. The
-// error is of code NotLeader when Run is not running, Unavailable when the database does not answer.
+// Verify compares the whole mirror with the state, repairs differences and returns what it found. It returns NotLeader
+// if Run is not running and Unavailable if the database is unreachable.
 func (m *Mirror) Verify(ctx context.Context) (Verification, error) {
 	o, err := m.ask(ctx, false)
 	return o.found, err
 }
 
-// Rebuilt is what Rebuild has written.
+// Rebuilt is the result of Rebuild.
 type Rebuilt struct {
 	Applied uint64  `json:"applied_index"`
-	Rows    int     `json:"rows"` // of what the state has; those that were right are not written again
+	Rows    int     `json:"rows"` // rows in the state; those that were correct are not rewritten
 	Took    float64 `json:"took"` // seconds
 }
 
-// Rebuild writes everything that the state has anew, in one transaction; rows of what the cluster has forgotten stay. It is
-// also what brings a mirror back that is ahead of the cluster, because that was restored from an older backup. The errors
-// are those of Verify, and of code ForeignMirror or SchemaMismatch for a database that must not be written to.
+// Rebuild rewrites the whole state in one transaction, keeping the rows of deleted objects. It also resets a mirror
+// that is ahead of a cluster restored from an older backup. It returns Verify's errors, or ForeignMirror or
+// SchemaMismatch if the database must not be written to.
 func (m *Mirror) Rebuild(ctx context.Context) (Rebuilt, error) {
 	o, err := m.ask(ctx, true)
 	return o.rebuilt, err

@@ -17,15 +17,15 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// shape is what the catalog says of the tables and views as the migrations make them: a line each.
+// shape describes the tables and views that the migrations create, one catalog entry per line.
 //
 //go:embed migrations/shape.txt
 var shape string
 
-// versions is the table in which the applied migrations are noted. Whoever has it has tables that Kontiki made.
+// versions is the table that records the applied migrations. Its presence shows that Kontiki created the tables.
 const versions = "kontiki_schema_version"
 
-// migrating is the key of the lock that whoever migrates has, in SQL.
+// migrating is the SQL for the key of the migration's advisory lock.
 const migrating = "hashtextextended('kontiki mirror ' || current_schema(), 0)"
 
 // newest is the version of the last migration.
@@ -34,7 +34,7 @@ const newest = 2
 // ours are the names of all tables and views.
 var ours = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate"}
 
-// prepare makes the schema of the database that of this version, or says why it must not be touched.
+// prepare migrates the schema to this version, or returns why the database must not be modified.
 func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {
 	looking, cancel := context.WithTimeout(ctx, m.cfg.Patience)
 	defer cancel()
@@ -46,7 +46,7 @@ func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if version < newest {
-		making, cancel := context.WithTimeout(ctx, 10*m.cfg.Patience) // of many statements
+		making, cancel := context.WithTimeout(ctx, 10*m.cfg.Patience) // a migration has many statements
 		defer cancel()
 		if err := m.migrate(making, conn); err != nil {
 			return err
@@ -55,24 +55,25 @@ func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {
 	return m.checkShape(ctx, conn)
 }
 
-// checkEncoding refuses a database that cannot have every character.
+// checkEncoding rejects a database that is not UTF-8 or has no usable schema.
 func (m *Mirror) checkEncoding(ctx context.Context, conn *pgx.Conn) error {
 	var encoding, schema string
 	if err := conn.QueryRow(ctx, "SELECT current_setting('server_encoding'), coalesce(current_schema(), '')").Scan(&encoding, &schema); err != nil {
-		return m.failure("look at", err)
+		return m.failure("inspect", err)
 	}
 	switch {
 	case encoding != "UTF8":
 		return errs.New(errs.SchemaMismatch, "database %s has the encoding %s", m.where(), encoding).
-			WithHint("make it with ENCODING 'UTF8' TEMPLATE template0")
+			WithHint("create it with ENCODING 'UTF8' TEMPLATE template0")
 	case schema == "":
 		return errs.New(errs.SchemaMismatch, "database %s has none of the schemas in the role's search_path", m.where()).
-			WithHint("make the schema, or set search_path in the connection string")
+			WithHint("create the schema, or set search_path in the connection string")
 	}
 	return nil
 }
 
-// version gives the version of the schema, 0 for none. Tables with our names that Kontiki did not make are an error.
+// version returns the schema version, or 0 if there is no schema. A table with one of our names that Kontiki did not
+// create is an error.
 func (m *Mirror) version(ctx context.Context, conn *pgx.Conn) (int64, error) {
 	var mine bool
 	var taken string
@@ -80,27 +81,27 @@ func (m *Mirror) version(ctx context.Context, conn *pgx.Conn) (int64, error) {
 		FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND (relname = $1 OR relname = ANY($2))`,
 		versions, ours).Scan(&mine, &taken)
 	if err != nil {
-		return 0, m.failure("look at", err)
+		return 0, m.failure("inspect", err)
 	}
 	if !mine {
 		if taken == "" {
 			return 0, nil
 		}
-		return 0, errs.New(errs.SchemaMismatch, "database %s has a table %q that Kontiki did not make: it is left as it is", m.where(), taken).
-			WithHint("give the mirror a database or a schema of its own")
+		return 0, errs.New(errs.SchemaMismatch, "database %s has a table %q that Kontiki did not create; it was left unchanged", m.where(), taken).
+			WithHint("use a separate database or schema for the mirror")
 	}
 	var version int64
 	err = conn.QueryRow(ctx, "SELECT coalesce(max(version_id), 0) FROM "+versions+" WHERE is_applied").Scan(&version)
-	return version, m.failure("look at", err)
+	return version, m.failure("inspect", err)
 }
 
-// migrate applies what is missing. Of several nodes that do so at once, one does, and the others find it done.
+// migrate applies the pending migrations. An advisory lock ensures that only one node does so.
 func (m *Mirror) migrate(ctx context.Context, conn *pgx.Conn) (err error) {
 	if err := fault.Point("mirror.migrate.before"); err != nil {
 		return err
 	}
 	if _, err := conn.Exec(ctx, "SELECT pg_advisory_lock("+migrating+")"); err != nil {
-		return err // it is looked at
+		return err // the caller inspects it
 	}
 	defer func() {
 		if _, failed := conn.Exec(ctx, "SELECT pg_advisory_unlock("+migrating+")"); err == nil {
@@ -123,11 +124,11 @@ func (m *Mirror) migrate(ctx context.Context, conn *pgx.Conn) (err error) {
 	if _, err := provider.Up(ctx); err != nil {
 		return m.failure("migrate", err)
 	}
-	m.cfg.Logger.Info("the mirror's schema is made", "database", m.where(), "version", newest)
+	m.cfg.Logger.Info("migrated the mirror's schema", "database", m.where(), "version", newest)
 	return fault.Point("mirror.migrate.after")
 }
 
-// shapeQuery gives the lines of shape for what is there.
+// shapeQuery describes the actual schema in the format of shape.
 const shapeQuery = `
 WITH ours AS (SELECT oid, relname, relkind FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND relname = ANY($1))
 SELECT 'column ' || o.relname || '.' || a.attname || ' ' || format_type(a.atttypid, a.atttypmod) ||
@@ -143,18 +144,18 @@ FROM ours o JOIN pg_index i ON i.indrelid = o.oid WHERE i.indisvalid AND NOT i.i
 UNION ALL
 SELECT CASE relkind WHEN 'v' THEN 'view ' WHEN 'r' THEN 'table ' ELSE 'another kind of ' END || relname FROM ours`
 
-// checkShape compares what is there with what the migrations make. What somebody has added is theirs, but for a column that
-// rows cannot do without; what is missing or changed is not guessed about.
+// checkShape compares the schema with what the migrations create. Additions are allowed, except required columns.
+// Anything missing or changed is an error and is not repaired.
 func (m *Mirror) checkShape(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Patience)
 	defer cancel()
 	rows, err := conn.Query(ctx, shapeQuery, ours)
 	if err != nil {
-		return m.failure("look at", err)
+		return m.failure("inspect", err)
 	}
 	lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return m.failure("look at", err)
+		return m.failure("inspect", err)
 	}
 	there := map[string]bool{}
 	for _, l := range lines {
@@ -176,6 +177,6 @@ func (m *Mirror) checkShape(ctx context.Context, conn *pgx.Conn) error {
 	if wrong == "" {
 		return nil
 	}
-	return errs.New(errs.SchemaMismatch, "the schema of database %s is not as the mirror made it: there is %s", m.where(), wrong).
-		WithHint("change it back, or give the mirror an empty database or schema: it writes itself anew; see docs/MIRROR.md")
+	return errs.New(errs.SchemaMismatch, "the mirror's schema in database %s was modified: there is %s", m.where(), wrong).
+		WithHint("revert the change, or use an empty database or schema, which the mirror fills again; see docs/MIRROR.md")
 }

@@ -13,29 +13,30 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// session is the writer's life on one connection.
+// session is the writer's state for one connection.
 type session struct {
 	m       *Mirror
 	conn    *pgx.Conn
 	term    uint64
-	applied uint64          // of the mirror, as this session knows it
-	state   *fsm.State      // at applied; nil when that is not at hand
-	fresh   bool            // the mirror has begun from nothing: everything is to be written
-	last    time.Time       // the last transaction was begun
-	pass    *pass           // of comparing; it goes on in the next session of the term
+	applied uint64          // the mirror's log index, as known to this session
+	state   *fsm.State      // the state at applied; nil if unavailable
+	fresh   bool            // the mirror is new or was reset, so it needs a full copy
+	last    time.Time       // start of the last transaction
+	pass    *pass           // verification progress; continues across the sessions of a term
 	staged  map[string]bool // staging tables that this transaction has used
-	backend uint32          // the server's process that has this session, 0 before the first transaction
+	backend uint32          // server PID of this session; 0 before the first transaction
 }
 
-// session connects, claims the mirror for the term and writes until something fails. first is done before anything else.
+// session connects, claims the mirror for the term and writes until an error occurs. It runs the job first, if any,
+// before streaming.
 func (m *Mirror) session(ctx context.Context, term uint64, first *job) (err error) {
 	defer func() {
-		if first != nil { // it was not done
+		if first != nil { // the job did not run
 			first.reply <- outcome{err: err}
 		}
 	}()
 	m.update(func(p *progress) {
-		if p.State != StateStopped { // until it has been looked at
+		if p.State != StateStopped { // stay stopped until the problem has been rechecked
 			p.State = StateConnecting
 		}
 	})
@@ -52,7 +53,7 @@ func (m *Mirror) session(ctx context.Context, term uint64, first *job) (err erro
 	defer func() {
 		closing, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond) // the next leader waits for this
 		defer cancel()
-		_ = conn.Close(closing) // what is wrong with it is known already
+		_ = conn.Close(closing) // any error has been reported already
 	}()
 	s.conn = conn
 	if err := m.prepare(ctx, conn); err != nil {
@@ -74,14 +75,14 @@ func (m *Mirror) session(ctx context.Context, term uint64, first *job) (err erro
 	return s.stream(ctx)
 }
 
-// name is the application_name of a writer's session, which tells the ones after it whom they may end. It names
-// the cluster by a hash: PostgreSQL cuts what is longer than 63 bytes.
+// name returns the session's application_name, by which later leaders identify the sessions to terminate. The cluster
+// ID is hashed because PostgreSQL truncates the name to 63 bytes.
 func (s *session) name() string {
 	return fmt.Sprintf("kontiki %x term %d", sum(s.cluster()), s.term)
 }
 
-// stages makes the temporary tables that rows go through which may be there already. They have the mirror's own columns
-// and nothing that somebody has added.
+// stages creates the temporary staging tables for rows that may already exist. They have only the mirror's own columns,
+// not user additions.
 func (s *session) stages(ctx context.Context) error {
 	make := func(stage, of, columns string) error {
 		return s.exec(ctx, "CREATE TEMPORARY TABLE "+stage+" ON COMMIT DELETE ROWS AS SELECT "+columns+" FROM "+of+" WITH NO DATA")
@@ -102,9 +103,9 @@ func (s *session) exec(ctx context.Context, sql string, args ...any) error {
 	return err
 }
 
-// affected runs a statement and says how many rows it changed.
+// affected runs a statement and returns the number of rows it changed.
 func (s *session) affected(ctx context.Context, sql string, args ...any) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience+time.Second) // the server's own limit comes first, if it can
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience+time.Second) // let the server's timeout fire first
 	defer cancel()
 	tag, err := s.conn.Exec(ctx, sql, args...)
 	return int(tag.RowsAffected()), s.m.failure("write to", err)
@@ -114,10 +115,10 @@ func (s *session) affected(ctx context.Context, sql string, args ...any) (int, e
 type head struct {
 	cluster, life, node  string
 	applied, term, since uint64
-	backend              uint32 // that answers
+	backend              uint32 // server PID of the session
 }
 
-// lock locks the row of mirror_state until the transaction ends, and gives it; nil when there is none.
+// lock locks the row of mirror_state for the transaction and returns it, or nil if there is none.
 func (s *session) lock(ctx context.Context) (*head, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience+time.Second)
 	defer cancel()
@@ -137,8 +138,8 @@ func (s *session) lock(ctx context.Context) (*head, error) {
 	return &h, nil
 }
 
-// transact runs fn in a transaction that holds the fence: nothing of it comes through unless the mirror is where this
-// session left it, and this session's.
+// transact runs fn in a fenced transaction: it fails unless the mirror still belongs to this leader and is at the
+// expected index.
 func (s *session) transact(ctx context.Context, fn func() error) error {
 	return s.transaction(ctx, func() error {
 		h, err := s.lock(ctx)
@@ -146,7 +147,7 @@ func (s *session) transact(ctx context.Context, fn func() error) error {
 			return s.m.failure("lock", err)
 		}
 		if h == nil || h.applied != s.applied || h.term != s.term || h.cluster != s.cluster() {
-			return errs.New(errs.Conflict, "the mirror in database %s is no longer where this leader left it, at log index %d", s.m.where(), s.applied)
+			return errs.New(errs.Conflict, "the mirror in database %s was changed since this leader wrote log index %d", s.m.where(), s.applied)
 		}
 		return fn()
 	})
@@ -166,7 +167,7 @@ func (s *session) transaction(ctx context.Context, fn func() error) error {
 	if err := fault.Point("mirror.commit.before"); err != nil {
 		return err
 	}
-	// When this fails nobody knows whether it came through: the next session reads where the mirror is.
+	// If this fails, the outcome is unknown. The next session reads the mirror's index.
 	if err := s.exec(ctx, "COMMIT"); err != nil {
 		return err
 	}

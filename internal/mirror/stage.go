@@ -25,8 +25,7 @@ func (s *session) clean(ctx context.Context, stage string) error {
 	return nil
 }
 
-// merge makes the table's rows of the objects as they should be; it says how many were not there and how many were
-// different.
+// merge upserts the objects' rows and returns how many were missing and how many differed.
 func (s *session) merge(ctx context.Context, t *table, objects []object) (missing, differing int, err error) {
 	if len(objects) == 0 {
 		return 0, 0, nil
@@ -37,7 +36,7 @@ func (s *session) merge(ctx context.Context, t *table, objects []object) (missin
 	return s.counts(ctx, t.upsert())
 }
 
-// counts runs a statement that returns, for each row it wrote, whether that was not there.
+// counts runs an upsert and returns the number of inserted and updated rows.
 func (s *session) counts(ctx context.Context, insert string, args ...any) (missing, differing int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
 	defer cancel()
@@ -46,7 +45,7 @@ func (s *session) counts(ctx context.Context, insert string, args ...any) (missi
 	return missing, differing, s.m.failure("write to", err)
 }
 
-// upsert inserts what is staged, and replaces what is there and different.
+// upsert returns the SQL that inserts the staged rows and updates those that differ.
 func (t *table) upsert() string {
 	return fmt.Sprintf(`INSERT INTO %s AS t (%s) SELECT %s FROM stage_%s ON CONFLICT (%s) DO UPDATE SET (%s, gone_index, checksum) = ROW(%s, NULL, NULL)
 		WHERE (%s, t.gone_index, t.checksum) IS DISTINCT FROM (%s, NULL::bigint, NULL::bytea)`,
@@ -54,15 +53,15 @@ func (t *table) upsert() string {
 		list("t.", t.columns), list("EXCLUDED.", t.columns))
 }
 
-// sum is the checksum of a row of the table under an alias, with the index at which it is gone, in SQL.
+// sum returns the SQL for a row's checksum, given the table alias and the index at which the object was deleted.
 func (t *table) sum(alias, gone string) string {
 	return fmt.Sprintf("substring(sha256(convert_to(ROW(%s, %s)::text, 'UTF8')) from 1 for %d)", list(alias+".", t.columns), gone, sumBytes)
 }
 
-// span is a part of a table's keys: from low on, up to and without high. Empty bounds are none.
+// span is the key range [low, high). An empty bound means unbounded.
 type span struct{ low, high string }
 
-// where gives the condition that a row is in the span, and its arguments.
+// where returns the SQL condition for the span, and its arguments.
 func (x span) where(column string, args ...any) (string, []any) {
 	var b strings.Builder
 	if x.low != "" {
@@ -79,7 +78,7 @@ func (x span) where(column string, args ...any) (string, []any) {
 // chunkRows is how many objects are compared at a time.
 const chunkRows = 500
 
-// chunk is a part of a table, with the state's objects in it.
+// chunk is a key range of a table and the state's objects in it.
 type chunk struct {
 	*table
 	span
@@ -87,7 +86,7 @@ type chunk struct {
 	next    string // cursor of the next chunk; "" when this is the last
 }
 
-// chunk gives the part of a table that begins at a cursor, "" for the first.
+// chunk returns the chunk that starts at cursor; "" is the first.
 func (t *table) chunk(state *fsm.State, cursor string) chunk {
 	c := chunk{table: t}
 	for o := range t.page(state, cursor) {
@@ -107,9 +106,8 @@ func (t *table) chunk(state *fsm.State, cursor string) chunk {
 	return c
 }
 
-// settle makes the rows in the chunk those of the state. Rows of ours that are too many belong to what the cluster has
-// forgotten, at some index that is not known; rows that are not ours are removed, but not while catching up: then nobody
-// has compared them yet.
+// settle makes the chunk's rows match the state. While catching up, extra rows are marked as deleted, because the
+// cluster may have deleted them at some unknown index. Otherwise, extra rows that the mirror did not write are removed.
 func (s *session) settle(ctx context.Context, c chunk, state *fsm.State, catchingUp bool) (found Verification, err error) {
 	if err := s.stage(ctx, c.table, c.objects); err != nil {
 		return found, err
@@ -139,8 +137,8 @@ func (s *session) settle(ctx context.Context, c chunk, state *fsm.State, catchin
 	return found, err
 }
 
-// expel removes the rows in the chunk that the mirror has not written: it has neither an object for them, nor a checksum
-// that says they were gone.
+// expel deletes the rows in the chunk that the mirror did not write: those with neither an object in the state nor a
+// deletion checksum.
 func (s *session) expel(ctx context.Context, c chunk) (uint64, error) {
 	where, args := c.where("t." + c.key)
 	gone := "DELETE FROM " + c.name + " t WHERE t.gone_index IS NULL AND t.checksum IS NULL" + where +
@@ -157,8 +155,8 @@ func (s *session) expel(ctx context.Context, c chunk) (uint64, error) {
 	return n, s.m.failure("compare with", err)
 }
 
-// settleEvents does the same for the timelines of the deployments in the chunk. One that was cut is not all there is: the
-// mirror has more.
+// settleEvents is settle for the timelines of the chunk's deployments. If the state has truncated a timeline, the
+// mirror's additional events are kept.
 func (s *session) settleEvents(ctx context.Context, c chunk, found *Verification) error {
 	if err := s.clean(ctx, "stage_events"); err != nil {
 		return err
@@ -195,8 +193,8 @@ func (s *session) settleEvents(ctx context.Context, c chunk, found *Verification
 	return s.checkEvents(ctx, all, cut, found)
 }
 
-// checkEvents compares what is history of the deployments' timelines with its checksums: all that the mirror has of those
-// that were cut, and what there was under the same ID before.
+// checkEvents verifies the checksums of events that the state no longer has: those of truncated timelines, and those of
+// an earlier deployment with the same ID.
 func (s *session) checkEvents(ctx context.Context, all, cut []string, found *Verification) error {
 	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
 	defer cancel()
@@ -211,8 +209,7 @@ var upsertEvents = fmt.Sprintf(`INSERT INTO deployment_events AS t (%s) SELECT %
 	DO UPDATE SET (%s) = ROW(%s) WHERE (%s) IS DISTINCT FROM (%s)`, list("", eventColumns), list("", eventColumns), list("", eventColumns),
 	list("EXCLUDED.", eventColumns), list("t.", eventColumns), list("EXCLUDED.", eventColumns))
 
-// settleCut writes the events that are missing of timelines that were cut, and replaces those that were altered while the
-// state has them.
+// settleCut inserts the missing events of truncated timelines, and replaces altered ones that the state still has.
 func (s *session) settleCut(ctx context.Context, of []string, found *Verification) error {
 	altered, err := s.affected(ctx, `DELETE FROM deployment_events e WHERE e.deployment = ANY($1) AND e.checksum <> `+eventSum+`
 		AND EXISTS (SELECT FROM stage_events s WHERE s.deployment = e.deployment AND s.index = e.index)`, of)

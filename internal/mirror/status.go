@@ -7,39 +7,39 @@ import (
 	"kontiki/errs"
 )
 
-// State is what this process's writer does.
+// State is the state of this process's mirror writer.
 type State string
 
 // The states.
 const (
 	StateIdle       State = "idle"        // this node is not the leader: it writes nothing
-	StateConnecting State = "connecting"  // the database does not answer, or refuses; it is tried again
-	StateCatchingUp State = "catching_up" // a whole copy is being written
+	StateConnecting State = "connecting"  // the database is unreachable or returns errors; retrying
+	StateCatchingUp State = "catching_up" // a full copy is being written
 	StateStreaming  State = "streaming"
-	StateStopped    State = "stopped" // what is there must not be written to: LastError says why; it is looked at again now and then
+	StateStopped    State = "stopped" // the database must not be written to, see LastError; rechecked periodically
 )
 
-// Status is how the mirror of this process is doing. Of a node that is not the leader only State says something.
+// Status describes this process's mirror. On a follower, only State is set.
 type Status struct {
 	State State  `json:"state"`
 	Term  uint64 `json:"term,omitempty"` // of the leader that writes
-	// Life changes when the mirror begins from nothing or is set back by force: within one life Applied never falls, unless
-	// the database itself was set back to a backup.
+	// Life changes when the mirror starts empty or is reset by a rebuild. Within one life Applied never decreases,
+	// unless the database is restored from a backup.
 	Life        string  `json:"life,omitempty"`
 	Applied     uint64  `json:"applied_index"`
-	HistoryFrom uint64  `json:"history_from"`    // what came and went before this log index may be missing
+	HistoryFrom uint64  `json:"history_from"`    // objects created and deleted before this log index may be missing
 	LagEntries  uint64  `json:"lag_entries"`     // committed and not mirrored
-	LagSeconds  float64 `json:"lag_seconds"`     // since when the oldest of them has been committed here
-	Rows        uint64  `json:"rows"`            // written since this node leads
+	LagSeconds  float64 `json:"lag_seconds"`     // age of the oldest unmirrored entry
+	Rows        uint64  `json:"rows"`            // written since this node became leader
 	PerSecond   float64 `json:"rows_per_second"` // over the last seconds
-	// Transactions and Failures are counted since this node leads.
+	// Transactions and Failures are counted since this node became leader.
 	Transactions uint64     `json:"transactions"`
 	Failures     uint64     `json:"failures"`
 	LastError    *LastError `json:"last_error,omitempty"`
 	Verified     Verified   `json:"verified"`
 }
 
-// LastError is the newest failure. It stays when the writer goes on.
+// LastError is the most recent failure. It is kept after the writer recovers.
 type LastError struct {
 	Code    errs.Code `json:"code"`
 	Message string    `json:"message"`
@@ -47,36 +47,36 @@ type LastError struct {
 	At      time.Time `json:"at"`
 }
 
-// Verified is what comparing the mirror with the state has found since this node leads.
+// Verified holds the verification results since this node became leader.
 type Verified struct {
-	Passes uint64    `json:"passes"`      // over everything
-	At     time.Time `json:"at,omitzero"` // the last of them was over
-	Took   float64   `json:"took"`        // seconds, from its beginning to its end
-	Rows   uint64    `json:"rows"`        // that it compared
+	Passes uint64    `json:"passes"`      // completed passes
+	At     time.Time `json:"at,omitzero"` // end of the last pass
+	Took   float64   `json:"took"`        // its duration in seconds
+	Rows   uint64    `json:"rows"`        // rows that it compared
 	Verification
 }
 
-// Verification is what was found and, but for Altered, set right.
+// Verification counts the problems found. All except Altered were repaired.
 type Verification struct {
-	Missing   uint64 `json:"missing"`   // rows that were not there
-	Differing uint64 `json:"differing"` // rows that were not as the state has it
+	Missing   uint64 `json:"missing"`   // rows that were missing
+	Differing uint64 `json:"differing"` // rows that differed from the state
 	Foreign   uint64 `json:"foreign"`   // rows that nothing in the state accounts for
-	// Altered counts rows of history whose checksum does not fit: nobody knows what they were. Of the last pass.
+	// Altered counts history rows with a wrong checksum in the last pass. They cannot be repaired.
 	Altered uint64 `json:"altered"`
 }
 
-// Mended is how many rows were set right.
+// Mended returns the number of repaired rows.
 func (v Verification) Mended() uint64 { return v.Missing + v.Differing + v.Foreign }
 
-// progress is what a Status is made of.
+// progress is the data behind a Status.
 type progress struct {
 	Status
-	behind time.Time // since when something committed is not mirrored; zero when there is nothing
+	behind time.Time // when the mirror fell behind; zero if it is up to date
 	rate   rate
 	over   chan struct{} // closed when Run ends; nil while it does not run
 }
 
-// Status gives how the mirror is doing.
+// Status returns the mirror's current status.
 func (m *Mirror) Status() Status {
 	index := m.cfg.Source.State().Index
 	m.mu.Lock()
@@ -106,14 +106,14 @@ func (m *Mirror) update(change func(*progress)) {
 	change(&m.now)
 }
 
-// begin resets what is counted while this node leads.
+// begin resets the counters when this node becomes leader.
 func (m *Mirror) begin(term uint64) {
 	m.update(func(p *progress) {
 		*p = progress{Status: Status{State: StateConnecting, Term: term}, behind: time.Now(), over: make(chan struct{})}
 	})
 }
 
-// end notes that this node no longer leads.
+// end records that this node is no longer the leader.
 func (m *Mirror) end() {
 	m.update(func(p *progress) {
 		close(p.over)
@@ -121,7 +121,7 @@ func (m *Mirror) end() {
 	})
 }
 
-// note keeps a failure for people; it reports whether it is another one than the last.
+// note records a failure in the status and reports whether it is new.
 func (m *Mirror) note(err error) (news bool) {
 	e := errs.From(err)
 	index := m.cfg.Source.State().Index
@@ -139,7 +139,7 @@ func (m *Mirror) note(err error) (news bool) {
 	return news
 }
 
-// final reports whether only a person can change what is wrong.
+// final reports whether err requires an operator to fix it.
 func final(err error) bool {
 	for _, code := range []errs.Code{errs.SchemaMismatch, errs.ForeignMirror, errs.MirrorAhead} {
 		if errors.Is(err, errs.New(code, "")) {
@@ -149,7 +149,7 @@ func final(err error) bool {
 	return false
 }
 
-// written notes a transaction that has come through: taken is when the state that it wrote was looked at.
+// written records a committed transaction. taken is when its state was read.
 func (m *Mirror) written(applied uint64, rows int, taken time.Time) {
 	index := m.cfg.Source.State().Index
 	m.update(func(p *progress) {
@@ -163,7 +163,7 @@ func (m *Mirror) written(applied uint64, rows int, taken time.Time) {
 	})
 }
 
-// noticed notes that something is committed that the mirror does not have.
+// noticed records that the mirror has fallen behind.
 func (m *Mirror) noticed() {
 	m.update(func(p *progress) {
 		if p.behind.IsZero() {

@@ -11,7 +11,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// stream writes what is committed, compares what is there in between, and does what it is asked to, until something fails.
+// stream writes new commits, verifies in between and runs jobs, until an error occurs.
 func (s *session) stream(ctx context.Context) error {
 	if s.fresh || s.applied < s.m.cfg.Source.State().TombstonesFrom() {
 		s.m.update(func(p *progress) { p.State = StateCatchingUp })
@@ -20,7 +20,7 @@ func (s *session) stream(ctx context.Context) error {
 		}
 	}
 	s.m.update(func(p *progress) { p.State = StateStreaming })
-	s.m.cfg.Logger.Info("the mirror is written", "database", s.m.where(), "term", s.term, "applied", s.applied)
+	s.m.cfg.Logger.Info("mirroring started", "database", s.m.where(), "term", s.term, "applied", s.applied)
 	if s.pass.began.IsZero() {
 		s.pass.begin(time.Now())
 	}
@@ -35,7 +35,7 @@ func (s *session) stream(ctx context.Context) error {
 	}
 }
 
-// rest waits until there is something to write and it is time for it, comparing meanwhile.
+// rest verifies and runs jobs until there are changes and the next write is due.
 func (s *session) rest(ctx context.Context, changed <-chan struct{}) error {
 	var due <-chan time.Time
 	for {
@@ -78,7 +78,7 @@ func (s *session) advance(ctx context.Context) error {
 	s.last = taken
 	c := s.changes(state)
 	err := s.transact(ctx, func() error { return s.write(ctx, c, false) })
-	if stateOf(err) == stateUnique && !s.conn.IsClosed() { // a row is there that is none of the mirror's
+	if stateOf(err) == stateUnique && !s.conn.IsClosed() { // a foreign row is in the way
 		err = s.transact(ctx, func() error { return s.write(ctx, c, true) })
 	}
 	if err != nil {
@@ -89,27 +89,27 @@ func (s *session) advance(ctx context.Context) error {
 	return nil
 }
 
-// changes is what moves the mirror from one index to another.
+// changes is the difference between two log indexes.
 type changes struct {
 	after   uint64
 	state   *fsm.State
-	made    map[*table][]object // new since then
+	made    map[*table][]object // created after that index
 	changed map[*table][]object
 	gone    map[*table][]stone
-	events  []*fsm.Deployment // with events since then
+	events  []*fsm.Deployment // with events after that index
 	audit   []record
-	lossy   bool // something that came and went in between is not known
-	rows    int  // how many were written
+	lossy   bool // something created and deleted in between may be missing
+	rows    int  // number of rows written
 }
 
-// stone is an object that is gone.
+// stone is a deleted object.
 type stone struct {
 	key   string
 	index uint64
-	last  *object // as it was, when the mirror does not have that
+	last  *object // its last state, if the mirror does not have it
 }
 
-// changes gathers what is different between the mirror and the state: pointers to what the state has anyway.
+// changes collects the differences between the mirror and the state. It stores pointers into the state, not copies.
 func (s *session) changes(state *fsm.State) *changes {
 	source := s.m.cfg.Source
 	c := &changes{after: s.applied, state: state, made: map[*table][]object{}, changed: map[*table][]object{}}
@@ -128,7 +128,8 @@ func (s *session) changes(state *fsm.State) *changes {
 	stones := s.stones(c)
 	c.audit = recordsOf(source.AuditSince(s.applied), state.Index)
 	mirrored := state.Mirror()
-	// What nobody kept for a mirror that is where this one is: what was removed, and the middle of long timelines.
+	// Deleted objects and the middle of long timelines are lost unless the state retained them for a mirror at this
+	// index.
 	shortened := stones > 0 || slices.ContainsFunc(c.events, func(d *fsm.Deployment) bool { return !d.WholeTimeline() })
 	c.lossy = s.applied < state.TombstonesFrom() || s.applied < source.AuditFrom() ||
 		shortened && (mirrored == nil || max(mirrored.Freed, mirrored.Applied) > s.applied) || mirrored != nil && mirrored.OverflowIndex > s.applied
@@ -149,10 +150,10 @@ func (t *table) since(state *fsm.State, index uint64) func(yield func(object) bo
 	}
 }
 
-// stones gathers what is gone, and says how many tombstones there are.
+// stones collects the deleted objects and returns the number of tombstones.
 func (s *session) stones(c *changes) (n int) {
 	c.gone = map[*table][]stone{}
-	at := map[string]int{} // places in gone, by table and key; -1 for what was made again: its row is that of what is there now
+	at := map[string]int{} // positions in gone, by table and key; -1 if recreated, because the row then belongs to the new object
 	for _, t := range tables {
 		for _, o := range c.made[t] {
 			at[t.name+"/"+o.key] = -1
@@ -180,7 +181,7 @@ func (s *session) stones(c *changes) (n int) {
 	return n
 }
 
-// lastOf gives what the object of a tombstone was last, nil when the mirror has that or nobody has it any more.
+// lastOf returns the last state of a deleted object, or nil if it is already mirrored or no longer available.
 func (s *session) lastOf(x *fsm.Tombstone) *object {
 	removed, err := x.Removed()
 	if removed == nil && err == nil {
@@ -188,13 +189,13 @@ func (s *session) lastOf(x *fsm.Tombstone) *object {
 	}
 	o, failed := objectOf(removed)
 	if err := errors.Join(err, failed); err != nil {
-		s.m.cfg.Logger.Error("what was removed cannot be mirrored", "table", x.Table, "key", x.Key, "error", err)
+		s.m.cfg.Logger.Error("failed to mirror a deleted object", "table", x.Table, "key", x.Key, "error", err)
 		return nil
 	}
 	return &o
 }
 
-// write writes the changes. careful goes through the staging tables with everything: what is there already is replaced.
+// write writes the changes. If careful is set, all rows go through the staging tables and replace existing ones.
 func (s *session) write(ctx context.Context, c *changes, careful bool) error {
 	if err := fault.Point("mirror.write.before"); err != nil {
 		return err
@@ -241,8 +242,8 @@ func (s *session) writeObjects(ctx context.Context, c *changes, t *table, carefu
 	return err
 }
 
-// bury notes that objects are gone, with what they were last where the mirror does not have that; it gives the deployments
-// among those.
+// bury marks objects as deleted, first writing their last state if the mirror lacks it. It returns the deployments that
+// it wrote.
 func (s *session) bury(ctx context.Context, c *changes, t *table) (last []*fsm.Deployment, err error) {
 	gone := c.gone[t]
 	if len(gone) == 0 {
@@ -268,8 +269,7 @@ func (s *session) bury(ctx context.Context, c *changes, t *table) (last []*fsm.D
 	return last, err
 }
 
-// clear makes room for events and audit records that are about to be written: what is there of them was not written by the
-// mirror.
+// clear deletes foreign rows that would conflict with the events and audit records about to be written.
 func (s *session) clear(ctx context.Context, after uint64, events []*fsm.Deployment) error {
 	ids := make([]string, len(events))
 	for i, d := range events {
@@ -281,13 +281,13 @@ func (s *session) clear(ctx context.Context, after uint64, events []*fsm.Deploym
 	return s.exec(ctx, "DELETE FROM audit WHERE index > $1", after)
 }
 
-// move is the last statement of a transaction that changes where the mirror is.
+// move advances the mirror's index. It is the last statement of the transaction.
 func (s *session) move(ctx context.Context, state *fsm.State, lossy bool) error {
 	if err := fault.Point("mirror.write.after"); err != nil {
 		return err
 	}
 	if state.Index < s.applied {
-		return errs.New(errs.Internal, "the mirror at log index %d was to be set back to %d", s.applied, state.Index)
+		return errs.New(errs.Internal, "cannot move the mirror back from log index %d to %d", s.applied, state.Index)
 	}
 	sql := "UPDATE mirror_state SET applied_index = $1, log_time = to_timestamp($2::double precision / 1000), updated_at = now()"
 	if lossy {

@@ -23,13 +23,13 @@ type table struct {
 	name    string
 	key     string
 	columns []string // without gone_index and checksum, which are the mirror's own
-	// page visits the objects: from the cursor on in the order of their keys, or, with down, from the one before the cursor
-	// down. "" is for all.
+	// page iterates over the objects in key order from the cursor or, if down is set, in reverse from just before it.
+	// An empty cursor means all.
 	page func(s *fsm.State, cursor string) func(yield func(object) bool)
 	down bool
 }
 
-// tables are those tables. Their names are also those that tombstones have.
+// tables lists the object tables. Tombstones use the same names.
 var tables = []*table{
 	{name: "projects", key: "name", page: projectsFrom, columns: []string{"name", "domains", "metadata", "env_names", "active", "next_number",
 		"created_at", "updated_at", "create_index", "modify_index"}},
@@ -59,7 +59,7 @@ func tableOf(name string) *table {
 	return tables[i]
 }
 
-// list gives columns, each with the prefix, separated by commas.
+// list joins columns with commas, adding prefix to each.
 func list(prefix string, columns []string) string {
 	return prefix + strings.Join(columns, ", "+prefix)
 }
@@ -86,7 +86,7 @@ func repairsFrom(s *fsm.State, key string) func(yield func(object) bool) {
 	return from(s.Repairs(), key, repairObject)
 }
 
-// deploymentsFrom goes down from the key, without it.
+// deploymentsFrom iterates in descending order, starting below key.
 func deploymentsFrom(s *fsm.State, key string) func(yield func(object) bool) {
 	return from(s.Deployments(key), "", deploymentObject)
 }
@@ -107,7 +107,7 @@ func deploymentObject(d *fsm.Deployment) object {
 	return object{key: d.ID, Indexes: d.Indexes, deployment: d, write: func(l *line) { writeDeployment(l, d) }}
 }
 
-// objectOf gives the object of a tombstone.
+// objectOf returns the object of a tombstone.
 func objectOf(removed any) (object, error) {
 	switch o := removed.(type) {
 	case *fsm.Project:
@@ -205,7 +205,7 @@ func writeDeployment(l *line, d *fsm.Deployment) {
 	l.time(d.StartedAt)
 	l.time(d.FinishedAt)
 	c := *d
-	c.Events = nil // they have a table
+	c.Events = nil // events have their own table
 	l.json(document(&c))
 	l.index(d.CreateIndex)
 	l.index(d.ModifyIndex)
@@ -221,7 +221,7 @@ func orEmpty(m map[string]string) map[string]string {
 func document(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // objects of the state are of types that JSON has
+		panic(err) // state objects always marshal
 	}
 	return b
 }

@@ -11,8 +11,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// whole writes everything that the state has, in one transaction, whatever is there: afterwards the mirror is at the state's
-// index. Rows of what the cluster has forgotten stay.
+// whole writes the complete state in one transaction, whatever the mirror contains, and advances it to the state's
+// index. Rows of deleted objects are kept.
 func (s *session) whole(ctx context.Context) (int, error) {
 	taken := time.Now()
 	state := s.m.cfg.Source.State()
@@ -47,7 +47,7 @@ func (s *session) empty(ctx context.Context) (empty bool, err error) {
 	defer cancel()
 	err = s.conn.QueryRow(ctx, `SELECT NOT (EXISTS (SELECT FROM projects) OR EXISTS (SELECT FROM nodes) OR EXISTS (SELECT FROM repairs) OR
 		EXISTS (SELECT FROM deployments) OR EXISTS (SELECT FROM deployment_events) OR EXISTS (SELECT FROM audit))`).Scan(&empty)
-	return empty, s.m.failure("look at", err)
+	return empty, s.m.failure("inspect", err)
 }
 
 // fill copies everything into empty tables.
@@ -84,7 +84,7 @@ func (s *session) fill(ctx context.Context, c *changes) (total int, err error) {
 	return total + n, err
 }
 
-// wroteWhole is the fault point after a table is written whole. Each has its literal, as that is how they are listed.
+// wroteWhole is the fault point after a table's full copy. The names are literals so that tools can list them.
 func wroteWhole(table string) error {
 	switch table {
 	case "projects":
@@ -99,10 +99,11 @@ func wroteWhole(table string) error {
 	return nil
 }
 
-// records gives the audit records after an index, or after a later one, from: so that every one of them is remembered.
+// records returns the audit records after from, which is after or, if older records were dropped, the index from which
+// they are complete.
 func (s *session) records(state *fsm.State, after uint64) (records []record, from uint64) {
 	all := s.m.cfg.Source.AuditSince(after)
-	from = max(after, s.m.cfg.Source.AuditFrom()) // after the look: what was forgotten in between is not all there
+	from = max(after, s.m.cfg.Source.AuditFrom()) // read second, because records may be dropped in between
 	first := slices.IndexFunc(all, func(a fsm.Audit) bool { return a.Index > from })
 	if first < 0 {
 		return nil, from
@@ -110,7 +111,7 @@ func (s *session) records(state *fsm.State, after uint64) (records []record, fro
 	return recordsOf(all[first:], state.Index), from
 }
 
-// replace makes tables that have rows those of the state, part by part.
+// replace makes non-empty tables match the state, chunk by chunk.
 func (s *session) replace(ctx context.Context, c *changes) (total int, err error) {
 	for _, t := range tables {
 		last, err := s.bury(ctx, c, t)

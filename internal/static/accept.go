@@ -2,10 +2,10 @@ package static
 
 import "strings"
 
-// coding is a content coding that answers can have.
+// coding is a content encoding of a response.
 type coding int
 
-// The codings, the one that makes files smallest first.
+// The encodings, best compression first.
 const (
 	brotli coding = iota
 	zstandard
@@ -15,13 +15,14 @@ const (
 
 var (
 	codingNames   = [codings]string{"br", "zstd", "gzip"}
-	codingEndings = [codings]string{".br", ".zst", ".gz"} // of files that are compressed already
+	codingEndings = [codings]string{".br", ".zst", ".gz"} // extensions of precompressed files
 )
 
-// accepted is how much a client wants each coding, in thousandths: 0 for not at all, or less than the file as it is.
+// accepted holds a client's q-value for each encoding, in thousandths. It is 0 if the client rejects the encoding or
+// prefers identity.
 type accepted [codings]int
 
-// accepts reads the values of Accept-Encoding. What it cannot read counts as not said.
+// accepts parses Accept-Encoding values, ignoring invalid members.
 func accepts(values []string) accepted {
 	const unsaid = -1
 	all, plain, wanted := unsaid, unsaid, accepted{unsaid, unsaid, unsaid}
@@ -69,7 +70,7 @@ func codingOf(name string) coding {
 	return codings
 }
 
-// weighted gives the name and the weight of one member of a list, -1 for a weight that is none.
+// weighted returns the name and q-value of one list member. An invalid q-value is -1.
 func weighted(member string) (name string, weight int) {
 	name, parameters, _ := strings.Cut(member, ";")
 	weight = 1000
@@ -83,7 +84,7 @@ func weighted(member string) (name string, weight int) {
 	return strings.TrimSpace(name), weight
 }
 
-// thousandths reads 0, 1 and what is between them with up to three decimals, and gives -1 for anything else.
+// thousandths parses a number from 0 to 1 with up to three decimals. It returns -1 for anything else.
 func thousandths(s string) int {
 	whole, decimals, _ := strings.Cut(s, ".")
 	if whole != "0" && whole != "1" || len(decimals) > 3 {

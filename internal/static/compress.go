@@ -13,10 +13,10 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// windowLimit is the most that browsers keep of a zstd stream to look back at.
+// windowLimit is the largest zstd window that browsers support.
 const windowLimit = 8 << 20
 
-// compressible reports whether we compress with the coding ourselves; brotli takes too long for that.
+// compressible reports whether the server compresses with c on demand. Brotli is too slow for that.
 func compressible(c coding) bool { return c == gzipped || c == zstandard }
 
 var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
@@ -24,7 +24,7 @@ var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
 		zstd.WithWindowSize(windowLimit), zstd.WithLowerEncoderMem(true))
 })
 
-// compress gives the data in a coding that is compressible.
+// compress compresses data with c, which must be compressible.
 func compress(c coding, data []byte) ([]byte, error) {
 	if c == zstandard {
 		e, err := zstdEncoder()
@@ -44,7 +44,7 @@ func compress(c coding, data []byte) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// holds reports whether what is compressed is a file of that size and mark.
+// holds reports whether compressed decompresses to content with that size and tag.
 func holds(c coding, compressed io.Reader, size int64, tag string) bool {
 	var plain io.Reader
 	switch c {
@@ -69,7 +69,7 @@ func holds(c coding, compressed io.Reader, size int64, tag string) bool {
 	return err == nil && n == size && hex.EncodeToString(sum.Sum(nil))[:markSize] == tag
 }
 
-// markOf gives the mark of a file's content.
+// markOf returns the ETag value for data.
 func markOf(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])[:markSize]

@@ -17,46 +17,46 @@ import (
 )
 
 const (
-	mostKept       = 256 << 10 // bytes of a file that stays in memory
-	leastCompress  = 1 << 10   // bytes: a smaller file fits into one packet anyway
-	mostCompressed = 8 << 20   // bytes of a file that is compressed when it is asked for
-	mostChecked    = 64 << 20  // bytes of a file whose compressed forms are compared with it
+	mostKept       = 256 << 10 // size limit for files cached in memory
+	leastCompress  = 1 << 10   // smaller files fit in one packet anyway
+	mostCompressed = 8 << 20   // size limit for compressing on demand
+	mostChecked    = 64 << 20  // size limit for verifying precompressed variants
 	compressing    = 2         // how many files are compressed at once
 )
 
-// document is a file of a release with what its answers need. It is made once and then used by any number of requests.
+// document is a file of a release with everything needed to serve it. It is built once and shared between requests.
 type document struct {
 	name   string
-	fields []field // headers of every answer with it
+	fields []field // headers of every response
 	offers []coding
-	text   bool // that we compress
-	hashed bool // by its name
+	text   bool // compressed on demand
+	hashed bool // its name contains a content hash
 	plain  form
-	coded  [codings]atomic.Pointer[form] // nil until somebody asks for that coding
+	coded  [codings]atomic.Pointer[form] // nil until that encoding is requested
 	making sync.Mutex
 
-	// What follows belongs to memory.
+	// The remaining fields are managed by memory.
 	root    *openRoot
-	element *list.Element // nil when it is not kept
+	element *list.Element // nil if it is not cached
 	users   int
 	cost    int64
 }
 
-// field is a header whose value all answers share.
+// field is a response header whose value is shared between responses.
 type field struct {
 	name  string
 	value []string
 }
 
-// form is a file as it is sent: as it is, or in a coding. Its ETag is made of these very bytes.
+// form is one representation of a file: plain or encoded. Its ETag is derived from exactly these bytes.
 type form struct {
-	coding, tag, length []string // headers; no coding for a file as it is
+	coding, tag, length []string // header values; coding is nil for the plain form
 	size                int64
-	body                []byte // nil when it is only on the disk
-	name                string // of its file, "" for the document's own
+	body                []byte // nil if it is only on disk
+	name                string // of the precompressed file; "" for the document's own
 }
 
-// noForm stands for a form that a document does not have.
+// noForm marks an encoding that is not available for a document.
 var noForm = new(form)
 
 func newForm(coding, tag string, size int64) form {
@@ -72,7 +72,8 @@ var (
 	varyEncoding = []string{"Accept-Encoding"}
 )
 
-// document gives an open file's document, from memory or made now; give it back. Only what is as it was deployed is kept.
+// document returns the cached or newly built document for an open file. The caller must pass it to giveBack. Only files
+// that are unchanged since deployment are cached.
 func (a *answer) document(f *os.File, info fs.FileInfo, name string) *document {
 	if d := a.memory.find(a.root, name); d != nil {
 		return d
@@ -94,12 +95,12 @@ func (a *answer) document(f *os.File, info fs.FileInfo, name string) *document {
 	}
 	d.describe(a.root, known, known.tag, size, f)
 	if d.text && size > mostKept && a.wanted(d) != (accepted{}) && unaltered(f, size, known.tag) && a.memory.room(d, documentCost) {
-		a.memory.keep(a.root, d) // for its compressed forms
+		a.memory.keep(a.root, d) // to cache its compressed forms
 	}
 	return d
 }
 
-// describe fills in all but the content.
+// describe fills in everything except the content.
 func (d *document) describe(root *openRoot, known mark, tag string, size int64, content io.ReaderAt) {
 	kind, own := typeOf(content, d.name)
 	d.plain = newForm(own, tag, size)
@@ -133,14 +134,14 @@ func isText(contentType string) bool {
 	return strings.HasPrefix(kind, "text/") || strings.HasSuffix(kind, "json") || strings.HasSuffix(kind, "xml") || strings.HasSuffix(kind, "mpegurl")
 }
 
-// unaltered reports whether a file has that size and mark.
+// unaltered reports whether a file has the given size and tag.
 func unaltered(f io.ReaderAt, size int64, tag string) bool {
 	sum := sha256.New()
 	n, err := io.Copy(sum, io.NewSectionReader(f, 0, size+1))
 	return err == nil && n == size && hex.EncodeToString(sum.Sum(nil))[:markSize] == tag
 }
 
-// readWhole reads a file that has to have that size and mark, nil when it has not.
+// readWhole returns a file's content, or nil if it does not have the given size and tag.
 func readWhole(f io.ReaderAt, size int64, tag string) []byte {
 	data := make([]byte, size)
 	if n, err := f.ReadAt(data, 0); int64(n) != size || err != nil && err != io.EOF || markOf(data) != tag {

@@ -8,15 +8,15 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// durable remembers which names this process has brought to the disk, and what they name. A name that is found right may
-// have been made by a process that was killed before its own sync, so it is synced once; after that, finding it right
-// again costs nothing. The zero value is ready.
+// durable remembers which paths this process has synced, and their targets. A path that is already correct may come
+// from a process that was killed before syncing, so it is synced once; later checks are free. The zero value is ready
+// to use.
 type durable struct {
 	mu    sync.Mutex
 	names map[string]string
 }
 
-// ensure syncs the directory of path unless it is known to be on the disk as what.
+// ensure syncs the directory of path unless path is known to be durable with the target what.
 func (d *durable) ensure(path, what string) error {
 	d.mu.Lock()
 	known, ok := d.names[path]
@@ -40,14 +40,14 @@ func (d *durable) note(path, what string) {
 	d.names[path] = what
 }
 
-// changing is told before the name at path is changed.
+// changing must be called before path is changed.
 func (d *durable) changing(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.names, path)
 }
 
-// forget drops path and all below it.
+// forget drops path and everything below it.
 func (d *durable) forget(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// wanted gives the codings that the request asks for. Part of a file is part of it as it is, unless the client says that it has
-// the beginning of another form.
+// wanted returns the encodings that the request accepts. Range requests get the plain form, unless If-Range shows that
+// the client is resuming another one.
 func (a *answer) wanted(d *document) accepted {
 	values := a.r.Header["Accept-Encoding"]
 	if len(values) == 0 || len(d.offers) == 0 {
@@ -22,7 +22,7 @@ func (a *answer) wanted(d *document) accepted {
 	return accepts(values)
 }
 
-// choose gives the form that the client wants most. Without the open file it gives nil when that has to be made first.
+// choose returns the form that the client prefers. If f is nil and that form is not built yet, it returns nil.
 func (a *answer) choose(d *document, f *os.File) *form {
 	for wanted := a.wanted(d); ; {
 		best := codings
@@ -48,7 +48,7 @@ func (a *answer) choose(d *document, f *os.File) *form {
 	}
 }
 
-// make gives the document in a coding: the file beside it, or compressed now. What hinders that for the moment is tried again.
+// make builds an encoded form from a precompressed file or by compressing now. Temporary failures are not cached.
 func (a *answer) make(d *document, c coding, f *os.File) *form {
 	d.making.Lock()
 	defer d.making.Unlock()
@@ -65,7 +65,7 @@ func (a *answer) make(d *document, c coding, f *os.File) *form {
 	return made
 }
 
-// beside gives the form that a site brings along, if it holds what the file does.
+// beside returns the site's precompressed variant of a document, if its content matches.
 func (a *answer) beside(d *document, c coding) *form {
 	name := d.name + codingEndings[c]
 	known := a.root.mark(name)
@@ -92,7 +92,7 @@ func (a *answer) beside(d *document, c coding) *form {
 	return &made
 }
 
-// same reports whether the open file holds the document in the coding. A release is looked through once for that.
+// same reports whether f is the document in encoding c. The result is cached per release.
 func (o *openRoot) same(d *document, c coding, f io.ReaderAt) bool {
 	name := d.name + codingEndings[c]
 	if known, ok := o.compared.Load(name); ok {
@@ -103,10 +103,10 @@ func (o *openRoot) same(d *document, c coding, f io.ReaderAt) bool {
 	return is
 }
 
-// slots bound what compressing takes of the machine.
+// slots limits concurrent compression.
 var slots = make(chan struct{}, compressing)
 
-// compressed compresses the document. It is not final when there was no room, or the file is not what it was.
+// compressed compresses the document. final is false if the cache is full or the file has changed.
 func (a *answer) compressed(d *document, c coding, f *os.File) (made *form, final bool) {
 	size := d.plain.size
 	if !a.memory.room(d, size) {

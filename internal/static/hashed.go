@@ -7,34 +7,33 @@ import (
 	"strings"
 )
 
-// Bundlers put a hash of a file's content into its name, so that the content under a name never changes: app.3f9a1c2b.js,
-// index-BxYz12Qk.css. Clients may keep such files without asking again. A name that only looks like one would be kept though its
-// content changes, so in doubt a name has no hash.
+// Bundlers put a content hash in file names, such as app.3f9a1c2b.js or index-BxYz12Qk.css, so clients can cache those
+// files without revalidating. A false match would leave stale content cached, so a doubtful name counts as not hashed.
 
-// scripts are the kinds of files whose names tell alone; assets are hashed only beside those.
+// Scripts are judged by their names alone. Assets count as hashed only in a folder with hashed scripts.
 var (
 	scripts = []string{".js", ".mjs", ".css"}
 	assets  = []string{".wasm", ".woff", ".woff2", ".ttf", ".otf", ".eot", ".png", ".jpg", ".jpeg", ".gif", ".svg", ".webp", ".avif", ".ico", ".mp4", ".webm"}
 )
 
-// hexLengths are those that bundlers cut hashes to, and those of whole ones.
+// hexLengths are the lengths of full hashes and of those truncated by bundlers.
 var hexLengths = []int{8, 10, 12, 16, 20, 32, 40, 64}
 
 var uuid = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$`)
 
-// shortHash is the length of the hashes with all letters that Vite, Rollup, esbuild and SvelteKit write.
+// shortHash is the length of the alphanumeric hashes that Vite, Rollup, esbuild and SvelteKit write.
 const shortHash = 8
 
-// builds are the folders of a release in which a bundler's files lie, by path.
+// builds holds the folders of a release that contain scripts, by path.
 type builds map[string]*build
 
 // build counts the scripts of one folder.
 type build struct {
 	scripts, short int
-	sure           bool // of one at least its name alone tells
+	sure           bool // at least one name certainly contains a hash
 }
 
-// buildsOf looks at the names of all files.
+// buildsOf analyses the names of all files.
 func buildsOf(names map[string]mark) builds {
 	found := builds{}
 	for name := range names {
@@ -71,11 +70,11 @@ func (b builds) hashed(name string) bool {
 	if hexHash(stem) || surelyRandom(short(stem)) {
 		return true
 	}
-	// Many hashes have the form of words, such as DiwrgTda. They are taken for what they are among others.
+	// Many hashes, such as DiwrgTda, look like words. Accept them if most scripts in the folder have one.
 	return isScript && folder.short > 1 && folder.short*2 > folder.scripts && short(stem) != ""
 }
 
-// split gives the file's name without its folder and without what bundlers put behind a hash.
+// split returns a file's stem and extension, without the folder and suffixes such as .min.
 func split(name string) (stem, ending string) {
 	stem = path.Base(name)
 	ending = path.Ext(stem)
@@ -98,10 +97,11 @@ func hexHash(stem string) bool {
 			return false
 		}
 	}
-	return len(words(hash)) > 3 && variety(hash) > 4 // a colour such as ff00aa11 has less
+	return len(words(hash)) > 3 && variety(hash) > 4 // a colour such as ff00aa11 has fewer
 }
 
-// short gives the last eight letters and digits of a stem when they may be a hash, else "". Lower-case words and numbers are none.
+// short returns the last eight characters of a stem if they could be a hash, and otherwise "". Lower-case words and
+// numbers do not qualify.
 func short(stem string) string {
 	at := len(stem) - shortHash - 1
 	if at < 1 || stem[at] != '.' && stem[at] != '-' {
@@ -120,7 +120,7 @@ func short(stem string) string {
 	return hash
 }
 
-// surelyRandom reports whether nobody would write this: letters and digits in turn that nobody can say.
+// surelyRandom reports whether hash is an unpronounceable mix of letters and digits that no person would write.
 func surelyRandom(hash string) bool {
 	parts, digits := words(hash), false
 	for _, part := range parts {
@@ -160,7 +160,7 @@ func kind(c byte) int {
 	return other
 }
 
-// words cuts where a reader would see a new word or number: Mp4ToGif has four.
+// words splits s at word and number boundaries: Mp4ToGif has four parts.
 func words(s string) (parts []string) {
 	for s != "" {
 		end, of := 1, kind(s[0])

@@ -9,15 +9,15 @@ import (
 	"kontiki/errs"
 )
 
-// Inventory is what of a project is on this node's disk.
+// Inventory lists what this node's disk holds for a project.
 type Inventory struct {
 	Project  string
 	Releases []string // deployment IDs, sorted
-	Current  string   // deployment ID, "" when current is absent or not a link of ours
-	Webroot  bool     // the webroot link is right
+	Current  string   // deployment ID; "" if the current link is missing or invalid
+	Webroot  bool     // the webroot link is correct
 }
 
-// Inventory looks at a project. One that is absent has an empty inventory; an error says nothing about what is there.
+// Inventory inspects a project. A missing project has an empty inventory; an error means that the contents are unknown.
 func (s *Sites) Inventory(project string) (Inventory, error) {
 	if err := checkNames(project); err != nil {
 		return Inventory{}, err
@@ -38,7 +38,7 @@ func (s *Sites) Inventory(project string) (Inventory, error) {
 		return inv, err
 	}
 	entries, err := os.ReadDir(s.releases(project))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // removed since we looked
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // it may have just been removed
 		return Inventory{}, fmt.Errorf("list releases: %w", err)
 	}
 	for _, e := range entries {

@@ -15,8 +15,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// EnsureCurrent makes the project's current link name a release, durably. A release that is absent is refused with
-// code NotFound and the link stays as it is.
+// EnsureCurrent durably points the project's current link at a release. If the release is missing, it returns NotFound
+// and leaves the link unchanged.
 func (s *Sites) EnsureCurrent(ctx context.Context, project, deployment string) error {
 	leave, err := s.enter(ctx, project, deployment)
 	if err != nil {
@@ -57,8 +57,8 @@ func (s *Sites) flip(project, deployment string) error {
 	return fault.Point("static.current.after")
 }
 
-// LeaveCurrent removes the project's current link when it names the release, durably: the project has nothing then that
-// this node answers with under the project's host. Another one stays, and absent is success.
+// LeaveCurrent durably removes the project's current link if it points to the release, so that this node stops serving
+// the project's host. A link to another release is kept, and a missing link is not an error.
 func (s *Sites) LeaveCurrent(ctx context.Context, project, deployment string) error {
 	leave, err := s.enter(ctx, project, deployment)
 	if err != nil {
@@ -94,7 +94,7 @@ func (s *Sites) LeaveCurrent(ctx context.Context, project, deployment string) er
 	return fault.Point("static.leave.after")
 }
 
-// EnsureWebroot makes the project's webroot link, durably. It names the current link, so it need never change.
+// EnsureWebroot durably creates the project's webroot link. It points to the current link, so it never has to change.
 func (s *Sites) EnsureWebroot(ctx context.Context, project string) error {
 	leave, err := s.enter(ctx, project)
 	if err != nil {
@@ -131,8 +131,8 @@ func (s *Sites) hasWebroot(project string) (bool, error) {
 	return target == webrootTarget(project), err
 }
 
-// Current gives the deployment that the project's current link names. NotFound: there is no link; Conflict: what is
-// there is not a link of ours. The link is read, not followed.
+// Current returns the deployment that the project's current link points to, without following the link. It returns
+// NotFound if there is no link and Conflict if something else is in its place.
 func (s *Sites) Current(project string) (string, error) {
 	if err := checkNames(project); err != nil {
 		return "", err
@@ -153,17 +153,17 @@ func readCurrent(dir, project string) (string, error) {
 	}
 	deployment, ok := strings.CutPrefix(target, releasesDir+"/")
 	if !ok || !validDeployment(deployment) {
-		return "", errs.New(errs.Conflict, "the link %s leads to %+q, which is not a release", link, target)
+		return "", errs.New(errs.Conflict, "the link %s points to %+q, which is not a release", link, target)
 	}
 	return deployment, nil
 }
 
-// readLink reads a link. NotFound: nothing is there; Conflict: something else is.
+// readLink reads a link. It returns NotFound if the path does not exist and Conflict if it is not a link.
 func readLink(link string) (string, error) {
 	target, err := os.Readlink(link)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", errs.New(errs.NotFound, "%s is absent", link)
+		return "", errs.New(errs.NotFound, "%s does not exist", link)
 	case errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.ENOTDIR):
 		return "", errs.New(errs.Conflict, "%s is not a link", link)
 	case err != nil:
@@ -176,10 +176,10 @@ func tempLink(link string) string {
 	return filepath.Join(filepath.Dir(link), linkPrefix+filepath.Base(link))
 }
 
-// prepareLink makes the new link beside the place it is meant for, and clears that of what is not a link.
+// prepareLink creates the new link under a temporary name, and moves aside any non-link at its final path.
 func prepareLink(link, target string) error {
 	temp := tempLink(link)
-	if err := removeTree(temp); err != nil { // of a run that was killed; calls for one project do not overlap
+	if err := removeTree(temp); err != nil { // left by a killed process; calls for one project do not overlap
 		return err
 	}
 	if err := os.Symlink(target, temp); err != nil {
@@ -190,14 +190,14 @@ func prepareLink(link, target string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("look at link: %w", err)
+		return fmt.Errorf("stat link: %w", err)
 	case info.Mode().Type() != fs.ModeSymlink:
 		return moveAside(link)
 	}
 	return nil
 }
 
-// renameLink puts the prepared link in its place, in one step.
+// renameLink atomically moves the prepared link into place.
 func (s *Sites) renameLink(link, target string) error {
 	s.durable.changing(link)
 	if err := os.Rename(tempLink(link), link); err != nil {

@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// marksDir has a file for each release with a mark of each file's content, which its ETag is, and its time: equal on every node,
-// and for a file that the next release has unchanged.
+// marksDir holds one file per release with the content hash (the ETag) and modification time of each file. These are
+// the same on every node, and across releases for unchanged files.
 const marksDir = "marks"
 
-// markSize is how many characters of a file's SHA-256 in hex tell it from others.
+// markSize is the number of SHA-256 hex digits in an ETag.
 const markSize = 24
 
 func marksFile(project, deployment string) string {
 	return filepath.Join(project, marksDir, deployment)
 }
 
-// writeMarks says what the files of a release that is whole hold. Without that their ETags are the release's own.
+// writeMarks records the hashes of a complete release's files. Without them, ETags are derived from the deployment ID.
 func (s *Sites) writeMarks(want release) {
 	var text bytes.Buffer
 	for _, f := range want.manifest.Files {
@@ -37,17 +37,17 @@ func (s *Sites) writeMarks(want release) {
 		return
 	}
 	if err := replace(file, text.Bytes()); err != nil {
-		slog.Warn("the checksums of a release's files cannot be stored", "project", want.project, "deployment", want.deployment, "error", err)
+		slog.Warn("failed to store the checksums of a release's files", "project", want.project, "deployment", want.deployment, "error", err)
 	}
 }
 
-// mark is what is known of a file's content.
+// mark is a file's ETag and modification time.
 type mark struct {
-	tag  string    // "" when it is not known
-	time time.Time // of the last change, zero when it is not known
+	tag  string    // "" if unknown
+	time time.Time // zero if unknown
 }
 
-// listing is what is known of all files of a release.
+// listing holds the metadata of all files in a release.
 type listing struct {
 	marks  map[string]mark // by path
 	builds builds
@@ -66,7 +66,7 @@ func (o *openRoot) hashed(name string) bool {
 	return l != nil && l.builds.hashed(name)
 }
 
-// listing gives nil when nobody has written down what the release has.
+// listing loads the release's file metadata. It returns nil if none was recorded.
 func (o *openRoot) listing() *listing {
 	if l := o.listed.Load(); l != nil {
 		return l

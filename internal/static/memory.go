@@ -7,20 +7,20 @@ import (
 
 const (
 	memoryLimit = 64 << 20 // bytes of files and their compressed forms
-	// documentCost is what a document takes besides its content.
+	// documentCost is a document's memory overhead, in addition to its content.
 	documentCost = 1 << 10
 )
 
-// memory keeps documents of open releases, the last asked for, within a bound. One that an answer is made from counts until that is
-// sent, kept or not: clients that read slowly cannot make it grow.
+// memory is a size-limited LRU cache of the documents of open releases. An evicted document counts against the limit
+// until its last response is sent, so slow clients cannot make memory grow.
 type memory struct {
 	mu    sync.Mutex
 	most  int64
 	used  int64
-	order list.List // of *document, the last asked for in front
+	order list.List // of *document, most recently used first
 }
 
-// find lends the document of a file, nil when it is not kept; give it back.
+// find returns a file's cached document, or nil. The caller must pass it to giveBack.
 func (m *memory) find(root *openRoot, name string) *document {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -32,7 +32,8 @@ func (m *memory) find(root *openRoot, name string) *document {
 	return d
 }
 
-// keep takes a document that has room already, and that who made it uses. Of two that were made at once the later one stays.
+// keep caches a document whose space is already reserved and that its builder is using. If two were built concurrently,
+// the later one wins.
 func (m *memory) keep(root *openRoot, d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -49,7 +50,7 @@ func (m *memory) keep(root *openRoot, d *document) {
 	root.documents[d.name] = d
 }
 
-// room makes room for more of a document, at the expense of those that nobody uses, and reports whether there is any.
+// room reserves n more bytes for d, evicting idle documents, and reports whether it succeeded.
 func (m *memory) room(d *document, n int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -68,7 +69,7 @@ func (m *memory) room(d *document, n int64) bool {
 	return true
 }
 
-// shrink gives back some of a document's room.
+// shrink releases n of the bytes reserved for d.
 func (m *memory) shrink(d *document, n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -76,7 +77,7 @@ func (m *memory) shrink(d *document, n int64) {
 	d.cost -= n
 }
 
-// giveBack ends the use of a document.
+// giveBack releases a reference to a document.
 func (m *memory) giveBack(d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,7 +87,7 @@ func (m *memory) giveBack(d *document) {
 	}
 }
 
-// drop keeps a document no longer. m.mu is held.
+// drop evicts a document. m.mu must be held.
 func (m *memory) drop(d *document) {
 	m.order.Remove(d.element)
 	delete(d.root.documents, d.name)

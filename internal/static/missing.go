@@ -10,15 +10,15 @@ import (
 	"strings"
 )
 
-// Nodes say in these headers of a request what its site wants for what is not there. Others must not be able to set them.
+// Nodes use these request headers to pass on a site's not-found settings. Clients must not be able to set them.
 const (
-	// SPAHeader has any value when index.html answers unknown paths without a file extension, with status 200.
+	// SPAHeader, if set, serves index.html with status 200 for unknown paths without a file extension.
 	SPAHeader = "Kontiki-Spa"
-	// NotFoundHeader is the path of the site's page for what is not there.
+	// NotFoundHeader is the path of the site's custom 404 page.
 	NotFoundHeader = "Kontiki-Not-Found"
 )
 
-// failed tells names that cannot exist from failures.
+// failed responds with "not found" if err means that the file does not exist, and otherwise returns err.
 func (a *answer) failed(err error, names ...string) error {
 	if absent(err) {
 		return a.notFound(names...)
@@ -26,9 +26,9 @@ func (a *answer) failed(err error, names ...string) error {
 	return err
 }
 
-// notFound answers a request for what is not there: with the start page of a site that is one application, else with the site's page for
-// this, if it has one. A release that was removed since it was opened lacks every file, and one that somebody deletes from lacks some,
-// which says nothing about the site.
+// notFound responds to a request for a missing file: with index.html for a single-page application, or else with the
+// site's 404 page, if any. If the file is missing only because the release was removed or damaged on this node, it
+// returns fs.ErrNotExist instead.
 func (a *answer) notFound(names ...string) error {
 	for _, page := range a.substitutes() {
 		f, info, err := a.open(page)
@@ -52,7 +52,7 @@ func (a *answer) notFound(names ...string) error {
 		a.w.Header().Set("Content-Length", strconv.FormatInt(info.Size(), 10))
 		a.w.WriteHeader(http.StatusNotFound)
 		if a.r.Method == http.MethodGet {
-			_, _ = io.CopyN(a.w, f, info.Size()) // a client that hung up learns nothing more
+			_, _ = io.CopyN(a.w, f, info.Size()) // fails only if the client has disconnected
 		}
 		return nil
 	}
@@ -63,12 +63,13 @@ func (a *answer) notFound(names ...string) error {
 	return nil
 }
 
-// vanished reports whether files that were not found are missing here only. It is asked last, so that nothing before can have missed it.
+// vanished reports whether the files are missing only on this node. It is checked last, so that it also catches a
+// removal during the earlier lookups.
 func (a *answer) vanished(names []string) bool {
 	return !a.root.named() || a.pinned && slices.ContainsFunc(names, a.root.lacks)
 }
 
-// substitutes gives the files that may answer for one that is not there, the first that is there.
+// substitutes returns the fallback pages for a missing file, in order of preference.
 func (a *answer) substitutes() (pages []string) {
 	if a.application() {
 		pages = append(pages, indexFile)
@@ -80,7 +81,7 @@ func (a *answer) substitutes() (pages []string) {
 	return append(pages, notFoundFile)
 }
 
-// application reports whether the path is for the scripts of the start page to read.
+// application reports whether the path is a route of a single-page application.
 func (a *answer) application() bool {
 	return a.pinned && a.r.Header.Get(SPAHeader) != "" && path.Ext(path.Clean(a.r.URL.Path)) == ""
 }

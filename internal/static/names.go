@@ -14,15 +14,16 @@ import (
 	"kontiki/internal/source"
 )
 
-// namesDir has a file for each release that says which files it has: so a server, which has no manifest, can tell a page that
-// the site does not have from one that is missing here.
+// namesDir holds one file per release that lists its files. The server has no manifest, and uses the list to
+// distinguish a page that does not exist from one that is missing on this node.
 const namesDir = "names"
 
 func namesFile(project, deployment string) string {
 	return filepath.Join(project, namesDir, deployment)
 }
 
-// pathsOf sets each path between two times "//", which no path has in it: so "//a/" is in it when the file a is, or one below a.
+// pathsOf encloses each path in "//", which no path contains. The result contains "//a/" exactly if a is a file or has
+// a file below it.
 func pathsOf(manifest source.Manifest) []byte {
 	out := []byte("//")
 	for _, f := range manifest.Files {
@@ -31,21 +32,21 @@ func pathsOf(manifest source.Manifest) []byte {
 	return out
 }
 
-// describe writes down what servers go by beside a release's files.
+// describe writes the metadata that servers need for a release.
 func (s *Sites) describe(want release) {
 	s.writeNames(want)
 	s.writeMarks(want)
 }
 
-// writeNames says which files a release has that is whole. Without that every missing page is one that the site does not have, so
-// what hinders it is no reason to be without the release.
+// writeNames records the file list of a complete release. A failure is only logged: without the list, every missing
+// page is simply a 404.
 func (s *Sites) writeNames(want release) {
 	file, text := namesFile(s.project(want.project), want.deployment), pathsOf(want.manifest)
 	if was, err := os.ReadFile(file); err == nil && bytes.Equal(was, text) {
 		return
 	}
 	if err := replace(file, text); err != nil {
-		slog.Warn("the list of a release's files cannot be stored", "project", want.project, "deployment", want.deployment, "error", err)
+		slog.Warn("failed to store the file list of a release", "project", want.project, "deployment", want.deployment, "error", err)
 	}
 }
 
@@ -56,7 +57,7 @@ func replace(file string, text []byte) error {
 		err = os.WriteFile(temp, text, 0o644)
 	}
 	if err == nil {
-		err = os.Chmod(temp, 0o644) // whatever the umask is: others serve from here
+		err = os.Chmod(temp, 0o644) // ignore the umask: other users serve from here
 	}
 	if err == nil {
 		err = os.Rename(temp, file)
@@ -64,18 +65,20 @@ func replace(file string, text []byte) error {
 	return err
 }
 
-// removeNames removes what describe wrote. It comes before the release's own removal, after which nobody would know of it any more.
+// removeNames removes the files that describe wrote. It runs before the release is removed, because nothing would find
+// them afterwards.
 func (s *Sites) removeNames(project, deployment string) error {
 	names, marks := namesFile(s.project(project), deployment), marksFile(s.project(project), deployment)
 	for _, f := range []string{names, tempLink(names), marks, tempLink(marks)} {
 		if err := os.Remove(f); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
-			return fmt.Errorf("remove the names of a release's files: %w", err)
+			return fmt.Errorf("remove the file list of a release: %w", err)
 		}
 	}
 	return nil
 }
 
-// lacks reports whether the release has a file of the name, or one below it. It is asked about what is not here.
+// lacks reports whether the release should have a file at or below name. It is called for names that are missing on
+// disk.
 func (o *openRoot) lacks(name string) bool {
 	names := o.names.Load()
 	if names == nil {
@@ -85,7 +88,7 @@ func (o *openRoot) lacks(name string) bool {
 		}
 		names = new(string)
 		*names = string(text)
-		o.names.Store(names) // what has this name never has other files
+		o.names.Store(names) // a release's file list never changes
 	}
 	return strings.Contains(*names, "//"+name+"/")
 }

@@ -16,13 +16,13 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// indexFiles stand for their directory, the first that is there.
+// indexFiles are a directory's index pages, in order of preference.
 var indexFiles = []string{indexFile, "index.htm"}
 
-// pageEnding is what links to a page leave out: /about is about.html.
+// pageEnding is the extension that URLs may omit: /about serves about.html.
 const pageEnding = ".html"
 
-// page gives the name of the file that a request without a redirect is answered with, "" when that has to be looked up on the disk.
+// page returns the file that serves a request without a redirect, or "" if the disk must be checked.
 func (o *openRoot) page(name string, slash bool) string {
 	l := o.listing()
 	if l == nil {
@@ -48,7 +48,8 @@ func (o *openRoot) page(name string, slash bool) string {
 	return ""
 }
 
-// openFirst opens the first of the files that is there; the error is that of the first.
+// openFirst opens the first of the files that exists. Otherwise it returns the first error, preferring a real failure
+// to "not found".
 func (a *answer) openFirst(names ...string) (f *os.File, info fs.FileInfo, name string, err error) {
 	for _, name := range names {
 		f, info, failure := a.open(name)
@@ -57,7 +58,7 @@ func (a *answer) openFirst(names ...string) (f *os.File, info fs.FileInfo, name 
 		}
 		if failure == nil {
 			failure = fs.ErrNotExist
-			_ = f.Close() // only read
+			_ = f.Close() // opened read-only
 		}
 		if err == nil || errors.Is(err, fs.ErrNotExist) && !absent(failure) {
 			err = failure
@@ -66,8 +67,8 @@ func (a *answer) openFirst(names ...string) (f *os.File, info fs.FileInfo, name 
 	return nil, nil, "", err
 }
 
-// open finds a file by its name, in whichever of its two forms an accented letter was saved: macOS packs another one than
-// browsers ask for.
+// open opens a file under either Unicode normalization form of its name, because macOS stores accented letters
+// differently from how browsers request them.
 func (a *answer) open(name string) (*os.File, fs.FileInfo, error) {
 	f, info, err := a.openExactly(name)
 	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
@@ -82,19 +83,19 @@ func (a *answer) open(name string) (*os.File, fs.FileInfo, error) {
 }
 
 func (a *answer) openExactly(name string) (*os.File, fs.FileInfo, error) {
-	f, err := a.root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe must not hold the request
+	f, err := a.root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block the request
 	if err != nil {
 		return nil, nil, err
 	}
 	info, err := f.Stat()
 	if err != nil {
-		_ = f.Close() // only read
+		_ = f.Close() // opened read-only
 		return nil, nil, err
 	}
 	return f, info, nil
 }
 
-// absent tells names that cannot exist from failures.
+// absent reports whether err means that a file does not or cannot exist.
 func absent(err error) bool {
 	for _, is := range []error{fs.ErrNotExist, syscall.ENOTDIR, syscall.ENAMETOOLONG, syscall.EINVAL, syscall.ELOOP} {
 		if errors.Is(err, is) {
@@ -108,14 +109,14 @@ const utf8Only = "; charset=utf-8"
 
 var ownCharset = regexp.MustCompile(`(?i)<meta[^>]+charset\s*=\s*["']?\s*([a-z0-9_:-]+)`)
 
-// typeOf says what a file is, and in which coding it is itself. That it is UTF-8 is said only where its beginning agrees: a page that names
-// another encoding itself is read by that.
+// typeOf returns a file's content type and, if the file itself is encoded, its encoding. It adds charset=utf-8 only if
+// the file starts with valid UTF-8 and does not declare another charset.
 func typeOf(f io.ReaderAt, name string) (contentType, coding string) {
 	ending := strings.ToLower(path.Ext(name))
 	t := types[ending]
 	if t == "" {
-		head := make([]byte, 512) // as much as counts
-		n, _ := f.ReadAt(head, 0) // what cannot be read fails when it is sent
+		head := make([]byte, 512) // all that DetectContentType uses
+		n, _ := f.ReadAt(head, 0) // a read error surfaces when the file is sent
 		return http.DetectContentType(head[:n]), ""
 	}
 	if plain, is := strings.CutSuffix(t, utf8Only); is && !readsAsUTF8(f) {
@@ -128,10 +129,10 @@ func typeOf(f io.ReaderAt, name string) (contentType, coding string) {
 }
 
 func readsAsUTF8(f io.ReaderAt) bool {
-	head := make([]byte, 1024) // as far as browsers look
+	head := make([]byte, 1024) // as much as browsers scan
 	n, err := f.ReadAt(head, 0)
 	head = head[:n]
-	if err == nil { // the last character may be cut
+	if err == nil { // the last character may be truncated
 		for i := 0; i < utf8.UTFMax && len(head) > 0 && !utf8.Valid(head); i++ {
 			head = head[:len(head)-1]
 		}

@@ -17,22 +17,22 @@ import (
 	"kontiki/internal/source"
 )
 
-// release names one release and what it has to be.
+// release identifies a release and its expected content.
 type release struct {
 	project, deployment string
 	manifest            source.Manifest
 	deep                bool // compare contents too, not only names, sizes and modes
 }
 
-// EnsureRelease makes the release be there, as its manifest says and durable. When it is there nothing is done but a
-// quick comparison; when it is partial or wrong it is replaced. extract is called with an empty directory and must fill
-// it with verified content, as source.Extract does. The errors are extract's, DiskFull, Digest when what was extracted
-// is not what the manifest says, and those of the file system; a failed release leaves nothing behind.
+// EnsureRelease ensures that a release exists, matches its manifest and is durable. An existing release gets only a
+// quick check; a partial or wrong one is replaced. extract must fill an empty directory with verified content, as
+// source.Extract does. EnsureRelease returns extract's errors, file system errors, DiskFull, or Digest if the result
+// does not match the manifest. A failure leaves nothing behind.
 func (s *Sites) EnsureRelease(ctx context.Context, project, deployment string, manifest source.Manifest, extract func(dst string) error) error {
 	return s.ensureRelease(ctx, release{project, deployment, manifest, false}, extract)
 }
 
-// RepairRelease is EnsureRelease with every byte compared, for a release that may have been altered.
+// RepairRelease is like EnsureRelease but also compares file contents, for a release that may have been modified.
 func (s *Sites) RepairRelease(ctx context.Context, project, deployment string, manifest source.Manifest, extract func(dst string) error) error {
 	return s.ensureRelease(ctx, release{project, deployment, manifest, true}, extract)
 }
@@ -58,7 +58,7 @@ func (s *Sites) ensureRelease(ctx context.Context, want release, extract func(ds
 		return s.durable.ensure(final, "")
 	case errs.NotFound, errs.Digest:
 	default:
-		return err // not known to be wrong, so not to be replaced
+		return err // the check failed, so do not replace a release that may be fine
 	}
 	temp, err := s.extract(ctx, want, extract)
 	if err == nil {
@@ -68,19 +68,19 @@ func (s *Sites) ensureRelease(ctx context.Context, want release, extract func(ds
 		s.describe(want)
 	}
 	if temp != "" {
-		err = errors.Join(err, removeTree(temp)) // what failed, or what was replaced
+		err = errors.Join(err, removeTree(temp)) // the failed or the replaced directory
 	}
 	return err
 }
 
-// extract fills a temporary directory with the release, and makes it durable. The directory is given also on failure.
+// extract fills a temporary directory with the release and syncs it. It returns the directory even on failure.
 func (s *Sites) extract(ctx context.Context, want release, extract func(dst string) error) (string, error) {
 	temp := filepath.Join(s.releases(want.project), tempPrefix+want.deployment+"-"+rand.Text())
 	if err := fault.Point("static.extract.before"); err != nil {
 		return "", err
 	}
 	if err := disk.Room(s.static, want.manifest.Bytes()); err != nil {
-		return "", fmt.Errorf("no room for the release: %w", err)
+		return "", fmt.Errorf("not enough disk space for the release: %w", err)
 	}
 	if err := os.Mkdir(temp, 0o755); err != nil {
 		return "", disk.Error(err, "create release directory")
@@ -100,7 +100,7 @@ func (s *Sites) extract(ctx context.Context, want release, extract func(dst stri
 	return temp, s.syncer.Sync(ctx)
 }
 
-// publish gives a durable directory its name. What had the name before is at temp afterwards.
+// publish renames a synced directory to final. Anything that was at final ends up at temp.
 func (s *Sites) publish(temp, final string) error {
 	if err := fault.Point("static.release.rename.before"); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (s *Sites) publish(temp, final string) error {
 		err = exchange(temp, final)
 	}
 	if err != nil {
-		return disk.Error(err, "name release")
+		return disk.Error(err, "rename release directory")
 	}
 	s.server.forget(final)
 	if err := s.durable.ensure(final, ""); err != nil {
@@ -123,8 +123,8 @@ func (s *Sites) publish(temp, final string) error {
 	return fault.Point("static.release.rename.after")
 }
 
-// exchange swaps two names in one step, so that readers find the wrong one or the right one but always one. A file
-// system that cannot do that leaves a moment without.
+// exchange swaps two paths atomically, so that readers always find a release. On a file system that cannot do that, it
+// is briefly missing.
 func exchange(temp, final string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, temp, unix.AT_FDCWD, final, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {
@@ -133,7 +133,7 @@ func exchange(temp, final string) error {
 	return err
 }
 
-// exchangeByRenames is safe to be killed in: what it leaves then is a left-over and an absent or a right release.
+// exchangeByRenames is crash-safe: a kill leaves a leftover directory, and a release that is either missing or correct.
 func exchangeByRenames(temp, final string) error {
 	old := filepath.Join(filepath.Dir(final), oldPrefix+filepath.Base(final)+"-"+rand.Text())
 	if err := os.Rename(final, old); err != nil {
@@ -145,8 +145,8 @@ func exchangeByRenames(temp, final string) error {
 	return os.Rename(old, temp)
 }
 
-// RemoveRelease deletes a release and its left-overs. One that is absent is a success; the one current points to is
-// refused with code Conflict.
+// RemoveRelease deletes a release and its leftovers. A missing release is not an error; the current one is rejected
+// with code Conflict.
 func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) error {
 	leave, err := s.enter(ctx, project, deployment)
 	if err != nil {
@@ -176,8 +176,8 @@ func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) e
 	return removeAll(dir, tempPrefix+deployment+"-", oldPrefix+deployment+"-")
 }
 
-// RemoveProject deletes the project's webroot link, releases and links. A project that is absent is a success; what
-// stands in its place without being ours stays.
+// RemoveProject deletes the project's webroot link, releases and links. A missing project is not an error. Foreign
+// files in its place are kept.
 func (s *Sites) RemoveProject(ctx context.Context, project string) error {
 	leave, err := s.enter(ctx, project)
 	if err != nil {
@@ -199,7 +199,7 @@ func (s *Sites) RemoveProject(ctx context.Context, project string) error {
 	return s.remove(s.project(project), filepath.Join(s.static, oldPrefix+project+"-"+rand.Text()))
 }
 
-// remove takes something's name away at once and then deletes it, so that it is never there in part.
+// remove renames path to old before deleting it, so that a partly deleted directory is never visible.
 func (s *Sites) remove(path, old string) error {
 	if err := fault.Point("static.remove.before"); err != nil {
 		return err

@@ -16,23 +16,23 @@ import (
 const (
 	// maxRoots is how many releases are held open at once.
 	maxRoots = 128
-	// maxFiles is how many files those may have whose files are known by name. One takes 200 bytes.
+	// maxFiles limits the total number of files in the listings of open releases. Each takes 200 bytes.
 	maxFiles = 1_000_000
-	// lookAgain is how long a path is taken to mean what it did, where who changes releases tells.
+	// lookAgain is how long a path lookup is cached when this process is notified of release changes.
 	lookAgain = 100 * time.Millisecond
 )
 
-// roots keeps the directories of releases open that were asked for last. What a path means is looked up every time, so
-// a release that was replaced, by whatever process, is never served from the old directory. Where this process makes the releases it
-// forgets what it changes, and only somebody's hand may be noticed a moment later.
+// roots keeps the most recently used release directories open. Paths are looked up on every request, so a release that
+// another process replaced is never served from its old directory. If this process manages the releases, it invalidates
+// entries itself and caches lookups briefly, so only manual changes are noticed late.
 type roots struct {
-	told  bool // of all changes but those by hand
+	told  bool // notified of all changes except manual ones
 	mu    sync.Mutex
 	open  map[string]*openRoot
 	order list.List // of *openRoot, the last used in front
-	files int       // of the open ones whose files are known
-	most  int       // of files, unless one release has more
-	// memory has files of the open ones. Its lock is taken within that of roots, never around it.
+	files int       // total files in the loaded listings
+	most  int       // limit for files, unless a single release exceeds it
+	// memory caches the files of open releases. Lock order: roots.mu, then memory.mu.
 	memory memory
 }
 
@@ -40,30 +40,30 @@ type roots struct {
 type openRoot struct {
 	*os.Root
 	path    string
-	release []string               // its name, as a header
-	names   atomic.Pointer[string] // the listing of its files, once somebody asked for it
+	release []string               // its name, as a header value
+	names   atomic.Pointer[string] // its file list, loaded on demand
 	listed  atomic.Pointer[listing]
-	reading sync.Mutex // held while that is read, which takes long for a large site
+	reading sync.Mutex // held while the listing loads, which is slow for a large site
 	info    fs.FileInfo
 	element *list.Element
-	looked  time.Time // when the path last led here
+	looked  time.Time // when the path was last verified
 	users   int
-	files   int  // how many it adds to those of roots
+	files   int  // its share of roots.files
 	dropped bool // closed by its last user
 
-	compared  sync.Map             // by name, whether what is compressed holds the file beside it
-	documents map[string]*document // of memory, by name
-	forgotten bool                 // of memory: nothing more is kept
+	compared  sync.Map             // by name: whether a precompressed file matches its original
+	documents map[string]*document // cached documents by name; managed by memory
+	forgotten bool                 // managed by memory: nothing more is cached
 }
 
-// named reports whether the directory still has its name.
+// named reports whether the directory is still at its path.
 func (o *openRoot) named() bool {
 	info, err := os.Lstat(o.path)
 	return err == nil && os.SameFile(info, o.info)
 }
 
-// acquire gives the directory at path, which must be below base without any link on the way; release it. The error is
-// fs.ErrNotExist when there is none.
+// acquire returns the open directory at path, which must be below base with no links in between. The caller must
+// release it. A missing directory is fs.ErrNotExist.
 func (c *roots) acquire(base, path string) (*openRoot, error) {
 	now := time.Now()
 	if o := c.recent(path, now); o != nil {
@@ -71,7 +71,7 @@ func (c *roots) acquire(base, path string) (*openRoot, error) {
 	}
 	info, err := os.Lstat(path)
 	if err != nil {
-		return nil, fmt.Errorf("look at release: %w", err)
+		return nil, fmt.Errorf("stat release: %w", err)
 	}
 	if !info.IsDir() {
 		return nil, fmt.Errorf("release is a %s: %w", info.Mode().Type(), fs.ErrNotExist)
@@ -86,7 +86,7 @@ func (c *roots) acquire(base, path string) (*openRoot, error) {
 	return c.add(&openRoot{Root: root, path: path, release: []string{filepath.Base(path)}, info: info, looked: now, users: 1}), nil
 }
 
-// recent gives the directory of a path that was looked at a moment ago.
+// recent returns the directory for a path that was verified within lookAgain, or nil.
 func (c *roots) recent(path string, now time.Time) *openRoot {
 	if !c.told {
 		return nil
@@ -101,7 +101,7 @@ func (c *roots) recent(path string, now time.Time) *openRoot {
 	return o
 }
 
-// doubt has the path looked at again.
+// doubt forces the next request to verify the path again.
 func (c *roots) doubt(o *openRoot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,7 +129,7 @@ func (c *roots) known(path string, info fs.FileInfo, now time.Time) *openRoot {
 func openRelease(base, path string, info fs.FileInfo) (*os.Root, error) {
 	for dir := filepath.Dir(path); dir != base; dir = filepath.Dir(dir) {
 		if ok, err := realDir(dir); err != nil || !ok {
-			return nil, errors.Join(err, fmt.Errorf("a directory above the release is not ours: %w", fs.ErrNotExist))
+			return nil, errors.Join(err, fmt.Errorf("a parent of the release is not a real directory: %w", fs.ErrNotExist))
 		}
 	}
 	root, err := os.OpenRoot(path)
@@ -141,7 +141,7 @@ func openRelease(base, path string, info fs.FileInfo) (*os.Root, error) {
 		err = fmt.Errorf("release was replaced meanwhile: %w", fs.ErrNotExist)
 	}
 	if err != nil {
-		_ = root.Close() // only read
+		_ = root.Close() // opened read-only
 		return nil, err
 	}
 	return root, nil
@@ -154,7 +154,7 @@ func (c *roots) add(o *openRoot) *openRoot {
 		c.open = map[string]*openRoot{}
 	}
 	if other := c.open[o.path]; other != nil {
-		c.drop(other) // opened by two at once
+		c.drop(other) // opened by two requests concurrently
 	}
 	o.element = c.order.PushFront(o)
 	c.open[o.path] = o
@@ -172,7 +172,7 @@ func (c *roots) drop(o *openRoot) {
 	o.dropped = true
 	c.memory.forget(o)
 	if o.users == 0 {
-		_ = o.Close() // only read
+		_ = o.Close() // opened read-only
 	}
 }
 
@@ -187,7 +187,7 @@ func (c *roots) release(o *openRoot) {
 		}
 	}
 	if o.users--; o.users == 0 && o.dropped {
-		_ = o.Close() // only read
+		_ = o.Close() // opened read-only
 	}
 }
 

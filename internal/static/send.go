@@ -11,14 +11,14 @@ import (
 
 var nosniff = []string{"nosniff"}
 
-// How long clients may keep an answer.
+// Cache-Control values.
 var (
-	askAgain    = []string{"no-cache"} // keep it, but ask: the next release may be live by then
+	askAgain    = []string{"no-cache"} // cache but revalidate: a new release may be live
 	keep        = []string{"public, max-age=31536000, immutable"}
-	keepPrivate = []string{"private, max-age=31536000, immutable"} // what was sent for a password is for nobody else
+	keepPrivate = []string{"private, max-age=31536000, immutable"} // authenticated responses must not be shared
 )
 
-// send answers with one form of a document. f is the document's open file, nil when the form is in memory.
+// send responds with one form of a document. f is the document's open file, or nil if the form is in memory.
 func (a *answer) send(d *document, sent *form, f *os.File) {
 	if sent.body == nil && sent.name != "" {
 		other, _, err := a.openExactly(sent.name)
@@ -45,9 +45,9 @@ func (a *answer) send(d *document, sent *form, f *os.File) {
 	}
 	if sent.body != nil && !conditional(a.r) {
 		h["Content-Length"] = sent.length
-		a.w.WriteHeader(http.StatusOK) // also for HEAD: who serves this may have headers to add
+		a.w.WriteHeader(http.StatusOK) // also for HEAD: a wrapping handler may add headers here
 		if a.r.Method == http.MethodGet {
-			_, _ = a.w.Write(sent.body) // a client that hung up learns nothing more
+			_, _ = a.w.Write(sent.body) // fails only if the client has disconnected
 		}
 		return
 	}
@@ -59,7 +59,7 @@ func (a *answer) send(d *document, sent *form, f *os.File) {
 	http.ServeContent(exact{a.w, sent.length}, a.comparable(d, changed), "", changed, content)
 }
 
-// conditions are the headers of requests that not every answer suits.
+// conditions are the headers of conditional and range requests.
 var conditions = []string{"If-None-Match", "Range", "If-Modified-Since", "If-Match", "If-Unmodified-Since"}
 
 func conditional(r *http.Request) bool {
@@ -71,8 +71,9 @@ func conditional(r *http.Request) bool {
 	return false
 }
 
-// comparable gives the request without conditions that a time cannot answer. All forms of a file have one time, so it does not say of
-// which a client has the beginning. And after a rollback a file is older than the one that the client has, and has changed all the same.
+// comparable returns the request without the conditions that a timestamp cannot decide. All forms of a file share one
+// time, so a date in If-Range does not identify the form being resumed. And after a rollback, a file has changed
+// although it is older than the client's copy.
 func (a *answer) comparable(d *document, modified time.Time) *http.Request {
 	r := a.r
 	if begun := r.Header.Get("If-Range"); begun != "" && !strings.Contains(begun, `"`) && a.wanted(d) != (accepted{}) {
@@ -81,7 +82,7 @@ func (a *answer) comparable(d *document, modified time.Time) *http.Request {
 	return sinceExactly(r, modified)
 }
 
-// sinceExactly gives the request without its If-Modified-Since when that is another time than the file's.
+// sinceExactly removes If-Modified-Since from the request unless it equals the file's time.
 func sinceExactly(r *http.Request, modified time.Time) *http.Request {
 	const header = "If-Modified-Since"
 	if since, err := http.ParseTime(r.Header.Get(header)); err != nil || since.Equal(modified) {
@@ -96,8 +97,8 @@ func without(r *http.Request, header string) *http.Request {
 	return r
 }
 
-// exact puts right what http.ServeContent says of an answer: it leaves out how long a whole one with a coding is, and a refusal is not
-// to be kept.
+// exact corrects the headers of http.ServeContent, which omits Content-Length for encoded content. It also keeps error
+// responses from being cached.
 type exact struct {
 	http.ResponseWriter
 	length []string
@@ -115,5 +116,5 @@ func (e exact) WriteHeader(status int) {
 	e.ResponseWriter.WriteHeader(status)
 }
 
-// ReadFrom implements io.ReaderFrom, by which the kernel sends files.
+// ReadFrom implements io.ReaderFrom, which enables sendfile.
 func (e exact) ReadFrom(r io.Reader) (int64, error) { return io.Copy(e.ResponseWriter, r) }

@@ -14,19 +14,19 @@ import (
 	"kontiki/errs"
 )
 
-// ReleaseHeader names the release: in a request the one that is asked for, in an answer the one that gave it.
+// ReleaseHeader names the release that a request asks for, or that served a response.
 const ReleaseHeader = "Kontiki-Release"
 
 const (
 	indexFile    = "index.html"
 	notFoundFile = "404.html"
-	// lookups is how often a release is looked for that is gone a moment later.
+	// lookups is the number of attempts to serve a release that disappears during the request.
 	lookups = 3
 )
 
-// Server serves releases from the directory that holds the projects' directories. Each answer is made of one release
-// alone. An answer of ServeProject without ReleaseHeader comes from no site: 503 when the release, or what is asked for of it, is
-// missing here and was asked for by name, so that another node can be asked. What the release never had is 404.
+// Server serves releases from the directory that holds all projects. Each response comes from a single release. If a
+// requested release or one of its files is missing on this node, ServeProject responds with 503 and no ReleaseHeader,
+// so that the caller can try another node. A file that the release never had is a 404.
 type Server struct {
 	dir   string
 	roots roots
@@ -37,19 +37,19 @@ func NewServer(dir string) *Server {
 	return &Server{dir: filepath.Clean(dir), roots: roots{most: maxFiles, memory: memory{most: memoryLimit}}}
 }
 
-// Close frees what is held open. The Server can be used on.
+// Close closes the open directories. The Server remains usable.
 func (s *Server) Close() { s.roots.forget(s.dir) }
 
 // forget frees a directory that was replaced or removed, and those below it.
 func (s *Server) forget(path string) { s.roots.forget(path) }
 
-// ServeRelease answers from the given release. An error means that the release is not here, or cannot be opened, and
-// that nothing was written: another node can be asked.
+// ServeRelease serves a request from the given release. An error means that the release is missing or cannot be opened,
+// and that nothing was written, so another node can be tried.
 func (s *Server) ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error {
 	pinned := asked{project: project, deployment: deployment, pinned: true}
 	err := s.serve(w, r, pinned)
 	for i := 1; i < lookups && errors.Is(err, fs.ErrNotExist); i++ {
-		err = s.serve(w, r, pinned) // it may have been replaced under the request
+		err = s.serve(w, r, pinned) // it may have been replaced during the request
 	}
 	if err != nil {
 		w.Header().Del(ReleaseHeader)
@@ -57,8 +57,8 @@ func (s *Server) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 	return err
 }
 
-// ServeProject answers from the project's current release. With trustHeader a request may ask for another one in
-// ReleaseHeader; set it only where requests come from nodes alone.
+// ServeProject serves a request from the project's current release. With trustHeader, ReleaseHeader can select another
+// release; set it only if all requests come from nodes.
 func (s *Server) ServeProject(w http.ResponseWriter, r *http.Request, project string, trustHeader bool) {
 	if pinned := r.Header.Get(ReleaseHeader); trustHeader && pinned != "" {
 		if err := s.ServeRelease(w, r, project, pinned); err != nil {
@@ -68,7 +68,7 @@ func (s *Server) ServeProject(w http.ResponseWriter, r *http.Request, project st
 	}
 	err := s.serveCurrent(w, r, project)
 	for i := 1; i < lookups && errors.Is(err, fs.ErrNotExist); i++ {
-		err = s.serveCurrent(w, r, project) // current may have moved on, and its release been removed
+		err = s.serveCurrent(w, r, project) // the current link may have changed, and its old release been removed
 	}
 	if err != nil {
 		unavailable(w, project, err)
@@ -86,14 +86,15 @@ func (s *Server) serveCurrent(w http.ResponseWriter, r *http.Request, project st
 	return s.serve(w, r, asked{project: project, deployment: current})
 }
 
-// asked is what a request is for.
+// asked identifies the site that a request is for.
 type asked struct {
-	project, deployment string // no deployment: a directory that may change
-	// pinned is set when nodes ask for that very release, which is one of theirs and which another one has too.
+	project, deployment string // deployment is "" for a mutable directory
+	// pinned is set if a node requested this exact release, which another node may also have.
 	pinned bool
 }
 
-// serve answers, or returns an error when the release cannot be opened or vanished and nothing was written.
+// serve writes the response. If the release cannot be opened or has disappeared, it writes nothing and returns an
+// error.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, a asked) error {
 	if !validProject(a.project) || !validDeployment(a.deployment) {
 		return fs.ErrNotExist
@@ -110,7 +111,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, a asked) error {
 	return err
 }
 
-// ServeFolder answers from a directory of dir that is no project's: a site as it lies there, which may change.
+// ServeFolder serves a subdirectory of dir that is not a project and whose files may change.
 func (s *Server) ServeFolder(w http.ResponseWriter, r *http.Request, name string) {
 	root, err := s.roots.acquire(s.dir, filepath.Join(s.dir, name))
 	if err == nil {
@@ -122,7 +123,7 @@ func (s *Server) ServeFolder(w http.ResponseWriter, r *http.Request, name string
 	}
 }
 
-// give answers from an open directory; the error is one of serve.
+// give serves a request from an open directory. Its errors are the same as serve's.
 func (s *Server) give(w http.ResponseWriter, r *http.Request, root *openRoot, what asked) error {
 	h := w.Header()
 	h["X-Content-Type-Options"] = nosniff
@@ -138,8 +139,8 @@ func (s *Server) give(w http.ResponseWriter, r *http.Request, root *openRoot, wh
 		return err
 	}
 	if err != nil {
-		slog.Error("static file cannot be served", "directory", root.path, "deployment", what.deployment, "error", err)
-		http.Error(w, "500 the file cannot be read", http.StatusInternalServerError)
+		slog.Error("failed to serve a static file", "directory", root.path, "deployment", what.deployment, "error", err)
+		http.Error(w, "500 internal server error", http.StatusInternalServerError)
 	}
 	return nil
 }
@@ -147,14 +148,14 @@ func (s *Server) give(w http.ResponseWriter, r *http.Request, root *openRoot, wh
 func unavailable(w http.ResponseWriter, project string, err error) {
 	code := errs.CodeOf(err)
 	if !errors.Is(err, fs.ErrNotExist) && code != errs.NotFound && code != errs.Conflict {
-		slog.Error("release cannot be opened", "project", project, "error", err)
+		slog.Error("failed to open a release", "project", project, "error", err)
 	}
 	w.Header().Del(ReleaseHeader)
 	w.Header().Set("Retry-After", "1")
-	http.Error(w, "503 this release is not on this node", http.StatusServiceUnavailable)
+	http.Error(w, "503 service unavailable", http.StatusServiceUnavailable)
 }
 
-// answer is one request to one release.
+// answer is the state of one request to one release.
 type answer struct {
 	w      http.ResponseWriter
 	r      *http.Request
@@ -163,8 +164,8 @@ type answer struct {
 	asked
 }
 
-// give writes the answer; an error means that nothing was written: fs.ErrNotExist that the whole release vanished, any
-// other that the disk failed.
+// give writes the response. On error nothing was written: fs.ErrNotExist means that the release disappeared, and
+// anything else is a disk error.
 func (a *answer) give() error {
 	clean := path.Clean("/" + a.r.URL.Path)
 	name := strings.TrimPrefix(clean, "/")
@@ -195,7 +196,7 @@ func (a *answer) give() error {
 	return nil
 }
 
-// directory answers with the directory's own page, or with the page that has its name.
+// directory serves a directory's index page, or else the page with the directory's name.
 func (a *answer) directory(name, clean string, slash bool) error {
 	var pages []string
 	for _, index := range indexFiles {
@@ -208,14 +209,14 @@ func (a *answer) directory(name, clean string, slash bool) error {
 	if err != nil {
 		return a.first(append(pages, name+pageEnding)...)
 	}
-	_ = f.Close() // only read
+	_ = f.Close() // opened read-only
 	// Links in a page are relative to its directory.
 	to := url.URL{Path: clean + "/", RawQuery: a.r.URL.RawQuery}
 	http.Redirect(a.w, a.r, to.String(), http.StatusMovedPermanently)
 	return nil
 }
 
-// first answers with the first of the files that is there.
+// first serves the first of the files that exists.
 func (a *answer) first(names ...string) error {
 	f, info, name, err := a.openFirst(names...)
 	if err != nil {
@@ -226,7 +227,7 @@ func (a *answer) first(names ...string) error {
 	return nil
 }
 
-// content sends a file. The times on the disk tell nothing of a release, for nodes may have extracted it at different ones.
+// content sends a file. For a release it ignores the times on disk, which can differ between nodes.
 func (a *answer) content(f *os.File, info fs.FileInfo, name string) {
 	if a.deployment == "" {
 		kind, coding := typeOf(f, name)
@@ -242,7 +243,7 @@ func (a *answer) content(f *os.File, info fs.FileInfo, name string) {
 	a.send(d, a.choose(d, f), f)
 }
 
-// fromMemory answers without looking at the disk, if it can.
+// fromMemory serves the request from the cache, without disk access, and reports whether it could.
 func (a *answer) fromMemory(name string, slash bool) bool {
 	if a.deployment == "" {
 		return false

@@ -1,4 +1,4 @@
-// Package static keeps the releases of static sites on one node's disk, the links that name the current one, and
+// Package static stores the releases of static sites on a node's disk, manages the links to the current ones, and
 // serves them over HTTP.
 //
 //	<data>/static/<project>/releases/<deployment>/…               immutable
@@ -6,13 +6,13 @@
 //	<data>/static/<project>/current -> releases/<deployment>
 //	<data>/www/<project> -> ../static/<project>/current
 //
-// Sites changes the disk. Every Ensure… looks at what is there, acts on the difference only, and may be killed at any
-// instant and run again. A release appears under its name whole and durable or not at all; a link changes by rename(2),
-// so it is the old or the new one and never absent before LeaveCurrent or RemoveProject. No link is followed in doing so: what somebody else put in the
-// place of a directory or link of ours is moved aside, not deleted. One process at a time may own a data directory;
-// within it Sites may be used concurrently, and changes of one project wait for one another; looking waits for nothing.
+// Sites modifies the disk. Every Ensure method is idempotent: it changes only what differs, and can be killed at any
+// point and run again. A release appears atomically, complete and durable. Links are replaced with rename(2), so a link
+// is never missing before LeaveCurrent or RemoveProject. Links are never followed, and foreign files in the
+// place of a directory or link are moved aside, not deleted. Only one process may own a data directory.
+// Sites is safe for concurrent use: changes to one project are serialized, and reads never block.
 //
-// Server only reads, needs no Sites and may run in other processes; it may be used concurrently.
+// Server only reads, needs no Sites and may run in other processes. It is safe for concurrent use.
 package static
 
 import (
@@ -36,7 +36,7 @@ const (
 	tempPrefix  = ".tmp-"   // a release being extracted
 	oldPrefix   = ".old-"   // something being deleted
 	linkPrefix  = ".link-"  // a link about to be renamed
-	asidePrefix = ".aside-" // something foreign that stood in the way; never touched again
+	asidePrefix = ".aside-" // a foreign file that was in the way; never touched again
 )
 
 // Syncer makes everything written before the call durable.
@@ -44,7 +44,7 @@ type Syncer interface {
 	Sync(ctx context.Context) error
 }
 
-// Sites is the releases and links below one data directory.
+// Sites manages the releases and links in one data directory.
 type Sites struct {
 	static  string // <data>/static
 	www     string // <data>/www
@@ -54,7 +54,7 @@ type Sites struct {
 	durable durable
 }
 
-// Open makes the directories and removes what a process that was killed left half done.
+// Open creates the directories and removes the leftovers of a killed process.
 func Open(dataDir string, syncer Syncer) (*Sites, error) {
 	s := &Sites{static: filepath.Join(dataDir, "static"), www: filepath.Join(dataDir, "www"), syncer: syncer}
 	for _, dir := range []string{s.static, s.www} {
@@ -70,10 +70,10 @@ func Open(dataDir string, syncer Syncer) (*Sites, error) {
 	return s, nil
 }
 
-// Server serves these sites in this process.
+// Server returns the server for these sites in this process.
 func (s *Sites) Server() *Server { return s.server }
 
-// Close frees what serving holds open.
+// Close closes the server's open directories.
 func (s *Sites) Close() { s.server.Close() }
 
 func (s *Sites) removeLeftOvers() error {
@@ -102,7 +102,7 @@ func (s *Sites) removeLeftOvers() error {
 	return nil
 }
 
-// Projects gives the names of all projects that have a directory here, sorted.
+// Projects returns the sorted names of all projects that have a directory here.
 func (s *Sites) Projects() ([]string, error) {
 	entries, err := os.ReadDir(s.static)
 	if err != nil {
@@ -120,7 +120,7 @@ func (s *Sites) Projects() ([]string, error) {
 func (s *Sites) project(project string) string  { return filepath.Join(s.static, project) }
 func (s *Sites) releases(project string) string { return filepath.Join(s.static, project, releasesDir) }
 
-// enter checks names and waits until no other call changes the project. leave must be called.
+// enter validates the names and locks the project. The caller must call leave.
 func (s *Sites) enter(ctx context.Context, project string, deployments ...string) (leave func(), err error) {
 	if err := checkNames(project, deployments...); err != nil {
 		return nil, err
@@ -166,19 +166,19 @@ func only(s string, allowed func(byte) bool) bool {
 	return true
 }
 
-// realDir reports whether a directory is there that is no link to one. Other things in its place are not.
+// realDir reports whether path is a directory and not a link to one.
 func realDir(path string) (bool, error) {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at directory: %w", err)
+		return false, fmt.Errorf("stat directory: %w", err)
 	}
 	return info.IsDir(), nil
 }
 
-// ensureDir makes a real directory, moving aside what stands in its place.
+// ensureDir creates a directory, moving aside anything else at that path.
 func ensureDir(path string) error {
 	info, err := os.Lstat(path)
 	if err == nil && info.IsDir() {
@@ -188,12 +188,12 @@ func ensureDir(path string) error {
 		err = moveAside(path)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look at directory: %w", err)
+		return fmt.Errorf("stat directory: %w", err)
 	}
 	if err := os.Mkdir(path, 0o755); err != nil {
 		return disk.Error(err, "create directory")
 	}
-	if err := os.Chmod(path, 0o755); err != nil { // whatever the umask is: others serve from here
+	if err := os.Chmod(path, 0o755); err != nil { // ignore the umask: other users serve from here
 		return fmt.Errorf("create directory: %w", err)
 	}
 	return disk.SyncDir(filepath.Dir(path))
@@ -202,7 +202,7 @@ func ensureDir(path string) error {
 func moveAside(path string) error {
 	dir, base := filepath.Split(path)
 	if err := os.Rename(path, filepath.Join(dir, asidePrefix+base+"-"+rand.Text())); err != nil {
-		return disk.Error(err, "move aside what is not ours")
+		return disk.Error(err, "move an unexpected file aside")
 	}
 	return nil
 }
@@ -211,7 +211,7 @@ func moveAside(path string) error {
 func removeAll(dir string, prefixes ...string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("look for left-overs: %w", err)
+		return fmt.Errorf("list leftovers: %w", err)
 	}
 	for _, e := range entries {
 		for _, p := range prefixes {
@@ -225,7 +225,7 @@ func removeAll(dir string, prefixes ...string) error {
 	return nil
 }
 
-// removeTree removes a directory, also one whose directories were made read-only. Links in it are not followed.
+// removeTree removes a directory, even if it has read-only subdirectories. It does not follow links.
 func removeTree(path string) error {
 	if os.RemoveAll(path) == nil {
 		return nil
@@ -234,7 +234,7 @@ func removeTree(path string) error {
 		if err == nil && d.IsDir() {
 			return os.Chmod(p, 0o700)
 		}
-		return nil // RemoveAll below tells what cannot be helped
+		return nil // RemoveAll below reports any remaining problem
 	})
 	if err := os.RemoveAll(path); err != nil {
 		return fmt.Errorf("remove directory: %w", err)

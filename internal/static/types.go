@@ -1,7 +1,7 @@
 package static
 
-// types is the content types by extension. The system's table is not asked: every node must answer the same. What is
-// not here is told by its first bytes.
+// types maps extensions to content types. The system's table is not used, because all nodes must respond identically.
+// Other types are detected from the content.
 var types = map[string]string{
 	".aac": "audio/aac", ".apng": "image/apng", ".atom": "application/atom+xml", ".avif": "image/avif",
 	".bin": "application/octet-stream", ".bmp": "image/bmp", ".css": "text/css; charset=utf-8",

@@ -14,8 +14,9 @@ import (
 	"kontiki/inventory"
 )
 
-// Verify compares a release with its manifest and changes nothing in it: names, sizes and modes, and with through, which the files
-// are read through, their content too. NotFound: it is absent; Digest: it differs; any other error says nothing about it.
+// Verify compares a release's names, sizes and modes with its manifest, without modifying it. If through is not nil, it
+// also compares the contents, reading each file through it. It returns NotFound if the release is missing and Digest if
+// it differs; any other error means that the check could not be completed.
 func (s *Sites) Verify(project, deployment string, manifest source.Manifest, through func(io.Reader) io.Reader) error {
 	if err := checkNames(project, deployment); err != nil {
 		return err
@@ -33,8 +34,8 @@ func (s *Sites) Verify(project, deployment string, manifest source.Manifest, thr
 	return err
 }
 
-// describeEarlier writes down what servers go by where the version that made the release did not. Where the project is being changed the
-// next time will do.
+// describeEarlier writes the serving metadata for a release created by an older Kontiki version. If the project is
+// locked, it leaves that to the next call.
 func (s *Sites) describeEarlier(want release) {
 	if _, err := os.Lstat(marksFile(s.project(want.project), want.deployment)); !errors.Is(err, fs.ErrNotExist) {
 		return
@@ -51,7 +52,7 @@ func (s *Sites) describeEarlier(want release) {
 	}
 }
 
-// Disk tells how much room there is where the releases are.
+// Disk returns the free and total space of the disk that holds the releases.
 func (s *Sites) Disk() (inventory.Disk, error) {
 	free, total, err := disk.Space(s.static)
 	return inventory.Disk{Free: free, Total: total}, err

@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	// pollEvery is how often every project's current link is looked at, and how soon a project is watched.
+	// pollEvery is the interval for checking every project's current link and adding new watches.
 	pollEvery = 2 * time.Second
-	// mostWatches bounds what is asked of the kernel; projects beyond that are only polled.
+	// mostWatches limits the inotify watches; further projects are only polled.
 	mostWatches = 6000
-	// gather is how long what happens is gathered before it is told.
+	// gather is how long events are batched before they are reported.
 	gather = 20 * time.Millisecond
 
 	watched = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MOVED_TO | unix.IN_CLOSE_WRITE | unix.IN_ATTRIB |
 		unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_ONLYDIR | unix.IN_DONT_FOLLOW | unix.IN_EXCL_UNLINK
 )
 
-// Watch tells which of the served projects may have changed on the disk, until ctx ends: their webroot and current links,
-// the names of their releases, and the files at the top of the one that serves. served gives the deployment that serves, by
-// project; changed is called by one goroutine, also for what this process has changed itself. Without the kernel's help,
-// which an error tells of at the end, every project's current link is still looked at every two seconds.
+// Watch reports which served projects may have changed on disk, until ctx is done. It watches their webroot and current
+// links, their release directories and the top-level files of the live release. served returns the live deployment by
+// project. changed is called from one goroutine, even for this process's own changes. Without inotify, Watch still
+// polls the current links every two seconds, and returns the inotify error when it stops.
 func (s *Sites) Watch(ctx context.Context, served func() map[string]string, changed func(projects []string)) error {
 	w := &watch{sites: s, served: served, found: map[string]bool{}, paths: map[string]int{}, wds: map[int]place{}}
 	var failed error
@@ -43,13 +43,13 @@ func (s *Sites) Watch(ctx context.Context, served func() map[string]string, chan
 		f := os.NewFile(uintptr(w.fd), "inotify")
 		done := make(chan struct{})
 		go func() { defer close(done); read(ctx, f, events) }()
-		defer func() { _ = f.Close(); <-done }() // which ends the reading
+		defer func() { _ = f.Close(); <-done }() // closing f stops the reader
 	}
 	w.run(ctx, events, changed)
 	return failed
 }
 
-// read passes on what the kernel says until the file is closed.
+// read forwards inotify events until the file is closed.
 func read(ctx context.Context, f *os.File, events chan<- []byte) {
 	for {
 		b := make([]byte, 64<<10)
@@ -65,18 +65,18 @@ func read(ctx context.Context, f *os.File, events chan<- []byte) {
 	}
 }
 
-// place is what a watch is on: a folder of a project, or with "" the one of all projects or of all webroots.
+// place is a watched directory. project is "" for the parent of all projects or of all webroots.
 type place struct{ path, project string }
 
 type watch struct {
 	sites  *Sites
 	served func() map[string]string
-	fd     int               // -1 without
-	serves map[string]string // as served said last
+	fd     int               // -1 without inotify
+	serves map[string]string // the last result of served
 	found  map[string]bool
 	paths  map[string]int // → watch descriptor
 	wds    map[int]place
-	full   bool // the kernel gives no more watches
+	full   bool // the kernel's watch limit was reached
 }
 
 func (w *watch) run(ctx context.Context, events <-chan []byte, changed func([]string)) {
@@ -103,7 +103,7 @@ func (w *watch) run(ctx context.Context, events <-chan []byte, changed func([]st
 	}
 }
 
-// poll looks at every project's current link and has watched what is not yet, or not any more.
+// poll checks every project's current link, and adds and removes watches as needed.
 func (w *watch) poll() {
 	served := w.served()
 	w.serves = served
@@ -134,14 +134,14 @@ func (w *watch) add(path, project string) {
 	wd, err := unix.InotifyAddWatch(w.fd, path, watched)
 	if err != nil {
 		w.full = errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.ENOMEM)
-		return // what is not there the poll, or who looks, finds missing
+		return // a missing directory is detected by polling or by the caller
 	}
 	if old, known := w.wds[wd]; known {
 		delete(w.paths, old.path)
 	}
 	w.paths[path], w.wds[wd] = wd, place{path, project}
 	if project != "" {
-		w.found[project] = true // it may have changed before
+		w.found[project] = true // it may have changed before it was watched
 	}
 }
 
@@ -149,11 +149,11 @@ func (w *watch) drop(wd int, remove bool) {
 	delete(w.paths, w.wds[wd].path)
 	delete(w.wds, wd)
 	if remove {
-		_, _ = unix.InotifyRmWatch(w.fd, uint32(wd)) // one that the kernel has dropped is what is wanted
+		_, _ = unix.InotifyRmWatch(w.fd, uint32(wd)) // the kernel may have removed it already
 	}
 }
 
-// take reads the kernel's events.
+// take parses inotify events.
 func (w *watch) take(b []byte) {
 	for len(b) >= unix.SizeofInotifyEvent {
 		wd, mask, length := int(int32(binary.NativeEndian.Uint32(b))), binary.NativeEndian.Uint32(b[4:]), int(binary.NativeEndian.Uint32(b[12:]))
@@ -182,7 +182,7 @@ func (w *watch) event(wd int, mask uint32, name string) {
 	}
 	project := at.project
 	switch {
-	case strings.HasPrefix(name, "."): // on its way in or out, by us
+	case strings.HasPrefix(name, "."): // our own temporary files
 		return
 	case project == "":
 		project = name

@@ -1,8 +1,9 @@
-// Package pgserver runs PostgreSQL servers of one's own: made by initdb in a short temporary folder, reached through a unix
-// socket in it only, run as an unprivileged user when the caller is root (PostgreSQL refuses root), and gone when closed. It
-// speaks to them with their own programs, so that package mirror stays the one that knows their client.
+// Package pgserver runs private, temporary PostgreSQL servers. Each is created by initdb in a temporary directory with
+// a short path, listens only on a Unix socket there, and is removed when closed. If the caller is root, which
+// PostgreSQL rejects, it runs as an unprivileged user. The package uses PostgreSQL's own programs, so that only package
+// mirror imports the driver.
 //
-// A Server's methods are for one goroutine at a time, but for Query and Create.
+// Except for Query and Create, a Server's methods are not safe for concurrent use.
 package pgserver
 
 import (
@@ -21,15 +22,15 @@ import (
 	"kontiki/internal/base/scratch"
 )
 
-// Options say how a server is made.
+// Options configure a server.
 type Options struct {
-	// Durable leaves fsync on. Without it a server is faster, and only a crash of the whole machine can tell.
+	// Durable keeps fsync on. Without it the server is faster, and loses data only if the machine crashes.
 	Durable bool
-	// Settings go over the server's defaults, as name=value.
+	// Settings override the server's defaults, as name=value.
 	Settings []string
 }
 
-// Server is a PostgreSQL server of its caller's own.
+// Server is a private PostgreSQL server.
 type Server struct {
 	programs string // folder of initdb, postgres and psql
 	own      *scratch.Dir
@@ -37,13 +38,13 @@ type Server struct {
 	as       *syscall.Credential
 	settings []string
 	cmd      *exec.Cmd
-	done     chan struct{} // closed when the process has ended
+	done     chan struct{} // closed when the process has exited
 }
 
 // Superuser owns everything in the server.
 const Superuser = "kontiki"
 
-// New starts a server; Close ends it and removes its files.
+// New starts a server. Close stops it and removes its files.
 func New(o Options) (*Server, error) {
 	programs, err := Programs()
 	if err != nil {
@@ -53,7 +54,7 @@ func New(o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The path of a socket has to be short. The folder is its owner's alone: whoever reaches the socket is the superuser.
+	// A socket path must be short. The directory is private, because anyone who can reach the socket is the superuser.
 	own, err := scratch.New("/tmp", "kpgs-", nil)
 	if err != nil {
 		return nil, err
@@ -72,12 +73,12 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-// Programs gives the folder of the PostgreSQL programs: KONTIKI_PG_BIN, which scripts/setup prints, else one of those
-// where they usually are.
+// Programs returns the directory of the PostgreSQL programs: KONTIKI_PG_BIN, which scripts/setup prints, or else a
+// standard location.
 func Programs() (string, error) {
 	if dir := os.Getenv("KONTIKI_PG_BIN"); dir != "" {
 		if !complete(dir) {
-			return "", fmt.Errorf("KONTIKI_PG_BIN is %s, where not all programs of PostgreSQL are: scripts/setup postgres prints the right one", dir)
+			return "", fmt.Errorf("KONTIKI_PG_BIN is %s, which lacks some PostgreSQL programs: scripts/setup postgres prints the right directory", dir)
 		}
 		return dir, nil
 	}
@@ -93,7 +94,7 @@ func Programs() (string, error) {
 	found = append(found, filepath.SplitList(os.Getenv("PATH"))...)
 	i := slices.IndexFunc(found, complete)
 	if i < 0 {
-		return "", errors.New("the programs of PostgreSQL (initdb, postgres, psql) are not found: scripts/setup postgres installs them")
+		return "", errors.New("PostgreSQL programs (initdb, postgres, psql) not found: scripts/setup postgres installs them")
 	}
 	return found[i], nil
 }
@@ -108,7 +109,7 @@ func complete(dir string) bool {
 	return true
 }
 
-// unprivileged gives the user that the server runs as, nil for the caller's own.
+// unprivileged returns the user that the server runs as, or nil for the current user.
 func unprivileged() (*syscall.Credential, error) {
 	if os.Getuid() != 0 {
 		return nil, nil
@@ -148,7 +149,7 @@ func (s *Server) Data() string { return filepath.Join(s.dir, "data") }
 // Dir is the folder of the server's socket.
 func (s *Server) Dir() string { return s.dir }
 
-// Command gives one of the PostgreSQL programs, as the server's user.
+// Command returns a command that runs a PostgreSQL program as the server's user.
 func (s *Server) Command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(s.programs, name), args...)
 	cmd.Dir = s.dir
@@ -165,7 +166,7 @@ func (s *Server) run(name string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// Launch starts the process, of a server that was ended once more, and waits until it answers.
+// Launch starts or restarts the server process and waits until it is ready.
 func (s *Server) Launch() error {
 	log, err := os.OpenFile(filepath.Join(s.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -178,7 +179,7 @@ func (s *Server) Launch() error {
 	}
 	s.cmd = s.Command("postgres", args...)
 	s.cmd.Stdout, s.cmd.Stderr = log, log
-	s.cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // nobody else would end it
+	s.cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // stop it if this process dies
 	if err := s.cmd.Start(); err != nil {
 		return fmt.Errorf("start postgres: %w", err)
 	}
@@ -190,7 +191,7 @@ func (s *Server) Launch() error {
 	return s.ready()
 }
 
-// ready waits until the server answers.
+// ready waits until the server accepts queries.
 func (s *Server) ready() error {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -207,11 +208,11 @@ func (s *Server) ready() error {
 		case <-s.done:
 		}
 		text, err := os.ReadFile(filepath.Join(s.dir, "log"))
-		return fmt.Errorf("postgres does not start: %w: %s", errors.Join(last, err), text[max(0, len(text)-2000):])
+		return fmt.Errorf("postgres failed to start: %w: %s", errors.Join(last, err), text[max(0, len(text)-2000):])
 	}
 }
 
-// Close ends the server and removes its files.
+// Close stops the server and removes its files.
 func (s *Server) Close() error {
 	if s.cmd != nil && s.cmd.Process != nil {
 		s.Continue()
@@ -220,29 +221,29 @@ func (s *Server) Close() error {
 	return s.own.Remove()
 }
 
-// Query runs SQL as the superuser and gives its rows: one a line, columns separated by "|".
+// Query runs SQL as the superuser and returns one row per line, with columns separated by "|".
 func (s *Server) Query(database, sql string) (string, error) {
 	out, err := s.run("psql", "--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set", "ON_ERROR_STOP=1", "--dbname", database, "--command", sql)
 	return strings.TrimSpace(out), err
 }
 
-// Create makes an empty database and gives the way to it.
+// Create creates an empty database and returns its DSN.
 func (s *Server) Create(name string) (dsn string, err error) {
 	if _, err := s.Query("postgres", "CREATE DATABASE "+name+" TEMPLATE template0"); err != nil {
-		return "", fmt.Errorf("make database %s: %w", name, err)
+		return "", fmt.Errorf("create database %s: %w", name, err)
 	}
 	return s.DSN(s.dir, name), nil
 }
 
-// DSN gives the way to a database through the server's socket in the folder dir, which is Dir or leads to it.
+// DSN returns the connection string for a database through the socket in dir, which is Dir or a proxy to it.
 func (s *Server) DSN(dir, database string) string {
 	return fmt.Sprintf("host=%s port=5432 user=%s dbname=%s sslmode=disable", dir, Superuser, database)
 }
 
-// Pid is the server's first process.
+// Pid returns the ID of the server's main process.
 func (s *Server) Pid() int { return s.cmd.Process.Pid }
 
-// Running reports whether the server's process has not ended.
+// Running reports whether the server process is running.
 func (s *Server) Running() bool {
 	select {
 	case <-s.done:

@@ -9,31 +9,31 @@ import (
 	"time"
 )
 
-// Stop ends the server in good order: open transactions are rolled back, connections closed.
+// Stop shuts the server down cleanly, rolling back open transactions and closing connections.
 func (s *Server) Stop() { s.end(syscall.SIGINT) }
 
-// Kill ends the server at once, as a crash would: it recovers when it is started again.
+// Kill stops the server immediately, like a crash. It recovers on the next start.
 func (s *Server) Kill() { s.end(syscall.SIGQUIT) }
 
 func (s *Server) end(signal syscall.Signal) {
-	_ = s.cmd.Process.Signal(signal) // one that has ended is what is wanted
+	_ = s.cmd.Process.Signal(signal) // it may have exited already
 	select {
 	case <-s.done:
 	case <-time.After(30 * time.Second):
-		_ = s.cmd.Process.Signal(syscall.SIGQUIT) // the same
+		_ = s.cmd.Process.Signal(syscall.SIGQUIT) // it may have exited already
 		<-s.done
 	}
 }
 
-// Pause stops all of the server's processes where they are: connections stay open, and nobody answers.
+// Pause freezes all server processes. Connections stay open but get no response.
 func (s *Server) Pause() {
-	_ = s.cmd.Process.Signal(syscall.SIGSTOP) // first, so that there are no new ones
+	_ = s.cmd.Process.Signal(syscall.SIGSTOP) // first, so that it starts no new children
 	for _, pid := range s.children() {
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 	}
 }
 
-// Continue lets a paused server go on.
+// Continue resumes a paused server.
 func (s *Server) Continue() {
 	for _, pid := range s.children() {
 		_ = syscall.Kill(pid, syscall.SIGCONT)
@@ -41,7 +41,7 @@ func (s *Server) Continue() {
 	_ = s.cmd.Process.Signal(syscall.SIGCONT)
 }
 
-// children are the server's processes besides the first; each is its own process group.
+// children returns the server's child processes. Each has its own process group.
 func (s *Server) children() (pids []int) {
 	entries, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
@@ -50,9 +50,9 @@ func (s *Server) children() (pids []int) {
 	for _, name := range entries {
 		text, err := os.ReadFile(name)
 		if err != nil {
-			continue // it has ended
+			continue // it has exited
 		}
-		_, rest, _ := strings.Cut(string(text), ") ") // the name of a program may have anything in it
+		_, rest, _ := strings.Cut(string(text), ") ") // the program name may contain spaces
 		if f := strings.Fields(rest); len(f) > 1 && f[1] == strconv.Itoa(s.cmd.Process.Pid) {
 			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(name)))
 			if err == nil {

@@ -15,16 +15,16 @@ import (
 	"time"
 )
 
-// Authority certifies servers.
+// Authority is a test CA for server certificates.
 type Authority struct {
 	t    testing.TB
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	// File has its own certificate, in PEM.
+	// File is the path of the CA certificate, in PEM.
 	File string
 }
 
-// NewAuthority makes one that nobody knows yet.
+// NewAuthority creates a new CA.
 func NewAuthority(t testing.TB) *Authority {
 	t.Helper()
 	a := &Authority{t: t, File: filepath.Join(t.TempDir(), "ca.pem")}
@@ -42,7 +42,7 @@ func NewAuthority(t testing.TB) *Authority {
 	return a
 }
 
-// Certify gives a certificate for an address and its key, in PEM.
+// Certify returns a certificate for an IP address and its key, as PEM.
 func (a *Authority) Certify(address string) (cert, key []byte) {
 	a.t.Helper()
 	server := template("server")
@@ -61,7 +61,7 @@ func template(name string) *x509.Certificate {
 		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour)}
 }
 
-// sign makes a certificate with a new key; the first is the authority's own.
+// sign creates a certificate with a new key. The first one is the self-signed CA certificate.
 func (a *Authority) sign(c *x509.Certificate) (der []byte, key *ecdsa.PrivateKey) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

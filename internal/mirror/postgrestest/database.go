@@ -20,10 +20,10 @@ var shared struct {
 // Options are those of pgserver.
 type Options = pgserver.Options
 
-// Server is a PostgreSQL server of a test's own.
+// Server is a PostgreSQL server for tests.
 type Server struct{ *pgserver.Server }
 
-// Start starts a server that ends with the test.
+// Start starts a server that stops when the test ends.
 func Start(t testing.TB, o Options) *Server {
 	t.Helper()
 	s, err := pgserver.New(o)
@@ -38,7 +38,7 @@ func Start(t testing.TB, o Options) *Server {
 	return &Server{s}
 }
 
-// Main runs a package's tests and then ends the server they have shared: TestMain calls it.
+// Main runs a package's tests and then stops the shared server. Call it from TestMain.
 func Main(m *testing.M) int {
 	code := m.Run()
 	if shared.server != nil && shared.err == nil {
@@ -50,7 +50,8 @@ func Main(m *testing.M) int {
 	return code
 }
 
-// Shared gives the server that the package's tests share, starting it the first time; nobody may stop, pause or restore it.
+// Shared returns the server that the package's tests share, starting it on first use. Tests must not stop, pause or
+// restore it.
 func Shared(t testing.TB) *Server {
 	t.Helper()
 	shared.once.Do(func() {
@@ -67,7 +68,7 @@ func Shared(t testing.TB) *Server {
 // databases counts the databases of this process.
 var databases atomic.Int64
 
-// Database makes a fresh, empty database, which goes with the test.
+// Database creates an empty database that is dropped when the test ends.
 func (s *Server) Database(t testing.TB) *Database {
 	t.Helper()
 	d := &Database{Server: s, Name: fmt.Sprintf("test%d", databases.Add(1))}
@@ -80,8 +81,7 @@ func (s *Server) Database(t testing.TB) *Database {
 	return d
 }
 
-// Schema makes a fresh, empty schema in a database that others use too; it goes with the test. It is made faster than a
-// database.
+// Schema creates an empty schema in a shared database and drops it when the test ends. It is faster than Database.
 func (s *Server) Schema(t testing.TB) *Database {
 	t.Helper()
 	d := &Database{Server: s, Name: "postgres", schema: fmt.Sprintf("test%d", databases.Add(1))}
@@ -108,10 +108,10 @@ func (d *Database) create(t testing.TB) {
 	}
 }
 
-// DSN gives the way to the database through the server's own socket, DSNThrough through one in another folder.
+// DSN returns the connection string for the server's own socket.
 func (d *Database) DSN() string { return d.DSNThrough(d.Server.Dir()) }
 
-// DSNThrough gives the way to the database through a socket in the folder.
+// DSNThrough returns the connection string for a socket in dir.
 func (d *Database) DSNThrough(dir string) string {
 	dsn := d.Server.DSN(dir, d.Name)
 	if d.schema != "" {
@@ -120,7 +120,7 @@ func (d *Database) DSNThrough(dir string) string {
 	return dsn
 }
 
-// Exec runs SQL as the superuser and gives its rows: one a line, columns separated by "|".
+// Exec runs SQL as the superuser and returns one row per line, with columns separated by "|".
 func (d *Database) Exec(t testing.TB, sql string) string {
 	t.Helper()
 	if d.schema != "" {
@@ -133,7 +133,7 @@ func (d *Database) Exec(t testing.TB, sql string) string {
 	return out
 }
 
-// Wipe replaces the database or schema by an empty one of the same name, whoever is connected to it.
+// Wipe replaces the database or schema with an empty one of the same name, even if it has connections.
 func (d *Database) Wipe(t testing.TB) {
 	t.Helper()
 	if d.schema != "" {

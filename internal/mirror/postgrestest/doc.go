@@ -1,4 +1,3 @@
-// Package postgrestest gives tests PostgreSQL servers of their own, which are gone after the test, or are shared by the tests
-// of a package, each of which has a database or a schema to itself. Those methods that take a test end it when something is
-// missing.
+// Package postgrestest provides PostgreSQL servers for tests: private ones that are removed after the test, or a shared
+// one in which each test has its own database or schema. Methods that take a testing.TB fail the test on error.
 package postgrestest

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Again starts the server that was ended once more, over what it had.
+// Again restarts a stopped server with its existing data.
 func (s *Server) Again(t testing.TB) {
 	t.Helper()
 	if err := s.Launch(); err != nil {
@@ -16,7 +16,7 @@ func (s *Server) Again(t testing.TB) {
 	}
 }
 
-// Backup copies the server's data, for Restore. The server is ended for it and started again.
+// Backup stops the server, copies its data for Restore, and restarts it.
 func (s *Server) Backup(t testing.TB) (name string) {
 	t.Helper()
 	s.Stop()
@@ -26,7 +26,7 @@ func (s *Server) Backup(t testing.TB) (name string) {
 	return name
 }
 
-// Restore gives the server, which is ended for it, the data of a backup, as an operator would after a loss.
+// Restore stops the server, replaces its data with a backup and restarts it, as an operator would after data loss.
 func (s *Server) Restore(t testing.TB, backup string) {
 	t.Helper()
 	s.Stop()

@@ -15,18 +15,19 @@ import (
 	"kontiki/internal/mirror/pgserver"
 )
 
-// poolers counts those of this process.
+// poolers counts the poolers started by this process.
 var poolers atomic.Int64
 
-// Pooler is a PgBouncer before a server. It ends with its test.
+// Pooler is a PgBouncer in front of a server. It stops when the test ends.
 type Pooler struct {
-	Dir    string // of its socket: Database.DSNThrough leads through it
+	Dir    string // directory of its socket, for Database.DSNThrough
 	server *Server
 	cmd    *exec.Cmd
 	log    string
 }
 
-// Pooler starts a PgBouncer with the settings that it comes with but for its pool_mode, session or transaction, and those given.
+// Pooler starts a PgBouncer with the given pool_mode (session or transaction) and extra settings, and defaults
+// otherwise.
 func (s *Server) Pooler(t testing.TB, mode string, more ...string) *Pooler {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
@@ -51,14 +52,14 @@ func (s *Server) Pooler(t testing.TB, mode string, more ...string) *Pooler {
 	return p
 }
 
-// other gives a program that is none of PostgreSQL's, as the server's user.
+// other returns a command that runs a non-PostgreSQL program as the server's user.
 func (s *Server) other(program string, args ...string) *exec.Cmd {
 	cmd := s.Command("psql")
 	cmd.Path, cmd.Args = program, append([]string{filepath.Base(program)}, args...)
 	return cmd
 }
 
-// Start starts the pooler, once more when it was stopped, and waits until it listens.
+// Start starts or restarts the pooler and waits until it listens.
 func (p *Pooler) Start(t testing.TB) {
 	t.Helper()
 	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -68,7 +69,7 @@ func (p *Pooler) Start(t testing.TB) {
 	defer log.Close()
 	cmd := p.server.other(p.cmd.Path, p.cmd.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // nobody else would end it
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // stop it if this process dies
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -81,11 +82,11 @@ func (p *Pooler) Start(t testing.TB) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	said, _ := os.ReadFile(p.log) // whatever there is
+	said, _ := os.ReadFile(p.log) // only for diagnostics
 	t.Fatalf("PgBouncer does not listen: %s", said)
 }
 
-// Stop ends the pooler and all connections through it.
+// Stop stops the pooler and closes all connections through it.
 func (p *Pooler) Stop(t testing.TB) {
 	t.Helper()
 	if p.cmd.ProcessState != nil {
@@ -94,5 +95,5 @@ func (p *Pooler) Stop(t testing.TB) {
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Error(err)
 	}
-	_ = p.cmd.Wait() // however it ends
+	_ = p.cmd.Wait() // the exit status does not matter
 }

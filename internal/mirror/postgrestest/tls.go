@@ -11,13 +11,13 @@ import (
 	"kontiki/internal/mirror/pgserver"
 )
 
-// TLSServer is a server that is also reached over TCP, by TLS only, at two addresses of loopback that nobody else has.
+// TLSServer is a server that also accepts TLS-only TCP connections on two random loopback addresses.
 type TLSServer struct {
 	*Server
 	Addresses [2]string
 }
 
-// StartTLS starts such a server. Its certificate is for the first of its addresses.
+// StartTLS starts a TLSServer whose certificate is valid for its first address.
 func StartTLS(t testing.TB, ca *Authority) *TLSServer {
 	t.Helper()
 	net := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))
@@ -37,7 +37,7 @@ func StartTLS(t testing.TB, ca *Authority) *TLSServer {
 	return s
 }
 
-// put writes a file into the server's data, as the server's.
+// put writes a file in the data directory, owned by the server's user.
 func (s *Server) put(t testing.TB, name string, content []byte) {
 	t.Helper()
 	path := filepath.Join(s.Data(), name)
@@ -54,7 +54,7 @@ func (s *Server) put(t testing.TB, name string, content []byte) {
 	}
 }
 
-// DSNOver gives the way to the database over TCP, with what libpq is told of TLS.
+// DSNOver returns the connection string for TCP, with the given libpq TLS options.
 func (d *Database) DSNOver(address, tls string) string {
 	return fmt.Sprintf("host=%s port=5432 user=%s dbname=%s %s", address, pgserver.Superuser, d.Name, tls)
 }
