@@ -73,7 +73,7 @@ func TestFilesOfVariablesAreNotUploaded(t *testing.T) {
 		if code != ExitOK || node.made.Spec.Env["PASSWORD"] != canary {
 			t.Fatalf("exit code %d, sent %v\n%s", code, node.made.Spec.Env, problems)
 		}
-		if want := "  + upload 2 files, 107 B\n    do not upload .env, shop.env, staging.env, which only the variables come from\n"; !strings.Contains(problems, want) {
+		if want := "  + upload 2 files, 107 B\n    skip .env, shop.env, staging.env: used only for variables\n"; !strings.Contains(problems, want) {
 			t.Errorf("the plan is:\n%s", problems)
 		}
 		if diff := cmp.Diff([]string{"index.html", "kontiki.yaml"}, packed(t, node.archive)); diff != "" {
@@ -140,7 +140,7 @@ func TestLinesOfASitesRulesThatHaveNoEffectAreInThePlan(t *testing.T) {
 	if err := os.CopyFS(filepath.Join(folder, "out"), os.DirFS(siteFolder(t, map[string]string{"index.html": "x", "_headers": "X-A: b"}))); err != nil {
 		t.Fatal(err)
 	}
-	for output, want := range map[string]string{"": "line 2 of _redirects is left out", "out": "line 1 of _headers is left out"} {
+	for output, want := range map[string]string{"": "line 2 of _redirects is ignored", "out": "line 1 of _headers is ignored"} {
 		c := content{path: folder}
 		if err := c.list(&fsm.Build{Output: output}); err != nil {
 			t.Fatal(err)

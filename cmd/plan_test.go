@@ -35,16 +35,16 @@ func TestRenderPlan(t *testing.T) {
   - cancel #3, which is queued
     wait for #2, which is running; this plan does not include its changes
   + run deployment #4 on n1
-  ~ replace #1 (v1), which serves until then
+  ~ replace #1 (v1), which stays live until then
 `},
 		{"no node is ready", api.Plan{Project: "hello", Number: 2}, content{files: 1, bytes: 1}, `Plan for project hello:
   + upload 1 file, 1 B
-  + run deployment #2 on no node, because none that can run it is ready
+  + run deployment #2 on no node, because no eligible node is ready
 `},
 		{"more replicas than nodes", api.Plan{Project: "hello", Number: 2, Replicas: 99, Nodes: []string{"n1", "n2"}}, content{files: 1, bytes: 1}, `Plan for project hello:
   + upload 1 file, 1 B
   + run deployment #2 on n1, n2
-  ! nodes are missing for 97 of its 99 replicas: it is degraded until there are enough
+  ! no node is available for 97 of 99 replicas: the project is degraded until more nodes are ready
 `},
 		{"a container beside the old one", api.Plan{Project: "app", Number: 4, Nodes: []string{"n2"}, Replaces: &older,
 			PlanSource: api.PlanSource{Source: fsm.SourceImage, Kind: fsm.ArtifactImage, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
@@ -52,9 +52,9 @@ func TestRenderPlan(t *testing.T) {
 			`Plan for project app:
   + pull image nginx:1.27
   + run deployment #4 on n2
-  ~ replace #1 (v1), which serves until then
-  - remove the container of #1 on n1, after it has answered its requests
-  - remove the container of #1 on n2, after it has answered its requests
+  ~ replace #1 (v1), which stays live until then
+  - remove the container of #1 on n1 after its in-flight requests finish
+  - remove the container of #1 on n2 after its in-flight requests finish
 `},
 		{"changes and undecided nodes", api.Plan{Project: "app", Number: 2, NodesPending: true, Replicas: 2, Changes: []api.PlanChange{
 			{Action: api.PlanAdd, Message: "add domain c.example.org"}, {Action: api.PlanUpdate, Message: "change port"},
@@ -95,7 +95,7 @@ func TestRenderPlan(t *testing.T) {
     the data in /data is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails
     kept data hides the image's own files there; to use those, set image_volumes: fresh
   + run deployment #4 on n1
-  ~ replace #1 (v1), which serves until then
+  ~ replace #1 (v1), which stays live until then
 `},
 		{"a repository in place of a container with volumes", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{StopFirst: true, Supposed: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
@@ -113,9 +113,9 @@ func TestRenderPlan(t *testing.T) {
   + upload app.tar, 10 B
   ! if its kontiki.yaml has volumes, the container of #1 on n1 stops first
   + run deployment #4 on n1
-  ~ replace #1 (v1), which serves until then
-  - remove the container of #1 on n1, after it has answered its requests
-  - remove the container of #1 on n2, after it has answered its requests
+  ~ replace #1 (v1), which stays live until then
+  - remove the container of #1 on n1 after its in-flight requests finish
+  - remove the container of #1 on n2 after its in-flight requests finish
 `},
 		{"a folder without its large files", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},
 			content{files: 3, bytes: 10, lacking: []string{"a.png", "b.png"}}, `Plan for project app:

@@ -161,7 +161,7 @@ func wantPage(t *testing.T, ingress, host, want string) {
 func failingDeployment(t *testing.T, l live, ingress string) {
 	noIndex := siteFolder(t, map[string]string{"page.txt": "no index"})
 	_, said := l.run(ExitDeployment, "deploy", noIndex, "--project", "hello")
-	for _, want := range []string{"~ replace #2 (again), which serves until then", "failed in building on node dev", "index.html", "last log lines:", "hint: ", "the version that served before still serves", "next: ", "kontiki status "} {
+	for _, want := range []string{"~ replace #2 (again), which stays live until then", "failed in building on node dev", "index.html", "last log lines:", "hint: ", "the version that served before still serves", "next: ", "kontiki status "} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not said:\n%s", want, said)
 		}

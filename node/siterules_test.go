@@ -66,7 +66,7 @@ func TestASiteBringsItsRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	said := fmt.Sprint(logs.Lines)
-	for _, want := range []string{"line 2 of _redirects is left out", "line 3 of _headers is left out"} {
+	for _, want := range []string{"line 2 of _redirects is ignored", "line 3 of _headers is ignored"} {
 		if !strings.Contains(said, want) || !strings.Contains(d.PhaseMetadata["warning"], want) {
 			t.Errorf("%q is in neither or one of %s and %v", want, said, d.PhaseMetadata)
 		}

@@ -50,7 +50,7 @@ func TestADeploymentIsWatchedWhileItsLeaderDies(t *testing.T) {
 	p := newPerson(t, balance(t, c).api.api)
 	p.signIn(c.token)
 	p.press("shop")
-	p.sees("Versions")
+	p.sees("Deployments")
 
 	d := c.source(t, "shop", api.Deploy{Git: &fsm.Git{URL: url, Ref: "main"}})
 	p.sees("pulling source")
@@ -199,8 +199,8 @@ func TestAFolderIsDroppedAndGoneBackFrom(t *testing.T) {
 
 	p.press("shop")
 	p.press("Roll back to #1")
-	p.sees("Back to #1?")
-	p.sees("Nothing is pulled or built. #2 serves until then.")
+	p.sees("Roll back to #1?")
+	p.sees("Nothing is pulled or built. #2 stays live until the rollback completes.")
 	serves("dropped")
 	p.confirm("Roll back to #1")
 	p.finds("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
@@ -226,20 +226,20 @@ func TestAViewerMayLook(t *testing.T) {
 	p := newPerson(t, c.nodes[0].api)
 	p.open(link.Path + "#" + link.EscapedFragment())
 	p.fill("New password", password)
-	p.fill("The same again", password+"\r")
+	p.fill("Confirm password", password+"\r")
 	p.press("Sign out")
-	p.fill("Name", "vera")
+	p.fill("Username", "vera")
 	p.fill("Password", password+"\r")
 	p.press("shop")
 	p.press("Roll back to #1")
-	p.sees("Back to #1?")
+	p.sees("Roll back to #1?")
 
 	// Her page still has the button that she might press a moment ago.
 	admin("user", "set", "vera", "--role", "viewer")
 	p.confirm("Roll back to #1")
 	p.finds("see why not", "document.querySelector('#back .problem')?.textContent.includes('deployer')")
 	p.open("/projects/shop?back=1")
-	p.sees("takes the role deployer")
+	p.sees("requires the deployer role")
 	if !asks[bool](p, fmt.Sprintf(named, quoted("Roll back to #1"), quoted("button"))+".disabled") {
 		t.Error("a viewer can press the button")
 	}

@@ -8,24 +8,24 @@ import (
 	"sync/atomic"
 )
 
-// maxKept is how many bytes of a request's body are kept, for a request that nobody took to be sent again.
+// maxKept is how many bytes of a request body are buffered for retries.
 const maxKept = 64 << 10
 
-var errGone = errors.New("the beginning of the request's body is not kept any more")
+var errGone = errors.New("the request body is no longer buffered")
 
-// kept is a request's body whose beginning can be read again. A nil one is that of a request without.
+// kept is a request body that can be replayed from the start. It is nil for a request without a body.
 type kept struct {
 	from io.Reader
-	last *bodyReader // of the attempt before
-	lost atomic.Bool // more was read than is kept
+	last *bodyReader // reader of the previous attempt
+	lost atomic.Bool // more was read than is buffered
 
 	mu   sync.Mutex // held while from is read
-	head []byte     // the bytes read, the first ones
-	read int        // how many were read
-	end  error      // of from
+	head []byte     // the buffered start of the body
+	read int        // total bytes read
+	end  error      // the error that ended from
 }
 
-// keep takes the request's body over.
+// keep takes ownership of the request's body.
 func keep(r *http.Request) *kept {
 	if r.Body == nil || r.Body == http.NoBody {
 		return nil
@@ -33,11 +33,11 @@ func keep(r *http.Request) *kept {
 	return &kept{from: r.Body}
 }
 
-// whole reports whether the body can be read from the beginning.
+// whole reports whether the body can still be replayed.
 func (k *kept) whole() bool { return k == nil || !k.lost.Load() }
 
-// again gives the request with its body from the beginning. An attempt before may still have somebody who reads: it reads
-// no further, and what it has begun to read is not lost.
+// again returns the request with its body rewound. It closes the previous attempt's reader, which may still be in use;
+// data from a read in progress is kept.
 func (k *kept) again(r *http.Request) *http.Request {
 	if k == nil {
 		return r
@@ -51,7 +51,7 @@ func (k *kept) again(r *http.Request) *http.Request {
 	return out
 }
 
-// bodyReader reads a kept body once. Closing it leaves the body open: the server closes that.
+// bodyReader reads a kept body once. Closing it does not close the underlying body, which belongs to the server.
 type bodyReader struct {
 	*kept
 	closed atomic.Bool

@@ -3,6 +3,7 @@ package ingress
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -187,7 +188,7 @@ func (w *world) nodes(ids ...string) map[string]*node {
 	all := map[string]*node{}
 	for _, id := range ids {
 		n := &node{site: newSite()}
-		n.Ingress = New(Config{NodeID: id, States: w.fsm, Local: n.site, Peers: net})
+		n.Ingress = New(Config{Logger: slog.New(rejections), NodeID: id, States: w.fsm, Local: n.site, Peers: net})
 		n.users = httptest.NewServer(n.Handler())
 		n.peers = httptest.NewServer(n.RelayHandler())
 		w.t.Cleanup(n.users.Close)

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// vigil looks after an attempt on another node until its answer begins. How long that takes is the application's affair: sent
-// elsewhere, the request would have it do its work again. But a node that hangs takes requests and never answers, so the node
-// itself is asked whether it is there, and given up when it does not say so. The function ends the vigil, and reports false
-// when the node had been given up.
+// vigil monitors the liveness of another node until its response starts. There is no response timeout here, because a
+// retry would make a slow application repeat its work. But a hung node accepts requests and never responds, so the node
+// is pinged, and giveUp is called if it does not reply. The returned function stops monitoring and reports false if
+// giveUp was called.
 func (g *Ingress) vigil(ctx context.Context, node string, giveUp func()) (end func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
-	var over atomic.Bool // the answer has begun or the node is given up, whichever was first
+	var over atomic.Bool // set by whichever comes first: the response or giveUp
 	first := time.AfterFunc(g.patience, func() {
 		for g.isThere(ctx, node) {
 			select {
@@ -35,18 +35,18 @@ func (g *Ingress) vigil(ctx context.Context, node string, giveUp func()) (end fu
 	}
 }
 
-// isThere reports whether the node answers at all while the patience lasts.
+// isThere reports whether the node replies to a ping within the timeout.
 func (g *Ingress) isThere(ctx context.Context, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, g.patience)
 	defer cancel()
 	return g.tell(ctx, node, noteThere) == nil
 }
 
-// tell gives another node's ingress a note and waits until it has it.
+// tell sends a control message to another node's ingress and waits for the reply.
 func (g *Ingress) tell(ctx context.Context, node, note string) error {
 	base, transport, ok := g.cfg.Peers.Peer(node)
 	if !ok {
-		return fmt.Errorf("node %q is not known: %w", node, errUnsent)
+		return fmt.Errorf("unknown node %q: %w", node, errUnsent)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base, nil)
 	if err != nil {
@@ -56,7 +56,7 @@ func (g *Ingress) tell(ctx context.Context, node, note string) error {
 	req.Header.Set(HeaderNode, g.cfg.NodeID)
 	res, err := transport.RoundTrip(req)
 	if err != nil {
-		return fmt.Errorf("tell node %q: %w", node, err)
+		return fmt.Errorf("notify node %q: %w", node, err)
 	}
 	return res.Body.Close()
 }

@@ -7,23 +7,24 @@ import (
 	"sync/atomic"
 )
 
-// duplex lets an application answer while it reads, over HTTP/1 too: the server would hold the answer until it has the rest of the body.
-// end is called when the request is answered. A connection on which a part of the body was left unread serves no other request.
+// duplex lets an application respond while it is still reading the request. Over HTTP/1 the server would otherwise hold
+// the response until the body is consumed. Call end after the response: it prevents reuse of a connection with an
+// unread body.
 func duplex(w http.ResponseWriter, r *http.Request) (end func()) {
-	short := r.ContentLength >= 0 && r.ContentLength <= maxKept // it is here at once
+	short := r.ContentLength >= 0 && r.ContentLength <= maxKept // a small body arrives at once
 	if r.ProtoMajor != 1 || short || http.NewResponseController(w).EnableFullDuplex() != nil {
 		return func() {}
 	}
 	body := &endingBody{ReadCloser: r.Body}
 	r.Body = body
 	return func() {
-		if !body.ended.Load() { // what goes beyond a MaxBytesReader has the server close the connection
+		if !body.ended.Load() { // exceeding a MaxBytesReader makes the server close the connection
 			_, _ = http.MaxBytesReader(w, io.NopCloser(strings.NewReader("x")), 0).Read(make([]byte, 1))
 		}
 	}
 }
 
-// endingBody is a body that remembers whether it was read to its end.
+// endingBody records whether a body was read to EOF.
 type endingBody struct {
 	io.ReadCloser
 	ended atomic.Bool

@@ -16,40 +16,40 @@ import (
 	"kontiki/fsm"
 )
 
-// The headers of Kontiki's own. Answers carry HeaderRelease and HeaderNode; the others travel between nodes only, and
-// none is taken from a user.
+// Kontiki's own headers. Responses carry HeaderRelease and HeaderNode; the others are used only between nodes. All are
+// stripped from client requests.
 const (
-	HeaderRelease = "Kontiki-Release" // ID of the deployment that answers, or that is asked for between nodes
-	HeaderNode    = "Kontiki-Node"    // ID of the node that answers
+	HeaderRelease = "Kontiki-Release" // ID of the responding deployment, or of the requested one between nodes
+	HeaderNode    = "Kontiki-Node"    // ID of the responding node
 
 	headerPrefix  = "Kontiki-"
-	headerProject = "Kontiki-Project" // the release's project
-	headerHost    = "Kontiki-Host"    // the host the user asked for; marks a relayed request
+	headerProject = "Kontiki-Project" // the deployment's project
+	headerHost    = "Kontiki-Host"    // the original Host; marks a relayed request
 	headerNotHere = "Kontiki-Not-Here"
-	headerSent    = "Kontiki-Sent" // beside headerNotHere: an application may have had the request
+	headerSent    = "Kontiki-Sent" // with headerNotHere: an application may have received the request
 	headerProbe   = "Kontiki-Probe"
-	headerNote    = "Kontiki-Note" // marks what one node's ingress says to another's, about no user's request
+	headerNote    = "Kontiki-Note" // marks a control message between ingresses
 
-	noteThere  = "there"  // are you?
-	noteLeaves = "leaves" // I do: send nothing more that others can answer
+	noteThere  = "there"  // liveness ping
+	noteLeaves = "leaves" // the sender is shutting down: prefer other nodes
 )
 
 var (
 	errUnsent  = errors.New("nothing was sent")
-	errNotHere = errors.New("the release is not there")
-	errSent    = errors.New("an application may have had the request")
-	errHangs   = errors.New("the node takes requests and does not answer")
+	errNotHere = errors.New("the deployment is not on that node")
+	errSent    = errors.New("an application may have received the request")
+	errHangs   = errors.New("the node accepts requests but does not respond")
 )
 
-// flushAfter is how long a part of a relayed answer of known length may wait for the next, for it may be a stream too;
-// answers of unknown length are passed on at once.
+// flushAfter is the flush interval for relayed responses of known length, which may also be streams. Responses of
+// unknown length are flushed immediately.
 const flushAfter = 10 * time.Millisecond
 
-// forward answers through another node.
+// forward proxies a request to another node.
 func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) error {
 	base, transport, ok := g.cfg.Peers.Peer(a.node)
 	if !ok {
-		return fmt.Errorf("node %q is not known: %w", a.node, errUnsent)
+		return fmt.Errorf("unknown node %q: %w", a.node, errUnsent)
 	}
 	target, err := url.Parse(base)
 	if err != nil {
@@ -85,20 +85,20 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	case err == nil:
 		return nil
 	case errors.As(err, &dial) && dial.Op == "dial":
-	case !errors.Is(err, errNotHere): // only the node itself can say that nobody there had it
+	case !errors.Is(err, errNotHere): // only the node can confirm that no application received it
 		err = fmt.Errorf("%w: %w", errSent, err)
 	}
 	return fmt.Errorf("relay to node %q: %w", a.node, err)
 }
 
-// wasSent reports whether an application may have had the request that a Local did not answer.
+// wasSent reports whether an application may have received a request for which Local returned err.
 func wasSent(err error) bool {
 	var e interface{ Sent() bool }
 	return errors.As(err, &e) && e.Sent()
 }
 
-// wasSlow gives the error of an application that had the request and did not begin to answer in time, nil for any other. It
-// would take as long elsewhere, and do its work twice.
+// wasSlow returns the timeout error if an application received the request but did not start responding in time,
+// otherwise nil. Such a request is not retried: it would be as slow elsewhere, and repeat the work.
 func wasSlow(err error) *errs.Error {
 	var e interface {
 		error
@@ -110,8 +110,7 @@ func wasSlow(err error) *errs.Error {
 	return nil
 }
 
-// address makes the user's request one for the node's relay: the same path and query, the route and the host in
-// headers.
+// address rewrites a request for another node's relay. The path and query are kept; the route and host go into headers.
 func address(pr *httputil.ProxyRequest, target *url.URL, route Route) {
 	out := pr.Out
 	out.URL.Scheme, out.URL.User, out.URL.Host, out.Host = target.Scheme, target.User, target.Host, target.Host
@@ -124,7 +123,7 @@ func address(pr *httputil.ProxyRequest, target *url.URL, route Route) {
 	out.Header.Set(headerHost, pr.In.Host)
 }
 
-// checkRelayed takes an answer of the node's relay only when the release itself gave it.
+// checkRelayed accepts a relayed response only if it came from the requested deployment.
 func checkRelayed(res *http.Response, a attempt) error {
 	switch {
 	case res.Header.Get(headerNotHere) != "" && res.Header.Get(headerSent) != "":
@@ -133,7 +132,7 @@ func checkRelayed(res *http.Response, a attempt) error {
 		return errNotHere
 	}
 	if got := res.Header.Get(HeaderRelease); got != a.Deployment {
-		return fmt.Errorf("asked for release %s, answered by %q: %w: %w", a.Deployment, got, errNotHere, errSent)
+		return fmt.Errorf("requested deployment %s, but %q responded: %w: %w", a.Deployment, got, errNotHere, errSent)
 	}
 	res.Header = withoutOwn(res.Header)
 	res.Header.Set(HeaderRelease, a.Deployment)
@@ -141,14 +140,14 @@ func checkRelayed(res *http.Response, a attempt) error {
 	return nil
 }
 
-// IsRelayed reports whether a request on the listener between nodes is for the RelayHandler. Relayed requests keep the
-// user's path, so they are told apart by header and must be looked at before any path is.
+// IsRelayed reports whether a request on the peer listener is for the RelayHandler. Relayed requests keep the client's
+// path, so call it before routing by path.
 func IsRelayed(r *http.Request) bool {
 	return r.Header.Get(headerHost) != "" || r.Header.Get(headerNote) != ""
 }
 
-// RelayHandler answers the requests that other nodes' ingresses relay here, with this node's instances only: a request
-// is never relayed twice. It trusts the headers and must be served to authenticated nodes alone.
+// RelayHandler serves requests relayed by other nodes, using only local replicas, so a request is never relayed twice.
+// It trusts the headers and must be reachable only by authenticated nodes.
 func (g *Ingress) RelayHandler() http.Handler { return http.HandlerFunc(g.relay) }
 
 func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
@@ -162,17 +161,17 @@ func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 	g.relayed.Add(1)
 	project, deployment, host := r.Header.Get(headerProject), r.Header.Get(HeaderRelease), r.Header.Get(headerHost)
 	if fsm.CheckName("project", project) != nil || !fsm.ValidID(deployment) || host == "" {
-		refuse(w, r, errs.New(errs.Invalid, "a relayed request names project, release and host").
-			WithHint("bring all nodes to one version of kontiki"))
+		refuse(w, r, errs.New(errs.Invalid, "a relayed request requires a project, deployment and host").
+			WithHint("upgrade all nodes to the same version of kontiki"))
 		return
 	}
 	out := r.WithContext(r.Context())
 	out.Header, out.Host = withoutOwn(r.Header), host
 	defer duplex(w, out)()
 	err := g.serveLocal(w, out, project, deployment)
-	if slow := wasSlow(err); slow != nil { // an answer like any other: nobody else is to be asked
+	if slow := wasSlow(err); slow != nil { // a final response: the sender must not retry
 		w.Header().Set(HeaderRelease, deployment)
-		refuse(w, r, slow)
+		g.reject(w, r, slow)
 		return
 	}
 	if err != nil {
@@ -180,14 +179,14 @@ func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 		if wasSent(err) {
 			w.Header().Set(headerSent, deployment)
 		}
-		refuse(w, r, errs.New(errs.Unavailable, "release %s of project %q is not served on node %q: %w", deployment, project, g.cfg.NodeID, err))
+		refuse(w, r, errs.New(errs.Unavailable, "deployment %s of project %q is not served on node %q: %w", deployment, project, g.cfg.NodeID, err))
 	}
 }
 
-// buffers are shared by all proxied answers.
+// buffers is shared by all proxied responses.
 var buffers = &bufferPool{}
 
-// bufferPool lends buffers of 32 KiB.
+// bufferPool is a pool of 32 KiB buffers.
 type bufferPool struct{ pool sync.Pool }
 
 func (p *bufferPool) Get() []byte {

@@ -15,20 +15,20 @@ const (
 	schemeHTTPS = "https"
 )
 
-// forwarded are the headers from which applications learn who asks, and for what. We set all of them.
+// forwarded lists the headers that describe the original request to applications. The ingress always sets all of them.
 var forwarded = []string{"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Real-Ip"}
 
-// sender is who sent a request and what he asked for, behind the proxies that are trusted.
+// sender describes the client and its original request, as seen through trusted proxies.
 type sender struct {
-	trusted bool   // the request came through such a proxy
-	chain   string // the addresses that it came from, the user's first
-	user    string // the user's address
-	host    string // as the user gave it, with the port if there was one
+	trusted bool   // the request came through a trusted proxy
+	chain   string // X-Forwarded-For value, the client first
+	user    string // the client's IP address
+	host    string // as sent by the client, with any port
 	port    string
 	scheme  string // schemeHTTP or schemeHTTPS
 }
 
-// senderOf finds out who sent a request. What anybody but a trusted proxy says of that is not believed.
+// senderOf identifies the client. Forwarding headers count only if they come from a trusted proxy.
 func senderOf(r *http.Request, trusted []netip.Prefix) sender {
 	addr, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
@@ -47,10 +47,10 @@ func senderOf(r *http.Request, trusted []netip.Prefix) sender {
 	return s
 }
 
-// UserAddress gives the address that a request was sent from, behind the proxies that are trusted.
+// UserAddress returns the client's IP address, as seen through trusted proxies.
 func UserAddress(r *http.Request, trusted []netip.Prefix) string { return senderOf(r, trusted).user }
 
-// behind continues what a trusted proxy says.
+// behind applies the forwarding headers of a trusted proxy.
 func (s *sender) behind(h http.Header, trusted []netip.Prefix) {
 	s.trusted = true
 	before := h["X-Forwarded-For"]
@@ -69,8 +69,7 @@ func (s *sender) behind(h http.Header, trusted []netip.Prefix) {
 	}
 }
 
-// userIn gives the address that the nearest trusted proxies were reached from: the last one that is not theirs. Anybody can have written
-// what stands before that.
+// userIn returns the last address in the chain that is not a trusted proxy. Earlier entries can be forged.
 func userIn(before []string, proxy string, trusted []netip.Prefix) string {
 	all := strings.Split(strings.Join(before, ","), ",")
 	for _, text := range slices.Backward(all) {
@@ -86,7 +85,7 @@ func userIn(before []string, proxy string, trusted []netip.Prefix) string {
 	return proxy
 }
 
-// ipOf gives an IP address without the port that some proxies write with it.
+// ipOf parses an IP address, dropping the port that some proxies append.
 func ipOf(text string) (string, bool) {
 	if at, err := netip.ParseAddrPort(text); err == nil {
 		return at.Addr().String(), true
@@ -95,13 +94,13 @@ func ipOf(text string) (string, bool) {
 	return ip.String(), err == nil
 }
 
-// first gives the first part of a list: each proxy on the way may have added one.
+// first returns the first element of a comma-separated list, to which each proxy may have appended.
 func first(list string) string {
 	one, _, _ := strings.Cut(list, ",")
 	return strings.TrimSpace(one)
 }
 
-// portOf gives the port that a user has connected to.
+// portOf returns the port that the client connected to.
 func portOf(host, scheme string) string {
 	if i := strings.LastIndexByte(host, ':'); i >= 0 && !strings.HasSuffix(host, "]") && host[i+1:] != "" {
 		return host[i+1:]
@@ -112,8 +111,8 @@ func portOf(host, scheme string) string {
 	return "80"
 }
 
-// userRequest gives the request as applications may see it: without headers that only nodes may set, and with those set by us that say
-// who asks. The headers are changed in place: they are the request's own, and nobody reads them again.
+// userRequest prepares a request for the application: it strips internal headers and sets the forwarding headers. The
+// headers are modified in place, because nothing else reads them afterwards.
 func userRequest(r *http.Request, by sender) *http.Request {
 	if r.Header == nil {
 		r.Header = http.Header{}
@@ -133,15 +132,15 @@ func userRequest(r *http.Request, by sender) *http.Request {
 	if r.Body == http.NoBody {
 		return r
 	}
-	out := r.WithContext(r.Context()) // the server looks at the body that it gave
+	out := r.WithContext(r.Context()) // copy: the server inspects the original body
 	if r.ContentLength == 0 {
-		out.Body = http.NoBody // over HTTP/2 a request without a body has one that is empty
+		out.Body = http.NoBody // HTTP/2 uses an empty body instead of NoBody
 	}
 	return out
 }
 
-// dashboardToken ends the names of the cookies that package page keeps the user's API token in. Browsers send the cookies of a host to all
-// of its ports, so a project that is given the host of somebody's dashboard would get them.
+// dashboardToken is the name suffix of the dashboard's session cookies. Browsers send a host's cookies to all of its
+// ports, so a project on the same host as a dashboard would otherwise receive them.
 const dashboardToken = "kontiki-token"
 
 func withoutToken(r *http.Request) {
@@ -154,8 +153,8 @@ func withoutToken(r *http.Request) {
 	}
 }
 
-// saysWho reports whether a header is one by which proxies say who asks and how. Programs that read headers as variables, as CGI gives
-// them, take an underscore for a dash, so such a name is never a proxy's.
+// saysWho reports whether a header is a forwarding header that must be stripped. CGI-style applications treat
+// underscores as dashes, so names with underscores are never trusted.
 func saysWho(name string, trusted bool) bool {
 	if len(name) < len("Forwarded") || name[0] != 'X' && name[0] != 'F' {
 		return false
@@ -181,7 +180,7 @@ func isOwn(name string) bool {
 	return len(name) >= len(headerPrefix) && name[0]|0x20 == 'k' && strings.EqualFold(name[:len(headerPrefix)], headerPrefix)
 }
 
-// withoutOwn gives a copy of the headers without Kontiki's. The values are shared: they are replaced, never changed.
+// withoutOwn returns a copy of the headers without Kontiki's own. The value slices are shared and must not be modified.
 func withoutOwn(h http.Header) http.Header {
 	c := maps.Clone(h)
 	if c == nil {

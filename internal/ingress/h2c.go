@@ -16,14 +16,14 @@ import (
 	"kontiki/errs"
 )
 
-// H2C passes requests on to applications that speak HTTP/2 without TLS, as gRPC servers do: both sides may send at once, and answers end with
-// their trailers.
+// H2C proxies requests to applications that use HTTP/2 without TLS, such as gRPC servers. It supports bidirectional
+// streaming and trailers.
 type H2C struct {
 	transport *http.Transport
 	logger    *slog.Logger
 }
 
-// NewH2C makes an H2C.
+// NewH2C returns an H2C proxy.
 func NewH2C(logger *slog.Logger) *H2C {
 	return &H2C{logger: logger, transport: &http.Transport{DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
 		DisableCompression: true, IdleConnTimeout: 30 * time.Second, Protocols: onlyH2C()}}
@@ -35,13 +35,13 @@ func onlyH2C() *http.Protocols {
 	return p
 }
 
-// Close ends the connections that are not in use.
+// Close closes idle connections.
 func (h *H2C) Close() { h.transport.CloseIdleConnections() }
 
-var errSlow = errors.New("the application is slow to answer")
+var errSlow = errors.New("the application did not respond in time")
 
-// Pass has the application at the endpoint, a URL, answer as the deployment. It has the given time to begin its answer once it has the whole
-// request. An error is as those of Local.
+// Pass proxies a request to the deployment's application at the endpoint URL. The application must start responding
+// within the given time after the request is fully sent. Errors follow the contract of Local.
 func (h *H2C) Pass(w http.ResponseWriter, r *http.Request, endpoint, deployment string, within time.Duration) error {
 	target, err := url.Parse(endpoint)
 	if err != nil {
@@ -49,7 +49,7 @@ func (h *H2C) Pass(w http.ResponseWriter, r *http.Request, endpoint, deployment 
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	var begun atomic.Bool // the answer has
+	var begun atomic.Bool // the response has started
 	tooLate := time.AfterFunc(math.MaxInt64, func() {
 		if !begun.Load() {
 			cancel(errSlow)
@@ -70,7 +70,7 @@ func (h *H2C) Pass(w http.ResponseWriter, r *http.Request, endpoint, deployment 
 		ErrorLog:      slog.NewLogLogger(h.logger.Handler(), slog.LevelDebug),
 		ModifyResponse: func(res *http.Response) error {
 			begun.Store(true)
-			w.Header().Del(HeaderRelease) // the answer's own comes in its place
+			w.Header().Del(HeaderRelease) // replaced by the response's header
 			res.Header.Set(HeaderRelease, deployment)
 			return nil
 		},
@@ -82,25 +82,25 @@ func (h *H2C) Pass(w http.ResponseWriter, r *http.Request, endpoint, deployment 
 	case err == nil:
 		return nil
 	case errors.Is(context.Cause(ctx), errSlow):
-		return unanswered{errs.New(errs.Timeout, "the application has not begun to answer within %s", within).
-			WithHint("it may still be at work: look before you send the request again; response_timeout in kontiki.yaml gives it more time"), true}
+		return unanswered{errs.New(errs.Timeout, "the application did not start responding within %s", within).
+			WithHint("it may still be processing the request: check before you retry; to allow more time, raise response_timeout in kontiki.yaml"), true}
 	case errors.As(err, &dial) && dial.Op == "dial":
 		return errs.New(errs.Unavailable, "connect to the application: %w", err)
 	}
 	return unanswered{errs.New(errs.Unavailable, "pass the request to the application: %w", err), false}
 }
 
-// unanswered is the error of an application that may have had a request.
+// unanswered is the error for a request that the application may have received.
 type unanswered struct {
 	error
 	slow bool
 }
 
-// Sent says that it may have had the request.
+// Sent reports that the application may have received the request.
 func (unanswered) Sent() bool { return true }
 
-// Slow reports whether it was given up for the time that it took.
+// Slow reports whether the request timed out.
 func (u unanswered) Slow() bool { return u.slow }
 
-// Unwrap gives the error itself.
+// Unwrap returns the underlying error.
 func (u unanswered) Unwrap() error { return u.error }

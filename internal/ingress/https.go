@@ -11,10 +11,11 @@ import (
 	"kontiki/fsm"
 )
 
-// challengePath is below which certificate authorities look whether a host is the cluster's. They do that over plain HTTP.
+// challengePath is the prefix of ACME HTTP-01 challenges, which use plain HTTP.
 const challengePath = "/.well-known/acme-challenge/"
 
-// insist has a user come over HTTPS, where the host is served that way, and reports whether it has answered.
+// insist redirects a request to HTTPS, or rejects it if the host requires HTTPS and has no certificate. It reports
+// whether it has responded.
 func (g *Ingress) insist(w http.ResponseWriter, r *http.Request, to *place, by sender) bool {
 	if by.scheme == schemeHTTPS || to.https == fsm.HTTPSOff {
 		return false
@@ -28,22 +29,23 @@ func (g *Ingress) insist(w http.ResponseWriter, r *http.Request, to *place, by s
 	case to.https != fsm.HTTPSOnly, to.api && isLocal(by.user):
 		return false
 	case challenge:
-		refuse(w, r, errs.New(errs.NotFound, "no certificate is being ordered with this token").WithHint("see what is ordered: kontiki certificates"))
+		g.reject(w, r, errs.New(errs.NotFound, "unknown ACME challenge token").WithHint("check pending orders: kontiki certificates"))
 	case to.api:
 		refuse(w, r, errs.New(errs.Unavailable, "the API is served over HTTPS only, and there is no certificate for %q", to.name).
-			WithHint("see what is ordered: kontiki certificates"))
+			WithHint("check pending orders: kontiki certificates"))
 	default:
-		refuse(w, r, errs.New(errs.Unavailable, "project %q is served over HTTPS only, and there is no certificate for %q", to.Project, to.name).
-			WithHint("see what is ordered: kontiki certificates"))
+		g.reject(w, r, errs.New(errs.Unavailable, "project %q is served over HTTPS only, and there is no certificate for %q", to.Project, to.name).
+			WithHint("check pending orders: kontiki certificates"))
 	}
 	return true
 }
 
-// secureOrigin gives where a host is served over HTTPS, as https://host:port; false while that would fail. host is how the user gave it.
+// secureOrigin returns the HTTPS origin of a host as https://host:port, or false if HTTPS would not work yet. host is
+// as sent by the client.
 func (g *Ingress) secureOrigin(to *place, host string) (string, bool) {
 	name, until := to.name, to.until
 	if given, _, _ := strings.Cut(host, ":"); given != name {
-		if shown, ok := normalize(host); ok && shown != name { // a trusted proxy has asked for it by another name
+		if shown, ok := normalize(host); ok && shown != name { // a trusted proxy rewrote the host
 			name, until = shown, certified(g.cfg.States.State(), shown)
 		}
 	}
@@ -65,7 +67,8 @@ func (g *Ingress) secureOrigin(to *place, host string) (string, bool) {
 	return schemeHTTPS + "://" + net.JoinHostPort(name, strconv.Itoa(port)), true
 }
 
-// lead redirects to the same path elsewhere, for good. The answer is not kept, so that operators can take back what it comes from.
+// lead permanently redirects to the same path on another origin. The response is not cacheable, so that operators can
+// undo the setting.
 func lead(w http.ResponseWriter, r *http.Request, origin string) {
 	w.Header().Set("Cache-Control", "no-store")
 	path := r.URL.RequestURI()
@@ -75,7 +78,8 @@ func lead(w http.ResponseWriter, r *http.Request, origin string) {
 	http.Redirect(w, r, origin+path, http.StatusPermanentRedirect)
 }
 
-// leadOn leads a user of a host below a former base domain to where that is now, over HTTPS where it will come to that anyway.
+// leadOn redirects from a host under a former base domain to its current name, directly to HTTPS if that would be the
+// next redirect.
 func (g *Ingress) leadOn(w http.ResponseWriter, r *http.Request, moved string, by sender) {
 	host := moved
 	if port := portOf(by.host, by.scheme); port != portOf("", by.scheme) {

@@ -21,67 +21,69 @@ import (
 )
 
 const (
-	maxTries   = 3               // instances a request is sent to at most
-	patience   = time.Second     // wait for an answer before its node is asked whether it is there, and for that to be answered
-	suspectFor = 3 * time.Second // whoever failed is tried last for so long
-	mostLag    = time.Second     // wait for the entry that moved a release away from where it is not any more
+	maxTries   = 3               // maximum number of replicas tried per request
+	patience   = time.Second     // wait before a silent node is pinged, and timeout of the ping
+	suspectFor = 3 * time.Second // how long a failed replica is tried last
+	mostLag    = time.Second     // maximum wait for the log entry that moved a deployment
 )
 
-// States gives views of the committed state; *fsm.FSM is one.
+// States provides the committed state; *fsm.FSM implements it.
 type States interface {
 	State() *fsm.State
-	// Changed gives a channel that is closed when the next entry has been applied.
+	// Changed returns a channel that is closed when the next entry has been applied.
 	Changed() <-chan struct{}
 }
 
-// Local serves the releases of this node.
+// Local serves the deployments on this node.
 type Local interface {
-	// ServeRelease answers the request with content of exactly that release. It returns an error only when it has
-	// written nothing: the release, or its server, is not there. Where an application may have had the request all the same,
-	// the error, or one that it wraps, has a method Sent that reports true; where it was too slow to answer, a method Slow too. The request's Kontiki-* headers are not the user's.
+	// ServeRelease serves the request from exactly that deployment. It returns an error only if it has written nothing,
+	// for example because the deployment or its server is missing. If an application may have received the request, the
+	// error or one that it wraps has a Sent method that returns true, and after a timeout also a Slow method. Kontiki-*
+	// request headers never come from the client.
 	ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error
 }
 
 // Peers reaches the other nodes.
 type Peers interface {
-	// Peer gives the base URL of a node's listener between nodes, where its RelayHandler is, and the transport for it,
-	// which authenticates both ends; false when the node is not known. Scheme, user and host of the URL are used. The
-	// transport should keep connections alive and leave compression alone.
+	// Peer returns the base URL of a node's peer listener, which serves its RelayHandler, and a mutually authenticated
+	// transport. It returns false for an unknown node. Only the URL's scheme, user and host are used. The transport
+	// should keep connections alive and disable compression.
 	Peer(node string) (baseURL string, rt http.RoundTripper, ok bool)
 }
 
-// Config is what an Ingress needs; everything up to Start is required.
+// Config configures an Ingress. The fields up to Start are required.
 type Config struct {
 	NodeID string
 	States States
 	Local  Local
 	Peers  Peers
-	// Start commits that a release is to run on demand, or to run on. The error says why that was refused, or that it is not
-	// known to be committed.
+	// Start commits a request to start a deployment on demand, or to keep it running. An error means that it was
+	// rejected or may not have been committed.
 	Start func(ctx context.Context, deployment string) error
-	// Renew returns when the committed state is here that was committed when it was called, or with an error when nobody can say
-	// what that is, at once when there is no leader. It stands a flood of calls. nil for taking the state as it is.
+	// Renew is a read barrier: it returns once this node has applied everything that was committed before the call. It
+	// fails if that cannot be determined, immediately if there is no leader. It must tolerate a flood of calls. If nil,
+	// the local state is used as it is.
 	Renew func(ctx context.Context) error
-	// Trusted is where the proxies are whose X-Forwarded headers are trusted.
+	// Trusted lists the networks of proxies whose X-Forwarded headers are trusted.
 	Trusted []netip.Prefix
-	// TLSPort gives the port at which this node serves users over TLS, 0 for none. May be nil.
+	// TLSPort returns this node's HTTPS port, or 0 for none. It may be nil.
 	TLSPort func() int
-	// Challenge answers a certificate authority that looks whether a host is the cluster's, and reports whether it has.
+	// Challenge responds to an ACME challenge and reports whether the request was one.
 	Challenge func(w http.ResponseWriter, r *http.Request) bool
-	// Vouch returns nil when a host that leads nowhere is one of a project's customers', and leads to it from now on; errs.NotFound when
-	// nobody knows it. It stands a flood of calls.
+	// Vouch checks whether an unknown host is a customer domain of a project. It returns nil if the host is now routed,
+	// and errs.NotFound if no project claims it. It must tolerate a flood of calls.
 	Vouch func(ctx context.Context, host string) error
-	// API answers under the host of the setting api_domain.
+	// API handles requests for the api_domain host.
 	API    http.Handler
 	Logger *slog.Logger // slog.Default when nil
 }
 
-// Stats counts since the start of the process.
+// Stats holds counters since the process started.
 type Stats struct {
-	Requests uint64 // user requests taken
-	Unknown  uint64 // of them, for a host that leads nowhere
-	Retries  uint64 // times a request was sent to a further instance
-	Failures uint64 // requests that no instance answered
+	Requests uint64 // client requests received
+	Unknown  uint64 // requests for an unknown host
+	Retries  uint64 // retries on another replica
+	Failures uint64 // requests that no replica responded to
 	Relayed  uint64 // requests served for other nodes
 }
 
@@ -89,7 +91,7 @@ type Stats struct {
 type Ingress struct {
 	cfg      Config
 	node     []string // its ID, as the value of a header
-	secret   string   // known to this process only: marks the health checks
+	secret   string   // known only to this process; authenticates health checks
 	patience time.Duration
 	lag      time.Duration
 	await    time.Duration
@@ -104,7 +106,7 @@ type Ingress struct {
 	requests, unknown, retries, failures, relayed atomic.Uint64
 }
 
-// New makes the node's ingress.
+// New returns the node's ingress.
 func New(cfg Config) *Ingress {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
@@ -113,10 +115,10 @@ func New(cfg Config) *Ingress {
 		here: presence{began: time.Now()}}
 }
 
-// Handler is what listens for user traffic.
+// Handler returns the handler for user traffic.
 func (g *Ingress) Handler() http.Handler { return http.HandlerFunc(g.serve) }
 
-// Stats gives the counters.
+// Stats returns the counters.
 func (g *Ingress) Stats() Stats {
 	return Stats{Requests: g.requests.Load(), Unknown: g.unknown.Load(), Retries: g.retries.Load(),
 		Failures: g.failures.Load(), Relayed: g.relayed.Load()}
@@ -138,7 +140,7 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 		var err error
 		if to, changed, err = g.seek(r, to); err != nil {
 			g.unknown.Add(1)
-			refuse(w, r, errs.From(err))
+			g.reject(w, r, errs.From(err))
 			return
 		}
 	}
@@ -165,7 +167,8 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 	g.admit(w, r, to, changed, by)
 }
 
-// seek looks for a host that leads nowhere by what this node knows: it may lead somewhere since a moment ago, or a project may vouch for it.
+// seek retries the lookup of an unknown host: this node's state may be behind, or a project may claim the host on
+// demand.
 func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, error) {
 	again := func() bool { return g.cfg.Renew != nil && g.cfg.Renew(r.Context()) == nil }
 	var changed <-chan struct{}
@@ -188,7 +191,7 @@ func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, err
 	return to, changed, nowhere(r.Host, to.Route)
 }
 
-// admit has a version answer a user's request, within the rules of the version and of its project.
+// admit applies the rules of the deployment and its project, and then dispatches the request.
 func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{}, by sender) {
 	conn, original, password := w, r, r.Header["Authorization"]
 	w = together(w, r)
@@ -200,14 +203,14 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 		return
 	}
 	if to.rules != nil {
-		user, _ := netip.ParseAddr(by.user) // of no address nobody is let in by it
+		user, _ := netip.ParseAddr(by.user) // an invalid address matches no allowed network
 		if to.rules.Answer(w, r, by.host, user.Unmap()) {
 			return
 		}
 	}
 	if to.limits != (fsm.EdgeLimits{}) {
 		if to.limits.Body > 0 && r.ContentLength > to.limits.Body {
-			refuse(w, r, wasBeyond(errTooLarge, to.Route, to.limits))
+			g.reject(w, r, wasBeyond(errTooLarge, to.Route, to.limits))
 			return
 		}
 		limited, release := bound(conn, r, to.limits)
@@ -225,22 +228,22 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 		w = to.rules.Headers(w, r)
 	}
 	g.dispatch(w, r, to, changed, func(body *kept, next *place, changed <-chan struct{}) {
-		if password != nil { // the rules of this version may have taken it
+		if password != nil { // the previous deployment's rules may have removed it
 			original.Header["Authorization"] = password
 		}
 		g.admit(conn, body.again(original), next, changed, by)
 	})
 }
 
-// isProbe reports whether the request is this process's own health check, which is for this node's instance only.
+// isProbe reports whether the request is this process's own health check, which must reach the local replica.
 func (g *Ingress) isProbe(r *http.Request) bool {
 	got := r.Header.Get(headerProbe)
 	return got != "" && subtle.ConstantTimeCompare([]byte(got), []byte(g.secret)) == 1
 }
 
-// dispatch has one of the instances answer. When those that the route names say that they have the release no more, this
-// node has not applied yet what moved it: the request follows as soon as it has. Without changed it does not. admit holds it to the rules of
-// the version that it follows to, nil for none.
+// dispatch sends the request to a replica. If the routed nodes no longer have the deployment, this node's state is
+// behind: it waits for the new route and retries, unless changed is nil. admit, if not nil, applies the rules of the
+// new deployment.
 func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{},
 	admit func(body *kept, next *place, changed <-chan struct{})) {
 	body := keep(r)
@@ -270,8 +273,8 @@ func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, ch
 	}
 }
 
-// follow waits until the host leads elsewhere than the route, and gives the new one with the channel of what changes next;
-// false when it does not within the limit.
+// follow waits until the host's route changes, and returns the new route and the channel for the next change. It
+// returns false at the time limit.
 func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, limit time.Time) (Route, <-chan struct{}, bool) {
 	timer := time.NewTimer(time.Until(limit))
 	defer timer.Stop()
@@ -281,7 +284,7 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 		case <-timer.C:
 			return was, nil, false
 		case <-r.Context().Done():
-			_ = gone(r) // what failed before is answered
+			_ = gone(r) // the caller reports the earlier failure
 			return was, nil, false
 		}
 		changed = g.cfg.States.Changed()
@@ -295,17 +298,17 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 	}
 }
 
-// behind reports whether a request that nobody answered may find somebody once this node knows more, and may be sent again.
+// behind reports whether a failed request is safe to retry and may succeed with a newer state.
 func behind(r *http.Request, err error) bool {
 	return (errors.Is(err, errNotHere) || errors.Is(err, errUnsent)) && (repeatable(r) || !errors.Is(err, errSent))
 }
 
-// try has one of the route's instances answer; an error means that nothing was written.
+// try sends the request to the route's replicas in turn. If it returns an error, nothing was written.
 func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body *kept) error {
 	var failures []error
 	nodes := g.order(route)
 	if len(nodes) == 0 {
-		return errors.New("the route names no instance")
+		return errors.New("the route has no replicas")
 	}
 	for i, tries := 0, 0; i < len(nodes) && tries < maxTries; i++ {
 		if tries++; tries > 1 {
@@ -330,7 +333,7 @@ func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body 
 	return errors.Join(failures...)
 }
 
-// repeatable reports whether the request can be sent twice without harm.
+// repeatable reports whether the request is safe to send twice.
 func repeatable(r *http.Request) bool {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
@@ -343,15 +346,15 @@ func repeatable(r *http.Request) bool {
 type attempt struct {
 	Route
 	node string
-	last bool // no other one can be tried after it
+	last bool // no other node is left to try
 }
 
-// attempt answers through the node, or returns an error with nothing written.
+// attempt serves the request from one node. If it returns an error, nothing was written.
 func (g *Ingress) attempt(w http.ResponseWriter, r *http.Request, a attempt) error {
 	if a.node != g.cfg.NodeID {
 		way := g.ways.enter(a.node, a.last)
 		if way == nil {
-			return fmt.Errorf("node %q stops: %w", a.node, errUnsent)
+			return fmt.Errorf("node %q is shutting down: %w", a.node, errUnsent)
 		}
 		defer way.Add(-1)
 	}
@@ -376,7 +379,7 @@ func (g *Ingress) attempt(w http.ResponseWriter, r *http.Request, a attempt) err
 	return err
 }
 
-// serveLocal answers with this node's instance. With an error the answer's headers are as they were before.
+// serveLocal serves the request from the local replica. On error it restores the response headers.
 func (g *Ingress) serveLocal(w http.ResponseWriter, r *http.Request, project, deployment string) error {
 	h := w.Header()
 	var before http.Header
@@ -392,18 +395,16 @@ func (g *Ingress) serveLocal(w http.ResponseWriter, r *http.Request, project, de
 	return err
 }
 
-// fail answers a request that no instance answered.
+// fail responds to a request that no replica served.
 func (g *Ingress) fail(w http.ResponseWriter, r *http.Request, route Route, limits fsm.EdgeLimits, cause error) {
 	if !errors.Is(cause, errTooLarge) {
 		g.failures.Add(1)
 	}
 	if e := cmp.Or(wasNotStarted(cause), wasSlow(cause), wasBeyond(cause, route, limits)); e != nil {
-		refuse(w, r, e)
+		g.reject(w, r, e)
 		return
 	}
-	e := errs.New(errs.Unavailable, "project %[2]q does not answer: none of its %[1]d instances does", len(route.Instances), route.Project).
-		WithHint("try again in a moment")
-	id := refuse(w, r, e)
-	g.cfg.Logger.Warn("no instance answers", "project", route.Project, "deployment", route.Deployment,
+	id := refuse(w, r, neutral(&errs.Error{Code: errs.Unavailable}))
+	g.cfg.Logger.Warn("no replica responded", "project", route.Project, "deployment", route.Deployment,
 		"node", g.cfg.NodeID, "instances", route.Instances, "request_id", id, "error", cause)
 }

@@ -151,12 +151,12 @@ func TestAHostThatLeadsNowhere(t *testing.T) {
 	w.deploy("new", fsm.PhaseCopyingFiles, "n1")
 	n := w.nodes("n1")["n1"]
 	res := n.get(t, "nobody.example")
-	if got := body(t, res); res.StatusCode != http.StatusNotFound || !strings.Contains(got, "nobody.example") ||
+	if got := body(t, res); res.StatusCode != http.StatusNotFound || !strings.Contains(logged(t, []byte(got)), "nobody.example") ||
 		!strings.Contains(got, `"code":"not_found"`) || res.Header.Get("Content-Type") != "application/json" {
 		t.Errorf("answered %s %s", res.Status, got)
 	}
 	res = n.get(t, "new.kontiki.localhost", func(r *http.Request) { r.Header.Set("Accept", "text/html,*/*") })
-	if got := body(t, res); !strings.Contains(got, "project &#34;new&#34;") || !strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") {
+	if got := body(t, res); !strings.Contains(got, "<p>This site was not found.</p>") || strings.Contains(got, "new") || !strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") {
 		t.Errorf("answered %s %s", res.Status, got)
 	}
 	rec := httptest.NewRecorder()

@@ -10,23 +10,23 @@ import (
 )
 
 const (
-	calm     = time.Second           // without users, after which those who come through a load balancer have gone elsewhere
-	lookOver = 10 * time.Millisecond // between two looks whether requests are under way
-	// stopFor is how long nothing that others can answer is sent to a node that has said that it stops. A server that is shut down
-	// leaves a connection open for 5 s that has carried nothing yet, or until it is cut off: what is sent on it then is lost.
+	calm     = time.Second           // idle time after which load balancers are assumed to have stopped sending traffic
+	lookOver = 10 * time.Millisecond // poll interval for in-flight requests
+	// stopFor is how long a node that announced its shutdown is avoided. A server that is shutting down keeps unused
+	// connections open for up to 5 s, and requests sent on them are lost.
 	stopFor = 10 * time.Second
 )
 
-// presence is who is here: what a node has to know that is about to stop.
+// presence tracks current traffic, for graceful shutdown.
 type presence struct {
 	began time.Time
-	asked atomic.Int64 // when the last user did, as a time.Duration since began; 0 for never
-	under atomic.Int64 // requests that are being answered, also for other nodes
+	asked atomic.Int64 // time of the last client request, as a time.Duration since began; 0 for never
+	under atomic.Int64 // in-flight requests, including relayed ones
 }
 
 func (p *presence) user() { p.asked.Store(int64(time.Since(p.began))) }
 
-// AwaitDeparture serves on until users have gone elsewhere, or ctx ends. It does not wait for answers that are under way.
+// AwaitDeparture waits until clients stop sending requests or ctx ends. It does not wait for in-flight requests.
 func (g *Ingress) AwaitDeparture(ctx context.Context) {
 	for {
 		asked := time.Duration(g.here.asked.Load())
@@ -42,8 +42,8 @@ func (g *Ingress) AwaitDeparture(ctx context.Context) {
 	}
 }
 
-// Leave has the other nodes relay nothing more here that somebody else can answer. When it returns before ctx ends, they have had
-// answers to what they had sent: the connections between us can be closed.
+// Leave tells the other nodes to stop relaying requests here if they have an alternative. If it returns before ctx
+// ends, their in-flight requests have completed and the peer connections can be closed.
 func (g *Ingress) Leave(ctx context.Context) {
 	var wg sync.WaitGroup
 	for n := range g.cfg.States.State().Nodes() {
@@ -52,19 +52,19 @@ func (g *Ingress) Leave(ctx context.Context) {
 		}
 		wg.Go(func() {
 			if err := g.tell(ctx, n.ID, noteLeaves); err != nil {
-				g.cfg.Logger.Debug("another node was not told that this one is stopping", "peer", n.ID, "error", err)
+				g.cfg.Logger.Debug("cannot notify peer of shutdown", "peer", n.ID, "error", err)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// Finish waits until no request is being answered, or ctx ends.
+// Finish waits until no requests are in flight or ctx ends.
 func (g *Ingress) Finish(ctx context.Context) {
 	await(ctx, func() bool { return g.here.under.Load() == 0 })
 }
 
-// noted does what another node's ingress asks for.
+// noted handles a control message from another node's ingress.
 func (g *Ingress) noted(ctx context.Context, node, note string) {
 	if note == noteLeaves {
 		g.suspects.add(suspect{node: node}, time.Now().Add(suspectFor))
@@ -72,16 +72,17 @@ func (g *Ingress) noted(ctx context.Context, node, note string) {
 	}
 }
 
-// ways knows what is on its way to other nodes, and which of them are about to stop. A node that stops closes connections that
-// look idle to it; a request that changes something and is sent on one at that moment is lost, for nobody can say that it was.
+// ways tracks in-flight requests to other nodes, and which nodes are shutting down. A stopping node closes idle
+// connections. An unsafe request sent at that moment is lost, because it cannot be retried without knowing whether it
+// arrived.
 type ways struct {
 	mu     sync.Mutex
 	under  map[string]*atomic.Int64
 	closed map[string]time.Time // until when
 }
 
-// enter counts a request that goes to the node, in what is given: one less when it is answered. It is nil when the node is about
-// to stop, unless it is the last that could answer.
+// enter counts a request to the node and returns the counter, which the caller decrements when done. It returns nil if
+// the node is shutting down, unless the node is the last option.
 func (w *ways) enter(node string, last bool) *atomic.Int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -98,7 +99,7 @@ func (w *ways) enter(node string, last bool) *atomic.Int64 {
 	return w.under[node]
 }
 
-// close lets nothing more go to the node until it can have stopped, and waits for what is on its way.
+// close blocks new requests to the node until it has had time to stop, and waits for those in flight.
 func (w *ways) close(ctx context.Context, node string) {
 	if under := w.closeFor(node, time.Hour); under != nil {
 		await(ctx, func() bool { return under.Load() == 0 })
@@ -106,7 +107,7 @@ func (w *ways) close(ctx context.Context, node string) {
 	w.closeFor(node, stopFor)
 }
 
-// closeFor gives the count of what is on its way, which takes in nothing that comes later.
+// closeFor blocks new requests for d, and returns the counter of those already in flight.
 func (w *ways) closeFor(node string, d time.Duration) *atomic.Int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,7 +120,7 @@ func (w *ways) closeFor(node string, d time.Duration) *atomic.Int64 {
 	return under
 }
 
-// await looks until done says so, or ctx ends.
+// await polls until done returns true or ctx ends.
 func await(ctx context.Context, done func() bool) {
 	tick := time.NewTicker(lookOver)
 	defer tick.Stop()

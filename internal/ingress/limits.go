@@ -11,15 +11,15 @@ import (
 	"kontiki/fsm"
 )
 
-// lastWords is what an answer that says that the time is up has to get out.
+// lastWords is the extra time allowed for writing a timeout response.
 const lastWords = time.Second
 
 var (
-	errTooLarge = errors.New("the request's body is larger than the project takes")
-	errTooLong  = errors.New("the request takes longer than the project allows")
+	errTooLarge = errors.New("the request body exceeds the project's limit")
+	errTooLong  = errors.New("the request exceeded the project's time limit")
 )
 
-// bound gives the request within the limits of its version; release is called when it is answered.
+// bound applies a deployment's limits to a request. Call release after the response.
 func bound(w http.ResponseWriter, r *http.Request, l fsm.EdgeLimits) (limited *http.Request, release func()) {
 	if l.Body > 0 && r.Body != nil && r.Body != http.NoBody {
 		r.Body = &boundBody{ReadCloser: r.Body, left: l.Body}
@@ -29,14 +29,14 @@ func bound(w http.ResponseWriter, r *http.Request, l fsm.EdgeLimits) (limited *h
 	}
 	ctx, cancel := context.WithTimeoutCause(r.Context(), l.Time.Std(), errTooLong)
 	conn, end := http.NewResponseController(w), time.Now().Add(l.Time.Std()+lastWords)
-	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // nor is a user waited for who neither sends nor reads
+	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // also times out clients that neither send nor read
 	return r.WithContext(ctx), func() {
 		cancel()
-		_ = conn.SetWriteDeadline(time.Time{}) // the connection may serve other requests; the server itself sets when it reads them
+		_ = conn.SetWriteDeadline(time.Time{}) // the connection may be reused; the server resets the read deadline itself
 	}
 }
 
-// boundBody is a body of so many bytes at most.
+// boundBody is a body with a size limit.
 type boundBody struct {
 	io.ReadCloser
 	left int64
@@ -57,8 +57,8 @@ func (b *boundBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// gone ends a request whose user is gone: an empty 200 must not be sent in place of an answer. It returns the error of one that is only
-// out of time.
+// gone handles a cancelled request. It returns errTooLong after a timeout. If the client disconnected, it aborts the
+// handler, so that no empty 200 is sent.
 func gone(r *http.Request) error {
 	if errors.Is(context.Cause(r.Context()), errTooLong) {
 		return errTooLong
@@ -66,15 +66,15 @@ func gone(r *http.Request) error {
 	panic(http.ErrAbortHandler)
 }
 
-// wasBeyond gives the answer to a request that was beyond its project's limits, nil for any other error.
+// wasBeyond returns the error for a request that exceeded its project's limits, or nil for other errors.
 func wasBeyond(err error, route Route, l fsm.EdgeLimits) *errs.Error {
 	switch {
 	case errors.Is(err, errTooLarge):
-		return errs.New(errs.TooLarge, "project %q takes requests of at most %d bytes", route.Project, l.Body).
-			WithHint("send less, or raise limits.body of the project")
+		return errs.New(errs.TooLarge, "the request body exceeds the limit of project %q, %d bytes", route.Project, l.Body).
+			WithHint("raise the project's limits.body")
 	case errors.Is(err, errTooLong):
-		return errs.New(errs.Timeout, "project %q answers requests within %s, and this one takes longer", route.Project, l.Time.Std()).
-			WithHint("ask for less, or raise limits.time of the project")
+		return errs.New(errs.Timeout, "the request exceeded the time limit of project %q, %s", route.Project, l.Time.Std()).
+			WithHint("raise the project's limits.time")
 	}
 	return nil
 }

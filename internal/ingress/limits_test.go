@@ -51,7 +51,7 @@ func TestABodyBeyondTheLimitIsRefused(t *testing.T) {
 			}
 			text, _ := io.ReadAll(res.Body)
 			_ = res.Body.Close()
-			if res.StatusCode != tt.want || tt.want == 413 && !strings.Contains(string(text), "1000 bytes") {
+			if res.StatusCode != tt.want || tt.want == 413 && !strings.Contains(logged(t, text), "1000 bytes") {
 				t.Errorf("%s, %d bytes, chunked %v: %s %s", url, tt.size, tt.chunked, res.Status, text)
 			}
 		}

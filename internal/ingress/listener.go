@@ -9,11 +9,11 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// headerWithin is how long a proxy may take to say whom it connects.
+// headerWithin is the timeout for reading a PROXY protocol header.
 const headerWithin = 10 * time.Second
 
-// Listener gives a listener for users. Load balancers that pass TCP connections on tell by the PROXY protocol, versions 1 and 2, whose they
-// are: trusted ones are believed, and may leave it out. Nobody else is asked. Its server should have ConnContext.
+// Listener wraps a listener for user traffic. It accepts an optional PROXY protocol header (version 1 or 2) from
+// trusted addresses only. The server should use ConnContext.
 func Listener(l net.Listener, trusted []netip.Prefix) net.Listener {
 	l = joining{l}
 	if len(trusted) == 0 {
@@ -27,7 +27,8 @@ func Listener(l net.Listener, trusted []netip.Prefix) net.Listener {
 	}}
 }
 
-// Protocols are those in which users are answered: HTTP/1.1 and HTTP/2, the latter also without TLS to load balancers that end it.
+// Protocols returns the protocols served to clients: HTTP/1.1 and HTTP/2, including unencrypted HTTP/2 for load
+// balancers that terminate TLS.
 func Protocols() *http.Protocols {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)

@@ -12,27 +12,28 @@ import (
 )
 
 const (
-	startPause    = 2 * time.Second  // between two start requests of this node for one release
-	startLimit    = 5 * time.Second  // for a start request to be committed
-	startPatience = 30 * time.Second // for a started release to answer
-	mostStarts    = 64               // start requests in the queue; users' requests that wait repeat theirs
-	useLook       = time.Second      // between two looks at which releases are in use
+	startPause    = 2 * time.Second  // minimum interval between this node's start requests for one deployment
+	startLimit    = 5 * time.Second  // timeout for committing a start request
+	startPatience = 30 * time.Second // how long a request waits for a deployment to start
+	mostStarts    = 64               // queue size; waiting requests repeat a dropped start request
+	useLook       = time.Second      // interval for renewing the deployments in use
 )
 
-// starts has this node's start requests for releases on demand, and which of them are in use. It is safe for concurrent use.
+// starts tracks this node's start requests for on-demand deployments, and which of them are in use. It is safe for
+// concurrent use.
 type starts struct {
 	asked chan string // deployments, for Run
 
 	mu        sync.Mutex
 	requested map[string]time.Time // deployment → its last start request
-	used      map[string]int       // deployment → users' requests under way
+	used      map[string]int       // deployment → in-flight requests
 }
 
 func newStarts() *starts {
 	return &starts{asked: make(chan string, mostStarts), requested: map[string]time.Time{}, used: map[string]int{}}
 }
 
-// request queues a start request for a release, unless there was one within the pause.
+// request queues a start request for a deployment, unless there was one within pause.
 func (w *starts) request(deployment string, pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -51,7 +52,7 @@ func (w *starts) requestLocked(deployment string, pause time.Duration) {
 	}
 }
 
-// use counts a user's request until done is called. The release runs on while one is under way, however long that takes.
+// use counts a request until done is called. A deployment keeps running while it has requests in flight.
 func (w *starts) use(deployment string) (done func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -65,7 +66,7 @@ func (w *starts) use(deployment string) (done func()) {
 	}
 }
 
-// renew repeats the start requests for releases in use, and forgets old ones.
+// renew repeats the start requests for deployments in use, and forgets old requests.
 func (w *starts) renew(pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,12 +80,12 @@ func (w *starts) renew(pause time.Duration) {
 	}
 }
 
-// renewal is the pause between start requests for a release in use: a quarter of the time after which it would stop.
+// renewal returns the interval between start requests for a deployment in use: a quarter of its idle timeout.
 func (g *Ingress) renewal() time.Duration {
 	return max(startPause, g.cfg.States.State().Settings().WantedIdle.Std()/4)
 }
 
-// Run starts releases on demand and keeps them running while they are in use, until ctx ends.
+// Run starts deployments on demand and keeps them running while they are in use, until ctx ends.
 func (g *Ingress) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -102,7 +103,7 @@ func (g *Ingress) Run(ctx context.Context) {
 	}
 }
 
-// start commits a start request. When that fails, users' requests that wait repeat it.
+// start commits a start request. If it fails, waiting requests repeat it.
 func (g *Ingress) start(ctx context.Context, deployment string) {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
@@ -114,16 +115,17 @@ func (g *Ingress) start(ctx context.Context, deployment string) {
 		err = fault.Point("ingress.want.after")
 	}
 	if err != nil {
-		g.cfg.Logger.Info("the leader does not know of a request for a stopped release", "deployment", deployment, "node", g.cfg.NodeID, "error", err)
+		g.cfg.Logger.Info("cannot start deployment on demand", "deployment", deployment, "node", g.cfg.NodeID, "error", err)
 	}
 }
 
-// notStarted is the answer for a release on demand that nobody serves.
+// notStarted is the error for an on-demand deployment that is not running.
 type notStarted struct{ answer *errs.Error }
 
 func (e notStarted) Error() string { return e.answer.Error() }
 
-// awaitStart waits until a release on demand serves, and repeats the start request until then. It gives other routes back.
+// awaitStart waits until an on-demand deployment has a replica, repeating the start request meanwhile. Other routes are
+// returned unchanged.
 func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct{}) (Route, <-chan struct{}, error) {
 	if !route.OnDemand || len(route.Instances) > 0 {
 		return route, changed, nil
@@ -135,7 +137,7 @@ func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct
 		changed = g.cfg.States.Changed()
 		s := g.cfg.States.State()
 		now, ok := Resolve(s, r.Host)
-		if !ok { // retention has taken it, or the project is gone
+		if !ok { // the deployment was pruned or the project deleted
 			return route, nil, notStarted{nowhere(r.Host, now)}
 		}
 		if len(now.Instances) > 0 {
@@ -152,7 +154,7 @@ func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct
 		case <-changed:
 		case <-again.C:
 		case <-limit.C:
-			return now, nil, notStarted{errs.New(errs.Unavailable, "release %d of project %q is starting and does not answer yet", d.Number, d.Project).
+			return now, nil, notStarted{errs.New(errs.Unavailable, "deployment #%d of project %q is starting and not ready yet", d.Number, d.Project).
 				WithHint("try again in a moment")}
 		case <-r.Context().Done():
 			return now, nil, gone(r)
@@ -160,7 +162,7 @@ func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct
 	}
 }
 
-// wasNotStarted gives the answer that such an error is, nil for others.
+// wasNotStarted returns the response for a notStarted error, or nil for other errors.
 func wasNotStarted(err error) *errs.Error {
 	var e notStarted
 	if errors.As(err, &e) {

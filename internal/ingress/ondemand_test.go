@@ -2,7 +2,6 @@ package ingress
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -233,18 +232,6 @@ func TestARequestBeforeItIsReportedAsRetired(t *testing.T) {
 	if got := <-answered; got != old {
 		t.Errorf("answered %q, want %q", got, old)
 	}
-}
-
-// refused gives the status and the text of an answer that is an error.
-func refused(t *testing.T, res *http.Response) (int, string) {
-	t.Helper()
-	var p struct {
-		Error struct{ Message, Hint string }
-	}
-	if err := json.NewDecoder(res.Body).Decode(&p); err != nil {
-		t.Fatal(err)
-	}
-	return res.StatusCode, p.Error.Message + ": " + p.Error.Hint
 }
 
 // Nobody waits for ever, nor for what is not started at all; of hosts that name no release that is kept nothing is said.

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// order gives the instances in the order to try them: this node, then the others in state ready, then the rest, each
-// part beginning at another one each time; whoever failed within the last seconds comes after all others.
+// order returns the nodes in the order to try them: this node, other ready nodes, then the rest, with round robin
+// within each group. Recently failed ones come last.
 func (g *Ingress) order(rt Route) []string {
 	turn := int(g.turn.Add(1) % 1024)
 	ordered := make([]string, 0, len(rt.Instances))
@@ -26,14 +26,14 @@ func (g *Ingress) order(rt Route) []string {
 	return g.suspects.last(ordered, rt.Deployment)
 }
 
-// suspects remembers who failed a moment ago: a node as a whole, or one release on it.
+// suspects remembers recent failures of whole nodes and of single deployments on a node.
 type suspects struct {
 	count atomic.Int32 // of entries in until, so that the usual case takes no lock
 	mu    sync.Mutex
 	until map[suspect]time.Time
 }
 
-// suspect is a release on a node, or with no deployment the node.
+// suspect is a deployment on a node, or the whole node if deployment is "".
 type suspect struct{ node, deployment string }
 
 func (s *suspects) add(who suspect, until time.Time) {
@@ -46,7 +46,7 @@ func (s *suspects) add(who suspect, until time.Time) {
 	s.count.Store(int32(len(s.until)))
 }
 
-// last moves the suspects among the nodes behind the others and otherwise keeps the order.
+// last moves suspect nodes to the end and otherwise keeps the order.
 func (s *suspects) last(nodes []string, deployment string) []string {
 	if s.count.Load() == 0 {
 		return nodes

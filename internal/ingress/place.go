@@ -10,37 +10,37 @@ import (
 	"kontiki/internal/ingress/rules"
 )
 
-// place is what the committed state says of a host: where it leads, and what is done with requests on the way.
+// place is the route of a host and the rules that apply to its requests.
 type place struct {
 	Route
-	found  bool             // the host leads somewhere
-	name   string           // the host in lower case, without port; "" when it cannot be one
-	moved  string           // the host below the present base domain, for one below a former one
-	api    bool             // the host is the cluster's own
+	found  bool             // the host has a route
+	name   string           // normalized host; "" if invalid
+	moved  string           // the current name of a host under a former base domain
+	api    bool             // the host is the API domain
 	https  fsm.HTTPSMode    // of the project
-	until  fsm.Time         // when the last certificate that is good for the host ends; 0 without one
-	hsts   *rules.Rules     // tell browsers to use HTTPS only; nil for saying nothing
+	until  fsm.Time         // latest expiry of the host's certificates; 0 without one
+	hsts   *rules.Rules     // adds the HSTS header; nil for none
 	closed *fsm.Maintenance // of the project
 	rules  *rules.Rules     // nil without any
 	limits fsm.EdgeLimits
 }
 
-// sameRules reports whether a request that was admitted to the one may go on to the other.
+// sameRules reports whether a request admitted for p may be sent to o without another check.
 func (p *place) sameRules(o *place) bool {
 	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits
 }
 
-// mostPlaces are remembered, of the hosts that lead somewhere: each can be written in many ways.
+// mostPlaces limits the cache size, because each routed host has many spellings.
 const mostPlaces = 10_000
 
-// places remembers what the state says of hosts, until the next entry is applied.
+// places caches host lookups until the next log entry is applied.
 type places struct {
 	mu    sync.RWMutex
-	as    <-chan struct{} // closed when what is known may not hold any more
+	as    <-chan struct{} // closed when the cache is stale
 	known map[string]*place
 }
 
-// place looks a host up in the state as it is now. The channel is closed when the next entry has been applied.
+// place looks up a host in the current state. The channel is closed when the next entry has been applied.
 func (g *Ingress) place(host string) (*place, <-chan struct{}) {
 	changed := g.cfg.States.Changed()
 	g.places.mu.RLock()
@@ -103,7 +103,7 @@ func (g *Ingress) look(s *fsm.State, host string) *place {
 	return p
 }
 
-// certified says until when some certificate is good for a host, 0 without one.
+// certified returns the latest expiry of a host's certificates, or 0 if it has none.
 func certified(s *fsm.State, host string) (until fsm.Time) {
 	for c := range s.CertificatesFor(host) {
 		until = max(until, c.NotAfter)
@@ -111,7 +111,7 @@ func certified(s *fsm.State, host string) (until fsm.Time) {
 	return until
 }
 
-// movedTo gives the host that one below a former base domain is now, "" when it is none or leads nowhere.
+// movedTo returns the current name of a host under a former base domain, or "" if there is none with a route.
 func movedTo(s *fsm.State, host, base string) string {
 	former := s.FormerBase(host)
 	if former == "" {

@@ -15,26 +15,26 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// Prober checks releases through the node's own ingress listener, the way users reach them.
+// Prober runs health checks through the node's own ingress listener, the same path that clients take.
 type Prober struct {
 	ingress *Ingress
 	addr    string // host:port
 	client  *http.Client
 }
 
-// Prober makes a prober that connects to addr (host:port), where the handler listens; an address that stands for all
-// interfaces is reached through loopback.
+// Prober returns a Prober that connects to the ingress at addr (host:port). A wildcard address is reached through
+// loopback.
 func (g *Ingress) Prober(addr string) *Prober {
 	return &Prober{ingress: g, addr: reachable(addr), client: checking(&http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: 10 * time.Second})}
 }
 
-// checking gives a client for health checks: a redirect is an answer.
+// checking returns a client for health checks. It does not follow redirects.
 func checking(t *http.Transport) *http.Client {
 	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// reachable replaces the unspecified address by loopback. A listener on [::] takes both families, and ::1 is missing on machines where
-// IPv6 is switched off.
+// reachable replaces a wildcard address with 127.0.0.1. A listener on [::] also accepts IPv4, and ::1 does not exist
+// when IPv6 is disabled.
 func reachable(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -46,23 +46,22 @@ func reachable(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Routed reports that this node's ingress leads the release's own host to the release; else the error is of code
-// Unhealthy.
+// Routed checks that this node routes the deployment's own host to it. The error has code Unhealthy.
 func (p *Prober) Routed(_ context.Context, d *fsm.Deployment) error {
 	s := p.ingress.cfg.States.State()
 	if route, ok := Resolve(s, releaseHost(s, d)); ok && route.Deployment == d.ID {
 		return nil
 	}
-	return errs.New(errs.Unhealthy, "host %s does not lead to deployment %s yet, on node %q", releaseHost(s, d), d.ID, p.ingress.cfg.NodeID).
+	return errs.New(errs.Unhealthy, "host %s is not routed to deployment %s yet on node %q", releaseHost(s, d), d.ID, p.ingress.cfg.NodeID).
 		WithHint("wait until this node has applied the log entry with the route")
 }
 
-// releaseHost is the host under which the release is reached whether or not it is active.
+// releaseHost returns the host that reaches a deployment whether or not it is live.
 func releaseHost(s *fsm.State, d *fsm.Deployment) string {
 	return strings.ToLower(d.ID) + "--" + d.Project + "." + s.Settings().BaseDomain
 }
 
-// Probe asks this node's instance of the release for the health path, once; see probe. The answer must come from that release.
+// Probe runs one health check against the local replica; see probe. The response must come from that deployment.
 func (p *Prober) Probe(ctx context.Context, d *fsm.Deployment) error {
 	if err := fault.Point("ingress.probe.before"); err != nil {
 		return err
@@ -72,10 +71,10 @@ func (p *Prober) Probe(ctx context.Context, d *fsm.Deployment) error {
 	req := &http.Request{Host: releaseHost(s, d), Header: http.Header{headerProbe: {g.secret}, headerHost: {shownHost(s, d)}}}
 	err := g.probe(ctx, p.client, d, p.addr, req, func(res *http.Response) error {
 		if got := res.Header.Get(HeaderRelease); got != d.ID {
-			return fmt.Errorf("answered %s by release %q", res.Status, got)
+			return fmt.Errorf("returned %s from deployment %q", res.Status, got)
 		}
 		if got := res.Header.Get(HeaderNode); got != g.cfg.NodeID {
-			return fmt.Errorf("answered %s by node %q", res.Status, got)
+			return fmt.Errorf("returned %s from node %q", res.Status, got)
 		}
 		return nil
 	})
@@ -85,14 +84,14 @@ func (p *Prober) Probe(ctx context.Context, d *fsm.Deployment) error {
 	return fault.Point("ingress.probe.after")
 }
 
-// direct reaches instances past the ingress, and directH2C those that speak HTTP/2 without TLS.
+// direct and directH2C reach replicas without the ingress, over HTTP/1 and unencrypted HTTP/2.
 var (
 	direct    = checking(&http.Transport{DisableCompression: true, DisableKeepAlives: true})
 	directH2C = checking(&http.Transport{DisableCompression: true, DisableKeepAlives: true, Protocols: onlyH2C()})
 )
 
-// ProbeAt makes the same health check of an instance that nobody is led to yet, at its host:port on this machine: one that is to
-// replace another of the same release.
+// ProbeAt runs the same health check directly against a local host:port. It is for a replacement container that is not
+// routed yet.
 func (g *Ingress) ProbeAt(ctx context.Context, d *fsm.Deployment, addr string) error {
 	host := shownHost(g.cfg.States.State(), d)
 	req := &http.Request{Host: host, Header: http.Header{"X-Forwarded-For": {"127.0.0.1"}, "X-Forwarded-Host": {host}, "X-Forwarded-Proto": {"http"}}}
@@ -103,13 +102,13 @@ func (g *Ingress) ProbeAt(ctx context.Context, d *fsm.Deployment, addr string) e
 	return g.probe(ctx, client, d, addr, req, func(*http.Response) error { return nil })
 }
 
-// probe is the one rule for health over HTTP: a GET of the health path, with the request's host and header, is answered within the
-// spec's timeout, with a status below 400 and by who is meant. The error is of code Unhealthy and says what was answered.
+// probe defines the HTTP health check: a GET of the health path, with req's host and headers, must return a status
+// below 400 within the spec's timeout and pass meant. The error has code Unhealthy and describes the response.
 func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deployment, addr string, req *http.Request, meant func(*http.Response) error) error {
 	health := d.Spec.Health
 	path, err := url.ParseRequestURI(health.HTTPPath())
 	if err != nil {
-		return errs.New(errs.Invalid, "health path: %w", err).WithField("health.path").WithHint("give a path such as /healthz")
+		return errs.New(errs.Invalid, "health path: %w", err).WithField("health.path").WithHint("use a path such as /healthz")
 	}
 	path.Scheme, path.Host = "http", addr
 	req.Method, req.URL = http.MethodGet, path
@@ -120,25 +119,26 @@ func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deploym
 		return nil
 	}
 	return errs.New(errs.Unhealthy, "health check of deployment %s of project %q on node %q: GET %s %w", d.ID, d.Project, g.cfg.NodeID, health.HTTPPath(), err).
-		WithHint("the health path must answer with a status below 400 within %s", health.Timeout.Std())
+		WithHint("the health path must return a status below 400 within %s", health.Timeout.Std())
 }
 
-// ask says why the answer to a health check does not show a release that works, or nil.
+// ask sends a health check request and returns an error if it fails.
 func ask(client *http.Client, req *http.Request, meant func(*http.Response) error) error {
 	began := time.Now()
 	res, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("no answer after %s: %w", time.Since(began).Round(time.Millisecond), err)
+		return fmt.Errorf("no response after %s: %w", time.Since(began).Round(time.Millisecond), err)
 	}
 	defer res.Body.Close()
 	if res.StatusCode >= http.StatusBadRequest {
-		start, _ := io.ReadAll(io.LimitReader(res.Body, 200)) // what can be read is enough for a message
-		return fmt.Errorf("answered %s: %q", res.Status, start)
+		start, _ := io.ReadAll(io.LimitReader(res.Body, 200)) // a partial body is enough for the message
+		return fmt.Errorf("returned %s: %q", res.Status, start)
 	}
 	return meant(res)
 }
 
-// shownHost is the host that the application is asked for: one that its users know, because many refuse all others.
+// shownHost returns the Host header for health checks. It is a public host of the project, because many applications
+// reject all others.
 func shownHost(s *fsm.State, d *fsm.Deployment) string {
 	domains := d.Spec.Domains
 	if p := s.Project(d.Project); domains == nil && p != nil {
@@ -153,7 +153,8 @@ func shownHost(s *fsm.State, d *fsm.Deployment) string {
 	return d.Project + "." + s.Settings().BaseDomain
 }
 
-// asked gives a health check's request with the host that the application is to see: the one in the URL leads to the release.
+// asked replaces the Host of a health check, which selected the deployment, with the one that the application should
+// see.
 func asked(r *http.Request) *http.Request {
 	if host := r.Header.Get(headerHost); host != "" {
 		r = r.WithContext(r.Context())

@@ -74,7 +74,7 @@ func TestProbeSaysWhatWasAnswered(t *testing.T) {
 		},
 		`by release "other"`: func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderRelease, "other") },
 		`by node "n7"`:       func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderNode, "n7") },
-		"no answer after":    hang,
+		"no response after":  hang,
 		"/health?deep=1":     hang,
 	} {
 		n.site.mu.Lock()

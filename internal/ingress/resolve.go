@@ -10,25 +10,24 @@ import (
 // maxHost is the longest host name that is looked up, in bytes; DNS allows no longer one.
 const maxHost = 253
 
-// Route is where a host leads.
+// Route is the destination of a host.
 type Route struct {
 	Project    string   // name
-	Deployment string   // ID of the release that serves; "" when the project has none that does
-	Instances  []string // IDs of the nodes that have the release, those in state ready first, each part by ID
-	Ready      int      // how many of Instances, from the front, are on nodes in state ready
-	OnDemand   bool     // a replaced release that runs while there are requests for it; without Instances it has to be started
-	Drains     bool     // its containers are stopping: one that is gone already will soon be no instance either
+	Deployment string   // ID of the serving deployment; "" if there is none
+	Instances  []string // IDs of the nodes with a replica: ready nodes first, each group sorted
+	Ready      int      // number of leading Instances on ready nodes
+	OnDemand   bool     // a replaced deployment that runs only while requested; without Instances it must be started
+	Drains     bool     // its containers are stopping, so a missing one will soon leave Instances
 }
 
-// Resolve finds the release a host leads to; port, a trailing dot and letter case do not matter. These hosts lead
-// somewhere:
+// Resolve returns the route of a host, ignoring the port, a trailing dot and letter case. These hosts have routes:
 //
-//	<project>.<base domain>                   the project's active deployment
-//	a domain of the project, or of a customer the same
+//	<project>.<base domain>                   the project's live deployment
+//	a project domain or customer domain       the same
 //	<deployment ID>--<project>.<base domain>  that deployment, while it is routable or can be started again
 //	d<number>--<project>.<base domain>        the same for the project's deployment of that number
 //
-// It reports false for every other host, and the route then still names the project when there is one.
+// For any other host it returns false, and a route that names only the project, if there is one.
 func Resolve(s *fsm.State, host string) (Route, bool) {
 	host, ok := normalize(host)
 	if !ok {
@@ -44,8 +43,7 @@ func Resolve(s *fsm.State, host string) (Route, bool) {
 	return activeRoute(s, s.Project(label))
 }
 
-// normalize gives the lower-case name without port and trailing dot, and whether it is made of the letters, digits,
-// dashes and dots that routable names have.
+// normalize returns the lower-case name without port or trailing dot, and whether it is a valid host name.
 func normalize(host string) (string, bool) {
 	if name, port, found := strings.Cut(host, ":"); found {
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil && port != "" {
@@ -57,7 +55,7 @@ func normalize(host string) (string, bool) {
 	if host == "" || len(host) > maxHost {
 		return "", false
 	}
-	for _, c := range []byte(host) { // before lower-casing, which makes ASCII letters of some others
+	for _, c := range []byte(host) { // check first: lower-casing maps some non-ASCII letters to ASCII
 		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '-' && c != '.' {
 			return "", false
 		}
@@ -115,7 +113,7 @@ func routeTo(s *fsm.State, d *fsm.Deployment) Route {
 		}
 	}
 	r.Ready = len(r.Instances)
-	if r.Ready == 0 && (asleep || d.OnDemand() && s.Stranded(d)) { // it drains at most where nobody gets to
+	if r.Ready == 0 && (asleep || d.OnDemand() && s.Stranded(d)) { // any remaining replicas are unreachable
 		r.OnDemand, r.Drains = true, false
 		return r
 	}

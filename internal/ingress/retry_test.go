@@ -65,7 +65,7 @@ func TestAnApplicationThatIsTooSlowIsAskedOnce(t *testing.T) {
 			node.site.slow = true
 		}
 		res := n["n1"].get(t, shop)
-		if res.StatusCode != http.StatusGatewayTimeout || !strings.Contains(body(t, res), "has not begun to answer within 1s") {
+		if status, text := refused(t, res); status != http.StatusGatewayTimeout || !strings.Contains(text, "has not begun to answer within 1s") {
 			t.Errorf("served on %s: answered %s", at, res.Status)
 		}
 		if asked := n["n1"].site.count() + n["n2"].site.count() + n["n3"].site.count(); asked != 1 {

@@ -8,14 +8,14 @@ import (
 	"kontiki/internal/ingress/rules"
 )
 
-// mostRules is from how many versions on it is looked which of them are still there.
+// mostRules is the cache size at which unused rules are evicted.
 const mostRules = 1000
 
-// rulebook keeps the rules of versions ready for use: they remember passwords that they have checked.
+// rulebook caches the compiled rules of deployments.
 type rulebook struct {
 	mu   sync.Mutex
 	made map[ruled]*rules.Rules
-	most int // look again from here on
+	most int // size that triggers the next eviction
 }
 
 // ruled identifies a deployment and the live one, whose access rules apply to it too.

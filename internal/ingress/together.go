@@ -10,23 +10,23 @@ import (
 	"sync"
 )
 
-// net/http sends the header of an answer with the first 4 KiB of it, and what comes after that for itself. For a page of some KiB the two
-// calls of the kernel are the dearest part of the work. So what one Write of a handler has net/http send is put together and leaves at
-// once; over TLS also what becomes several records. Nothing waits for a later Write.
+// net/http writes a response's header with the first 4 KiB of the body, and the rest separately. For a page of a few
+// KiB, those two system calls are the main cost. So the output of one handler Write is coalesced into one system call,
+// even if it spans several TLS records. Nothing is held back for a later Write.
 const (
-	leastJoined = 3 << 10  // bytes of a Write; a smaller one leaves in one part anyway
-	mostJoined  = 15 << 10 // a larger one gains little
+	leastJoined = 3 << 10  // smaller writes need only one system call anyway
+	mostJoined  = 15 << 10 // larger writes gain little
 	joinedSize  = 16 << 10 // with the header
 )
 
-// joiners are lent to connections while an answer is put together.
+// joiners pools the buffers for coalescing.
 var joiners = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, joinedSize) }}
 
-// conn is a user's TCP connection.
+// conn is a client connection that can coalesce writes.
 type conn struct {
 	*net.TCPConn
 	mu   sync.Mutex
-	join *bufio.Writer // nil while everything leaves at once
+	join *bufio.Writer // nil unless coalescing
 }
 
 // Write implements io.Writer.
@@ -39,7 +39,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.TCPConn.Write(p)
 }
 
-// hold puts together what is written, until release.
+// hold buffers writes until release.
 func (c *conn) hold() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,7 +47,7 @@ func (c *conn) hold() {
 	c.join.Reset(c.TCPConn)
 }
 
-// release sends what was put together. The server was told that it is sent, so a connection that did not take it must not be used on.
+// release flushes the buffer. On failure it closes the connection, because the server believes that the data was sent.
 func (c *conn) release() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,7 +61,7 @@ func (c *conn) release() error {
 	return err
 }
 
-// joining accepts connections that can put answers together.
+// joining is a listener whose connections can coalesce writes.
 type joining struct{ net.Listener }
 
 // Accept implements net.Listener.
@@ -75,7 +75,7 @@ func (l joining) Accept() (net.Conn, error) {
 
 type connKey struct{}
 
-// ConnContext is for the http.Server of a Listener: with it a page leaves in one part.
+// ConnContext enables write coalescing. Set it on the http.Server of a Listener.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	for {
 		switch under := c.(type) {
@@ -91,7 +91,8 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	}
 }
 
-// together gives a writer whose answers leave in one part, or w where that is not possible. Over HTTP/2 other answers are on the connection.
+// together returns a writer that coalesces each Write, or w if that is not possible. HTTP/2 connections are shared
+// between responses.
 func together(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 	if r.ProtoMajor != 1 {
 		return w
@@ -117,8 +118,8 @@ func (w *joinedWriter) Write(p []byte) (int, error) {
 	return n, cmp.Or(err, w.conn.release())
 }
 
-// ReadFrom implements io.ReaderFrom, by which the kernel sends files.
+// ReadFrom implements io.ReaderFrom, so that files can use sendfile.
 func (w *joinedWriter) ReadFrom(r io.Reader) (int64, error) { return io.Copy(w.ResponseWriter, r) }
 
-// Unwrap is for what else http.ResponseController does.
+// Unwrap returns the underlying writer for http.ResponseController.
 func (w *joinedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

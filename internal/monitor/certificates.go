@@ -12,13 +12,13 @@ import (
 	"kontiki/fsm"
 )
 
-// Certificates says what every host is served with over HTTPS, sorted by host: those of projects, the cluster's own, and those that
-// there is a certificate for. now is the time by which certificates end.
+// Certificates returns the certificate status of every host, sorted by host: project hosts, the cluster's own hosts and
+// any other host with a stored certificate. Expiry is evaluated at now.
 func Certificates(s *fsm.State, now fsm.Time) []api.Certificate {
 	return slices.Collect(CertificatesFrom(s, "", now))
 }
 
-// CertificatesFrom visits the same, beginning with a host or where it would be.
+// CertificatesFrom iterates over the same list, starting at host or the next one after it.
 func CertificatesFrom(s *fsm.State, host string, now fsm.Time) iter.Seq[api.Certificate] {
 	return func(yield func(api.Certificate) bool) {
 		for _, h := range hostsOf(s) {
@@ -29,14 +29,14 @@ func CertificatesFrom(s *fsm.State, host string, now fsm.Time) iter.Seq[api.Cert
 	}
 }
 
-// host is one that users may come to.
+// host is a host name that the cluster may serve.
 type host struct {
 	name, project string
-	// unwanted says why no certificate is ordered for it, and what would change that; "" when one is.
+	// unwanted and hint say why no certificate is requested and how to change that. They are "" if one is requested.
 	unwanted, hint string
 }
 
-// hostsOf gives all hosts by name.
+// hostsOf returns all hosts, sorted by name.
 func hostsOf(s *fsm.State) []host {
 	found := map[string]host{}
 	add := func(h host) {
@@ -65,7 +65,7 @@ func hostsOf(s *fsm.State) []host {
 	for c := range s.Certificates() {
 		p := s.Project(c.Project)
 		if p == nil {
-			add(host{name: c.Name, project: s.HostOwner(c.Name), unwanted: "no project has this host, and its certificate is not renewed", hint: "nothing; to remove it now: kontiki certificate remove '" + c.Name + "'"})
+			add(host{name: c.Name, project: s.HostOwner(c.Name), unwanted: "no project uses this host, so its certificate is not renewed", hint: "no action needed; to remove it now: kontiki certificate remove '" + c.Name + "'"})
 			continue
 		}
 		add(unordered(s, c.Name, p))
@@ -78,26 +78,26 @@ func hostsOf(s *fsm.State) []host {
 	return out
 }
 
-// unordered is a host that State.WantedCertificates leaves out; p is nil for one of the cluster's own.
+// unordered describes a host that State.WantedCertificates omits. p is nil for the cluster's own hosts.
 func unordered(s *fsm.State, name string, p *fsm.Project) host {
 	h := host{name: name}
 	if p != nil {
 		h.project = p.Name
 		switch d := s.ActiveOf(p); {
 		case d == nil:
-			h.unwanted, h.hint = "its project serves nothing yet", "deploy it: kontiki deploy … --project "+p.Name
+			h.unwanted, h.hint = "its project has no live deployment", "deploy it: kontiki deploy … --project "+p.Name
 			return h
 		case d.Spec.Edge.HTTPS == fsm.HTTPSOff:
 			h.unwanted, h.hint = "its project has https: off", "set https: on in its kontiki.yaml, and deploy it"
 			return h
 		}
 	}
-	h.unwanted = "no authority gives certificates for addresses and for hosts below localhost"
-	h.hint = "give the project a domain, or the cluster a base domain: kontiki settings set base_domain=apps.example.org"
+	h.unwanted = "certificate authorities do not issue certificates for IP addresses or localhost domains"
+	h.hint = "add a domain to the project, or set the cluster's base domain: kontiki settings set base_domain=apps.example.org"
 	return h
 }
 
-// served says what the host is served with, and what is wrong with that.
+// served returns the host's certificate status, including any problem.
 func (h host) served(s *fsm.State, now fsm.Time) api.Certificate {
 	out := api.Certificate{Host: h.name, Project: h.project, From: api.CertificateNone}
 	c := s.CertificateFor(h.name, now)
@@ -109,7 +109,7 @@ func (h host) served(s *fsm.State, now fsm.Time) api.Certificate {
 			return out
 		}
 		if s.HasOwnCertificate(h.name) {
-			return out // which takes over when this one ends
+			return out // the custom certificate takes over when this one expires
 		}
 	}
 	if c == nil {
@@ -122,20 +122,20 @@ func (h host) served(s *fsm.State, now fsm.Time) api.Certificate {
 	return out
 }
 
-// ownEnds says that a user's certificate ends soon, or has ended: nobody but the user renews it.
+// ownEnds returns a reason and hint if a custom certificate is expiring or has expired. Only the user can renew it.
 func ownEnds(c *fsm.Certificate, now fsm.Time) (reason, hint string) {
 	if ending(c.NotAfter, now) == "" {
 		return "", ""
 	}
-	verb := "ends"
+	verb := "expires"
 	if c.NotAfter <= now {
-		verb = "ended"
+		verb = "expired"
 	}
-	return fmt.Sprintf("the certificate %s on %s, and the cluster does not renew those that it was given", verb, minute(c.NotAfter)),
-		fmt.Sprintf("store the next one: kontiki certificate set '%s' --cert-file … --key-file …", c.Name)
+	return fmt.Sprintf("the certificate %s on %s, and custom certificates are not renewed automatically", verb, minute(c.NotAfter)),
+		fmt.Sprintf("upload a new one: kontiki certificate set '%s' --cert-file … --key-file …", c.Name)
 }
 
-// missing says why the host has no certificate, or will have none when the present one ends.
+// missing explains why the host has no certificate, or why its certificate will not be renewed.
 func (h host) missing(s *fsm.State, c *api.Certificate, now fsm.Time) (reason, hint string) {
 	settings, order, stored := s.Settings(), c.Order, s.Certificate(h.name)
 	switch {
@@ -145,7 +145,7 @@ func (h host) missing(s *fsm.State, c *api.Certificate, now fsm.Time) (reason, h
 		return "the certificate stored under this name was uploaded for another project, and is not served here",
 			"ask a cluster operator to remove it: kontiki certificate remove " + h.name
 	case settings.ACMEEmail == "":
-		return "no certificate is ordered before acme_email is set", "say where the authority may write to: kontiki settings set acme_email=admin@example.org"
+		return "automatic certificates are disabled because acme_email is not set", "to enable HTTPS, set a Let's Encrypt contact email: kontiki settings set acme_email=admin@example.org"
 	case order.Node != "":
 		reason = fmt.Sprintf("node %s has been ordering a certificate since %s", order.Node, minute(order.At))
 		if order.Failures > 0 {
@@ -158,16 +158,16 @@ func (h host) missing(s *fsm.State, c *api.Certificate, now fsm.Time) (reason, h
 	case order.Failures > 0 && retry > now:
 		return fmt.Sprintf("%s; the next attempt is at %s", order.Message, minute(retry)), order.Hint
 	case order.Failures > 0:
-		return order.Message + "; the next attempt begins in a moment", order.Hint
+		return order.Message + "; retrying shortly", order.Hint
 	case c.From != api.CertificateNone:
 		return "", ""
 	case retry > now:
-		return "the authority takes no orders before " + minute(retry), "wait: the cluster orders by itself then"
+		return "the certificate authority is not accepting orders until " + minute(retry), "no action needed: the order is retried automatically"
 	}
-	return "a certificate is about to be ordered", "look again in a minute: kontiki certificates"
+	return "a certificate is about to be ordered", "check again in a minute: kontiki certificates"
 }
 
-// minute gives a time for people who may be anywhere. One of today has its seconds: somebody may be waiting for it.
+// minute formats a time with its zone. Today's times include seconds, because the user may be waiting for them.
 func minute(t fsm.Time) string {
 	if t.Std().Format(time.DateOnly) == fsm.Now().Std().Format(time.DateOnly) {
 		return t.Std().Format("2006-01-02 15:04:05 MST")
@@ -175,13 +175,13 @@ func minute(t fsm.Time) string {
 	return t.Std().Format("2006-01-02 15:04 MST")
 }
 
-// From when on it is an alert that a certificate ends.
+// Remaining lifetimes at which an expiring certificate raises an alert.
 const (
 	endsSoon = 14 * day
 	endsNow  = 3 * day
 )
 
-// ending says how bad it is that a certificate ends then: a severity, "" while there is time.
+// ending returns the severity of a certificate's expiry time, or "" if it is far enough away.
 func ending(at, now fsm.Time) string {
 	switch {
 	case at-now < endsNow:
@@ -192,7 +192,7 @@ func ending(at, now fsm.Time) string {
 	return ""
 }
 
-// certified reports whether anything is known of certificates. Without, nobody has to look at all hosts.
+// certified reports whether the state has any certificates. If not, callers can skip scanning all hosts.
 func certified(s *fsm.State) bool {
 	for range s.Certificates() {
 		return true
@@ -203,7 +203,7 @@ func certified(s *fsm.State) bool {
 // maxExpiries bounds how many hosts have a metric.
 const maxExpiries = 1000
 
-// expiries gives the hosts that have a certificate, those whose ends first before others, at most maxExpiries.
+// expiries returns up to maxExpiries hosts that have a certificate, the earliest expiry first.
 func expiries(s *fsm.State, now fsm.Time) []api.Certificate {
 	if !certified(s) {
 		return nil

@@ -9,11 +9,12 @@ import (
 	"kontiki/fsm"
 )
 
-// certainty says whether a leader that sees no alert, or a less severe one, can be sure that this is so. A leader that has just begun, or
-// cannot ask a node, does not know: the alert stays as it was. led is for how long this node has led.
+// certainty reports whether the leader knows enough to resolve or downgrade an alert that it no longer sees. A new
+// leader, or one that cannot reach a node, may not, and leaves the alert unchanged. led is how long this node has been
+// the leader.
 type certainty func(o View, a *fsm.Alert, led time.Duration) bool
 
-// certainties has every kind of alert.
+// certainties has an entry for every alert kind.
 var certainties = map[string]certainty{
 	"node_lost": fromNode, "node_away": fromNode, "node_leaving": fromState, "node_drained": fromState, "removals_held": fromState,
 	"project_unhealthy": fromServing, "project_degraded": fromHealth, "project_unknown": fromServing, "restart_loop": fromHealth, "repair_failing": fromState,
@@ -38,10 +39,10 @@ var certainties = map[string]certainty{
 	"mirror_ahead": fromMirror, "mirror_tampered": fromVerification,
 }
 
-// AlertKinds gives the kinds of alerts, sorted.
+// AlertKinds returns all alert kinds, sorted.
 func AlertKinds() []string { return slices.Sorted(maps.Keys(certainties)) }
 
-// certain is the certainty about an alert of the state. A kind that only a later version knows cannot be observed.
+// certain applies the certainty check for an alert's kind. It is false for kinds that only a later version knows.
 func (o View) certain(a *fsm.Alert, led time.Duration) bool {
 	sure := certainties[a.Kind]
 	return sure != nil && sure(o, a, led)
@@ -124,25 +125,25 @@ func fromAuthority(o View, _ *fsm.Alert, _ time.Duration) bool {
 // fromStability requires a leader that has led for as long as leader changes are counted: it may not have seen earlier ones.
 func fromStability(_ View, _ *fsm.Alert, led time.Duration) bool { return led >= 10*time.Minute }
 
-// fromNode takes a node that answers, or that is no member any more.
+// fromNode requires that the node is reachable or no longer a member.
 func fromNode(o View, a *fsm.Alert, _ time.Duration) bool {
 	i := slices.IndexFunc(o.Group.Peers, func(p api.Peer) bool { return p.ID == a.Object })
 	return i < 0 || o.Group.Peers[i].Reachable
 }
 
-// fromReport takes a node that has told this leader what it has.
+// fromReport requires that the node has reported to this leader.
 func fromReport(o View, a *fsm.Alert, _ time.Duration) bool {
 	_, told := o.Leader.Nodes[a.Object]
 	return told || o.State.Node(a.Object) == nil
 }
 
-// fromDrain takes a leader that has led for long enough to call a drain long, as long as there is one.
+// fromDrain requires, while the node is draining, a leader that has led long enough to detect a slow drain.
 func fromDrain(o View, a *fsm.Alert, led time.Duration) bool {
 	n := o.State.Node(a.Object)
 	return n == nil || n.Drain != fsm.NodeDraining || led >= o.State.AlertRules().LongDrain.Std()
 }
 
-// fromIdle takes a leader that has led for long enough to call a deployment stuck, as long as it runs.
+// fromIdle requires, while the deployment is running, a leader that has led long enough to detect that it is stuck.
 func fromIdle(o View, a *fsm.Alert, led time.Duration) bool {
 	d := o.State.Deployment(a.Object)
 	return d == nil || d.Status != fsm.StatusRunning || led >= o.State.Settings().StuckAfter(d.Phase).Std()
@@ -167,12 +168,12 @@ func fromComparison(o View, a *fsm.Alert, _ time.Duration) bool {
 	})
 }
 
-// fromReplacement takes a day: only the leader that had a state replaced knows of it.
+// fromReplacement requires that a day has passed, because only the leader that ordered the replacement knows about it.
 func fromReplacement(o View, a *fsm.Alert, _ time.Duration) bool {
 	return o.now()-a.BeganAt >= replacedSpan || o.State.Node(a.Object) == nil
 }
 
-// fromMirror takes a mirror that has everything, or none.
+// fromMirror requires an up-to-date mirror, or none at all.
 func fromMirror(o View, a *fsm.Alert, _ time.Duration) bool {
 	m := o.Leader.Mirror
 	if m == nil {
@@ -181,7 +182,7 @@ func fromMirror(o View, a *fsm.Alert, _ time.Duration) bool {
 	return m.State == api.MirrorStreaming || a.Kind == "mirror_off"
 }
 
-// fromVerification takes a leader that has compared the whole mirror.
+// fromVerification requires that this leader has verified the whole mirror.
 func fromVerification(o View, _ *fsm.Alert, _ time.Duration) bool {
 	m := o.Leader.Mirror
 	return m == nil && o.State.Mirror() == nil || m != nil && m.Verified != nil && m.Verified.Passes > 0

@@ -12,10 +12,10 @@ import (
 	"kontiki/fsm"
 )
 
-// access says who may use a version.
+// access holds the access rules of a deployment.
 type access struct {
 	users    map[string]string // hashes of passwords
-	nobody   string            // the hash that an unknown user's password is compared with
+	nobody   string            // compared for unknown users, so that they take equally long
 	networks []netip.Prefix
 }
 
@@ -34,7 +34,7 @@ func newAccess(a fsm.Access) access {
 	return out
 }
 
-// admitsAll reports whether every set of rules admits the request, and answers it otherwise. It removes a password that
+// admitsAll reports whether every set of rules admits the request, and responds otherwise. It removes a password that
 // one of them accepted.
 func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
 	used := false
@@ -51,13 +51,13 @@ func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host stri
 	return true
 }
 
-// admits reports whether the request may proceed, and answers it otherwise.
+// admits reports whether the request may proceed, and responds otherwise.
 func (a access) admits(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) (admitted, byPassword bool) {
 	client = client.Unmap().WithZone("")
 	inside := slices.ContainsFunc(a.networks, func(n netip.Prefix) bool { return n.Contains(client) })
 	name, password, given := req.BasicAuth()
 	hash, known := a.users[name]
-	if given && len(a.users) > 0 && (known || !inside) { // in an allowed network it may be for the application
+	if given && len(a.users) > 0 && (known || !inside) { // from an allowed network, an unknown user may be meant for the application
 		if !known {
 			hash = a.nobody
 		}
@@ -74,18 +74,18 @@ func (a access) admits(w http.ResponseWriter, req *http.Request, host string, cl
 	case inside:
 		return true, false
 	case len(a.users) == 0:
-		refuse(w, req, errs.New(errs.Forbidden, "%s is not open to your address, %s", host, client).WithHint("connect from an allowed network"))
+		refuse(w, req, errs.New(errs.Forbidden, "access from your IP address, %s, is not allowed", client).WithHint("connect from an allowed network"))
 	default:
 		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Basic realm=%q, charset="UTF-8"`, host))
-		refuse(w, req, errs.New(errs.Unauthorized, "%s asks for a user name and a password", host).WithHint("check both, and try again"))
+		refuse(w, req, errs.New(errs.Unauthorized, "this site requires a username and password").WithHint("check your credentials and try again"))
 	}
 	return false, false
 }
 
 func busy(err error) *errs.Error {
-	e := errs.New(errs.TooMany, "too many passwords are being checked").WithHint("try again in a moment")
+	e := errs.New(errs.TooMany, "too many sign-in attempts").WithHint("try again in a moment")
 	if !errors.Is(err, errCrowded) {
-		e.Message = "the password could not be checked in time"
+		e.Message = "the password check timed out"
 	}
 	return e
 }

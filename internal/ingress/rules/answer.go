@@ -21,13 +21,13 @@ const page = `<!doctype html>
 <h1>%[1]s</h1><p>%[2]s</p><p>%[3]s</p></html>
 `
 
-// refuse answers with an error, in the form of the ingress's others: as a page to who accepts HTML, and as JSON to others.
+// refuse writes an error response like the ingress does: as HTML for browsers and as JSON otherwise.
 func refuse(w http.ResponseWriter, r *http.Request, e *errs.Error) {
 	status := errs.Status(e.Code)
 	if status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", "1")
 	}
-	answer(w, r, e, []byte(fmt.Sprintf(page, http.StatusText(status), html.EscapeString(e.Message), html.EscapeString(e.Hint))))
+	answer(w, r, e, []byte(fmt.Sprintf(page, http.StatusText(status), Sentence(e.Message), Sentence(e.Hint))))
 }
 
 func answer(w http.ResponseWriter, r *http.Request, e *errs.Error, page []byte) {
@@ -43,18 +43,26 @@ func answer(w http.ResponseWriter, r *http.Request, e *errs.Error, page []byte) 
 			} `json:"error"`
 		}
 		problem.Error.Error, problem.Error.RequestID = e, rand.Text()[:16]
-		body, _ = json.Marshal(problem) // texts only
+		body, _ = json.Marshal(problem) // strings always encode
 		kind = "application/json"
 	}
 	h.Set("Content-Type", kind)
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(errs.Status(e.Code))
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(body) // a user who is gone needs no answer
+		_, _ = w.Write(body) // fails only if the client has disconnected
 	}
 }
 
-// seconds is how Retry-After has a time: whole ones, at least one.
+// Sentence formats an error message or hint for an error page: capitalized, with a final period and HTML-escaped.
+func Sentence(s string) string {
+	if s == "" {
+		return ""
+	}
+	return html.EscapeString(strings.ToUpper(s[:1]) + s[1:] + ".")
+}
+
+// seconds formats a duration for Retry-After: whole seconds, at least one.
 func seconds(d time.Duration) string {
 	return strconv.FormatInt(max(1, int64((d+time.Second-1)/time.Second)), 10)
 }

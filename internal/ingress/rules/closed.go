@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"fmt"
-	"html"
 	"net/http"
 	"strings"
 	"time"
@@ -13,14 +12,14 @@ import (
 	"kontiki/fsm"
 )
 
-// PassName names the cookie, and the parameter of the link that sets it, with which operators use a project under maintenance:
+// PassName is the name of the cookie that bypasses maintenance mode, and of the query parameter that sets it:
 // https://<host>/?kontiki-pass=<pass>.
 const PassName = "kontiki-pass"
 
-// usualBreak is what users are told when nobody has said how long maintenance takes.
+// usualBreak is the default Retry-After during maintenance.
 const usualBreak = 5 * time.Minute
 
-// Closed answers a request to a project under maintenance, unless whoever asks has the pass. It reports whether it has answered.
+// Closed serves the maintenance page unless the request has the pass. It reports whether it has responded.
 func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 	if m == nil {
 		return false
@@ -29,7 +28,7 @@ func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 	if pass := query.Get(PassName); pass != "" && opens(m, pass) && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
 		http.SetCookie(w, &http.Cookie{Name: PassName, Value: pass, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode,
 			Secure: req.TLS != nil || strings.EqualFold(req.Header.Get("X-Forwarded-Proto"), "https")})
-		w.Header().Set("Referrer-Policy", "no-referrer") // the address has the pass
+		w.Header().Set("Referrer-Policy", "no-referrer") // the URL contains the pass
 		lead(w, http.StatusSeeOther, withoutPass(req))
 		return true
 	}
@@ -42,10 +41,10 @@ func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 	if wait == 0 {
 		wait = usualBreak
 	}
-	e := errs.New(errs.Unavailable, "%s is under maintenance", bareHost(req.Host)).WithHint("try again later")
+	e := errs.New(errs.Unavailable, "this site is under maintenance").WithHint("try again later")
 	text := m.Page
 	if len(text) == 0 {
-		text = fmt.Appendf(nil, page, "Under maintenance", html.EscapeString(e.Message)+".", "Please try again later.")
+		text = fmt.Appendf(nil, page, "Under maintenance", Sentence(e.Message), "Please try again later.")
 	}
 	w.Header().Set("Retry-After", seconds(wait))
 	answer(w, req, e, text)
@@ -57,7 +56,7 @@ func opens(m *fsm.Maintenance, pass string) bool {
 	return subtle.ConstantTimeCompare(sum[:], m.Pass) == 1
 }
 
-// withoutPass gives the address that was asked for, without the pass in it. The rest of the query stays as it was written.
+// withoutPass returns the request's path and query without the pass. The rest of the query is unchanged.
 func withoutPass(req *http.Request) string {
 	var kept []string
 	for part := range strings.SplitSeq(req.URL.RawQuery, "&") {
@@ -65,7 +64,7 @@ func withoutPass(req *http.Request) string {
 			kept = append(kept, part)
 		}
 	}
-	to := "/" + strings.TrimLeft(req.URL.EscapedPath(), "/") // two would begin another host's address
+	to := "/" + strings.TrimLeft(req.URL.EscapedPath(), "/") // "//" would start a URL on another host
 	if len(kept) > 0 {
 		to += "?" + strings.Join(kept, "&")
 	}

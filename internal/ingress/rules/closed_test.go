@@ -27,7 +27,7 @@ func TestClosed(t *testing.T) {
 		m                               *fsm.Maintenance
 	}{
 		{"a browser", accepts, "<p>Back at noon</p>", "<p>Back at noon</p>", "91", maintenance("<p>Back at noon</p>")},
-		{"a browser without a page", accepts, "", "app.example.org is under maintenance", "300", &fsm.Maintenance{Pass: make([]byte, 32)}},
+		{"a browser without a page", accepts, "", "This site is under maintenance", "300", &fsm.Maintenance{Pass: make([]byte, 32)}},
 		{"a machine", "application/json", "", `"code":"unavailable"`, "91", maintenance("<p>Back at noon</p>")},
 		{"a health check", "", "", `"request_id"`, "91", maintenance("<p>Back at noon</p>")},
 	} {

@@ -12,43 +12,44 @@ import (
 	"kontiki/fsm"
 )
 
-// headerRule changes headers of the answers for paths.
+// headerRule changes the response headers for matching paths.
 type headerRule struct {
 	from    pattern
 	changes []change
 }
 
-// change is made to one header.
+// change modifies one header.
 type change struct {
-	name, value string // no value removes the header
-	more        bool   // the value is added to what rules before have set
-	closed      bool   // only the user's own browser may keep the answer
+	name, value string // an empty value removes the header
+	more        bool   // append to the value set by earlier rules
+	closed      bool   // mark the response as private for caches
 }
 
-// onlyTheirs is the rule of a version that not everybody may use.
+// onlyTheirs keeps the responses of a restricted deployment out of shared caches.
 var onlyTheirs = headerRule{changes: []change{{name: "Cache-Control", closed: true}}}
 
 func newHeaderRule(r fsm.HeaderRule) headerRule {
 	out := headerRule{}
-	out.from, _ = newPattern("", r.Path, false) // one * at most, as the state has checked
+	out.from, _ = newPattern("", r.Path, false) // the state has validated the path
 	for _, name := range slices.Sorted(maps.Keys(r.Set)) {
 		out.changes = append(out.changes, change{name: http.CanonicalHeaderKey(name), value: r.Set[name]})
 	}
 	return out
 }
 
-// caching are headers that would make browsers keep an error or a redirect for as long as the page.
+// caching lists the headers that are not set on errors and redirects, which browsers would then cache as long as the
+// page.
 var caching = []string{"Cache-Control", "Expires"}
 
-// headerWriter makes the changes when the answer's headers are written.
+// headerWriter applies changes when the response headers are written.
 type headerWriter struct {
 	http.ResponseWriter
 	changes []change
 	made    bool
-	taken   bool // the connection, by whoever writes the headers then
+	taken   bool // the connection was hijacked
 }
 
-// withHeaders gives a writer that makes the changes of the rules that match, or w when none does.
+// withHeaders returns a writer that applies the matching rules, or w if none match.
 func withHeaders(w http.ResponseWriter, rules []headerRule, host string, req *http.Request) http.ResponseWriter {
 	if len(rules) == 0 {
 		return w
@@ -71,8 +72,8 @@ func withHeaders(w http.ResponseWriter, rules []headerRule, host string, req *ht
 	return &headerWriter{ResponseWriter: w, changes: changes}
 }
 
-// Header implements http.ResponseWriter. Whoever has taken the connection adds the application's headers only then, and takes all from
-// here once more: so the changes are made at each call.
+// Header implements http.ResponseWriter. After a hijack, the proxy adds the application's headers and then reads them
+// back, so the changes are reapplied on each call.
 func (w *headerWriter) Header() http.Header {
 	if w.taken {
 		w.made = false
@@ -81,7 +82,7 @@ func (w *headerWriter) Header() http.Header {
 	return w.ResponseWriter.Header()
 }
 
-// change makes the changes, once.
+// change applies the changes once.
 func (w *headerWriter) change(status int) {
 	if w.made {
 		return
@@ -99,11 +100,11 @@ func (w *headerWriter) change(status int) {
 			continue
 		case status >= http.StatusMultipleChoices && status != http.StatusNotModified && slices.Contains(caching, c.name):
 			continue
-		case c.name == "Vary": // what the answer itself depends on stays
+		case c.name == "Vary": // keep the response's own Vary values
 			if !slices.Contains(h[c.name], c.value) {
 				h.Add(c.name, c.value)
 			}
-		case c.name == "Set-Cookie": // each has a line of its own
+		case c.name == "Set-Cookie": // one header line per cookie
 			if !slices.Contains(h[c.name], c.value) {
 				h.Add(c.name, c.value)
 			}
@@ -116,7 +117,7 @@ func (w *headerWriter) change(status int) {
 	}
 }
 
-// private gives a Cache-Control without what lets caches keep the answer that many users share.
+// private returns a Cache-Control value that forbids shared caching and keeps the other directives.
 func private(values []string) string {
 	kept := []string{"private"}
 	for part := range strings.SplitSeq(strings.Join(values, ","), ",") {
@@ -131,7 +132,7 @@ func private(values []string) string {
 
 // WriteHeader implements http.ResponseWriter.
 func (w *headerWriter) WriteHeader(status int) {
-	if status >= http.StatusOK || status == http.StatusSwitchingProtocols { // others come before the answer
+	if status >= http.StatusOK || status == http.StatusSwitchingProtocols { // other 1xx responses are informational
 		w.change(status)
 	}
 	w.ResponseWriter.WriteHeader(status)
@@ -143,7 +144,7 @@ func (w *headerWriter) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// ReadFrom implements io.ReaderFrom: files go to the connection without a copy where that is possible.
+// ReadFrom implements io.ReaderFrom, so that files can use sendfile.
 func (w *headerWriter) ReadFrom(r io.Reader) (int64, error) {
 	w.change(http.StatusOK)
 	return io.Copy(w.ResponseWriter, r)
@@ -152,7 +153,7 @@ func (w *headerWriter) ReadFrom(r io.Reader) (int64, error) {
 // Flush implements http.Flusher.
 func (w *headerWriter) Flush() { _ = w.FlushError() }
 
-// FlushError is what http.ResponseController calls.
+// FlushError flushes the response for http.ResponseController.
 func (w *headerWriter) FlushError() error {
 	w.change(http.StatusOK)
 	return http.NewResponseController(w.ResponseWriter).Flush()
@@ -165,5 +166,5 @@ func (w *headerWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// Unwrap is for what else http.ResponseController does.
+// Unwrap returns the underlying writer for http.ResponseController.
 func (w *headerWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

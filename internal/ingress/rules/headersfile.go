@@ -8,10 +8,10 @@ import (
 	"kontiki/fsm"
 )
 
-// readHeaders reads _headers: paths or addresses, below each the headers of its answers as "Name: value", or as "! Name" for one
-// that is removed. What is not understood is left out and told to note, without its value, which may be a secret.
+// readHeaders parses _headers: paths or URLs, each followed by headers to set ("Name: value") or remove ("! Name").
+// Invalid lines are skipped and reported to note without their values, which may be secret.
 func readHeaders(text string, note func(line int, what string)) (rules []headerRule) {
-	var at *headerRule // nil below a path that was left out
+	var at *headerRule // nil after a skipped path
 	began, count := false, 0
 	for n, line := range lines(text, note) {
 		line = strings.TrimSpace(line)
@@ -22,11 +22,11 @@ func readHeaders(text string, note func(line int, what string)) (rules []headerR
 			began, at = true, nil
 			from, ok := newPattern(bareHost(host), path, true)
 			if !ok || strings.ContainsAny(line, " \t") {
-				note(n, "this is no path, so its headers are left out")
+				note(n, "invalid path; its headers are ignored too")
 				continue
 			}
 			if len(rules) == mostFileRules {
-				note(n, "a file may have headers for "+strconv.Itoa(mostFileRules)+" paths; this one and those below are left out")
+				note(n, "the limit is "+strconv.Itoa(mostFileRules)+" paths; the rest of the file is ignored too")
 				return rules
 			}
 			rules = append(rules, headerRule{from: from})
@@ -36,12 +36,12 @@ func readHeaders(text string, note func(line int, what string)) (rules []headerR
 		c, wrong := readHeader(line)
 		switch {
 		case !began:
-			note(n, "the header stands below no path")
+			note(n, "the header is not preceded by a path")
 		case at == nil:
 		case wrong != "":
 			note(n, wrong)
 		case count == mostFileRules:
-			note(n, "a file may have "+strconv.Itoa(mostFileRules)+" headers; this one and those below are left out")
+			note(n, "the limit is "+strconv.Itoa(mostFileRules)+" headers; the rest of the file is ignored too")
 			return rules
 		default:
 			count++
@@ -63,9 +63,9 @@ func readHeader(line string) (c change, wrong string) {
 	name, value = strings.TrimSpace(name), strings.TrimSpace(value)
 	switch {
 	case !ok || value == "":
-		return c, "this is neither a path nor a header as Name: value"
+		return c, "expected a path or a header such as Name: value"
 	case strings.EqualFold(name, "Basic-Auth"):
-		return c, "passwords are not read here: write access.users into kontiki.yaml"
+		return c, "Basic-Auth is not supported: set access.users in kontiki.yaml"
 	case fsm.CheckHeader(name, value) != nil:
 		return c, "this header cannot be set"
 	}

@@ -6,14 +6,14 @@ import (
 	"net/http"
 )
 
-// held passes an answer on, unless it has a status that is held back: then nothing is written, the headers stay as they were, and
-// another answer can take its place.
+// held is a response writer that discards a response with a given status, leaving the headers untouched, so that
+// another response can replace it.
 type held struct {
 	http.ResponseWriter
 	header http.Header
-	back   int  // the status that is held back
-	status int  // what takes the place of 200, 0 for that itself
-	silent bool // every answer is held back, and held says whether it had the status
+	back   int  // the status to discard
+	status int  // replaces status 200; 0 keeps it
+	silent bool // discard every response, and only record whether it had the status
 	held   bool
 	begun  bool
 }
@@ -41,7 +41,7 @@ func (h *held) WriteHeader(status int) {
 	}
 	if status == http.StatusOK && h.status != 0 && h.status != status {
 		status = h.status
-		for _, name := range []string{"ETag", "Last-Modified", "Accept-Ranges"} { // an error is not kept
+		for _, name := range []string{"ETag", "Last-Modified", "Accept-Ranges"} { // error responses have no cache validators
 			h.Header().Del(name)
 		}
 	}
@@ -61,7 +61,7 @@ func (h *held) Write(b []byte) (int, error) {
 	return h.ResponseWriter.Write(b)
 }
 
-// ReadFrom implements io.ReaderFrom: files go to the connection without a copy where that is possible.
+// ReadFrom implements io.ReaderFrom, so that files can use sendfile.
 func (h *held) ReadFrom(r io.Reader) (int64, error) {
 	if h.WriteHeader(http.StatusOK); h.dropped() {
 		return io.Copy(io.Discard, r)
@@ -69,7 +69,7 @@ func (h *held) ReadFrom(r io.Reader) (int64, error) {
 	return io.Copy(h.ResponseWriter, r)
 }
 
-// FlushError is what http.ResponseController calls.
+// FlushError flushes the response for http.ResponseController.
 func (h *held) FlushError() error {
 	if h.WriteHeader(http.StatusOK); h.dropped() {
 		return nil
@@ -77,5 +77,5 @@ func (h *held) FlushError() error {
 	return http.NewResponseController(h.ResponseWriter).Flush()
 }
 
-// Unwrap is for what else http.ResponseController does.
+// Unwrap returns the underlying writer for http.ResponseController.
 func (h *held) Unwrap() http.ResponseWriter { return h.ResponseWriter }

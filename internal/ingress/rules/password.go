@@ -20,16 +20,17 @@ import (
 
 const (
 	rememberFor   = 5 * time.Minute
-	mostKnown     = 10_000 // passwords that are remembered
-	mostWaiting   = 200    // requests of one client with passwords to be checked: a page and all that it loads
+	mostKnown     = 10_000 // cached results
+	mostWaiting   = 200    // pending checks per client: enough for a page and its assets
 	checkPatience = 10 * time.Second
 )
 
-// HashPassword gives the hash of a password as access.users in a project file has it. The error is of code Invalid.
+// HashPassword returns a password hash for access.users in a project file. A password that is too long is an Invalid
+// error.
 func HashPassword(password string) (string, error) {
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
 	if errors.Is(err, bcrypt.ErrPasswordTooLong) {
-		return "", errs.New(errs.Invalid, "the password has %d bytes, and bcrypt takes 72", len(password)).WithHint("choose a shorter one")
+		return "", errs.New(errs.Invalid, "the password is %d bytes long, but bcrypt allows at most 72", len(password)).WithHint("choose a shorter one")
 	}
 	if err != nil {
 		return "", fmt.Errorf("hash the password: %w", err)
@@ -37,14 +38,14 @@ func HashPassword(password string) (string, error) {
 	return string(hash), nil
 }
 
-var errCrowded = errors.New("too many passwords of one client wait for their check")
+var errCrowded = errors.New("too many pending password checks for this client")
 
-// passwords is shared by the rules of all versions, so that users of one need not be checked again for the next.
+// passwords is shared by all deployments, so that cached results survive a redeploy.
 var passwords = newChecker()
 
-// checker compares passwords with hashes, which takes long on purpose. So it remembers for some minutes what it found, as a digest
-// that only this process can make, and compares few at a time, of one client only one: guessing takes neither all cores nor the
-// others' turn.
+// checker verifies passwords, which is slow by design. It caches results for a few minutes under a per-process keyed
+// digest. It runs few checks at a time, and only one per client, so that guessing cannot use all cores or starve other
+// clients.
 type checker struct {
 	key   [32]byte
 	locks lock.Locks
@@ -67,7 +68,7 @@ func newChecker() *checker {
 	return c
 }
 
-// check reports whether it is the password that the hash is of. An error says that it is not known.
+// check reports whether the password matches the hash. An error means that it was not checked.
 func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, password string) (bool, error) {
 	digest := c.digest(name, hash, password)
 	if v, known := c.recall(digest); known {
@@ -85,7 +86,7 @@ func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, pass
 		return false, err
 	}
 	defer release()
-	if v, known := c.recall(digest); known { // a request beside it had the same
+	if v, known := c.recall(digest); known { // a concurrent request checked the same password
 		return v, nil
 	}
 	right := bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) == nil
@@ -93,7 +94,7 @@ func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, pass
 	return right, nil
 }
 
-// origin tells clients apart. One has a whole network of 64 bits in IPv6.
+// origin identifies a client by its IPv4 address or its IPv6 /64 network.
 func origin(client netip.Addr) string {
 	if client.Is6() {
 		if p, err := client.Prefix(64); err == nil {
@@ -117,7 +118,7 @@ func (c *checker) recall(digest [sha256.Size]byte) (right, known bool) {
 	return v.right, known && time.Now().Before(v.until)
 }
 
-// remember makes room where there is none: first what is old, then what was wrong, then anything.
+// remember caches a result. A full cache evicts expired entries first, then failures, then everything.
 func (c *checker) remember(digest [sha256.Size]byte, right bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -139,7 +140,7 @@ func (c *checker) remember(digest [sha256.Size]byte, right bool) {
 	c.known[digest] = verdict{right, now.Add(rememberFor)}
 }
 
-// wait counts a client's requests; it refuses one more than there may be.
+// wait adds more to a client's pending checks, and reports false if that would exceed the limit.
 func (c *checker) wait(who string, more int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,33 +6,33 @@ import (
 	"strings"
 )
 
-// splat is the name of what a * stands for.
+// splat is the name of the variable that * captures.
 const splat = "splat"
 
-// mostParts bounds a pattern.
+// mostParts limits the size of a pattern.
 const mostParts = 50
 
-// pattern is what requests are compared with: a path with variables, maybe of one host.
+// pattern matches a path with variables and, optionally, a host.
 type pattern struct {
 	host  string // "" for any
-	parts []part // none for every path
+	parts []part // empty matches every path
 }
 
-// part is a text, or a variable that stands for what is before the next text.
+// part is a literal, or a variable that matches up to the next literal.
 type part struct {
 	text string // in canonical form; "" for a variable
 	name string
-	deep bool // the variable may have slashes, and be empty
+	deep bool // the variable may contain slashes or be empty
 }
 
-// variable is what one of a pattern's stood for, in canonical form.
+// variable is a captured value in canonical form.
 type variable struct{ name, value string }
 
-// newPattern reads a path in which a * stands for anything and, with names, :name for a part without a slash. It reports false for
-// variables that nothing is between, that have one name, or that are too many.
+// newPattern parses a path in which * matches anything and, if names is set, :name matches one segment. It reports
+// false for adjacent, duplicate or too many variables.
 func newPattern(host, path string, names bool) (pattern, bool) {
 	p := pattern{host: strings.ToLower(host)}
-	from := 0 // of the text at hand
+	from := 0 // start of the current literal
 	text := func(to int) {
 		if from < to {
 			p.parts = append(p.parts, part{text: canonical(path[from:to])})
@@ -70,7 +70,7 @@ func (p pattern) has(name string) bool {
 	return false
 }
 
-// variableAt gives the name of the variable that a text begins with, "" for none.
+// variableAt returns the name of the variable at the start of s, or "".
 func variableAt(s string) string {
 	if len(s) < 2 || s[0] != ':' || !letter(s[1]) {
 		return ""
@@ -84,7 +84,7 @@ func variableAt(s string) string {
 
 func letter(c byte) bool { return c|0x20 >= 'a' && c|0x20 <= 'z' }
 
-// match compares a host and a canonical path with the pattern. A slash at the path's end makes no difference.
+// match matches a host and a canonical path, ignoring a trailing slash.
 func (p pattern) match(host, path string) ([]variable, bool) {
 	if p.host != "" && p.host != host {
 		return nil, false
@@ -102,8 +102,8 @@ func (p pattern) match(host, path string) ([]variable, bool) {
 	return match(p.parts, path+"/")
 }
 
-// match takes time by the length of the path only: a variable ends where the next text is found first, the last one where the path's
-// end has it.
+// match runs in linear time, without backtracking: a variable ends at the first occurrence of the next literal, and a
+// final literal is anchored at the end.
 func match(parts []part, path string) (found []variable, ok bool) {
 	for i := 0; i < len(parts); i++ {
 		v := parts[i]
@@ -134,7 +134,7 @@ func match(parts []part, path string) (found []variable, ok bool) {
 	return found, path == ""
 }
 
-// canonical gives the one form of an escaped path, in which equal paths are equal texts. An escaped slash stays one.
+// canonical normalizes the escaping of a path, so that equal paths compare equal. Escaped slashes stay escaped.
 func canonical(path string) string {
 	if strings.IndexFunc(path, func(r rune) bool {
 		return r >= 0x80 || !letter(byte(r)) && !strings.ContainsRune("0123456789-_.~/$&+,:;=@", r)
@@ -154,7 +154,7 @@ func canonical(path string) string {
 
 func pathOf(r *http.Request) string { return canonical(r.URL.EscapedPath()) }
 
-// fill puts variables into a text, each as escape gives it. What is no variable's name stays.
+// fill substitutes escaped variables into text. Unknown names are left unchanged.
 func fill(text string, found []variable, escape func(string) string) string {
 	if len(found) == 0 || !strings.Contains(text, ":") {
 		return text
@@ -180,7 +180,7 @@ func fill(text string, found []variable, escape func(string) string) string {
 
 func asItIs(s string) string { return s }
 
-// forQuery gives a canonical value as a query has it.
+// forQuery re-escapes a canonical value for a query string.
 func forQuery(s string) string {
 	if plain, err := url.PathUnescape(s); err == nil {
 		s = plain

@@ -9,12 +9,12 @@ import (
 	"kontiki/fsm"
 )
 
-// redirect leads requests elsewhere.
+// redirect is a compiled redirect rule.
 type redirect struct {
 	from   pattern
 	to     string
 	status int
-	// keeps is set when the target names a host only: the path is the request's then.
+	// keeps is set if the target is only a host; the request's path is then kept.
 	keeps bool
 }
 
@@ -22,7 +22,7 @@ func newRedirect(r fsm.Redirect) redirect {
 	host, path, below := strings.Cut(r.From, "/")
 	out := redirect{from: pattern{host: strings.ToLower(host)}, to: r.To, status: cmp.Or(r.Status, http.StatusPermanentRedirect)}
 	if below {
-		out.from, _ = newPattern(host, "/"+path, false) // one * at most, as the state has checked
+		out.from, _ = newPattern(host, "/"+path, false) // the state has validated the path
 	} else {
 		_, target, _ := strings.Cut(r.To, "://")
 		_, path, _ = strings.Cut(target, "/")
@@ -36,8 +36,8 @@ func (r redirect) everything() bool {
 	return r.from.host != "" && (len(r.from.parts) == 0 || len(r.from.parts) == 2 && r.from.parts[0].text == "/" && r.from.parts[1].deep)
 }
 
-// location gives where a request is led that the pattern matches, false when that is where it is already: its query makes no
-// difference, because the rule would match again.
+// location returns the redirect target for a matching request, or false if the request is already there. The query is
+// ignored in that comparison, because the rule would match again.
 func (r redirect) location(req *http.Request, host, path string, found []variable) (string, bool) {
 	target, fragment, _ := strings.Cut(r.to, "#")
 	target, query, _ := strings.Cut(target, "?")
@@ -52,7 +52,7 @@ func (r redirect) location(req *http.Request, host, path string, found []variabl
 		target = req.URL.EscapedPath()
 	}
 	if !absolute {
-		target = "/" + strings.TrimLeft(target, "/") // two would begin another host's address
+		target = "/" + strings.TrimLeft(target, "/") // "//" would start a URL on another host
 	}
 	if at == host && (canonical(target) == path || r.endless(host, path, wanted, target)) {
 		return "", false
@@ -67,8 +67,8 @@ func (r redirect) location(req *http.Request, host, path string, found []variabl
 	return out, true
 }
 
-// endless reports whether a path is one that the rule itself leads to, and from which it would lead on for ever: with /* to /en/:splat
-// that is /en/a.
+// endless reports whether path is already a target of the rule and would redirect forever, such as /en/a for a rule
+// from /* to /en/:splat.
 func (r redirect) endless(host, path, wanted, target string) bool {
 	if _, again := r.from.match(host, target); !again || len(target) <= len(path) {
 		return false
@@ -91,7 +91,7 @@ func joined(a, b string) string {
 	return a + "&" + b
 }
 
-// bareHost gives a host in small letters, without its port.
+// bareHost returns a host in lower case, without its port.
 func bareHost(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -99,7 +99,7 @@ func bareHost(host string) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// lead redirects. Browsers ask again each time: the next version may lead elsewhere.
+// lead writes a redirect. It is not cached, because the next deployment may change it.
 func lead(w http.ResponseWriter, status int, to string) {
 	h := w.Header()
 	h.Set("Location", to)

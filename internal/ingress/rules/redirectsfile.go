@@ -8,31 +8,32 @@ import (
 	"strings"
 )
 
-// The files in which sites bring rules of their own, in the form that Netlify and Cloudflare Pages read.
+// The rule files of a static site, in the format of Netlify and Cloudflare Pages.
 const (
 	RedirectsFile = "_redirects"
 	HeadersFile   = "_headers"
 )
 
-// MostFileBytes is how much is read of one.
+// MostFileBytes is the maximum number of bytes read from a rule file.
 const MostFileBytes = 1 << 20
 
 const mostFileRules = 10_000
 
-// fileRule is a line of _redirects: a redirect, or with a status of 200 or 4xx a page that is given in place of the one asked for.
+// fileRule is a line of _redirects: a redirect or, with status 200 or 4xx, a rewrite.
 type fileRule struct {
 	redirect
 	params []param
-	force  bool // even where the site has a file
+	force  bool // applies even if the file exists
 }
 
-// param is one of a query that a rule asks for. With a name the value is a variable.
+// param is a query parameter that a rule requires. If name is set, its value is captured as a variable.
 type param struct{ key, value, name string }
 
-// leads reports whether browsers are sent elsewhere, and not given another page.
+// leads reports whether the rule is a redirect rather than a rewrite.
 func (r fileRule) leads() bool { return r.status >= 300 && r.status < 400 }
 
-// readRedirects reads the lines of _redirects: from [query] to [status][!]. What is not understood is left out and told to note.
+// readRedirects parses the lines of _redirects: from [query] to [status][!]. Invalid lines are skipped and reported to
+// note.
 func readRedirects(text string, note func(line int, what string)) (rules []fileRule) {
 	for n, line := range lines(text, note) {
 		fields := strings.Fields(line)
@@ -50,7 +51,7 @@ func readRedirects(text string, note func(line int, what string)) (rules []fileR
 		case wrong != "":
 			note(n, wrong)
 		case len(rules) == mostFileRules:
-			note(n, "a file may have "+strconv.Itoa(mostFileRules)+" rules; this one and those below are left out")
+			note(n, "the limit is "+strconv.Itoa(mostFileRules)+" rules; the rest of the file is ignored too")
 			return rules
 		default:
 			rules = append(rules, r)
@@ -59,7 +60,7 @@ func readRedirects(text string, note func(line int, what string)) (rules []fileR
 	return rules
 }
 
-// lines gives the lines by their number.
+// lines iterates over the numbered lines of a file.
 func lines(text string, note func(line int, what string)) func(func(int, string) bool) {
 	return func(yield func(int, string) bool) {
 		cut := len(text) > MostFileBytes
@@ -73,32 +74,32 @@ func lines(text string, note func(line int, what string)) func(func(int, string)
 			}
 		}
 		if cut {
-			note(n+1, "a file may have 1 MiB; this line and those below are left out")
+			note(n+1, "the size limit is 1 MiB; the rest of the file is ignored too")
 		}
 	}
 }
 
-// readRedirect reads one rule, or says what is wrong with it.
+// readRedirect parses one rule, or returns why it is invalid.
 func readRedirect(fields []string) (r fileRule, wrong string) {
 	host, path := divided(fields[0])
 	if path == "" {
-		return r, "the rule does not begin with a path or an address"
+		return r, "a rule must start with a path or URL"
 	}
 	var ok bool
 	if r.from, ok = newPattern(bareHost(host), path, true); !ok {
-		return r, "the path has two variables of one name, two with nothing between them, or too many"
+		return r, "the path has duplicate, adjacent or too many variables"
 	}
 	fields = fields[1:]
 	for len(fields) > 0 && !isTarget(fields[0]) {
 		key, value, is := strings.Cut(fields[0], "=")
 		if !is || key == "" {
-			return r, "no path or address to lead to follows"
+			return r, "the target path or URL is missing"
 		}
 		r.params = append(r.params, param{key: key, value: value, name: wholeVariable(value)})
 		fields = fields[1:]
 	}
 	if len(fields) == 0 {
-		return r, "no path or address to lead to follows"
+		return r, "the target path or URL is missing"
 	}
 	r.to, r.status = fields[0], http.StatusMovedPermanently
 	if len(fields) > 1 && fields[1][0] >= '0' && fields[1][0] <= '9' {
@@ -116,20 +117,20 @@ func readRedirect(fields []string) (r fileRule, wrong string) {
 	return r, r.wrong()
 }
 
-// wrong says why a rule that can be read cannot be followed, "" when it can.
+// wrong returns why a parsed rule is unsupported, or "".
 func (r fileRule) wrong() string {
 	host, path := divided(r.to)
 	_, port, numbered := strings.Cut(host, ":")
 	_, err := strconv.ParseUint(port, 10, 16)
 	switch {
 	case strings.Contains(host, "@") || numbered && err != nil:
-		return "the address has something else than a host and a port; a variable cannot stand for them"
+		return "the target URL must have a literal host and port, without credentials or variables"
 	case slices.Contains([]int{301, 302, 303, 307, 308}, r.status):
 		return ""
 	case r.status != http.StatusOK && (r.status < 400 || r.status > 499):
-		return "the status is none of 200, 301, 302, 303, 307, 308 and 4xx"
+		return "the status must be 200, 301, 302, 303, 307, 308 or 4xx"
 	case host != "":
-		return "requests are not passed on to other servers; a redirect with the status 302 or 307 leads there"
+		return "proxying to other servers is not supported; use a 302 or 307 redirect"
 	case strings.HasPrefix(path, "/.netlify/"):
 		return "functions are not supported"
 	}
@@ -141,7 +142,7 @@ func isTarget(s string) bool {
 	return path != ""
 }
 
-// divided gives the host of an address, "" for a path alone, and its path; no path for what is neither.
+// divided splits a URL or path into host and path. The path is "" if s is neither.
 func divided(s string) (host, path string) {
 	if strings.HasPrefix(s, "/") {
 		return "", s
@@ -157,7 +158,7 @@ func divided(s string) (host, path string) {
 	return host, "/" + path
 }
 
-// wholeVariable gives the name of the variable that a text is, "" when it is something else.
+// wholeVariable returns the variable's name if s is exactly one variable, otherwise "".
 func wholeVariable(s string) string {
 	if name := variableAt(s); len(name)+1 == len(s) {
 		return name
@@ -165,7 +166,7 @@ func wholeVariable(s string) string {
 	return ""
 }
 
-// match compares a request with the rule. The request comes back without the part of its query that the rule asks for.
+// match matches a request, and returns it without the query parameters that the rule consumed.
 func (r fileRule) match(req *http.Request, host, path string) ([]variable, *http.Request, bool) {
 	found, ok := r.from.match(host, path)
 	if !ok || len(r.params) == 0 {
@@ -187,7 +188,7 @@ func (r fileRule) match(req *http.Request, host, path string) ([]variable, *http
 	return found, moved(req, req.URL.EscapedPath(), query.Encode()), true
 }
 
-// moved gives the request with another address.
+// moved returns a copy of the request with another path and query.
 func moved(req *http.Request, path, query string) *http.Request {
 	out := req.WithContext(req.Context())
 	u := *req.URL

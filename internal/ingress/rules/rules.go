@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Rules are a version's, ready for use.
+// Rules are the compiled rules of a deployment.
 type Rules struct {
 	redirects []redirect
 	headers   []headerRule
@@ -35,12 +35,12 @@ func New(e fsm.Edge, further ...fsm.Access) *Rules {
 	return r
 }
 
-// Answer answers a request that the version does not get: one that is redirected or refused. host is the one that the user asked for,
-// client whoever asks, behind trusted proxies. It reports whether it has answered.
+// Answer redirects or rejects a request if the rules require it, and reports whether it has responded. host and client
+// are those of the original request, as seen through trusted proxies.
 //
-// A password that was for this access is taken out of the request's headers, so they must be the caller's own. What leads a whole host
-// elsewhere comes before the password, which a browser would have to be told once for each host; other redirects come after it, for
-// where they lead is not everybody's business.
+// An accepted password is removed from the request's headers, so the caller must own them. Whole-host redirects come
+// before authentication, so that a browser prompts only once. Other redirects come after it, because their targets may
+// be private.
 func (r *Rules) Answer(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
 	status, to, early := r.redirect(req, bareHost(host))
 	if !early && !admitsAll(r.access, w, req, bareHost(host), client) {
@@ -52,7 +52,7 @@ func (r *Rules) Answer(w http.ResponseWriter, req *http.Request, host string, cl
 	return to != ""
 }
 
-// redirect gives where the first redirect that matches leads, and whether it leads a whole host there; "" for nowhere.
+// redirect returns the target of the first matching redirect, or "". early reports whether it redirects a whole host.
 func (r *Rules) redirect(req *http.Request, host string) (status int, to string, early bool) {
 	if len(r.redirects) == 0 {
 		return 0, "", false
@@ -70,7 +70,7 @@ func (r *Rules) redirect(req *http.Request, host string) (status int, to string,
 	return 0, "", false
 }
 
-// Headers gives the writer for the version's answer, which sets the headers that the rules say.
+// Headers returns a response writer that applies the header rules.
 func (r *Rules) Headers(w http.ResponseWriter, req *http.Request) http.ResponseWriter {
 	return withHeaders(w, r.headers, "", req)
 }

@@ -9,18 +9,17 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-// Site has the rules that a site brings in its files _redirects and _headers.
+// Site holds the rules from a static site's _redirects and _headers files.
 type Site struct {
 	redirects []fileRule
 	headers   []headerRule
 }
 
-// ReadSite reads the texts of the two files, "" for one that is not there. notes name each line that is not understood, and why: it is
-// left out.
+// ReadSite parses the contents of both files; pass "" for a missing one. notes describes each ignored line.
 func ReadSite(redirects, headers string) (s *Site, notes []string) {
 	noteFor := func(file string) func(int, string) {
 		return func(line int, what string) {
-			notes = append(notes, fmt.Sprintf("line %d of %s is left out: %s", line, file, what))
+			notes = append(notes, fmt.Sprintf("line %d of %s is ignored: %s", line, file, what))
 		}
 	}
 	redirects, headers = decoded(redirects, noteFor(RedirectsFile)), decoded(headers, noteFor(HeadersFile))
@@ -28,13 +27,13 @@ func ReadSite(redirects, headers string) (s *Site, notes []string) {
 	return s, notes
 }
 
-// What a rule and its parts take in memory besides their texts, in bytes.
+// Approximate memory overhead of a rule and of each part, in bytes.
 const (
 	ruleCost = 150
 	partCost = 40
 )
 
-// Size gives about how many bytes of memory the rules take.
+// Size estimates the memory used by the rules, in bytes.
 func (s *Site) Size() int {
 	size := 0
 	for _, r := range s.redirects {
@@ -49,26 +48,27 @@ func (s *Site) Size() int {
 	return size
 }
 
-// decoded gives a file's text as UTF-8. Text in an older encoding stays as it is: most of it is in comments.
+// decoded converts a file to UTF-8. Legacy encodings are left unchanged, because their special characters are mostly in
+// comments.
 func decoded(text string, note func(line int, what string)) string {
 	plain, err := textfile.Decode("", []byte(text))
 	switch {
 	case err == nil:
 		return string(plain)
 	case strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff"):
-		note(1, "the file is not whole UTF-16 text, so all of it is; save it as UTF-8, with at most 1 MiB")
+		note(1, "invalid or truncated UTF-16, so the whole file is ignored; save it as UTF-8, at most 1 MiB")
 		return ""
 	}
 	return text
 }
 
-// Give answers a request from a site's files, or returns an error when it has written nothing. Without instead what the site does not
-// have is 404, and no other page takes its place.
+// Give serves a request from a site's files. If it returns an error, nothing was written. If instead is false, a
+// missing file is a plain 404, without a fallback page.
 type Give func(w http.ResponseWriter, r *http.Request, instead bool) error
 
-// Serve answers a request by the rules. An error is that of give, with nothing written.
+// Serve serves a request according to the rules. Errors come from give and mean that nothing was written.
 //
-// The first rule that matches counts, and only where the site has no file, unless the rule is forced.
+// The first matching rule applies, but only if the site has no such file or the rule is forced.
 func (s *Site) Serve(w http.ResponseWriter, r *http.Request, give Give) error {
 	host := bareHost(r.Host)
 	w = withHeaders(w, s.headers, host, r)
@@ -89,7 +89,7 @@ func (s *Site) Serve(w http.ResponseWriter, r *http.Request, give Give) error {
 	return instead(w, r, to, rule.status, give)
 }
 
-// find gives the first rule for a request, nil for none, and where it leads.
+// find returns the first matching rule and its target, or nil.
 func (s *Site) find(r *http.Request, host string) (*fileRule, string) {
 	if len(s.redirects) == 0 {
 		return nil, ""
@@ -108,7 +108,7 @@ func (s *Site) find(r *http.Request, host string) (*fileRule, string) {
 	return nil, ""
 }
 
-// published gives a request for one of the two files a path that no site has: they are not for users to see.
+// published hides the two rule files by rewriting requests for them to a path that cannot exist.
 func published(r *http.Request) *http.Request {
 	if name := path.Clean("/" + r.URL.Path); name != "/"+RedirectsFile && name != "/"+HeadersFile {
 		return r
@@ -116,14 +116,14 @@ func published(r *http.Request) *http.Request {
 	return moved(r, "/"+RedirectsFile+"/-", r.URL.RawQuery)
 }
 
-// own answers with what the site itself has for the request, and reports whether it has something.
+// own serves the site's file for the request, and reports whether there is one.
 func own(w http.ResponseWriter, r *http.Request, give Give) (bool, error) {
 	try := newHeld(w, http.StatusNotFound)
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		err := give(try, r, false)
 		return !try.held, err
 	}
-	look := r.Clone(r.Context()) // sites refuse other methods, whatever the path
+	look := r.Clone(r.Context()) // probe with HEAD: sites reject other methods for every path
 	look.Method, look.Body, look.ContentLength = http.MethodHead, http.NoBody, 0
 	try.silent = true
 	if err := give(try, look, false); err != nil || try.held {
@@ -132,7 +132,7 @@ func own(w http.ResponseWriter, r *http.Request, give Give) (bool, error) {
 	return true, give(w, r, false)
 }
 
-// instead answers with the page at another address of the site.
+// instead serves another path of the site with the given status.
 func instead(w http.ResponseWriter, r *http.Request, to string, status int, give Give) error {
 	to, _, _ = strings.Cut(to, "#")
 	to, query, _ := strings.Cut(to, "?")
@@ -143,7 +143,7 @@ func instead(w http.ResponseWriter, r *http.Request, to string, status int, give
 			r.Header.Del(name)
 		}
 	}
-	try := newHeld(w, http.StatusMovedPermanently) // to a folder's address with a slash, which is not for the user to see
+	try := newHeld(w, http.StatusMovedPermanently) // hide the redirect that adds a directory's trailing slash
 	try.status = status
 	if err := give(try, r, true); err != nil || !try.held {
 		return err

@@ -175,35 +175,35 @@ https://staging.example.org/*
 // Whoever deploys is told of each line that has no effect.
 func TestLinesThatAreNotUnderstood(t *testing.T) {
 	for line, want := range map[string]string{
-		"/a":                                  "no path",
-		"/a 301":                              "no path",
-		"old /new":                            "begin with a path",
+		"/a":                                  "target path or URL is missing",
+		"/a 301":                              "target path or URL is missing",
+		"old /new":                            "start with a path",
 		"/a /b 200 Country=at":                "conditions",
 		"/a /b Language=de":                   "conditions",
 		"/a /b 305":                           "status",
 		"/a /b 500":                           "status",
 		"/a /b 3o1":                           "status",
-		"/a/* https://example.org/:splat 200": "not passed on",
+		"/a/* https://example.org/:splat 200": "proxying",
 		"/a /.netlify/functions/x 200":        "functions",
-		"/:a/:a /b":                           "two variables",
-		"/* https://:splat/":                  "host and a port",
-		"/* https://user@example.org/":        "host and a port",
-		"/:h https://:h.example.org/":         "host and a port",
+		"/:a/:a /b":                           "duplicate",
+		"/* https://:splat/":                  "host and port",
+		"/* https://user@example.org/":        "host and port",
+		"/:h https://:h.example.org/":         "host and port",
 	} {
 		site, notes := ReadSite("# first\n"+line+"\n/last /one", "")
-		if len(notes) != 1 || !strings.HasPrefix(notes[0], "line 2 of _redirects is left out: ") || !strings.Contains(notes[0], want) || len(site.redirects) != 1 {
+		if len(notes) != 1 || !strings.HasPrefix(notes[0], "line 2 of _redirects is ignored: ") || !strings.Contains(notes[0], want) || len(site.redirects) != 1 {
 			t.Errorf("%s: %q", line, notes)
 		}
 	}
 	for text, want := range map[string]string{
-		"X-A: b":                         "line 1 of _headers is left out: the header stands below no path",
-		"/a\n  X-A":                      "line 2 of _headers is left out: this is neither",
-		"/a\n  X-A:":                     "line 2 of _headers is left out: this is neither",
-		"/a\n  Basic-Auth: team:hunter2": "line 2 of _headers is left out: passwords are not read here",
-		"/a\n  Content-Length: 5":        "line 2 of _headers is left out: this header cannot be set",
-		"/a\n  ! Content-Length":         "line 2 of _headers is left out: this header cannot be removed",
-		"/a b\n  X-A: b":                 "line 1 of _headers is left out: this is no path",
-		"/a\n  X-A: \x00":                "line 2 of _headers is left out: this header cannot be set",
+		"X-A: b":                         "line 1 of _headers is ignored: the header is not preceded by a path",
+		"/a\n  X-A":                      "line 2 of _headers is ignored: expected a path or a header",
+		"/a\n  X-A:":                     "line 2 of _headers is ignored: expected a path or a header",
+		"/a\n  Basic-Auth: team:hunter2": "line 2 of _headers is ignored: Basic-Auth is not supported",
+		"/a\n  Content-Length: 5":        "line 2 of _headers is ignored: this header cannot be set",
+		"/a\n  ! Content-Length":         "line 2 of _headers is ignored: this header cannot be removed",
+		"/a b\n  X-A: b":                 "line 1 of _headers is ignored: invalid path",
+		"/a\n  X-A: \x00":                "line 2 of _headers is ignored: this header cannot be set",
 	} {
 		if _, notes := ReadSite("", text); len(notes) != 1 || !strings.HasPrefix(notes[0], want) || strings.Contains(notes[0], "hunter2") {
 			t.Errorf("%q: %q", text, notes)
