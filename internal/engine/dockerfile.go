@@ -14,8 +14,8 @@ import (
 	"kontiki/errs"
 )
 
-// CheckDockerfile reports what no build can make sense of in a Dockerfile with this name, as BuildKit does: errs.BuildFailed, with
-// the line. A Dockerfile in another syntax, which it names with # syntax=, is not checked.
+// CheckDockerfile parses a Dockerfile as BuildKit does, and returns errs.BuildFailed with the line of a syntax error.
+// It does not check a Dockerfile that selects another frontend with # syntax=.
 func CheckDockerfile(name string, text []byte) error {
 	if syntax, _, found := DockerfileSyntax(text); found && !StandardSyntax(syntax) {
 		return nil
@@ -34,20 +34,20 @@ func CheckDockerfile(name string, text []byte) error {
 		place = wrong.Place
 	}
 	said := parserPrefix.ReplaceAllString(strings.TrimRight(err.Error(), ": "), "")
-	return errs.New(errs.BuildFailed, "%s%s", place, said).WithHint("correct that line")
+	return errs.New(errs.BuildFailed, "%s%s", place, said).WithHint("fix that line")
 }
 
-// parserPrefix is what the parser writes before a message, which has the line already.
+// parserPrefix matches the parser's line number prefix, which would duplicate Kontiki's own.
 var parserPrefix = regexp.MustCompile(`^dockerfile parse error on line \d+: `)
 
-// DockerfileSyntax gives the image that a Dockerfile names with # syntax=, and all that stands there.
+// DockerfileSyntax returns the image in a Dockerfile's # syntax= directive, and the directive's full value.
 func DockerfileSyntax(text []byte) (image, command string, found bool) {
 	image, command, _, found = parser.DetectSyntax(text)
 	return image, command, found
 }
 
-// StandardSyntax reports whether an image that is named with # syntax= stands for the syntax that this program knows: that of a stable
-// version of docker/dockerfile.
+// StandardSyntax reports whether a # syntax= image is a stable version of docker/dockerfile, which the built-in
+// frontend implements.
 func StandardSyntax(image string) bool {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil || named.Name() != "docker.io/docker/dockerfile" {
@@ -60,7 +60,7 @@ func StandardSyntax(image string) bool {
 	return tag == "latest" || tag == "1" || strings.HasPrefix(tag, "1.") && !strings.Contains(tag, "-")
 }
 
-// DockerfileError is what is wrong with a Dockerfile before any step is done.
+// DockerfileError is an error in a Dockerfile that is found before any step runs.
 type DockerfileError struct {
 	Place string // such as "Dockerfile:3: "
 	err   error
@@ -69,8 +69,8 @@ type DockerfileError struct {
 func (e *DockerfileError) Error() string { return e.err.Error() }
 func (e *DockerfileError) Unwrap() error { return e.err }
 
-// LocateInDockerfile makes a DockerfileError of an error that BuildKit's reader of Dockerfiles gave with a line. Any other error stays
-// as it is.
+// LocateInDockerfile converts a BuildKit parser error that has a line number to a DockerfileError. It returns other
+// errors unchanged.
 func LocateInDockerfile(name string, err error) error {
 	var at *parser.LocationError
 	if errors.As(err, &at) && len(at.Locations) > 0 {
@@ -79,7 +79,8 @@ func LocateInDockerfile(name string, err error) error {
 	return err
 }
 
-// DockerfileWarnings gives the function that BuildKit's reader of Dockerfiles tells its warnings. note gets each with its line.
+// DockerfileWarnings returns a warning callback for BuildKit's Dockerfile parser, which passes each warning and its
+// line to note.
 func DockerfileWarnings(name string, note func(string)) func(rule, about, url, message string, location []parser.Range) {
 	return func(_, _, _, message string, location []parser.Range) { note(placeIn(name, location) + message) }
 }

@@ -1,16 +1,15 @@
-// Package engine says what a node needs of an engine that runs containers. Package docker is one. Another one is a package
-// that implements Engine, and a line in node/engine.go that opens it.
+// Package engine defines what a node needs from a container engine. Package docker implements it. To add another engine,
+// implement Engine and open it in node/engine.go.
 //
-// What is the same for all engines is here too: how names of images are written in full, and what a Dockerfile may say.
+// The package also has what all engines share: image name normalization and Dockerfile validation.
 //
-// Every engine keeps these rules:
+// Every engine follows these rules:
 //
-//   - Each method looks at what there is and acts on the difference only. It can be cut off at any instant and run again.
-//     What is done already, or absent already when it is to be removed, is success.
-//   - What is the node's own is known by cluster and node, which the engine writes down with it, never by a name. Nothing else is
-//     touched.
-//   - An engine that fails, hangs or is away gives an error, never "nothing there". Every call to it has a deadline.
-//   - Errors are of the codes that the methods name. Those of the engine itself are errs.DockerError and errs.DockerTimeout.
+//   - Each method inspects the current state and applies only the difference, so it can be interrupted at any point and run
+//     again. Work that is already done, including the removal of a missing object, is not an error.
+//   - The node's objects are recognized by their cluster and node labels, never by name. Nothing else is touched.
+//   - A failing, hung or unreachable engine causes an error, never an empty result. Every call has a deadline.
+//   - Errors have the codes that the methods document. Engine failures are errs.DockerError or errs.DockerTimeout.
 //   - All methods are safe for concurrent use.
 package engine
 
@@ -26,99 +25,100 @@ import (
 	"kontiki/inventory"
 )
 
-// Engine runs the containers of one node and has their images. The agent's interfaces say what brings deployments up and looks
-// after them; the rest is what the node asks for itself.
+// Engine runs one node's containers and manages its images. The embedded interfaces are used by the agent, and the
+// other methods by the node itself.
 type Engine interface {
 	agent.SiteServers // servers of static sites
-	agent.Images      // pulled, built, saved, loaded
+	agent.Images      // pull, build, save and load
 	agent.Containers  // applications, with their volumes
 	agent.Output      // the last lines of an application
 
-	// ServeRelease answers the request with exactly that release of a static site, from the project's server. It returns an
-	// error only when it has written nothing.
+	// ServeRelease serves the request from exactly that release of a static site, through the project's server. It
+	// returns an error only if it has written nothing.
 	ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error
-	// ServeContainer answers the request with an application that has the given time to begin its answer. It returns an error only
-	// when it has written nothing. The error has a method Sent that reports true when the application may have had the request,
-	// and a method Slow when the time was up.
+	// ServeContainer proxies the request to an application, whose response must start within the given time. It returns
+	// an error only if it has written nothing. The error has a Sent method if the application may have received the
+	// request, and a Slow method if it timed out.
 	ServeContainer(w http.ResponseWriter, r *http.Request, project, deployment string, within time.Duration) error
 
-	// FindImage gives the image that the engine knows by a name or an ID. Not here: errs.ImageMissing.
+	// FindImage returns the image with the given name or ID, or errs.ImageMissing.
 	FindImage(ctx context.Context, name string) (fsm.ImageRef, error)
-	// OutputOf gives what a container wrote since the time, line by line. No such container: errs.NotFound.
+	// OutputOf calls fn for each line that a container has written since the given time. It returns errs.NotFound for a
+	// missing container.
 	OutputOf(ctx context.Context, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error
 
-	// SweepPulls settles what pulls of a process that was killed have brought, before the agent begins. needed tells, by all that
-	// an image may be known by, whether a deployment comes to use it.
+	// SweepPulls cleans up the pulls of a killed process, before the agent starts. needed is called with all names of
+	// an image and reports whether a deployment needs it.
 	SweepPulls(ctx context.Context, needed func(names []string) bool) error
-	// Tidy removes what builds and pulls that were cut off have left, now and then until ctx ends.
+	// Tidy periodically cleans up after interrupted builds and pulls, until ctx is done.
 	Tidy(ctx context.Context, needed func(names []string) bool)
-	// Watch tells of changes, one at a time, until ctx ends.
+	// Watch calls tell for each change, one at a time, until ctx is done.
 	Watch(ctx context.Context, tell func(Change))
 
-	// Usage tells what the node's containers use that run, and which engine it is. It asks each of them once, several at a time.
+	// Usage returns the engine's version and the resource usage of the node's running containers, each sampled once.
 	Usage(ctx context.Context) (Usage, error)
-	// Platform gives what the engine runs, such as linux/arm64.
+	// Platform returns the engine's platform, such as linux/arm64.
 	Platform(ctx context.Context) (string, error)
-	// Host gives the engine's address.
+	// Host returns the engine's address.
 	Host() string
 	// Belongings lists the node's containers and volumes.
 	Belongings(ctx context.Context) (inventory.Belongings, error)
-	// TakeDown stops and removes those of the containers that are the node's, and gives the names of those that are gone.
+	// TakeDown stops and removes those of the containers that the node owns, and returns the names of the removed ones.
 	TakeDown(ctx context.Context, which []inventory.Belonging) (gone []string, err error)
-	// ReadVolumes writes what the project has in volumes on this node, as volume.Pack does, and gives their names; none when there are
-	// none, and nothing is written then. The containers that have them are paused meanwhile.
+	// ReadVolumes writes the project's volumes on this node in the format of volume.Pack and returns their names. It
+	// writes nothing if there are none. Containers that use them are paused meanwhile.
 	ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error)
-	// SweepCopies ends what reads and writes of volumes' data have left that a process was killed in: the containers that copied, and the pause
-	// of those that have the volumes. Those of this process go on.
+	// SweepCopies cleans up the volume copies of a killed process: it removes their helper containers and resumes the
+	// containers that they paused. Copies of this process are not affected.
 	SweepCopies(ctx context.Context) error
-	// FillVolumes puts what ReadVolumes has written into the volumes of those names that the deployment is to have, in place of what they
-	// have. No container may have them yet. After an error it can be done again.
+	// FillVolumes replaces the content of the deployment's named volumes with the output of ReadVolumes. No container
+	// may be using them. It can be retried after an error.
 	FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error
-	// FindVolumes returns what the engine has under each of the names of a project's volumes, in their order. A volume is only reported as
-	// absent if the engine says so.
+	// FindVolumes looks up a project's volumes and returns one result per name, in order. A volume is reported as
+	// absent only if the engine confirms it.
 	FindVolumes(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
-	// Discard removes volumes of the node with what is in them.
+	// Discard removes volumes of the node, including their data.
 	Discard(ctx context.Context, volumes []inventory.Belonging) error
-	// Close ends the connections to the engine; what runs goes on.
+	// Close closes the connections to the engine. Containers keep running.
 	Close() error
 }
 
-// Config is what an engine is opened with. ClusterID, NodeID and DataDir are required.
+// Config configures an Engine. ClusterID, NodeID and DataDir are required.
 type Config struct {
-	Host      string       // of the engine, such as unix:///var/run/docker.sock; "" for the one Docker's environment names
-	ClusterID string       // with NodeID it says which containers are ours
+	Host      string       // engine address, such as unix:///var/run/docker.sock; "" to use Docker's environment variables
+	ClusterID string       // together with NodeID, identifies this node's containers
 	NodeID    string       //
-	DataDir   string       // the folder <DataDir>/static/<project> is what a project's server serves
+	DataDir   string       // a project's server serves <DataDir>/static/<project>
 	Binary    string       // a statically linked kontiki; "" for the running one
 	Command   []string     // the server's arguments; it serves /site on port 80. nil for those of kontiki serve
 	Check     []string     // the health check's arguments, exit code 0 means healthy. nil for those of kontiki serve
 	Logger    *slog.Logger // slog.Default when nil
 
-	BuildMemory int64 // bytes a step of a build may use; 0 for 2 GiB
-	BuildCache  int64 // bytes that builds may leave for later ones; 0 for 10 GiB
+	BuildMemory int64 // memory limit of a build step in bytes; 0 for 2 GiB
+	BuildCache  int64 // size limit of the build cache in bytes; 0 for 10 GiB
 
-	// Keep is given what an application's container wrote last, after it was stopped and before it is removed: again when the
-	// removal is. nil keeps nothing.
+	// Keep receives the last output of an application's container, after it is stopped and before it is removed. It is
+	// called again if the removal is retried. It may be nil.
 	Keep func(ctx context.Context, last Ending) error
-	// Probe makes a health check over HTTP of a deployment's container at its host:port on this machine, before it replaces
-	// another one. nil makes none.
+	// Probe runs an HTTP health check of a deployment's container at a local host:port, before it replaces another
+	// container. It may be nil.
 	Probe func(ctx context.Context, d *fsm.Deployment, addr string) error
 
-	Later bool // the engine need not answer yet; until it does every operation fails
-	Leave bool // only to take down what is there: it runs nothing, and needs neither DataDir nor Binary
+	Later bool // do not require the engine to respond yet; operations fail until it does
+	Leave bool // open only to remove the node's objects; DataDir and Binary are not needed
 }
 
-// Change is something that has happened to a container of ours, or to the engine itself.
+// Change is an event of one of the node's containers or of the engine itself.
 type Change struct {
-	// All says that anything may have changed: the engine went away, or is back.
+	// All means that anything may have changed, because the engine became unreachable or recovered.
 	All        bool
-	Back       bool // the engine answers again
+	Back       bool // the engine has recovered
 	Project    string
 	Deployment string // "" for a project's server
-	What       string // for people
+	What       string // description for logs
 }
 
-// What is kept at most of a container that is removed.
+// Limits for the saved output of a removed container.
 const (
 	KeptLines = 2000
 	KeptBytes = 1 << 20
@@ -131,9 +131,9 @@ type Line struct {
 	Text   string
 }
 
-// Ending is the end of what an application's container wrote.
+// Ending is the last output of an application's container.
 type Ending struct {
 	Project, Deployment string
 	Container           string // ID
-	Lines               []Line // KeptLines and KeptBytes at most, the last ones
+	Lines               []Line // the last lines, at most KeptLines and KeptBytes
 }

@@ -2,20 +2,20 @@ package engine
 
 import "time"
 
-// Usage is what an engine tells of itself and of the node's containers that run.
+// Usage describes an engine and the resource usage of the node's running containers.
 type Usage struct {
 	Engine     string // its name and version, such as "docker 28.5.1"
 	Containers []Use
 }
 
-// Use is what one container has used. One of which the engine does not tell it in time has no Read.
+// Use is one container's resource usage. Read is zero if the engine did not report it in time.
 type Use struct {
 	Project, Deployment string // a project's server has no deployment
 	Container           string // ID
 	Started             time.Time
 	Read                time.Time
-	CPU                 time.Duration // of all cores together, since it was started
+	CPU                 time.Duration // total over all cores since the start
 	Memory              int64         // bytes, without the page cache
-	Cores               float64       // that it may use at most, 0 for all
+	Cores               float64       // CPU limit; 0 for none
 	MemoryLimit         int64         // bytes, 0 for none
 }

@@ -23,13 +23,13 @@ const (
 	appPids   = 512
 )
 
-// appCapabilities are what images made by others commonly need when they start as root: an entry point that gives its
-// data directory to a user of its own (CHOWN, DAC_OVERRIDE, FOWNER), changes to that user (SETGID, SETUID), listens on a
-// port below 1024 (NET_BIND_SERVICE) and passes signals on to processes of that user (KILL). None of them reaches outside
-// the container's own files, network and processes. Docker's default has seven more, among them NET_RAW and MKNOD.
+// appCapabilities are the capabilities that third-party images commonly need when they start as root: to hand the data
+// directory to their own user (CHOWN, DAC_OVERRIDE, FOWNER), switch to that user (SETGID, SETUID), listen on a port
+// below 1024 (NET_BIND_SERVICE) and signal that user's processes (KILL). None of them reaches outside the container's
+// own files, network and processes. Docker's default has seven more, including NET_RAW and MKNOD.
 var appCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
 
-// wantApp is the one constructor of applications' containers, for new ones and for those that are replaced.
+// wantApp returns the blueprint of an application container. All new and replacement containers are created from it.
 func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.InspectResponse) (blueprint, error) {
 	port, err := appPort(d.Spec, img)
 	if err != nil {
@@ -64,7 +64,7 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 	return b, err
 }
 
-// portVariable tells an application where to listen, as many look there first.
+// portVariable tells an application which port to listen on. Many read it by convention.
 const portVariable = "PORT"
 
 // hasVariable reports whether the image itself sets a variable.
@@ -72,7 +72,7 @@ func hasVariable(img image.InspectResponse, name string) bool {
 	return img.Config != nil && slices.ContainsFunc(img.Config.Env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
 }
 
-// run has the container's process run as the spec says.
+// run applies the spec's runtime settings to the blueprint.
 func (b blueprint) run(r fsm.Runtime) {
 	b.config.Entrypoint, b.config.User = r.Entrypoint, r.User
 	b.host.ReadonlyRootfs, b.host.ShmSize = r.ReadOnly, r.ShmSize
@@ -103,7 +103,7 @@ func resources(r fsm.Resources) container.Resources {
 	return container.Resources{Memory: memory, NanoCPUs: r.MilliCPU * 1_000_000, PidsLimit: &pids}
 }
 
-// environment gives the pairs by name.
+// environment returns the variables as sorted NAME=value pairs.
 func environment(env map[string]string) []string {
 	var pairs []string
 	for k, v := range env {
@@ -113,7 +113,7 @@ func environment(env map[string]string) []string {
 	return pairs
 }
 
-// appPort is the port the application listens on, "" when it is a worker that listens on none.
+// appPort returns the port that the application listens on, or "" for a worker without a port.
 func appPort(spec fsm.Spec, img image.InspectResponse) (nat.Port, error) {
 	if spec.Container.Port != 0 {
 		return nat.Port(strconv.Itoa(spec.Container.Port) + "/tcp"), nil
@@ -126,10 +126,10 @@ func appPort(spec fsm.Spec, img image.InspectResponse) (nat.Port, error) {
 		return nat.Port(exposed[0] + "/tcp"), nil
 	}
 	return "", errs.New(errs.Invalid, "the image exposes several ports: %s", strings.Join(exposed, ", ")).WithField("port").
-		WithHint("set the port that users reach, such as port: %s", exposed[0])
+		WithHint("set the port that receives requests, such as port: %s", exposed[0])
 }
 
-// exposedTCP gives the TCP ports an image exposes, as it writes them, by number.
+// exposedTCP returns the TCP ports that an image exposes, in numeric order.
 func exposedTCP(img image.InspectResponse) []string {
 	if img.Config == nil {
 		return nil
@@ -148,8 +148,8 @@ func exposedTCP(img image.InspectResponse) []string {
 	return out
 }
 
-// appHealthcheck is what the engine is told to check: the spec's command, the image's own check with the times its author
-// chose (nil), or nothing, because this node checks.
+// appHealthcheck returns the health check for the engine to run: the spec's command, nil for the image's own check with
+// its own timing, or NONE if this node runs the check.
 func appHealthcheck(h fsm.Health, img image.InspectResponse, port nat.Port) (*container.HealthConfig, error) {
 	own := img.Config != nil && img.Config.Healthcheck != nil && hasTest(img.Config.Healthcheck.Test)
 	switch {
@@ -157,10 +157,10 @@ func appHealthcheck(h fsm.Health, img image.InspectResponse, port nat.Port) (*co
 		return &container.HealthConfig{Test: append([]string{"CMD"}, h.Command...), Interval: h.Interval.Std(), Timeout: h.Timeout.Std(),
 			Retries: h.Retries, StartPeriod: h.StartPeriod.Std()}, nil
 	case h.Type == fsm.HealthDocker && !own:
-		return nil, errs.New(errs.Invalid, "the image has no health check of its own").WithField("health.type").
-			WithHint("choose http, tcp or command, or put a HEALTHCHECK into the Dockerfile")
+		return nil, errs.New(errs.Invalid, "the image has no HEALTHCHECK").WithField("health.type").
+			WithHint("choose http, tcp or command, or add a HEALTHCHECK to the Dockerfile")
 	case (h.Type == fsm.HealthHTTP || h.Type == fsm.HealthTCP) && port == "":
-		return nil, errs.New(errs.Invalid, "a health check by %s needs a port, and the image exposes none", h.Type).WithField("port").
+		return nil, errs.New(errs.Invalid, "the %s health check requires a port, but the image exposes none", h.Type).WithField("port").
 			WithHint("set the port that the application listens on, such as port: 8080")
 	case own && (h.Type == "" || h.Type == fsm.HealthDocker):
 		return nil, nil
@@ -168,10 +168,10 @@ func appHealthcheck(h fsm.Health, img image.InspectResponse, port nat.Port) (*co
 	return &container.HealthConfig{Test: []string{"NONE"}}, nil
 }
 
-// hasTest reports whether a health check is one.
+// hasTest reports whether a health check is defined and not disabled.
 func hasTest(test []string) bool { return len(test) > 1 && test[0] != "NONE" }
 
-// imageOf gives the image the deployment is to run.
+// imageOf returns the deployment's image.
 func (e *Engine) imageOf(ctx context.Context, d *fsm.Deployment) (image.InspectResponse, error) {
 	if d.Artifact == nil || d.Artifact.Image == nil || d.Artifact.Image.ID == "" {
 		return image.InspectResponse{}, errs.New(errs.Internal, "deployment %s of project %q has no image", d.ID, d.Project)
@@ -179,13 +179,13 @@ func (e *Engine) imageOf(ctx context.Context, d *fsm.Deployment) (image.InspectR
 	return e.needImage(ctx, *d.Artifact.Image)
 }
 
-// volumeName names a project's volume on this node. The parts are names, which have dashes but no "_" in them: no two
-// projects' volumes have the same.
+// volumeName returns the engine's name for a project's volume on this node. Its parts may contain dashes but no
+// underscores, so the names of different projects never collide.
 func (e *Engine) volumeName(project, name string) string {
 	return strings.ToLower("kontiki-" + project + "_" + name + "_" + e.cfg.NodeID + "_" + e.clusterMark())
 }
 
-// mounts are those of the volumes that the project names itself; see ensureMounts for the others.
+// mounts returns the mounts of the volumes that the project declares. ensureMounts adds those that the image declares.
 func (e *Engine) mounts(project string, volumes []fsm.Volume) []mount.Mount {
 	var out []mount.Mount
 	for _, v := range volumes {
@@ -197,21 +197,21 @@ func (e *Engine) mounts(project string, volumes []fsm.Volume) []mount.Mount {
 	return out
 }
 
-// refused tells what the engine does not accept in an application's spec from an engine that fails.
+// refused distinguishes an application spec that the engine rejects from an engine failure.
 func refused(p part, err error) error {
 	switch {
 	case err == nil || errs.CodeOf(err) != errs.DockerError || p.role != roleApp:
 		return err
-	case cerrdefs.IsNotFound(err): // of a create: it looks for nothing but the image
-		return errs.New(errs.ImageMissing, "the image of %s is gone: %w", p, err)
+	case cerrdefs.IsNotFound(err): // during a create, only the image can be missing
+		return errs.New(errs.ImageMissing, "the image of %s was not found: %w", p, err)
 	case !cerrdefs.IsInvalidArgument(err):
 		return err
 	}
 	for text, field := range map[string]string{"CPUs": "resources.cpu", "memory limit": "resources.memory", "executable file not found": "command",
 		"exec:": "command", "mount": "volumes"} {
 		if strings.Contains(err.Error(), text) {
-			return errs.New(errs.Invalid, "the engine refuses %s: %w", p, err).WithField(field)
+			return errs.New(errs.Invalid, "the Docker engine rejected %s: %w", p, err).WithField(field)
 		}
 	}
-	return errs.New(errs.Invalid, "the engine refuses %s: %w", p, err)
+	return errs.New(errs.Invalid, "the Docker engine rejected %s: %w", p, err)
 }

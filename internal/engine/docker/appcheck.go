@@ -20,11 +20,13 @@ import (
 	"kontiki/fsm"
 )
 
-// CheckContainer makes one check of the deployment's container: that it runs and, by the spec's type, the image's own
-// check, a command or a TCP connection. It fails with errs.Unhealthy; one that has ended says with which exit code and
-// its last lines, by an error whose method Ended reports true; one that was started too lately to tell, by one whose method Young
-// does; one that was stopped with its engine, by errs.DockerError and a method Interrupted. http reports that the spec wants HTTP, which is not checked here. An engine that fails is no answer: that error is the
-// engine's.
+// CheckContainer checks once that the deployment's container is running and, depending on the spec, runs the image's
+// health check, a command or a TCP check. http is true if the spec requires an HTTP check, which the caller must run.
+//
+// A failed check is errs.Unhealthy. If the container has exited, the error has an Ended method and includes the exit
+// code and the last output. If it started too recently to be judged, the error has a Young method. If an engine
+// shutdown stopped it, the error is errs.DockerError with an Interrupted method. An engine failure is returned as such,
+// not as a failed check.
 func (e *Engine) CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error) {
 	p := application(d.Project, d.ID)
 	found, err := e.find(ctx, p)
@@ -40,7 +42,7 @@ func (e *Engine) CheckContainer(ctx context.Context, d *fsm.Deployment) (http bo
 	return e.check(ctx, d, found[0])
 }
 
-// rank puts the container first that runs.
+// rank orders container states, running first.
 func rank(s *container.State) int {
 	switch {
 	case s.Running && !s.Paused && !s.Restarting:
@@ -51,21 +53,21 @@ func rank(s *container.State) int {
 	return 2
 }
 
-// ended reports whether a container will not run again by itself.
+// ended reports whether a container has stopped and will not be restarted by the engine.
 func ended(s *container.State) bool {
 	return !s.Running && !s.Restarting && s.Status != container.StateCreated
 }
 
-// check makes one check of a container.
+// check runs one health check of a container.
 func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.InspectResponse) (http bool, err error) {
 	p := application(d.Project, d.ID)
 	switch s := c.State; {
 	case s.Status == container.StateCreated:
 		return false, errs.New(errs.Unhealthy, "%s has not been started", p)
-	case s.Restarting: // its policy starts it again
+	case s.Restarting: // its restart policy is restarting it
 		return false, restartingError{e.exited(ctx, errs.Unhealthy, p, c)}
-	case ended(s) && e.looks.missed(s.FinishedAt): // an engine that is restarted stops it, and starts only what has failed
-		return false, interruptedError{errs.New(errs.DockerError, "%s was stopped while the engine was away", p)}
+	case ended(s) && e.looks.missed(s.FinishedAt): // an engine restart stops all containers, and restarts only those that exit with an error
+		return false, interruptedError{errs.New(errs.DockerError, "%s was stopped while the Docker engine was unreachable", p)}
 	case ended(s):
 		return false, endedError{e.exited(ctx, errs.Unhealthy, p, c)}
 	case s.Paused:
@@ -90,21 +92,21 @@ func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.Inspe
 	return false, e.checkSteady(p, c)
 }
 
-// checkSteady asks of a container that has neither port nor check to have run for a while: one that fails as it starts runs too,
-// at the moment in which it is looked at.
+// checkSteady requires a container without a port or health check to have been running for a while, because even one
+// that crashes at startup is running for a moment.
 func (e *Engine) checkSteady(p part, c container.InspectResponse) error {
 	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
 	if up := time.Since(started); err == nil && up >= 0 && up < e.limits.steady {
-		return youngError{errs.New(errs.Unhealthy, "%s has no port and no health check: it counts as healthy when it has run for %s", p, e.limits.steady)}
+		return youngError{errs.New(errs.Unhealthy, "%s has no port or health check: it counts as healthy after running for %s", p, e.limits.steady)}
 	}
 	return nil
 }
 
-// checkOwn asks the engine about the check the container was made with. As long as the engine has not made it, which it
-// does for the first time an interval after the start, it is made here and now.
+// checkOwn returns the result of the container's Docker health check. The engine first runs it one interval after the
+// start, so until then checkOwn runs it directly.
 func (e *Engine) checkOwn(ctx context.Context, p part, c container.InspectResponse, limit time.Duration) error {
 	if c.State.Health == nil || c.Config.Healthcheck == nil {
-		return errs.New(errs.Unhealthy, "the engine does not check the health of %s", p)
+		return errs.New(errs.Unhealthy, "the Docker engine has no health status for %s", p)
 	}
 	switch c.State.Health.Status {
 	case container.Healthy:
@@ -114,12 +116,12 @@ func (e *Engine) checkOwn(ctx context.Context, p part, c container.InspectRespon
 		if log := c.State.Health.Log; len(log) > 0 {
 			output = ending(log[len(log)-1].Output)
 		}
-		return errs.New(errs.Unhealthy, "the health check of %s fails: %s", p, output)
+		return errs.New(errs.Unhealthy, "the health check of %s failed: %s", p, output)
 	}
 	return e.execute(ctx, p, c, limit)
 }
 
-// execute runs the container's check in it.
+// execute runs the health check command inside the container.
 func (e *Engine) execute(ctx context.Context, p part, c container.InspectResponse, limit time.Duration) error {
 	t, err := e.tracked(p)
 	if err != nil {
@@ -139,19 +141,20 @@ func (e *Engine) execute(ctx context.Context, p part, c container.InspectRespons
 	output, err := e.attach(ctx, made.ID, limit)
 	if errs.CodeOf(err) == errs.DockerTimeout && ctx.Err() == nil {
 		t.check.Store(&made.ID)
-		return errs.New(errs.Unhealthy, "the health check of %s did not end within %s: %s", p, limit, output)
+		return errs.New(errs.Unhealthy, "the health check of %s timed out after %s: %s", p, limit, output)
 	}
 	if err != nil {
 		return err
 	}
 	result, err := e.inspectExec(ctx, made.ID)
 	if err == nil && result.ExitCode != 0 {
-		err = errs.New(errs.Unhealthy, "the health check of %s ended with exit code %d: %s", p, result.ExitCode, output)
+		err = errs.New(errs.Unhealthy, "the health check of %s exited with code %d: %s", p, result.ExitCode, output)
 	}
 	return err
 }
 
-// stillRuns refuses to run a check beside one that did not end: the engine cannot end it, and they would add up.
+// stillRuns returns an error while a timed-out check is still running. The engine cannot kill it, so checks would pile
+// up.
 func (e *Engine) stillRuns(ctx context.Context, p part, t *tracked) error {
 	id := t.check.Load()
 	if id == nil {
@@ -172,7 +175,7 @@ func (e *Engine) inspectExec(ctx context.Context, id string) (out container.Exec
 	return out, err
 }
 
-// attach starts what was prepared and gives the end of its output when it ends.
+// attach starts an exec, waits for it to finish and returns the end of its output.
 func (e *Engine) attach(ctx context.Context, id string, limit time.Duration) (string, error) {
 	var output tailBuffer
 	err := call(ctx, limit, "run health check "+id, func(ctx context.Context) error {
@@ -191,11 +194,11 @@ func (e *Engine) attach(ctx context.Context, id string, limit time.Duration) (st
 	return ending(output.String()), err
 }
 
-// tailBuffer keeps the end of what is written: a check may write without end until its time is over.
+// tailBuffer keeps only the end of what is written, because a check's output is unbounded.
 type tailBuffer struct{ kept []byte }
 
 func (b *tailBuffer) Write(p []byte) (int, error) {
-	const most = mostSaid + utf8.UTFMax // more than ending gives, which so sees that something is missing
+	const most = mostSaid + utf8.UTFMax // more than ending returns, so that it detects the truncation
 	b.kept = append(b.kept, p[max(0, len(p)-most):]...)
 	if extra := len(b.kept) - most; extra > 0 {
 		b.kept = b.kept[:copy(b.kept, b.kept[extra:])]
@@ -205,7 +208,7 @@ func (b *tailBuffer) Write(p []byte) (int, error) {
 
 func (b *tailBuffer) String() string { return string(b.kept) }
 
-// command gives the words of a container's check.
+// command returns the command line of a container's health check.
 func command(c *container.Config) []string {
 	test := c.Healthcheck.Test
 	if test[0] != "CMD-SHELL" {
@@ -218,11 +221,12 @@ func command(c *container.Config) []string {
 	return append(slices.Clone(shell), test[1])
 }
 
-// hold is how long a connection has to stay open to count: the engine's own proxy takes every connection at once, and
-// closes it when the application takes none.
+// hold is how long a connection must stay open to count. The engine's proxy accepts every connection, then closes it if
+// the application does not.
 const hold = 100 * time.Millisecond
 
-// checkTCP connects to the application: in its own network where that can be reached, or else through the published port.
+// checkTCP connects to the application, on the container's network if that is reachable, otherwise through the
+// published port.
 func (e *Engine) checkTCP(ctx context.Context, p part, c container.InspectResponse) error {
 	at, err := url.Parse(published(c))
 	if err != nil || at.Host == "" {
@@ -248,7 +252,7 @@ func deaf(p part, err error) error {
 		WithHint("make the application listen on 0.0.0.0 and on the port in $PORT, or set port: to the one that it uses")
 }
 
-// inside gives the address of the application in the container's network, "" when the engine may be on another machine.
+// inside returns the application's address on the container's network, or "" if the engine may be on another machine.
 func (e *Engine) inside(c container.InspectResponse) string {
 	if !strings.HasPrefix(e.api.DaemonHost(), "unix://") {
 		return ""
@@ -263,7 +267,8 @@ func (e *Engine) inside(c container.InspectResponse) string {
 	return ""
 }
 
-// connects tries a connection. known is false when the address does not lead to the container from here.
+// connects tries to connect to address. known is false if the container is not reachable at that address from this
+// node.
 func connects(ctx context.Context, address string) (known bool, err error) {
 	dialer := &net.Dialer{Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
@@ -273,7 +278,7 @@ func connects(ctx context.Context, address string) (known bool, err error) {
 	return errors.Is(err, syscall.ECONNREFUSED), err
 }
 
-// staysOpen reports an error when the connection is closed at once.
+// staysOpen returns an error if a connection to address fails or is closed immediately.
 func staysOpen(ctx context.Context, address string) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -287,7 +292,7 @@ func staysOpen(ctx context.Context, address string) error {
 		return nil
 	}
 	if errors.Is(err, io.EOF) {
-		err = errors.New("the connection was closed at once")
+		err = errors.New("the connection was closed immediately")
 	}
 	return err
 }

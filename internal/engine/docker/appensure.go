@@ -14,9 +14,9 @@ import (
 	"kontiki/fsm"
 )
 
-// EnsureContainer makes the deployment's container be there as its spec says, and run, with the environment given in clear;
-// see run. It does not wait for it to answer, unless it takes the place of one that serves. What the spec or the image
-// make impossible is errs.Invalid with the field; an image that is not here errs.ImageMissing.
+// EnsureContainer ensures that the deployment's container exists, matches its spec and is running; see run. env is in
+// plain text. It waits for the container to be ready only when it replaces one that is serving. An invalid spec or
+// image is errs.Invalid with the field, and a missing image is errs.ImageMissing.
 func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map[string]string) (fsm.Instance, error) {
 	if !fsm.ValidID(d.ID) {
 		return fsm.Instance{}, errs.New(errs.Invalid, "%q is not a valid deployment ID", d.ID)
@@ -58,12 +58,12 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 	return fsm.Instance{Node: e.cfg.NodeID, Endpoint: published(c), Container: c.ID}, nil
 }
 
-// patience is for how long a first deployment may fail its checks.
+// patience returns how long a new container may fail its health checks.
 func patience(h fsm.Health) time.Duration {
 	return h.StartPeriod.Std() + time.Duration(max(0, h.Retries-1))*h.Interval.Std()
 }
 
-// keepImage gives the image the deployment's name, unless it has that already.
+// keepImage tags the image for the deployment, unless it already has that tag.
 func (e *Engine) keepImage(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
 	if slices.Contains(img.RepoTags, e.appTag(d.Project, d.ID)) {
 		return nil
@@ -78,8 +78,8 @@ func (e *Engine) keepImage(ctx context.Context, d *fsm.Deployment, img image.Ins
 	return e.removeImage(ctx, was)
 }
 
-// supersededBuild gives the image that this node built for the deployment before another node was made its builder, "" for
-// none: once the name is another image's nobody would find it.
+// supersededBuild returns the image that this node built for the deployment before the build was reassigned, or "".
+// Once its tag moves to the other builder's image, it could not be found for removal.
 func (e *Engine) supersededBuild(ctx context.Context, d *fsm.Deployment) (string, error) {
 	if d.Source.Type == fsm.SourceImage || d.RollbackOf != "" || d.Builder == e.cfg.NodeID {
 		return "", nil

@@ -14,15 +14,16 @@ import (
 	"kontiki/internal/base/halfopen"
 )
 
-// flushAfter is how long a part of an answer of known length may wait for the next: such an answer may be a stream too.
-// Answers of unknown length are passed on at once, and those that come in one part cost one write.
+// flushAfter is the flush interval for responses of known length, which may also be streams. Responses of unknown
+// length are flushed immediately, and those that arrive in one piece cost one write.
 const flushAfter = 10 * time.Millisecond
 
-// ServeContainer answers the request with the deployment's container on this node. It returns an error, of code
-// Unavailable or the engine's, only when it has written nothing: the container is not there or does not answer. When the
-// application may have had the request, the error has a method Sent that reports true. The engine is asked only when it is not known where the container is. Connections are upgraded, and answers passed on as
-// they come. An application that has a whole request and has not begun to answer within the given time is given up: the error then has a method Slow
-// that reports true.
+// ServeContainer proxies the request to the deployment's container on this node, with support for upgrades and
+// streaming. It queries the engine only if the container's address is unknown.
+//
+// It returns an error (Unavailable or an engine error) only if it has written nothing. The error has a Sent method if
+// the application may have received the request, and a Slow method if the response did not start within the given time
+// after the request was sent.
 func (e *Engine) ServeContainer(w http.ResponseWriter, r *http.Request, project, deployment string, within time.Duration) error {
 	p := application(project, deployment)
 	t, err := e.tracked(p)
@@ -34,7 +35,7 @@ func (e *Engine) ServeContainer(w http.ResponseWriter, r *http.Request, project,
 	return e.forward(r, p, t, func(endpoint string) error { return e.passApp(w, r, endpoint, deployment, within) })
 }
 
-// passApp has the application at the endpoint answer.
+// passApp proxies the request to the application at the endpoint.
 func (e *Engine) passApp(w http.ResponseWriter, r *http.Request, endpoint, deployment string, within time.Duration) error {
 	proxy, failed, err := e.proxy(endpoint, e.apps)
 	if err != nil {
@@ -43,29 +44,29 @@ func (e *Engine) passApp(w http.ResponseWriter, r *http.Request, endpoint, deplo
 	proxy.FlushInterval = flushAfter
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	var begun atomic.Bool // the answer has
+	var begun atomic.Bool // whether the response has started
 	tooLate := time.AfterFunc(math.MaxInt64, func() {
 		if !begun.Load() {
 			cancel(errSlow)
 		}
 	})
 	defer tooLate.Stop()
-	ctx = httptrace.WithClientTrace(halfopen.Request(ctx), &httptrace.ClientTrace{ // an upload takes the time that its user's line takes
+	ctx = httptrace.WithClientTrace(halfopen.Request(ctx), &httptrace.ClientTrace{ // the timeout starts after the upload, whose speed depends on the client
 		WroteRequest: func(httptrace.WroteRequestInfo) { tooLate.Reset(within) },
 	})
 	proxy.ModifyResponse = func(res *http.Response) error {
 		begun.Store(true)
-		w.Header().Del(headerRelease) // the answer's own comes in its place
+		w.Header().Del(headerRelease) // replaced by the response's header
 		res.Header.Set(headerRelease, deployment)
 		return nil
 	}
 	proxy.ServeHTTP(w, r.WithContext(ctx))
 	if *failed != nil && errors.Is(context.Cause(ctx), errSlow) {
-		return slowError{errs.New(errs.Timeout, "the application did not begin to answer within %s", within).
-			WithHint("it may still work on the request: check that before you send it again; to allow more time, set response_timeout in kontiki.yaml")}
+		return slowError{errs.New(errs.Timeout, "the application did not respond within %s", within).
+			WithHint("it may still be processing the request, so check before you retry; to allow more time, set response_timeout in kontiki.yaml")}
 	}
 	if *failed != nil {
-		unavailable := errs.New(errs.Unavailable, "pass the request to the application: %w", *failed)
+		unavailable := errs.New(errs.Unavailable, "proxy the request to the application: %w", *failed)
 		var dial *net.OpError
 		if errors.As(*failed, &dial) && dial.Op == "dial" {
 			return unavailable
@@ -75,17 +76,16 @@ func (e *Engine) passApp(w http.ResponseWriter, r *http.Request, endpoint, deplo
 	return nil
 }
 
-var errSlow = errors.New("the application is slow to answer")
+var errSlow = errors.New("the application's response timed out")
 
-// Busy reports whether this process passes requests to the deployment's container that are not answered yet.
+// Busy reports whether this process has requests in flight to the deployment's container.
 func (e *Engine) Busy(project, deployment string) bool {
 	t, err := e.tracked(application(project, deployment))
 	return err == nil && t.traffic.underWay()
 }
 
-// StopContainer lets the deployment's container finish the requests it has: it waits until none has come for a moment and
-// none is under way, at most for grace, then stops the container, which again has grace to end, and removes it. Its
-// volumes stay. Absent is success.
+// StopContainer waits up to grace for the deployment's container to become idle, stops it with the same grace period,
+// and removes it. Its volumes are kept. A missing container is not an error.
 func (e *Engine) StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error {
 	p := application(project, deployment)
 	t, err := e.hold(ctx, p)
@@ -97,7 +97,7 @@ func (e *Engine) StopContainer(ctx context.Context, project, deployment string, 
 	if err != nil {
 		return err
 	}
-	if err := e.unpause(ctx, p, found); err != nil { // it answers what it has, and hears that it is to end
+	if err := e.unpause(ctx, p, found); err != nil { // so that it can finish its requests and receive the stop signal
 		return err
 	}
 	running := false
@@ -110,7 +110,7 @@ func (e *Engine) StopContainer(ctx context.Context, project, deployment string, 
 			return errs.New(errs.Timeout, "wait for the open requests of %s: %w", p, err)
 		}
 		if !quiet {
-			e.cfg.Logger.Warn("a container is stopped before its requests are finished", p.attrs(e, "grace", grace)...)
+			e.cfg.Logger.Warn("stopping a container with requests still in flight", p.attrs(e, "grace", grace)...)
 		}
 	}
 	for _, c := range found {

@@ -11,17 +11,17 @@ import (
 	"github.com/docker/docker/api/types/container"
 )
 
-// blueprint is a container as it should be.
+// blueprint is the desired configuration of a container.
 type blueprint struct {
 	part    part
 	name    string
 	config  *container.Config
 	host    *container.HostConfig
-	besides []string // variables that a new container gets too; one without them is as good
+	besides []string // extra variables for a new container; an existing one without them still matches
 }
 
-// digest stands for everything the container is made from but the values of its environment: they may be secret, and
-// whoever reads a label could try out what a digest of them was made from. fit compares those with the container's own.
+// digest hashes the container's configuration, except the values of its variables. Those may be secret, and anyone who
+// can read the label could guess them from a hash. fit compares the values directly instead.
 func (b blueprint) digest() (string, error) {
 	config := *b.config
 	config.Env = nil
@@ -38,7 +38,7 @@ func (b blueprint) digest() (string, error) {
 	return hex.EncodeToString(sum[:16]), nil
 }
 
-// fit reports whether a container is as it should be and either stopped or healthy.
+// fit reports whether a container matches the blueprint and is either stopped or healthy.
 func (b blueprint) fit(c container.InspectResponse) bool {
 	s := c.State
 	if c.Config.Labels[labelConfig] != b.config.Labels[labelConfig] || s.Dead || s.Paused || s.Status == container.StateRemoving {

@@ -20,20 +20,20 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// The labels of the image that a build makes, besides those of cluster, project and deployment.
+// Labels of a built image, in addition to cluster, project and deployment.
 const (
 	labelSource = "kontiki.source" // digest of the tree's archive
-	labelParams = "kontiki.params" // digest of everything else the image was built from
-	// labelBuild is the same for all builds of a project on a node: cluster/node/project. Versions before BuildKit gave it to each
-	// step as well.
+	labelParams = "kontiki.params" // digest of the other build parameters
+	// labelBuild is cluster/node/project, the same for all builds of a project on a node. Versions before BuildKit also
+	// set it on each intermediate image.
 	labelBuild = "kontiki.build"
 
-	roleBuild = "build" // of the entry that keeps builds of one project apart
+	roleBuild = "build" // role of the lock entry that serializes a project's builds
 )
 
-// Build builds the image with the engine's BuildKit, or finds it built, and takes lines of output and the share of the steps that
-// are done, in per cent or -1, to say. What does not build is errs.BuildFailed; a base image that is not to be had
-// errs.ImageMissing. With the context the engine's work ends; it leaves nothing but what the next build may find done.
+// Build builds the image with the engine's BuildKit, unless it is already built, and reports output and progress to
+// say. A failed build is errs.BuildFailed, and an unavailable base image is errs.ImageMissing. Canceling ctx stops the
+// build, which leaves only cache entries behind.
 func (e *Engine) Build(ctx context.Context, b agent.Build, say agent.Say) (fsm.ImageRef, error) {
 	p := part{role: roleBuild, project: b.Project}
 	t, err := e.hold(ctx, p)
@@ -51,11 +51,11 @@ func (e *Engine) Build(ctx context.Context, b agent.Build, say agent.Say) (fsm.I
 		return ref, err
 	}
 	err = e.build(ctx, b, labels, say)
-	if ref, there, lookErr := e.built(ctx, b, labels); lookErr == nil && there { // also when only the answer was lost
+	if ref, there, lookErr := e.built(ctx, b, labels); lookErr == nil && there { // also if only the response was lost
 		return ref, e.removeStages(ctx, b.Project)
 	}
 	if err == nil {
-		err = errs.New(errs.DockerError, "the engine reported the image of project %q as built, but does not have it", b.Project)
+		err = errs.New(errs.DockerError, "the Docker engine reported the image of project %q as built, but does not have it", b.Project)
 	}
 	return fsm.ImageRef{}, err
 }
@@ -67,12 +67,12 @@ func dockerfilePath(s fsm.Build) string {
 	return strings.TrimPrefix(path.Clean("/"+s.Dockerfile), "/")
 }
 
-// buildMark is the value of labelBuild.
+// buildMark returns the value of labelBuild.
 func (e *Engine) buildMark(project string) string {
 	return e.cfg.ClusterID + "/" + e.cfg.NodeID + "/" + project
 }
 
-// labelLine is the instruction that sets the labels. None of the values needs quotes.
+// labelLine returns the LABEL instruction that sets the labels. None of the values needs quoting.
 func labelLine(labels map[string]string) string {
 	line := "LABEL"
 	for _, k := range slices.Sorted(maps.Keys(labels)) {
@@ -81,7 +81,7 @@ func labelLine(labels map[string]string) string {
 	return line
 }
 
-// resultLabels tell what an image was built from.
+// resultLabels returns the labels that record what an image was built from.
 func (e *Engine) resultLabels(b agent.Build) (map[string]string, error) {
 	text, err := json.Marshal([]any{dockerfilePath(b.Spec), b.Spec.Target, b.Spec.Args})
 	if err != nil {
@@ -91,7 +91,7 @@ func (e *Engine) resultLabels(b agent.Build) (map[string]string, error) {
 	return map[string]string{labelCluster: e.cfg.ClusterID, labelProject: b.Project, labelBuild: e.buildMark(b.Project), labelDeployment: b.Deployment, labelSource: b.Source, labelParams: hex.EncodeToString(sum[:16])}, nil
 }
 
-// built gives the image that was built from this before.
+// built returns the image of an earlier build with the same inputs, if there is one.
 func (e *Engine) built(ctx context.Context, b agent.Build, labels map[string]string) (ref fsm.ImageRef, there bool, err error) {
 	img, err := e.inspectImage(ctx, e.appTag(b.Project, b.Deployment))
 	if cerrdefs.IsNotFound(err) {
@@ -100,7 +100,7 @@ func (e *Engine) built(ctx context.Context, b agent.Build, labels map[string]str
 	if err != nil {
 		return ref, false, err
 	}
-	for k, v := range labels { // the name tells cluster and project
+	for k, v := range labels { // the tag already identifies the cluster and project
 		if img.Config == nil || img.Config.Labels[k] != v {
 			return ref, false, nil
 		}
@@ -109,7 +109,7 @@ func (e *Engine) built(ctx context.Context, b agent.Build, labels map[string]str
 	return ref, err == nil, err
 }
 
-// build has the engine build.
+// build runs the build.
 func (e *Engine) build(ctx context.Context, b agent.Build, labels map[string]string, say func(line string, percent int)) error {
 	if err := fault.Point("docker.build.before"); err != nil {
 		return err
@@ -121,7 +121,7 @@ func (e *Engine) build(ctx context.Context, b agent.Build, labels map[string]str
 	defer tree.Close()
 	if file := dockerfilePath(b.Spec); !tree.has(file) && !tree.has(path.Join(path.Dir(file), strings.ToLower(path.Base(file)))) {
 		return errs.New(errs.BuildFailed, "the source has no file %s", file).WithField("build.dockerfile").
-			WithHint("set build.dockerfile to the path of the Dockerfile from the top of the source")
+			WithHint("set build.dockerfile to the Dockerfile's path, relative to the source root")
 	}
 	steps, err := e.beginSteps(b.Project)
 	if err != nil {
@@ -132,7 +132,7 @@ func (e *Engine) build(ctx context.Context, b agent.Build, labels map[string]str
 	listed := e.endSteps(steps)
 	e.cache.later(func(ctx context.Context) {
 		if err := errors.Join(listed, e.noteCache(ctx)); err != nil && ctx.Err() == nil {
-			e.cfg.Logger.Warn("the build cache cannot be cleaned up", "project", b.Project, "deployment", b.Deployment, "error", err)
+			e.cfg.Logger.Warn("cannot clean up the build cache", "project", b.Project, "deployment", b.Deployment, "error", err)
 		}
 	})
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"kontiki/internal/agent"
 )
 
-// registryAuth shows the engine a credential for the registry it is for, and nothing for any other. The engine fetches the tokens of
-// registries itself.
+// registryAuth provides a credential to the engine, only for the registry that it belongs to. The engine fetches
+// registry tokens itself.
 type registryAuth agent.Credential
 
 // Register implements session.Attachable.

@@ -21,38 +21,38 @@ import (
 )
 
 const (
-	buildPeriod = 100_000               // microseconds, of which a build's steps get a share
-	boundsEvery = 20 * time.Millisecond // how often steps without bounds are looked for
+	buildPeriod = 100_000               // CPU quota period in microseconds
+	boundsEvery = 20 * time.Millisecond // polling interval for steps without limits
 )
 
-// bounds are what a step of a build may use. BuildKit of 2026 sets them itself; for an engine with an earlier one the node does,
-// in the control group that the engine makes for each step. They are ours by what only our steps' host names begin with.
+// bounds are the resource limits of a build step. BuildKit versions from 2026 enforce them. With older ones, the node
+// sets them in the cgroup that the engine creates for each step, and recognizes its own steps by their hostname prefix.
 type bounds struct {
-	root   string // of the control groups, usually /sys/fs/cgroup
+	root   string // cgroup root, usually /sys/fs/cgroup
 	proc   string // usually /proc
-	host   string // what the steps' host names begin with
+	host   string // hostname prefix of this cluster's steps
 	memory int64  // bytes
-	quota  int64  // microseconds of processor time in a buildPeriod
+	quota  int64  // microseconds of CPU time per buildPeriod
 }
 
 func (e *Engine) bounds() bounds {
-	// A build leaves half of the machine to what serves.
+	// A build leaves half of the CPUs for serving.
 	return bounds{root: "/sys/fs/cgroup", proc: "/proc", host: "build-" + e.clusterMark(), memory: e.cfg.BuildMemory, quota: buildPeriod * int64(runtime.NumCPU()) / 2}
 }
 
-// stepHost is the host name of the steps of a project's builds. It begins as bounds knows those of all projects.
+// stepHost returns the hostname of a project's build steps. It starts with the prefix that bounds looks for.
 func (e *Engine) stepHost(b agent.Build) string {
 	sum := sha256.Sum256([]byte(e.cacheScope(b)))
 	return e.bounds().host + "-" + hex.EncodeToString(sum[:8])
 }
 
-// options are the same for a BuildKit that knows of them.
+// options returns the limits as frontend options, for a BuildKit that supports them.
 func (b bounds) options() map[string]string {
 	return map[string]string{"memory": fmt.Sprint(b.memory), "memswap": fmt.Sprint(b.memory),
 		"cpuperiod": fmt.Sprint(buildPeriod), "cpuquota": fmt.Sprint(b.quota)}
 }
 
-// possible reports why this process cannot set bounds, nil when it can.
+// possible returns an error if this process cannot set the limits.
 func (b bounds) possible() error {
 	_, memory, _ := b.hierarchies()
 	if err := unix.Access(memory, unix.W_OK); err != nil {
@@ -61,7 +61,7 @@ func (b bounds) possible() error {
 	return nil
 }
 
-// hierarchies gives where the groups for memory and processors are: one place, or in version 1 two.
+// hierarchies returns the cgroup directories for memory and CPU, which differ only in cgroup v1.
 func (b bounds) hierarchies() (unified bool, memory, cpu string) {
 	if _, err := os.Stat(filepath.Join(b.root, "cgroup.controllers")); err == nil {
 		return true, b.root, b.root
@@ -69,11 +69,11 @@ func (b bounds) hierarchies() (unified bool, memory, cpu string) {
 	return false, filepath.Join(b.root, "memory"), filepath.Join(b.root, "cpu")
 }
 
-// keep sets them on every step that begins, until the context ends.
+// keep applies the limits to every new step until ctx is done.
 func (b bounds) keep(ctx context.Context) {
 	tick := time.NewTicker(boundsEvery)
 	defer tick.Stop()
-	done := map[string]bool{} // by path of the group
+	done := map[string]bool{} // by cgroup path
 	for {
 		b.look(done)
 		select {
@@ -84,11 +84,11 @@ func (b bounds) keep(ctx context.Context) {
 	}
 }
 
-// look goes through the groups of steps. An engine puts them below a parent of its own, or, with systemd, beside one another.
+// look scans the cgroups of build steps. The engine creates them under its own parent or, with systemd, side by side.
 func (b bounds) look(done map[string]bool) {
 	_, memory, _ := b.hierarchies()
 	for _, pattern := range []string{"buildkit/*", "*/buildkit/*", "*.slice:docker:*"} {
-		found, _ := filepath.Glob(filepath.Join(memory, pattern)) // the patterns are good
+		found, _ := filepath.Glob(filepath.Join(memory, pattern)) // the patterns are valid
 		for _, dir := range found {
 			rel, err := filepath.Rel(memory, dir)
 			if err != nil || done[rel] {
@@ -101,7 +101,7 @@ func (b bounds) look(done map[string]bool) {
 	}
 }
 
-// ours reports whether a step of ours runs in a group. It is not known while the step is being made.
+// ours reports whether the cgroup runs one of this cluster's steps. known is false while the step is being set up.
 func (b bounds) ours(dir string) (ours, known bool) {
 	procs, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if err != nil {
@@ -120,28 +120,28 @@ func (b bounds) ours(dir string) (ours, known bool) {
 	return false, known
 }
 
-// set gives a step its bounds, and reports whether it has them. One that has taken more already is ended.
+// set applies the limits to a step and reports whether it succeeded. A step that already exceeds them is killed.
 func (b bounds) set(group string) bool {
 	unified, memory, cpu := b.hierarchies()
 	values := []struct{ file, value string }{
 		{filepath.Join(cpu, group, "cpu.cfs_period_us"), strconv.Itoa(buildPeriod)},
 		{filepath.Join(cpu, group, "cpu.cfs_quota_us"), fmt.Sprint(b.quota)},
 		{filepath.Join(memory, group, "memory.limit_in_bytes"), fmt.Sprint(b.memory)},
-		{filepath.Join(memory, group, "memory.memsw.limit_in_bytes"), fmt.Sprint(b.memory)}, // not there without swap
+		{filepath.Join(memory, group, "memory.memsw.limit_in_bytes"), fmt.Sprint(b.memory)}, // absent without swap
 	}
 	if unified {
 		b.enable(group)
 		values = []struct{ file, value string }{
 			{filepath.Join(cpu, group, "cpu.max"), fmt.Sprintf("%d %d", b.quota, buildPeriod)},
 			{filepath.Join(memory, group, "memory.max"), fmt.Sprint(b.memory)},
-			{filepath.Join(memory, group, "memory.swap.max"), "0"}, // not there without swap
+			{filepath.Join(memory, group, "memory.swap.max"), "0"}, // absent without swap
 		}
 	}
 	all := true
 	for _, v := range values {
 		switch err := write(v.file, v.value); {
 		case errors.Is(err, unix.EBUSY):
-			_ = write(filepath.Join(memory, group, "cgroup.kill"), "1") // there is none in version 1
+			_ = write(filepath.Join(memory, group, "cgroup.kill"), "1") // absent in cgroup v1
 			b.end(filepath.Join(memory, group))
 		case errors.Is(err, fs.ErrNotExist) && strings.Contains(filepath.Base(v.file), "sw"):
 		case err != nil:
@@ -151,12 +151,12 @@ func (b bounds) set(group string) bool {
 	return all
 }
 
-// enable has the groups on the way to one count memory and processor time.
+// enable enables the CPU and memory controllers in a cgroup's ancestors.
 func (b bounds) enable(group string) {
 	dir := b.root
 	for part := range strings.SplitSeq(filepath.Dir(group), "/") {
 		for _, controller := range []string{"+cpu", "+memory"} {
-			_ = write(filepath.Join(dir, "cgroup.subtree_control"), controller) // what that is missing for, set tells
+			_ = write(filepath.Join(dir, "cgroup.subtree_control"), controller) // set detects a failure
 		}
 		dir = filepath.Join(dir, part)
 	}
@@ -165,9 +165,9 @@ func (b bounds) enable(group string) {
 	}
 }
 
-// end kills what runs in a group.
+// end kills the processes in a cgroup.
 func (b bounds) end(dir string) {
-	procs, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs")) // none: it has ended
+	procs, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs")) // an error means that the step has ended
 	for id := range bytes.FieldsSeq(procs) {
 		if n, err := strconv.Atoi(string(id)); err == nil && n > 1 {
 			_ = unix.Kill(n, unix.SIGKILL) // it may have ended
@@ -175,7 +175,7 @@ func (b bounds) end(dir string) {
 	}
 }
 
-// write writes to a file that is there.
+// write writes to an existing file.
 func write(file, value string) error {
 	f, err := os.OpenFile(file, os.O_WRONLY, 0)
 	if err != nil {

@@ -18,25 +18,25 @@ import (
 	control "github.com/moby/buildkit/api/services/control"
 )
 
-// cached is something that BuildKit keeps for later builds and that only builds of this node have used.
+// cached is a BuildKit cache record that only this node's builds have used.
 type cached struct {
 	Project string    `json:"project"`
-	Used    time.Time `json:"used"` // last, by the engine's clock
+	Used    time.Time `json:"used"` // last use, by the engine's clock
 }
 
-// buildCache looks after our part of the engine's cache, beside the builds. BuildKit does not say whose something in its cache is.
-// So the node notes in a file what steps of its own builds have made, as far as that can be told, and forgets what has been used at any other
-// time: then somebody else needs it too.
+// buildCache manages this node's share of the engine's build cache in the background. BuildKit does not record who owns
+// a cache entry, so the node lists in a file the entries that it can attribute to its own build steps. It drops an
+// entry from the list if it is used at any other time, because then someone else needs it too.
 type buildCache struct {
 	list  sync.Mutex      // held while the file is changed
 	mu    sync.Mutex      // guards the rest
-	lists map[string]bool // files with the steps of builds that are under way
+	lists map[string]bool // step files of running builds
 	ended bool
 	stop  []context.CancelFunc
 	work  sync.WaitGroup
 }
 
-// later does a piece of work without anybody waiting for it, unless the engine is being closed.
+// later runs f in the background, unless the Engine is closing.
 func (c *buildCache) later(f func(context.Context)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +51,7 @@ func (c *buildCache) later(f func(context.Context)) {
 	})
 }
 
-// close ends the work and waits for that.
+// close cancels the background work and waits for it.
 func (c *buildCache) close() {
 	c.mu.Lock()
 	c.ended = true
@@ -66,14 +66,14 @@ func (e *Engine) cacheFile() string {
 	return filepath.Join(e.cfg.DataDir, "docker", "build-cache.json")
 }
 
-// noteCache takes down what builds have left in the cache, also those that the node's end has cut off, and removes what was not used
-// for longest when that is too much.
+// noteCache records the cache entries of finished builds, including those interrupted by a node shutdown, and evicts
+// the least recently used ones beyond the size limit.
 func (e *Engine) noteCache(ctx context.Context) error {
 	e.cache.list.Lock()
 	defer e.cache.list.Unlock()
 	builds, err := e.listedSteps()
 	if err != nil {
-		return fmt.Errorf("read the steps of builds: %w", err)
+		return fmt.Errorf("read the recorded build steps: %w", err)
 	}
 	if !slices.ContainsFunc(builds, func(b builtSteps) bool { return !b.underWay }) {
 		return nil
@@ -90,11 +90,11 @@ func (e *Engine) noteCache(ctx context.Context) error {
 	return err
 }
 
-// noteBuilds changes what is known for ours by what builds have made and used.
+// noteBuilds updates ours with the cache entries that the builds created or used.
 func noteBuilds(ours map[string]cached, there []*control.UsageRecord, builds []builtSteps) {
 	for _, b := range builds {
 		if b.underWay {
-			continue // it is looked at when it has ended
+			continue // handled when it finishes
 		}
 		ids := made(b.steps, there)
 		for _, r := range there {
@@ -125,10 +125,11 @@ func lastUse(r *control.UsageRecord) time.Time {
 	return r.CreatedAt.AsTime()
 }
 
-// cacheSlack is how long after a build's last step the engine may still say that it uses something.
+// cacheSlack is how long after a build's last step the engine may still record a cache use.
 const cacheSlack = 10 * time.Second
 
-// tooMuch gives what has to go, so that the rest has no more bytes than that. What is shared with images takes no room of its own.
+// tooMuch returns the entries to evict so that the rest fit in most bytes. Entries shared with images use no extra
+// space.
 func tooMuch(ours map[string]cached, there []*control.UsageRecord, most int64) (remove []string) {
 	there = slices.DeleteFunc(slices.Clone(there), func(r *control.UsageRecord) bool { return r.Shared || ours[r.ID] == (cached{}) })
 	slices.SortFunc(there, func(a, b *control.UsageRecord) int { return ours[b.ID].Used.Compare(ours[a.ID].Used) })
@@ -140,7 +141,7 @@ func tooMuch(ours map[string]cached, there []*control.UsageRecord, most int64) (
 	return remove
 }
 
-// dropCache removes what builds of the project have left in the cache.
+// dropCache removes the project's cache entries.
 func (e *Engine) dropCache(ctx context.Context, project string) error {
 	e.cache.list.Lock()
 	defer e.cache.list.Unlock()
@@ -158,21 +159,22 @@ func (e *Engine) dropCache(ctx context.Context, project string) error {
 	})
 }
 
-// cachedHere reads the list of what is ours.
+// cachedHere reads the list of this node's cache entries.
 func (e *Engine) cachedHere() map[string]cached {
 	ours := map[string]cached{}
 	text, err := os.ReadFile(e.cacheFile())
 	if err == nil {
 		err = json.Unmarshal(text, &ours)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // what it said goes on to be in the cache, and is nobody's
-		e.cfg.Logger.Warn("the list of the build cache cannot be read; the node starts a new one", "file", e.cacheFile(), "error", err)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the listed entries stay in the cache without an owner
+		e.cfg.Logger.Warn("cannot read the build cache index; starting a new one", "file", e.cacheFile(), "error", err)
 		return map[string]cached{}
 	}
 	return ours
 }
 
-// changeCache has f change what is known of our part of the cache, and say what of it is to go. The list is held meanwhile.
+// changeCache calls f to update the list of this node's cache entries, and removes the entries that f returns. The
+// caller holds the list lock.
 func (e *Engine) changeCache(ctx context.Context, f func(ours map[string]cached, there []*control.UsageRecord) (remove []string)) error {
 	ours := e.cachedHere()
 	conn, err := e.buildKit("")
@@ -205,16 +207,16 @@ func (e *Engine) changeCache(ctx context.Context, f func(ours map[string]cached,
 	})
 }
 
-// copiesLayers reports whether the engine keeps images in containerd. There an image has its own copy of what its build has made, so that
-// it stays whole without the cache, and the cache takes room also for what BuildKit calls shared.
+// copiesLayers reports whether the engine uses the containerd image store. There, an image has its own copy of its
+// layers, so it survives without the cache, and even entries that BuildKit calls shared use extra space.
 func (e *Engine) copiesLayers(ctx context.Context) (bool, error) {
 	info, err := e.api.Info(ctx)
 	return slices.Contains(info.DriverStatus, [2]string{"driver-type", "io.containerd.snapshotter.v1"}), err
 }
 
-// prune removes what has these IDs, but for what is in use or has something built on it that stays, and what images share unless shared
-// says so. It asks for one at a time: when who has asked for several is gone before it was told of all, BuildKit before 2023 waits for it
-// for good, and builds nothing more.
+// prune removes the cache entries with these IDs, except those in use or with remaining children. It removes entries
+// shared with images only if shared is set. It prunes one entry per request, because BuildKit before 2023 hangs forever
+// and stops building if a client disconnects before it has read all results.
 func prune(ctx context.Context, kit control.ControlClient, ids []string, shared bool) error {
 	for {
 		left := ids[:0:0]
@@ -230,7 +232,7 @@ func prune(ctx context.Context, kit control.ControlClient, ids []string, shared 
 		if len(left) == len(ids) {
 			return nil
 		}
-		ids = left // what something was built on may be free now
+		ids = left // parents of removed entries may be removable now
 	}
 }
 
@@ -250,14 +252,14 @@ func pruneOne(ctx context.Context, kit control.ControlClient, id string, shared 
 func (e *Engine) saveCache(ours map[string]cached) error {
 	text, err := json.Marshal(ours)
 	if err != nil {
-		return fmt.Errorf("encode the list of the build cache: %w", err)
+		return fmt.Errorf("encode the build cache index: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(e.cacheFile()), 0o700); err != nil {
-		return fmt.Errorf("store the list of the build cache: %w", err)
+		return fmt.Errorf("save the build cache index: %w", err)
 	}
 	next := strings.TrimSuffix(e.cacheFile(), ".json") + ".next"
 	if err := os.WriteFile(next, text, 0o600); err != nil {
-		return fmt.Errorf("store the list of the build cache: %w", err)
+		return fmt.Errorf("save the build cache index: %w", err)
 	}
 	return os.Rename(next, e.cacheFile())
 }

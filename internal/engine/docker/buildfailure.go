@@ -22,15 +22,16 @@ import (
 var (
 	fromLine = regexp.MustCompile(`(?i)^(\[[^\]]*\] )?FROM([ \t]|$)`)
 	exitCode = regexp.MustCompile(`exit code: (\d+)`)
-	// ranInVain is how BuildKit, in its versions, says that a command failed. It has all of the command in it.
+	// ranInVain matches the messages of different BuildKit versions for a failed command. They include the whole
+	// command.
 	ranInVain = regexp.MustCompile(`(?s)^(?:executor failed running \[.*\]|process ".*" did not complete successfully): (exit code: \d+.*)$`)
 	notThere  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKits write a colon
 	stepPlace = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
-	// wrappers are what BuildKit puts before the cause.
+	// wrappers matches the prefixes that BuildKit adds to the cause.
 	wrappers = regexp.MustCompile(`^(rpc error: code = \w+ desc = |failed to solve: |failed to solve with frontend [^:]+: |failed to run Build function: |failed to compute cache key: |failed to calculate checksum of ref \S+: |dockerfile parse error on line \d+: )`)
 )
 
-// buildFailed tells what the user can correct from what the engine is at fault for.
+// buildFailed converts a build error, separating what the user can fix from engine failures.
 func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err error) error {
 	action := fmt.Sprintf("build the image of project %q", b.Project)
 	if ctx.Err() != nil {
@@ -38,7 +39,7 @@ func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err er
 	}
 	var hung *hangs
 	if errors.As(err, &hung) {
-		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("restart the Docker engine of this node: systemctl restart docker")
+		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("restart the Docker engine on this node: systemctl restart docker")
 	}
 	var refused refusedError
 	if errors.As(err, &refused) {
@@ -52,7 +53,7 @@ func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err er
 	if place := placeOf(err); place != "" {
 		at = place
 	}
-	if missing := notThere.FindStringSubmatch(text); missing != nil { // BuildKit may name a COPY that it looks at beside that one
+	if missing := notThere.FindStringSubmatch(text); missing != nil { // BuildKit may blame another COPY that runs in parallel
 		text = fmt.Sprintf("%q not found", "/"+missing[1])
 		if place := output.placeOfFile(missing[1]); place != "" {
 			at = place
@@ -63,7 +64,7 @@ func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err er
 		return engineFailed(action, err)
 	case missesBase(text) && (step == "" || fromLine.MatchString(step) || internalStep.MatchString(step)):
 		return errs.New(errs.ImageMissing, "%s%s", at, text).
-			WithHint("check the base image's name and that this machine reaches its registry; for a private registry, set build.credential to a stored credential")
+			WithHint("check the base image's name and that this machine can reach its registry; for a private registry, set build.credential to a stored credential")
 	case ofEngine(err):
 		return engineFailed(action, err)
 	}
@@ -80,7 +81,7 @@ func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err er
 	return failed
 }
 
-// cause gives the error's text without what it has been wrapped in on its way.
+// cause returns the error's text without BuildKit's prefixes.
 func cause(err error) string {
 	text := strings.TrimRight(err.Error(), ": ")
 	for {
@@ -92,7 +93,7 @@ func cause(err error) string {
 	}
 }
 
-// placeOf gives file and line of the instruction that an error is about, ready to be put before it.
+// placeOf returns the "file:line: " prefix of the instruction that caused an error, or "".
 func placeOf(err error) string {
 	var wrong *engine.DockerfileError
 	if errors.As(err, &wrong) {
@@ -106,7 +107,7 @@ func placeOf(err error) string {
 	return ""
 }
 
-// ofEngine reports whether it was the conversation with the engine that failed, and not the build.
+// ofEngine reports whether the connection to the engine failed, rather than the build.
 func ofEngine(err error) bool {
 	var wrong *engine.DockerfileError
 	if errors.As(err, &wrong) {
@@ -120,7 +121,7 @@ func ofEngine(err error) bool {
 	return errors.As(err, &net) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.Canceled)
 }
 
-// missesBase reports whether the engine could not get an image.
+// missesBase reports whether the text says that the engine could not pull an image.
 func missesBase(text string) bool {
 	text = strings.ToLower(text)
 	for _, part := range []string{"pull access denied", "manifest unknown", "blob unknown", "unknown blob", "not found", "repository does not exist", "dial tcp", "no such host",
@@ -132,7 +133,7 @@ func missesBase(text string) bool {
 	return false
 }
 
-// buildHint says what to do about a failure. Of what a program says of itself there is nothing to add.
+// buildHint returns a hint for a known build failure, or "" for others, such as a program's own error.
 func buildHint(text string) string {
 	code := ""
 	if found := exitCode.FindStringSubmatch(text); found != nil {
@@ -140,15 +141,15 @@ func buildHint(text string) string {
 	}
 	switch {
 	case strings.Contains(text, "not supported by build server"):
-		return "the Docker engine of this node does not support that: update the engine"
+		return "the Docker engine on this node does not support this feature: upgrade Docker"
 	case strings.Contains(text, "failed to parse stage name"):
-		return "an ARG in it has no value: give it a default before the first FROM, or set it under build.args in kontiki.yaml"
+		return "an ARG in the FROM line has no value: give it a default before the first FROM, or set it under build.args in kontiki.yaml"
 	case strings.Contains(text, `" not found`), strings.Contains(text, "no such file or directory") && code == "":
 		return "the source has no such file: add it, or check whether .dockerignore or .kontikiignore excludes it"
 	case code == "137":
-		return "the step was killed: it may need more memory than builds can use on this node"
+		return "the step was killed: it may need more memory than this node's build limit"
 	case code == "127":
-		return "the image that the step runs in has no such program: install it in an earlier step"
+		return "command not found in the step's image: install it in an earlier step"
 	}
 	return ""
 }

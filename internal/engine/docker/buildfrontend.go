@@ -28,7 +28,7 @@ import (
 
 const syntaxArgument = "build-arg:BUILDKIT_SYNTAX"
 
-// frontend works out what a Dockerfile means, as the image docker/dockerfile does for docker build.
+// frontend translates a Dockerfile into build steps, as the docker/dockerfile image does for docker build.
 type frontend struct {
 	conn    *grpc.ClientConn
 	session string
@@ -36,7 +36,7 @@ type frontend struct {
 	labels  map[string]string      // of the result
 	isDir   func(name string) bool // in the build context
 	bounds  bounds
-	work    func(f func(context.Context)) // does something until the build has ended
+	work    func(f func(context.Context)) // runs f in the background until the build ends
 	output  *buildOutput
 	guard   *imageGuard // nil for a build that may read any image
 }
@@ -46,13 +46,13 @@ func (e *Engine) cacheScope(b agent.Build) string {
 	return fmt.Sprintf("%s@%d", e.buildMark(b.Project), b.ProjectIndex)
 }
 
-// frontendOptions are what docker build gives a frontend.
+// frontendOptions returns the options that docker build would pass to a frontend.
 func (e *Engine) frontendOptions(b agent.Build) map[string]string {
 	opts := map[string]string{"filename": dockerfilePath(b.Spec)}
 	for k, v := range b.Spec.Args {
 		opts["build-arg:"+k] = v
 	}
-	opts["build-arg:BUILDKIT_CACHE_MOUNT_NS"] = e.cacheScope(b) // no project sees another's
+	opts["build-arg:BUILDKIT_CACHE_MOUNT_NS"] = e.cacheScope(b) // isolates the cache mounts of projects
 	if b.Spec.Target != "" {
 		opts["target"] = b.Spec.Target
 	}
@@ -60,17 +60,18 @@ func (e *Engine) frontendOptions(b agent.Build) map[string]string {
 		opts["no-cache"] = ""
 	}
 	maps.Copy(opts, e.bounds().options())
-	// What a step has made with a project's secrets is found again by the same step only, and the host's name is part of that.
+	// The hostname is part of a step's cache key, so a result that was built with one project's secrets is never reused
+	// by another.
 	opts["hostname"] = e.stepHost(b)
-	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // would go before it
+	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // would override the hostname
 	return opts
 }
 
-// run has the Dockerfile read, its steps done and BuildKit told of the result or the error.
+// run reads the Dockerfile, runs its steps and returns the result or the error to BuildKit.
 func (f frontend) run(ctx context.Context) error {
 	found, err := control.NewControlClient(f.conn).ListWorkers(ctx, &control.ListWorkersRequest{})
 	if err != nil {
-		return fmt.Errorf("ask the engine's BuildKit for its platforms: %w", err)
+		return fmt.Errorf("query BuildKit's platforms: %w", err)
 	}
 	var workers []client.WorkerInfo
 	for _, w := range found.Record {
@@ -86,7 +87,7 @@ func (f frontend) run(ctx context.Context) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("begin a build with the engine's BuildKit: %w", err)
+			return fmt.Errorf("start a BuildKit build: %w", err)
 		}
 		return c.Run(ctx, f.build)
 	}
@@ -112,20 +113,20 @@ func (f frontend) build(ctx context.Context, c client.Client) (*client.Result, e
 	return res, label(res, f.labels)
 }
 
-// bound has the steps of the build bounded by this process where the engine cannot.
+// bound makes this process enforce the build's resource limits if the engine cannot.
 func (f frontend) bound(c client.Client) {
 	caps := c.BuildOpts().LLBCaps
 	if caps.Supports(pb.CapExecMetaLinuxResources) == nil {
 		return
 	}
 	if err := f.bounds.possible(); err != nil {
-		f.output.note(fmt.Sprintf("warning: this build can use any amount of memory and CPU: the engine has no limits for builds, and the node is not allowed to set them: %s", err))
+		f.output.note(fmt.Sprintf("warning: this build has no memory or CPU limit: the Docker engine does not support build limits, and the node lacks permission to set them: %s", err))
 		return
 	}
 	f.work(f.bounds.keep)
 }
 
-// own builds by the Dockerfile as this program reads it.
+// own builds with the built-in Dockerfile frontend.
 func (f frontend) own(ctx context.Context, c client.Client, ui *dockerui.Client, src *dockerui.Source) (*client.Result, error) {
 	convert := dockerfile2llb.ConvertOpt{Config: ui.Config, Client: ui, SourceMap: src.SourceMap, MetaResolver: f.resolver(c),
 		Warn: engine.DockerfileWarnings(src.Filename, func(warning string) { f.output.note("warning: " + warning) })}
@@ -161,8 +162,8 @@ func (f frontend) own(ctx context.Context, c client.Client, ui *dockerui.Client,
 	return built.Finalize()
 }
 
-// other has the frontend build that the Dockerfile names with # syntax=, if it can be had. There is no result when it is the one
-// that this program has in it, or cannot be had.
+// other builds with the frontend that the Dockerfile names with # syntax=. It returns nil if that is the built-in
+// frontend or is unavailable.
 func (f frontend) other(ctx context.Context, c client.Client, dockerfile []byte) (*client.Result, error) {
 	name, command, found := engine.DockerfileSyntax(dockerfile)
 	if arg := f.opts[syntaxArgument]; arg != "" {
@@ -193,8 +194,8 @@ func (f frontend) other(ctx context.Context, c client.Client, dockerfile []byte)
 	return c.Solve(ctx, client.SolveRequest{Frontend: "gateway.v0", FrontendOpt: opts})
 }
 
-// label sets the labels of what was built. The instruction that is noted for them tells it from what others make of it. All else
-// of the image's configuration stays as it is, also what is not known here.
+// label sets the labels of the built image, and adds a history entry that distinguishes it from images derived from it.
+// The rest of the image's configuration is preserved, including unknown fields.
 func label(res *client.Result, labels map[string]string) error {
 	image, config, all := map[string]json.RawMessage{}, map[string]json.RawMessage{}, map[string]string{}
 	var history []json.RawMessage

@@ -48,7 +48,7 @@ func (g imageGuard) ResolveImageConfig(ctx context.Context, name string, opt sou
 	return resolved, manifest, config, nil
 }
 
-// refusedError is an access check that did not pass. The build fails with its code and hint.
+// refusedError is a failed access check. The build fails with its code and hint.
 type refusedError struct{ error }
 
 func (e refusedError) Unwrap() error { return e.error }

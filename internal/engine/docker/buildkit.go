@@ -29,11 +29,11 @@ import (
 )
 
 const (
-	largestMessage = 64 << 20        // of BuildKit's, in bytes
-	lastWord       = 5 * time.Second // what is said of a build may come that much later than its end
+	largestMessage = 64 << 20        // maximum size of a BuildKit message, in bytes
+	lastWord       = 5 * time.Second // how long a build's output may lag behind its end
 )
 
-// buildKit gives a connection to the BuildKit that is inside the engine. What is asked on it is asked for the build with the ID.
+// buildKit returns a connection to the engine's BuildKit. Its requests belong to the build with the given ID.
 func (e *Engine) buildKit(id string) (*grpc.ClientConn, error) {
 	named := func(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		return invoke(buildid.AppendToOutgoingContext(ctx, id), method, req, reply, c, opts...)
@@ -45,13 +45,13 @@ func (e *Engine) buildKit(id string) (*grpc.ClientConn, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(largestMessage), grpc.MaxCallSendMsgSize(largestMessage)),
 		grpc.WithChainUnaryInterceptor(grpcerrors.UnaryClientInterceptor, named), grpc.WithStreamInterceptor(grpcerrors.StreamClientInterceptor))
 	if err != nil {
-		return nil, fmt.Errorf("make a client of the engine's BuildKit: %w", err)
+		return nil, fmt.Errorf("create a BuildKit client: %w", err)
 	}
 	return c, nil
 }
 
-// solve has BuildKit build. What a Dockerfile means is worked out in this process, whatever the engine knows of it: the engine
-// is asked for files, images and steps only.
+// solve runs the build in BuildKit. The Dockerfile is interpreted in this process, regardless of the engine's version;
+// the engine only provides files and images and runs the steps.
 func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]string, tree *buildTree, output *buildOutput) error {
 	id := identity.NewID()
 	conn, err := e.buildKit(id)
@@ -73,7 +73,7 @@ func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]str
 		if err := offer.Run(ctx, func(ctx context.Context, proto string, meta map[string][]string) (net.Conn, error) {
 			return e.upgrade(ctx, "/session", proto, meta)
 		}); err != nil {
-			stop() // the engine cannot have what it needs, and its own error comes too late
+			stop() // the build cannot continue without the session, and the engine's own error would come too late
 		}
 	})
 	defer offer.Close()
@@ -86,7 +86,7 @@ func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]str
 		follow(said, conn, id, output, dog)
 	})
 
-	var failed error // as this process says it
+	var failed error // the frontend's error
 	built := make(chan struct{})
 	work.Go(func() {
 		defer close(built)
@@ -96,13 +96,13 @@ func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]str
 			f.guard = &imageGuard{engine: e, authorize: b.Authorize}
 		}
 		if failed = f.run(ctx); failed != nil {
-			time.AfterFunc(lastWord, stop) // BuildKit has been told, and need not have heard it
+			time.AfterFunc(lastWord, stop) // BuildKit was sent the error but may not have received it
 		}
 	})
 	_, err = control.NewControlClient(conn).Solve(ctx, &control.SolveRequest{Ref: id, Session: offer.ID(), Cache: &control.CacheOptions{},
 		ExporterDeprecated: "moby", ExporterAttrsDeprecated: map[string]string{"name": e.appTag(b.Project, b.Deployment)},
 		Exporters: []*control.Exporter{{Type: "moby", Attrs: map[string]string{"name": e.appTag(b.Project, b.Deployment)}}}})
-	select { // what a step wrote last is told after its end
+	select { // a step's last output arrives after it ends
 	case <-followed:
 	case <-asked.Done():
 	case <-time.After(lastWord):
@@ -120,24 +120,24 @@ func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]str
 	return err
 }
 
-// hangs is the error of a build that BuildKit has not gone on with.
+// hangs is the error of a build on which BuildKit stopped making progress.
 type hangs struct {
 	after time.Duration
 	err   error
 }
 
 func (h *hangs) Error() string {
-	return fmt.Sprintf("the engine's BuildKit has made no progress for %s: %s", h.after, h.err)
+	return fmt.Sprintf("BuildKit made no progress for %s: %s", h.after, h.err)
 }
 func (h *hangs) Unwrap() error { return h.err }
 
-// offer is what the engine may ask this process for while it builds: files of the tree, secrets, a credential.
+// offer returns the session through which the engine requests source files, secrets and credentials during a build.
 func (e *Engine) offer(ctx context.Context, b agent.Build, tree *buildTree) (*session.Session, error) {
-	// BuildKit keeps the files that came under a key, and has only those sent again whose size, mode or time is another: so each
-	// source has a key of its own.
+	// BuildKit caches files by session key and fetches only those whose size, mode or time differs, so each source
+	// needs its own key.
 	s, err := session.NewSession(ctx, e.buildMark(b.Project)+"/"+b.Source)
 	if err != nil {
-		return nil, fmt.Errorf("begin a session with the engine's BuildKit: %w", err)
+		return nil, fmt.Errorf("start a BuildKit session: %w", err)
 	}
 	secrets := map[string][]byte{}
 	for k, v := range b.Secrets {
@@ -157,8 +157,8 @@ func (e *Engine) offer(ctx context.Context, b agent.Build, tree *buildTree) (*se
 	return s, nil
 }
 
-// sshKey offers a private key to steps that ask for it; they can use and not see it. The library reads keys from files only: this
-// one is in memory.
+// sshKey provides a private key through an SSH agent, so that steps can use it but not read it. The library reads keys
+// only from files, so the key is passed in an in-memory file.
 func sshKey(key string) (session.Attachable, error) {
 	fd, err := unix.MemfdCreate("key", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -173,12 +173,13 @@ func sshKey(key string) (session.Attachable, error) {
 	}
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "the key of build.ssh cannot be used: %w", err).WithField("build.ssh").
-			WithHint("store one without a passphrase: kontiki credential set")
+			WithHint("store a key without a passphrase: kontiki credential set")
 	}
 	return offered, nil
 }
 
-// follow passes on what the engine says of a build, to its end. As long as it takes files there is always something to say.
+// follow forwards the build's status until it ends. The watchdog runs only while the engine loads files, when it
+// reports progress continuously.
 func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *buildOutput, dog *watchdog) {
 	for {
 		stream, err := control.NewControlClient(conn).Status(ctx, &control.StatusRequest{Ref: id})
@@ -197,6 +198,6 @@ func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *build
 	}
 }
 
-// notYet reports whether the engine did not know of a build that was asked for at the same time. It waits for seconds before it
-// says so.
+// notYet reports whether the engine does not know a build that was started concurrently. The engine waits several
+// seconds before it returns this error.
 func notYet(err error) bool { return err != nil && strings.Contains(err.Error(), "no such job") }

@@ -9,22 +9,22 @@ import (
 	control "github.com/moby/buildkit/api/services/control"
 )
 
-// span is when a step of a build ran, by the engine's clock, and what it was.
+// span describes a build step and when it ran, by the engine's clock.
 type span struct {
 	From    time.Time `json:"from"`
 	To      time.Time `json:"to,omitzero"`
 	Name    string    `json:"name"`              // such as "[2/5] RUN make"
-	Command string    `json:"command,omitempty"` // of RUN, as BuildKit runs it; "" when another frontend worked it out
+	Command string    `json:"command,omitempty"` // the RUN command as BuildKit runs it; "" with a custom frontend
 	Failed  bool      `json:"failed,omitempty"`
-	Cached  bool      `json:"cached,omitempty"` // it was done before
+	Cached  bool      `json:"cached,omitempty"` // the result came from the cache
 }
 
 var copyStep = regexp.MustCompile(`^\[[^\]]+\] (COPY|ADD|WORKDIR)\b`)
 
-// makes reports whether what the step leaves in BuildKit's cache has such a description.
+// makes reports whether the step creates cache entries with that description.
 func (s span) makes(description string) bool {
 	if _, command, found := strings.Cut(description, " from exec "); found {
-		// Newer BuildKits name the cache of a mount too.
+		// Newer BuildKit versions also include the ID of a cache mount.
 		return s.Command != "" && (command == s.Command || strings.HasPrefix(command, s.Command+" with id "))
 	}
 	for _, before := range []string{"pulled from ", "http url ", "git snapshot for "} {
@@ -43,8 +43,9 @@ func (s span) makes(description string) bool {
 	return false
 }
 
-// made gives the IDs of what a build's steps have left in the cache. That something came while they ran proves nothing: others build
-// as well. It must be described as one of them describes it, and there must be just as much of it as they have made.
+// made returns the IDs of the cache entries that a build's steps created. Timing alone proves nothing, because others
+// build concurrently. An entry's description must match a step, and the number of such entries must equal the number of
+// such steps.
 func made(steps []span, there []*control.UsageRecord) map[string]bool {
 	alike := map[string][]*control.UsageRecord{} // by description
 	for _, r := range there {
@@ -56,7 +57,7 @@ func made(steps []span, there []*control.UsageRecord) map[string]bool {
 		slices.SortFunc(makers, func(a, b span) int { return a.From.Compare(b.From) })
 		for len(makers) > 0 {
 			n, all := 1, makers[0]
-			for ; n < len(makers) && !makers[n].From.After(all.To); n++ { // side by side
+			for ; n < len(makers) && !makers[n].From.After(all.To); n++ { // overlapping steps
 				if makers[n].To.After(all.To) {
 					all.To = makers[n].To
 				}

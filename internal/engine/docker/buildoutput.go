@@ -19,7 +19,7 @@ import (
 const (
 	maxLine    = 64 << 10
 	maxTitle   = 160
-	lastOutput = 3 // lines of each of a step's two streams that are told with its failure
+	lastOutput = 3 // lines per output stream that are included in a step's failure
 )
 
 var (
@@ -28,35 +28,35 @@ var (
 	takesFiles   = regexp.MustCompile(`^\[internal\] load (build definition|build context|\.dockerignore)`)
 )
 
-// buildOutput makes lines of what a build says. Steps run side by side; whose output begins is named again when it is another's
-// than before.
+// buildOutput turns BuildKit's status updates into log lines. Steps run in parallel, so a step's title is repeated
+// whenever the output switches to it.
 type buildOutput struct {
 	say func(line string, percent int)
 
 	mu       sync.Mutex
 	steps    map[string]*buildStep
-	present  *buildStep        // of which a line was said last
-	lines    map[string]string // where steps are in the Dockerfile, by name: "Dockerfile:3: "
+	present  *buildStep        // the step that wrote the last line
+	lines    map[string]string // Dockerfile location by step name, such as "Dockerfile:3: "
 	percent  int
-	commands map[string]string // what steps run, by name
-	began    func(span)        // is told of steps that begin, and again when they have ended
+	commands map[string]string // command by step name
+	began    func(span)        // called when a step starts and again when it ends
 }
 
-// buildStep is one instruction, or something that BuildKit does of itself.
+// buildStep is a Dockerfile instruction or an internal BuildKit step.
 type buildStep struct {
 	name    string // such as "[2/5] RUN make"
-	title   string // the same for people
+	title   string // the name, shortened for display
 	started bool
 	ended   bool
 	failed  bool
-	rest    [2]string // lines that have not ended yet, by stream
+	rest    [2]string // incomplete lines, by stream
 	last    []outputLine
 	pulls   map[string]bool
 }
 
-// outputLine is one that a step wrote.
+// outputLine is a line of a step's output.
 type outputLine struct {
-	stream int // of standardOutput and standardError
+	stream int // standardOutput or standardError
 	text   string
 }
 
@@ -65,7 +65,7 @@ const (
 	standardError
 )
 
-// title makes one line of a step's name, no longer than what can be taken in at a glance.
+// title shortens a step's name to a single line of at most maxTitle characters.
 func title(name string) string {
 	short := []rune(strings.Join(strings.Fields(name), " "))
 	if len(short) <= maxTitle {
@@ -75,7 +75,7 @@ func title(name string) string {
 	return begin[:breakAt(begin)] + "…"
 }
 
-// status takes what has changed.
+// status processes a status update.
 func (o *buildOutput) status(s *control.StatusResponse) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -102,8 +102,8 @@ func (o *buildOutput) status(s *control.StatusResponse) {
 	}
 }
 
-// begun reports whether BuildKit has done anything but take files from this process. From then on its silence means nothing: it may
-// run a step, extract a layer or hash files.
+// begun reports whether BuildKit has started anything other than loading files from this process. After that, silence
+// is normal: it may be running a step, extracting a layer or hashing files.
 func (o *buildOutput) begun() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -115,13 +115,13 @@ func (o *buildOutput) begun() bool {
 	return false
 }
 
-// places takes note of where in the Dockerfile the steps are, and of what they run.
+// places records each step's Dockerfile location and command.
 func (o *buildOutput) places(file string, def *llb.Definition) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, text := range def.Def {
 		op := &pb.Op{}
-		if err := proto.Unmarshal(text, op); err == nil && op.GetExec() != nil { // BuildKit itself refuses what is none
+		if err := proto.Unmarshal(text, op); err == nil && op.GetExec() != nil { // BuildKit itself rejects an invalid op
 			o.commands[def.Metadata[digest.FromBytes(text)].Description["llb.customname"]] = strings.Join(op.GetExec().Meta.Args, " ")
 		}
 	}
@@ -136,7 +136,7 @@ func (o *buildOutput) places(file string, def *llb.Definition) {
 	}
 }
 
-// note says what is no step's.
+// note logs a line that belongs to no step.
 func (o *buildOutput) note(line string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -159,7 +159,7 @@ func (o *buildOutput) started(v *control.Vertex) {
 	step.failed = step.failed || v.Error != ""
 }
 
-// ended is told of a step when what it wrote until then is said.
+// ended finishes a completed step. It must be called after the step's output has been processed.
 func (o *buildOutput) ended(v *control.Vertex) {
 	step := o.steps[v.Digest]
 	if v.Completed == nil || step.ended {
@@ -173,8 +173,8 @@ func (o *buildOutput) ended(v *control.Vertex) {
 	o.progress()
 	switch took := took(v); {
 	case internalStep.MatchString(step.name), v.Error != "":
-	case v.Cached: // the command line cuts this text off, also that of other versions
-		o.say(step.title+": done before", o.percent)
+	case v.Cached: // the CLI recognizes this suffix
+		o.say(step.title+" CACHED", o.percent)
 	case took >= time.Second:
 		o.say(fmt.Sprintf("%s: took %s", step.title, took.Round(100*time.Millisecond)), o.percent)
 	}
@@ -195,7 +195,7 @@ func took(v *control.Vertex) time.Duration {
 	return v.Completed.AsTime().Sub(v.Started.AsTime())
 }
 
-// begin names the step that the next lines are of.
+// begin logs the step's title if the previous line came from another step.
 func (o *buildOutput) begin(step *buildStep) {
 	if o.present != step && !internalStep.MatchString(step.name) {
 		o.present = step
@@ -203,7 +203,8 @@ func (o *buildOutput) begin(step *buildStep) {
 	}
 }
 
-// progress counts the steps. More become known on the way; it does not go back.
+// progress updates the percentage of finished steps. It never decreases, although more steps become known during the
+// build.
 func (o *buildOutput) progress() {
 	done, all := 0, 0
 	for _, s := range o.steps {
@@ -218,7 +219,7 @@ func (o *buildOutput) progress() {
 	o.percent = max(o.percent, min(99, 100*done/max(1, all)))
 }
 
-// transfer says once of each layer of a base image that it comes; how far it is shows that the build lives.
+// transfer logs each layer of a base image once, when its download starts.
 func (o *buildOutput) transfer(s *control.VertexStatus) {
 	step := o.steps[s.Vertex]
 	if step == nil || internalStep.MatchString(step.name) || step.pulls[s.ID] {
@@ -249,7 +250,7 @@ func (o *buildOutput) output(step *buildStep, stream int, text string) {
 	}
 }
 
-// flush says what has come of lines that do not end.
+// flush logs a step's incomplete lines.
 func (o *buildOutput) flush(step *buildStep) {
 	for stream, text := range step.rest {
 		if text != "" {
@@ -267,7 +268,7 @@ func (o *buildOutput) line(step *buildStep, l outputLine) {
 	if strings.TrimSpace(l.text) == "" {
 		return
 	}
-	// What a program says of its failure on one stream is not to be lost among what it goes on to write on the other.
+	// Keep the last lines per stream, so that an error on one is not pushed out by further output on the other.
 	step.last = append(step.last, l)
 	same := func(other outputLine) bool { return other.stream == l.stream }
 	n := 0
@@ -282,7 +283,7 @@ func (o *buildOutput) line(step *buildStep, l outputLine) {
 	}
 }
 
-// placeOfFile says which instruction copies a file of the source, "" when several do, or none by its name.
+// placeOfFile returns the location of the instruction that copies a source file, or "" unless exactly one names it.
 func (o *buildOutput) placeOfFile(file string) (place string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -299,7 +300,7 @@ func (o *buildOutput) placeOfFile(file string) (place string) {
 	return place
 }
 
-// failed gives the step that failed, where that is in the Dockerfile, and what it wrote last.
+// failed returns the failed step, its Dockerfile location and its last output.
 func (o *buildOutput) failed() (name, at string, last []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

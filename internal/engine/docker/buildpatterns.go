@@ -14,9 +14,9 @@ import (
 	"kontiki/errs"
 )
 
-// filterContext is for engines whose BuildKit copies without patterns, as COPY --exclude and --parents need them, and says nothing
-// about that (before Docker 23). Such a copy then takes its files from a context of its own, of which nothing else is sent. It
-// changes the steps of a build, each of which is named by the digest of what it is.
+// filterContext emulates COPY --exclude and --parents on engines before Docker 23, whose BuildKit silently ignores copy
+// patterns. Each such copy gets its own filtered build context. Steps are identified by their digest, so every step
+// that depends on a changed one is rewritten too.
 func filterContext(def *pb.Definition, isDir func(name string) bool) error {
 	ops, renamed := map[string]*pb.Op{}, map[string]string{}
 	var steps [][]byte
@@ -35,7 +35,7 @@ func filterContext(def *pb.Definition, isDir func(name string) bool) error {
 		}
 		return id, nil
 	}
-	for _, text := range def.Def { // what a step needs is before it
+	for _, text := range def.Def { // steps come after their inputs
 		op := &pb.Op{}
 		if err := proto.Unmarshal(text, op); err != nil {
 			return err
@@ -55,8 +55,8 @@ func filterContext(def *pb.Definition, isDir func(name string) bool) error {
 				source = ops[op.Inputs[n].Digest]
 			}
 			if !strings.HasPrefix(source.GetSource().GetIdentifier(), "local://") {
-				return errs.New(errs.BuildFailed, "COPY --exclude and --parents are not supported by this engine for files of another stage").
-					WithHint("update the Docker engine of this node")
+				return errs.New(errs.BuildFailed, "this Docker engine does not support COPY --exclude or --parents from another stage").
+					WithHint("upgrade Docker on this node")
 			}
 			filtered, err := filteredSource(source, c, isDir)
 			if err != nil {
@@ -78,7 +78,7 @@ func filterContext(def *pb.Definition, isDir func(name string) bool) error {
 	return nil
 }
 
-// addInput has an action copy from another step. Numbers beyond the inputs are those of actions, which move on by one.
+// addInput makes an action copy from another step. Indexes beyond the inputs refer to actions, so they shift by one.
 func addInput(op *pb.Op, from *pb.FileAction, id string) {
 	n := int64(len(op.Inputs))
 	op.Inputs = append(op.Inputs, &pb.Input{Digest: id})
@@ -93,7 +93,7 @@ func addInput(op *pb.Op, from *pb.FileAction, id string) {
 	from.SecondaryInput = n
 }
 
-// filteredSource is the context with only what a copy's patterns let through. They count from the folder that is copied.
+// filteredSource returns the build context filtered by a copy's patterns, which are relative to the copied directory.
 func filteredSource(source *pb.Op, c *pb.FileActionCopy, isDir func(name string) bool) (*pb.Op, error) {
 	filtered := proto.CloneOf(source)
 	attrs := maps.Clone(filtered.GetSource().Attrs)

@@ -13,25 +13,25 @@ import (
 	"time"
 )
 
-// stepList is a file with the steps of one build, written as they begin and end. So what the build leaves in the cache is known
-// also when the node ends before the build does. A power cut may take the end of it.
+// stepList is a file that records a build's steps as they start and end, so that its cache entries can be identified
+// even if the node stops mid-build. A power failure may lose the end of the file.
 type stepList struct {
 	file   *os.File
 	mu     sync.Mutex
-	failed error // the first
+	failed error // the first write error
 }
 
-// builtSteps is what a list says.
+// builtSteps is the content of a stepList file.
 type builtSteps struct {
 	file     string
 	project  string
 	steps    []span
-	underWay bool // in this process
+	underWay bool // the build is running in this process
 }
 
 func (e *Engine) stepsDir() string { return filepath.Join(e.cfg.DataDir, "docker", "build-steps") }
 
-// beginSteps begins the list of a build of the project's.
+// beginSteps creates the step list for a build of the project.
 func (e *Engine) beginSteps(project string) (*stepList, error) {
 	err := os.MkdirAll(e.stepsDir(), 0o700)
 	var file *os.File
@@ -41,7 +41,7 @@ func (e *Engine) beginSteps(project string) (*stepList, error) {
 		file, err = os.CreateTemp(e.stepsDir(), project+".*")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the steps of the build: %w", err)
+		return nil, fmt.Errorf("record the build's steps: %w", err)
 	}
 	if e.cache.lists == nil {
 		e.cache.lists = map[string]bool{}
@@ -50,7 +50,7 @@ func (e *Engine) beginSteps(project string) (*stepList, error) {
 	return &stepList{file: file}, nil
 }
 
-// endSteps ends a list: what it says can be looked for in the cache.
+// endSteps closes a step list, so that its steps can be matched against the cache.
 func (e *Engine) endSteps(l *stepList) error {
 	e.cache.mu.Lock()
 	defer e.cache.mu.Unlock()
@@ -58,12 +58,12 @@ func (e *Engine) endSteps(l *stepList) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := errors.Join(l.failed, l.file.Close()); err != nil {
-		return fmt.Errorf("list the steps of the build: %w", err)
+		return fmt.Errorf("record the build's steps: %w", err)
 	}
 	return nil
 }
 
-// add writes down what is known of a step now.
+// add appends the step's current state.
 func (l *stepList) add(s span) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +77,7 @@ func (l *stepList) add(s span) {
 	l.failed = err
 }
 
-// listedSteps reads the lists of all builds that were not looked for in the cache yet.
+// listedSteps reads the step lists that have not been matched against the cache yet.
 func (e *Engine) listedSteps() (all []builtSteps, err error) {
 	files, err := filepath.Glob(filepath.Join(e.stepsDir(), "*"))
 	for _, name := range files {
@@ -95,14 +95,14 @@ func (e *Engine) listedSteps() (all []builtSteps, err error) {
 	return all, err
 }
 
-// readSteps gives the steps that a list says were really done. One that was cut off lasted until the build was last heard of, and
-// has left no more than what a step begins with.
+// readSteps returns the listed steps that were not cached. An interrupted step counts as failed, and as having run
+// until the build's last recorded activity.
 func readSteps(text []byte) (steps []span) {
 	var last time.Time
 	for line := range bytes.Lines(text) {
 		var s span
 		if json.Unmarshal(line, &s) != nil {
-			continue // cut off as well
+			continue // a truncated line
 		}
 		last = later(last, later(s.From, s.To))
 		steps = slices.DeleteFunc(steps, func(b span) bool { return b.Name == s.Name && b.From.Equal(s.From) })

@@ -20,21 +20,21 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// buildTree is a source's tree as BuildKit asks for it: a list of what is in it, then file by file what a build needs. The files
-// are in one file without a name, which nothing has to be removed of, whenever the process ends.
+// buildTree serves a source tree to BuildKit, which first lists it and then reads the files that it needs. The contents
+// are stored in one unlinked file, so a crash leaves nothing to clean up.
 type buildTree struct {
 	content *os.File
-	entries []treeEntry // a folder before what is in it, names in order
+	entries []treeEntry // sorted, each directory before its contents
 }
 
 type treeEntry struct {
 	stat *types.Stat
-	at   int64 // of the content
+	at   int64 // offset in content
 }
 
 var _ fsutil.FS = (*buildTree)(nil)
 
-// readTree takes the plain tar that write writes. Its errors are given back as they are.
+// readTree reads the uncompressed tar that write produces. Errors from write are returned unchanged.
 func readTree(dir string, write func(io.Writer) error) (*buildTree, error) {
 	content, err := os.CreateTemp(dir, ".build-")
 	if err != nil {
@@ -45,15 +45,15 @@ func readTree(dir string, write func(io.Writer) error) (*buildTree, error) {
 		return nil, errors.Join(fmt.Errorf("create a temporary file for the build context: %w", err), t.Close())
 	}
 	r, w := io.Pipe()
-	var failed error // what the tree says is nobody else's failure
+	var failed error // write's error takes precedence
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
 		failed = write(w)
-		_ = w.CloseWithError(failed) // of a pipe it always succeeds
+		_ = w.CloseWithError(failed) // never fails for a pipe
 	}()
 	err = t.read(r, dir)
-	_ = r.CloseWithError(errStopped) // of a pipe it always succeeds
+	_ = r.CloseWithError(errStopped) // never fails for a pipe
 	<-sent
 	if failed != nil && !errors.Is(failed, errStopped) {
 		err = failed
@@ -64,9 +64,9 @@ func readTree(dir string, write func(io.Writer) error) (*buildTree, error) {
 	return t, nil
 }
 
-var errStopped = errors.New("the build context is not needed any more")
+var errStopped = errors.New("the build context is no longer needed")
 
-// read takes what there is room for in dir, with what has to stay free there.
+// read stores the archive's files, as long as dir keeps its reserve of free space.
 func (t *buildTree) read(r io.Reader, dir string) error {
 	known, places := map[string]*types.Stat{}, map[string]int64{}
 	in, at := tar.NewReader(r), int64(0)
@@ -98,7 +98,7 @@ func (t *buildTree) read(r io.Reader, dir string) error {
 			return fmt.Errorf("read the build context: %w", err)
 		}
 		place := at
-		if of := known[path.Clean(h.Linkname)]; h.Typeflag == tar.TypeLink && of != nil { // a further name of a file
+		if of := known[path.Clean(h.Linkname)]; h.Typeflag == tar.TypeLink && of != nil { // a hard link
 			s.Size, place = of.Size, places[of.Path]
 		} else {
 			at += s.Size
@@ -107,11 +107,11 @@ func (t *buildTree) read(r io.Reader, dir string) error {
 		t.add(known, s, place)
 	}
 	slices.SortFunc(t.entries, func(a, b treeEntry) int { return fsutil.ComparePath(a.stat.Path, b.stat.Path) })
-	_, err := io.Copy(io.Discard, r) // what pads the archive
+	_, err := io.Copy(io.Discard, r) // the archive's padding
 	return err
 }
 
-// add takes an entry; one that was there only because something is in it gets what the tree says of it.
+// add adds an entry. If it was already added as an implicit parent directory, add updates its mode and time.
 func (t *buildTree) add(known map[string]*types.Stat, s *types.Stat, at int64) {
 	if before := known[s.Path]; before != nil {
 		before.Mode, before.ModTime = s.Mode, s.ModTime
@@ -184,5 +184,5 @@ func (t *buildTree) Open(name string) (io.ReadCloser, error) {
 	return io.NopCloser(io.NewSectionReader(t.content, e.at, e.stat.Size)), nil
 }
 
-// Close frees the room that the files take.
+// Close frees the disk space of the files.
 func (t *buildTree) Close() error { return t.content.Close() }

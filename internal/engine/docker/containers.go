@@ -17,14 +17,14 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// list gives our containers of the part, of the given health only unless that is "".
+// list returns this node's containers of the part, filtered by health unless that is "".
 func (e *Engine) list(ctx context.Context, p part, health string) ([]container.Summary, error) {
 	args := e.filter(p)
 	if health != "" {
 		args.Add("health", health)
 	}
 	var listed []container.Summary
-	err := call(ctx, e.limits.call, "look for "+p.String(), func(ctx context.Context) (err error) {
+	err := call(ctx, e.limits.call, "list containers for "+p.String(), func(ctx context.Context) (err error) {
 		listed, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args})
 		return err
 	})
@@ -34,7 +34,7 @@ func (e *Engine) list(ctx context.Context, p part, health string) ([]container.S
 	return slices.DeleteFunc(listed, func(c container.Summary) bool { return !e.owned(c.Labels, c.ImageID, p) }), nil
 }
 
-// find gives our containers of the part, whatever their state.
+// find inspects this node's containers of the part, in any state.
 func (e *Engine) find(ctx context.Context, p part) ([]container.InspectResponse, error) {
 	listed, err := e.list(ctx, p, "")
 	if err != nil {
@@ -55,19 +55,19 @@ func (e *Engine) find(ctx context.Context, p part) ([]container.InspectResponse,
 	return found, nil
 }
 
-// inspect looks at a container by ID or name.
+// inspect inspects a container by ID or name.
 func (e *Engine) inspect(ctx context.Context, id string) (c container.InspectResponse, err error) {
 	err = call(ctx, e.limits.call, "inspect container "+id, func(ctx context.Context) (err error) {
 		c, err = e.api.ContainerInspect(ctx, id)
 		if err == nil && (c.ContainerJSONBase == nil || c.State == nil || c.Config == nil || c.NetworkSettings == nil) {
-			err = errors.New("the engine's answer is incomplete")
+			err = errors.New("incomplete response from the Docker engine")
 		}
 		return err
 	})
 	return c, err
 }
 
-// choose picks the container that is as it should be, running before stopped; nil when there is none.
+// choose picks a container that matches the blueprint, preferring a running one. keep is nil if none matches.
 func choose(have []container.InspectResponse, want blueprint) (keep *container.InspectResponse, rest []container.InspectResponse) {
 	best := -1
 	for i, c := range have {
@@ -88,12 +88,12 @@ func choose(have []container.InspectResponse, want blueprint) (keep *container.I
 	return keep, rest
 }
 
-// revivePause is between the two times that a container is started which the engine fails to start.
+// revivePause is the delay before a failed container start is retried.
 const revivePause = time.Second
 
-// revive starts the container to keep, unless it runs. One that the engine cannot start, twice, is removed, and nil given: the
-// end of the engine in the middle of a start leaves some that it never can again, and whatever else the reason is, a new one is
-// as good. What it has in volumes without names stays there, for people: the new one does not get it.
+// revive starts the container to keep, unless it is running. If the start fails twice, revive removes the container and
+// returns nil: an engine crash during a start can leave one that never starts again, and a new one is always as good.
+// Its anonymous volumes are kept for manual recovery; the new container does not get them.
 func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
 	if keep == nil || keep.State.Running {
 		return keep, nil
@@ -110,7 +110,7 @@ func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResp
 		case failed == nil || c.State.Running:
 			return &c, nil
 		case again:
-			e.cfg.Logger.Warn("a container cannot be started, so it is replaced; its volumes stay", p.attrs(e, "container", keep.ID, "error", failed)...)
+			e.cfg.Logger.Warn("replacing a container that cannot be started; its volumes are kept", p.attrs(e, "container", keep.ID, "error", failed)...)
 			return nil, e.removeWith(ctx, p, keep.ID, grace, false)
 		}
 		select {
@@ -128,7 +128,7 @@ func nameOf(c container.Summary) string {
 	return strings.TrimPrefix(c.Names[0], "/")
 }
 
-// endpointOf gives the URL of a listed container. It publishes one port at most.
+// endpointOf returns the URL of a listed container, which publishes at most one port.
 func endpointOf(c container.Summary) string {
 	for _, p := range c.Ports {
 		if p.PublicPort != 0 {
@@ -138,7 +138,7 @@ func endpointOf(c container.Summary) string {
 	return ""
 }
 
-// published gives the URL of a running container, "" when it publishes no port or has been cut off from its network.
+// published returns the URL of a running container, or "" if it publishes no port or is disconnected from its network.
 func published(c container.InspectResponse) string {
 	for _, bindings := range c.NetworkSettings.Ports {
 		for _, b := range bindings {
@@ -150,8 +150,8 @@ func published(c container.InspectResponse) string {
 	return ""
 }
 
-// make makes a new container of the image with the blueprint's ID, not running yet. One that has its name gives it up and
-// runs on.
+// make creates a container from the blueprint without starting it. An old container with the same name is renamed and
+// keeps running.
 func (e *Engine) make(ctx context.Context, want blueprint, old []container.InspectResponse) (string, error) {
 	for _, c := range old {
 		if strings.TrimPrefix(c.Name, "/") != want.name {
@@ -184,15 +184,15 @@ func (e *Engine) make(ctx context.Context, want blueprint, old []container.Inspe
 	return made.ID, fault.Point("docker.create.after")
 }
 
-// adopt takes the container that is there under the name after a create that failed: the reply may have been lost. It
-// is ours only by its labels.
+// adopt returns the container with the wanted name after a failed create, whose response may have been lost. Only its
+// labels prove that it belongs to this node.
 func (e *Engine) adopt(ctx context.Context, want blueprint, failed error) (string, error) {
 	c, err := e.inspect(ctx, want.name)
 	switch {
 	case err != nil:
 		return "", failed
 	case !e.owned(c.Config.Labels, c.Image, want.part):
-		return "", errs.New(errs.Conflict, "the name %s, which %s needs, is taken by a container that is not Kontiki's", want.name, want.part).
+		return "", errs.New(errs.Conflict, "the name %s, which %s needs, is in use by a container that Kontiki does not manage", want.name, want.part).
 			WithHint("rename it: docker rename %s another-name", want.name)
 	case !want.fit(c):
 		return "", failed
@@ -226,8 +226,8 @@ func (e *Engine) start(ctx context.Context, id string) error {
 	return fault.Point("docker.start.after")
 }
 
-// unpause lets those of a part's containers go on that somebody has paused, with the requests that they had. One that does
-// not counts as paused still.
+// unpause resumes a part's paused containers, with their pending requests. One that cannot be resumed stays marked as
+// paused.
 func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectResponse) error {
 	for _, c := range all {
 		if !c.State.Paused {
@@ -238,11 +238,11 @@ func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectRes
 		}
 		err := call(ctx, e.limits.call, "unpause container "+c.ID, func(ctx context.Context) error { return e.api.ContainerUnpause(ctx, c.ID) })
 		if err != nil {
-			e.cfg.Logger.Warn("a paused container cannot be resumed", p.attrs(e, "container", c.ID, "error", err)...)
+			e.cfg.Logger.Warn("cannot resume a paused container", p.attrs(e, "container", c.ID, "error", err)...)
 			continue
 		}
 		c.State.Paused = false
-		e.cfg.Logger.Info("a paused container was resumed", p.attrs(e, "container", c.ID)...)
+		e.cfg.Logger.Info("paused container resumed", p.attrs(e, "container", c.ID)...)
 		if err := fault.Point("docker.unpause.after"); err != nil {
 			return err
 		}
@@ -250,13 +250,14 @@ func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectRes
 	return nil
 }
 
-// remove stops a container, which may finish what it does for as long as grace, and removes it with the volumes that
-// have no name; one that is gone is success. What an application wrote last is kept first.
+// remove stops a container within grace, saves an application's last output, and removes the container with its
+// anonymous volumes. A missing container is not an error.
 func (e *Engine) remove(ctx context.Context, p part, id string, grace time.Duration) error {
 	return e.removeWith(ctx, p, id, grace, true)
 }
 
-// removeWith is remove, with the volumes that have no name or without. Those that were taken over for the project stay in any case.
+// removeWith is like remove, but removes anonymous volumes only if volumes is set. Those adopted by the project are
+// always kept.
 func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.Duration, volumes bool) error {
 	if volumes && p.role == roleApp {
 		holds, err := e.holdsData(ctx, p, id)
@@ -278,7 +279,7 @@ func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.D
 			return e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: volumes})
 		})
 	}
-	if cerrdefs.IsConflict(err) { // somebody else removes it at this moment
+	if cerrdefs.IsConflict(err) { // it is already being removed
 		err = e.gone(ctx, id, err)
 	}
 	if err != nil && !cerrdefs.IsNotFound(err) {
@@ -288,10 +289,10 @@ func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.D
 	return fault.Point("docker.remove.after")
 }
 
-// wholeSeconds rounds up: the engine knows no smaller unit.
+// wholeSeconds rounds up to seconds, the engine's smallest unit.
 func wholeSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
 
-// gone waits until the engine has the container no more.
+// gone waits until the container no longer exists.
 func (e *Engine) gone(ctx context.Context, id string, conflict error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.limits.call)
 	defer cancel()

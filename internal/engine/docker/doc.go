@@ -1,27 +1,21 @@
-// Package docker runs what serves releases on a Docker engine on the same machine, and is the only package that knows
-// Docker. It implements containers.Engine. For static sites that is one container per project and node, which runs Kontiki's
-// own binary over the project's folder. For an application it is one container per deployment and node, of an image that is
-// pulled, loaded or built here.
+// Package docker implements engine.Engine for a Docker engine on the same machine, and is the only package that uses
+// Docker. A static site runs in one container per project and node, with Kontiki's own binary serving the project's
+// directory. An application runs in one container per deployment and node, from an image that is pulled, loaded or
+// built here.
 //
-// Every operation looks at what the engine has and acts on the difference only, so it can be cut off at any instant and
-// run again. What is Kontiki's is known by its labels (cluster, node, project, role), never by a name; nothing else is
-// touched. Every call to the engine has a deadline, and an engine that fails or hangs is never taken for one that has
-// nothing: only its "not found" is.
+// Every operation inspects the engine and applies only the difference, so it can be interrupted at any point and run
+// again. Kontiki recognizes its objects by their labels (cluster, node, project, role), never by name, and touches
+// nothing else. Every engine call has a deadline. An error or timeout is never taken to mean that an object is absent;
+// only "not found" is.
 //
-// Images have no owner, so Kontiki's are known by names of its own, and a user's image or name is never removed.
+// Images have no owner, so Kontiki marks its own with tags, and never removes a user's image or tag.
 //
-// Images are built by the BuildKit inside the engine. What a Dockerfile means is worked out here (buildfrontend.go), so it
-// means the same on every engine. What builds leave in the engine's cache is listed, and bounded to what is ours
-// (buildcache.go).
+// Images are built by the engine's BuildKit. The Dockerfile is interpreted here (buildfrontend.go), so it behaves the
+// same on every engine. Kontiki tracks its own build cache entries and limits their size (buildcache.go).
 //
-// Files are named for what they are about:
+// File names start with their subject: server* for site servers, app* for applications, and volume*, image*, pull* and
+// build*. ensure.go has the sequence that starts every container.
 //
-//	engine, part, containers, ensure   the engine, what is ours on it, containers, and the one sequence that brings them up
-//	server*, app*, volume*             servers of static sites, applications, their volumes
-//	image*, pull*, build*              images: known, moved and removed; from registries; built here
-//	states, usage, watch, logs, output what is told of containers
-//	zombies, sweep, leave              what is removed that nobody needs
-//
-// All exported functions and methods are safe for concurrent use; operations on one server, or one application, wait for each
-// other.
+// All exported functions and methods are safe for concurrent use. Operations on the same server or application are
+// serialized.
 package docker

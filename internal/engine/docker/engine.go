@@ -25,7 +25,7 @@ import (
 	"kontiki/inventory"
 )
 
-// oldestAPI is the oldest engine API that is spoken: Docker 20.10.
+// oldestAPI is the oldest supported engine API version, that of Docker 20.10.
 const oldestAPI = "1.41"
 
 var _ engine.Engine = (*Engine)(nil)
@@ -35,29 +35,29 @@ var (
 	checkCommand = []string{"serve", "--check", "http://127.0.0.1:80/"}
 )
 
-// limits are the deadlines of calls to the engine.
+// limits holds the timeouts for engine calls.
 type limits struct {
 	ping     time.Duration
-	start    time.Duration // for the first answer: an engine that its socket starts gives it when it is up
-	call     time.Duration // everything without a limit of its own
-	stats    time.Duration // what one container uses
+	start    time.Duration // first response, which may have to wait for socket activation
+	call     time.Duration // default for all other calls
+	stats    time.Duration // reading one container's resource usage
 	image    time.Duration // sending the image
-	registry time.Duration // asking a registry about an image
-	ready    time.Duration // from a server's start to its first answer
-	steady   time.Duration // a container without any check is healthy when it has run for so long
-	grace    time.Duration // a server may go on for this long with the requests it has when it is stopped
-	again    time.Duration // a server or application is not looked up more often
-	quiet    time.Duration // an application without requests for so long is taken to get no more
-	output   time.Duration // keeping what a container wrote before it is removed
-	hasty    time.Duration // the same of one that is to go at once
-	idle     time.Duration // a transfer of which nothing has moved for so long is given up
+	registry time.Duration // querying a registry for an image
+	ready    time.Duration // from a server's start to its first response
+	steady   time.Duration // uptime after which a container without a check is healthy
+	grace    time.Duration // for a stopping server to finish its requests
+	again    time.Duration // minimum interval between address lookups of a container
+	quiet    time.Duration // idle time after which an application counts as drained
+	output   time.Duration // saving a container's output before its removal
+	hasty    time.Duration // the same, for a removal without a grace period
+	idle     time.Duration // a transfer without progress for this long is aborted
 }
 
 var usualLimits = limits{ping: 2 * time.Second, start: 10 * time.Second, call: 20 * time.Second, stats: 5 * time.Second, image: 2 * time.Minute, registry: time.Minute, ready: 20 * time.Second,
 	steady: 5 * time.Second, grace: 10 * time.Second, again: 500 * time.Millisecond, quiet: 300 * time.Millisecond,
 	output: 5 * time.Second, hasty: 500 * time.Millisecond, idle: 2 * time.Minute}
 
-// Engine runs the project servers and applications of one node, and has its images.
+// Engine runs one node's site servers and applications, and manages its images.
 type Engine struct {
 	cfg    engine.Config
 	api    *client.Client
@@ -66,34 +66,35 @@ type Engine struct {
 	http   *http.Transport // to the servers
 	apps   *http.Transport // to the applications
 
-	image  chan struct{} // held while the image is made
-	making atomic.Bool   // the image is, which takes long
+	image  chan struct{} // held while the server image is created
+	making atomic.Bool   // whether the server image is being created, which is slow
 	cache  buildCache
 	looks  looks
 	exits  exits
-	// naming is held while an image gets a deployment's name, and while one that was pulled is removed for want of any.
+	// naming is held while an image is tagged for a deployment, and while a pulled image is removed for lack of such a
+	// tag.
 	naming chan struct{}
 	opened time.Time
 	mu     sync.Mutex // guards parts and orders
-	// parts has an entry for each server, application, build and pull that is at work or may be there.
+	// parts has an entry for each server, application, build and pull that is active or may exist.
 	parts map[part]*tracked
-	// orders has what was worked out of deployments' containers: neither a spec nor an image ever changes.
+	// orders caches the expected state of each deployment's container. Specs and images are immutable.
 	orders map[string]inventory.ContainerOrder
 }
 
-// tracked is what is known of one server or application.
+// tracked holds the in-memory state of one server or application.
 type tracked struct {
 	work    chan struct{} // held while its container is changed
 	place   place
 	traffic traffic
-	check   atomic.Pointer[string] // exec ID of a health check that did not end in time
-	copied  atomic.Int64           // since when its container is paused for a copy of its volumes, in Unix seconds; 0 when it is not
+	check   atomic.Pointer[string] // exec ID of a health check that timed out
+	copied  atomic.Int64           // when its container was paused for a volume copy, in Unix seconds; 0 if it is not paused
 }
 
 func (t *tracked) release() { <-t.work }
 
-// Usable reports why the running program could not serve users with the engine at host (see Config.Host), nil when it can:
-// one must answer, run on this machine, and the program must need no shared libraries.
+// Usable returns an error unless this program can serve with the engine at host (see Config.Host). The engine must
+// respond and run on this machine, and the program must be statically linked.
 func Usable(ctx context.Context, host string) error {
 	api, err := connectedClient(ctx, host, usualLimits.ping)
 	if err != nil {
@@ -108,7 +109,7 @@ func Usable(ctx context.Context, host string) error {
 	return errors.Join(err, api.Close())
 }
 
-// local reports whether an engine's address is on this machine, where its containers' ports are.
+// local reports whether an engine's address, and thus its containers' ports, is on this machine.
 func local(host string) bool {
 	at, err := url.Parse(host)
 	if err != nil {
@@ -118,10 +119,10 @@ func local(host string) bool {
 	return at.Scheme == "unix" || at.Hostname() == "localhost" || ip.IsLoopback()
 }
 
-// Open connects to the engine, which must answer within ten seconds unless it may come later.
+// Open connects to the engine, which must respond within ten seconds unless cfg.Later is set.
 func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	if cfg.ClusterID == "" || cfg.NodeID == "" || cfg.DataDir == "" && !cfg.Leave {
-		return nil, errs.New(errs.Invalid, "the Docker engine needs cluster ID, node ID and data directory")
+		return nil, errs.New(errs.Invalid, "opening the Docker engine requires a cluster ID, a node ID and a data directory")
 	}
 	dir, err := filepath.Abs(cfg.DataDir)
 	if err != nil {
@@ -160,9 +161,9 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, orders: map[string]inventory.ContainerOrder{}}, nil
 }
 
-// Platform gives what the engine runs, such as linux/arm64.
+// Platform returns the engine's platform, such as linux/arm64.
 func (e *Engine) Platform(ctx context.Context) (platform string, err error) {
-	err = call(ctx, e.limits.call, "ask the engine for its platform", func(ctx context.Context) error {
+	err = call(ctx, e.limits.call, "query the Docker engine's platform", func(ctx context.Context) error {
 		v, err := e.api.ServerVersion(ctx)
 		platform = platformOf(v.Os, v.Arch)
 		return err
@@ -170,7 +171,7 @@ func (e *Engine) Platform(ctx context.Context) (platform string, err error) {
 	return platform, err
 }
 
-// Close ends the connections to the engine and the servers; what runs goes on.
+// Close closes the connections to the engine and the containers, which keep running.
 func (e *Engine) Close() error {
 	e.cache.close()
 	e.http.CloseIdleConnections()
@@ -181,7 +182,7 @@ func (e *Engine) Close() error {
 	return nil
 }
 
-// connectedClient gives a client of an engine that answers, with the API version agreed.
+// connectedClient returns a client after contacting the engine and negotiating the API version.
 func connectedClient(ctx context.Context, host string, limit time.Duration) (*client.Client, error) {
 	api, err := newClient(host)
 	if err == nil {
@@ -193,7 +194,7 @@ func connectedClient(ctx context.Context, host string, limit time.Duration) (*cl
 	return api, nil
 }
 
-// newClient gives a client that has asked the engine nothing yet; its first request agrees on the API version.
+// newClient returns a client without contacting the engine. Its first request negotiates the API version.
 func newClient(host string) (*client.Client, error) {
 	opts := []client.Opt{client.WithTLSClientConfigFromEnv(), client.WithHostFromEnv(), client.WithAPIVersionNegotiation()}
 	if host != "" {
@@ -202,12 +203,12 @@ func newClient(host string) (*client.Client, error) {
 	api, err := client.NewClientWithOpts(opts...)
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "Docker host %q: %w", host, err).WithField("docker_host").
-			WithHint("give an address such as unix:///var/run/docker.sock")
+			WithHint("use an address such as unix:///var/run/docker.sock")
 	}
 	return api, nil
 }
 
-// agree has the engine answer and settles the API version with it. When that fails the client is closed.
+// agree pings the engine and negotiates the API version. It closes the client on failure.
 func agree(ctx context.Context, api *client.Client, limit time.Duration) error {
 	err := call(ctx, limit, "reach the Docker engine at "+api.DaemonHost(), func(ctx context.Context) error {
 		ping, err := api.Ping(ctx)
@@ -218,7 +219,7 @@ func agree(ctx context.Context, api *client.Client, limit time.Duration) error {
 	})
 	if err == nil && versions.LessThan(api.ClientVersion(), oldestAPI) {
 		err = errs.New(errs.DockerError, "the Docker engine at %s is too old: its newest API version is %s", api.DaemonHost(), api.ClientVersion()).
-			WithHint("update it to Docker 20.10 or later")
+			WithHint("upgrade to Docker 20.10 or later")
 	}
 	if err != nil {
 		return errors.Join(err, api.Close())
@@ -226,8 +227,8 @@ func agree(ctx context.Context, api *client.Client, limit time.Duration) error {
 	return nil
 }
 
-// call makes one call to the engine, within the limit. The error is of code DockerTimeout, DiskFull or DockerError and
-// wraps the engine's.
+// call runs one engine call with a timeout. The error wraps the engine's and has the code DockerTimeout, DiskFull or
+// DockerError.
 func call(ctx context.Context, limit time.Duration, action string, f func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -236,28 +237,28 @@ func call(ctx context.Context, limit time.Duration, action string, f func(contex
 	case err == nil:
 		return nil
 	case limited.Err() != nil && ctx.Err() == nil:
-		return errs.New(errs.DockerTimeout, "%s: no answer within %s: %w", action, limit, err).
-			WithHint("check whether the engine works: docker info")
+		return errs.New(errs.DockerTimeout, "%s: no response within %s: %w", action, limit, err).
+			WithHint("check that Docker is working: docker info")
 	}
 	return engineFailed(action, err)
 }
 
-// engineFailed gives an error of the engine its code.
+// engineFailed wraps an engine error with the matching code and hint.
 func engineFailed(action string, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("check whether the engine works: docker info")
+		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("check that Docker is working: docker info")
 	case client.IsErrConnectionFailed(err):
-		return errs.New(errs.DockerError, "%s: %w", action, err).WithHint("start the engine: systemctl start docker")
+		return errs.New(errs.DockerError, "%s: %w", action, err).WithHint("start Docker: systemctl start docker")
 	case strings.Contains(err.Error(), "no space left on device"): // the engine has no code for it, only this text
-		return errs.New(errs.DiskFull, "%s: %w", action, err).WithHint("free disk space where Docker keeps its data; to see what uses it: docker system df")
+		return errs.New(errs.DiskFull, "%s: %w", action, err).WithHint("free disk space in Docker's data directory; to see what uses it: docker system df")
 	}
 	return errs.New(errs.DockerError, "%s: %w", action, err)
 }
 
-// tracked gives the entry of a part, whose project's name is checked if it has to have one.
+// tracked returns the entry of a part, creating it if necessary. It validates the project name, except for pulls.
 func (e *Engine) tracked(p part) (*tracked, error) {
 	if err := fsm.CheckName("project", p.project); err != nil && p.role != rolePull {
 		return nil, err
@@ -273,7 +274,7 @@ func (e *Engine) tracked(p part) (*tracked, error) {
 	return t, nil
 }
 
-// hold gives the entry of a part with its work held.
+// hold returns the entry of a part with its work lock held.
 func (e *Engine) hold(ctx context.Context, p part) (*tracked, error) {
 	for {
 		t, err := e.tracked(p)
@@ -286,7 +287,7 @@ func (e *Engine) hold(ctx context.Context, p part) (*tracked, error) {
 		if e.current(p, t) {
 			return t, nil
 		}
-		t.release() // it was dropped while it was waited for
+		t.release() // the entry was dropped during the wait
 	}
 }
 
@@ -296,7 +297,7 @@ func (e *Engine) current(p part, t *tracked) bool {
 	return e.parts[p] == t
 }
 
-// drop forgets what is known of a part that is not there any more. Who calls it holds its work.
+// drop removes the entry of a part that no longer exists. The caller holds its work lock.
 func (e *Engine) drop(p part, t *tracked) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -305,10 +306,10 @@ func (e *Engine) drop(p part, t *tracked) {
 	}
 }
 
-// absentFor is how long what requests asked for in vain is remembered as absent.
+// absentFor is how long the entry of a part is kept after a request failed to find it.
 const absentFor = time.Minute
 
-// absent reports whether a part was not there when a request asked for it last, a while ago, and nobody works on it.
+// absent reports whether the entry is unused and its last lookup, more than absentFor ago, found no container.
 func (t *tracked) absent() bool {
 	select {
 	case t.work <- struct{}{}:
@@ -325,7 +326,7 @@ func (t *tracked) absent() bool {
 	return t.place.endpoint() == "" && !t.place.asked.IsZero() && time.Since(t.place.asked) > absentFor && !t.traffic.underWay()
 }
 
-// acquire takes a lock made of a channel of one place, unless the context ends first.
+// acquire takes a lock implemented as a channel of capacity one, or fails when ctx is done.
 func acquire(ctx context.Context, lock chan struct{}) error {
 	select {
 	case lock <- struct{}{}:

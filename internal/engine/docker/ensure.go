@@ -15,22 +15,22 @@ import (
 	"kontiki/errs"
 )
 
-// goal is a container that is to run, and how it comes to serve.
+// goal describes a container that should run and how to bring it up.
 type goal struct {
 	blueprint
-	grace   time.Duration                   // in which a container that is stopped may finish what it does
+	grace   time.Duration                   // stop grace period
 	alone   bool                            // no other container of the part may run beside it
-	prepare func(ctx context.Context) error // makes what a new container needs, such as its image
-	// ready makes one check of whether the container does what it is there for.
+	prepare func(ctx context.Context) error // prepares what a new container needs, such as its image
+	// ready runs one readiness check.
 	ready func(ctx context.Context, c container.InspectResponse) error
-	limit time.Duration // from the start until it is ready
-	late  errs.Code     // of the error when it takes longer
+	limit time.Duration // timeout from start to ready
+	late  errs.Code     // error code for that timeout
 }
 
-// run makes one container of the part run as it should, and gives it. One that is as it should be is left alone, but for its
-// name when somebody has renamed it; one that has stopped is started, one that is paused goes on. One that can do neither, was made
-// differently or is unhealthy is replaced: its successor is ready before it is stopped, unless they must not run together. With
-// none to replace nothing waits until the container is ready. Who calls it holds the part's work.
+// run ensures that one matching container of the part is running, and returns it. A matching container is kept: it is
+// started if stopped, resumed if paused, and renamed back if necessary. One that cannot be started, does not match or
+// is unhealthy is replaced. Its replacement is ready before it is stopped, unless the two must not overlap. If nothing
+// is replaced, run does not wait for readiness. The caller holds the part's work lock.
 func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.InspectResponse, err error) {
 	have, err := e.find(ctx, want.part)
 	if err != nil {
@@ -69,8 +69,8 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	return c, e.rightName(ctx, want.blueprint, c)
 }
 
-// bring gives the container to keep, or with none a new one that was started. It is ready if it takes the place of others that
-// serve. When it does not get that far it is removed, and they go on.
+// bring returns the container to keep, or else creates and starts one. If it replaces serving containers, bring waits
+// until it is ready; on failure it removes it and leaves the others running.
 func (e *Engine) bring(ctx context.Context, want goal, keep *container.InspectResponse, serving []container.InspectResponse) (c container.InspectResponse, err error) {
 	var id string
 	if keep != nil {
@@ -98,7 +98,7 @@ func (e *Engine) bring(ctx context.Context, want goal, keep *container.InspectRe
 	return c, err
 }
 
-// await checks a container until it is ready, and gives it as it is then.
+// await checks a container until it is ready, and returns its latest state.
 func (e *Engine) await(ctx context.Context, want goal, c container.InspectResponse) (container.InspectResponse, error) {
 	limited, cancel := context.WithTimeout(ctx, want.limit)
 	defer cancel()
@@ -113,7 +113,7 @@ func (e *Engine) await(ctx context.Context, want goal, c container.InspectRespon
 			if exit := e.exits.last(c.ID); exit != "" && c.RestartCount > 0 && !c.State.Restarting {
 				err = errors.New(exit)
 			}
-			return c, errs.New(want.late, "%s was not ready within %s of its start: %w", want.part, want.limit, err).WithHint("see its output: %s", outputOf(want.part, c))
+			return c, errs.New(want.late, "%s was not ready within %s of starting: %w", want.part, want.limit, err).WithHint("see its output: %s", outputOf(want.part, c))
 		}
 		now, err := e.inspect(limited, c.ID)
 		if cerrdefs.IsNotFound(err) {
@@ -125,7 +125,7 @@ func (e *Engine) await(ctx context.Context, want goal, c container.InspectRespon
 	}
 }
 
-// removeAll removes containers that the one that is wanted takes the place of, and images of servers that none has any more.
+// removeAll removes replaced containers, and server images that are no longer used.
 func (e *Engine) removeAll(ctx context.Context, want goal, old []container.InspectResponse) error {
 	for _, c := range old {
 		if err := e.remove(ctx, want.part, c.ID, want.grace); err != nil {
@@ -138,7 +138,7 @@ func (e *Engine) removeAll(ctx context.Context, want goal, old []container.Inspe
 	return nil
 }
 
-// rightName gives a container that serves the name again that somebody took from it.
+// rightName restores the name of a container that was renamed.
 func (e *Engine) rightName(ctx context.Context, want blueprint, c container.InspectResponse) error {
 	if strings.TrimPrefix(c.Name, "/") == want.name {
 		return nil
@@ -146,14 +146,14 @@ func (e *Engine) rightName(ctx context.Context, want blueprint, c container.Insp
 	err := e.rename(ctx, c.ID, want.name)
 	if cerrdefs.IsConflict(err) {
 		return errs.New(errs.Conflict, "%s is named %s, because another container has the name %s: %w", want.part, strings.TrimPrefix(c.Name, "/"), want.name, err).
-			WithHint("rename the other one: docker rename %s another-name", want.name)
+			WithHint("rename the other container: docker rename %s another-name", want.name)
 	}
 	return err
 }
 
-// exited says why a container that was started does not run.
+// exited returns an error that describes why a container exited.
 func (e *Engine) exited(ctx context.Context, code errs.Code, p part, c container.InspectResponse) error {
-	text := fmt.Sprintf("%s ended with exit code %d", p, c.State.ExitCode)
+	text := fmt.Sprintf("%s exited with code %d", p, c.State.ExitCode)
 	if c.State.OOMKilled {
 		text += " because it used more memory than its limit (resources.memory)"
 	}
@@ -162,18 +162,18 @@ func (e *Engine) exited(ctx context.Context, code errs.Code, p part, c container
 			text += ": " + more
 		}
 	}
-	return errs.New(code, "%s", text).WithHint("see all of its output: %s", outputOf(p, c))
+	return errs.New(code, "%s", text).WithHint("see its full output: %s", outputOf(p, c))
 }
 
-// outputOf is the command that shows what a container wrote.
+// outputOf returns the command that shows a container's output.
 func outputOf(p part, c container.InspectResponse) string {
-	if p.role == roleApp { // the container goes soon
+	if p.role == roleApp { // the container is about to be removed
 		return "kontiki logs " + p.deployment
 	}
 	return "docker logs " + strings.TrimPrefix(c.Name, "/")
 }
 
-// lastLines gives the end of a container's output.
+// lastLines returns the end of a container's output.
 func (e *Engine) lastLines(ctx context.Context, id string) string {
 	var output bytes.Buffer
 	err := call(ctx, e.limits.call, "read the output of container "+id, func(ctx context.Context) error {
@@ -191,10 +191,10 @@ func (e *Engine) lastLines(ctx context.Context, id string) string {
 	return ending(output.String())
 }
 
-// mostSaid is how much of an output is given in an error, in bytes.
+// mostSaid is the maximum number of output bytes included in an error.
 const mostSaid = 2000
 
-// ending gives the end of a text.
+// ending returns the last mostSaid bytes of a text.
 func ending(text string) string {
 	text = strings.TrimSpace(text)
 	if len(text) > mostSaid {

@@ -1,52 +1,52 @@
 package docker
 
-// endedError says that a container has ended, and why. It wraps an error of the table.
+// endedError wraps an errs.Error that says why a container exited.
 type endedError struct{ error }
 
-// Ended tells those who wait for the container that it will not come to anything.
+// Ended reports that the container has exited and will not become healthy.
 func (endedError) Ended() bool { return true }
 
 func (e endedError) Unwrap() error { return e.error }
 
-// interruptedError says that a container was stopped while its engine was away. It wraps an error of the table.
+// interruptedError wraps an errs.Error for a container that was stopped during an engine outage.
 type interruptedError struct{ error }
 
-// Interrupted tells those who wait for the container that it has to be started again.
+// Interrupted reports that the container must be started again.
 func (interruptedError) Interrupted() bool { return true }
 
 func (e interruptedError) Unwrap() error { return e.error }
 
-// restartingError says why a container ended that its engine is about to start again. It wraps an error of the table.
+// restartingError wraps an errs.Error for a container that exited and that the engine is about to restart.
 type restartingError struct{ error }
 
-// Restarting tells those who wait for the container why it did not answer.
+// Restarting reports that the container is being restarted.
 func (restartingError) Restarting() bool { return true }
 
 func (e restartingError) Unwrap() error { return e.error }
 
-// youngError says that a container has not run for long enough to count as healthy. It wraps an error of the table.
+// youngError wraps an errs.Error for a container that has not run long enough to count as healthy.
 type youngError struct{ error }
 
-// Young tells those who count failed checks that this is none.
+// Young reports that this does not count as a failed check.
 func (youngError) Young() bool { return true }
 
 func (e youngError) Unwrap() error { return e.error }
 
-// slowError says that an application had a request and did not begin to answer in time. It wraps an error of the table.
+// slowError wraps an errs.Error for an application that received a request and did not respond in time.
 type slowError struct{ error }
 
-// Sent and Slow tell those who might send the request to another one: it would take as long there.
+// Sent reports that the application received the request. A retry on another replica would take just as long.
 func (slowError) Sent() bool { return true }
 
-// Slow reports that the time was up.
+// Slow reports that the response timed out.
 func (slowError) Slow() bool { return true }
 
 func (e slowError) Unwrap() error { return e.error }
 
-// sentError says that an application gave no answer to a request that it may have had. It wraps an error of the table.
+// sentError wraps an errs.Error for a request that got no response but may have reached the application.
 type sentError struct{ error }
 
-// Sent tells those who might send the request to another one.
+// Sent reports that the application may have received the request, so a retry may be unsafe.
 func (sentError) Sent() bool { return true }
 
 func (e sentError) Unwrap() error { return e.error }

@@ -13,24 +13,23 @@ import (
 	"kontiki/errs"
 )
 
-// maxManifest bounds the list of an archive's images.
+// maxManifest is the size limit of an archive's manifest.
 const maxManifest = 4 << 20
 
-// renamed gives the archive of an image with the one name instead of those it says the image has: names are for this
-// node to give, and one that is given by the load itself cannot be missing after a crash. stop frees what it takes.
+// renamed returns the image archive with its tags replaced by name. Only this node may choose tags, and a tag that is
+// set by the load itself cannot be missing after a crash. stop releases the reader's resources.
 //
-// holds has what the image is called by engines of either store, once stop has returned: the digests of its configuration and of its
-// manifest.
+// After stop returns, holds has the image's ID in each image store: the digests of its configuration and its manifest.
 func renamed(archive io.Reader, name string) (r io.Reader, holds *[]string, stop func()) {
 	pr, pw := io.Pipe()
 	holds = &[]string{}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = pw.CloseWithError(rename(archive, pw, name, holds)) // of a pipe it always succeeds
+		_ = pw.CloseWithError(rename(archive, pw, name, holds)) // never fails for a pipe
 	}()
 	return pr, holds, func() {
-		_ = pr.CloseWithError(errors.New("the archive is not needed any more")) // of a pipe it always succeeds
+		_ = pr.CloseWithError(errors.New("the archive is no longer needed")) // never fails for a pipe
 		<-done
 	}
 }
@@ -47,7 +46,7 @@ func rename(r io.Reader, w io.Writer, name string, holds *[]string) error {
 		}
 		body := io.Reader(in)
 		switch h.Name {
-		case "repositories": // names in an older form
+		case "repositories": // tags in the legacy format
 			continue
 		case "manifest.json":
 			manifest, err := renameManifest(in, name, holds)
@@ -55,7 +54,7 @@ func rename(r io.Reader, w io.Writer, name string, holds *[]string) error {
 				return err
 			}
 			h.Size, body = int64(len(manifest)), bytes.NewReader(manifest)
-		case "index.json": // which engines read that keep images in containerd
+		case "index.json": // read by engines with the containerd image store
 			index, err := renameIndex(in, name, holds)
 			if err != nil {
 				return err
@@ -73,12 +72,12 @@ func rename(r io.Reader, w io.Writer, name string, holds *[]string) error {
 
 func badArchive(err error) error {
 	if errors.Is(err, tar.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return errs.New(errs.Digest, "the image's archive is damaged: %w", err)
+		return errs.New(errs.Digest, "the image archive is corrupt: %w", err)
 	}
-	return fmt.Errorf("read the image's archive: %w", err)
+	return fmt.Errorf("read the image archive: %w", err)
 }
 
-// renameManifest gives the list of images with the name for the one that is in it.
+// renameManifest returns manifest.json with name as the tag of its only image.
 func renameManifest(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxManifest))
 	if err != nil {
@@ -86,10 +85,10 @@ func renameManifest(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	}
 	var images []map[string]json.RawMessage
 	if err := json.Unmarshal(b, &images); err != nil {
-		return nil, errs.New(errs.Digest, "the image's archive is damaged: %w", err)
+		return nil, errs.New(errs.Digest, "the image archive is corrupt: %w", err)
 	}
 	if len(images) != 1 {
-		return nil, errs.New(errs.Digest, "the archive holds %d images, not one", len(images))
+		return nil, errs.New(errs.Digest, "the archive contains %d images, expected one", len(images))
 	}
 	*holds = append(*holds, "sha256:"+strings.TrimSuffix(path.Base(text(images[0]["Config"])), ".json"))
 	if images[0]["RepoTags"], err = json.Marshal([]string{name}); err == nil {
@@ -98,8 +97,8 @@ func renameManifest(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	return b, err
 }
 
-// renameIndex gives the index of an archive in the OCI's form with the name for its image. It is left as it is when it lists several:
-// which of them the name is for is seen after the load.
+// renameIndex returns an OCI index with name as the tag of its image. An index with several images is left unchanged;
+// the right one is tagged after the load.
 func renameIndex(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxManifest))
 	if err != nil {
@@ -111,7 +110,7 @@ func renameIndex(r io.Reader, name string, holds *[]string) ([]byte, error) {
 		err = json.Unmarshal(index["manifests"], &images)
 	}
 	if err != nil {
-		return nil, errs.New(errs.Digest, "the image's archive is damaged: %w", err)
+		return nil, errs.New(errs.Digest, "the image archive is corrupt: %w", err)
 	}
 	if len(images) != 1 {
 		return b, nil
@@ -128,7 +127,7 @@ func renameIndex(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	return b, err
 }
 
-// text gives a string in JSON, "" for anything else: an engine that makes something of it says what is wrong.
+// text decodes a JSON string and returns "" for any other value, which the engine reports if it matters.
 func text(raw json.RawMessage) (s string) {
 	if json.Unmarshal(raw, &s) != nil {
 		return ""

@@ -18,13 +18,13 @@ import (
 	"kontiki/internal/engine"
 )
 
-// Engines keep images in one of two stores, which call them by different things. In the older one an image's ID is the digest of its
-// configuration, and RepoDigests has the names that a registry gives it by. In containerd's, the default since Docker 29, the ID is
-// the digest of a manifest or of an index of those, and RepoDigests has one entry for each repository that the image has a name in,
-// whether a registry knows it or not. So an image is known to the cluster by its identity, which is the same in both.
+// Docker has two image stores, which identify images differently. In the classic store, an image's ID is the digest of
+// its configuration, and RepoDigests lists its registry digests. In the containerd store, the default since Docker 29,
+// the ID is the digest of a manifest or index, and RepoDigests has an entry for every repository that the image is
+// tagged in, whether or not a registry has it. The cluster therefore uses an identity that is the same in both stores.
 
-// identityOf stands for what a container of the image gets: its files, in layers, and its configuration. It leaves out what only one
-// store keeps, and when and how the image was made.
+// identityOf hashes what a container gets from the image: its layers and its configuration. It excludes fields that
+// only one store keeps, and when and how the image was built.
 func identityOf(img image.InspectResponse) (string, error) {
 	parts := []any{platformOf(img.Os, img.Architecture), filled(img.RootFS.Layers)}
 	if c := img.Config; c != nil {
@@ -42,7 +42,7 @@ func identityOf(img image.InspectResponse) (string, error) {
 	return "sha256:" + hex.EncodeToString(sum[:]), nil
 }
 
-// filled makes no difference between no list and an empty one, as stores do not agree on which an image has.
+// filled turns a nil list into an empty one, because the stores differ in which they return.
 func filled(list []string) []string { return append([]string{}, list...) }
 
 func pairs(set map[string]string) []string {
@@ -54,9 +54,10 @@ func pairs(set map[string]string) []string {
 	return list
 }
 
-// platformOf is what an image runs on, such as linux/amd64; "" when the image does not tell. Some builders write what uname says.
+// platformOf returns a normalized platform such as linux/amd64, or "" if it is unknown. Some builders use the names
+// from uname.
 func platformOf(os, architecture string) string {
-	if os == "" || architecture == "" || os == "unknown" { // which is said of what is no image, such as where one comes from
+	if os == "" || architecture == "" || os == "unknown" { // "unknown" marks an entry that is not an image, such as an attestation
 		return ""
 	}
 	switch architecture {
@@ -68,11 +69,11 @@ func platformOf(os, architecture string) string {
 	return os + "/" + architecture
 }
 
-// ownNames leaves an image the names that somebody gave it, or pulled it by. In containerd's store RepoTags may have digests among
-// them, and RepoDigests has one for each repository with a tag.
+// ownNames returns the tags that an image was given and the digests that it was pulled by. The containerd store also
+// lists digests in RepoTags, and a digest for every tagged repository in RepoDigests.
 func ownNames(id string, tags, digests []string) (named, pulled []string) {
 	if !slices.ContainsFunc(digests, func(d string) bool { return strings.HasSuffix(d, "@"+id) }) {
-		return tags, digests // the older store
+		return tags, digests // the classic store
 	}
 	repositories := map[string]bool{}
 	for _, tag := range tags {
@@ -97,8 +98,8 @@ func repositoryOf(name string) string {
 	return named.Repository()
 }
 
-// knownBy gives everything that a deployment's image may be called by when it is this one: see fsm.ImageRef.Is. Of the ID that it has in
-// the cluster our names have the beginning.
+// knownBy returns all names under which a deployment may refer to this image; see fsm.ImageRef.Is. Kontiki's tags
+// contribute only a prefix of the image's cluster-wide ID.
 func (e *Engine) knownBy(img image.InspectResponse) ([]string, error) {
 	same, err := identityOf(img)
 	names := []string{img.ID, same}
@@ -115,9 +116,8 @@ func (e *Engine) knownBy(img image.InspectResponse) ([]string, error) {
 	return names, err
 }
 
-// imageBy finds the image that the cluster knows as ref on this engine, whatever the engine calls it: by its ID, by the digest that
-// its registry gives it, which stands for what suits this machine, or by the name that it was loaded under. Not there is an error
-// that cerrdefs.IsNotFound knows.
+// imageBy finds the image ref on this engine: by its ID, by its registry digest (which selects this machine's
+// platform), or by the tag that it was loaded under. If it is absent, the error satisfies cerrdefs.IsNotFound.
 func (e *Engine) imageBy(ctx context.Context, ref fsm.ImageRef) (image.InspectResponse, error) {
 	img, err := e.inspectImage(ctx, ref.ID)
 	if err == nil && img.ID == ref.ID || err != nil && !cerrdefs.IsNotFound(err) {
@@ -136,21 +136,21 @@ func (e *Engine) imageBy(ctx context.Context, ref fsm.ImageRef) (image.InspectRe
 		if err != nil || name == ref.Reference {
 			return img, err
 		}
-		if same, err := identityOf(img); err != nil || same == ref.Identity || ref.Identity == "" { // a deployment made below fsm.Level4 has none
+		if same, err := identityOf(img); err != nil || same == ref.Identity || ref.Identity == "" { // deployments created below fsm.Level4 have no identity
 			return img, err
 		}
 	}
 	if missing == nil {
-		missing = fmt.Errorf("on this engine the name of image %s belongs to another image: %w", ref.ID, cerrdefs.ErrNotFound)
+		missing = fmt.Errorf("on this engine the tag of image %s refers to a different image: %w", ref.ID, cerrdefs.ErrNotFound)
 	}
 	return image.InspectResponse{}, missing
 }
 
-// needImage is imageBy for an image that has to be here: errs.ImageMissing.
+// needImage is like imageBy, but returns errs.ImageMissing if the image is absent.
 func (e *Engine) needImage(ctx context.Context, ref fsm.ImageRef) (image.InspectResponse, error) {
 	img, err := e.imageBy(ctx, ref)
 	if cerrdefs.IsNotFound(err) {
-		return img, errs.New(errs.ImageMissing, "the engine of node %q does not have the image %s: %w", e.cfg.NodeID, ref.ID, err)
+		return img, errs.New(errs.ImageMissing, "the Docker engine of node %q does not have the image %s: %w", e.cfg.NodeID, ref.ID, err)
 	}
 	return img, err
 }

@@ -11,45 +11,45 @@ import (
 	"kontiki/internal/engine"
 )
 
-// The names Kontiki gives to images, all of the cluster's own: an image has one for each deployment that needs it. One
-// that was not here before Kontiki pulled or loaded it has another, by which it is known as Kontiki's to remove; one that
-// was pulled has a name in place of the reference it was pulled by, which stays free for the machine's users.
+// Kontiki's image tags are specific to the cluster. An image has one tag per deployment that needs it. An image that
+// Kontiki pulled or loaded has another that marks it as Kontiki's to remove. A pulled image is also tagged in place of
+// its reference, which stays free for the machine's users.
 
-// appRepository is where the project's images are.
+// appRepository returns the repository of the project's images.
 func (e *Engine) appRepository(project string) string {
 	return "kontiki/app-" + e.clusterMark() + "-" + project
 }
 
-// appTag is the name of a deployment's image.
+// appTag returns the tag of a deployment's image.
 func (e *Engine) appTag(project, deployment string) string {
 	return e.appRepository(project) + ":" + tail(deployment, 10)
 }
 
-// pulledTag is the name of what was pulled last under that reference.
+// pulledTag returns the tag of the image last pulled under that reference.
 func (e *Engine) pulledTag(named engine.ImageName) string {
 	sum := sha256.Sum256([]byte(named.String()))
 	return "kontiki/pulled-" + e.clusterMark() + ":" + hex.EncodeToString(sum[:10])
 }
 
-// ownTag is the name of an image that Kontiki has brought here, by the ID that it has in the cluster.
+// ownTag returns the tag of an image that Kontiki pulled or loaded, from its cluster-wide ID.
 func (e *Engine) ownTag(id string) string {
 	hash := strings.TrimPrefix(id, "sha256:")
 	return "kontiki/own-" + e.clusterMark() + ":" + hash[:min(20, len(hash))]
 }
 
-// foundTag is the name of an image that was here before Kontiki would bring it, by the ID that it has in the cluster. Earlier versions
-// take it for one of pulledTag, and remove it like that.
+// foundTag returns the tag of an image that was already on the engine, from its cluster-wide ID. Earlier versions treat
+// it as a pulledTag and remove it in the same way.
 func (e *Engine) foundTag(id string) string {
 	_, hash, _ := strings.Cut(e.ownTag(id), ":")
 	return "kontiki/pulled-" + e.clusterMark() + ":" + hash
 }
 
-// isOwn reports whether a name is one of ownTag.
+// isOwn reports whether a tag is an ownTag.
 func (e *Engine) isOwn(tag string) bool {
 	return strings.HasPrefix(tag, "kontiki/own-"+e.clusterMark()+":")
 }
 
-// ours reports whether a name is one that this cluster gives.
+// ours reports whether this cluster created the tag.
 func (e *Engine) ours(tag string) bool {
 	for _, kind := range []string{"app-", "pulled-", "own-"} {
 		rest, found := strings.CutPrefix(tag, "kontiki/"+kind+e.clusterMark())
@@ -60,7 +60,7 @@ func (e *Engine) ours(tag string) bool {
 	return false
 }
 
-// byDigest gives repository@digest of an image for that repository, "" when no registry is known to give it.
+// byDigest returns the image's repository@digest for that repository, or "" if it has no registry digest there.
 func byDigest(img image.InspectResponse, named engine.ImageName) string {
 	var found []string
 	for _, d := range img.RepoDigests {

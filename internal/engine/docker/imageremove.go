@@ -17,10 +17,10 @@ import (
 	"kontiki/internal/engine"
 )
 
-// RemoveImages removes the image of a deployment, when Kontiki built, pulled or loaded it and nothing else uses it, and
-// the names it was given. With keep, asked with all that it may be known by, the image stays for another deployment. An image of the machine's
-// users keeps at least one name. That something else uses an image is no error, except a container of this node's own,
-// which is about to go: errs.Unavailable then. A deployment without an ID stands for all of its project. Absent is success.
+// RemoveImages removes a deployment's tags, and its image if Kontiki built, pulled or loaded it and nothing else uses
+// it. The image is kept if keep, called with all its names, returns true. A user's image keeps at least one tag. An
+// image in use is not an error, unless one of this node's containers uses it and is about to be removed: that is
+// errs.Unavailable. A deployment without an ID means all deployments of its project. A missing image is not an error.
 func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(names []string) bool) error {
 	if d.ID == "" {
 		return e.removeProjectImages(ctx, d.Project, keep)
@@ -34,12 +34,12 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		if err == nil {
 			names = append(names, img.ID)
 		}
-	} else if d.Source.Image != nil { // cut off between the pull and its report
+	} else if d.Source.Image != nil { // interrupted between the pull and its report
 		if named, err := engine.ParseImageName(d.Source.Image.Reference); err == nil {
 			names = append(names, e.pulledTag(named))
 			begun, err := e.cutOff(named)
 			if err != nil {
-				return fmt.Errorf("look for pulls of %s: %w", named, err)
+				return fmt.Errorf("list unfinished pulls of %s: %w", named, err)
 			}
 			names = append(names, begun...)
 		}
@@ -51,7 +51,7 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		}
 		if err == nil {
 			if err = e.endPulls(ctx, img); err == nil {
-				img, err = e.inspectImage(ctx, img.ID) // with the name that it may have got
+				img, err = e.inspectImage(ctx, img.ID) // it may have a new tag
 			}
 		}
 		var known []string
@@ -73,8 +73,8 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 	return e.sweepStages(ctx, d.Project)
 }
 
-// removeProjectImages does what RemoveImages does for every deployment of a project that is no more: what the engine has
-// under the project's own names goes, but for what keep, asked with all that an image may be known by, says that another deployment needs.
+// removeProjectImages is RemoveImages for all deployments of a deleted project. It removes the images with the
+// project's tags, except those for which keep returns true.
 func (e *Engine) removeProjectImages(ctx context.Context, project string, keep func(names []string) bool) error {
 	if err := fsm.CheckName("project", project); err != nil {
 		return err
@@ -102,7 +102,7 @@ func (e *Engine) removeProjectImages(ctx context.Context, project string, keep f
 	return e.sweepStages(ctx, project)
 }
 
-// unname takes the deployment's name from an image that stays, unless it is the last one.
+// unname removes the deployment's tag from an image that is kept, unless it is the last tag.
 func (e *Engine) unname(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
 	tag := e.appTag(d.Project, d.ID)
 	if !slices.Contains(img.RepoTags, tag) || len(img.RepoTags) < 2 {
@@ -111,8 +111,8 @@ func (e *Engine) unname(ctx context.Context, d *fsm.Deployment, img image.Inspec
 	return e.removeImage(ctx, tag)
 }
 
-// letGo removes our names of an image that no deployment needs, the one that tells that it is ours as the last, and with
-// them the image unless it has other names.
+// letGo removes Kontiki's tags from an image that no deployment needs, the ownership tag last. That removes the image
+// unless it has other tags.
 func (e *Engine) letGo(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
 	made := e.made(img)
 	var ours, own, others []string
@@ -127,7 +127,7 @@ func (e *Engine) letGo(ctx context.Context, d *fsm.Deployment, img image.Inspect
 		}
 	}
 	if !made && len(others) == 0 && len(img.RepoDigests) == 0 && len(ours) > 0 {
-		e.cfg.Logger.Info("an image is kept: it is not Kontiki's and has no other name", "project", d.Project, "deployment", d.ID, "image", img.ID)
+		e.cfg.Logger.Info("keeping an image that Kontiki does not own and that has no other tag", "project", d.Project, "deployment", d.ID, "image", img.ID)
 		ours = ours[1:]
 	}
 	if made && len(others) == 0 {
@@ -144,9 +144,10 @@ func (e *Engine) letGo(ctx context.Context, d *fsm.Deployment, img image.Inspect
 	return nil
 }
 
-// inUse reports whether a container of the cluster has an image that no deployment needs here. One of this node's is an
-// error: it has not been removed yet, such as that of another project that is deleted at the same time, and once the names
-// are gone nobody would come back for the image. One of another node on the same engine is that node's affair.
+// inUse reports whether one of the cluster's containers uses an image that is no longer needed here. A container of
+// this node is an error, so that the caller retries: it is awaiting removal, perhaps for another project deleted at the
+// same time, and without its tags the image would never be cleaned up. A container of another node on the same engine
+// is left to that node.
 func (e *Engine) inUse(ctx context.Context, id string) (bool, error) {
 	found, err := e.containersOf(ctx, id, labelled(map[string]string{labelCluster: e.cfg.ClusterID, labelManaged: "true"}))
 	found = slices.DeleteFunc(found, func(c container.Summary) bool { return copied(c.Labels, c.ImageID) })
@@ -158,24 +159,24 @@ func (e *Engine) inUse(ctx context.Context, id string) (bool, error) {
 	return len(found) > 0, err
 }
 
-// containersOf gives the containers, of those that args let pass, that were made from the image or from one built on it.
+// containersOf returns the containers that match args and were created from the image or a descendant of it.
 func (e *Engine) containersOf(ctx context.Context, id string, args filters.Args) (found []container.Summary, err error) {
 	args.Add("ancestor", id)
-	err = call(ctx, e.limits.call, "look for containers of image "+id, func(ctx context.Context) (err error) {
+	err = call(ctx, e.limits.call, "list containers of image "+id, func(ctx context.Context) (err error) {
 		found, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args})
 		return err
 	})
 	return found, err
 }
 
-// made reports whether Kontiki built the image or brought it here.
+// made reports whether Kontiki built, pulled or loaded the image.
 func (e *Engine) made(img image.InspectResponse) bool {
 	return slices.ContainsFunc(img.RepoTags, e.isOwn) ||
 		img.Config != nil && img.Config.Labels[labelSource] != "" && img.Config.Labels[labelCluster] == e.cfg.ClusterID
 }
 
-// removeImage removes a name, and with the last one the image and the steps it was built in. When a container or another image
-// needs it, it stays; one that is gone is success.
+// removeImage removes a tag and, with the last one, the image and its intermediate images. An image that a container or
+// another image needs is kept. A missing image is not an error.
 func (e *Engine) removeImage(ctx context.Context, name string) error {
 	if err := fault.Point("docker.untag.before"); err != nil {
 		return err
@@ -192,7 +193,7 @@ func (e *Engine) removeImage(ctx context.Context, name string) error {
 	}
 	switch {
 	case cerrdefs.IsConflict(err):
-		e.cfg.Logger.Info("an image is kept: it is in use", "image", name, "node", e.cfg.NodeID, "reason", err)
+		e.cfg.Logger.Info("keeping an image that is in use", "image", name, "node", e.cfg.NodeID, "reason", err)
 	case err != nil && !cerrdefs.IsNotFound(err):
 		return err
 	}

@@ -16,9 +16,9 @@ import (
 	"kontiki/internal/engine"
 )
 
-// inspectImage looks at an image by name or ID; not there is an error that cerrdefs.IsNotFound knows.
+// inspectImage inspects an image by name or ID. If it is absent, the error satisfies cerrdefs.IsNotFound.
 func (e *Engine) inspectImage(ctx context.Context, name string) (img image.InspectResponse, err error) {
-	err = call(ctx, e.limits.call, "look for image "+name, func(ctx context.Context) (err error) {
+	err = call(ctx, e.limits.call, "inspect image "+name, func(ctx context.Context) (err error) {
 		img, err = e.api.ImageInspect(ctx, name)
 		return err
 	})
@@ -26,7 +26,7 @@ func (e *Engine) inspectImage(ctx context.Context, name string) (img image.Inspe
 	return img, err
 }
 
-// Has reports whether the engine has the image. One that a pull brought which was cut off just then is Kontiki's from now on.
+// Has reports whether the engine has the image. If an interrupted pull brought it, Has marks it as Kontiki's.
 func (e *Engine) Has(ctx context.Context, ref fsm.ImageRef) (bool, error) {
 	img, err := e.imageBy(ctx, ref)
 	if cerrdefs.IsNotFound(err) {
@@ -38,8 +38,8 @@ func (e *Engine) Has(ctx context.Context, ref fsm.ImageRef) (bool, error) {
 	return true, e.endPulls(ctx, img)
 }
 
-// FindImage gives the image that this engine has under a name or ID: errs.ImageMissing when it has none. A name that Kontiki has
-// pulled counts too, and the ID that an image had where it came from.
+// FindImage returns the image with the given name or ID, or errs.ImageMissing. It also accepts a reference that Kontiki
+// has pulled, and the image's ID on the node that it came from.
 func (e *Engine) FindImage(ctx context.Context, name string) (fsm.ImageRef, error) {
 	img, err := e.findImage(ctx, name)
 	if err != nil {
@@ -66,10 +66,10 @@ func (e *Engine) findImage(ctx context.Context, ref string) (image.InspectRespon
 			return img, err
 		}
 	}
-	return image.InspectResponse{}, errs.New(errs.ImageMissing, "the engine of node %q does not have the image %s", e.cfg.NodeID, ref)
+	return image.InspectResponse{}, errs.New(errs.ImageMissing, "the Docker engine of node %q does not have the image %s", e.cfg.NodeID, ref)
 }
 
-// Tag gives the image the name by which the deployment keeps it.
+// Tag tags the image for the deployment, which keeps it from being removed.
 func (e *Engine) Tag(ctx context.Context, project, deployment string, ref fsm.ImageRef) error {
 	if err := acquire(ctx, e.naming); err != nil {
 		return err
@@ -82,12 +82,12 @@ func (e *Engine) Tag(ctx context.Context, project, deployment string, ref fsm.Im
 	return e.nameImage(ctx, img.ID, e.appTag(project, deployment))
 }
 
-// nameImage gives an image a name.
+// nameImage tags an image.
 func (e *Engine) nameImage(ctx context.Context, id, name string) error {
 	if err := fault.Point("docker.tag.before"); err != nil {
 		return err
 	}
-	err := call(ctx, e.limits.call, "name image "+id, func(ctx context.Context) error {
+	err := call(ctx, e.limits.call, "tag image "+id, func(ctx context.Context) error {
 		return e.api.ImageTag(ctx, id, name)
 	})
 	if err != nil {
@@ -96,7 +96,7 @@ func (e *Engine) nameImage(ctx context.Context, id, name string) error {
 	return fault.Point("docker.tag.after")
 }
 
-// Save writes the image as docker save does, without any of its names.
+// Save writes the image as docker save does, without tags.
 func (e *Engine) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error {
 	img, err := e.needImage(ctx, ref)
 	if err == nil {
@@ -109,7 +109,7 @@ func (e *Engine) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 	if err := fault.Point("docker.save.before"); err != nil {
 		return err
 	}
-	var written error // what w says is no failure of the engine's
+	var written error // an error from w is not an engine error
 	err = e.transfer(ctx, "save image "+id, func(ctx context.Context, dog *watchdog) error {
 		r, err := e.api.ImageSave(ctx, []string{id})
 		if err != nil {
@@ -136,14 +136,14 @@ type writeFunc func([]byte) (int, error)
 
 func (f writeFunc) Write(b []byte) (int, error) { return f(b) }
 
-// Load reads what Save wrote, on an engine of whichever store. When the image is not in it, it is errs.Digest, and what was in it is
-// removed unless it was here before. An image that is here already is not read again.
+// Load reads an archive written by Save, with either image store. If the archive contains a different image, Load
+// removes what it added and returns errs.Digest. It does nothing if the image is already present.
 func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error {
 	before, err := e.imageIDs(ctx)
 	if err != nil {
 		return err
 	}
-	there, err := e.Has(ctx, ref) // after the list: another load of it may end just now
+	there, err := e.Has(ctx, ref) // after the listing, because a concurrent load may have just finished
 	if err != nil || there {
 		return err
 	}
@@ -159,7 +159,7 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 		return err
 	}
 	if err != nil || img.ID != ref.ID && ref.Identity == "" && !slices.Contains(holds, ref.ID) {
-		wrong := errs.New(errs.Digest, "the archive does not contain the image %s, but %s", ref.ID, strings.Join(loaded, ", "))
+		wrong := errs.New(errs.Digest, "the archive should contain the image %s, but contains %s", ref.ID, strings.Join(loaded, ", "))
 		if err := e.unload(ctx, loaded, before); err != nil {
 			return err
 		}
@@ -168,21 +168,21 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err := fault.Point("docker.load.after"); err != nil {
 		return err
 	}
-	if slices.Contains(before, img.ID) { // under another ID it was here already, and is not ours to remove
+	if slices.Contains(before, img.ID) { // it was already present under another ID, so it is not ours to remove
 		if err := e.nameImage(ctx, img.ID, e.foundTag(ref.ID)); err != nil {
 			return err
 		}
 		return e.removeImage(ctx, e.ownTag(ref.ID))
 	}
-	return e.nameImage(ctx, img.ID, e.ownTag(ref.ID)) // an engine that does not read names from the archive has not given it
+	return e.nameImage(ctx, img.ID, e.ownTag(ref.ID)) // for engines that ignore the tags in the archive
 }
 
-// load gives the archive to the engine with that name for its image. It gives what the engine says it took, and what the image may be
-// called by engines.
+// load sends the archive to the engine with name as its image's tag. It returns what the engine reports as loaded, and
+// the image's possible IDs.
 func (e *Engine) load(ctx context.Context, archive io.Reader, name string) (loaded, holds []string, err error) {
 	r, found, stop := renamed(archive, name)
 	defer func() { stop(); holds = *found }()
-	var failed error // what r says is no failure of the engine's
+	var failed error // an error from r is not an engine error
 	source := readFunc(func(b []byte) (int, error) {
 		n, err := r.Read(b)
 		if err != nil && err != io.EOF {
@@ -210,7 +210,7 @@ func (e *Engine) load(ctx context.Context, archive io.Reader, name string) (load
 	return loaded, nil, err
 }
 
-// unload removes what was loaded by mistake, by name or ID. What was here before loses the name only.
+// unload removes images that were loaded by mistake, by tag or ID. Images that were already present lose only the tag.
 func (e *Engine) unload(ctx context.Context, loaded, before []string) error {
 	for _, name := range loaded {
 		if slices.Contains(before, name) {
@@ -223,7 +223,7 @@ func (e *Engine) unload(ctx context.Context, loaded, before []string) error {
 	return nil
 }
 
-// imageIDs gives the images the engine has.
+// imageIDs returns the IDs of the engine's images.
 func (e *Engine) imageIDs(ctx context.Context) ([]string, error) {
 	images, err := e.listImages(ctx, image.ListOptions{})
 	var ids []string
@@ -234,7 +234,7 @@ func (e *Engine) imageIDs(ctx context.Context) ([]string, error) {
 }
 
 func (e *Engine) listImages(ctx context.Context, opts image.ListOptions) (images []image.Summary, err error) {
-	err = call(ctx, e.limits.call, "list the images", func(ctx context.Context) (err error) {
+	err = call(ctx, e.limits.call, "list images", func(ctx context.Context) (err error) {
 		return despiteRemovals(func() error {
 			images, err = e.api.ImageList(ctx, opts)
 			return err
@@ -247,8 +247,8 @@ func (e *Engine) listImages(ctx context.Context, opts image.ListOptions) (images
 	return images, err
 }
 
-// despiteRemovals makes a call again when another image was removed meanwhile. An engine that keeps images in containerd then misses
-// manifests and layers that it has just looked up.
+// despiteRemovals retries a call that failed because another image was removed concurrently. With the containerd image
+// store, the engine then misses manifests and layers that it has just looked up.
 func despiteRemovals(f func() error) (err error) {
 	for range 5 {
 		if err = f(); err == nil || !strings.Contains(err.Error(), "content digest") && !strings.Contains(err.Error(), "parent snapshot") {

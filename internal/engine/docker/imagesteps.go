@@ -11,8 +11,7 @@ import (
 	"kontiki/internal/engine"
 )
 
-// dangling gives the images without a name that this node's builds have made and that nothing was built on: those of the
-// project, or with "" of all.
+// dangling returns the dangling images from this node's builds of the project, or of all projects if it is "".
 func (e *Engine) dangling(ctx context.Context, project string) ([]image.Summary, error) {
 	args := filters.NewArgs(filters.Arg("label", labelBuild), filters.Arg("dangling", "true"))
 	images, err := e.listImages(ctx, image.ListOptions{Filters: args})
@@ -32,8 +31,8 @@ func (e *Engine) dangling(ctx context.Context, project string) ([]image.Summary,
 	return found, err
 }
 
-// isStep reports whether a build of this node's made the image, which has these labels. What others commit from an application
-// that was built here, or build on its image, has them too: there it was not the last instruction that set them.
+// isStep reports whether one of this node's builds created the image with these labels. Images committed from or built
+// on such an image inherit the labels, but their last instruction did not set them.
 func (e *Engine) isStep(ctx context.Context, id string, labels map[string]string) (bool, error) {
 	if !strings.HasPrefix(labels[labelBuild], e.buildMark("")) {
 		return false, nil
@@ -44,7 +43,7 @@ func (e *Engine) isStep(ctx context.Context, id string, labels map[string]string
 // fromBuild reports whether an image that has labelBuild got it from a build, rather than from its parent image.
 func (e *Engine) fromBuild(ctx context.Context, id string, labels map[string]string) (bool, error) {
 	if labels[labelDeployment] == "" {
-		return true, nil // it is no result
+		return true, nil // an intermediate image
 	}
 	history, err := e.history(ctx, id)
 	if cerrdefs.IsNotFound(err) {
@@ -53,7 +52,7 @@ func (e *Engine) fromBuild(ctx context.Context, id string, labels map[string]str
 	return len(history) > 0 && strings.Contains(history[0].CreatedBy, "LABEL kontiki."), err
 }
 
-// history gives what made an image, the last instruction first, each with the image it made if the engine has that.
+// history returns an image's instructions, last first, each with the image that it produced if the engine has it.
 func (e *Engine) history(ctx context.Context, name string) (history []image.HistoryResponseItem, err error) {
 	err = call(ctx, e.limits.call, "read the history of image "+name, func(ctx context.Context) (err error) {
 		history, err = e.api.ImageHistory(ctx, name)
@@ -62,13 +61,12 @@ func (e *Engine) history(ctx context.Context, name string) (history []image.Hist
 	return history, err
 }
 
-// removeSteps removes the images that one with this history was built on, which has lost a name: those that builds of this
-// node's made, up to one that is needed or has a name. What the first of them began with stays: it may be somebody's own base
-// image, whose name a newer one has got.
+// removeSteps removes the intermediate images in the history of an untagged image, as long as this node built them and
+// they are unused and untagged. The base image is kept: it may be a user's own, whose tag has moved to a newer image.
 func (e *Engine) removeSteps(ctx context.Context, history []image.HistoryResponseItem) error {
 	for _, h := range history[min(1, len(history)):] {
 		if !engine.IsImageID(h.ID) {
-			return nil // it was made elsewhere, and this engine does not have it
+			return nil // built elsewhere and not on this engine
 		}
 		img, err := e.inspectImage(ctx, h.ID)
 		if cerrdefs.IsNotFound(err) {

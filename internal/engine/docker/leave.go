@@ -18,10 +18,10 @@ import (
 	"kontiki/inventory"
 )
 
-// Host gives the address of the engine, also when the usual one is meant.
+// Host returns the engine's address, with the default resolved.
 func (e *Engine) Host() string { return e.api.DaemonHost() }
 
-// HostOf gives the address that an Engine with this Config.Host would have.
+// HostOf returns the address that an Engine with this Config.Host would use.
 func HostOf(host string) (string, error) {
 	api, err := newClient(host)
 	if err != nil {
@@ -30,8 +30,8 @@ func HostOf(host string) (string, error) {
 	return api.DaemonHost(), api.Close()
 }
 
-// Belongings lists the containers that this node has on the engine, whatever their state, and its volumes, also those without a name
-// that were taken over: the project's volume only stands for such a one, which has the data.
+// Belongings lists this node's containers, in any state, and its volumes. It includes adopted anonymous volumes, which
+// hold the data that their project volume only points to.
 func (e *Engine) Belongings(ctx context.Context) (inventory.Belongings, error) {
 	var out inventory.Belongings
 	containers, err := e.allOwn(ctx)
@@ -42,7 +42,7 @@ func (e *Engine) Belongings(ctx context.Context) (inventory.Belongings, error) {
 		out.Containers = append(out.Containers, inventory.Belonging{ID: c.ID, Name: nameOf(c), Project: c.Labels[labelProject], Created: strconv.FormatInt(c.Created, 10)})
 	}
 	var listed volume.ListResponse
-	err = call(ctx, e.limits.call, "look for the volumes of node "+e.cfg.NodeID, func(ctx context.Context) (err error) {
+	err = call(ctx, e.limits.call, "list the volumes of node "+e.cfg.NodeID, func(ctx context.Context) (err error) {
 		listed, err = e.api.VolumeList(ctx, volume.ListOptions{Filters: labelled(e.nodeLabels())})
 		return err
 	})
@@ -65,7 +65,7 @@ func (e *Engine) nodeLabels() map[string]string {
 	return map[string]string{labelCluster: e.cfg.ClusterID, labelNode: e.cfg.NodeID, labelManaged: "true"}
 }
 
-// marked reports whether the labels are of this node and cluster, whatever the engine's filter lets pass.
+// marked reports whether the labels belong to this node and cluster, without relying on the engine's filter.
 func (e *Engine) marked(labels map[string]string) bool {
 	for k, v := range e.nodeLabels() {
 		if labels[k] != v {
@@ -75,7 +75,7 @@ func (e *Engine) marked(labels map[string]string) bool {
 	return true
 }
 
-// allOwn lists the containers of this node, those of applications first.
+// allOwn lists this node's containers, applications first.
 func (e *Engine) allOwn(ctx context.Context) ([]container.Summary, error) {
 	apps, err := e.list(ctx, application("", ""), "")
 	if err != nil {
@@ -85,9 +85,8 @@ func (e *Engine) allOwn(ctx context.Context) ([]container.Summary, error) {
 	return append(apps, servers...), err
 }
 
-// TakeDown stops and removes those of the containers that are this node's: each may finish what it does for as long as it was
-// given when it was made. It goes on when one cannot be removed, and gives the names of those that are gone. Volumes with names
-// stay.
+// TakeDown stops and removes those of the containers that this node owns, each with its own stop timeout. It continues
+// after a failure and returns the names of the removed containers. Named volumes are kept.
 func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
 	all, err := e.allOwn(ctx)
 	if err != nil {
@@ -143,7 +142,7 @@ func (e *Engine) takeDown(ctx context.Context, listed container.Summary) error {
 	return nil
 }
 
-// Discard removes volumes of this node, with what is in them.
+// Discard removes volumes of this node, including their data.
 func (e *Engine) Discard(ctx context.Context, volumes []inventory.Belonging) error {
 	var failed error
 	for _, v := range volumes {
@@ -152,7 +151,7 @@ func (e *Engine) Discard(ctx context.Context, volumes []inventory.Belonging) err
 	return failed
 }
 
-// VolumeCommands gives the command lines of Docker's own client that show a volume of the engine at host and that remove it.
+// VolumeCommands returns the docker commands that inspect and remove a volume of the engine at host.
 func VolumeCommands(host, id string) (inspect, remove string) {
 	docker := "docker "
 	if host != client.DefaultDockerHost && host != "" {

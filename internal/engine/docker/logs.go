@@ -13,10 +13,10 @@ import (
 	"kontiki/errs"
 )
 
-// containerLogs gives what the deployment's container on this node wrote since the time, line by line with the time and
-// the stream of each, in the order in which the engine took it, which for lines of the two streams at about the same time
-// need not be that of the writer. With follow it goes on until the container ends or the
-// context does, which is no error then. A container that is not there is errs.NotFound; an error of fn is given back.
+// containerLogs calls fn for each line that the deployment's container has written since the given time. Lines come in
+// the engine's order, which may differ from the writer's across the two streams. With follow, it continues until the
+// container exits or ctx is done, neither of which is an error. It returns errs.NotFound for a missing container, and
+// any error from fn.
 func (e *Engine) containerLogs(ctx context.Context, project, deployment string, since time.Time, follow bool,
 	fn func(at time.Time, stderr bool, line string) error) error {
 	p := application(project, deployment)
@@ -37,7 +37,7 @@ func (e *Engine) containerLogs(ctx context.Context, project, deployment string, 
 	return nil
 }
 
-// Tail gives the last lines that the deployment's container on this node wrote, oldest first; none without a container.
+// Tail returns the last output lines of the deployment's container, oldest first, or none if there is no container.
 func (e *Engine) Tail(ctx context.Context, project, deployment string, most int) ([]string, error) {
 	var lines []string
 	err := e.containerLogs(ctx, project, deployment, time.Time{}, false, func(_ time.Time, _ bool, line string) error {
@@ -57,13 +57,13 @@ func (e *Engine) readLogs(ctx context.Context, id string, opts container.LogsOpt
 	action := "read the output of container " + id
 	opening, cancel := context.WithCancel(ctx)
 	defer cancel()
-	late := time.AfterFunc(e.limits.call, cancel) // until the engine begins to answer; then it may take as long as it likes
+	late := time.AfterFunc(e.limits.call, cancel) // limits only the wait for the response to start
 	r, err := e.api.ContainerLogs(opening, id, opts)
 	if !late.Stop() && ctx.Err() == nil {
 		if err == nil {
 			err = errors.Join(context.DeadlineExceeded, r.Close())
 		}
-		return errs.New(errs.DockerTimeout, "%s: no answer within %s: %w", action, e.limits.call, err)
+		return errs.New(errs.DockerTimeout, "%s: no response within %s: %w", action, e.limits.call, err)
 	}
 	if err != nil {
 		return engineFailed(action, err)
@@ -83,19 +83,19 @@ func (e *Engine) readLogs(ctx context.Context, id string, opts container.LogsOpt
 	return engineFailed(action, err)
 }
 
-// logLines hands out lines.
+// logLines passes lines to fn.
 type logLines struct {
 	since  time.Time
 	fn     func(at time.Time, stderr bool, line string) error
 	failed error
 }
 
-// logStream is one of a container's two streams. Every Write is one message of the engine's: a time, a space, and a line
-// or a piece of one; only the last piece of a line ends in a line feed.
+// logStream is one of a container's two output streams. Each Write is one engine message: a timestamp, a space, and all
+// or part of a line. Only the last part ends in a line feed.
 type logStream struct {
 	to     *logLines
 	stderr bool
-	at     time.Time // of the line that has not ended
+	at     time.Time // timestamp of the incomplete line
 	text   []byte
 }
 
@@ -103,7 +103,7 @@ func (s *logStream) Write(b []byte) (int, error) {
 	stamp, text, found := bytes.Cut(b, []byte(" "))
 	at, err := time.Parse(time.RFC3339Nano, string(stamp))
 	if err != nil || !found {
-		return 0, errs.New(errs.DockerError, "a line of the engine's log has no time: %q", errs.Clip(string(b)))
+		return 0, errs.New(errs.DockerError, "a container log line has no timestamp: %q", errs.Clip(string(b)))
 	}
 	if len(s.text) == 0 {
 		s.at = at
@@ -123,8 +123,8 @@ func (s *logStream) Write(b []byte) (int, error) {
 	return len(b), err
 }
 
-// breakAt gives where a line that is too long is broken: between words if there are any, because each part is masked by itself and
-// half a secret is not known.
+// breakAt returns where to split an overlong line. It prefers a word boundary, because each part is masked separately
+// and half a secret would not be recognized.
 func breakAt(line string) int {
 	from := len(line) / 2
 	if at := strings.LastIndexAny(line[from:], " \t\",;&"); at >= 0 {
@@ -133,7 +133,7 @@ func breakAt(line string) int {
 	return len(line)
 }
 
-// flush hands out what there is of a line.
+// flush emits the buffered line.
 func (s *logStream) flush() error {
 	if len(s.text) == 0 {
 		return nil

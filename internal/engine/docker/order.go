@@ -7,11 +7,11 @@ import (
 	"kontiki/inventory"
 )
 
-// mostOrders bounds what is remembered.
+// mostOrders is the size limit of the cache of expected container states.
 const mostOrders = 8192
 
-// ContainerOrder says how the container of a deployment should be. An image that is not here is errs.ImageMissing: it takes
-// the image to tell.
+// ContainerOrder returns the expected state of a deployment's container. That depends on the image, so it returns
+// errs.ImageMissing if the image is absent.
 func (e *Engine) ContainerOrder(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error) {
 	e.mu.Lock()
 	o, ok := e.orders[d.ID]
@@ -23,7 +23,7 @@ func (e *Engine) ContainerOrder(ctx context.Context, d *fsm.Deployment) (invento
 	if err != nil {
 		return inventory.ContainerOrder{}, err
 	}
-	names := map[string]string{} // the values are no part of the digest
+	names := map[string]string{} // the values are not part of the digest
 	for name := range d.Spec.Env {
 		names[name] = ""
 	}
@@ -41,7 +41,7 @@ func (e *Engine) ContainerOrder(ctx context.Context, d *fsm.Deployment) (invento
 	return o, nil
 }
 
-// ServerOrder says how the server of a project should be.
+// ServerOrder returns the expected state of a project's server.
 func (e *Engine) ServerOrder(project string, health fsm.Health) (inventory.ContainerOrder, error) {
 	want, err := e.wantServer(project, health)
 	if err != nil {

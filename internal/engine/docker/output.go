@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/engine"
 )
 
-// OutputOf is containerLogs, without following, of one container by its ID.
+// OutputOf is like containerLogs without follow, for one container by ID.
 func (e *Engine) OutputOf(ctx context.Context, id string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
 	err := e.readLogs(ctx, id, logsOptions(since), &logLines{since: since, fn: fn})
 	if cerrdefs.IsNotFound(err) {
@@ -22,14 +22,14 @@ func (e *Engine) OutputOf(ctx context.Context, id string, since time.Time, fn fu
 	return err
 }
 
-// keepOutput hands the end of what a stopped container wrote to who keeps it. That can be tried again and holds up the removal
-// for a moment at most: an engine that cannot give the output, or a disk that cannot take it, is no reason to leave a container.
+// keepOutput passes the last output of a stopped container to Config.Keep. It is safe to repeat, and delays the removal
+// only briefly: a failing engine or disk is no reason to keep the container.
 func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.Duration) {
 	if e.cfg.Keep == nil || p.role != roleApp {
 		return
 	}
 	limit := e.limits.output
-	if grace == 0 { // a cancel takes no more than a second
+	if grace == 0 { // a cancellation must finish within a second
 		limit = min(limit, e.limits.hasty)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -45,11 +45,11 @@ func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.D
 		err = e.cfg.Keep(ctx, engine.Ending{Project: p.project, Deployment: p.deployment, Container: id, Lines: last.lines})
 	}
 	if err != nil {
-		e.cfg.Logger.Warn("the last output of a removed container could not be saved", p.attrs(e, "container", id, "error", err)...)
+		e.cfg.Logger.Warn("cannot save the last output of a removed container", p.attrs(e, "container", id, "error", err)...)
 	}
 }
 
-// lastLines gathers lines and lets go of the first ones when there are too many.
+// lastLines collects lines and discards the oldest beyond the limits.
 type lastLines struct {
 	lines []engine.Line
 	bytes int
@@ -65,7 +65,7 @@ func (l *lastLines) add(at time.Time, stderr bool, text string) error {
 	return nil
 }
 
-// logsOptions asks for both streams with the time of each line.
+// logsOptions requests both streams with timestamps.
 func logsOptions(since time.Time) container.LogsOptions {
 	opts := container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true}
 	if !since.IsZero() {

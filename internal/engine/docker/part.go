@@ -7,8 +7,9 @@ import (
 	"github.com/docker/docker/api/types/filters"
 )
 
-// The labels of a container. Those of the part say that it is ours, if it was made from the image that they name: an image
-// that somebody commits from it has them all, and so has what is run from that. Config tells whether it is as it should be.
+// Container labels. A part's labels prove ownership only if the container also runs the image that they name, because
+// an image committed from a container passes all its labels on. labelConfig shows whether the container matches its
+// spec.
 const (
 	labelCluster    = "kontiki.cluster"
 	labelNode       = "kontiki.node"
@@ -16,15 +17,15 @@ const (
 	labelRole       = "kontiki.role"
 	labelManaged    = "kontiki.managed"
 	labelDeployment = "kontiki.deployment" // empty: a static server serves all releases of its project
-	labelImage      = "kontiki.image"      // ID; containers that were made before there was this label have none
-	labelConfig     = "kontiki.config"     // digest of everything the container was made from, but for the values of its environment
+	labelImage      = "kontiki.image"      // image ID; absent on containers older than this label
+	labelConfig     = "kontiki.config"     // digest of the container's configuration, except the values of its variables
 
 	roleStatic = "static"
 	roleApp    = "app"
 )
 
-// part is what a container is there for: the server of a project's static sites, or the application of one deployment.
-// With an empty project or deployment it stands for all of them.
+// part identifies a container's purpose: a project's site server or a deployment's application. An empty project or
+// deployment matches all.
 type part struct{ role, project, deployment string }
 
 func server(project string) part { return part{role: roleStatic, project: project} }
@@ -33,7 +34,7 @@ func application(project, deployment string) part {
 	return part{role: roleApp, project: project, deployment: deployment}
 }
 
-// String is for messages.
+// String describes the part for messages.
 func (p part) String() string {
 	switch {
 	case p.role == roleStatic && p.project == "":
@@ -46,19 +47,20 @@ func (p part) String() string {
 	return fmt.Sprintf("the container of project %q (deployment %s)", p.project, p.deployment)
 }
 
-// attrs says which part is meant on a log line.
+// attrs returns the log attributes that identify the part.
 func (p part) attrs(e *Engine, more ...any) []any {
 	return append([]any{"project", p.project, "deployment", p.deployment, "node", e.cfg.NodeID}, more...)
 }
 
-// clusterMark names the cluster by the last characters of its ID: the first ones of IDs made at about the same time are
-// alike.
+// clusterMark returns the last characters of the cluster's ID. The first ones are similar for IDs created at about the
+// same time.
 func (e *Engine) clusterMark() string { return tail(e.cfg.ClusterID, 6) }
 
-// tail gives the last n characters in lower case.
+// tail returns the last n characters in lower case.
 func tail(id string, n int) string { return strings.ToLower(id[max(0, len(id)-n):]) }
 
-// name is the same each time, so that a reply that was lost leaves no second container.
+// name returns the container's name. It is deterministic, so that a retry after a lost response cannot create a
+// duplicate.
 func (e *Engine) name(p part) string {
 	what := "static"
 	if p.role == roleApp {
@@ -67,7 +69,7 @@ func (e *Engine) name(p part) string {
 	return strings.ToLower("kontiki-" + p.project + "-" + what + "-" + e.cfg.NodeID + "-" + e.clusterMark())
 }
 
-// labels are those that make a container ours.
+// labels returns the labels that mark a container as this node's.
 func (e *Engine) labels(p part) map[string]string {
 	l := map[string]string{labelCluster: e.cfg.ClusterID, labelNode: e.cfg.NodeID, labelRole: p.role, labelManaged: "true"}
 	if p.project != "" {
@@ -79,7 +81,7 @@ func (e *Engine) labels(p part) map[string]string {
 	return l
 }
 
-// owned reports whether a container of the image, by ID, with these labels is ours and of that part.
+// owned reports whether a container with these labels and this image ID belongs to this node and the part.
 func (e *Engine) owned(labels map[string]string, image string, p part) bool {
 	for k, v := range e.labels(p) {
 		if labels[k] != v {
@@ -89,17 +91,17 @@ func (e *Engine) owned(labels map[string]string, image string, p part) bool {
 	return labels[labelProject] != "" && !copied(labels, image)
 }
 
-// copied reports whether a container has its labels from an image that was committed from one of ours.
+// copied reports whether a container inherited its labels from an image committed from one of Kontiki's containers.
 func copied(labels map[string]string, image string) bool {
 	return labels[labelImage] != "" && labels[labelImage] != image
 }
 
-// filter asks the engine for what is owned.
+// filter returns the engine filter for the part's containers.
 func (e *Engine) filter(p part) filters.Args {
 	return labelled(e.labels(p))
 }
 
-// labelled is a filter for all of the labels.
+// labelled returns a filter that requires all the labels.
 func labelled(labels map[string]string) filters.Args {
 	args := filters.NewArgs()
 	for k, v := range labels {

@@ -8,16 +8,16 @@ import (
 	"github.com/docker/docker/api/types/container"
 )
 
-// place is where a server or an application is, as far as is known.
+// place caches the endpoint of a server or an application.
 type place struct {
 	url    atomic.Pointer[string]
-	stale  atomic.Bool   // what the engine said last does not hold any more
-	turn   chan struct{} // held while the engine is asked; guards what follows
+	stale  atomic.Bool   // the last lookup is out of date
+	turn   chan struct{} // held during a lookup; guards the fields below
 	asked  time.Time
 	failed error
 }
 
-// endpoint gives the URL, "" when it is not known.
+// endpoint returns the URL, or "" if it is unknown.
 func (p *place) endpoint() string {
 	if u := p.url.Load(); u != nil {
 		return *u
@@ -27,13 +27,13 @@ func (p *place) endpoint() string {
 
 func (p *place) set(endpoint string) { p.url.Store(&endpoint) }
 
-// forget has the engine asked again, however short ago it was.
+// forget clears the endpoint and forces the next lookup, regardless of the rate limit.
 func (p *place) forget() {
 	p.stale.Store(true)
 	p.set("")
 }
 
-// locate asks the engine where the part is; what was found a moment ago is not asked again.
+// locate looks up the part's endpoint in the engine. It reuses a very recent result.
 func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error) {
 	place := &t.place
 	if err := acquire(ctx, place.turn); err != nil {
@@ -46,7 +46,7 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 	before := place.url.Load()
 	found, err := e.list(ctx, p, "")
 	if ctx.Err() != nil {
-		return "", err // the user is gone, which says nothing of the engine
+		return "", err // the client disconnected, which is not an engine failure
 	}
 	place.asked, place.failed = time.Now(), err
 	if err != nil {
@@ -58,6 +58,6 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 			endpoint = u
 		}
 	}
-	place.url.CompareAndSwap(before, &endpoint) // who made the container may know better by now
+	place.url.CompareAndSwap(before, &endpoint) // the container's creator may have set a newer endpoint
 	return place.endpoint(), nil
 }

@@ -19,10 +19,9 @@ import (
 	"kontiki/internal/engine"
 )
 
-// Pull makes the engine have the image as its policy says, and takes lines and the share of the work that is done, in per
-// cent or -1, to say. A name is resolved to a digest first and pulled by that, so that the machine's own names stay as
-// they are. Not to be had is errs.ImageMissing, which wraps errs.Unavailable when it is because the registry cannot be
-// reached: trying again may help.
+// Pull pulls the image according to its pull policy and reports progress to say. It resolves a tag to a digest and
+// pulls by that, so that the machine's own tags do not change. An unavailable image is errs.ImageMissing, which wraps
+// errs.Unavailable if the registry is unreachable and a retry may help.
 func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential, say agent.Say) (fsm.ImageRef, error) {
 	if engine.IsImageID(src.Reference) {
 		return e.FindImage(ctx, src.Reference)
@@ -51,7 +50,7 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential,
 	}
 	exact := named.Repository() + "@" + found.Digest.String()
 	p := part{role: rolePull, deployment: exact}
-	lock, err := e.hold(ctx, p) // two at a time would take each other's mark for their own
+	lock, err := e.hold(ctx, p) // concurrent pulls would share one marker file
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}
@@ -72,8 +71,8 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential,
 	return ref, err
 }
 
-// refTo names an image for the cluster. exact is the digest that a registry gives it by, "" for none: then it can be had for the
-// platform of this engine only.
+// refTo returns the cluster's reference to an image. exact is its registry digest. If that is "", the image is
+// available only for this engine's platform.
 func refTo(img image.InspectResponse, exact string) (fsm.ImageRef, error) {
 	same, err := identityOf(img)
 	ref := fsm.ImageRef{ID: img.ID, Reference: exact, Bytes: img.Size, Identity: same}
@@ -83,7 +82,7 @@ func refTo(img image.InspectResponse, exact string) (fsm.ImageRef, error) {
 	return ref, err
 }
 
-// encodeAuth gives what the engine passes on to the registry of the image, "" when the credential is for another.
+// encodeAuth returns the encoded credential for the image's registry, or "" if the credential is for another registry.
 func encodeAuth(auth agent.Credential, named engine.ImageName, say func(string, int)) (string, error) {
 	if auth == (agent.Credential{}) {
 		return "", nil
@@ -100,13 +99,13 @@ func encodeAuth(auth agent.Credential, named engine.ImageName, say func(string, 
 	return text, nil
 }
 
-// resolved is what a registry has under a name.
+// resolved is the result of a registry lookup.
 type resolved struct {
 	digest.Digest
-	platforms []string // nil when they are not known
+	platforms []string // nil if unknown
 }
 
-// resolve gives what the registry has under the name.
+// resolve returns the digest of the named image, asking the registry unless the name includes one.
 func (e *Engine) resolve(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
 	if exact := named.Digest(); exact != "" {
 		return resolved{Digest: digest.Digest(exact)}, nil
@@ -117,10 +116,10 @@ func (e *Engine) resolve(ctx context.Context, named engine.ImageName, shown stri
 	return e.askRegistry(ctx, named, shown)
 }
 
-// askRegistry gives what the registry has under the name or digest.
+// askRegistry looks up a tag or digest in the registry.
 func (e *Engine) askRegistry(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
 	var found registry.DistributionInspect
-	err := call(ctx, e.limits.registry, "ask the registry for "+named.String(), func(ctx context.Context) (err error) {
+	err := call(ctx, e.limits.registry, "query the registry for "+named.String(), func(ctx context.Context) (err error) {
 		found, err = e.api.DistributionInspect(ctx, named.String(), shown)
 		return err
 	})
@@ -136,8 +135,8 @@ func (e *Engine) askRegistry(ctx context.Context, named engine.ImageName, shown 
 	return r, nil
 }
 
-// AskRegistry says why the engine could not pull the image that the reference names, nil when the registry has it. The errors
-// are those of Pull; nothing is pulled. The platforms are those it can be had for, nil when that is not known.
+// AskRegistry checks that the registry has the image, without pulling it, and returns the same errors as Pull.
+// platforms lists the platforms that it is available for, and is nil if they are unknown.
 func (e *Engine) AskRegistry(ctx context.Context, image string, auth agent.Credential) (platforms []string, err error) {
 	named, err := engine.ParseImageName(image)
 	if err != nil {
@@ -151,7 +150,7 @@ func (e *Engine) AskRegistry(ctx context.Context, image string, auth agent.Crede
 	return found.platforms, err
 }
 
-// pull has the engine get the image by digest.
+// pull pulls the image by digest.
 func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown string, say func(string, int)) (img image.InspectResponse, err error) {
 	before, err := e.imageIDs(ctx)
 	if err != nil {
@@ -172,13 +171,13 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 		defer r.Close()
 		return messages(dog.reader(r), (&pulling{say: say}).message)
 	})
-	if err != nil { // the engine may yet come to have it, so the mark stays a while: see settlePulls
+	if err != nil { // the engine may still finish the pull, so the marker is kept for a while; see settlePulls
 		return img, errors.Join(notToBeHad(named, err), intent.touch())
 	}
 	if err := fault.Point("docker.pull.after"); err != nil {
 		return img, err
 	}
-	ctx = context.WithoutCancel(ctx) // without its names nobody would find the image any more; each call has its limit
+	ctx = context.WithoutCancel(ctx) // an untagged image could never be cleaned up; each call has its own timeout
 	img, err = e.inspectImage(ctx, exact)
 	if err != nil {
 		return img, err
@@ -194,7 +193,7 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 	return img, intent.end()
 }
 
-// notToBeHad tells the reasons for which a registry does not give an image apart.
+// notToBeHad classifies a registry error: access denied, unreachable or not found.
 func notToBeHad(named engine.ImageName, err error) error {
 	at := named.Registry()
 	if c := errs.CodeOf(err); c == errs.DiskFull {
@@ -207,8 +206,8 @@ func notToBeHad(named engine.ImageName, err error) error {
 	switch {
 	case cerrdefs.IsUnauthorized(err) || cerrdefs.IsPermissionDenied(err) ||
 		has("unauthorized", "denied", "authentication required", "no basic auth", "incorrect username or password", "forbidden"):
-		return errs.New(errs.ImageMissing, "the registry %s denies access to %s: %w", at, named, err).
-			WithHint("check the name: some registries say this of an image that does not exist; for a private image, store a credential for %s and deploy with it", at)
+		return errs.New(errs.ImageMissing, "the registry %s denied access to %s: %w", at, named, err).
+			WithHint("check the name: some registries also deny access to images that do not exist; for a private image, store a credential for %s and deploy with it", at)
 	case has("dial tcp", "no such host", "i/o timeout", "connection refused", "connection reset", "tls handshake", "network is unreachable",
 		"no route to host", "client.timeout", "deadline exceeded", "request canceled", "unexpected eof", "toomanyrequests", "server error", "bad gateway",
 		"service unavailable", "no answer within", "certificate", "server gave http response"):

@@ -16,24 +16,24 @@ import (
 	"kontiki/internal/engine"
 )
 
-const rolePull = "pull" // of the entry that keeps pulls of one image apart
+const rolePull = "pull" // role of the lock entry that serializes pulls of one image
 
-// intent is a mark on disk that a pull was begun, with the images that the engine had then: after a crash it tells what was
-// pulled from what the machine's users have.
+// intent is the path of a marker file for a started pull. It lists the images that the engine had before, so that after
+// a crash the pulled image can be told apart from users' images.
 type intent string
 
-// pulls is the folder of the marks.
+// pulls returns the directory of the marker files.
 func (e *Engine) pulls() string { return filepath.Join(e.cfg.DataDir, "docker", "pulling") }
 
 func (e *Engine) intent(exact string) intent {
 	return intent(filepath.Join(e.pulls(), url.QueryEscape(exact)))
 }
 
-// begun gives the images, by digest, of which a pull was begun and has not ended.
+// begun returns the digest references of the unfinished pulls.
 func (e *Engine) begun() (exact []string, err error) {
 	entries, err := os.ReadDir(e.pulls())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("look for unfinished pulls: %w", err)
+		return nil, fmt.Errorf("list unfinished pulls: %w", err)
 	}
 	for _, x := range entries {
 		if name, err := url.QueryUnescape(x.Name()); err == nil && !strings.HasPrefix(name, temporaryMark) {
@@ -43,7 +43,7 @@ func (e *Engine) begun() (exact []string, err error) {
 	return exact, nil
 }
 
-// cutOff gives those that begun gives of a repository.
+// cutOff returns the unfinished pulls of one repository.
 func (e *Engine) cutOff(named engine.ImageName) (exact []string, err error) {
 	all, err := e.begun()
 	for _, name := range all {
@@ -54,16 +54,16 @@ func (e *Engine) cutOff(named engine.ImageName) (exact []string, err error) {
 	return exact, err
 }
 
-// open reports whether the pull was begun and did not end.
+// open reports whether the pull is unfinished.
 func (i intent) open() bool {
 	_, err := os.Stat(string(i))
 	return err == nil
 }
 
-const temporaryMark = ".begin-" // what the name of a mark begins with that is being written
+const temporaryMark = ".begin-" // name prefix of a marker file that is being written
 
-// begin notes that a pull begins, and gives the images that the engine had before: those in the mark when the pull was
-// begun already, for what it has now may have come by that.
+// begin records the start of a pull and returns the images that the engine had before it. For a repeated pull it
+// returns those in the marker, because the earlier attempt may have added images.
 func (i intent) begin(has []string) (before []string, err error) {
 	if i.open() {
 		before, err = i.before()
@@ -84,16 +84,16 @@ func (i intent) begin(has []string) (before []string, err error) {
 	return has, nil
 }
 
-// before gives the images that the engine had when the pull was first begun.
+// before returns the images that the engine had before the first attempt.
 func (i intent) before() ([]string, error) {
 	b, err := os.ReadFile(string(i))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("read which images there were before a pull: %w", err)
+		return nil, fmt.Errorf("read the marker of an unfinished pull: %w", err)
 	}
 	return strings.Fields(string(b)), nil
 }
 
-// touch notes that the pull was cut off now.
+// touch records that the pull was interrupted now.
 func (i intent) touch() error {
 	now := time.Now()
 	if err := os.Chtimes(string(i), now, now); err != nil {
@@ -102,7 +102,8 @@ func (i intent) touch() error {
 	return nil
 }
 
-// cutOffFor is how long ago the pull was cut off at the least: one that an earlier process had begun when this one began.
+// cutOffFor returns the minimum time since the pull was interrupted. For a pull of an earlier process, it counts from
+// this one's start.
 func (e *Engine) cutOffFor(i intent) time.Duration {
 	info, err := os.Stat(string(i))
 	if err != nil {
@@ -118,9 +119,9 @@ func (i intent) end() error {
 	return nil
 }
 
-// endPulls ends the pulls that were cut off when the engine had the image and Kontiki had not given it a name yet: without the
-// one that says whose it is, nobody would ever remove it. An engine makes the image before it gives it its digest: one without
-// any name is taken for such a pull's too, while there is one that did not end and the image was not there before it.
+// endPulls completes pulls that were interrupted after the engine got the image but before Kontiki tagged it. Without
+// the ownership tag, the image would never be removed. The engine creates an image before it sets its digest, so an
+// image without any name is also attributed to an unfinished pull, unless it predates that pull.
 func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error {
 	if len(img.RepoTags)+len(img.RepoDigests) == 0 {
 		begun, err := e.begun()
@@ -133,7 +134,7 @@ func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error 
 				return err
 			}
 			if !slices.Contains(before, img.ID) {
-				return e.nameImage(ctx, img.ID, e.ownTag(img.ID)) // which pull's it is will be seen by its digest, if it gets that
+				return e.nameImage(ctx, img.ID, e.ownTag(img.ID)) // its digest, once set, identifies the pull
 			}
 		}
 		return nil
@@ -141,7 +142,7 @@ func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error 
 	for _, name := range img.RepoDigests {
 		named, err := engine.ParseImageName(name)
 		if err != nil {
-			continue // no pull of Kontiki's
+			continue // not pulled by Kontiki
 		}
 		if named.Digest() == "" {
 			continue
@@ -159,7 +160,7 @@ func (e *Engine) endPull(ctx context.Context, exact, id string) error {
 		return nil
 	}
 	p := part{role: rolePull, deployment: exact}
-	lock, err := e.hold(ctx, p) // it may be under way and about to end
+	lock, err := e.hold(ctx, p) // the pull may still be running
 	if err != nil {
 		return err
 	}
@@ -174,7 +175,7 @@ func (e *Engine) endPull(ctx context.Context, exact, id string) error {
 	return intent.end()
 }
 
-// claimPulled gives an image that a pull has brought the name that says it is Kontiki's, unless it was there before.
+// claimPulled adds the ownership tag to a pulled image, unless it was present before the pull.
 func (e *Engine) claimPulled(ctx context.Context, i intent, id string) error {
 	before, err := i.before()
 	if err != nil || slices.Contains(before, id) {

@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// pulling makes lines and a share of the whole from what the engine says about the layers of a pull.
+// pulling turns the engine's per-layer pull messages into log lines and an overall percentage.
 type pulling struct {
 	say    func(line string, percent int)
 	layers map[string]*layer
-	told   int  // per cent that a line was written for
-	done   bool // an engine that keeps images in containerd need not have said so of each layer
+	told   int  // the last percentage that was logged
+	done   bool // the pull has finished; the containerd store may not report that for each layer
 }
 
 type layer struct {
 	status      string
-	done, total int64 // bytes of the download, then the same of the extraction
+	done, total int64 // bytes of the download, then of the extraction
 	fetched     bool
 	finished    bool
 }
@@ -24,7 +24,7 @@ func (p *pulling) message(m message) {
 	if m.Status == "" {
 		return
 	}
-	if m.ID == "" || strings.HasPrefix(m.Status, "Pulling from ") { // of the whole image
+	if m.ID == "" || strings.HasPrefix(m.Status, "Pulling from ") { // a message about the whole image
 		p.done = p.done || strings.HasPrefix(m.Status, "Status: ")
 		p.say(m.Status, p.percent())
 		return
@@ -44,7 +44,7 @@ func (p *pulling) message(m message) {
 		l.status = m.Status
 		p.say(m.ID+": "+m.Status, percent)
 	case percent >= p.told+10:
-		p.say(fmt.Sprintf("%d %% pulled", percent), percent)
+		p.say(fmt.Sprintf("%d%% pulled", percent), percent)
 	default:
 		return
 	}
@@ -63,8 +63,7 @@ func (l *layer) progress(m message) {
 	}
 }
 
-// percent counts the download of a layer as three quarters of the work, and all layers of which the size is not known yet
-// as alike.
+// percent weights all layers equally, and counts a layer's download as three quarters of its work.
 func (p *pulling) percent() int {
 	if p.done {
 		return 100

@@ -13,22 +13,21 @@ import (
 )
 
 const (
-	// pullsEnd is how long an engine may go on with a pull after whoever asked for it was cut off. It has all of the image then,
-	// or sees that nobody listens.
+	// pullsEnd is how long the engine may continue a pull after its client is gone. By then it has either finished or
+	// noticed the disconnect.
 	pullsEnd = 10 * time.Second
-	// pullsBusy is how long a pull under way is waited for before it is left for another time.
+	// pullsBusy is how long to wait for a running pull before skipping it.
 	pullsBusy = 100 * time.Millisecond
 )
 
-// SweepPulls settles the pulls that a process which was killed had begun: without the names it did not come to give, what
-// they brought would never be known as Kontiki's again. An image that no deployment has a name on, and that keep, asked with
-// all that it may be known by, does not want for one, is removed. What is not there may come yet, for the engine ends by itself
-// what a process was killed in: Tidy looks after that.
+// SweepPulls cleans up the pulls of a killed process, whose images lack the tags that mark them as Kontiki's. It
+// removes such an image unless it is tagged for a deployment or keep, called with all its names, returns true. The
+// engine may still finish a pull later; Tidy handles those.
 func (e *Engine) SweepPulls(ctx context.Context, keep func(names []string) bool) error {
 	return e.settlePulls(ctx, 0, keep)
 }
 
-// settlePulls settles the pulls that were cut off at least so long ago; other work may go on meanwhile.
+// settlePulls cleans up the pulls that were interrupted at least that long ago. It is safe to run alongside other work.
 func (e *Engine) settlePulls(ctx context.Context, least time.Duration, keep func(names []string) bool) error {
 	begun, err := e.begun()
 	failed := []error{err}
@@ -40,7 +39,7 @@ func (e *Engine) settlePulls(ctx context.Context, least time.Duration, keep func
 	return errors.Join(failed...)
 }
 
-// settlePull leaves a pull alone that is under way.
+// settlePull cleans up one pull, unless it is still running.
 func (e *Engine) settlePull(ctx context.Context, exact string, keep func(names []string) bool) error {
 	p, intent := part{role: rolePull, deployment: exact}, e.intent(exact)
 	brief, cancel := context.WithTimeout(ctx, pullsBusy)
@@ -76,9 +75,9 @@ func (e *Engine) settlePull(ctx context.Context, exact string, keep func(names [
 	return intent.end()
 }
 
-// removeUnused removes an image that is Kontiki's and that no deployment uses or comes to use.
+// removeUnused removes one of Kontiki's images if no deployment uses or needs it.
 func (e *Engine) removeUnused(ctx context.Context, id string, keep func(names []string) bool) error {
-	if err := acquire(ctx, e.naming); err != nil { // or a deployment might give it its name just now
+	if err := acquire(ctx, e.naming); err != nil { // keeps a deployment from tagging it concurrently
 		return err
 	}
 	defer func() { <-e.naming }()

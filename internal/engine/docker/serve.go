@@ -16,10 +16,10 @@ import (
 	"kontiki/internal/base/halfopen"
 )
 
-// headerRelease names the deployment that is asked for, and in the answer the one that answers.
+// headerRelease names the requested deployment in a request, and the responding one in a response.
 const headerRelease = "Kontiki-Release"
 
-// newTransport reaches containers, which must begin to answer within the patience; 0 leaves that to who asks.
+// newTransport returns a transport to containers. patience is the response header timeout; 0 leaves it to the caller.
 func newTransport(patience time.Duration) *http.Transport {
 	dialer := &net.Dialer{Timeout: 2 * time.Second}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -33,9 +33,9 @@ func newTransport(patience time.Duration) *http.Transport {
 		MaxIdleConnsPerHost: 64, IdleConnTimeout: 30 * time.Second, ResponseHeaderTimeout: patience}
 }
 
-// ServeRelease answers the request with content of exactly that release, from the project's server on this node. It
-// returns an error, of code Unavailable or the engine's, only when it has written nothing: the server or the release is
-// not there. The engine is asked only when it is not known where the server is.
+// ServeRelease serves the request from exactly that release, through the project's server on this node. It returns an
+// error (Unavailable or an engine error) only if it has written nothing, because the server or the release is missing.
+// It queries the engine only if the server's address is unknown.
 func (e *Engine) ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error {
 	p := server(project)
 	t, err := e.tracked(p)
@@ -45,8 +45,8 @@ func (e *Engine) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 	return e.forward(r, p, t, func(endpoint string) error { return e.pass(w, r, endpoint, deployment) })
 }
 
-// forward has pass answer the request from where the part is. When that is not there any more it asks the engine, for a
-// container that was restarted has another port, and tries once more.
+// forward calls pass with the part's endpoint. If that fails, it looks up the endpoint again and retries once, because
+// a restarted container has a different port.
 func (e *Engine) forward(r *http.Request, p part, t *tracked, pass func(endpoint string) error) error {
 	var err error
 	known := t.place.endpoint()
@@ -60,7 +60,7 @@ func (e *Engine) forward(r *http.Request, p part, t *tracked, pass func(endpoint
 	case lookupErr != nil && known == "":
 		return lookupErr
 	case lookupErr == nil && now == "":
-		gone := errs.New(errs.Unavailable, "%s does not run on node %q", p, e.cfg.NodeID)
+		gone := errs.New(errs.Unavailable, "%s is not running on node %q", p, e.cfg.NodeID)
 		if errors.As(err, new(sentError)) {
 			return sentError{gone}
 		}
@@ -71,12 +71,12 @@ func (e *Engine) forward(r *http.Request, p part, t *tracked, pass func(endpoint
 	return pass(now)
 }
 
-// repeatable reports whether the request can be sent twice without harm.
+// repeatable reports whether the request is safe to send twice.
 func repeatable(r *http.Request) bool {
 	return (r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions) && r.ContentLength == 0
 }
 
-// pass has the server at the endpoint answer.
+// pass proxies the request to the site server at the endpoint.
 func (e *Engine) pass(w http.ResponseWriter, r *http.Request, endpoint, deployment string) error {
 	proxy, failed, err := e.proxy(endpoint, e.http)
 	if err != nil {
@@ -89,19 +89,19 @@ func (e *Engine) pass(w http.ResponseWriter, r *http.Request, endpoint, deployme
 	}
 	proxy.ModifyResponse = func(res *http.Response) error {
 		if got := res.Header.Get(headerRelease); got != deployment {
-			return fmt.Errorf("the server at %s was asked for release %s and answered %s for release %q", endpoint, deployment, res.Status, got)
+			return fmt.Errorf("the server at %s received a request for release %s but responded %s for release %q", endpoint, deployment, res.Status, got)
 		}
-		w.Header().Del(headerRelease) // the answer's own comes in its place
+		w.Header().Del(headerRelease) // replaced by the response's header
 		return nil
 	}
 	proxy.ServeHTTP(w, r)
 	if *failed != nil {
-		return errs.New(errs.Unavailable, "pass the request to the project's server: %w", *failed)
+		return errs.New(errs.Unavailable, "proxy the request to the project's server: %w", *failed)
 	}
 	return nil
 }
 
-// proxy passes one request on to the endpoint, without a header of ours; why it could not is in failed afterwards.
+// proxy returns a reverse proxy for one request to the endpoint. After the request, failed holds its error, if any.
 func (e *Engine) proxy(endpoint string, transport http.RoundTripper) (proxy *httputil.ReverseProxy, failed *error, err error) {
 	target, err := url.Parse(endpoint)
 	if err != nil {
@@ -117,7 +117,7 @@ func (e *Engine) proxy(endpoint string, transport http.RoundTripper) (proxy *htt
 	}, failed, nil
 }
 
-// address makes the request one for the container: the same path, query and host, without our header.
+// address directs the request to the container, with the same path, query and host, and without headerRelease.
 func address(pr *httputil.ProxyRequest, target *url.URL) {
 	out := pr.Out
 	out.Header.Del(headerRelease)
@@ -128,10 +128,10 @@ func address(pr *httputil.ProxyRequest, target *url.URL) {
 	}
 }
 
-// buffers are shared by all answers.
+// buffers is shared by all responses.
 var buffers = &bufferPool{}
 
-// bufferPool lends buffers of 32 KiB.
+// bufferPool is a pool of 32 KiB buffers.
 type bufferPool struct{ pool sync.Pool }
 
 func (p *bufferPool) Get() []byte {

@@ -20,25 +20,27 @@ import (
 	"kontiki/internal/agent"
 )
 
-// labelSite is the device and inode of the mounted folder: a new folder of that name is not in the mount.
+// labelSite is the device and inode of the mounted directory. A re-created directory of the same name is not visible
+// through the old mount.
 const labelSite = "kontiki.site"
 
 const (
 	siteMount  = "/site"
 	serverPort = nat.Port("80/tcp")
 
-	memoryLimit = 256 << 20 // bytes, page cache included, which the kernel gives back under pressure
+	memoryLimit = 256 << 20 // bytes, including the page cache, which the kernel reclaims under pressure
 	softMemory  = "GOMEMLIMIT=192MiB"
 	pidsLimit   = 512
-	// maxRetries is how often the engine restarts a server that ended with an error; then the leader takes over. A server
-	// that is ended by a signal exits non-zero too, so that the engine starts it again after a restart of its own or of
-	// the machine. It leaves alone what it was told to stop, whatever the exit code: so this never fights RemoveServer.
+	// maxRetries is how many times the engine restarts a server that exits with an error before the leader takes over.
+	// A server that is stopped by a signal also exits non-zero, so it is restarted after an engine or machine restart.
+	// The engine never restarts a container that was stopped through its API, so this cannot conflict with
+	// RemoveServer.
 	maxRetries = 3
 	nobody     = "65534" // user and group when the node itself is root
 )
 
-// EnsureServer makes the project's server run as it should and gives the URL under which this node reaches it, once it
-// answers; see run.
+// EnsureServer ensures that the project's server is running, waits until it responds and returns its local URL; see
+// run.
 func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.Health, say agent.Say) (string, error) {
 	t, err := e.hold(ctx, server(project))
 	if err != nil {
@@ -61,7 +63,7 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 			return e.answers(ctx, published(c))
 		}}
 	var c container.InspectResponse
-	for range 3 { // another node may remove the image with its last server just before it is used here
+	for range 3 { // another node may remove the shared image just before it is used here
 		if c, err = e.run(ctx, t, want); !cerrdefs.IsNotFound(err) {
 			break
 		}
@@ -76,8 +78,8 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 	return published(c), nil
 }
 
-// answers reports whether a server speaks HTTP, whatever it has to serve yet. That a connection is accepted proves nothing: the
-// engine's own proxy accepts it.
+// answers returns an error unless the server responds to HTTP, with any status. An accepted connection proves nothing,
+// because the engine's proxy accepts it.
 func (e *Engine) answers(ctx context.Context, endpoint string) error {
 	if endpoint == "" {
 		return errors.New("the server has no published port")
@@ -86,16 +88,16 @@ func (e *Engine) answers(ctx context.Context, endpoint string) error {
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodHead, endpoint+"/", nil)
 	if err != nil {
-		return fmt.Errorf("ask the server: %w", err)
+		return fmt.Errorf("probe the server: %w", err)
 	}
 	res, err := e.http.RoundTrip(req)
 	if err != nil {
-		return fmt.Errorf("ask the server: %w", err)
+		return fmt.Errorf("probe the server: %w", err)
 	}
 	return res.Body.Close()
 }
 
-// RemoveServer stops and removes the project's server on this node, of whatever state; none is success.
+// RemoveServer stops and removes the project's server on this node, in any state. A missing server is not an error.
 func (e *Engine) RemoveServer(ctx context.Context, project string) error {
 	p := server(project)
 	t, err := e.hold(ctx, p)
@@ -118,7 +120,7 @@ func (e *Engine) RemoveServer(ctx context.Context, project string) error {
 	return nil
 }
 
-// wantServer is the one constructor of servers, for new ones and for those that are replaced.
+// wantServer returns the blueprint of a site server. All new and replacement servers are created from it.
 func (e *Engine) wantServer(project string, health fsm.Health) (blueprint, error) {
 	dir, site, err := e.siteFolder(project)
 	if err != nil {
@@ -138,7 +140,7 @@ func (e *Engine) wantServer(project string, health fsm.Health) (blueprint, error
 		PortBindings:  nat.PortMap{serverPort: {{HostIP: "127.0.0.1"}}}, // the engine chooses the port
 		RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: maxRetries},
 		LogConfig:     container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "5m", "max-file": "2"}},
-		// An unprivileged user may listen on port 80 by this setting, which is of the container's own network.
+		// This lets an unprivileged user listen on port 80, only in the container's own network.
 		Sysctls:        map[string]string{"net.ipv4.ip_unprivileged_port_start": "0"},
 		SecurityOpt:    []string{"no-new-privileges:true"},
 		CapDrop:        []string{"ALL"},
@@ -149,15 +151,15 @@ func (e *Engine) wantServer(project string, health fsm.Health) (blueprint, error
 	return b, err
 }
 
-// siteFolder gives the project's folder, which it makes if need be, and what tells it from another of the same name.
+// siteFolder creates the project's directory if necessary, and returns its path and its device and inode.
 func (e *Engine) siteFolder(project string) (dir, id string, err error) {
 	dir = filepath.Join(e.cfg.DataDir, "static", project)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", "", fmt.Errorf("create the project's folder: %w", err)
+		return "", "", fmt.Errorf("create the project's directory: %w", err)
 	}
 	info, err := os.Stat(dir)
 	if err != nil {
-		return "", "", fmt.Errorf("look at the project's folder: %w", err)
+		return "", "", fmt.Errorf("stat the project's directory: %w", err)
 	}
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
 		id = fmt.Sprintf("%d:%d", s.Dev, s.Ino)
@@ -165,7 +167,8 @@ func (e *Engine) siteFolder(project string) (dir, id string, err error) {
 	return dir, id, nil
 }
 
-// user is whom the server runs as: the node's own user, or nobody when that is root. Releases can be read by all.
+// user returns the user that the server runs as: the node's own, or nobody if that is root. Releases are
+// world-readable.
 func user() string {
 	if os.Getuid() == 0 {
 		return nobody + ":" + nobody

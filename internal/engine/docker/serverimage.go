@@ -27,19 +27,19 @@ const (
 	repository  = "kontiki/server"
 	binaryPath  = "/kontiki" // in the image
 	labelBinary = "kontiki.binary"
-	importedAs  = "kontiki's project server" // what the engine notes of the image, and of none that others make of it
+	importedAs  = "kontiki's project server" // the import comment, which derived images do not inherit; existing images are matched by this text
 )
 
-// binary is the program the image holds.
+// binary is the program in the server image.
 type binary struct {
 	path   string
 	digest string // hex SHA-256
 }
 
-// tag names the image of this binary.
+// tag returns the tag of this binary's image.
 func (b binary) tag() string { return repository + ":" + b.digest[:16] }
 
-// readBinary checks that the file can run in an image that holds nothing else, and takes its digest.
+// readBinary checks that the file can run in an otherwise empty image, and computes its digest.
 func readBinary(path string) (binary, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -66,17 +66,17 @@ func readBinary(path string) (binary, error) {
 	return binary{path: path, digest: hex.EncodeToString(h.Sum(nil))}, nil
 }
 
-// making is the step in which the server's image is made. That takes seconds, on a slow disk a minute.
-const making = "[1/1] make the image of the server for sites, which this engine does not have yet"
+// making is the log line for creating the server image, which takes from seconds to a minute on a slow disk.
+const making = "[1/1] create the site server image (not on this Docker engine yet)"
 
-// unsaid is for work whose progress nobody follows.
+// unsaid discards progress.
 func unsaid(string, int) {}
 
-// ensureImage makes the engine have the image of this binary under its tag, and gives its ID. An image of that name with
-// other content loses the name.
+// ensureImage ensures that the engine has this binary's image under its tag, and returns its ID. An image with
+// different content loses the tag.
 func (e *Engine) ensureImage(ctx context.Context, say agent.Say) (id string, err error) {
 	if e.making.Load() {
-		say(making, -1) // for another project
+		say(making, -1) // another project is creating it
 	}
 	if err := acquire(ctx, e.image); err != nil {
 		return "", err
@@ -105,12 +105,12 @@ func (e *Engine) ensureImage(ctx context.Context, say agent.Say) (id string, err
 		return "", err
 	}
 	if id, err = e.serverImage(ctx); err == nil && id == "" {
-		err = errs.New(errs.DockerError, "the engine reported the image %s as imported, but does not have it", e.binary.tag())
+		err = errs.New(errs.DockerError, "the Docker engine reported the image %s as imported, but does not have it", e.binary.tag())
 	}
 	return id, err
 }
 
-// serverImage gives the ID of the image of this binary, "" when the engine has none under its tag.
+// serverImage returns the ID of this binary's image, or "" if the engine has none under its tag.
 func (e *Engine) serverImage(ctx context.Context) (string, error) {
 	found, err := e.inspectImage(ctx, e.binary.tag())
 	if cerrdefs.IsNotFound(err) {
@@ -122,8 +122,8 @@ func (e *Engine) serverImage(ctx context.Context) (string, error) {
 	return found.ID, nil
 }
 
-// dropServerImage removes the image of a server that is gone, unless a container has it yet, of whichever node. It is made again
-// when it is needed. One that somebody has named or made something of stays.
+// dropServerImage removes the image of a removed server, unless a container of any node still uses it. It is re-created
+// when needed. An image that a user has tagged or built on is kept.
 func (e *Engine) dropServerImage(ctx context.Context, id string) {
 	img, err := e.inspectImage(ctx, id)
 	named := func(tag string) bool { return !strings.HasPrefix(tag, repository+":") }
@@ -134,11 +134,11 @@ func (e *Engine) dropServerImage(ctx context.Context, id string) {
 		}
 	}
 	if err != nil && !cerrdefs.IsNotFound(err) {
-		e.cfg.Logger.Warn("an unused server image cannot be removed", "image", id, "error", err)
+		e.cfg.Logger.Warn("cannot remove an unused server image", "image", id, "error", err)
 	}
 }
 
-// dropNameless removes the images of this binary that have lost the name to another one: nodes that start together each make one.
+// dropNameless removes this binary's images that have lost their tag. Nodes that start together each create one.
 func (e *Engine) dropNameless(ctx context.Context) error {
 	found, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("dangling", "true"),
 		filters.Arg("label", labelBinary+"="+e.binary.digest))})
@@ -148,13 +148,13 @@ func (e *Engine) dropNameless(ctx context.Context) error {
 	return err
 }
 
-// importImage sends the engine a file system that holds the binary alone, and says how much of that it has taken.
+// importImage imports a file system that contains only the binary, and reports the progress.
 func (e *Engine) importImage(ctx context.Context, say agent.Say) error {
 	r, w := io.Pipe()
 	packed := make(chan struct{})
 	go func() {
 		defer close(packed)
-		_ = w.CloseWithError(pack(w, e.binary.path, say)) // of a pipe it always succeeds
+		_ = w.CloseWithError(pack(w, e.binary.path, say)) // never fails for a pipe
 	}()
 	defer func() { <-packed }()
 	defer r.CloseWithError(errors.New("the engine stopped reading"))
@@ -176,7 +176,7 @@ func pack(w io.Writer, path string, say agent.Say) error {
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil {
-		return fmt.Errorf("look at the server's binary: %w", err)
+		return fmt.Errorf("stat the server's binary: %w", err)
 	}
 	t := tar.NewWriter(w)
 	if err := t.WriteHeader(&tar.Header{Name: binaryPath[1:], Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
@@ -188,7 +188,7 @@ func pack(w io.Writer, path string, say agent.Say) error {
 	return t.Close()
 }
 
-// told says how much of a file has been read.
+// told is a reader that reports its progress.
 type told struct {
 	r          io.Reader
 	read, size int64

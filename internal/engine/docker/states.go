@@ -16,14 +16,14 @@ import (
 	"kontiki/inventory"
 )
 
-// Containers tells how the application containers of this node are, those of the given projects or all, by project and
-// deployment. An error says nothing about them.
+// Containers returns the state of this node's application containers for the given projects or for all, sorted by
+// project and deployment. After an error their state is unknown.
 func (e *Engine) Containers(ctx context.Context, projects ...string) ([]inventory.ContainerState, error) {
 	return e.states(ctx, application("", ""), projects)
 }
 
-// Servers tells how this node's project servers are, those of the given projects or all, by project and name. An error
-// says nothing about them. The node itself never serves in their place.
+// Servers returns the state of this node's site servers for the given projects or for all, sorted by project and name.
+// After an error their state is unknown. itself is always false.
 func (e *Engine) Servers(ctx context.Context, projects ...string) (found []inventory.ContainerState, itself bool, err error) {
 	found, err = e.states(ctx, server(""), projects)
 	return found, false, err
@@ -59,7 +59,7 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 	return out, nil
 }
 
-// lookAll looks at each of the listed containers, several at a time; one that is gone meanwhile is left out.
+// lookAll inspects the listed containers concurrently, and omits those that have been removed since.
 func (e *Engine) lookAll(ctx context.Context, listed []container.Summary) ([]container.InspectResponse, error) {
 	found := make([]*container.InspectResponse, len(listed))
 	failed := make([]error, len(listed))
@@ -106,7 +106,7 @@ func stateOf(c container.InspectResponse) inventory.ContainerState {
 		out.Unhealthy, out.Starting = s.Health.Status == container.Unhealthy, s.Health.Status == container.Starting
 	}
 	out.CutOff = out.Running && out.Endpoint == "" && c.HostConfig != nil && len(c.HostConfig.PortBindings) > 0
-	out.Started, _ = time.Parse(time.RFC3339Nano, s.StartedAt) // one that was never started has none
+	out.Started, _ = time.Parse(time.RFC3339Nano, s.StartedAt) // zero if it was never started
 	switch {
 	case s.Restarting || ended(s):
 		out.LastExit = describeExit(strconv.Itoa(s.ExitCode), s.OOMKilled)
@@ -119,22 +119,22 @@ func stateOf(c container.InspectResponse) inventory.ContainerState {
 	return out
 }
 
-// looks remembers how containers were when they were looked at, for as long as the engine's events tell of every change:
-// a pass over a thousand containers that nothing has happened to is one question then. The zero value is ready.
+// looks caches container inspections while the engine's event stream reports every change, so that a pass over a
+// thousand unchanged containers takes a single request. The zero value is ready to use.
 type looks struct {
 	mu       sync.Mutex
 	watching bool
-	since    time.Time // when watching began last
-	epoch    uint64    // grows with every change
+	since    time.Time // when the current event stream started
+	epoch    uint64    // incremented on every change
 	by       map[string]look
 }
 
 type look struct {
-	listed string // how the list has it
+	listed string // see listedAs
 	c      container.InspectResponse
 }
 
-// listedAs is what a list tells of a container that may change.
+// listedAs returns the fields of a container's list entry that may change.
 func listedAs(l container.Summary) string {
 	health := l.Status[strings.LastIndexByte(l.Status, '(')+1:] // such as "healthy)" in "Up 2 hours (healthy)"
 	if !strings.HasSuffix(health, ")") {
@@ -143,7 +143,7 @@ func listedAs(l container.Summary) string {
 	return fmt.Sprint(l.State, l.Names, l.Ports, health)
 }
 
-// watch says whether the engine's events come from now on. Whatever was seen before that is forgotten.
+// watch records whether the event stream is connected, and clears the cache.
 func (l *looks) watch(on bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -154,7 +154,8 @@ func (l *looks) watch(on bool) {
 	l.epoch++
 }
 
-// missed reports whether something happened at a time from which no events came, although there was a watch before.
+// missed reports whether at falls before or outside the current event stream. It is false if there has never been a
+// stream.
 func (l *looks) missed(at string) bool {
 	when, err := time.Parse(time.RFC3339Nano, at)
 	l.mu.Lock()
@@ -182,7 +183,7 @@ func (l *looks) known(s container.Summary) (container.InspectResponse, bool) {
 	return seen.c, ok && l.watching && seen.listed == listedAs(s)
 }
 
-// note remembers a look that was begun in the epoch, unless something has changed since.
+// note caches an inspection that started in the given epoch, unless something has changed since.
 func (l *looks) note(s container.Summary, c container.InspectResponse, epoch uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,11 +12,11 @@ import (
 	"kontiki/errs"
 )
 
-// message is one line of the engine's answer to a pull, load, import or build.
+// message is one line of the engine's response to a pull, load, import or build.
 type message struct {
 	ID       string `json:"id"` // layer
 	Status   string `json:"status"`
-	Stream   string `json:"stream"` // what a load says
+	Stream   string `json:"stream"` // output of a load
 	Progress struct {
 		Current int64 `json:"current"`
 		Total   int64 `json:"total"`
@@ -24,7 +24,7 @@ type message struct {
 	Error string `json:"error"`
 }
 
-// messages reads the answer to its end. An error that the engine reports in it is of type engineError.
+// messages calls each for every message in the response. An error in the stream is returned as an engineError.
 func messages(r io.Reader, each func(message)) error {
 	for lines := json.NewDecoder(r); ; {
 		var m message
@@ -32,7 +32,7 @@ func messages(r io.Reader, each func(message)) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return fmt.Errorf("read the engine's answer: %w", err)
+			return fmt.Errorf("read the Docker engine's response: %w", err)
 		case m.Error != "":
 			return engineError(m.Error)
 		}
@@ -40,13 +40,13 @@ func messages(r io.Reader, each func(message)) error {
 	}
 }
 
-// engineError is what the engine says went wrong after it had begun to answer.
+// engineError is an error that the engine reports after its response has started.
 type engineError string
 
 func (e engineError) Error() string { return string(e) }
 
-// watch ends the context when nothing has moved for the limit. Whoever moves something calls moved; stalled reports
-// whether it has come to that.
+// watch returns a context that is canceled if the watchdog's moved method is not called within the limit. stalled
+// reports whether that happened.
 func watch(ctx context.Context, limit time.Duration) (watched context.Context, w *watchdog) {
 	watched, cancel := context.WithCancel(ctx)
 	w = &watchdog{limit: limit, cancel: cancel}
@@ -70,7 +70,7 @@ func (w *watchdog) moved() {
 	}
 }
 
-// rest lets time pass until something has moved.
+// rest suspends the watchdog until the next call of moved.
 func (w *watchdog) rest() { w.timer.Stop() }
 
 func (w *watchdog) stop() {
@@ -78,7 +78,7 @@ func (w *watchdog) stop() {
 	w.cancel()
 }
 
-// reader tells the watchdog of what is read.
+// reader returns a reader that resets the watchdog on every read.
 func (w *watchdog) reader(r io.Reader) io.Reader {
 	return readFunc(func(b []byte) (int, error) {
 		n, err := r.Read(b)
@@ -91,14 +91,14 @@ type readFunc func([]byte) (int, error)
 
 func (f readFunc) Read(b []byte) (int, error) { return f(b) }
 
-// transfer makes a call that may take as long as it moves. Its error is of the codes of call.
+// transfer runs a call that times out only if it stops making progress. It returns the same error codes as call.
 func (e *Engine) transfer(ctx context.Context, action string, f func(context.Context, *watchdog) error) error {
 	watched, dog := watch(ctx, e.limits.idle)
 	defer dog.stop()
 	err := f(watched, dog)
 	if err != nil && dog.stalled.Load() {
 		return errs.New(errs.DockerTimeout, "%s: no progress for %s: %w", action, e.limits.idle, err).
-			WithHint("check whether the engine works: docker info")
+			WithHint("check that Docker is working: docker info")
 	}
 	return engineFailed(action, err)
 }

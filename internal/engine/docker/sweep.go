@@ -15,11 +15,11 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// SweepBuilds removes the images without a name that this node's builds have left, such as one whose deployment was built anew,
-// and the steps that versions before BuildKit kept. Builds under way in this process are left alone. What a build that was cut off
-// has left in BuildKit's cache counts from then on.
+// SweepBuilds removes the dangling images of this node's builds, such as those of rebuilt deployments, and the
+// intermediate images of versions before BuildKit. It skips builds that are running in this process. It also records
+// the cache entries of interrupted builds.
 func (e *Engine) SweepBuilds(ctx context.Context) error {
-	if err := e.removeStepContainers(ctx); err != nil { // before the images that they are of
+	if err := e.removeStepContainers(ctx); err != nil { // before the images that they use
 		return err
 	}
 	images, err := e.dangling(ctx, "")
@@ -40,18 +40,18 @@ func (e *Engine) SweepBuilds(ctx context.Context) error {
 	return e.noteCache(ctx)
 }
 
-// removeStepContainers removes the containers in which versions before BuildKit ran steps, and that were left when such a version was
-// killed. What somebody makes from an image that was built here has its labels too: how it runs tells whether it was a step.
+// removeStepContainers removes the build step containers that a killed version before BuildKit left behind. Containers
+// that users create from a built image have the same labels, so steps are recognized by their host configuration.
 func (e *Engine) removeStepContainers(ctx context.Context) error {
 	var listed []container.Summary
-	err := call(ctx, e.limits.call, "list the steps of builds", func(ctx context.Context) (err error) {
+	err := call(ctx, e.limits.call, "list build step containers", func(ctx context.Context) (err error) {
 		listed, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: filters.NewArgs(filters.Arg("label", labelBuild),
 			filters.Arg("status", "created"), filters.Arg("status", "exited"), filters.Arg("status", "dead"))})
 		return err
 	})
 	for _, l := range listed {
 		if !strings.HasPrefix(l.Labels[labelBuild], e.buildMark("")) || l.Labels[labelManaged] != "" && !copied(l.Labels, l.ImageID) {
-			continue // an application's may be many
+			continue // skip application containers, which may be many
 		}
 		c, err := e.inspect(ctx, l.ID)
 		if cerrdefs.IsNotFound(err) {
@@ -63,17 +63,17 @@ func (e *Engine) removeStepContainers(ctx context.Context) error {
 		if h := c.HostConfig; h == nil || h.LogConfig.Type != "none" || h.CPUPeriod != buildPeriod || h.CPUQuota <= 0 {
 			continue
 		}
-		err = call(ctx, e.limits.call, "remove the step "+l.ID, func(ctx context.Context) error {
+		err = call(ctx, e.limits.call, "remove build step container "+l.ID, func(ctx context.Context) error {
 			return e.api.ContainerRemove(ctx, l.ID, container.RemoveOptions{RemoveVolumes: true})
 		})
-		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // it goes at this moment, or runs again
+		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // it is being removed or is running again
 			return err
 		}
 	}
 	return err
 }
 
-// ifIdle runs f unless the project is being built, and keeps builds from beginning meanwhile.
+// ifIdle runs f unless the project is being built, and blocks new builds meanwhile.
 func (e *Engine) ifIdle(project string, f func() error) error {
 	p := part{role: roleBuild, project: project}
 	t, err := e.tracked(p)
@@ -93,7 +93,7 @@ func (e *Engine) ifIdle(project string, f func() error) error {
 	}
 }
 
-// sweepStages removes what builds have left once the project has no image any more.
+// sweepStages removes a project's build leftovers once it has no tagged image.
 func (e *Engine) sweepStages(ctx context.Context, project string) error {
 	images, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository(project)))})
 	if err != nil || len(images) > 0 {
@@ -102,7 +102,7 @@ func (e *Engine) sweepStages(ctx context.Context, project string) error {
 	return e.ifIdle(project, func() error { return errors.Join(e.removeStages(ctx, project), e.dropCache(ctx, project)) })
 }
 
-// removeStages removes the project's nameless images that nothing was built on, then those of which that is true then, and so on.
+// removeStages removes the project's dangling images repeatedly, until no more can be removed.
 func (e *Engine) removeStages(ctx context.Context, project string) error {
 	var tried []string
 	for {
@@ -128,7 +128,7 @@ func (e *Engine) removeStages(ctx context.Context, project string) error {
 	}
 }
 
-// removeStage removes one image and nothing it was built on, and reports whether it is gone. That it is needed is no error.
+// removeStage removes one image, but not its parents, and reports whether it is gone. An image in use is not an error.
 func (e *Engine) removeStage(ctx context.Context, id string) (gone bool, err error) {
 	if err := fault.Point("docker.sweep.before"); err != nil {
 		return false, err
@@ -146,13 +146,13 @@ func (e *Engine) removeStage(ctx context.Context, id string) (gone bool, err err
 	return err == nil, err
 }
 
-// tidying is how often pulls that were cut off are looked after.
+// tidying is the interval for cleaning up interrupted pulls.
 const tidying = 5 * time.Second
 
-// Tidy removes what builds have left that were cut off, and settles such pulls now and then, until ctx ends.
+// Tidy removes the leftovers of interrupted builds, then periodically cleans up interrupted pulls until ctx is done.
 func (e *Engine) Tidy(ctx context.Context, needed func(names []string) bool) {
 	if err := e.SweepBuilds(ctx); err != nil && ctx.Err() == nil {
-		e.cfg.Logger.Warn("the remains of interrupted builds cannot be removed", "error", err)
+		e.cfg.Logger.Warn("cannot clean up interrupted builds", "error", err)
 	}
 	tick := time.NewTicker(tidying)
 	defer tick.Stop()
@@ -163,7 +163,7 @@ func (e *Engine) Tidy(ctx context.Context, needed func(names []string) bool) {
 			return
 		}
 		if err := e.settlePulls(ctx, pullsEnd, needed); err != nil && ctx.Err() == nil {
-			e.cfg.Logger.Warn("images of interrupted pulls cannot be cleaned up", "error", err)
+			e.cfg.Logger.Warn("cannot clean up interrupted pulls", "error", err)
 		}
 	}
 }

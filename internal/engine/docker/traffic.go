@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// traffic counts the requests this process passes to one container.
+// traffic counts the requests that this process proxies to one container.
 type traffic struct {
 	mu       sync.Mutex
 	inFlight int
-	last     time.Time // a request began or ended
+	last     time.Time // when a request last started or ended
 }
 
 func (t *traffic) begin() { t.count(1) }
@@ -29,8 +29,8 @@ func (t *traffic) underWay() bool {
 	return t.inFlight > 0
 }
 
-// quiet waits until no request has been under way for the pause, counted from now at the earliest: other nodes may learn
-// only now that they need not send any. It reports whether it came to that before the limit; an error is the context's.
+// quiet waits until no request has been in flight for pause, counted from now at the earliest, because other nodes may
+// still be routing here. It reports whether that happened within limit. The error is the context's.
 func (t *traffic) quiet(ctx context.Context, pause, limit time.Duration) (bool, error) {
 	began := time.Now()
 	for {
@@ -50,7 +50,7 @@ func (t *traffic) quiet(ctx context.Context, pause, limit time.Duration) (bool, 
 	}
 }
 
-// toQuiet gives how long it is at least until no request has been under way for the pause.
+// toQuiet returns how long to wait before checking again whether the container has been idle for pause.
 func (t *traffic) toQuiet(began time.Time, pause time.Duration) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()

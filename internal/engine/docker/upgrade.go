@@ -11,20 +11,20 @@ import (
 	"github.com/docker/docker/client"
 )
 
-// upgraded is a connection on which the engine speaks another protocol than HTTP now.
+// upgraded is an engine connection that has switched from HTTP to another protocol.
 type upgraded struct {
 	net.Conn
-	r *bufio.Reader // may have the beginning of what it says
+	r *bufio.Reader // may have buffered the first bytes
 }
 
 func (u *upgraded) Read(b []byte) (int, error) { return u.r.Read(b) }
 
-// upgrade has the engine speak another protocol on a connection of its own. The wait for its answer ends with the context, which
-// that of the Docker client's DialHijack does not.
+// upgrade opens a connection to the engine and switches it to another protocol. Unlike the Docker client's DialHijack,
+// it stops waiting when ctx is done.
 func (e *Engine) upgrade(ctx context.Context, path, proto string, meta map[string][]string) (net.Conn, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+client.DummyHost+path, http.NoBody)
 	if err != nil {
-		return nil, fmt.Errorf("ask the engine for %s: %w", path, err)
+		return nil, fmt.Errorf("request %s from the Docker engine: %w", path, err)
 	}
 	for name, values := range meta {
 		req.Header[http.CanonicalHeaderKey(name)] = values
@@ -42,7 +42,7 @@ func (e *Engine) upgrade(ctx context.Context, path, proto string, meta map[strin
 		err = ctx.Err()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("ask the engine for %s: %w", path, err), conn.Close())
+		return nil, errors.Join(fmt.Errorf("request %s from the Docker engine: %w", path, err), conn.Close())
 	}
 	return u, nil
 }
@@ -57,7 +57,7 @@ func (u *upgraded) ask(req *http.Request) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusSwitchingProtocols {
-		return fmt.Errorf("it answered %s", res.Status)
+		return fmt.Errorf("unexpected status %s", res.Status)
 	}
 	return nil
 }

@@ -12,14 +12,15 @@ import (
 	"kontiki/internal/engine"
 )
 
-// measuredAtOnce is how many containers are measured at the same time. Older engines, such as Docker 20.10, answer with their next round
-// over all containers that are asked about, up to a second later: that is waiting, not work.
+// measuredAtOnce is the number of containers measured concurrently. Older engines, such as Docker 20.10, respond only
+// at their next sampling round, up to a second later, so the time is spent waiting.
 const measuredAtOnce = 32
 
-// Usage tells what this node's containers use that run. One that does not tell in time is among them all the same, without figures.
+// Usage returns the resource usage of this node's running containers. A container that times out is listed without
+// figures.
 func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 	var out engine.Usage
-	err := call(ctx, e.limits.call, "ask the engine for its version", func(ctx context.Context) error {
+	err := call(ctx, e.limits.call, "query the Docker engine's version", func(ctx context.Context) error {
 		v, err := e.api.ServerVersion(ctx)
 		out.Engine = strings.TrimSpace("docker " + v.Version)
 		return err
@@ -53,7 +54,7 @@ func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 	return out, nil
 }
 
-// measure fills in what a container uses. It leaves it as it is when the engine does not tell.
+// measure fills in a container's usage, or leaves it unchanged if the engine does not report it.
 func (e *Engine) measure(ctx context.Context, listed container.Summary, use *engine.Use) {
 	ctx, cancel := context.WithTimeout(ctx, e.limits.stats)
 	defer cancel()
@@ -62,10 +63,10 @@ func (e *Engine) measure(ctx context.Context, listed container.Summary, use *eng
 		return
 	}
 	stats, err := e.stats(ctx, listed.ID)
-	if err != nil || stats.Read.IsZero() || stats.MemoryStats.Usage == 0 { // it has just ended
+	if err != nil || stats.Read.IsZero() || stats.MemoryStats.Usage == 0 { // it has just exited
 		return
 	}
-	use.Started, _ = time.Parse(time.RFC3339Nano, looked[0].State.StartedAt) // it runs, and so it has one
+	use.Started, _ = time.Parse(time.RFC3339Nano, looked[0].State.StartedAt) // always set for a running container
 	use.Read, use.CPU = stats.Read, time.Duration(stats.CPUStats.CPUUsage.TotalUsage)
 	use.Memory = withoutCache(stats.MemoryStats)
 	if h := looked[0].HostConfig; h != nil {
@@ -74,7 +75,7 @@ func (e *Engine) measure(ctx context.Context, listed container.Summary, use *eng
 }
 
 func (e *Engine) stats(ctx context.Context, id string) (out container.StatsResponse, err error) {
-	err = call(ctx, e.limits.stats, "ask what container "+id+" uses", func(ctx context.Context) error {
+	err = call(ctx, e.limits.stats, "read container "+id+" stats", func(ctx context.Context) error {
 		res, err := e.api.ContainerStatsOneShot(ctx, id)
 		if err != nil {
 			return err
@@ -85,8 +86,8 @@ func (e *Engine) stats(ctx context.Context, id string) (out container.StatsRespo
 	return out, err
 }
 
-// withoutCache gives the memory that `docker stats` shows: files that are only cached are given back when something needs the room. The
-// name of their sum depends on the version of cgroups.
+// withoutCache returns the memory usage as `docker stats` shows it, without the reclaimable page cache. The name of
+// that counter depends on the cgroup version.
 func withoutCache(m container.MemoryStats) int64 {
 	cached, v1 := m.Stats["total_inactive_file"]
 	if !v1 {

@@ -14,18 +14,18 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// The labels of volumes beside those of the project and of the deployment that they were made for.
+// Volume labels, in addition to those of the project and of the deployment that created the volume.
 const (
-	labelVolume = "kontiki.volume" // the name that specs call it by
-	labelIndex  = "kontiki.index"  // of the log entry that created the deployment
+	labelVolume = "kontiki.volume" // its name in the spec
+	labelIndex  = "kontiki.index"  // log index at which the deployment was created
 )
 
 func (e *Engine) volumeLabels(project string) map[string]string {
 	return map[string]string{labelCluster: e.cfg.ClusterID, labelNode: e.cfg.NodeID, labelProject: project, labelManaged: "true"}
 }
 
-// RemoveVolumes removes those of the project's volumes on this node that keep refuses, with what is in them. Those that do
-// not say what they were made for stay. One that a container has is errs.Unavailable. Absent is success.
+// RemoveVolumes removes the project's volumes on this node for which keep returns false, including their data. Volumes
+// without an origin label are kept. A volume in use is errs.Unavailable. A missing volume is not an error.
 func (e *Engine) RemoveVolumes(ctx context.Context, project string, keep func(v agent.Volume) bool) error {
 	if err := fsm.CheckName("project", project); err != nil {
 		return err
@@ -50,15 +50,15 @@ func (e *Engine) RemoveVolumes(ctx context.Context, project string, keep func(v 
 // volumesOf lists the project's volumes on this node.
 func (e *Engine) volumesOf(ctx context.Context, project string) ([]*volume.Volume, error) {
 	var listed volume.ListResponse
-	err := call(ctx, e.limits.call, "look for volumes of project "+project, func(ctx context.Context) (err error) {
+	err := call(ctx, e.limits.call, "list the volumes of project "+project, func(ctx context.Context) (err error) {
 		listed, err = e.api.VolumeList(ctx, volume.ListOptions{Filters: labelled(e.volumeLabels(project))})
 		return err
 	})
 	return listed.Volumes, err
 }
 
-// createVolume makes the project's volume be there and gives it as it is. data names another one whose data it is to stand for, "" for
-// none; one that is there stays what it was made for.
+// createVolume creates the project's volume unless it exists, and returns it. data names an anonymous volume that holds
+// its data, or is "". An existing volume keeps its labels.
 func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data string) (volume.Volume, error) {
 	if err := fault.Point("docker.volume.before"); err != nil {
 		return volume.Volume{}, err
@@ -72,7 +72,7 @@ func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data
 	}
 	var v volume.Volume
 	err := call(ctx, e.limits.call, "create volume "+full, func(ctx context.Context) (err error) {
-		v, err = e.api.VolumeCreate(ctx, volume.CreateOptions{Name: full, Labels: labels}) // gives the one that is there
+		v, err = e.api.VolumeCreate(ctx, volume.CreateOptions{Name: full, Labels: labels}) // returns the existing volume, if any
 		return err
 	})
 	if err != nil {
@@ -80,14 +80,14 @@ func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data
 	}
 	for k, want := range ours {
 		if v.Labels[k] != want {
-			return v, errs.New(errs.Conflict, "the name %s, which project %q needs, is taken by a volume that is not Kontiki's", full, d.Project).
-				WithHint("remove that Docker volume, or give the volume another name in the project file")
+			return v, errs.New(errs.Conflict, "the name %s, which project %q needs, is in use by a volume that Kontiki does not manage", full, d.Project).
+				WithHint("remove that Docker volume, or rename the volume in the project file")
 		}
 	}
 	return v, fault.Point("docker.volume.after")
 }
 
-// removeVolume removes a volume with what is in it, and before it the one whose data it stands for.
+// removeVolume removes a volume, after the anonymous volume that holds its data, if any.
 func (e *Engine) removeVolume(ctx context.Context, project, name string) error {
 	var v volume.Volume
 	err := call(ctx, e.limits.call, "inspect volume "+name, func(ctx context.Context) (err error) {
@@ -112,7 +112,7 @@ func (e *Engine) dropVolume(ctx context.Context, project, name string) error {
 	err := call(ctx, e.limits.call, "remove volume "+name, func(ctx context.Context) error { return e.api.VolumeRemove(ctx, name, false) })
 	switch {
 	case cerrdefs.IsConflict(err):
-		return errs.New(errs.Unavailable, "volume %s of project %q is in use by a container that is to be removed: %w", name, project, err)
+		return errs.New(errs.Unavailable, "volume %s of project %q is in use by a container that is being removed: %w", name, project, err)
 	case err != nil && !cerrdefs.IsNotFound(err):
 		return err
 	}

@@ -19,11 +19,12 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// The data of volumes are read and written by a container of Kontiki's own image, which has nothing but them: so it works with engines on other
-// machines and without rights on this one, and files keep their owners. It goes with its process, whose input or output ends with this one.
+// Volume data is read and written by a helper container of Kontiki's own image, which mounts only the volumes. This
+// works with remote engines and without local privileges, and preserves file owners. The container exits when its input
+// or output closes, so it ends with this process.
 const volumesMount = "/volumes"
 
-// Containers that copy have a role of their own, and say which process they are of.
+// Helper containers have their own role, and a label with the process that created them.
 const (
 	roleCopy     = "copy"
 	labelProcess = "kontiki.process"
@@ -31,11 +32,11 @@ const (
 
 func (e *Engine) process() string { return strconv.FormatInt(e.opened.UnixNano(), 36) }
 
-// copyCapabilities are what it takes to read and to write the files of others.
+// copyCapabilities are the capabilities needed to read and write other users' files.
 var copyCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID"}
 
-// ReadVolumes writes what the project has in volumes on this node, as volume.Pack does, and gives their names; none when there are none, and
-// nothing is written then. The containers that have them are paused meanwhile. After an error, discard what was written.
+// ReadVolumes writes the project's volumes on this node in the format of volume.Pack and returns their names. It writes
+// nothing if there are none. Containers that use them are paused meanwhile. After an error, discard the output.
 func (e *Engine) ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error) {
 	all, err := e.volumesOf(ctx, project)
 	if err != nil {
@@ -69,7 +70,7 @@ func (e *Engine) ReadVolumes(ctx context.Context, project string, w io.Writer) (
 	})
 }
 
-// SweepCopies implements containers.Engine.
+// SweepCopies implements engine.Engine.
 func (e *Engine) SweepCopies(ctx context.Context) error {
 	copies, err := e.listed(ctx, part{role: roleCopy})
 	failed := []error{err}
@@ -80,7 +81,7 @@ func (e *Engine) SweepCopies(ctx context.Context) error {
 		err := call(ctx, e.limits.call, "remove container "+c.ID, func(ctx context.Context) error {
 			return e.api.ContainerRemove(ctx, c.ID, container.RemoveOptions{Force: true})
 		})
-		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // it goes already
+		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // it is already being removed
 			failed = append(failed, err)
 		}
 	}
@@ -91,7 +92,7 @@ func (e *Engine) SweepCopies(ctx context.Context) error {
 		if c.State != container.StatePaused || !e.owned(c.Labels, c.ImageID, p) {
 			continue
 		}
-		t, err := e.hold(ctx, p) // a copy of this process has it until it resumes it
+		t, err := e.hold(ctx, p) // a copy in this process holds the lock until it resumes the container
 		if err != nil {
 			failed = append(failed, err)
 			continue
@@ -103,7 +104,7 @@ func (e *Engine) SweepCopies(ctx context.Context) error {
 }
 
 func (e *Engine) listed(ctx context.Context, p part) (found []container.Summary, err error) {
-	err = call(ctx, e.limits.call, "look for containers of the role "+p.role, func(ctx context.Context) (err error) {
+	err = call(ctx, e.limits.call, "list containers with the role "+p.role, func(ctx context.Context) (err error) {
 		found, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: e.filter(p)})
 		return err
 	})
@@ -125,18 +126,18 @@ func (e *Engine) withCopier(ctx context.Context, project, what string, mounts []
 	if err != nil {
 		return err
 	}
-	defer func() { // also one that never ran, or does not end
+	defer func() { // also if it never started or does not exit
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.limits.call)
 		defer cancel()
 		if err := e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true}); err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) {
-			e.cfg.Logger.Warn("a container that copied volumes cannot be removed", "container", id, "node", e.cfg.NodeID, "error", err)
+			e.cfg.Logger.Warn("cannot remove a volume copy container", "container", id, "node", e.cfg.NodeID, "error", err)
 		}
 		e.dropServerImage(ctx, img)
 	}()
 	return run(id)
 }
 
-// createCopier makes a container that copies volumes. The engine removes it when it ends, also when this process is gone by then.
+// createCopier creates a helper container. The engine removes it when it exits, even if this process is gone by then.
 func (e *Engine) createCopier(ctx context.Context, project, img, what string, mounts []mount.Mount) (id string, err error) {
 	labels := e.labels(part{role: roleCopy, project: project})
 	labels[labelProcess] = e.process()
@@ -144,7 +145,7 @@ func (e *Engine) createCopier(ctx context.Context, project, img, what string, mo
 	if what == "pack" {
 		line = append(line, "--confirmed")
 	}
-	err = call(ctx, e.limits.call, "create a container that copies volumes", func(ctx context.Context) error {
+	err = call(ctx, e.limits.call, "create a volume copy container", func(ctx context.Context) error {
 		made, err := e.api.ContainerCreate(ctx, &container.Config{Image: img, Labels: labels, Entrypoint: []string{binaryPath}, Cmd: line, User: "0:0",
 			AttachStdin: true, OpenStdin: true, StdinOnce: true, AttachStdout: true, AttachStderr: true, NetworkDisabled: true, Env: []string{softMemory}},
 			&container.HostConfig{Mounts: mounts, NetworkMode: "none", CapDrop: []string{"ALL"}, CapAdd: copyCapabilities, SecurityOpt: []string{"no-new-privileges:true"},
@@ -155,18 +156,18 @@ func (e *Engine) createCopier(ctx context.Context, project, img, what string, mo
 	return id, err
 }
 
-// stream runs a container with its input or output, and fails when it does.
+// stream runs a container with the given input or output, and returns an error if it fails.
 func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Writer) error {
 	at, err := e.api.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: true, Stdout: true, Stderr: true})
 	if err != nil {
-		return engineFailed("attach to a container that copies volumes", err)
+		return engineFailed("attach to a volume copy container", err)
 	}
 	defer at.Close()
-	stop := context.AfterFunc(ctx, at.Close) // nothing else ends a connection that was taken over
+	stop := context.AfterFunc(ctx, at.Close) // a hijacked connection ignores the context
 	defer stop()
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	exit := e.exitOf(waiting, id) // before it starts: nobody can look at it after its end
+	exit := e.exitOf(waiting, id) // before the start, because the container is removed as soon as it exits
 	if err := e.start(ctx, id); err != nil {
 		return err
 	}
@@ -181,7 +182,7 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 			if err == nil {
 				err = at.CloseWrite()
 			} else {
-				at.Close() // an end would look like the archive's
+				at.Close() // a clean EOF would look like the end of the archive
 			}
 			sent <- err
 		}()
@@ -189,17 +190,18 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 	if _, err = stdcopy.StdCopy(to, (*said)(to), at.Reader); err != nil {
 		at.Close()
 	} else if err = e.ended(ctx, exit, to); ctx.Err() != nil {
-		err = nil // that it was cut off is said below
+		err = nil // the cancellation is reported below
 	}
-	return errors.Join(err, <-sent, ctx.Err()) // its end counts first, for it says why the input broke
+	return errors.Join(err, <-sent, ctx.Err()) // the container's error comes first, because it explains a broken input
 }
 
-// receipt takes what a container writes. One that packs waits with its end until it is confirmed that all has come: it says how much that is.
+// receipt receives a container's output. A packing container reports its byte count on stderr, and exits only after
+// receipt confirms that it has all of them.
 type receipt struct {
 	out     io.Writer
 	got     int64
 	said    bytes.Buffer // on standard error
-	confirm func() error // nil when nothing is to be confirmed, or that was done
+	confirm func() error // nil if no confirmation is needed or it has been sent
 }
 
 func (r *receipt) Write(b []byte) (int, error) {
@@ -217,7 +219,7 @@ func (r *receipt) check() error {
 	return confirm()
 }
 
-// said is the receipt's side for standard error.
+// said is the receipt's writer for standard error.
 type said receipt
 
 func (s *said) Write(b []byte) (int, error) {
@@ -225,13 +227,13 @@ func (s *said) Write(b []byte) (int, error) {
 	return len(b), (*receipt)(s).check()
 }
 
-// exit is how a container has ended.
+// exit is a container's exit status.
 type exit struct {
 	code int64
-	err  error // it is not known
+	err  error // set if the status is unknown
 }
 
-// exitOf waits for the end of a container that is then removed.
+// exitOf returns a channel that receives the exit status of an auto-removed container.
 func (e *Engine) exitOf(ctx context.Context, id string) <-chan exit {
 	out := make(chan exit, 1)
 	ended, failed := e.api.ContainerWait(ctx, id, container.WaitConditionRemoved)
@@ -240,13 +242,13 @@ func (e *Engine) exitOf(ctx context.Context, id string) <-chan exit {
 		case r := <-ended:
 			out <- exit{code: r.StatusCode}
 		case err := <-failed:
-			out <- exit{err: engineFailed("wait for a container that copies volumes", err)}
+			out <- exit{err: engineFailed("wait for a volume copy container", err)}
 		}
 	}()
 	return out
 }
 
-// ended waits for the end of a container that has closed its output, and says why it failed.
+// ended waits for a container that has closed its output to exit, and returns its failure, if any.
 func (e *Engine) ended(ctx context.Context, end <-chan exit, r *receipt) error {
 	limit := time.NewTimer(e.limits.call)
 	defer limit.Stop()
@@ -256,13 +258,13 @@ func (e *Engine) ended(ctx context.Context, end <-chan exit, r *receipt) error {
 		case x.err != nil:
 			return x.err
 		case x.code != 0:
-			return errs.New(errs.DockerError, "copy volumes: %s", errs.Clip(strings.TrimSpace(r.said.String()))).WithHint("see that the engine's disk has room")
+			return errs.New(errs.DockerError, "copy volumes: %s", errs.Clip(strings.TrimSpace(r.said.String()))).WithHint("check that Docker has enough free disk space")
 		case r.confirm != nil:
-			return errs.New(errs.DockerError, "copy volumes: only %d bytes have come from the engine", r.got).WithHint("try again")
+			return errs.New(errs.DockerError, "copy volumes: received only %d bytes from the Docker engine", r.got).WithHint("try again")
 		}
 		return nil
 	case <-limit.C:
-		return errs.New(errs.DockerTimeout, "a container that copies volumes does not end")
+		return errs.New(errs.DockerTimeout, "timed out waiting for a volume copy container to exit")
 	case <-ctx.Done():
 		return ctx.Err()
 	}

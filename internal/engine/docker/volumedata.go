@@ -12,13 +12,13 @@ import (
 	"kontiki/fsm"
 )
 
-// What a container writes at a VOLUME of its image the engine keeps in a volume without a name, which goes with the container. A
-// deployment that keeps such data has a volume of the project for each path. Of a container from before there were those, the nameless
-// volume is taken over where it is: the project's volume is made with a label that names it, and stands for it from then on. So nothing
-// is copied, and there is no half of it: the label is there from the volume's first moment or not at all.
+// The engine stores data written to an image's VOLUME path in an anonymous volume, which is removed with the container.
+// A deployment that keeps such data has a project volume for each path. For older containers, the anonymous volume is
+// adopted in place: the project volume is created with labelData, which names it, and points to it from then on.
+// Nothing is copied, and the adoption is atomic because the label is set at creation.
 const labelData = "kontiki.data"
 
-// Volumes gives the paths that an image declares as VOLUME. Not here: errs.ImageMissing.
+// Volumes returns the paths that an image declares with VOLUME. It returns errs.ImageMissing if the image is absent.
 func (e *Engine) Volumes(ctx context.Context, ref fsm.ImageRef) ([]string, error) {
 	img, err := e.needImage(ctx, ref)
 	if err != nil || img.Config == nil {
@@ -32,8 +32,8 @@ func (e *Engine) Volumes(ctx context.Context, ref fsm.ImageRef) ([]string, error
 	return paths, nil
 }
 
-// KeepData makes what the deployment's containers have in nameless volumes, where its spec has a volume for the image's data, the
-// project's. It is done before a container that is to have them is made, and before the old one stops.
+// KeepData adopts the anonymous volumes of the deployment's containers as project volumes, for the image volumes listed
+// in the spec. It must run before the old container stops and before a new one is created.
 func (e *Engine) KeepData(ctx context.Context, d *fsm.Deployment) error {
 	if len(d.Spec.Container.ImageData()) == 0 {
 		return nil
@@ -63,8 +63,8 @@ func (e *Engine) KeepData(ctx context.Context, d *fsm.Deployment) error {
 	return nil
 }
 
-// ensureMounts makes the deployment's volumes be there, and has the container get those that are for its image's data. They are no part
-// of what its configuration is judged by: a container that has such data in a nameless volume is as good.
+// ensureMounts creates the deployment's volumes and adds the mounts for its image volumes to the blueprint. Those are
+// not part of the configuration digest, so a container with the data in an anonymous volume still matches.
 func (e *Engine) ensureMounts(ctx context.Context, d *fsm.Deployment, want blueprint) error {
 	for _, v := range d.Spec.Container.Volumes {
 		made, err := e.createVolume(ctx, d, v.Name, "")
@@ -78,7 +78,7 @@ func (e *Engine) ensureMounts(ctx context.Context, d *fsm.Deployment, want bluep
 	return nil
 }
 
-// dataOf gives the engine's name of the volume that has the data.
+// dataOf returns the engine's name of the volume that holds v's data.
 func dataOf(v volume.Volume) string {
 	if of := v.Labels[labelData]; of != "" {
 		return of
@@ -86,7 +86,7 @@ func dataOf(v volume.Volume) string {
 	return v.Name
 }
 
-// holdsData reports whether a container has a nameless volume that was taken over: it must not go with the container.
+// holdsData reports whether a container has an adopted anonymous volume, which must not be removed with it.
 func (e *Engine) holdsData(ctx context.Context, p part, id string) (bool, error) {
 	c, err := e.inspect(ctx, id)
 	if cerrdefs.IsNotFound(err) {

@@ -10,8 +10,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// FillVolumes puts what ReadVolumes has written into the volumes that the deployment is to have, in place of what they have. No container may
-// have them yet. After an error it can be done again.
+// FillVolumes replaces the content of the deployment's volumes with the output of ReadVolumes. No container may be
+// using them. It can be retried after an error.
 func (e *Engine) FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error {
 	var mounts []mount.Mount
 	for _, name := range names {

@@ -24,7 +24,7 @@ const (
 	standInPrefix  = "data:"                       // begins the ID of a volume whose data is in an anonymous one; see labelData
 )
 
-// FindVolumes implements containers.Engine.
+// FindVolumes implements engine.Engine.
 func (e *Engine) FindVolumes(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error) {
 	out := make([]fsm.FoundVolume, len(names))
 	for i, name := range names {

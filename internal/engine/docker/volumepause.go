@@ -183,7 +183,7 @@ func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount
 	var found []container.Summary
 	labels := e.volumeLabels(project)
 	labels[labelRole] = roleApp
-	err = call(ctx, e.limits.call, "look for the containers of project "+project, func(ctx context.Context) (err error) {
+	err = call(ctx, e.limits.call, "list the containers of project "+project, func(ctx context.Context) (err error) {
 		found, err = e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(labels)})
 		return err
 	})

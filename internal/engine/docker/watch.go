@@ -15,20 +15,19 @@ import (
 const (
 	firstReconnect = 100 * time.Millisecond
 	mostReconnect  = 3 * time.Second
-	// heartbeat is how often the engine is asked whether it still answers: of one that hangs the stream of events only
-	// falls silent.
+	// heartbeat is the interval for pinging the engine. The event stream of a hung engine just goes silent.
 	heartbeat = 5 * time.Second
 )
 
-// Watch tells of changes until ctx ends, one at a time. Where containers were is forgotten with what happens to them, so
-// that nobody is sent to a port that is another container's by now.
+// Watch calls tell for each change, one at a time, until ctx is done. It also invalidates cached endpoints, so that no
+// request goes to a port that another container has taken over.
 func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
-	lost := "" // why the engine could not be listened to
+	lost := "" // why the event stream failed
 	for pause := firstReconnect; ctx.Err() == nil; pause = min(2*pause, mostReconnect) {
 		err := e.listen(ctx, func() {
 			pause = firstReconnect
 			if lost != "" {
-				tell(engine.Change{All: true, Back: true, What: "the engine answers again"})
+				tell(engine.Change{All: true, Back: true, What: "the Docker engine has recovered"})
 			}
 			lost = ""
 		}, tell)
@@ -38,8 +37,8 @@ func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
 		e.forgetPlaces()
 		if lost == "" {
 			lost = err.Error()
-			e.cfg.Logger.Warn("the node receives no events from its Docker engine", "node", e.cfg.NodeID, "error", err)
-			tell(engine.Change{All: true, What: "the engine cannot be reached: " + lost})
+			e.cfg.Logger.Warn("lost the Docker engine's event stream", "node", e.cfg.NodeID, "error", err)
+			tell(engine.Change{All: true, What: "the Docker engine is unreachable: " + lost})
 		}
 		select {
 		case <-time.After(pause):
@@ -49,7 +48,7 @@ func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
 	e.looks.watch(false)
 }
 
-// listen passes events on until the stream breaks; began is called when it stands.
+// listen forwards events until the stream fails. It calls began once the stream is connected.
 func (e *Engine) listen(ctx context.Context, began func(), tell func(engine.Change)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -63,7 +62,7 @@ func (e *Engine) listen(ctx context.Context, began func(), tell func(engine.Chan
 		return err
 	}
 	if err := e.replayExits(ctx); err != nil {
-		e.cfg.Logger.Debug("earlier exits of containers are not known", "node", e.cfg.NodeID, "error", err)
+		e.cfg.Logger.Debug("cannot read earlier container exits", "node", e.cfg.NodeID, "error", err)
 	}
 	e.looks.watch(true)
 	defer e.looks.watch(false)
@@ -78,9 +77,9 @@ func (e *Engine) listen(ctx context.Context, began func(), tell func(engine.Chan
 			}
 		case err := <-failed:
 			if err == nil {
-				err = errors.New("the stream of events has ended")
+				err = errors.New("the event stream ended")
 			}
-			return engineFailed("listen to the engine's events", err)
+			return engineFailed("watch the Docker engine's events", err)
 		case <-tick.C:
 			if err := e.ping(ctx); err != nil {
 				return err
@@ -96,15 +95,16 @@ func (e *Engine) ping(ctx context.Context) error {
 	})
 }
 
-// changed says what an event means for us; false for what is not ours, and for what is no reason to look.
+// changed converts an event to a Change. It returns false for other owners' containers and for events that need no
+// check.
 func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, bool) {
 	id, labels := m.Actor.ID, m.Actor.Attributes
-	image := labels["image"] // as it was named when the container was made: ours by ID
+	image := labels["image"] // as given at creation; Kontiki uses the image ID
 	if m.Type == events.NetworkEventType {
 		id = labels["container"]
 		c, err := e.inspect(ctx, id)
 		if err != nil {
-			return engine.Change{}, false // one that is removed is told of by itself
+			return engine.Change{}, false // a removal has its own event
 		}
 		labels, image = c.Config.Labels, c.Image
 	}
@@ -117,7 +117,7 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	}
 	e.looks.forget(id)
 	action := string(m.Action)
-	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // noted only: who started it knows
+	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // no check needed: the caller that started it knows
 		return engine.Change{}, false
 	}
 	switch m.Action {
@@ -127,7 +127,7 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	return engine.Change{Project: p.project, Deployment: p.deployment, What: strings.TrimSpace(action)}, true
 }
 
-// partOf tells which server or application has these labels and that image.
+// partOf returns the server or application with these labels and image, and whether this node owns it.
 func (e *Engine) partOf(labels map[string]string, image string) (part, bool) {
 	p := part{role: labels[labelRole], project: labels[labelProject], deployment: labels[labelDeployment]}
 	if p.role != roleStatic && p.role != roleApp || p.role == roleApp && p.deployment == "" {
@@ -136,7 +136,7 @@ func (e *Engine) partOf(labels map[string]string, image string) (part, bool) {
 	return p, e.owned(labels, image, p)
 }
 
-// misplace has the engine asked again where the part is, unless it is known since.
+// misplace invalidates the part's cached endpoint.
 func (e *Engine) misplace(p part) {
 	e.mu.Lock()
 	t := e.parts[p]

@@ -15,9 +15,8 @@ import (
 	"kontiki/inventory"
 )
 
-// Remains lists what the engine has of Kontiki's own for this node: containers, known by their labels; images, known by the
-// names that deployments gave them, once for each project; and what builds left that is not in use. Only the state can say
-// which of them are zombies.
+// Remains lists this node's objects in the engine: containers by their labels, images by their deployment tags (once
+// per project), and unused build leftovers. Only the state can tell which of them are orphans.
 func (e *Engine) Remains(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, kind := range []struct {
@@ -42,7 +41,7 @@ func (e *Engine) Remains(ctx context.Context) ([]inventory.Zombie, error) {
 	return out, nil
 }
 
-// namedImages gives the images that deployments of this cluster gave names to.
+// namedImages returns the images that are tagged for this cluster's deployments.
 func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	images, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository("*")))})
 	if err != nil {
@@ -51,7 +50,7 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, img := range images {
 		if len(img.RepoTags) == 1 && len(img.RepoDigests) == 0 && img.Labels[labelCluster] != e.cfg.ClusterID {
-			continue // one of the machine's users, whose own name is gone: it keeps the last one
+			continue // a user's image that has lost its own tag keeps its last one
 		}
 		var projects []string
 		for _, tag := range img.RepoTags {
@@ -79,8 +78,8 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	return out, nil
 }
 
-// buildRemains gives what builds have left of projects that are not being built now. An image is there for the next build
-// as long as the project has one with a name, and stays for a container that somebody looks into it with.
+// buildRemains returns the build leftovers of projects that are not being built. They are kept as a cache while the
+// project has a tagged image, and while a container uses them.
 func (e *Engine) buildRemains(ctx context.Context) ([]inventory.Zombie, error) {
 	images, err := e.dangling(ctx, "")
 	if err != nil {
@@ -114,16 +113,16 @@ func (e *Engine) buildRemains(ctx context.Context) ([]inventory.Zombie, error) {
 	return out, nil
 }
 
-// isBuilding reports whether this process builds an image of the project now.
+// isBuilding reports whether this process is building an image of the project.
 func (e *Engine) isBuilding(project string) bool {
 	idle := false
-	_ = e.ifIdle(project, func() error { idle = true; return nil }) // of a name that is none nothing is built
+	_ = e.ifIdle(project, func() error { idle = true; return nil }) // fails only for an invalid project name
 	return !idle
 }
 
-// RemoveZombie removes a container that Remains has listed, or what builds of a project have left. It reads the labels again
-// and refuses with errs.Conflict what belongs to another node, cluster, project or deployment. A container has grace to
-// finish what it does. Absent is success.
+// RemoveZombie removes a container listed by Remains, with the given grace period, or a project's build leftovers. It
+// checks the labels again, and returns errs.Conflict for an object of another node, cluster, project or deployment. A
+// missing object is not an error.
 func (e *Engine) RemoveZombie(ctx context.Context, s inventory.Zombie, grace time.Duration) error {
 	switch s.Kind {
 	case inventory.ZombieContainer:
@@ -153,7 +152,7 @@ func (e *Engine) removeZombieContainer(ctx context.Context, p part, id string, g
 		return err
 	}
 	if c.ID != id || p.role == roleApp && p.deployment == "" || !e.owned(c.Config.Labels, c.Image, p) {
-		return errs.New(errs.Conflict, "container %s is not removed: by its labels it is not %s on this node", id, p)
+		return errs.New(errs.Conflict, "container %s was not removed: its labels do not identify it as %s on this node", id, p)
 	}
 	if err := e.remove(ctx, p, id, grace); err != nil {
 		return err

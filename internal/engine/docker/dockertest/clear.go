@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Clear removes what a cluster has left at the engine: its containers, volumes and images. What it left running is no
-// error; what cannot be removed is.
+// Clear removes a cluster's containers, volumes and images from the engine. Running containers are not an error, but a
+// failed removal is.
 func Clear(t testing.TB, host, clusterID string) {
 	t.Helper()
 	label := "kontiki.cluster=" + clusterID
@@ -28,7 +28,7 @@ func Clear(t testing.TB, host, clusterID string) {
 	}
 	list(t, host, "/volumes?filters="+filter("label", label), &volumes)
 	for _, v := range volumes.Volumes {
-		if of := v.Labels["kontiki.data"]; of != "" { // it stands for another one
+		if of := v.Labels["kontiki.data"]; of != "" { // its data is in another volume
 			remove(t, host, "/volumes/"+url.PathEscape(of))
 		}
 		remove(t, host, "/volumes/"+url.PathEscape(v.Name))
@@ -38,7 +38,7 @@ func Clear(t testing.TB, host, clusterID string) {
 	}
 }
 
-// Images gives the names of the images that a cluster's deployments have at the engine.
+// Images returns the tags of a cluster's deployment images.
 func Images(t testing.TB, host, clusterID string) []string {
 	t.Helper()
 	var images []struct{ RepoTags []string }
@@ -55,7 +55,8 @@ func Images(t testing.TB, host, clusterID string) []string {
 	return names
 }
 
-// Containers gives the names of the containers with all of the labels, such as kontiki.cluster=…, whether they run or not.
+// Containers returns the names of the running and stopped containers that have all the labels, such as
+// kontiki.cluster=….
 func Containers(t testing.TB, host string, labels ...string) []string {
 	t.Helper()
 	var found []struct{ Names []string }
@@ -82,7 +83,7 @@ func list(t testing.TB, host, path string, out any) {
 	}
 }
 
-// remove makes something be gone; what is gone already is success.
+// remove deletes an object. A missing object is not an error.
 func remove(t testing.TB, host, path string) {
 	t.Helper()
 	res, err := send(host, http.MethodDelete, path, "", nil)
@@ -92,7 +93,7 @@ func remove(t testing.TB, host, path string) {
 	}
 	defer res.Body.Close()
 	if res.StatusCode >= 300 && res.StatusCode != http.StatusNotFound {
-		text, _ := io.ReadAll(res.Body) // what there is of it
+		text, _ := io.ReadAll(res.Body) // best effort
 		t.Errorf("remove %s: %s: %s", path, res.Status, text)
 	}
 }

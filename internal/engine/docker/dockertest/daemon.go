@@ -15,31 +15,31 @@ import (
 	"kontiki/internal/base/scratch"
 )
 
-// Daemon is an engine of a test's own.
+// Daemon is a private Docker engine for one test.
 type Daemon struct {
 	Host string // unix:///…, as in DOCKER_HOST
 	own  *scratch.Dir
 	dir  string
-	path string // where its programs are, before those of the machine
+	path string // PATH, with the engine's programs first
 	args []string
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has ended
 }
 
-// Start starts an engine. It takes root and the dockerd program.
+// Start starts an engine. It requires root and dockerd.
 func Start(t testing.TB) *Daemon { t.Helper(); return StartOn(t, "") }
 
-// StartOn starts an engine that keeps what it has in a folder of the test's, such as one with little room; "" for one of its own.
+// StartOn starts an engine with the given data root, such as a small file system. "" means a temporary directory.
 func StartOn(t testing.TB, root string) *Daemon { t.Helper(); return start(t, root, "", "{}") }
 
-// The Debian releases whose engines scripts/setup fetches, beside the one that is installed.
+// Debian releases whose engines scripts/setup fetches, in addition to the installed one.
 const (
 	Trixie = "trixie" // Docker 26.1 with containerd 1.7
 	Forky  = "forky"  // Docker 28.5 with containerd 2.1
 )
 
-// StartOf starts the engine of a Debian release, with its images in containerd or in the older store. Where scripts/setup could not have
-// it, the test runs on the installed one and says so.
+// StartOf starts the engine of a Debian release, with the containerd or the classic image store. If scripts/setup has
+// not fetched it, StartOf uses the installed engine and logs that.
 func StartOf(t testing.TB, release string, containerd bool) *Daemon {
 	t.Helper()
 	dir := filepath.Join(os.Getenv("KONTIKI_ENGINES"), release)
@@ -50,13 +50,13 @@ func StartOf(t testing.TB, release string, containerd bool) *Daemon {
 	return start(t, "", dir, fmt.Sprintf(`{"features":{"containerd-snapshotter":%t}}`, containerd))
 }
 
-// start starts an engine whose programs are in a folder of a system's own, "" for those that are installed.
+// start starts an engine from the programs under the directory system, or the installed ones if that is "".
 func start(t testing.TB, root, system, config string) *Daemon {
 	t.Helper()
 	if _, err := exec.LookPath("dockerd"); err != nil || os.Getuid() != 0 {
 		t.Fatal("this test starts an engine of its own: it needs root and dockerd, which scripts/setup installs")
 	}
-	own, err := scratch.New("/var/tmp", "kontiki-dockerd-", endLeft) // the path of a socket has to be short
+	own, err := scratch.New("/var/tmp", "kontiki-dockerd-", endLeft) // a socket path must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func start(t testing.TB, root, system, config string) *Daemon {
 		d.path = filepath.Join(system, "usr/sbin") + ":" + filepath.Join(system, "usr/bin") + ":" + d.path
 	}
 	t.Cleanup(func() { d.remove(t) })
-	bridge := link(t, dir) // without one of its own, or with none, it would take away that of the machine's engine
+	bridge := link(t, dir) // without its own bridge, it would remove that of the machine's engine
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -86,8 +86,8 @@ func start(t testing.TB, root, system, config string) *Daemon {
 	return nil
 }
 
-// launch starts the process and waits until it answers. dockerd gives its containerd 15 seconds, which on a busy machine may be too
-// short: then it is started again.
+// launch starts dockerd and waits until it responds. dockerd waits only 15 seconds for its containerd, which may be too
+// short on a busy machine, so launch retries.
 func (d *Daemon) launch(more []string) (err error) {
 	for range 5 {
 		if err = d.tryLaunch(more); err == nil || !strings.Contains(err.Error(), "containerd.sock") {
@@ -98,7 +98,7 @@ func (d *Daemon) launch(more []string) (err error) {
 }
 
 func (d *Daemon) tryLaunch(more []string) error {
-	for _, left := range []string{"pid", "run/containerd/containerd.pid"} { // of one that was killed: the number may be another process's
+	for _, left := range []string{"pid", "run/containerd/containerd.pid"} { // stale PID files may name another process
 		_ = os.Remove(filepath.Join(d.dir, left))
 	}
 	log, err := os.OpenFile(filepath.Join(d.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
@@ -106,17 +106,17 @@ func (d *Daemon) tryLaunch(more []string) error {
 		return err
 	}
 	defer log.Close()
-	d.cmd = exec.Command("env", append(append([]string{"PATH=" + d.path, "dockerd"}, d.args...), more...)...) // it looks for containerd there
+	d.cmd = exec.Command("env", append(append([]string{"PATH=" + d.path, "dockerd"}, d.args...), more...)...) // dockerd finds containerd through PATH
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.cmd.Env = append(os.Environ(), "DOCKER_HOST=", "TMPDIR=")
-	d.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} // then it ends what it runs, too
+	d.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} // SIGTERM also stops its containers
 	if err := d.cmd.Start(); err != nil {
 		return fmt.Errorf("start dockerd: %w", err)
 	}
 	d.done = make(chan struct{})
 	go func() {
 		defer close(d.done)
-		_ = d.cmd.Wait() // its log says more
+		_ = d.cmd.Wait() // its log has the details
 	}()
 	deadline := time.After(5 * time.Minute)
 	tick := time.NewTicker(50 * time.Millisecond)
@@ -146,9 +146,9 @@ func (d *Daemon) answers() bool {
 	return res.StatusCode == http.StatusOK
 }
 
-// Stop ends the engine and waits until it has ended.
+// Stop stops the engine and waits for it to exit.
 func (d *Daemon) Stop() {
-	_ = d.cmd.Process.Signal(syscall.SIGTERM) // one that has ended is what is wanted
+	_ = d.cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
 	select {
 	case <-d.done:
 	case <-time.After(time.Minute):
@@ -156,18 +156,18 @@ func (d *Daemon) Stop() {
 	}
 }
 
-// Kill ends the engine at once, as a crash would: what it runs goes on without it until it is started again.
+// Kill kills the engine, like a crash. Its containers keep running until it is started again.
 func (d *Daemon) Kill() {
-	_ = d.cmd.Process.Kill() // one that has ended is what is wanted
+	_ = d.cmd.Process.Kill() // it may have exited already
 	<-d.done
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for running(d.dir, "containerd") { // the kernel ends it with the engine, a moment later
+	for running(d.dir, "containerd") { // the kernel kills it shortly after the engine
 		<-tick.C
 	}
 }
 
-// Again starts the engine that was stopped once more, over what it had.
+// Again restarts a stopped engine with its existing data.
 func (d *Daemon) Again(t testing.TB) {
 	t.Helper()
 	if err := d.launch(nil); err != nil {
@@ -175,7 +175,7 @@ func (d *Daemon) Again(t testing.TB) {
 	}
 }
 
-// remove ends the engine and removes its files.
+// remove stops the engine and removes its files.
 func (d *Daemon) remove(t testing.TB) {
 	if d.cmd != nil && d.cmd.Process != nil {
 		d.Stop()

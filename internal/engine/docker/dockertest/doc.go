@@ -1,6 +1,6 @@
-// Package dockertest gives tests what they need of Docker: engines of their own beside the machine's, and images made
-// from small static programs, since tests have no registry. What it makes is gone after the test. It speaks to engines
-// over HTTP only, so that package docker stays the one that knows their client.
+// Package dockertest provides Docker fixtures for tests: private engines, and images built from small static programs,
+// so that no external registry is needed. Everything is removed after the test. It uses plain HTTP, so that only
+// package docker depends on the Docker client.
 //
-// All functions are safe for concurrent use. They end the test when something is missing.
+// All functions are safe for concurrent use. They fail the test if a prerequisite is missing.
 package dockertest

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// Kill, Stop, Pause, Unpause, Remove, Rename and Disconnect do to a container, by name or ID, what somebody may do by hand.
+// These functions change a container, given by name or ID, as an operator might by hand.
 
-// Kill ends the container's process at once.
+// Kill kills the container's process.
 func Kill(t testing.TB, host, name string) {
 	t.Helper()
 	act(t, host, http.MethodPost, "/containers/"+name+"/kill", "")
@@ -28,31 +28,31 @@ func Pause(t testing.TB, host, name string) {
 	act(t, host, http.MethodPost, "/containers/"+name+"/pause", "")
 }
 
-// Remove removes the container, whether it runs or not.
+// Remove removes the container, even if it is running.
 func Remove(t testing.TB, host, name string) {
 	t.Helper()
 	act(t, host, http.MethodDelete, "/containers/"+name+"?force=1", "")
 }
 
-// Rename gives the container another name.
+// Rename renames the container.
 func Rename(t testing.TB, host, name, to string) {
 	t.Helper()
 	act(t, host, http.MethodPost, "/containers/"+name+"/rename?name="+to, "")
 }
 
-// Disconnect takes the container from the engine's usual network.
+// Disconnect disconnects the container from the default network.
 func Disconnect(t testing.TB, host, name string) {
 	t.Helper()
 	act(t, host, http.MethodPost, "/networks/bridge/disconnect", `{"Container":"`+name+`","Force":true}`)
 }
 
-// RemoveImage removes an image with all its names.
+// RemoveImage removes an image with all its tags.
 func RemoveImage(t testing.TB, host, id string) {
 	t.Helper()
 	act(t, host, http.MethodDelete, "/images/"+id+"?force=1", "")
 }
 
-// Create makes and starts a container of an image with the labels, and gives its ID; it is removed after the test.
+// Create creates and starts a container with the labels, and returns its ID. It is removed after the test.
 func Create(t testing.TB, host, name, image string, labels map[string]string) string {
 	t.Helper()
 	body := map[string]any{"Image": image, "Labels": labels, "Cmd": []string{"sleep"}}

@@ -27,10 +27,10 @@ import (
 //go:embed testdata/app.go.txt
 var appSource string
 
-// AppPort is where the application listens that App gives, unless its environment has another PORT.
+// AppPort is the port that the App program listens on, unless PORT is set.
 const AppPort = 8080
 
-// App gives the path of a static program that serves HTTP and does what its arguments say; see testdata/app.go.txt.
+// App returns the path of a static program that serves HTTP and behaves as its arguments say; see testdata/app.go.txt.
 func App(t testing.TB) string {
 	t.Helper()
 	path, err := app()
@@ -42,7 +42,7 @@ func App(t testing.TB) string {
 
 var app = sync.OnceValues(func() (string, error) { return compile(appSource) })
 
-// compile builds a static program, under the digest of its source: processes share it.
+// compile builds a static program and caches it by the digest of its source, so that test processes share it.
 func compile(source string) (string, error) {
 	sum := sha256.Sum256([]byte(source))
 	dir := filepath.Join(os.TempDir(), "kontiki-dockertest-"+hex.EncodeToString(sum[:8]))
@@ -69,7 +69,7 @@ func compile(source string) (string, error) {
 	return program, os.Rename(filepath.Join(own, "app"), program)
 }
 
-// Image is an image with one layer, in which a program is /app.
+// Image describes a single-layer image with a program at /app.
 type Image struct {
 	Tag        string   // "" for none
 	Program    string   // path; "" for that of App
@@ -81,10 +81,10 @@ type Image struct {
 	Check      []string // health check, such as CMD, /app, check
 	Every      time.Duration
 	Labels     map[string]string
-	Files      map[string][]byte // besides the program, by path
+	Files      map[string][]byte // additional files, by path
 }
 
-// Archive gives the image as docker save writes it, and its ID. The same Image gives the same.
+// Archive returns the image in the format of docker save, and its ID. The result is deterministic.
 func (i Image) Archive(t testing.TB) (archive []byte, id string) {
 	t.Helper()
 	if i.Program == "" {
@@ -134,7 +134,7 @@ func (i Image) config() map[string]any {
 	return c
 }
 
-// Load gives the image to the engine at host and removes it after the test. It gives the image's ID.
+// Load loads the image into the engine at host and returns its ID. The image is removed after the test.
 func Load(t testing.TB, host string, i Image) string {
 	t.Helper()
 	archive, _ := i.Archive(t)
@@ -148,7 +148,7 @@ func Load(t testing.TB, host string, i Image) string {
 	return id
 }
 
-// loaded gives the ID of the image that the engine says it has loaded: that depends on its store.
+// loaded returns the ID of the image in a load response. The ID depends on the engine's image store.
 func loaded(t testing.TB, host string, answer []byte) string {
 	t.Helper()
 	var said struct{ Stream string }
@@ -159,7 +159,7 @@ func loaded(t testing.TB, host string, answer []byte) string {
 	return idOf(t, host, name)
 }
 
-// idOf gives the ID that an engine has an image of that name under.
+// idOf returns the ID of the named image.
 func idOf(t testing.TB, host, name string) string {
 	t.Helper()
 	var img struct{ ID string }
@@ -169,14 +169,14 @@ func idOf(t testing.TB, host, name string) string {
 	return img.ID
 }
 
-// InContainerd reports whether the engine at host, "" for the machine's, keeps its images in containerd: then an image's ID is the digest
-// of its manifest, not of its configuration.
+// InContainerd reports whether the engine at host ("" for the default engine) uses the containerd image store, where an
+// image's ID is the digest of its manifest instead of its configuration.
 func InContainerd(t testing.TB, host string) bool {
 	t.Helper()
 	return bytes.Contains(request(t, host, http.MethodGet, "/info", nil), []byte("io.containerd.snapshotter"))
 }
 
-// request makes a call that must succeed.
+// request sends a request that must succeed.
 func request(t testing.TB, host, method, path string, body []byte) []byte {
 	t.Helper()
 	res, err := send(host, method, path, "application/x-tar", bytes.NewReader(body))
@@ -191,12 +191,12 @@ func request(t testing.TB, host, method, path string, body []byte) []byte {
 	return answer
 }
 
-// send makes a call to the engine at host, "" for the machine's.
+// send sends a request to the engine at host, or to the default engine if host is "".
 func send(host, method, path, contentType string, body io.Reader) (*http.Response, error) {
 	return sendWithin(time.Minute, host, method, path, contentType, body)
 }
 
-// sendWithin makes a call whose answer may take that long to read.
+// sendWithin is like send, with a timeout that includes reading the response.
 func sendWithin(limit time.Duration, host, method, path, contentType string, body io.Reader) (*http.Response, error) {
 	scheme, address := target(host)
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
@@ -228,8 +228,7 @@ func (c closer) Close() error {
 	return c.ReadCloser.Close()
 }
 
-// Tree packs files, by path, as a plain tar such as a build reads. A file that begins with the bytes of a program can be
-// executed.
+// Tree packs files, by path, into an uncompressed tar for use as a build context. ELF files are marked executable.
 func Tree(t testing.TB, files map[string][]byte) []byte {
 	t.Helper()
 	return pack(t, files)

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// Inventory is all that an engine has, whoever made it.
+// Inventory lists all objects in an engine, regardless of their owner.
 type Inventory struct {
 	Containers []Container
 	Images     []Stored
 	Volumes    []string // names
 }
 
-// Container is one that an engine has, whether it runs or not.
+// Container is a running or stopped container.
 type Container struct {
 	ID, ImageID string
 	Command     string
@@ -25,14 +25,14 @@ type Container struct {
 	Labels      map[string]string
 }
 
-// Stored is an image that an engine has, those without a name that others are built on included.
+// Stored is an image in an engine, which may be an untagged intermediate image.
 type Stored struct {
 	ID       string `json:"Id"`
-	ParentID string `json:"ParentId"` // "" unless it was built here on another one
+	ParentID string `json:"ParentId"` // "" unless it was built locally on another image
 	RepoTags []string
 }
 
-// Everything gives all that the engine at host has.
+// Everything returns the inventory of the engine at host.
 func Everything(t testing.TB, host string) Inventory {
 	t.Helper()
 	var all Inventory
@@ -46,7 +46,7 @@ func Everything(t testing.TB, host string) Inventory {
 	return all
 }
 
-// Place makes a container, which is not started, with a name and labels, and removes it after the test.
+// Place creates a container with a name and labels without starting it. It is removed after the test.
 func Place(t testing.TB, host, name, image string, labels map[string]string) {
 	t.Helper()
 	config, err := json.Marshal(map[string]any{"Image": image, "Labels": labels})
@@ -59,7 +59,7 @@ func Place(t testing.TB, host, name, image string, labels map[string]string) {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusCreated {
-		text, _ := io.ReadAll(res.Body) // what there is of it
+		text, _ := io.ReadAll(res.Body) // best effort
 		t.Fatalf("create container %s: %s: %s", name, res.Status, text)
 	}
 	t.Cleanup(func() {

@@ -17,11 +17,12 @@ import (
 	"testing"
 )
 
-// What an engine has beside the files of its folder: a bridge, which is named in there, and processes.
+// Besides its files, an engine has processes and a network bridge. bridgeFile, in its directory, holds the bridge's
+// name.
 
 const bridgeFile = "bridge"
 
-// link makes a bridge with a subnet of its own for the engine in the folder.
+// link creates a bridge with its own subnet for the engine in dir.
 func link(t testing.TB, dir string) (name string) {
 	t.Helper()
 	name = "kt" + strings.ToLower(rand.Text()[:8])
@@ -32,7 +33,8 @@ func link(t testing.TB, dir string) (name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Without a hardware address of its own a bridge has that of a container's link, and loses the others' answers when that goes.
+	// Without a fixed MAC address, a bridge uses that of a container's link, and drops the other containers' responses
+	// when that link is removed.
 	const hardware = "02:42:00:00:00:01"
 	for _, args := range [][]string{{"link", "add", name, "address", hardware, "type", "bridge"}, {"addr", "add", subnet, "dev", name}, {"link", "set", name, "up"}} {
 		if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
@@ -47,11 +49,11 @@ const subnets = 32 * 256 // 10.214.0.0/24 to 10.245.255.0/24
 var (
 	subnetMu   sync.Mutex
 	nextSubnet = os.Getpid() * 7 % subnets
-	heldNets   []net.Listener // for as long as this process runs
+	heldNets   []net.Listener // held until this process exits
 )
 
-// freeSubnet gives an address with its subnet that no interface is in and no other process of the machine was given: each is
-// held by an abstract Unix socket, which ends with the process.
+// freeSubnet returns an address in a subnet that no interface or other process uses. It reserves the subnet with an
+// abstract Unix socket, which is released when the process exits.
 func freeSubnet() (string, error) {
 	subnetMu.Lock()
 	defer subnetMu.Unlock()
@@ -88,20 +90,20 @@ func within(nets []net.Addr, address net.IP) bool {
 	return false
 }
 
-// endLeft ends what an engine that has ended, or was killed, has left besides files: its bridge, containerd, containers.
+// endLeft removes what a stopped or killed engine left behind besides files: its bridge, containerd and containers.
 func endLeft(dir string) error {
 	for _, pid := range processesOf(dir) {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // one that has ended is what is wanted
+		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
 	}
 	name, err := os.ReadFile(filepath.Join(dir, bridgeFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it came to none
+		return nil // no bridge was created
 	}
 	if err != nil {
 		return err
 	}
 	if _, err := net.InterfaceByName(string(name)); err != nil {
-		return nil // it is gone, or was never made
+		return nil // already removed, or never created
 	}
 	if out, err := exec.Command("ip", "link", "del", string(name)).CombinedOutput(); err != nil {
 		return fmt.Errorf("remove bridge %s: %w: %s", name, err, out)
@@ -109,15 +111,15 @@ func endLeft(dir string) error {
 	return nil
 }
 
-// processesOf finds the processes of the engine in a folder: its programs that were started with a path in it, and those of its
-// containers, by their control groups.
+// processesOf returns the processes of the engine in dir: its programs, found by a path in their arguments, and its
+// containers' processes, found by their cgroups.
 func processesOf(dir string) (pids []int) {
 	var ids []string
-	containers, _ := os.ReadDir(filepath.Join(dir, "data", "containers")) // one that never ran any has none
+	containers, _ := os.ReadDir(filepath.Join(dir, "data", "containers")) // absent if it never ran a container
 	for _, c := range containers {
 		ids = append(ids, c.Name())
 	}
-	processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is a good one
+	processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
 	for _, p := range processes {
 		command, _ := os.ReadFile(filepath.Join(p, "cmdline")) // it may have ended
 		groups, _ := os.ReadFile(filepath.Join(p, "cgroup"))
@@ -131,15 +133,15 @@ func processesOf(dir string) (pids []int) {
 
 var programs = []string{"dockerd", "containerd", "containerd-shim", "containerd-shim-runc-v2", "docker-proxy"}
 
-// isOf reports whether a command line is one of the programs with a path in the folder.
+// isOf reports whether a command line runs one of the programs with a path in dir.
 func isOf(dir, command string, programs ...string) bool {
 	program, args, _ := strings.Cut(command, "\x00")
 	return slices.Contains(programs, filepath.Base(program)) && strings.Contains(args, dir+"/")
 }
 
-// running reports whether the program of the engine in the folder runs.
+// running reports whether the given program of the engine in dir is running.
 func running(dir, program string) bool {
-	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is a good one
+	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
 	return slices.ContainsFunc(commands, func(file string) bool {
 		command, _ := os.ReadFile(file) // it may have ended
 		return isOf(dir, string(command), program)

@@ -22,24 +22,24 @@ import (
 	"kontiki/internal/base/scratch"
 )
 
-// Machine is a small Debian with systemd as its init, in a container. Packages are installed and services run there as on a machine of
-// its own: it has its own network, users and processes, and no Go, no Docker and nothing of this machine.
+// Machine is a minimal Debian system with systemd, in a container. Tests install packages and run services in it as on
+// a real machine. It has its own network, users and processes, and no Go, Docker or host files.
 type Machine struct {
-	Address string // where other machines and this one reach it
+	Address string // reachable from the host and from other machines
 	host    string
 	id      string
 }
 
 const (
-	machineStarts = 5 * time.Minute  // on a busy machine
-	machineWorks  = 10 * time.Minute // the longest that one Run may take
+	machineStarts = 5 * time.Minute  // boot timeout, allowing for a busy host
+	machineWorks  = 10 * time.Minute // timeout of one Run
 )
 
-// boot gives the machine a version 2 control group tree of its own, whatever the host has, and becomes its init.
+// boot mounts a private cgroup v2 tree, regardless of the host's version, and starts init.
 const boot = `umount -R -l /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec /sbin/init`
 
-// NewMachine starts a machine and waits until systemd has started everything. It is removed after the test. Its files are those that
-// scripts/setup debian has made.
+// NewMachine starts a machine and waits until systemd has booted. Its root file system comes from scripts/setup debian.
+// It is removed after the test.
 func NewMachine(t testing.TB, name string) *Machine {
 	t.Helper()
 	m := &Machine{}
@@ -69,19 +69,19 @@ func NewMachine(t testing.TB, name string) *Machine {
 	return m
 }
 
-// Restart has the machine stop and start again, and waits until systemd has started everything.
+// Restart reboots the machine and waits until systemd has booted.
 func (m *Machine) Restart(t testing.TB) {
 	t.Helper()
 	act(t, m.host, http.MethodPost, "/containers/"+m.id+"/restart?t=60", "")
 	m.await(t)
 }
 
-// await waits until systemd has started everything.
+// await waits until systemd has booted.
 func (m *Machine) await(t testing.TB) {
 	t.Helper()
 	deadline := time.Now().Add(machineStarts)
 	for {
-		out, _ := m.Try(t, "systemctl is-system-running --wait") // before there is a systemd to ask it fails at once
+		out, _ := m.Try(t, "systemctl is-system-running --wait") // fails immediately until systemd is up
 		switch strings.TrimSpace(out) {
 		case "running":
 			var is struct{ NetworkSettings struct{ IPAddress string } }
@@ -97,7 +97,7 @@ func (m *Machine) await(t testing.TB) {
 	}
 }
 
-// Run runs a script in the machine's shell as root, which must succeed, and gives what it prints.
+// Run runs a shell script on the machine as root and returns its output. The script must succeed.
 func (m *Machine) Run(t testing.TB, script string) string {
 	t.Helper()
 	out, code := m.Try(t, script)
@@ -107,7 +107,7 @@ func (m *Machine) Run(t testing.TB, script string) string {
 	return out
 }
 
-// Try runs a script in the machine's shell as root and gives what it prints, on both outputs, and its exit code.
+// Try runs a shell script on the machine as root and returns its combined output and exit code.
 func (m *Machine) Try(t testing.TB, script string) (out string, code int) {
 	t.Helper()
 	var made struct{ ID string }
@@ -127,7 +127,7 @@ func (m *Machine) Try(t testing.TB, script string) (out string, code int) {
 	return said, ended.ExitCode
 }
 
-// plain gives the text of a stream in which each part has a header with its length.
+// plain returns the text of a multiplexed Docker stream.
 func plain(stream io.Reader) (string, error) {
 	var out strings.Builder
 	for {
@@ -143,7 +143,8 @@ func plain(stream io.Reader) (string, error) {
 	}
 }
 
-// Copy copies a file or a folder of this machine to a path of the machine, whose folders are made. Everything belongs to root there.
+// Copy copies a local file or directory to a path on the machine, creating parent directories. The copies are owned by
+// root.
 func (m *Machine) Copy(t testing.TB, from, to string) {
 	t.Helper()
 	info, err := os.Stat(from)
@@ -185,11 +186,11 @@ func addFile(w *tar.Writer, from, name string, info os.FileInfo) error {
 
 const machineFile = "container"
 
-// removeMachine removes the machine that a folder names, if it is there.
+// removeMachine removes the machine recorded in dir, if it exists.
 func removeMachine(dir string) error {
 	name, err := os.ReadFile(filepath.Join(dir, machineFile))
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // it came to none
+		return nil // no machine was created
 	}
 	if err != nil {
 		return err
@@ -207,7 +208,7 @@ func removeMachine(dir string) error {
 
 var importing sync.Mutex
 
-// image gives the name of the machines' image at the engine, which keeps it for the next tests.
+// image returns the name of the machine image, importing it on first use. The engine keeps it for later tests.
 func (m *Machine) image(t testing.TB) string {
 	t.Helper()
 	root := os.Getenv("KONTIKI_DEBIAN")
@@ -222,7 +223,7 @@ func (m *Machine) image(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = res.Body.Close() // its status says it
+	_ = res.Body.Close() // only the status matters
 	if res.StatusCode == http.StatusOK {
 		return repository + ":" + tag
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Processes gives the processes of this machine that were started with exactly these arguments, in containers and elsewhere.
+// Processes returns the IDs of the processes with exactly these arguments, including those in containers.
 func Processes(t testing.TB, args ...string) []string {
 	t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")

@@ -18,33 +18,33 @@ import (
 	"time"
 )
 
-// Recorder passes calls on to an engine, or disturbs them, and writes down those that change something there.
+// Recorder is a proxy for an engine that records mutating requests and can inject faults.
 type Recorder struct {
-	Host string // under which it listens, unix:///…
+	Host string // its listen address, unix:///…
 	t    testing.TB
 	real string // host of the engine
 
 	mu      sync.Mutex
 	calls   []Call
-	made    map[string]map[string]string // container → its labels, for when it is gone
+	made    map[string]map[string]string // container → its labels, kept after its removal
 	disturb Disturbance
 }
 
-// Disturbance answers a call in place of the engine, which pass asks, and reports whether it has.
+// Disturbance may handle a request in place of the engine, and reports whether it did. pass forwards to the engine.
 type Disturbance func(w http.ResponseWriter, req *http.Request, pass http.Handler) bool
 
-// Call is one that changes something at an engine.
+// Call is a recorded mutating request.
 type Call struct {
-	At     time.Time // it came
+	At     time.Time // when it arrived
 	Method string
 	Path   string            // without the API's version
-	Labels map[string]string // of the container or volume it is about; nil when it is about neither, or one that was never there
+	Labels map[string]string // of the affected container or volume; nil if there is none
 }
 
-// Record starts a recorder in front of the engine at host, "" for the machine's. It ends with the test.
+// Record starts a recorder in front of the engine at host ("" for the default engine). It stops when the test ends.
 func Record(t testing.TB, host string) *Recorder {
 	t.Helper()
-	dir, err := os.MkdirTemp("/var/tmp", "kontiki-record-") // the path of a socket has to be short
+	dir, err := os.MkdirTemp("/var/tmp", "kontiki-record-") // a socket path must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func Record(t testing.TB, host string) *Recorder {
 	done := make(chan struct{})
 	go func() { defer close(done); _ = s.Serve(listener) }() // until it is closed
 	t.Cleanup(func() {
-		_ = s.Close() // nothing is written there
+		_ = s.Close() // nothing to flush
 		<-done
 		transport.CloseIdleConnections()
 		_ = os.RemoveAll(dir) // the socket is gone with the listener
@@ -81,16 +81,16 @@ func Record(t testing.TB, host string) *Recorder {
 
 var (
 	apiVersion = regexp.MustCompile(`^/v1\.[0-9]+`)
-	// harmless are the calls that are no GET and change nothing: asking a registry, waiting, and what runs within a container.
+	// harmless matches requests other than GET that change nothing: registry authentication, waiting and exec.
 	harmless = regexp.MustCompile(`^/(auth|session|exec/.*|containers/[^/]+/(exec|wait|attach|resize))$`)
-	// about is the container that a call is about.
+	// about extracts the container from a request's path.
 	about = regexp.MustCompile(`^/containers/([^/]+)(/[a-z]+)?$`)
 )
 
-// labelsOf is the key of the labels of what a request makes, in its context.
+// labelsOf is the context key for the labels of the object that a request creates.
 type labelsOf struct{}
 
-// note writes a call down, and gives the request to pass on.
+// note records a request and returns the request to forward.
 func (r *Recorder) note(req *http.Request) *http.Request {
 	c := Call{At: time.Now(), Method: req.Method, Path: apiVersion.ReplaceAllString(req.URL.Path, "")}
 	if req.Method == http.MethodGet || req.Method == http.MethodHead || harmless.MatchString(c.Path) {
@@ -108,7 +108,7 @@ func (r *Recorder) note(req *http.Request) *http.Request {
 	return req
 }
 
-// remember keeps the labels of a container that has been made.
+// remember stores the labels of a newly created container.
 func (r *Recorder) remember(res *http.Response) error {
 	labels, ok := res.Request.Context().Value(labelsOf{}).(map[string]string)
 	if !ok || res.StatusCode != http.StatusCreated {
@@ -128,7 +128,7 @@ func (r *Recorder) remember(res *http.Response) error {
 	return nil
 }
 
-// ordered gives the labels of the container or volume that a request makes.
+// ordered returns the labels of the container or volume that a request creates.
 func (r *Recorder) ordered(req *http.Request) map[string]string {
 	body, err := io.ReadAll(req.Body)
 	var made struct{ Labels map[string]string }
@@ -142,19 +142,19 @@ func (r *Recorder) ordered(req *http.Request) map[string]string {
 	return made.Labels
 }
 
-// About gives the labels of the container that a call is about, or that it makes; nil when it is about none, or one that is not there.
+// About returns the labels of the container that a request addresses or creates, or nil if there is none.
 func (r *Recorder) About(req *http.Request) map[string]string {
 	if made, ok := req.Context().Value(labelsOf{}).(map[string]string); ok {
 		return made
 	}
 	found := about.FindStringSubmatch(apiVersion.ReplaceAllString(req.URL.Path, ""))
-	if found == nil || found[1] == "json" { // the list of all
+	if found == nil || found[1] == "json" { // the container list
 		return nil
 	}
 	return r.labels(found[1])
 }
 
-// labels gives those of a container, also when it is gone.
+// labels returns a container's labels, even after its removal.
 func (r *Recorder) labels(id string) map[string]string {
 	r.mu.Lock()
 	made := r.made[id]
@@ -164,7 +164,7 @@ func (r *Recorder) labels(id string) map[string]string {
 	}
 	res, err := send(r.real, http.MethodGet, "/containers/"+id+"/json", "", nil)
 	if err != nil {
-		return nil // the engine is away: the call will come to nothing too
+		return nil // the engine is unreachable, so the request will fail too
 	}
 	defer res.Body.Close()
 	var found struct {
@@ -176,21 +176,21 @@ func (r *Recorder) labels(id string) map[string]string {
 	return found.Config.Labels
 }
 
-// Disturb has calls answered in another way from now on; nil ends that.
+// Disturb sets the handler that intercepts requests from now on. nil removes it.
 func (r *Recorder) Disturb(how Disturbance) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.disturb = how
 }
 
-// Calls gives what was recorded so far, in the order in which it came.
+// Calls returns the recorded requests in order of arrival.
 func (r *Recorder) Calls() []Call {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.calls)
 }
 
-// target gives network and address of the engine at host, "" for the machine's.
+// target returns the network and address of the engine at host ("" for the default engine).
 func target(host string) (network, address string) {
 	if host == "" {
 		host = os.Getenv("DOCKER_HOST")

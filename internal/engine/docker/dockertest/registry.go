@@ -22,8 +22,8 @@ const (
 	layerType    = "application/vnd.docker.image.rootfs.diff.tar.gzip"
 )
 
-// Registry is a registry on 127.0.0.1, which an engine on this machine may speak to without TLS. It serves what is pushed
-// to it with Push, to those who show the right name and password if it was told to ask for them.
+// Registry is an image registry on 127.0.0.1, which a local engine can use without TLS. It serves the images added with
+// Push, and can require basic authentication.
 type Registry struct {
 	Host string // host:port
 
@@ -31,13 +31,13 @@ type Registry struct {
 	username, password string
 	blobs              map[string][]byte // by digest; manifests too
 	tags               map[string]string // digest by repository:tag
-	authorized         []string          // Authorization headers that were shown
+	authorized         []string          // Authorization headers received
 	fetches            int               // of blobs
 	slow               func(downloads int)
 	down               bool
 }
 
-// NewRegistry starts a registry, which ends with the test.
+// NewRegistry starts a registry that stops when the test ends.
 func NewRegistry(t testing.TB) *Registry {
 	t.Helper()
 	r := &Registry{blobs: map[string][]byte{}, tags: map[string]string{}}
@@ -47,16 +47,15 @@ func NewRegistry(t testing.TB) *Registry {
 	return r
 }
 
-// Require makes the registry refuse whoever does not show these.
+// Require makes the registry require this username and password.
 func (r *Registry) Require(username, password string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.username, r.password = username, password
 }
 
-// Forget makes the registry have the image under repository:tag no more, by its digest neither, as after it has collected
-// its garbage: its configuration goes too, since an engine may for a while still have the manifest of an image that was
-// removed from it, and asks the registry for the rest alone.
+// Forget deletes the image under repository:tag, also by digest, as garbage collection would. It deletes the
+// configuration too, because an engine may still cache the manifest of a removed image and request only the rest.
 func (r *Registry) Forget(repository, tag string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +65,7 @@ func (r *Registry) Forget(repository, tag string) {
 	delete(r.tags, repository+":"+tag)
 }
 
-// LoseConfig makes the registry lose the configuration of the image under repository:tag, and keep its manifest.
+// LoseConfig deletes the configuration of the image under repository:tag but keeps its manifest.
 func (r *Registry) LoseConfig(repository, tag string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -80,29 +79,30 @@ func (r *Registry) loseConfig(name string) {
 	}
 }
 
-// Down makes the registry answer everything with 503, or no longer.
+// Down sets whether the registry responds to every request with 503.
 func (r *Registry) Down(down bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.down = down
 }
 
-// Slow makes the registry give the second half of a layer a byte at a time, which takes hours; nil ends that. It says when
-// such a download begins, 1, and when whoever asked has hung up, -1.
+// Slow makes the registry send the second half of each layer one byte at a time, which takes hours. It calls say with 1
+// when such a download starts and with -1 when the client disconnects. nil restores normal speed.
 func (r *Registry) Slow(say func(downloads int)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.slow = say
 }
 
-// Shown gives the Authorization headers that came, and how many blobs were fetched.
+// Shown returns the Authorization headers received and the number of blobs fetched.
 func (r *Registry) Shown() (headers []string, fetches int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]string(nil), r.authorized...), r.fetches
 }
 
-// Push puts the image under repository:tag and gives the digest of its manifest and the ID that the machine's engine has it under.
+// Push stores the image under repository:tag. It returns the manifest's digest and the image's ID on the default
+// engine.
 func (r *Registry) Push(t testing.TB, repository, tag string, i Image) (manifest, id string) {
 	t.Helper()
 	archive, id := i.Archive(t)
@@ -153,7 +153,7 @@ func unpack(t testing.TB, archive []byte) map[string][]byte {
 	}
 }
 
-// ServeHTTP speaks the reading half of the registry's protocol.
+// ServeHTTP implements the pull side of the registry protocol.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -180,8 +180,8 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	if _, name, found := strings.Cut(path, "/blobs/"); found {
 		r.fetches++
-		if b, say := r.blobs[name], r.slow; say != nil && len(b) > 64<<10 { // no configuration
-			r.mu.Unlock() // others are answered meanwhile
+		if b, say := r.blobs[name], r.slow; say != nil && len(b) > 64<<10 { // a layer, not a configuration
+			r.mu.Unlock() // serve other requests meanwhile
 			defer r.mu.Lock()
 			say(1)
 			trickle(w, req, b)
@@ -201,10 +201,10 @@ func (r *Registry) give(w http.ResponseWriter, name, mediaType, missing string) 
 	w.Header().Set("Content-Type", mediaType)
 	w.Header().Set("Docker-Content-Digest", name)
 	w.Header().Set("Content-Length", fmt.Sprint(len(b)))
-	_, _ = w.Write(b) // whoever asked may be gone
+	_, _ = w.Write(b) // the client may have disconnected
 }
 
-// trickle gives half of it, then a byte every 20 ms: an engine that has been told to stop hangs up when the next one comes.
+// trickle sends half of b, then one byte every 20 ms. An engine whose pull was canceled disconnects at the next byte.
 func trickle(w http.ResponseWriter, req *http.Request, b []byte) {
 	w.Header().Set("Content-Length", fmt.Sprint(len(b)))
 	tick := time.NewTicker(20 * time.Millisecond)
