@@ -54,7 +54,7 @@ func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
 				return errors.New("it was accepted")
 			}
 			if e := errs.From(err); e.Code != errs.Conflict || !strings.Contains(e.Message, "what deployment 1 was made of cannot be had any more") ||
-				!strings.Contains(e.Message, registry.Host) || !strings.Contains(e.Hint, "bring back a node or registry that has the image") {
+				!strings.Contains(e.Message, registry.Host) || !strings.Contains(e.Hint, "bring back a node or the registry that has the image") {
 				return err
 			}
 			return nil

@@ -138,7 +138,7 @@ func TestTargetGetsTheImage(t *testing.T) {
 				})
 				r := s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "shop", Deployment: id(1)})
 				if c.reason != "" {
-					if r = s.repair(r.ID); r.State != fsm.StepPending || !strings.Contains(r.Message, c.reason) || !strings.HasPrefix(r.Message, "image_missing: no node and no registry has the image "+ref.ID+": ") {
+					if r = s.repair(r.ID); r.State != fsm.StepPending || !strings.Contains(r.Message, c.reason) || !strings.HasPrefix(r.Message, "image_missing: image "+ref.ID+" was not found on any node or registry: ") {
 						t.Errorf("repair %+v", r)
 					}
 					return

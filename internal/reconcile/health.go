@@ -75,14 +75,14 @@ func (p *planner) unobservable(node string) string {
 	case n != nil && n.State == fsm.NodeAway:
 		return "node " + node + " is unreachable"
 	case p.o.Unanswered[node]:
-		return "node " + node + " does not report its status"
+		return "node " + node + " is not reporting its status"
 	case p.o.Hosts[node].Engine != "":
-		return "the Docker engine of node " + node + " does not respond"
+		return "the Docker engine of node " + node + " is not responding"
 	}
 	return ""
 }
 
-// holdings gives what the nodes have just said, by instance.
+// holdings returns the nodes' latest reports, indexed by instance.
 func (p *planner) holdings() map[InstanceID]*inventory.Holding {
 	if p.held != nil {
 		return p.held
@@ -100,7 +100,7 @@ func (p *planner) holdings() map[InstanceID]*inventory.Holding {
 	return p.held
 }
 
-// examined gives the live deployments there may be something new of, in an order that is always the same.
+// examined returns the live deployments whose status may have changed, in a deterministic order.
 func (p *planner) examined() []*fsm.Deployment {
 	if p.news == nil {
 		p.news = p.examine()
@@ -132,11 +132,11 @@ func (p *planner) examine() []*fsm.Deployment {
 	return out
 }
 
-// updateInstance gives an instance its present health status.
+// updateInstance sets the instance's current health status.
 func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventory.Holding) {
 	n := p.node(x.Node)
 	if n != nil && bound(d, n) {
-		if words, status := p.trouble(n); words != "" { // and nobody takes over
+		if words, status := p.trouble(n); words != "" { // no other node can take over
 			x.Status, x.Reason = status, fmt.Sprintf("node %s has the volumes and %s: %s", x.Node, words, waysOut(x.Node))
 			return
 		}
@@ -161,10 +161,10 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 			}
 		}
 	case p.o.Inventories[x.Node].Engine != "" && d.IsImage():
-		x.Status, x.Reason = fsm.HealthUnknown, errs.Line("the engine of node "+x.Node+" does not answer: "+p.o.Inventories[x.Node].Engine)
+		x.Status, x.Reason = fsm.HealthUnknown, errs.Line("the Docker engine of node "+x.Node+" is not responding: "+p.o.Inventories[x.Node].Engine)
 		return
 	case x.Status == "":
-		x.Status, x.Reason = fsm.HealthUnknown, "nobody has looked yet"
+		x.Status, x.Reason = fsm.HealthUnknown, "not checked yet"
 	}
 	if failures >= manyFailures && x.Status != fsm.HealthUnknown && h != nil {
 		x.Status, x.Reason = crashLoop(x.Condition, h.Container)
@@ -183,7 +183,7 @@ func crashLoop(now fsm.Condition, c *inventory.Container) (fsm.HealthStatus, str
 	return fsm.HealthUnhealthy, reason
 }
 
-// overall gives the health status of a deployment with these instances that is to have so many.
+// overall returns the health of a deployment, given its instances and its desired number of replicas.
 func overall(all []fsm.Instance, want int) (fsm.HealthStatus, string) {
 	count, first := map[fsm.HealthStatus]int{}, ""
 	for _, x := range all {
@@ -195,11 +195,11 @@ func overall(all []fsm.Instance, want int) (fsm.HealthStatus, string) {
 	serve := count[fsm.HealthHealthy] + count[fsm.HealthDegraded]
 	switch {
 	case len(all) == 0:
-		return fsm.HealthUnhealthy, "no node serves it"
+		return fsm.HealthUnhealthy, "no replicas are running"
 	case count[fsm.HealthHealthy] >= max(1, want):
 		return fsm.HealthHealthy, ""
 	case serve > 0 && serve < want:
-		reason := fmt.Sprintf("%d of %d replicas serve", serve, want)
+		reason := fmt.Sprintf("%d of %d replicas available", serve, want)
 		if first != "" {
 			reason += "; " + first
 		}

@@ -35,7 +35,7 @@ func TestChecks(t *testing.T) {
 		"http":                         {img: serving, edit: of(fsm.HealthHTTP), http: true},
 		"http with a check of its own": {img: failing, edit: of(fsm.HealthHTTP), http: true},
 		"auto, own check":              {img: own},
-		"auto, own check fails":        {img: failing, text: "exit code 7: it hurts"},
+		"auto, own check fails":        {img: failing, text: "exited with code 7: it hurts"},
 		"docker":                       {img: own, edit: of(fsm.HealthDocker)},
 		"auto, path":                   {img: serving, edit: func(s *fsm.Spec) { s.Health.Path = "/" }, http: true},
 		"auto, port":                   {img: serving},
@@ -43,7 +43,7 @@ func TestChecks(t *testing.T) {
 		"tcp":                          {img: failing, edit: of(fsm.HealthTCP)},
 		"tcp, nobody listens":          {img: serving, edit: of(fsm.HealthTCP), env: late, text: "does not accept connections"},
 		"command":                      {img: failing, edit: of(fsm.HealthCommand, "/app", "check")},
-		"command fails":                {img: own, edit: of(fsm.HealthCommand, "/app", "crash", "4", "no good"), text: "exit code 4: no good"},
+		"command fails":                {img: own, edit: of(fsm.HealthCommand, "/app", "crash", "4", "no good"), text: "exited with code 4: no good"},
 		"command is not there":         {img: own, edit: of(fsm.HealthCommand, "/nothing"), text: "nothing"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
 		s.Health.Type, s.Health.Command, s.Health.Timeout, s.Health.Interval = fsm.HealthCommand, []string{"/app", "sleep"}, 200, 3_600_000
 	})
 	e.ensureApp(t, d, nil)
-	for _, want := range []string{"did not end within 200ms", "is still running"} {
+	for _, want := range []string{"timed out after 200ms", "is still running"} {
 		if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !strings.Contains(err.Error(), want) {
 			t.Errorf("error is %v, want %s", err, want)
 		}
@@ -85,7 +85,7 @@ func TestTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
 	e.ensureApp(t, sick, nil)
 	eventually(t, "the engine finds it unhealthy", func() bool {
 		_, err := e.CheckContainer(t.Context(), sick)
-		return errs.CodeOf(err) == errs.Unhealthy && strings.Contains(err.Error(), "fails: really sick")
+		return errs.CodeOf(err) == errs.Unhealthy && strings.Contains(err.Error(), "failed: really sick")
 	})
 	old := e.onlyOf(t, sick)
 	e.limits.ready, sick.Spec.Health.StartPeriod, sick.Spec.Health.Retries = 500*time.Millisecond, 0, 1
@@ -138,7 +138,7 @@ func TestAContainerThatHasEndedFailsAtOnce(t *testing.T) {
 	}
 	eventually(t, "the check fails with exit code and output", func() bool {
 		_, err := e.CheckContainer(t.Context(), d)
-		return errs.CodeOf(err) == errs.Unhealthy && strings.Contains(err.Error(), "exit code 3") && strings.Contains(err.Error(), "boom: cannot go on")
+		return errs.CodeOf(err) == errs.Unhealthy && strings.Contains(err.Error(), "exited with code 3") && strings.Contains(err.Error(), "boom: cannot go on")
 	})
 }
 
@@ -173,7 +173,7 @@ func TestAContainerThatIsStartedAgainHasNotEnded(t *testing.T) {
 		var e interface{ Ended() bool }
 		return errors.As(err, &e) && e.Ended()
 	}
-	if _, err := e.check(t.Context(), d, c); errs.CodeOf(err) != errs.Unhealthy || isEnded(err) || !strings.Contains(err.Error(), "exit code 3") {
+	if _, err := e.check(t.Context(), d, c); errs.CodeOf(err) != errs.Unhealthy || isEnded(err) || !strings.Contains(err.Error(), "exited with code 3") {
 		t.Errorf("while it restarts: %v", err)
 	}
 	c.State.Restarting, c.State.Running, c.State.Status = false, false, container.StateExited

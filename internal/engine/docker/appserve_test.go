@@ -391,7 +391,7 @@ func TestAPausedContainerIsStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	request.Wait()
-	if got := log.String(); !strings.Contains(got, "was resumed") || strings.Contains(got, "before its requests are finished") {
+	if got := log.String(); !strings.Contains(got, "paused container resumed") || strings.Contains(got, "with requests still in flight") {
 		t.Errorf("it says:\n%s", got)
 	}
 }

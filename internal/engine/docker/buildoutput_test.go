@@ -29,7 +29,7 @@ func TestBuildOutputBecomesLines(t *testing.T) {
 	} {
 		o.status(s)
 	}
-	want := []string{"[1/2] FROM a", "sha256:1", "[1/2] FROM a: took 3.4s", "[other 1/1] COPY a /: done before", "[2/2] RUN make", "half a line", "100%", "", "the end"}
+	want := []string{"[1/2] FROM a", "sha256:1", "[1/2] FROM a: took 3.4s", "[other 1/1] COPY a / CACHED", "[2/2] RUN make", "half a line", "100%", "", "the end"}
 	if !slices.Equal(said.text, want) || !slices.Equal(said.percents, []int{0, 0, 33, 66, 66, 66, 66, 66, 66}) {
 		t.Errorf("said %q at %v", said.text, said.percents)
 	}

@@ -33,7 +33,7 @@ func TestABuildIsAdoptedAndLayersAreFoundAgain(t *testing.T) {
 		t.Errorf("again: %+v, not %+v, %v: %s", again, first, err, said.String())
 	}
 	next := tree(t, dockerfile, nil)
-	if ref, err := e.Build(t.Context(), next, said.say); err != nil || ref.ID == first.ID || strings.Count(said.String(), ": done before") < 2 {
+	if ref, err := e.Build(t.Context(), next, said.say); err != nil || ref.ID == first.ID || strings.Count(said.String(), " CACHED") < 2 {
 		t.Errorf("the next deployment: %+v, %v: %s", ref, err, said.String())
 	}
 	b.Spec.Args = map[string]string{"other": "x"} // unused
@@ -43,7 +43,7 @@ func TestABuildIsAdoptedAndLayersAreFoundAgain(t *testing.T) {
 	}
 	b.Spec.NoCache, b.Deployment = true, fsm.NewID()
 	said = lines{}
-	if _, err := e.Build(t.Context(), b, said.say); err != nil || strings.Contains(said.String(), ": done before") {
+	if _, err := e.Build(t.Context(), b, said.say); err != nil || strings.Contains(said.String(), " CACHED") {
 		t.Errorf("without cache: %v: %s", err, said.String())
 	}
 }

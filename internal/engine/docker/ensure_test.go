@@ -213,7 +213,7 @@ func TestASuccessorThatDoesNotComeUpLeavesTheOldServer(t *testing.T) {
 	old := e.only(t)
 	e.cfg.Command = []string{"crash"}
 	_, err := e.EnsureServer(t.Context(), "shop", health, unsaid)
-	if errs.CodeOf(err) != errs.DockerError || !strings.Contains(err.Error(), "boom: cannot go on") || !strings.Contains(err.Error(), "exit code 3") {
+	if errs.CodeOf(err) != errs.DockerError || !strings.Contains(err.Error(), "boom: cannot go on") || !strings.Contains(err.Error(), "exited with code 3") {
 		t.Errorf("error is %v", err)
 	}
 	if c := e.only(t); c.ID != old.ID || !c.State.Running {

@@ -112,7 +112,7 @@ func TestWatchOfAnEngineThatRestarts(t *testing.T) {
 	daemon.Stop()
 	eventually(t, "the engine's end is told", func() bool {
 		return h.has(func(c engine.Change) bool {
-			return c.All && !c.Back && strings.Contains(c.What, "cannot be reached")
+			return c.All && !c.Back && strings.Contains(c.What, "is unreachable")
 		})
 	})
 	if tr, err := e.tracked(application(d.Project, d.ID)); err != nil || tr.place.endpoint() != "" {
@@ -126,7 +126,7 @@ func TestWatchOfAnEngineThatRestarts(t *testing.T) {
 	}
 	daemon.Again(t)
 	eventually(t, "its return is told", func() bool {
-		return h.has(func(c engine.Change) bool { return c.All && c.Back && strings.Contains(c.What, "again") })
+		return h.has(func(c engine.Change) bool { return c.All && c.Back && strings.Contains(c.What, "has recovered") })
 	})
 	_, err := e.CheckContainer(t.Context(), d) // it ended with the engine, without an error
 	if stopped := new(interruptedError); !errors.As(err, stopped) || !errs.Transient(err) {
