@@ -1,11 +1,10 @@
-// Package backup is the form of a backup: one file with the state of a cluster at one log index, what its deployments are made of, and the
-// keys without which neither is of any use. It is encrypted with age, for a passphrase or for public keys.
+// Package backup implements the backup file format: one file with the cluster state at one log index, the blobs of its
+// deployments, and the keys needed to use them. It is encrypted with age, using a passphrase or public keys.
 //
-// Inside it is a tar archive. It begins with manifest.json, which says what else is in it; then come the state as the state machine writes
-// a snapshot, the keys, and the blobs by their digests. A file that is cut off, damaged or has less in it than it says is never taken for a
-// whole one.
+// The plaintext is a tar archive. It starts with manifest.json, which lists the contents, followed by the keys, a state
+// machine snapshot, and the blobs by digest. A truncated, corrupt or incomplete file is always detected.
 //
-// Nothing here keeps state: everything may be called at the same time.
+// The package is stateless and safe for concurrent use.
 package backup
 
 import (
@@ -28,49 +27,50 @@ import (
 	"kontiki/fsm"
 )
 
-// Format is the number of this form. A backup without the data of volumes has the number 1, as those of versions that knew no other.
+// Format is the current format version. A backup without volume data is written as format 1, which older versions can
+// read.
 const (
 	Format      = 2
 	formatPlain = 1
 )
 
-// Manifest says what a backup has.
+// Manifest lists the contents of a backup.
 type Manifest struct {
 	Format    int       `json:"format"`
 	Cluster   string    `json:"cluster"` // ID
 	CreatedAt fsm.Time  `json:"created_at"`
-	Version   string    `json:"version"` // of the node that made it
+	Version   string    `json:"version"` // of the node that created it
 	Level     fsm.Level `json:"level"`
-	Index     uint64    `json:"index"` // of the log, up to which everything is in it
+	Index     uint64    `json:"index"` // the last log index included
 	Term      uint64    `json:"term"`
 	Nodes     []string  `json:"nodes"`
 	Projects  int       `json:"projects"`
-	// StateOnly says that there are no blobs in it: what is deployed has to be deployed again.
+	// StateOnly means that the backup has no blobs, so projects must be redeployed.
 	StateOnly bool   `json:"state_only,omitempty"`
 	Blobs     []Blob `json:"blobs,omitempty"`
-	// Missing are digests of blobs that no node could give: those deployments have to be made again.
+	// Missing lists the digests of blobs that no node could provide. Their deployments must be redeployed.
 	Missing []string `json:"missing,omitempty"`
-	// Volumes are those that the cluster has. Their data are in it if Data has them.
+	// Volumes lists the cluster's volumes. Their contents are included only if they are in Data.
 	Volumes []Volume     `json:"volumes,omitempty"`
 	Data    []VolumeData `json:"volume_data,omitempty"`
-	// DataMissing says of which volumes the data could not be had, and why.
+	// DataMissing lists the volumes whose data could not be read, with the reasons.
 	DataMissing []string `json:"volume_data_missing,omitempty"`
 }
 
-// Blob is content that deployments are made of.
+// Blob identifies deployment content.
 type Blob struct {
 	Digest string `json:"digest"`
 	Size   int64  `json:"size"` // bytes
 }
 
-// Volume is data of a project on a node.
+// Volume is a project's volume and the nodes that hold it.
 type Volume struct {
 	Project string   `json:"project"`
 	Path    string   `json:"path"`
 	Nodes   []string `json:"nodes"`
 }
 
-// VolumeData are the data that a project has in its volumes on one node, as the package volume packs them.
+// VolumeData is the content of a project's volumes on one node, as packed by package volume.
 type VolumeData struct {
 	Project string   `json:"project"`
 	Node    string   `json:"node"`
@@ -79,7 +79,7 @@ type VolumeData struct {
 	Size    int64    `json:"size"` // bytes
 }
 
-// Has reports whether the data of a volume are in the backup, of all nodes that had them.
+// Has reports whether the backup contains a volume's data from every node that holds it.
 func (m Manifest) Has(v Volume) bool {
 	for _, node := range v.Nodes {
 		if !slices.ContainsFunc(m.Data, func(d VolumeData) bool { return d.Project == v.Project && d.Node == node }) {
@@ -92,7 +92,7 @@ func (m Manifest) Has(v Volume) bool {
 // Incomplete reports whether requested content could not be read. Content left out on purpose does not count.
 func (m Manifest) Incomplete() bool { return len(m.Missing)+len(m.DataMissing) > 0 }
 
-// Keys are what the cluster's trust and its sealed values hang on.
+// Keys holds the cluster CA and the keys that encrypt secrets.
 type Keys struct {
 	CACert  []byte            `json:"ca_cert"` // PEM
 	CAKey   []byte            `json:"ca_key"`  // PEM
@@ -116,11 +116,11 @@ type Content struct {
 	Keys      Keys
 	State     io.WriterTo // a snapshot of the state machine, of StateSize bytes
 	StateSize int64
-	// Blob opens a blob of the manifest, and the data of volumes as one.
+	// Blob opens a blob in the manifest. Volume data is opened the same way.
 	Blob func(Blob) (io.ReadCloser, error)
 }
 
-// Write writes a backup. After an error what was written is of no use, and Read refuses it.
+// Write writes a backup. After an error the output is unusable, and Read rejects it.
 func Write(w io.Writer, to []age.Recipient, c Content) error {
 	sealed, err := age.Encrypt(w, to...)
 	if err != nil {
@@ -142,7 +142,7 @@ func Write(w io.Writer, to []age.Recipient, c Content) error {
 	if t.err != nil {
 		return t.err
 	}
-	return errors.Join(t.tar.Close(), sealed.Close()) // the end by which a whole one is known
+	return errors.Join(t.tar.Close(), sealed.Close()) // the trailers mark the backup as complete
 }
 
 type writer struct {
@@ -163,7 +163,7 @@ func (t *writer) blob(dir string, b Blob, open func(Blob) (io.ReadCloser, error)
 	sum := sha256.New()
 	t.copy(dir+b.Digest, b.Size, io.TeeReader(r, sum))
 	if got := digestOf(sum); t.err == nil && got != b.Digest {
-		t.err = errs.New(errs.Digest, "blob %s has the content of %s", b.Digest, got).WithHint("its node replaces it by itself: kontiki repairs; then make the backup again")
+		t.err = errs.New(errs.Digest, "blob %s is corrupt: its content has digest %s", b.Digest, got).WithHint("its node repairs it automatically: check kontiki repairs, then retry the backup")
 	}
 	t.err = errors.Join(t.err, r.Close())
 }
@@ -187,14 +187,14 @@ func (t *writer) part(name string, size int64, write func(io.Writer) (int64, err
 	}
 	n, err := write(t.tar)
 	if err == nil && n != size {
-		err = errors.New("nothing more comes")
+		err = errors.New("unexpected end of data")
 	}
 	if err != nil {
 		t.err = fmt.Errorf("write %s: after %d of %d bytes: %w", name, n, size, err)
 	}
 }
 
-// Visitor gets the parts of a backup, in their order. Nil functions pass over their part.
+// Visitor receives the parts of a backup in order. A nil function skips its part.
 type Visitor struct {
 	Manifest func(Manifest) error // comes first
 	Keys     func(Keys) error
@@ -203,8 +203,9 @@ type Visitor struct {
 	Data     func(d VolumeData, r io.Reader) error
 }
 
-// Read reads a backup to its end and verifies it. What a visitor got counts only when Read returns without an error: of code StateCorrupt
-// for a file that is damaged or cut off, Invalid for what is no backup, or is one for another passphrase or key.
+// Read reads and verifies a whole backup. What the visitor received is valid only if Read succeeds. The error is
+// StateCorrupt for a corrupt or truncated file, and Invalid if the file is not a backup or the passphrase or key is
+// wrong.
 func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
 	var m Manifest
 	plain, err := age.Decrypt(r, with...)
@@ -216,7 +217,7 @@ func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
 		return m, err
 	}
 	if m.Format != Format && m.Format != formatPlain {
-		return m, errs.New(errs.Invalid, "the backup has format %d, this version reads up to format %d", m.Format, Format).WithHint("restore it with the version that made it: %s", m.Version)
+		return m, errs.New(errs.Invalid, "the backup has format %d, but this version supports up to format %d", m.Format, Format).WithHint("restore it with the version that created it: %s", m.Version)
 	}
 	if v.Manifest != nil {
 		if err := v.Manifest(m); err != nil {
@@ -255,7 +256,7 @@ func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
 		}
 	}
 	if _, err := in.Next(); !errors.Is(err, io.EOF) {
-		return m, damaged(errors.New("more follows than it says"))
+		return m, damaged(errors.New("unexpected data after the last part"))
 	}
 	if _, err := io.Copy(io.Discard, plain); err != nil {
 		return m, damaged(err)
@@ -271,7 +272,7 @@ func visit[T any](f func(T, io.Reader) error, of T, r io.Reader) error {
 	return f(of, r)
 }
 
-// verified has a part visited, and compares its digest.
+// verified calls visit with a part and then verifies the part's digest.
 func verified(digest string, r io.Reader, visit func(io.Reader) error) error {
 	sum := sha256.New()
 	r = io.TeeReader(r, sum)
@@ -282,21 +283,21 @@ func verified(digest string, r io.Reader, visit func(io.Reader) error) error {
 		return damaged(err)
 	}
 	if got := digestOf(sum); got != digest {
-		return damaged(fmt.Errorf("%s has the content of %s", digest, got))
+		return damaged(fmt.Errorf("%s has the wrong digest %s", digest, got))
 	}
 	return nil
 }
 
 func digestOf(sum hash.Hash) string { return "sha256:" + hex.EncodeToString(sum.Sum(nil)) }
 
-// part reads the next part, which has to have the name and, unless it is -1, the size.
+// part reads the next part, which must have the given name and, unless size is -1, that size.
 func part(in *tar.Reader, name string, size int64, read func(io.Reader) error) error {
 	h, err := in.Next()
 	switch {
 	case err != nil:
 		return damaged(fmt.Errorf("it ends before %s: %w", name, err))
 	case h.Name != name || size >= 0 && h.Size != size:
-		return damaged(fmt.Errorf("%s of %d bytes is in the place of %s", errs.Clip(h.Name), h.Size, name))
+		return damaged(fmt.Errorf("found %s (%d bytes) instead of %s", errs.Clip(h.Name), h.Size, name))
 	}
 	failing := &reader{r: in}
 	if err := read(failing); err != nil {
@@ -311,7 +312,7 @@ func part(in *tar.Reader, name string, size int64, read func(io.Reader) error) e
 	return nil
 }
 
-// reader remembers an error of the backup itself: whoever reads it wraps that in errors of his own.
+// reader records a read error of the backup itself, which a visitor may wrap in its own errors.
 type reader struct {
 	r   io.Reader
 	err error
@@ -339,17 +340,17 @@ func readJSON(in *tar.Reader, name string, into any) error {
 }
 
 func damaged(err error) error {
-	return errs.New(errs.StateCorrupt, "the backup is damaged or cut off: %w", err).WithHint("take another one; nothing was changed")
+	return errs.New(errs.StateCorrupt, "the backup is corrupt or truncated: %w", err).WithHint("use another backup; nothing was changed")
 }
 
-// opened says why a file cannot be decrypted.
+// opened explains why a file cannot be decrypted.
 func opened(err error) error {
 	var none *age.NoIdentityMatchError
 	switch {
 	case errors.As(err, &none), strings.Contains(err.Error(), "passphrase"):
-		return errs.New(errs.Invalid, "the backup is encrypted for another passphrase or key").WithField("passphrase").WithHint("give the passphrase or the key that it was made for")
+		return errs.New(errs.Invalid, "the backup is encrypted with a different passphrase or key").WithField("passphrase").WithHint("use the passphrase or key that it was created with")
 	case strings.Contains(err.Error(), "header"):
-		return errs.New(errs.Invalid, "the file is no backup of Kontiki: %w", err).WithHint("kontiki backup makes one")
+		return errs.New(errs.Invalid, "the file is not a Kontiki backup: %w", err).WithHint("create one with kontiki backup")
 	}
 	return damaged(err)
 }

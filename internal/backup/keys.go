@@ -11,16 +11,16 @@ import (
 	"kontiki/errs"
 )
 
-// minPassphrase is in bytes: whoever has the file can try as many as they like.
+// minPassphrase is in bytes. It is high because anyone with the file can guess offline.
 const minPassphrase = 12
 
-// For gives those that a backup is encrypted for: one passphrase, or any number of public keys (age1…).
+// For returns the recipients of a backup: one passphrase, or any number of public keys (age1…).
 func For(passphrase string, keys []string) ([]age.Recipient, error) {
 	switch {
 	case passphrase != "" && len(keys) > 0:
-		return nil, errs.New(errs.Invalid, "a backup is for a passphrase or for public keys, not for both").WithField("passphrase").WithHint("give one of them")
+		return nil, errs.New(errs.Invalid, "a backup can be encrypted with a passphrase or with public keys, not both").WithField("passphrase").WithHint("specify only one of them")
 	case passphrase != "" && len(passphrase) < minPassphrase:
-		return nil, errs.New(errs.Invalid, "the passphrase has %d bytes", len(passphrase)).WithField("passphrase").WithHint("give at least %d: the file has the keys to the whole cluster", minPassphrase)
+		return nil, errs.New(errs.Invalid, "the passphrase has only %d bytes", len(passphrase)).WithField("passphrase").WithHint("use at least %d: the backup contains the keys to the whole cluster", minPassphrase)
 	case passphrase != "":
 		to, err := age.NewScryptRecipient(passphrase)
 		if err != nil {
@@ -28,16 +28,16 @@ func For(passphrase string, keys []string) ([]age.Recipient, error) {
 		}
 		return []age.Recipient{to}, nil
 	case len(keys) == 0:
-		return nil, errs.New(errs.Invalid, "a backup is not made without a passphrase or a public key").WithField("passphrase").WithHint("the file has the keys to the whole cluster: say who may open it")
+		return nil, errs.New(errs.Invalid, "a passphrase or a public key is required").WithField("passphrase").WithHint("backups are always encrypted, because they contain the keys to the whole cluster")
 	}
 	to, err := age.ParseRecipients(trimLines(strings.Join(keys, "\n")))
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "a public key cannot be used: %w", err).WithField("recipients").WithHint("give keys that age-keygen prints: age1…")
+		return nil, errs.New(errs.Invalid, "invalid public key: %w", err).WithField("recipients").WithHint("use a key as printed by age-keygen: age1…")
 	}
 	return to, nil
 }
 
-// With gives what opens a backup: a passphrase, or the private keys in the text of a file of age's.
+// With returns the identities that decrypt a backup: a passphrase, or the private keys in an age key file.
 func With(passphrase, keys string) ([]age.Identity, error) {
 	if passphrase != "" {
 		id, err := age.NewScryptIdentity(passphrase)
@@ -48,7 +48,7 @@ func With(passphrase, keys string) ([]age.Identity, error) {
 	}
 	ids, err := age.ParseIdentities(trimLines(keys))
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "the file has no private key of age: %w", err).WithField("identity").WithHint("give the file that age-keygen has written")
+		return nil, errs.New(errs.Invalid, "the file contains no age private key: %w", err).WithField("identity").WithHint("use the file written by age-keygen")
 	}
 	return ids, nil
 }
@@ -62,17 +62,17 @@ func trimLines(text string) io.Reader {
 	return strings.NewReader(b.String())
 }
 
-// Recipients are those that a backup is encrypted for; For makes them.
+// Recipients are the keys that a backup is encrypted to, as returned by For.
 type Recipients = []age.Recipient
 
-// Openers open a backup; With makes them.
+// Openers decrypt a backup, as returned by With.
 type Openers = []age.Identity
 
-// NewKey makes a key: the public one, for For, and the text of a file with the private one, for With.
+// NewKey generates a key pair: the public key for For, and the content of a private key file for With.
 func NewKey(at time.Time) (public, file string, err error) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
-		return "", "", fmt.Errorf("make a key: %w", err)
+		return "", "", fmt.Errorf("generate a key: %w", err)
 	}
 	public = id.Recipient().String()
 	return public, fmt.Sprintf("# created: %s\n# public key: %s\n%s\n", at.Format(time.RFC3339), public, id), nil

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pack writes all that is below a folder. Nothing may change there meanwhile.
+// Pack writes everything below root as an archive. The files must not change meanwhile.
 func Pack(root string, w io.Writer) error {
 	p := packer{root: root, tar: tar.NewWriter(w), first: map[inode]string{}}
 	if err := filepath.WalkDir(root, p.add); err != nil {
@@ -32,7 +32,7 @@ type inode struct{ dev, ino uint64 }
 type packer struct {
 	root  string
 	tar   *tar.Writer
-	first map[inode]string // of files with several names
+	first map[inode]string // first name of each hard-linked file
 }
 
 func (p *packer) add(path string, _ fs.DirEntry, err error) error {
@@ -84,7 +84,7 @@ func (p *packer) header(path, name string, info fs.FileInfo) (*tar.Header, error
 	return h, xattrs(path, h.PAXRecords)
 }
 
-// xattrs notes the extended attributes that users and access control lists have.
+// xattrs records a file's user and ACL extended attributes.
 func xattrs(path string, into map[string]string) error {
 	size, err := unix.Llistxattr(path, nil)
 	if err != nil || size <= 0 {
@@ -98,7 +98,7 @@ func xattrs(path string, into map[string]string) error {
 		if !strings.HasPrefix(name, "user.") && !strings.HasPrefix(name, "system.posix_acl_") {
 			continue
 		}
-		value := make([]byte, 64<<10) // the most that the kernel has
+		value := make([]byte, 64<<10) // the kernel's maximum
 		n, err := unix.Lgetxattr(path, name, value)
 		if err != nil {
 			return fmt.Errorf("read the attribute %s of %s: %w", name, path, err)
@@ -142,7 +142,7 @@ func (p *packer) file(path string, h *tar.Header) error {
 	return nil
 }
 
-// piecesOf finds where a file has data. Some file systems say that they have it everywhere.
+// piecesOf returns the data ranges of a possibly sparse file. Some file systems report the whole file as data.
 func piecesOf(f *os.File, size int64) (out []piece, err error) {
 	for at := int64(0); at < size; {
 		begin, err := unix.Seek(int(f.Fd()), at, unix.SEEK_DATA)

@@ -28,7 +28,7 @@ func Select(w io.Writer, r io.Reader, names []string) (found []string, err error
 			slices.Sort(found)
 			return found, errors.Join(out.WriteHeader(h), out.Close())
 		case top == "" || top == "..":
-			return nil, fmt.Errorf("the path %q leads out of the archive", h.Name)
+			return nil, fmt.Errorf("the path %q points outside the archive", h.Name)
 		case !slices.Contains(names, top):
 			continue
 		case !slices.Contains(found, top):

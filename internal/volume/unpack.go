@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Unpack puts what Pack has written below a folder, in place of all that the folders there have. An archive that is cut off is an error, and
-// can be unpacked again from its beginning.
+// Unpack extracts an archive written by Pack into root, replacing the contents of its subdirectories. A truncated
+// archive is an error; unpacking can then be repeated from the start.
 func Unpack(root string, r io.Reader) error {
 	if err := empty(root); err != nil {
 		return fmt.Errorf("empty %s: %w", root, err)
@@ -31,7 +31,7 @@ func Unpack(root string, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("unpack into %s: %w", root, err)
 	}
-	for _, h := range slices.Backward(folders) { // what is put into a folder changes its time
+	for _, h := range slices.Backward(folders) { // last, because adding entries changes a folder's time
 		if err := dated(filepath.Join(root, h.Name), h.ModTime); err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func walk(r io.Reader, visit func(*tar.Header, io.Reader) error) error {
 	}
 }
 
-// empty removes what the folders below root have: they themselves are where volumes are mounted.
+// empty removes the contents of root's subdirectories, but not the subdirectories, which are volume mount points.
 func empty(root string) error {
 	below, err := filepath.Glob(filepath.Join(root, "*"))
 	if err != nil {
@@ -113,7 +113,7 @@ func place(root string, h *tar.Header, content io.Reader) error {
 		return err
 	}
 	if h.Typeflag != tar.TypeSymlink {
-		if err := unix.Chmod(path, uint32(h.Mode)&0o7777); err != nil { // after its owner, which takes setuid away
+		if err := unix.Chmod(path, uint32(h.Mode)&0o7777); err != nil { // after chown, which clears setuid
 			return fmt.Errorf("set the mode of %s: %w", path, err)
 		}
 	}

@@ -1,7 +1,7 @@
-// Package volume packs folders with everything that their files have, and unpacks them: ownership, modes, times, links, extended attributes
-// and holes. Sockets, which are nothing without the process that made them, and devices are left out.
+// Package volume packs and unpacks directories, preserving ownership, modes, times, links, extended attributes and
+// sparse files. It skips devices, and sockets, which are useless without their process.
 //
-// The form is a tar archive. A file with holes is there with its data only: each piece follows its place and its length, 8 bytes each.
+// The format is tar. A sparse file stores only its data ranges, each preceded by its offset and length as 8 bytes each.
 package volume
 
 import (
@@ -9,16 +9,16 @@ import (
 	"io"
 )
 
-// The records of a tar header that are ours or others' usual ones.
+// PAX record keys: our own, and the conventional prefix for extended attributes.
 const (
-	recordSize  = "KONTIKI.size" // of a file with holes, in bytes
+	recordSize  = "KONTIKI.size" // full size of a sparse file, in bytes
 	recordXattr = "SCHILY.xattr."
 )
 
-// end is the last name in an archive: one without it is cut off.
+// end is the name of the last entry. An archive without it is truncated.
 const end = "./"
 
-// piece is data of a file with holes.
+// piece is a data range of a sparse file.
 type piece struct{ at, length int64 }
 
 const pieceHead = 16
@@ -32,7 +32,7 @@ func (p piece) write(w io.Writer) error {
 func readPiece(r io.Reader) (p piece, err error) {
 	var head [pieceHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return p, err // io.EOF: there is no other
+		return p, err // io.EOF after the last piece
 	}
 	return piece{int64(binary.BigEndian.Uint64(head[:8])), int64(binary.BigEndian.Uint64(head[8:]))}, nil
 }

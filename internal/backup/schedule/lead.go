@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	planPause = 200 * time.Millisecond // between two plans at least
-	planEvery = 5 * time.Second        // for what only time makes due
-	stallsFor = 15 * time.Minute       // without progress, before another node is given the order
+	planPause = 200 * time.Millisecond // minimum interval between plans
+	planEvery = 5 * time.Second        // maximum interval, for work that becomes due without a state change
+	stallsFor = 15 * time.Minute       // time without progress before an order is reassigned
 )
 
-// Lead decides which backups are made and removed while this node leads in the term.
+// Lead schedules the creation and removal of backups while this node is the leader in term.
 func (s *Schedule) Lead(ctx context.Context, term uint64) {
 	var watch watch
 	for ctx.Err() == nil {
 		changed := s.cfg.Changed()
 		if err := s.leadOnce(ctx, term, &watch); err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn("a backup is not ordered yet", "term", term, "error", err)
+			s.cfg.Logger.Warn("failed to schedule a backup", "term", term, "error", err)
 		}
 		if backoff.For(ctx, planPause) != nil {
 			return
@@ -56,7 +56,7 @@ func (s *Schedule) leadOnce(ctx context.Context, term uint64, watch *watch) erro
 	return fault.Point("backup.order.after")
 }
 
-// watch knows for how long a backup has been as it is, by this leader's own clock.
+// watch tracks how long a backup has been unchanged, by the leader's clock.
 type watch struct {
 	id    string
 	index uint64

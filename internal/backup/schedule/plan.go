@@ -11,11 +11,11 @@ import (
 const (
 	firstRetry = time.Minute
 	mostRetry  = time.Hour
-	skewed     = 5 * time.Minute // between the clocks of nodes
+	skewed     = 5 * time.Minute // tolerated clock skew between nodes
 )
 
-// Plan gives the order that is to be committed now: a backup, or the removal of one that is too many; nil for none. stalled says that the node
-// which is at work on a backup has not got on for long. The ID of a new backup is left to whoever commits the order.
+// Plan returns the order to commit now, or nil: a new backup, or the removal of one beyond the retention. stalled
+// reports whether a backup's node has made no progress for too long. The caller assigns the ID of a new backup.
 func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
 	settings := s.Settings()
 	if settings.BackupTo == "" || len(settings.BackupRecipients) == 0 {
@@ -37,13 +37,14 @@ func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Backu
 	return nil
 }
 
-// lost reports whether the node that is at work on a backup cannot be waited for.
+// lost reports whether the node that is working on a backup is lost or removed.
 func lost(s *fsm.State, b *fsm.Backup) bool {
 	n := s.Node(b.Node)
 	return n == nil || n.State == fsm.NodeLost
 }
 
-// again reports whether what has failed is to be tried once more: after a while, or at once when somebody has changed what it may depend on.
+// again reports whether to retry a failed order: after a backoff, or immediately if the settings or the credential have
+// changed.
 func again(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
 	if s.Cluster().ModifyIndex > b.ModifyIndex {
 		return true
@@ -55,8 +56,8 @@ func again(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
 	return waited >= backoff.Doubled(firstRetry, b.Failures, mostRetry) || waited < -skewed
 }
 
-// choose gives the node that makes a backup, "" when there is none: the one that made the last, for its folder need not be a share, and after a
-// failure the next one.
+// choose returns the node that creates a backup, or "". It prefers the node of the last backup, because the folder may
+// be local to it, and moves to the next node after a failure.
 func choose(s *fsm.State, b *fsm.Backup) string {
 	var work, ready []string
 	for n := range s.Nodes() {
@@ -68,13 +69,13 @@ func choose(s *fsm.State, b *fsm.Backup) string {
 		}
 	}
 	if len(work) == 0 {
-		work = ready // all are drained: backups are needed all the same
+		work = ready // all nodes are drained, but backups are still needed
 	}
 	if len(work) == 0 {
 		return ""
 	}
 	slices.Sort(work)
-	if b.Node != "" { // it has failed there, or the node is lost
+	if b.Node != "" { // it failed there, or the node is lost
 		i, _ := slices.BinarySearch(work, b.Node+"\x00")
 		return work[i%len(work)]
 	}
@@ -84,8 +85,8 @@ func choose(s *fsm.State, b *fsm.Backup) string {
 	return work[0]
 }
 
-// removal gives the order for the oldest backup that can go when there are more than are kept. Those at other places, and those of a cluster that this one
-// was restored from, stay.
+// removal returns an order to remove the oldest removable backup if there are more than the retention allows. Backups
+// at other destinations, and those of a cluster that this one was restored from, are kept.
 func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
 	settings := s.Settings()
 	var kept []*fsm.Backup
@@ -111,7 +112,7 @@ func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Ba
 	return nil
 }
 
-// remove has the node remove a backup that has made it, and another one when that is no member any more.
+// remove assigns a backup's removal to the node that created it, or to another if that node has left the cluster.
 func remove(s *fsm.State, b *fsm.Backup) *fsm.BackupOrder {
 	node := b.Node
 	if n := s.Node(node); n == nil {

@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	aliveEvery  = time.Minute      // a node that gets on says so
-	commitLimit = 10 * time.Minute // for a report, before the order is carried out again
+	aliveEvery  = time.Minute      // interval between progress reports
+	commitLimit = 10 * time.Minute // how long to retry committing a report; then the order runs again
 )
 
-// order is one that this node was given.
+// order identifies an order assigned to this node.
 type order struct {
 	id      string
 	attempt uint64
 }
 
-// Run carries out what the leader orders this node to do, until ctx ends. An order that an earlier process has left is carried out again; one
-// that was given to another node since ends.
+// Run executes the orders that the leader assigns to this node, until ctx is done. Orders left unfinished by a previous
+// process run again; reassigned ones are cancelled.
 func (s *Schedule) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -62,7 +62,7 @@ func (s *Schedule) Run(ctx context.Context) {
 	}
 }
 
-// orders gives what this node is to do now.
+// orders returns this node's current orders.
 func (s *Schedule) orders() map[order]*fsm.Backup {
 	out := map[order]*fsm.Backup{}
 	for b := range s.cfg.State().Backups() {
@@ -86,20 +86,20 @@ func (s *Schedule) carryOut(ctx context.Context, b *fsm.Backup) {
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, fault.ErrInjected), errs.CodeOf(err) == errs.StaleReport:
-		return // as if this process had ended: the order is carried out again, here or elsewhere
+		return // same as a crash: the order runs again, here or on another node
 	case err != nil:
 		e := errs.From(err)
 		report.Message, report.Hint = errs.Line(e.Message), e.Hint
-		log.Warn("a backup failed", "removing", b.State == fsm.BackupRemoving, "error", err)
+		log.Warn("backup failed", "removing", b.State == fsm.BackupRemoving, "error", err)
 	default:
-		log.Info("a backup is done", "removing", b.State == fsm.BackupRemoving, "bytes", report.Size, "digest", report.Digest)
+		log.Info("backup finished", "removing", b.State == fsm.BackupRemoving, "bytes", report.Size, "digest", report.Digest)
 	}
 	report.At = fsm.Now()
 	if err := fault.Point("backup.report.before"); err != nil {
 		return
 	}
 	if err := s.commit(ctx, report); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
-		log.Warn("the report on a backup was not committed", "error", err)
+		log.Warn("failed to commit the backup report", "error", err)
 	}
 }
 
@@ -116,7 +116,7 @@ func (s *Schedule) remove(ctx context.Context, b *fsm.Backup) error {
 	return fault.Point("backup.remove.after")
 }
 
-// make has the file made, and says meanwhile that it gets on.
+// make creates the backup file and reports progress meanwhile.
 func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Made, error) {
 	var steps, size atomic.Int64
 	alive, stop := context.WithCancel(ctx)
@@ -127,15 +127,15 @@ func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Made, error) {
 		for told := int64(0); backoff.For(alive, aliveEvery) == nil; {
 			if now := steps.Load(); now != told {
 				told = now
-				_, _ = s.cfg.Propose(alive, s.command(fsm.BackupProgress{ID: b.ID, Attempt: b.Attempt, Size: size.Load()})) // the next one says the same
+				_, _ = s.cfg.Propose(alive, s.command(fsm.BackupProgress{ID: b.ID, Attempt: b.Attempt, Size: size.Load()})) // the next report supersedes it
 			}
 		}
 	})
 	return s.cfg.Make(ctx, b, func(n int64) { steps.Add(1); size.Store(n) }, func() error { return s.current(ctx, b) })
 }
 
-// current returns when it is certain that the order is still this node's: a node that was cut off for a while may have been given up. The error is
-// of code StaleReport when it is not.
+// current confirms with a read barrier that the order still belongs to this node, because it may have been reassigned
+// during a partition. If it does not, the error is StaleReport.
 func (s *Schedule) current(ctx context.Context, b *fsm.Backup) error {
 	for try := 1; ; try++ {
 		err := s.cfg.Renew(ctx)
@@ -147,12 +147,12 @@ func (s *Schedule) current(ctx context.Context, b *fsm.Backup) error {
 		}
 	}
 	if s.orders()[order{b.ID, b.Attempt}] == nil {
-		return errs.New(errs.StaleReport, "backup %s was given to another node", b.ID)
+		return errs.New(errs.StaleReport, "backup %s was reassigned to another node", b.ID)
 	}
 	return nil
 }
 
-// commit proposes a report until it is known what came of it.
+// commit proposes a report and retries until the outcome is known.
 func (s *Schedule) commit(ctx context.Context, body fsm.Body) error {
 	ctx, cancel := context.WithTimeout(ctx, commitLimit)
 	defer cancel()

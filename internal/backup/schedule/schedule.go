@@ -1,5 +1,6 @@
-// Package schedule has the cluster make backups by itself. The leader decides when, by which node, and which old one goes (Plan); that node
-// does it and reports. Whichever process dies in between, the order is carried out again, here or elsewhere, under the same name.
+// Package schedule runs automatic backups. The leader decides when to back up, on which node, and which old backup to
+// remove (Plan); that node does the work and reports back. If a process dies in between, the order runs again under the
+// same name, possibly on another node.
 package schedule
 
 import (
@@ -9,34 +10,34 @@ import (
 	"kontiki/fsm"
 )
 
-// Config is what Schedule takes from its node. Everything is required but Logger.
+// Config holds the dependencies of Schedule. All fields are required except Logger.
 type Config struct {
 	Node    string // ID
 	State   func() *fsm.State
 	Changed func() <-chan struct{} // closed when the next entry has been applied
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
-	// Renew returns when the committed state is here that was committed when it was called.
+	// Renew is a read barrier: it returns once everything committed before the call has been applied locally.
 	Renew func(ctx context.Context) error
-	// Make makes the backup's file. It calls alive with the bytes written so far, or 0, as long as it gets on, and final before the
-	// file gets its name: an error of that is to end it.
+	// Make creates the backup file. While it makes progress it calls alive with the bytes written so far, or 0. It
+	// calls final before giving the file its name, and must abort if that fails.
 	Make func(ctx context.Context, b *fsm.Backup, alive func(size int64), final func() error) (Made, error)
 	// Remove removes the backup's file.
 	Remove func(ctx context.Context, b *fsm.Backup) error
 	Logger *slog.Logger
 }
 
-// Made is a file that was made.
+// Made describes a created backup file.
 type Made struct {
 	Size    int64
 	Digest  string
-	Missing int    // parts that no node could give
-	Lacks   string // says which
+	Missing int    // number of parts that no node could provide
+	Lacks   string // describes those parts
 }
 
 // Schedule is one node's part in the cluster's backups.
 type Schedule struct{ cfg Config }
 
-// New makes a node's Schedule.
+// New returns the Schedule for a node.
 func New(cfg Config) *Schedule {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()

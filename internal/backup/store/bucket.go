@@ -17,7 +17,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// bucket keeps files in an S3-compatible store. A file is there when the last of its parts is, in one step of the store's.
+// bucket stores files in an S3-compatible service. A file appears atomically when its multipart upload completes.
 type bucket struct {
 	client       *minio.Client
 	name, prefix string
@@ -26,7 +26,7 @@ type bucket struct {
 }
 
 const (
-	leastPart  = 16 << 20 // bytes that are kept in memory at a time
+	leastPart  = 16 << 20 // minimum part size; one part is buffered in memory
 	mostParts  = 10_000
 	tidyWithin = 30 * time.Second
 	mostPart   = 5 << 30
@@ -35,7 +35,7 @@ const (
 func openBucket(p Place, name, prefix string) (Store, error) {
 	at, err := url.Parse(p.Endpoint)
 	if err != nil || at.Host == "" {
-		return nil, errs.New(errs.Invalid, "%q is no address of an S3 service", errs.Clip(p.Endpoint)).WithField("backup_endpoint").WithHint("give its URL, such as https://s3.example.org")
+		return nil, errs.New(errs.Invalid, "%q is not a valid S3 endpoint", errs.Clip(p.Endpoint)).WithField("backup_endpoint").WithHint("specify a URL, such as https://s3.example.org")
 	}
 	client, err := minio.New(at.Host, &minio.Options{Creds: credentials.NewStaticV4(p.AccessKey, p.Secret, ""), Secure: at.Scheme == "https", Transport: transport(), MaxRetries: 5})
 	if err != nil {
@@ -44,7 +44,7 @@ func openBucket(p Place, name, prefix string) (Store, error) {
 	return &bucket{client: client, name: name, prefix: prefix, host: at.Host, alive: p.Alive}, nil
 }
 
-// partSize gives the size of the parts of a file that will have about so many bytes: a file may have only so many parts.
+// partSize returns the part size for a file of about expected bytes, so that it stays within the limit on parts.
 func partSize(expected int64) uint64 {
 	size := max(leastPart, (expected+expected/8)/mostParts+1)
 	return uint64(min((size+(1<<20)-1)>>20<<20, mostPart))
@@ -53,7 +53,7 @@ func partSize(expected int64) uint64 {
 // Put implements Store.
 func (b *bucket) Put(ctx context.Context, name string, expected int64, write func(io.Writer) error) (File, error) {
 	key := b.prefix + name
-	if err := b.tidy(ctx, key); err != nil { // what a process has left that has died
+	if err := b.tidy(ctx, key); err != nil { // left by a crashed process
 		return File{}, b.explain("look for unfinished uploads", err)
 	}
 	if err := fault.Point("backup.upload.before"); err != nil {
@@ -82,13 +82,13 @@ func (b *bucket) upload(ctx context.Context, key string, expected int64, write f
 	done := make(chan error, 1)
 	go func() {
 		err := write(to)
-		w.CloseWithError(err) // without one the file ends here
+		w.CloseWithError(err) // a nil error is EOF
 		done <- err
 	}()
 	_, err := b.client.PutObject(ctx, b.name, key, r, -1, minio.PutObjectOptions{ContentType: "application/age-encryption", PartSize: partSize(expected)})
 	r.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
 	if own := <-done; own != nil && !errors.Is(own, cmp.Or(err, io.ErrClosedPipe)) {
-		return File{}, own // why the upload had no end
+		return File{}, own // the reason that the upload failed
 	}
 	return to.file(), err
 }
@@ -102,13 +102,13 @@ func (b *bucket) verify(ctx context.Context, key string, written File) error {
 	return same(ctx, in, b.alive, written, "s3://"+b.name+"/"+key)
 }
 
-// tidy removes what is left of uploads of a file that were never finished. Stores that do not list those, or not for this key, remove them by
-// themselves, or by a rule of the bucket.
+// tidy removes the incomplete uploads of a file. Services that do not list them, or not for this access key, remove
+// them automatically or through a lifecycle rule.
 func (b *bucket) tidy(ctx context.Context, key string) error {
 	err := b.client.RemoveIncompleteUpload(ctx, b.name, key)
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusNotFound, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented:
-		return nil // the upload itself tells when the bucket is not there
+		return nil // the upload itself reports a missing bucket
 	}
 	return err
 }
@@ -116,7 +116,7 @@ func (b *bucket) tidy(ctx context.Context, key string) error {
 // Remove implements Store.
 func (b *bucket) Remove(ctx context.Context, name string) error {
 	if err := b.tidy(ctx, b.prefix+name); err != nil {
-		return b.explain("remove what is left of "+name, err)
+		return b.explain("remove incomplete uploads of "+name, err)
 	}
 	err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	if err != nil && minio.ToErrorResponse(err).Code != "NoSuchKey" {
@@ -125,22 +125,22 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 	return nil
 }
 
-// explain says what to do about an error of the service.
+// explain adds a hint to an error from the service.
 func (b *bucket) explain(what string, err error) error {
 	if err == nil || errors.Is(err, fault.ErrInjected) || errs.CodeOf(err) != errs.Internal {
 		return err
 	}
-	hint := "see that the nodes reach the service, and that its address is right: kontiki settings get"
+	hint := "check that the endpoint is correct and that the nodes can reach it: kontiki settings get"
 	switch answer := minio.ToErrorResponse(err); answer.Code {
 	case "NoSuchBucket":
-		hint = "make the bucket, or give another one: kontiki settings set backup_to=s3://…"
+		hint = "create the bucket, or choose another one: kontiki settings set backup_to=s3://…"
 	case "AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch":
-		hint = "store the right key: kontiki credential set … --kind s3; it has to be allowed to read, write and remove objects there"
+		hint = "store the correct key: kontiki credential set … --kind s3; it needs permission to read, write and delete objects there"
 	case "RequestTimeTooSkewed":
-		hint = "the node's clock is wrong: set it"
+		hint = "the node's clock is wrong: correct it"
 	default:
 		if strings.Contains(err.Error(), "HTTP response to HTTPS client") {
-			hint = "the service speaks plain HTTP: kontiki settings set backup_endpoint=http://" + b.host
+			hint = "the service uses plain HTTP: kontiki settings set backup_endpoint=http://" + b.host
 		}
 	}
 	return errs.New(errs.Unavailable, "%s in the bucket %s at %s: %w", what, b.name, b.host, err).WithHint("%s", hint)

@@ -16,7 +16,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// folder keeps files in a folder, such as a mounted share.
+// folder stores files in a directory, such as a mounted share.
 type folder struct {
 	dir    string
 	known  []string
@@ -25,20 +25,20 @@ type folder struct {
 	sync   func(*os.File) error
 }
 
-// half is what a file is called while it is written.
+// half returns a file's temporary path while it is being written.
 func (f *folder) half(name string) string { return filepath.Join(f.dir, "."+name+".partial") }
 
-// check refuses a folder that is not there, or not the one that it was. It is never made: below the place where a share is mounted it would be
-// on the node's own disk.
+// check returns an error if the folder is missing or does not hold the expected backups. The folder is never created:
+// if a share is not mounted, it would end up on the node's own disk.
 func (f *folder) check() error {
 	info, err := os.Stat(f.dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return errs.New(errs.Unavailable, "there is no folder %s", f.dir).WithHint("mount the share that it is on, or make it: mkdir -p %s && chown %s %s", f.dir, disk.Me(), f.dir)
+		return errs.New(errs.Unavailable, "the folder %s does not exist", f.dir).WithHint("mount the share that it is on, or create it: mkdir -p %s && chown %s %s", f.dir, disk.Me(), f.dir)
 	case err != nil:
-		return f.explain("look at the folder", err)
+		return f.explain("check the folder", err)
 	case !info.IsDir():
-		return errs.New(errs.Unavailable, "%s is no folder", f.dir).WithHint("give a folder: kontiki settings set backup_to=…")
+		return errs.New(errs.Unavailable, "%s is not a folder", f.dir).WithHint("specify a folder: kontiki settings set backup_to=…")
 	}
 	exists := func(name string) bool {
 		_, err := os.Stat(filepath.Join(f.dir, name))
@@ -64,7 +64,7 @@ func (f *folder) Put(ctx context.Context, name string, _ int64, write func(io.Wr
 	if err := f.check(); err != nil {
 		return File{}, err
 	}
-	for _, old := range append(slices.Clone(f.known), name) { // of a process that has died
+	for _, old := range append(slices.Clone(f.known), name) { // left by a crashed process
 		if err := f.gone(f.half(old)); err != nil {
 			return File{}, err
 		}
@@ -116,14 +116,14 @@ func (f *folder) verify(ctx context.Context, name string, written File) error {
 	return same(ctx, in, f.alive, written, filepath.Join(f.dir, name))
 }
 
-// settle makes new names last.
+// settle syncs the folder, which makes renames durable.
 func (f *folder) settle() error {
 	dir, err := os.Open(f.dir)
 	if err != nil {
 		return err
 	}
 	err = f.sync(dir)
-	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // some shares know of no such thing
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // some shares cannot sync directories
 		err = nil
 	}
 	return errors.Join(err, dir.Close())
@@ -147,19 +147,19 @@ func (f *folder) gone(path string) error {
 	return nil
 }
 
-// explain says what to do about an error of the disk.
+// explain adds a hint to a file system error.
 func (f *folder) explain(what string, err error) error {
-	if errs.CodeOf(err) != errs.Internal { // it says so itself
+	if errs.CodeOf(err) != errs.Internal { // it has its own code and hint
 		return err
 	}
-	hint := "look at the disk or the share that it is on"
+	hint := "check the disk or share that it is on"
 	switch {
 	case errors.Is(err, fault.ErrInjected):
 		return err
 	case errors.Is(err, fs.ErrPermission):
-		hint = fmt.Sprintf("give it to the user that this node runs as: chown %s %s", disk.Me(), f.dir)
+		hint = fmt.Sprintf("make the node's user its owner: chown %s %s", disk.Me(), f.dir)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		hint = "make room there, or keep fewer backups: kontiki settings set backup_keep=…"
+		hint = "free up space there, or keep fewer backups: kontiki settings set backup_keep=…"
 	}
 	return errs.New(errs.Unavailable, "%s in %s: %w", what, f.dir, err).WithHint("%s", hint)
 }

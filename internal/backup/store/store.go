@@ -1,5 +1,5 @@
-// Package store keeps backups in a folder or in an S3-compatible store. A file is there whole or not at all: what is half written has
-// another name, or none, and is removed. Of many calls at the same time none may be for the same file.
+// Package store saves backups to a folder or an S3-compatible service. Files appear atomically: a partial file has a
+// temporary name, or none, and is cleaned up. Concurrent calls must be for different files.
 package store
 
 import (
@@ -16,38 +16,38 @@ import (
 	"kontiki/errs"
 )
 
-// Place says where backups are kept.
+// Place is a backup destination.
 type Place struct {
 	To string // a folder, or s3://<bucket>/<prefix>
-	// Known are names of files that were written to this folder from here. When there are some and the folder has none of them, it is
-	// not the folder that it was: a share is not mounted, maybe.
+	// Known lists the files that this node wrote to the folder. If none of them exists, the folder is rejected, because
+	// its share is probably not mounted.
 	Known []string
 	// Others are names of files that other nodes wrote to this folder. A node without Known files must find one of them, unless
 	// the folder is marked as local: otherwise it cannot tell a new folder from an unmounted share.
 	Others []string
 	// Alive is called while a file is read back; it may be nil.
 	Alive func()
-	// Of an S3 service.
+	// For an S3 service.
 	Endpoint          string // URL
 	AccessKey, Secret string
 }
 
-// File is what was written.
+// File describes a written file.
 type File struct {
 	Size   int64
 	Digest string // sha256:…
 }
 
-// Store keeps files by name. Errors say what to do about them.
+// Store saves files by name. Its errors include hints.
 type Store interface {
-	// Put writes a file of about the expected size, reads it back and gives it its name; there is no such file after an error. write is
-	// called once.
+	// Put writes a file of about the expected size and verifies it by reading it back. After an error the file does not
+	// exist. write is called once.
 	Put(ctx context.Context, name string, expected int64, write func(io.Writer) error) (File, error)
-	// Remove removes a file, and what is left of one that was never whole. It is no error when there is none.
+	// Remove removes a file and any partial copy. A missing file is not an error.
 	Remove(ctx context.Context, name string) error
 }
 
-// Open gives the store at a place. It does not ask whether that is there.
+// Open returns the store for a destination, without checking that it exists.
 func Open(p Place) (Store, error) {
 	if rest, is := strings.CutPrefix(p.To, "s3://"); is {
 		bucket, prefix, _ := strings.Cut(strings.TrimSuffix(rest, "/"), "/")
@@ -59,7 +59,7 @@ func Open(p Place) (Store, error) {
 	return &folder{dir: p.To, known: p.Known, others: p.Others, alive: p.Alive, sync: (*os.File).Sync}, nil
 }
 
-// counted counts and sums up what goes through it.
+// counted counts and hashes the bytes written through it.
 type counted struct {
 	w   io.Writer
 	sum hash.Hash
@@ -86,13 +86,13 @@ func same(ctx context.Context, r io.Reader, alive func(), written File, where st
 		return fmt.Errorf("read %s back: %w", where, err)
 	}
 	if got := back.file(); got != written {
-		return errs.New(errs.Digest, "%s has %d bytes with the digest %s, and %d bytes with %s were written", where, got.Size, got.Digest, written.Size, written.Digest).
-			WithHint("the disk or the network there changes data: look at it, or have backups go elsewhere: kontiki settings set backup_to=…")
+		return errs.New(errs.Digest, "%s has %d bytes with the digest %s, but %d bytes with %s were written", where, got.Size, got.Digest, written.Size, written.Digest).
+			WithHint("the disk or network is corrupting data: check it, or choose another destination: kontiki settings set backup_to=…")
 	}
 	return nil
 }
 
-// reading reads until its context ends.
+// reading is a reader that reports progress and fails once its context is done.
 type reading struct {
 	ctx   context.Context
 	r     io.Reader
@@ -109,5 +109,5 @@ func (c *reading) Read(b []byte) (int, error) {
 	return c.r.Read(b)
 }
 
-// transport is what talks to S3 services: as http.DefaultTransport, and with none of its connections.
+// transport returns a copy of http.DefaultTransport with its own connections.
 func transport() *http.Transport { return http.DefaultTransport.(*http.Transport).Clone() }

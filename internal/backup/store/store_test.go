@@ -249,7 +249,7 @@ func TestAFileThatIsNotWhatWasWrittenIsRemoved(t *testing.T) {
 }
 
 func TestWhatTheServiceRefusesIsExplained(t *testing.T) {
-	for code, hint := range map[string]string{"NoSuchBucket": "make the bucket", "AccessDenied": "kontiki credential set", "RequestTimeTooSkewed": "clock"} {
+	for code, hint := range map[string]string{"NoSuchBucket": "create the bucket", "AccessDenied": "kontiki credential set", "RequestTimeTooSkewed": "clock"} {
 		p := inBucket(t, func(w http.ResponseWriter, _ *http.Request) bool {
 			w.WriteHeader(http.StatusBadRequest)
 			_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", code)
