@@ -158,6 +158,9 @@ func replaceWith(file string, write func(*os.File) (int64, error)) (int64, error
 // newPassphrase reads the passphrase for a new backup. At a prompt it must be typed twice.
 func (a *app) newPassphrase(file string) (string, error) {
 	first, err := a.secret(file, "passphrase", false)
+	if first != strings.TrimSpace(first) {
+		a.say("warning: the passphrase starts or ends with whitespace, which is part of it")
+	}
 	if err != nil || file != "" || !a.Terminal {
 		return first, err
 	}
@@ -207,6 +210,9 @@ func (a *app) openers(k keyFlags) (backup.Openers, error) {
 	candidates := []string{string([]rune(strings.TrimRight(string(raw), "\r\n")))}
 	if passphrase, err := decodeSecret(raw, "passphrase", false); err == nil {
 		candidates = slices.Compact([]string{passphrase, candidates[0], "\ufeff" + passphrase})
+		if trimmed := strings.TrimSpace(passphrase); trimmed != passphrase && trimmed != "" { // left by copying and pasting
+			candidates = append(candidates, trimmed)
+		}
 	} else if candidates[0] == "" {
 		return nil, err
 	}

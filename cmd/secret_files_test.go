@@ -118,3 +118,30 @@ func TestAnIncompleteBackupOfAnEarlierVersionReplacesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestWhitespaceAroundAPassphrase(t *testing.T) {
+	const passphrase = "seven green bottles"
+	to, err := backup.For(passphrase, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	to[0].(interface{ SetWorkFactor(int) }).SetWorkFactor(1)
+	var file bytes.Buffer
+	if err := backup.Write(&file, to, backup.Content{State: strings.NewReader("")}); err != nil {
+		t.Fatal(err)
+	}
+	for _, content := range []string{passphrase + " \n", passphrase + "\n  \n", " " + passphrase} {
+		name := writeFile(t, "passphrase", content)
+		with, err := (&app{}).openers(keyFlags{passphraseFile: name})
+		if err == nil {
+			_, err = backup.Read(bytes.NewReader(file.Bytes()), with, backup.Visitor{})
+		}
+		if err != nil {
+			t.Errorf("open with %q: %v", content, err)
+		}
+		_, _, stderr := cmdline{args: []string{"backup", "-", "--passphrase-file", name}}.run(t)
+		if !strings.Contains(stderr, "starts or ends with whitespace") {
+			t.Errorf("no warning for a new backup with %q: %s", content, stderr)
+		}
+	}
+}
