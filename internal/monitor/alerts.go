@@ -14,13 +14,13 @@ import (
 	"kontiki/inventory"
 )
 
-// namesInAlert is how many of what is alike one message names.
+// namesInAlert is the maximum number of objects that one message lists.
 const namesInAlert = 5
 
-// low says how bad it is that so much of a disk is free: a severity, "" when it is not.
+// low returns the severity of a disk's free space, or "" if there is enough.
 func low(r fsm.AlertRules, d inventory.Disk) string {
 	switch {
-	case d.Total <= 0: // not told
+	case d.Total <= 0: // not reported
 		return ""
 	case d.Free < min(d.Total/100*int64(r.DiskFull), r.DiskFullBytes):
 		return api.SeverityCritical
@@ -30,7 +30,7 @@ func low(r fsm.AlertRules, d inventory.Disk) string {
 	return ""
 }
 
-// Alerts says what an operator should look at, the worst first. It depends on nothing but what was seen.
+// Alerts returns the current alerts, the most severe first. It depends only on the view.
 func (o View) Alerts() []api.Alert {
 	var all []api.Alert
 	rules := o.State.AlertRules()
@@ -64,7 +64,7 @@ func weight(severity string) int {
 	return slices.Index([]string{api.SeverityInfo, api.SeverityWarning, api.SeverityCritical}, severity)
 }
 
-// Worst gives the word for a list of alerts.
+// Worst returns the overall health status for a list of alerts.
 func Worst(all []api.Alert) string {
 	status := api.HealthOK
 	for _, a := range all {
@@ -81,24 +81,24 @@ func Worst(all []api.Alert) string {
 func (o View) leaderAlerts() []api.Alert {
 	switch {
 	case o.Group.Leader == "":
-		return []api.Alert{{Severity: api.SeverityCritical, Kind: "no_leader", Message: "the cluster has no leader: it still serves what is deployed, but takes no changes and repairs nothing",
-			Hint: "a majority of the nodes must run and reach each other; see which do: kontiki peers"}}
+		return []api.Alert{{Severity: api.SeverityCritical, Kind: "no_leader", Message: "the cluster has no leader: deployments are still served, but changes and repairs are unavailable",
+			Hint: "a majority of nodes must be running and connected; check which are: kontiki peers"}}
 	case o.Leader == nil || o.Unknown != "":
 		return []api.Alert{{Severity: api.SeverityWarning, Kind: "leader_silent", Object: o.Group.Leader,
-			Message: "the leader does not report its status: " + o.Unknown, Hint: "ask another node, or look at the leader's log"}}
+			Message: "the leader is not reporting its status: " + o.Unknown, Hint: "try another node, or check the leader's log"}}
 	}
 	var out []api.Alert
 	for node, why := range o.Leader.Silent {
 		if n := o.State.Node(node); n != nil && n.State == fsm.NodeReady {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "node_silent", Object: node,
-				Message: fmt.Sprintf("node %s does not report what it runs: %s", node, why), Hint: "look at its log; projects that only this node serves become unknown"})
+				Message: fmt.Sprintf("node %s is not reporting its status: %s", node, why), Hint: "check the node's log; the health of projects that run only on this node is unknown"})
 		}
 	}
 	return out
 }
 
-// draining is for how long a node has been: since that was ordered, by the log's clock, which stands still while nothing is
-// committed, and by the leader's, which begins anew with each leader.
+// draining returns how long a node has been draining. It takes the longer of two measures: the log's clock stops while
+// nothing is committed, and the leader's timer restarts with each new leader.
 func (o View) draining(p *api.Peer) fsm.Millis {
 	var long fsm.Millis
 	if p.DrainAt > 0 {
@@ -117,32 +117,32 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 	}
 	switch p.State {
 	case fsm.NodeLost:
-		add(api.SeverityCritical, "node_lost", "start it, or take it out for good: kontiki peers remove "+p.ID, "is lost: %s", p.Reason)
+		add(api.SeverityCritical, "node_lost", "start the node, or remove it permanently: kontiki peers remove "+p.ID, "is lost: %s", p.Reason)
 	case fsm.NodeAway:
-		add(api.SeverityWarning, "node_away", "check that it runs and that the other nodes reach it", "is away: %s", p.Reason)
+		add(api.SeverityWarning, "node_away", "check that the node is running and reachable from the other nodes", "is away: %s", p.Reason)
 	case fsm.NodeLeaving:
-		add(api.SeverityInfo, "node_leaving", "", "is leaving: it is removed once other nodes serve what it serves")
+		add(api.SeverityInfo, "node_leaving", "", "is leaving: it will be removed once other nodes have taken over its deployments")
 	}
 	switch p.Drain {
 	case fsm.NodeDraining:
 		severity, since := api.SeverityInfo, ""
 		if long := o.draining(p); long >= rules.LongDrain {
-			severity, since = api.SeverityWarning, fmt.Sprintf(" for %s, which is long", long.Std().Round(time.Minute))
+			severity, since = api.SeverityWarning, fmt.Sprintf(" slowly (%s so far)", long.Std().Round(time.Minute))
 		}
-		add(severity, "node_draining", "see what it still serves and where that can go: kontiki node drain "+p.ID+"; stop draining: kontiki node undrain "+p.ID,
-			"is draining%s: it still serves %d releases", since, p.Serves)
+		add(severity, "node_draining", "see what remains and where it can move: kontiki node drain "+p.ID+"; stop draining: kontiki node undrain "+p.ID,
+			"is draining%s: it still serves %d deployments", since, p.Serves)
 	case fsm.NodeDrained:
-		add(api.SeverityInfo, "node_drained", "give it work again with: kontiki node undrain "+p.ID, "is drained: it serves nothing")
+		add(api.SeverityInfo, "node_drained", "resume scheduling: kontiki node undrain "+p.ID, "is drained: it has no deployments")
 	}
 	if p.Reachable && p.Lag > uint64(rules.Behind) {
-		add(api.SeverityWarning, "node_behind", "look at its disk and its network", "is %d log entries behind", p.Lag)
+		add(api.SeverityWarning, "node_behind", "check the node's disk and network", "is %d log entries behind", p.Lag)
 	}
 	if slow := slowDisk(p, rules); slow != "" {
-		add(api.SeverityWarning, "disk_slow", "see what else uses that disk; kontiki's data directory should have a disk of its own", "%s", slow)
+		add(api.SeverityWarning, "disk_slow", "check what else uses the disk; kontiki's data directory should be on a dedicated disk", "%s", slow)
 	}
 	if p.Removals.Held > 0 {
-		add(api.SeverityWarning, "removals_held", "see what they are: kontiki removals; if they may go: kontiki removals --confirm "+p.ID,
-			"has many objects that the cluster does not know: %d of %d blobs, containers, releases and images; they stay until an operator confirms their removal; %d removals are confirmed",
+		add(api.SeverityWarning, "removals_held", "list them: kontiki removals; to remove them: kontiki removals --confirm "+p.ID,
+			"has many objects that are not in the cluster state: %d of %d blobs, containers, releases and images; they are kept until an operator confirms their removal (%d confirmed)",
 			p.Removals.Held, p.Removals.Of, p.Removals.Allowed)
 	}
 	if o.Leader != nil {
@@ -151,36 +151,36 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 	return out
 }
 
-// slowDisk says what is wrong with the disk under a node's log, "" when nothing is.
+// slowDisk describes a problem with the disk that holds a node's Raft log, or returns "".
 func slowDisk(p *api.Peer, rules fsm.AlertRules) string {
 	switch {
 	case p.LogStalled:
-		return "waits for its disk: a write to its log does not finish"
+		return "has a stalled disk: a Raft log write is not completing"
 	case p.LogWrite >= rules.SlowWrite:
-		return fmt.Sprintf("has a slow disk: a write to its log takes %s", p.LogWrite.Std())
+		return fmt.Sprintf("has a slow disk: a Raft log write takes %s", p.LogWrite.Std())
 	}
 	return ""
 }
 
-// toldAlerts are those that follow from what the node itself has told the leader.
+// toldAlerts adds the alerts that follow from the node's own report to the leader.
 func (o View) toldAlerts(node string, rules fsm.AlertRules, add func(severity, kind, hint, format string, args ...any)) {
 	told, ok := o.Leader.Nodes[node]
 	if !ok {
 		return
 	}
 	if told.Engine != "" {
-		add(api.SeverityWarning, "engine_down", "look at Docker there: systemctl status docker", "cannot use its Docker engine: %s", told.Engine)
+		add(api.SeverityWarning, "engine_down", "check Docker on that node: systemctl status docker", "cannot use its Docker engine: %s", told.Engine)
 	}
 	if severity := portTaken(o.State, told.Unserved); severity != "" {
-		add(severity, "port_taken", freePorts(node, told.Unserved), "serves no users %s: another process listens there", unserved(told.Unserved))
+		add(severity, "port_taken", freePorts(node, told.Unserved), "cannot serve traffic %s: the port is in use by another process", unserved(told.Unserved))
 	}
 	if severity := low(rules, told.Disk); severity != "" {
-		add(severity, "disk_low", "make room there, or keep fewer releases: kontiki settings set keep=…; kontiki gc",
-			"has %.1f GiB of %.1f GiB free", gib(told.Disk.Free), gib(told.Disk.Total))
+		add(severity, "disk_low", "free disk space, or retain fewer deployments: kontiki settings set keep=…; kontiki gc",
+			"is low on disk space: %.1f GiB of %.1f GiB free", gib(told.Disk.Free), gib(told.Disk.Total))
 	}
 	if told.Damaged > 0 {
-		add(api.SeverityWarning, "blob_damaged", "look at its disk; the node fetches intact copies from the others: kontiki repairs --node "+node,
-			"has %d damaged blobs: their content does not match their digests", told.Damaged)
+		add(api.SeverityWarning, "blob_damaged", "check the node's disk; intact copies are fetched from other nodes automatically: kontiki repairs --node "+node,
+			"has %d corrupt blobs: their content does not match their digests", told.Damaged)
 	}
 }
 
@@ -208,8 +208,8 @@ func projectAlert(p *fsm.Project) (api.Alert, bool) {
 		kind = "project_unhealthy"
 	}
 	return api.Alert{Severity: severity, Kind: kind, Object: p.Name, Project: p.Name,
-		Message: fmt.Sprintf("project %s is %s: %s", p.Name, p.Health.Status, cmp.Or(p.Health.Reason, "the reason is not known")),
-		Hint:    fmt.Sprintf("see what is wrong: kontiki status %s; kontiki logs %s; kontiki repairs --project %s", p.Name, p.Name, p.Name)}, true
+		Message: fmt.Sprintf("project %s is %s: %s", p.Name, p.Health.Status, cmp.Or(p.Health.Reason, "reason unknown")),
+		Hint:    fmt.Sprintf("investigate: kontiki status %s; kontiki logs %s; kontiki repairs --project %s", p.Name, p.Name, p.Name)}, true
 }
 
 func (o View) stuckAlerts() []api.Alert {
@@ -217,7 +217,7 @@ func (o View) stuckAlerts() []api.Alert {
 	for _, d := range o.Stuck {
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "stuck", Object: d.Deployment, Project: d.Project,
 			Message: fmt.Sprintf("a deployment of project %s is stuck: no progress in phase %s for %s", d.Project, d.Phase, d.Idle.Std()),
-			Hint:    "the cluster retries it by itself; see why: kontiki logs " + d.Deployment + "; stop it: kontiki cancel " + d.Deployment})
+			Hint:    "it is retried automatically; check the log: kontiki logs " + d.Deployment + "; or cancel it: kontiki cancel " + d.Deployment})
 	}
 	return out
 }
@@ -225,14 +225,14 @@ func (o View) stuckAlerts() []api.Alert {
 // instance is a deployment on a node.
 type instance struct{ project, deployment, node string }
 
-// repairAlerts are about what is mended again and again, and what cannot be mended.
+// repairAlerts reports restart loops and repairs that keep failing.
 func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 	var out []api.Alert
 	again := map[instance]int{}
 	for r := range o.State.Repairs() {
 		if r.State == fsm.StepPending && r.Attempt > rules.RepairAttempts {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "repair_failing", Object: r.ID, Project: r.Project,
-				Message: fmt.Sprintf("%s cannot %s: %s; tried %s", r.Node, repairText(r), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the cluster goes on trying; see more in the log of node " + r.Node})
+				Message: fmt.Sprintf("%s cannot %s: %s; tried %s", r.Node, repairText(r), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node})
 		}
 		mends := r.Kind == fsm.RepairRestart || r.Kind == fsm.RepairPlace
 		if mends && r.State != fsm.StepAbandoned && o.now()-r.OrderedAt <= fsm.Time(rules.RestartsWithin) {
@@ -266,7 +266,7 @@ func restartLoop(i instance, count string) api.Alert {
 		Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or roll back: kontiki rollback %s", i.project, i.project)}
 }
 
-// repairText says what a repair is to do, as in "n2 cannot run shop".
+// repairText describes a repair as a verb phrase, as in "n2 cannot run shop".
 func repairText(r *fsm.Repair) string {
 	switch r.Kind {
 	case fsm.RepairPlace:
@@ -287,7 +287,7 @@ func repairText(r *fsm.Repair) string {
 	return "remove " + r.Object
 }
 
-// withoutCode takes away the error's code, with which nodes begin the message of a repair.
+// withoutCode strips the error code that nodes prefix to a repair's message.
 func withoutCode(message string) string {
 	if code, text, is := strings.Cut(message, ": "); is && errs.Status(errs.Code(code)) != http.StatusInternalServerError {
 		return text
@@ -302,7 +302,7 @@ func times(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// blobAlerts are about content that what serves was made of and that too few nodes hold.
+// blobAlerts reports blobs of live deployments that have too few copies.
 func (o View) blobAlerts() []api.Alert {
 	staying := map[string]bool{}
 	for n := range o.State.Nodes() {
@@ -329,8 +329,8 @@ func (o View) blobAlerts() []api.Alert {
 			}
 		}
 	}
-	return append(scarce(none, api.SeverityCritical, "blob_lost", "no node in contact holds", "start the lost nodes again, or deploy the projects again"),
-		scarce(few, api.SeverityWarning, "blob_under_replicated", "fewer than a majority of the nodes hold", "the cluster copies them to more nodes by itself: kontiki repairs")...)
+	return append(scarce(none, api.SeverityCritical, "blob_lost", "no available node has", "restart the lost nodes, or redeploy the projects"),
+		scarce(few, api.SeverityWarning, "blob_under_replicated", "fewer than a majority of nodes have", "they are copied to more nodes automatically: kontiki repairs")...)
 }
 
 func contents(d *fsm.Deployment) (digests []string) {
@@ -354,6 +354,6 @@ func scarce(digests map[string]bool, severity, kind, what, hint string) []api.Al
 		names = append(names, d)
 	}
 	slices.Sort(names)
-	message := fmt.Sprintf("%s %d blobs of active deployments: %v", what, len(names), names[:min(len(names), namesInAlert)])
+	message := fmt.Sprintf("%s %d blobs of live deployments: %v", what, len(names), names[:min(len(names), namesInAlert)])
 	return []api.Alert{{Severity: severity, Kind: kind, Message: message, Hint: hint}}
 }

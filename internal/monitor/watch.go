@@ -12,32 +12,33 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// Watch is what a leader remembers from one look at the cluster to the next, so that it can tell the state which alerts have begun and
-// which are over. Each term has a new one. One goroutine uses it.
+// Watch tracks alerts between the leader's evaluations, to decide when they are raised and resolved in the state. Each
+// term has a new Watch. It is not safe for concurrent use.
 type Watch struct {
-	began time.Time // the first look
+	began time.Time // first evaluation
 	seen  map[subject]sighting
 }
 
-// subject is what there is one alert about at a time.
+// subject identifies an alert. At most one alert per subject is open.
 type subject struct{ kind, object string }
 
-// sighting is how an alert has been lately.
+// sighting is the recent history of an alert.
 type sighting struct {
 	severity string    // "" when there is none
-	since    time.Time // that there has been one, or none
-	as       time.Time // that it has had this severity
-	told     time.Time // that its text in the state was looked at or written
+	since    time.Time // when the alert appeared or disappeared
+	as       time.Time // when the severity last changed
+	told     time.Time // when its text was first seen or last written to the state
 }
 
-// How often the text of an alert is written anew when it has changed, and when only its numbers have.
+// Minimum intervals between updates of an alert's text: when the wording changes, and when only numbers do.
 const (
 	newText    = time.Minute
 	newNumbers = time.Hour
 )
 
-// Look compares what is seen with the alerts of the state. It gives what the state is to be told, sorted; those that begin have no ID yet.
-// What begins has lasted for the setting alerts.hold, and what is over was gone for as long, or longer when it keeps coming back.
+// Look compares the current alerts with those in the state and returns the sorted updates. New alerts have no ID yet.
+// An alert is raised after it has lasted for alerts.hold, and resolved after it has been absent for as long, or longer
+// if it is flapping.
 func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 	if w.began.IsZero() {
 		w.began = at
@@ -57,7 +58,7 @@ func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 	note := func(s subject) {
 		a, old := now[s], open[s]
 		if old != nil && weight(a.Severity) < weight(old.Severity) && !o.certain(old, at.Sub(w.began)) {
-			return // it may be as bad as it was
+			return // not enough information to downgrade it
 		}
 		if old == nil && a.Kind == "" {
 			return
@@ -90,7 +91,7 @@ func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 	return out
 }
 
-// next is the sighting after another look.
+// next returns the sighting after another evaluation.
 func (x sighting) next(severity string, at time.Time) sighting {
 	switch {
 	case x.since.IsZero():
@@ -104,8 +105,8 @@ func (x sighting) next(severity string, at time.Time) sighting {
 	return x
 }
 
-// note says what the state is to be told of an alert that is as a is now, with Kind "" when there is none, and as old is in the state, nil
-// when it is not there.
+// note returns the update for an alert and whether it is due. a is the current alert (empty if there is none), and old
+// is the one in the state, or nil.
 func (x sighting) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n fsm.AlertNote, changed bool) {
 	hold := o.State.AlertRules().Hold.Std()
 	n = fsm.AlertNote{Severity: a.Severity, Kind: a.Kind, Object: a.Object, Project: a.Project, Message: a.Message, Hint: a.Hint}
@@ -124,7 +125,7 @@ func (x sighting) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n fsm
 	distance := newText
 	switch {
 	case untold:
-		return n, true // its silence is over
+		return n, true // its silence has expired
 	case message == old.Message && hint == old.Hint:
 		return n, false
 	case plain(message) == plain(old.Message) && plain(hint) == plain(old.Hint):
@@ -138,8 +139,8 @@ const (
 	mostCalm = time.Hour
 )
 
-// calm is how long an alert has to be gone before it is over: twice as long for each time that this was so within the last day. So what comes
-// and goes all the time becomes one alert, and no flood of messages.
+// calm returns how long an alert must be absent before it is resolved. The time doubles for each resolution in the last
+// day, so that a flapping condition is one alert instead of a flood of notifications.
 func (o View) calm(a *fsm.Alert, hold time.Duration) time.Duration {
 	times := 1
 	for was := range o.State.Alerts() {
@@ -152,5 +153,5 @@ func (o View) calm(a *fsm.Alert, hold time.Duration) time.Duration {
 
 var numbers = regexp.MustCompile(`\b[0-9][0-9.:hmnsµ]*`)
 
-// plain is a text without its numbers and durations, which may count up while nothing else changes.
+// plain masks the numbers and durations in a text, which may change while the problem stays the same.
 func plain(text string) string { return numbers.ReplaceAllLiteralString(text, "#") }
