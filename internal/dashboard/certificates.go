@@ -12,13 +12,15 @@ import (
 	"kontiki/fsm"
 )
 
-// endsSoon is how long before expiry a certificate is shown as expiring. Automatic certificates are renewed much
+// expiringWithin is how long before expiry a certificate is shown as expiring. Automatic certificates are renewed much
 // earlier.
-const endsSoon = 14 * 24 * time.Hour
+const expiringWithin = 14 * 24 * time.Hour
 
 // allCertificates returns the certificate status of every host.
 func (v *visit) allCertificates() ([]api.Certificate, error) {
-	return v.site.certificates.get(v, func(a *asker) ([]api.Certificate, error) { return all[api.Certificate](a, "/api/certificates", nil) })
+	return v.site.certificates.get(v, func(a *apiClient) ([]api.Certificate, error) {
+		return all[api.Certificate](a, "/api/certificates", nil)
+	})
 }
 
 // certificates returns the certificate status by host name.
@@ -69,7 +71,7 @@ func certificateState(c api.Certificate, now time.Time) (state, says string) {
 		return "none", "no certificate"
 	case left < 0:
 		return "failed", "expired " + c.NotAfter.Std().Format("2 Jan 2006")
-	case left < endsSoon:
+	case left < expiringWithin:
 		return "expiring", "expires " + c.NotAfter.Std().Format("2 Jan 2006")
 	}
 	return "valid", "valid until " + c.NotAfter.Std().Format("2 Jan 2006")
@@ -86,9 +88,9 @@ type certificateList struct {
 	Alerts  []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
 }
 
-// saidOnce clears the most common reason for a missing certificate from the rows and returns one row with it, so that
+// extractCommonReason clears the most common reason for a missing certificate from the rows and returns one row with it, so that
 // it is shown only once.
-func saidOnce(rows []hostRow) hostRow {
+func extractCommonReason(rows []hostRow) hostRow {
 	n, most := map[string]int{}, hostRow{}
 	for _, r := range rows {
 		if n[r.Reason]++; r.Reason != "" && n[r.Reason] > max(1, n[most.Reason]) {
@@ -125,7 +127,7 @@ func certificates(v *visit) (view, error) {
 	for _, c := range some {
 		list.Rows = append(list.Rows, v.host(c.Host, c))
 	}
-	list.Lacking = saidOnce(list.Rows)
+	list.Lacking = extractCommonReason(list.Rows)
 	for _, a := range v.around.health.Alerts {
 		if a.Kind == "port_taken" {
 			list.Alerts = append(list.Alerts, a)

@@ -76,7 +76,7 @@ func deployment(v *visit) (view, error) {
 	if f := p.Deployment.Failure; f != nil {
 		p.Failure = &failure{Failure: f, Says: why(f), Output: output(f.LogTail)}
 	}
-	if err := v.servesMeanwhile(&p); err != nil {
+	if err := v.findLive(&p); err != nil {
 		return view{}, err
 	}
 	if !p.Status.Terminal() {
@@ -99,8 +99,8 @@ func deployment(v *visit) (view, error) {
 	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + what(p.Deployment)), data: p, events: events}, nil
 }
 
-// servesMeanwhile finds the project's live deployment if it is not this one.
-func (v *visit) servesMeanwhile(p *deploymentPage) error {
+// findLive finds the project's live deployment if it is not this one.
+func (v *visit) findLive(p *deploymentPage) error {
 	if p.Status == fsm.StatusActive || p.Preview {
 		return nil
 	}

@@ -56,8 +56,8 @@ func (v *visit) listing() (url.Values, *listing, error) {
 	return v.Form, &l, nil
 }
 
-// looked is what is known about a folder or archive before it is uploaded.
-type looked struct {
+// uploadInfo is what is known about a folder or archive before it is uploaded.
+type uploadInfo struct {
 	content plantext.Content
 	file    config.Project
 	listed  bool             // the folder's files are known
@@ -73,7 +73,7 @@ func planDeploy(v *visit) (view, error) {
 		return view{}, err
 	}
 	p := deployPage{Form: deployFormOf(values)}
-	var l looked
+	var l uploadInfo
 	if p.Form.From == fromFolder {
 		if l, err = p.Form.look(list); err != nil {
 			return view{}, err
@@ -98,7 +98,7 @@ func planDeploy(v *visit) (view, error) {
 }
 
 // look inspects a folder or archive: it selects the files to deploy and reads the project file.
-func (f deployForm) look(list *listing) (l looked, err error) {
+func (f deployForm) look(list *listing) (l uploadInfo, err error) {
 	switch {
 	case list == nil:
 		l.content.Upload = "the selected folder or archive"

@@ -22,10 +22,10 @@ func TestHintsShowTheirCommands(t *testing.T) {
 func TestWhatSeveralHostsLackIsSaidOnce(t *testing.T) {
 	rows := make([]hostRow, 4)
 	rows[0].Reason, rows[1].Reason, rows[2].Reason = "one", "two", "two"
-	if once := saidOnce(rows); once.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {
+	if once := extractCommonReason(rows); once.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {
 		t.Errorf("%q is said once, and the rows say %+v", once.Reason, rows)
 	}
-	if once := saidOnce(rows); once.Reason != "" || rows[0].Reason != "one" {
+	if once := extractCommonReason(rows); once.Reason != "" || rows[0].Reason != "one" {
 		t.Errorf("%q of a single host is said apart from it", once.Reason)
 	}
 }

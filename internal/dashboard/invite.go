@@ -47,7 +47,7 @@ func (s *site) newPassword(w http.ResponseWriter, r *http.Request, set api.Passw
 	if set.Password = r.PostFormValue("password"); set.Password != r.PostFormValue("again") {
 		return errs.New(errs.Invalid, "the passwords do not match").WithField("again").WithHint("enter the same password in both fields")
 	}
-	if err := (&asker{api: s.api, of: r}).send(http.MethodPost, "/api/password", nil, set, nil); err != nil {
+	if err := (&apiClient{api: s.api, of: r}).send(http.MethodPost, "/api/password", nil, set, nil); err != nil {
 		return err
 	}
 	return s.signInAs(w, r, set.Name, set.Password)

@@ -235,7 +235,7 @@ func (s *site) download(w http.ResponseWriter, r *http.Request) {
 		toSignIn(w, r)
 		return
 	}
-	v := &visit{Request: r, site: s, ask: &asker{api: s.api, of: r, token: token}, now: time.Now()}
+	v := &visit{Request: r, site: s, ask: &apiClient{api: s.api, of: r, token: token}, now: time.Now()}
 	in, _, err := v.logQuery()
 	var numbers map[string]uint64
 	if err == nil {

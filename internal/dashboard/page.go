@@ -83,7 +83,7 @@ func New(behind http.Handler) http.Handler {
 }
 
 func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !s.forPeople(r) {
+	if !s.isDashboardRequest(r) {
 		s.api.ServeHTTP(w, r)
 		return
 	}
@@ -95,9 +95,9 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.pages.ServeHTTP(w, r)
 }
 
-// forPeople reports whether a request is for a dashboard page or asset. API paths always go to the API, even from a
+// isDashboardRequest reports whether a request is for a dashboard page or asset. API paths always go to the API, even from a
 // browser.
-func (s *site) forPeople(r *http.Request) bool {
+func (s *site) isDashboardRequest(r *http.Request) bool {
 	path := r.URL.Path
 	switch {
 	case strings.HasPrefix(path, "/api/"), strings.HasPrefix(path, "/hooks/"):
@@ -119,7 +119,7 @@ func (s *site) forPeople(r *http.Request) bool {
 type visit struct {
 	*http.Request
 	site   *site
-	ask    *asker
+	ask    *apiClient
 	now    time.Time
 	around *frame
 	// shows is rendered instead of a redirect: a one-time value, or a form with its errors. With JavaScript it replaces
@@ -139,7 +139,7 @@ type view struct {
 }
 
 func (s *site) visit(r *http.Request, token string) *visit {
-	return &visit{Request: r, site: s, ask: &asker{api: s.api, of: r, token: token}, now: time.Now()}
+	return &visit{Request: r, site: s, ask: &apiClient{api: s.api, of: r, token: token}, now: time.Now()}
 }
 
 // page renders a page for signed-in users and redirects others to the sign-in page.

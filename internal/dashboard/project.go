@@ -93,7 +93,7 @@ func readProject(v *visit) (*projectPage, error) {
 		return nil, err
 	}
 	p.projectRow = rows[0]
-	p.Lacking = saidOnce(p.Hosts)
+	p.Lacking = extractCommonReason(p.Hosts)
 	return p, nil
 }
 

@@ -122,7 +122,7 @@ type deployed struct {
 	failed          map[string]*fsm.Deployment // of projects without a live deployment
 }
 
-func readDeployed(a *asker) (deployed, error) {
+func readDeployed(a *apiClient) (deployed, error) {
 	out := deployed{active: map[string]*fsm.Deployment{}, running: map[string]*fsm.Deployment{}, failed: map[string]*fsm.Deployment{}}
 	var err error
 	if out.projects, err = all[fsm.Project](a, "/api/projects", nil); err != nil {
@@ -153,7 +153,7 @@ func readDeployed(a *asker) (deployed, error) {
 }
 
 // lastFailed returns the project's newest deployment if it has failed, otherwise nil.
-func lastFailed(a *asker, project string) (*fsm.Deployment, error) {
+func lastFailed(a *apiClient, project string) (*fsm.Deployment, error) {
 	var newest api.Page[fsm.Deployment]
 	err := a.get("/api/projects/"+project+"/deployments", url.Values{"limit": {"1"}}, &newest)
 	switch {

@@ -61,7 +61,7 @@ func (s *site) openForm(w http.ResponseWriter, r *http.Request) (signInForm, err
 
 // signInAs starts a session and stores its secret in a cookie. It ends the browser's previous session.
 func (s *site) signInAs(w http.ResponseWriter, r *http.Request, name, password string) error {
-	a := &asker{api: s.api, of: r}
+	a := &apiClient{api: s.api, of: r}
 	in := api.SignIn{Name: name, Password: password}
 	if c, err := r.Cookie(hostCookie(r, "kontiki-browser")); err == nil {
 		in.Browser = c.Value
@@ -77,13 +77,13 @@ func (s *site) signInAs(w http.ResponseWriter, r *http.Request, name, password s
 }
 
 func (s *site) endSession(r *http.Request, secret string) error {
-	a := &asker{api: s.api, of: r, token: secret}
+	a := &apiClient{api: s.api, of: r, token: secret}
 	return a.send(http.MethodDelete, "/api/sessions", url.Values{"id": {api.ThisSession}}, nil, nil)
 }
 
 // signInWithToken exchanges an API token for a session. Only the session's secret is stored in the cookie.
 func (s *site) signInWithToken(w http.ResponseWriter, r *http.Request, token string) error {
-	a := &asker{api: s.api, of: r, token: token}
+	a := &apiClient{api: s.api, of: r, token: token}
 	var session api.SignedIn
 	if err := a.send(http.MethodPost, "/api/sessions/token", nil, nil, &session); err != nil {
 		return err

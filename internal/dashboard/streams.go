@@ -31,7 +31,7 @@ func (s *site) pass(w http.ResponseWriter, r *http.Request, path string, query u
 	for name, v := range query {
 		q[name] = v
 	}
-	a := &asker{api: s.api, of: r, token: tokenOf(r)}
+	a := &apiClient{api: s.api, of: r, token: tokenOf(r)}
 	asked, err := a.request(path, q)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -59,7 +59,7 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	defer cancel(nil)
 	begins := func() bool { return true }
 	if !a.last && repeatable(r) {
-		begins = g.vigil(ctx, a.node, func() { cancel(errHangs) })
+		begins = g.watchLiveness(ctx, a.node, func() { cancel(errHangs) })
 		defer begins()
 	}
 	proxy := httputil.ReverseProxy{

@@ -118,7 +118,7 @@ func userRequest(r *http.Request, by sender) *http.Request {
 		r.Header = http.Header{}
 	}
 	for name := range r.Header {
-		if isOwn(name) || saysWho(name, by.trusted) {
+		if isOwn(name) || isForwardingHeader(name, by.trusted) {
 			delete(r.Header, name)
 		}
 	}
@@ -153,9 +153,9 @@ func withoutToken(r *http.Request) {
 	}
 }
 
-// saysWho reports whether a header is a forwarding header that must be stripped. CGI-style applications treat
+// isForwardingHeader reports whether a header is a forwarding header that must be stripped. CGI-style applications treat
 // underscores as dashes, so names with underscores are never trusted.
-func saysWho(name string, trusted bool) bool {
+func isForwardingHeader(name string, trusted bool) bool {
 	if len(name) < len("Forwarded") || name[0] != 'X' && name[0] != 'F' {
 		return false
 	}

@@ -14,9 +14,9 @@ import (
 // challengePath is the prefix of ACME HTTP-01 challenges, which use plain HTTP.
 const challengePath = "/.well-known/acme-challenge/"
 
-// insist redirects a request to HTTPS, or rejects it if the host requires HTTPS and has no certificate. It reports
+// enforceHTTPS redirects a request to HTTPS, or rejects it if the host requires HTTPS and has no certificate. It reports
 // whether it has responded.
-func (g *Ingress) insist(w http.ResponseWriter, r *http.Request, to *place, by sender) bool {
+func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *place, by sender) bool {
 	if by.scheme == schemeHTTPS || to.https == fsm.HTTPSOff {
 		return false
 	}
@@ -78,9 +78,9 @@ func lead(w http.ResponseWriter, r *http.Request, origin string) {
 	http.Redirect(w, r, origin+path, http.StatusPermanentRedirect)
 }
 
-// leadOn redirects from a host under a former base domain to its current name, directly to HTTPS if that would be the
+// redirectMoved redirects from a host under a former base domain to its current name, directly to HTTPS if that would be the
 // next redirect.
-func (g *Ingress) leadOn(w http.ResponseWriter, r *http.Request, moved string, by sender) {
+func (g *Ingress) redirectMoved(w http.ResponseWriter, r *http.Request, moved string, by sender) {
 	host := moved
 	if port := portOf(by.host, by.scheme); port != portOf("", by.scheme) {
 		host = net.JoinHostPort(moved, port)

@@ -98,10 +98,10 @@ type Ingress struct {
 	turn     atomic.Uint32
 	suspects suspects
 	starts   *starts
-	here     presence
+	here     traffic
 	ways     ways
 	places   places
-	rules    rulebook
+	rules    ruleCache
 
 	requests, unknown, retries, failures, relayed atomic.Uint64
 }
@@ -112,7 +112,7 @@ func New(cfg Config) *Ingress {
 		cfg.Logger = slog.Default()
 	}
 	return &Ingress{cfg: cfg, node: []string{cfg.NodeID}, secret: rand.Text(), patience: patience, lag: mostLag, await: startPatience, starts: newStarts(),
-		here: presence{began: time.Now()}}
+		here: traffic{began: time.Now()}}
 }
 
 // Handler returns the handler for user traffic.
@@ -154,10 +154,10 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 	g.here.user()
 	by := senderOf(r, g.cfg.Trusted)
 	if !to.found {
-		g.leadOn(w, r, to.moved, by)
+		g.redirectMoved(w, r, to.moved, by)
 		return
 	}
-	if g.insist(w, r, to, by) {
+	if g.enforceHTTPS(w, r, to, by) {
 		return
 	}
 	if to.api {
@@ -194,7 +194,7 @@ func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, err
 // admit applies the rules of the deployment and its project, and then dispatches the request.
 func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{}, by sender) {
 	conn, original, password := w, r, r.Header["Authorization"]
-	w = together(w, r)
+	w = coalesceWrites(w, r)
 	if to.hsts != nil && by.scheme == schemeHTTPS {
 		w = to.hsts.Headers(w, r)
 	}
@@ -210,7 +210,7 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 	}
 	if to.limits != (fsm.EdgeLimits{}) {
 		if to.limits.Body > 0 && r.ContentLength > to.limits.Body {
-			g.reject(w, r, wasBeyond(errTooLarge, to.Route, to.limits))
+			g.reject(w, r, limitError(errTooLarge, to.Route, to.limits))
 			return
 		}
 		limited, release := bound(conn, r, to.limits)
@@ -400,7 +400,7 @@ func (g *Ingress) fail(w http.ResponseWriter, r *http.Request, route Route, limi
 	if !errors.Is(cause, errTooLarge) {
 		g.failures.Add(1)
 	}
-	if e := cmp.Or(wasNotStarted(cause), wasSlow(cause), wasBeyond(cause, route, limits)); e != nil {
+	if e := cmp.Or(wasNotStarted(cause), wasSlow(cause), limitError(cause, route, limits)); e != nil {
 		g.reject(w, r, e)
 		return
 	}

@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// lastWords is the extra time allowed for writing a timeout response.
-const lastWords = time.Second
+// timeoutGrace is the extra time allowed for writing a timeout response.
+const timeoutGrace = time.Second
 
 var (
 	errTooLarge = errors.New("the request body exceeds the project's limit")
@@ -28,7 +28,7 @@ func bound(w http.ResponseWriter, r *http.Request, l fsm.EdgeLimits) (limited *h
 		return r, func() {}
 	}
 	ctx, cancel := context.WithTimeoutCause(r.Context(), l.Time.Std(), errTooLong)
-	conn, end := http.NewResponseController(w), time.Now().Add(l.Time.Std()+lastWords)
+	conn, end := http.NewResponseController(w), time.Now().Add(l.Time.Std()+timeoutGrace)
 	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // also times out clients that neither send nor read
 	return r.WithContext(ctx), func() {
 		cancel()
@@ -66,8 +66,8 @@ func gone(r *http.Request) error {
 	panic(http.ErrAbortHandler)
 }
 
-// wasBeyond returns the error for a request that exceeded its project's limits, or nil for other errors.
-func wasBeyond(err error, route Route, l fsm.EdgeLimits) *errs.Error {
+// limitError returns the error for a request that exceeded its project's limits, or nil for other errors.
+func limitError(err error, route Route, l fsm.EdgeLimits) *errs.Error {
 	switch {
 	case errors.Is(err, errTooLarge):
 		return errs.New(errs.TooLarge, "the request body exceeds the limit of project %q, %d bytes", route.Project, l.Body).

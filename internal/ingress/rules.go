@@ -11,8 +11,8 @@ import (
 // mostRules is the cache size at which unused rules are evicted.
 const mostRules = 1000
 
-// rulebook caches the compiled rules of deployments.
-type rulebook struct {
+// ruleCache caches the compiled rules of deployments.
+type ruleCache struct {
 	mu   sync.Mutex
 	made map[ruled]*rules.Rules
 	most int // size that triggers the next eviction
@@ -24,7 +24,7 @@ type ruled struct{ version, live string }
 // of returns the rules of a deployment, nil if there are none. A preview or an old deployment must not be a way around the
 // project's current access rules, so a request has to pass those as well as its own. A request carries only one password:
 // where both have users, the current ones replace its own.
-func (b *rulebook) of(s *fsm.State, d, active *fsm.Deployment) *rules.Rules {
+func (b *ruleCache) of(s *fsm.State, d, active *fsm.Deployment) *rules.Rules {
 	e, who := d.Spec.Edge, ruled{d.ID, active.ID}
 	var current fsm.Access
 	if d.ID != active.ID {

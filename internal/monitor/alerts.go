@@ -146,7 +146,7 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 			p.Removals.Held, p.Removals.Of, p.Removals.Allowed)
 	}
 	if o.Leader != nil {
-		o.toldAlerts(p.ID, rules, add)
+		o.reportAlerts(p.ID, rules, add)
 	}
 	return out
 }
@@ -162,8 +162,8 @@ func slowDisk(p *api.Peer, rules fsm.AlertRules) string {
 	return ""
 }
 
-// toldAlerts adds the alerts that follow from the node's own report to the leader.
-func (o View) toldAlerts(node string, rules fsm.AlertRules, add func(severity, kind, hint, format string, args ...any)) {
+// reportAlerts adds the alerts that follow from the node's own report to the leader.
+func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity, kind, hint, format string, args ...any)) {
 	told, ok := o.Leader.Nodes[node]
 	if !ok {
 		return

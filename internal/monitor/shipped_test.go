@@ -42,7 +42,7 @@ var panels = []struct {
 	{"Deployments", "Time in each phase", []string{"kontiki_deployment_phase_duration_seconds"}},
 	{"Repairs", "Repairs", []string{"kontiki_repairs_total"}},
 	{"Repairs", "Pending repairs and removals", []string{"kontiki_repairs_pending", "kontiki_removals_held"}},
-	{"Repairs", "Zombies", []string{"kontiki_zombies"}},
+	{"Repairs", "Orphaned resources", []string{"kontiki_zombies"}},
 	{"Repairs", "Time since last reconciliation", []string{"kontiki_last_pass_timestamp_seconds"}},
 	{"Repairs", "Passes", []string{"kontiki_pass_duration_seconds", "kontiki_last_pass_seconds"}},
 	{"Repairs", "Errors in last reconciliation", []string{"kontiki_last_pass_errors"}},

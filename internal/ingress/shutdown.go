@@ -17,14 +17,14 @@ const (
 	stopFor = 10 * time.Second
 )
 
-// presence tracks current traffic, for graceful shutdown.
-type presence struct {
+// traffic tracks current traffic, for graceful shutdown.
+type traffic struct {
 	began time.Time
 	asked atomic.Int64 // time of the last client request, as a time.Duration since began; 0 for never
 	under atomic.Int64 // in-flight requests, including relayed ones
 }
 
-func (p *presence) user() { p.asked.Store(int64(time.Since(p.began))) }
+func (p *traffic) user() { p.asked.Store(int64(time.Since(p.began))) }
 
 // AwaitDeparture waits until clients stop sending requests or ctx ends. It does not wait for in-flight requests.
 func (g *Ingress) AwaitDeparture(ctx context.Context) {

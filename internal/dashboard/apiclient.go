@@ -16,8 +16,8 @@ import (
 	"kontiki/fsm"
 )
 
-// asker makes in-process API calls on behalf of one user request.
-type asker struct {
+// apiClient makes in-process API calls on behalf of one user request.
+type apiClient struct {
 	api   http.Handler
 	of    *http.Request
 	token string
@@ -34,7 +34,7 @@ type asker struct {
 }
 
 // get requests an escaped API path and decodes the response. API errors are returned as *errs.Error.
-func (a *asker) get(path string, query url.Values, into any) error {
+func (a *apiClient) get(path string, query url.Values, into any) error {
 	r, err := a.request(path, query)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (a *asker) get(path string, query url.Values, into any) error {
 
 // send makes an API request with a JSON body, or none if body is nil. Method and path are as in api.Rules. If into is
 // nil, the response is discarded.
-func (a *asker) send(method, path string, query url.Values, body, into any) error {
+func (a *apiClient) send(method, path string, query url.Values, body, into any) error {
 	content, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("build API request: %w", err)
@@ -56,7 +56,7 @@ func (a *asker) send(method, path string, query url.Values, body, into any) erro
 }
 
 // stream is like send, but streams a body of any content type.
-func (a *asker) stream(method, path string, query url.Values, kind string, body io.Reader, into any) error {
+func (a *apiClient) stream(method, path string, query url.Values, kind string, body io.Reader, into any) error {
 	r, err := a.request(path, query)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (a *asker) stream(method, path string, query url.Values, kind string, body 
 }
 
 // answer passes a request to the API and decodes the response.
-func (a *asker) answer(r *http.Request, into any) error {
+func (a *apiClient) answer(r *http.Request, into any) error {
 	w := &answer{header: http.Header{}, status: http.StatusOK}
 	a.api.ServeHTTP(w, r)
 	if w.status >= http.StatusBadRequest {
@@ -101,7 +101,7 @@ func (a *asker) answer(r *http.Request, into any) error {
 }
 
 // request builds an API request with the user's credentials.
-func (a *asker) request(path string, query url.Values) (*http.Request, error) {
+func (a *apiClient) request(path string, query url.Values) (*http.Request, error) {
 	if len(query) > 0 {
 		path += "?" + query.Encode()
 	}
@@ -123,7 +123,7 @@ func (a *asker) request(path string, query url.Values) (*http.Request, error) {
 }
 
 // note records the node, log index and staleness from the response headers.
-func (a *asker) note(h http.Header) {
+func (a *apiClient) note(h http.Header) {
 	if node := h.Get(api.HeaderNode); node != "" {
 		a.node = node
 	}
@@ -140,7 +140,7 @@ func (a *asker) note(h http.Header) {
 const most = 200
 
 // all fetches every page of a list.
-func all[T any](a *asker, path string, query url.Values) ([]T, error) {
+func all[T any](a *apiClient, path string, query url.Values) ([]T, error) {
 	q := url.Values{"limit": {strconv.Itoa(most)}}
 	for name, v := range query {
 		q[name] = v

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// vigil monitors the liveness of another node until its response starts. There is no response timeout here, because a
+// watchLiveness monitors the liveness of another node until its response starts. There is no response timeout here, because a
 // retry would make a slow application repeat its work. But a hung node accepts requests and never responds, so the node
 // is pinged, and giveUp is called if it does not reply. The returned function stops monitoring and reports false if
 // giveUp was called.
-func (g *Ingress) vigil(ctx context.Context, node string, giveUp func()) (end func() bool) {
+func (g *Ingress) watchLiveness(ctx context.Context, node string, giveUp func()) (end func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var over atomic.Bool // set by whichever comes first: the response or giveUp
 	first := time.AfterFunc(g.patience, func() {
-		for g.isThere(ctx, node) {
+		for g.ping(ctx, node) {
 			select {
 			case <-time.After(g.patience):
 			case <-ctx.Done():
@@ -35,8 +35,8 @@ func (g *Ingress) vigil(ctx context.Context, node string, giveUp func()) (end fu
 	}
 }
 
-// isThere reports whether the node replies to a ping within the timeout.
-func (g *Ingress) isThere(ctx context.Context, node string) bool {
+// ping reports whether the node replies to a ping within the timeout.
+func (g *Ingress) ping(ctx context.Context, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, g.patience)
 	defer cancel()
 	return g.tell(ctx, node, noteThere) == nil

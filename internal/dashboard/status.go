@@ -4,8 +4,8 @@ import (
 	"kontiki/api"
 )
 
-// verdict is the cluster's overall status, with the reason and a hint.
-type verdict struct {
+// overallStatus is the cluster's overall status, with the reason and a hint.
+type overallStatus struct {
 	State  string // CSS class: ok, degraded, critical or unknown
 	Word   string
 	Reason string
@@ -14,9 +14,9 @@ type verdict struct {
 	More   int // number of alerts besides the one in Reason
 }
 
-// judge derives the overall status from the alerts. A cluster whose state is unknown is never reported as healthy.
-func judge(h api.MonitoringHealth) verdict {
-	v := verdict{State: h.Status}
+// overallStatusOf derives the overall status from the alerts. A cluster whose state is unknown is never reported as healthy.
+func overallStatusOf(h api.MonitoringHealth) overallStatus {
+	v := overallStatus{State: h.Status}
 	v.Reason = "All active alerts are silenced."
 	for _, a := range h.Alerts { // the worst first
 		if a.Severity == api.SeverityInfo || a.Silenced != 0 {

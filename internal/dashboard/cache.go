@@ -28,18 +28,18 @@ type round[T any] struct {
 }
 
 // cacheKey identifies the callers that get the same answers: all sessions of one API token do.
-func (a *asker) cacheKey() string { return cmp.Or(a.tokenID, "secret "+a.token) }
+func (a *apiClient) cacheKey() string { return cmp.Or(a.tokenID, "secret "+a.token) }
 
 // answerTo returns a function that fetches one API path.
-func answerTo[T any](path string) func(*asker) (T, error) {
-	return func(a *asker) (out T, err error) {
+func answerTo[T any](path string) func(*apiClient) (T, error) {
+	return func(a *apiClient) (out T, err error) {
 		err = a.get(path, nil, &out)
 		return out, err
 	}
 }
 
 // get returns the result of a read that starts after the call.
-func (r *rounds[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
+func (r *rounds[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
 	r.mu.Lock()
 	last := r.last[v.ask.cacheKey()]
 	if last != nil && !last.began {
@@ -65,7 +65,7 @@ func (r *rounds[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
 	return mine.found, mine.err
 }
 
-func (r *rounds[T]) run(v *visit, mine *round[T], read func(*asker) (T, error)) {
+func (r *rounds[T]) run(v *visit, mine *round[T], read func(*apiClient) (T, error)) {
 	r.mu.Lock()
 	mine.began = true
 	r.mu.Unlock()
@@ -79,7 +79,7 @@ func (r *rounds[T]) run(v *visit, mine *round[T], read func(*asker) (T, error)) 
 		}
 		close(mine.done)
 	}()
-	mine.found, mine.err = read(&asker{api: v.ask.api, of: v.WithContext(ctx), token: v.ask.token})
+	mine.found, mine.err = read(&apiClient{api: v.ask.api, of: v.WithContext(ctx), token: v.ask.token})
 }
 
 // kept caches reads that depend only on the replicated state, until that state changes.
@@ -100,14 +100,14 @@ type dated[T any] struct {
 const keptFor = time.Minute
 
 // get returns a result that is at least as recent as the state v has seen.
-func (k *kept[T]) get(v *visit, read func(*asker) (T, error)) (T, error) {
+func (k *kept[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
 	k.mu.Lock()
 	have, ok := k.by[v.ask.cacheKey()]
 	k.mu.Unlock()
 	if ok && have.index != 0 && have.index >= v.ask.latest && v.now.Sub(have.at) < keptFor {
 		return have.found, nil
 	}
-	now, err := k.rounds.get(v, func(a *asker) (out dated[T], err error) {
+	now, err := k.rounds.get(v, func(a *apiClient) (out dated[T], err error) {
 		out.at = time.Now()
 		out.found, err = read(a)
 		out.index = a.earliest

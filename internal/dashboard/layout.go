@@ -20,7 +20,7 @@ var web embed.FS
 type frame struct {
 	Theme   string // light, dark or "" for the browser's
 	Cluster string // its base domain
-	Verdict verdict
+	Verdict overallStatus
 	Name    string // of the template
 	Title   string
 	Section string // current navigation section
@@ -56,7 +56,7 @@ func (v *visit) frame() (*frame, error) {
 	if f.health, err = v.site.health.get(v, answerTo[api.MonitoringHealth]("/api/monitoring/health")); err != nil {
 		return f, err
 	}
-	f.Verdict, f.Pulse = judge(f.health), pulseOf(v.ask, f.health)
+	f.Verdict, f.Pulse = overallStatusOf(f.health), pulseOf(v.ask, f.health)
 	v.around = f
 	return f, nil
 }

@@ -27,7 +27,7 @@ type pulse struct {
 
 // pulseOf returns a fingerprint of the log index and the cluster's health. It excludes constantly changing numbers;
 // pages that show those set view.every.
-func pulseOf(a *asker, h api.MonitoringHealth) string {
+func pulseOf(a *apiClient, h api.MonitoringHealth) string {
 	h.Nodes = slices.Clone(h.Nodes)
 	for i := range h.Nodes {
 		n := &h.Nodes[i]
@@ -43,7 +43,7 @@ func pulseOf(a *asker, h api.MonitoringHealth) string {
 	return said
 }
 
-func readPulse(a *asker) (pulse, error) {
+func readPulse(a *apiClient) (pulse, error) {
 	var h api.MonitoringHealth
 	if err := a.get("/api/monitoring/health", nil, &h); err != nil {
 		return pulse{}, err

@@ -98,7 +98,7 @@ func answerForm(w http.ResponseWriter, v *visit, err error) {
 const cookieIndex = "kontiki-index"
 
 // keepIndex stores the log index of the last change in a cookie.
-func keepIndex(w http.ResponseWriter, r *http.Request, a *asker) {
+func keepIndex(w http.ResponseWriter, r *http.Request, a *apiClient) {
 	if a.index != "" {
 		setCookie(w, r, cookieIndex, a.index, 30)
 	}

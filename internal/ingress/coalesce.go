@@ -91,9 +91,9 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	}
 }
 
-// together returns a writer that coalesces each Write, or w if that is not possible. HTTP/2 connections are shared
+// coalesceWrites returns a writer that coalesces each Write, or w if that is not possible. HTTP/2 connections are shared
 // between responses.
-func together(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+func coalesceWrites(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 	if r.ProtoMajor != 1 {
 		return w
 	}
