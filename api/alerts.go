@@ -2,25 +2,25 @@ package api
 
 import "kontiki/fsm"
 
-// Alerts answers GET /api/alerts: those that last first, the newest first among them, then those that are over.
+// Alerts is the response to GET /api/alerts: open alerts, then resolved ones, each newest first.
 type Alerts struct {
 	Page[AlertItem]
-	Silences []fsm.Silence `json:"silences"` // in force now, also where nothing is silenced by them
+	Silences []fsm.Silence `json:"silences"` // all active silences, even those that match no alert
 }
 
-// AlertItem is an alert of the state.
+// AlertItem is a recorded alert.
 type AlertItem struct {
 	fsm.Alert
-	Silence *fsm.Silence `json:"silence,omitempty"` // what keeps it from being told, while it lasts
+	Silence *fsm.Silence `json:"silence,omitempty"` // the silence that mutes it, if it is open
 }
 
-// The states that GET /api/alerts chooses by.
+// Values of the state parameter of GET /api/alerts.
 const (
 	AlertOpen = "open"
 	AlertOver = "over"
 )
 
-// SilenceSet is the body of PUT /api/alerts/silences. The answer is the silence.
+// SilenceSet is the body of PUT /api/alerts/silences. The response is the silence.
 type SilenceSet struct {
 	Kind   string     `json:"kind"`
 	Object string     `json:"object,omitempty"` // "" for every object

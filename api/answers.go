@@ -5,110 +5,112 @@ import (
 	"kontiki/inventory"
 )
 
-// Version answers GET /api/version.
+// Version is the response to GET /api/version.
 type Version struct {
 	Version string `json:"version"`
-	Node    string `json:"node"` // ID of the node that answers
+	Node    string `json:"node"` // ID of the responding node
 	Cluster string `json:"cluster"`
 	Go      string `json:"go"`
 }
 
-// Health answers GET /healthz and GET /readyz.
+// Health is the response to GET /healthz and GET /readyz.
 type Health struct {
 	Status string `json:"status"` // ok
 	Node   string `json:"node"`
-	// For is what the node is ready for: ForUsers or ForWrites. GET /healthz does not say.
+	// For is what the node is ready for: ForUsers or ForWrites. GET /healthz omits it.
 	For string `json:"for,omitempty"`
-	// Stale is how old the node's state may be, and Notice why; missing while a leader confirms it.
+	// Stale is how outdated the node's state may be, and Notice gives the reason. Both are omitted while the node is in
+	// contact with a leader.
 	Stale  fsm.Millis `json:"stale,omitempty"`
 	Notice string     `json:"notice,omitempty"`
 }
 
 // What a node can be ready for.
 const (
-	ForUsers  = "users"  // it serves what is deployed
+	ForUsers  = "users"  // it can serve traffic to projects
 	ForWrites = "writes" // it knows a leader and has caught up
 )
 
 // The roles of a node in the Raft group.
 const (
 	RoleLeader   = "leader"
-	RoleFollower = "follower" // votes
-	RoleLearner  = "learner"  // gets the log, does not vote (yet)
+	RoleFollower = "follower" // a voter
+	RoleLearner  = "learner"  // receives the log but does not vote
 )
 
-// Peer is a node and how it stands in the Raft group.
+// Peer is a node with its Raft status and health.
 type Peer struct {
 	fsm.Node
 	Role       string `json:"role"`
 	MatchIndex uint64 `json:"match_index"` // the last log index it is known to have
 	Lag        uint64 `json:"lag"`         // entries behind the leader
-	Reachable  bool   `json:"reachable"`   // from the node that answers
-	// LogWrite is what a write to the node's log takes, typically, and LogStalled says that one does not end.
+	Reachable  bool   `json:"reachable"`   // from the responding node
+	// LogWrite is the typical latency of a write to the node's log. LogStalled is true if a write is hanging.
 	LogWrite   fsm.Millis `json:"log_write"`
 	LogStalled bool       `json:"log_stalled,omitempty"`
-	NoVote     *NoVote    `json:"no_vote,omitempty"` // missing for a node that votes as ever
+	NoVote     *NoVote    `json:"no_vote,omitempty"` // omitted if the node votes normally
 	PeerHealth
 }
 
-// NoVote says why a node stands for no election and votes at most for some.
+// NoVote explains why a node does not stand for election and restricts its votes.
 type NoVote struct {
-	Waits []string `json:"waits,omitempty"` // nodes that have not said yet what they know of it, where its files were moved or copied
-	Ends  uint64   `json:"ends,omitempty"`  // index at which its log ends, where that went on before
-	Went  uint64   `json:"went,omitempty"`  // and to where it went
+	Waits []string `json:"waits,omitempty"` // nodes that have yet to confirm its history, after its data was moved or copied
+	Ends  uint64   `json:"ends,omitempty"`  // last index of its log, if the log used to be longer
+	Went  uint64   `json:"went,omitempty"`  // last index that its log had before
 }
 
-// PeerHealth is how a node is.
+// PeerHealth is the health of a node.
 type PeerHealth struct {
 	Health fsm.Condition `json:"health,omitzero"`
-	Serves int           `json:"serves"` // active deployments, previews and releases on demand
-	// Containers and Disk are what the node told the leader last; missing when that is not known.
+	Serves int           `json:"serves"` // number of live, preview and on-demand deployments
+	// Containers and Disk come from the node's last report to the leader. They are omitted if unknown.
 	Containers *ContainerStats `json:"containers,omitempty"`
 	Disk       *inventory.Disk `json:"disk,omitempty"`
 }
 
-// ClusterStatus answers GET /api/cluster.
+// ClusterStatus is the response to GET /api/cluster.
 type ClusterStatus struct {
 	ID     string `json:"id"`
-	Node   string `json:"node"` // ID of the node that answers
+	Node   string `json:"node"` // ID of the responding node
 	Leader string `json:"leader,omitempty"`
 	Term   uint64 `json:"term"`
-	// LeaderSince is when the leader began to lead; missing when it cannot be asked.
+	// LeaderSince is when the leader was elected. It is omitted if the leader is unreachable.
 	LeaderSince fsm.Time `json:"leader_since,omitzero"`
-	Applied     uint64   `json:"applied_index"` // on the node that answers
+	Applied     uint64   `json:"applied_index"` // on the responding node
 	Commit      uint64   `json:"commit_index"`
-	// Stale is how old that node's state may be; missing while a leader confirms it.
+	// Stale is how outdated the responding node's state may be. It is omitted while the node is in contact with a
+	// leader.
 	Stale fsm.Millis `json:"stale,omitempty"`
 	Peers []Peer     `json:"peers"` // sorted by ID
-	// Upgrade says which versions the nodes run; an answer of commit 112726b has none.
+	// Upgrade reports the nodes' versions. Release 112726b omits it.
 	Upgrade Upgrade `json:"upgrade,omitzero"`
 	// Fence is set if the responding node is fenced.
 	Fence *Fence `json:"fence,omitempty"`
-	// FormerBases are base domains of before whose hosts still lead to those of the present one, the newest first.
+	// FormerBases are earlier base domains whose hosts still redirect to the current one, newest first.
 	FormerBases []fsm.FormerBase `json:"former_bases,omitempty"`
 }
 
-// Hashes answers GET /api/cluster/hashes: what each node's state was at one log index.
+// Hashes is the response to GET /api/cluster/hashes: each node's state hash at one log index.
 type Hashes struct {
 	Index  uint64            `json:"index"`
-	Equal  bool              `json:"equal"`            // all nodes answered, and with the same hash
-	Hashes map[string]string `json:"hashes"`           // node ID to hex
-	Errors map[string]string `json:"errors,omitempty"` // node ID to why it has no hash
+	Equal  bool              `json:"equal"`            // all nodes responded with the same hash
+	Hashes map[string]string `json:"hashes"`           // hex-encoded, by node ID
+	Errors map[string]string `json:"errors,omitempty"` // why a node has no hash, by node ID
 }
 
-// Plan answers GET and POST /api/projects/{project}/plan: what a deployment would do if it were made now.
+// Plan is the response to GET and POST /api/projects/{project}/plan: what a deployment would do if it were created now.
 type Plan struct {
 	Project       string           `json:"project"`
 	CreateProject bool             `json:"create_project"`
 	Number        uint64           `json:"number"`
 	Replicas      fsm.Replicas     `json:"replicas"`
-	Nodes         []string         `json:"nodes"` // that it is certain to run on, sorted
-	Host          string           `json:"host"`  // under which ingress serves the project
+	Nodes         []string         `json:"nodes"` // nodes that it is certain to run on, sorted
+	Host          string           `json:"host"`  // the project's hostname
 	Replaces      *PlanDeployment  `json:"replaces,omitempty"`
-	Waits         []PlanDeployment `json:"waits,omitempty"`   // runs now: the new one waits for it
+	Waits         []PlanDeployment `json:"waits,omitempty"`   // deployments that the new one waits for
 	Cancels       []PlanDeployment `json:"cancels,omitempty"` // queued ones the new one would replace
-	Domains       []string         `json:"domains,omitempty"` // that the project answers to now
-	// Restricted says that the active version has rules of access. They end with it.
+	Domains       []string         `json:"domains,omitempty"` // the project's current domains
+	// Restricted is true if the live deployment has access rules, which apply only to that deployment.
 	Restricted bool `json:"restricted,omitempty"`
 	// NodesPending says that Nodes may be incomplete, because the choice depends on the build or on an earlier deployment.
 	NodesPending bool `json:"nodes_pending,omitempty"`
@@ -122,32 +124,33 @@ type Plan struct {
 // PlanSource is the part of a Plan that depends on what is deployed.
 type PlanSource struct {
 	Source fsm.SourceType   `json:"source"`
-	Kind   fsm.ArtifactKind `json:"kind,omitempty"` // "" when only the tree can tell
-	// Preview says that the project goes on being served by what serves it now.
+	Kind   fsm.ArtifactKind `json:"kind,omitempty"` // "" if it depends on the source's files
+	// Preview is true if the live deployment keeps serving the project.
 	Preview bool `json:"preview,omitempty"`
-	// Stops are the containers that the new version puts out of service: after the switch, once they have drained.
+	// Stops lists the containers that the new deployment replaces. They stop after the switch, once they have drained.
 	Stops []PlanContainer `json:"stops,omitempty"`
-	// StopFirst says that those on the new version's nodes are stopped before it is started, because of the volumes they
-	// share.
+	// StopFirst is true if the containers on the new deployment's nodes must stop before it starts, because they share
+	// volumes.
 	StopFirst bool `json:"stop_first,omitempty"`
-	// Supposed says that StopFirst is as it would be for the version that serves: the new one's project file, which may name
-	// other volumes or none, is read by the node that builds.
+	// Supposed is true if StopFirst assumes the live deployment's volumes. The new project file may list other volumes,
+	// but is read only during the build.
 	Supposed bool `json:"supposed,omitempty"`
-	// ImageData are the paths in which the image of the version that serves keeps data. When the new one's does too, both have them:
-	// that is why the old container is stopped first, which takes StopGrace at most, unless the project says that they may overlap.
+	// ImageData lists the VOLUME paths of the live image. If the new image declares them too, both share that data, so
+	// the old container is stopped first (within StopGrace) unless the project allows overlap.
 	ImageData []string   `json:"image_data,omitempty"`
 	StopGrace fsm.Millis `json:"stop_grace,omitempty"`
 	// SharesImageData says that the new image is known to declare the paths in ImageData.
 	SharesImageData bool `json:"shares_image_data,omitempty"`
 	// Unread says that the project file, if there is one, is read during the build and may change more.
 	Unread bool `json:"unread,omitempty"`
-	// LeavesData are such paths whose data the new version does not get: they stay on their node until the project goes.
+	// LeavesData lists the VOLUME paths whose data the new deployment does not get. The data stays on its node until
+	// the project is deleted.
 	LeavesData []string `json:"leaves_data,omitempty"`
-	// DownAtMost is for how long the project may not be served because of that; 0 when containers elsewhere go on.
+	// DownAtMost is the maximum downtime caused by StopFirst. It is 0 if containers on other nodes keep serving.
 	DownAtMost fsm.Millis `json:"down_at_most,omitempty"`
 }
 
-// RollbackPlan says what a rollback would go back to, and what it would do if it were ordered now.
+// RollbackPlan is the target and the plan of a rollback.
 type RollbackPlan struct {
 	Plan
 	Target fsm.Deployment `json:"target"`
@@ -169,12 +172,12 @@ type PlanDeployment struct {
 	Nodes  []string   `json:"nodes,omitempty"`
 }
 
-// LogLine is one line of a step's log, or one that a container wrote.
+// LogLine is one line of output from a deployment step or a container.
 type LogLine struct {
 	At      fsm.Time  `json:"at"`
 	Node    string    `json:"node"`
-	Phase   fsm.Phase `json:"phase,omitempty"`   // of a step
-	Attempt int       `json:"attempt,omitempty"` // of a step
+	Phase   fsm.Phase `json:"phase,omitempty"`   // set for steps only
+	Attempt int       `json:"attempt,omitempty"` // set for steps only
 	Line    string    `json:"line"`
 	// Deployment and Stream are in a project's logs only.
 	Deployment string    `json:"deployment,omitempty"`
@@ -191,7 +194,7 @@ const (
 	StreamStderr LogStream = "stderr"
 )
 
-// Logs answers GET /api/deployments/{id}/logs, oldest line first.
+// Logs is the response to GET /api/deployments/{id}/logs, oldest line first.
 type Logs struct {
 	Deployment string    `json:"deployment"`
 	Lines      []LogLine `json:"lines"`
@@ -200,14 +203,14 @@ type Logs struct {
 // EventType is the kind of a streamed message; it is the event name in the stream.
 type EventType string
 
-// The messages of a stream.
+// Event types.
 const (
-	EventLine     EventType = "event"    // a new line of the timeline, in Event
-	EventProgress EventType = "progress" // phase or progress have changed
-	EventEnd      EventType = "end"      // the deployment has come to its end; its own stream closes after it
+	EventLine     EventType = "event"    // a new timeline entry, in Event
+	EventProgress EventType = "progress" // the phase or progress changed
+	EventEnd      EventType = "end"      // the deployment finished; a stream for this deployment closes afterwards
 )
 
-// Event is one message of a stream of events. Its place in the log, where a stream resumes, is Index.
+// Event is one message of an event stream. Index is its log index, from which a stream can be resumed.
 type Event struct {
 	Type       EventType `json:"type"`
 	Index      uint64    `json:"index"`
@@ -215,14 +218,14 @@ type Event struct {
 	Deployment string    `json:"deployment"`
 	Number     uint64    `json:"number"`
 	EventState
-	Event   *fsm.Event   `json:"event,omitempty"`   // of an EventLine
-	Failure *fsm.Failure `json:"failure,omitempty"` // of an EventEnd
+	Event   *fsm.Event   `json:"event,omitempty"`   // set for EventLine
+	Failure *fsm.Failure `json:"failure,omitempty"` // set for EventEnd
 }
 
-// EventState is where the deployment is: phase, progress and attempt of a line are those of the line, all else is as
-// of when the message was sent.
+// EventState is the state of the deployment when the message was sent. For an EventLine, the phase, progress and
+// attempt are those of the timeline entry.
 type EventState struct {
-	Status        fsm.Status        `json:"status,omitempty"` // empty in the end of a deployment that was deleted
+	Status        fsm.Status        `json:"status,omitempty"` // empty in the EventEnd of a deleted deployment
 	Phase         fsm.Phase         `json:"phase,omitempty"`
 	PhaseProgress int               `json:"phase_progress"` // per cent, 0 to 100
 	PhaseMetadata map[string]string `json:"phase_metadata,omitempty"`

@@ -2,21 +2,21 @@ package api
 
 import "kontiki/fsm"
 
-// Authority answers GET /api/authority: the certificate authority by which the cluster's nodes, and its users, know it.
+// Authority is the response to GET /api/authority: the internal CA with which nodes and clients verify the cluster.
 type Authority struct {
-	Fingerprint string   `json:"fingerprint"` // of the one that signs now
+	Fingerprint string   `json:"fingerprint"` // of the CA that currently signs certificates
 	Until       fsm.Time `json:"until"`
-	// Next is the one that takes its place when it is about to end, "" as long as there is none.
+	// Next is the fingerprint of the CA that will replace it before it expires, or "" if there is none yet.
 	Next      string           `json:"next,omitempty"`
 	NextUntil fsm.Time         `json:"next_until,omitzero"`
 	Nodes     []NodeCertifying `json:"nodes"`
 }
 
-// NodeCertifying is how far a node is with the authorities.
+// NodeCertifying is the status of a node's certificate during CA rotation.
 type NodeCertifying struct {
 	ID        string        `json:"id"`
 	State     fsm.NodeState `json:"state"`
-	Authority string        `json:"authority,omitempty"` // fingerprint of the one that has signed its certificate; "" until it has told
-	Until     fsm.Time      `json:"until,omitzero"`      // the end of its certificate
-	Newest    bool          `json:"newest"`              // it has the newest authority
+	Authority string        `json:"authority,omitempty"` // fingerprint of the CA that issued its certificate; "" until reported
+	Until     fsm.Time      `json:"until,omitzero"`      // expiry of its certificate
+	Newest    bool          `json:"newest"`              // it has adopted the newest CA
 }

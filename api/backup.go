@@ -2,13 +2,14 @@ package api
 
 import "kontiki/errs"
 
-// Backup is the body of POST /api/backup: who may open it, a passphrase or public keys of age. The answer is the file.
+// Backup is the body of POST /api/backup. The backup is encrypted with a passphrase or for age public keys. The
+// response is the file.
 type Backup struct {
 	Passphrase string   `json:"passphrase,omitempty"`
 	Recipients []string `json:"recipients,omitempty"`
-	// StateOnly leaves out what deployments are made of: after a restore they are there, and have to be deployed again to be served.
+	// StateOnly omits the deployments' content. After a restore, projects must be redeployed before they are served.
 	StateOnly bool `json:"state_only,omitempty"`
-	// Volumes has the data of volumes in it too. Containers that have some are paused while theirs are read.
+	// Volumes includes volume data. Containers are paused while their volumes are read.
 	Volumes bool `json:"volumes,omitempty"`
 	// AllowIncomplete accepts a backup that lacks volumes or blobs that cannot be read. Without it the request fails.
 	AllowIncomplete bool `json:"allow_incomplete,omitempty"`
@@ -20,5 +21,5 @@ func IncompleteBackup(lacks string) error {
 		WithHint("check the nodes with kontiki peers and kontiki alerts, then retry; or use --allow-incomplete with a new file name")
 }
 
-// ContentTypeBackup is that of the file.
+// ContentTypeBackup is the media type of a backup file.
 const ContentTypeBackup = "application/age-encryption"

@@ -2,28 +2,28 @@ package api
 
 import "kontiki/fsm"
 
-// Where the certificate comes from that a host is served with.
+// Values of Certificate.From.
 const (
-	CertificateOwn  = "own"  // a user stored it
-	CertificateACME = "acme" // it was ordered from an authority
-	CertificateNone = "none" // there is none
+	CertificateOwn  = "own"  // uploaded by a user
+	CertificateACME = "acme" // issued by an ACME CA
+	CertificateNone = "none" // no certificate
 )
 
-// Certificate is an item of GET /api/certificates: what a host is served with over HTTPS, and what is wrong with that.
+// Certificate is an item of GET /api/certificates: a host's HTTPS certificate and any problem with it.
 type Certificate struct {
 	Host    string `json:"host"`              // or *.<domain>
-	Project string `json:"project,omitempty"` // whose host it is; "" for the cluster's own and for hosts that nobody has
+	Project string `json:"project,omitempty"` // owner of the host; "" for the cluster's hosts and unused hosts
 	From    string `json:"from"`              // own, acme or none
-	// Name is that of the certificate, by which it is replaced or removed: it may be another host's, or *.<domain>.
+	// Name identifies the certificate for replacement or removal. It may be another host, or *.<domain>.
 	Name      string   `json:"name,omitempty"`
 	Issuer    string   `json:"issuer,omitempty"`
 	NotBefore fsm.Time `json:"not_before,omitzero"`
 	NotAfter  fsm.Time `json:"not_after,omitzero"`
-	// Reason says in one sentence why there is no certificate, or why the next one is missing; "" when all is well. Hint is what to
-	// do next.
+	// Reason explains why there is no certificate, or why renewal fails; it is "" if there is no problem. Hint says
+	// what to do next.
 	Reason string `json:"reason,omitempty"`
 	Hint   string `json:"hint,omitempty"`
-	// Order is how far the order for the next one is; missing when none is ordered for the host.
+	// Order is the progress of the ACME order. It is omitted if there is none.
 	Order fsm.CertificateOrder `json:"order,omitzero"`
 }
 
@@ -35,8 +35,9 @@ type CertificateSet struct {
 
 // MaintenanceSet is the body of PUT /api/projects/{project}/maintenance.
 type MaintenanceSet struct {
-	Page string `json:"page,omitempty"` // HTML that users get; "" for a plain one
-	// Pass is the SHA-256, in hex, of a text of the caller's choice. Who opens the project with ?kontiki-pass=<text> sees it as it is.
+	Page string `json:"page,omitempty"` // HTML shown to visitors; "" for the default page
+	// Pass is the hex-encoded SHA-256 of a secret that the caller chooses. Opening the project with
+	// ?kontiki-pass=<secret> bypasses the maintenance page.
 	Pass       string     `json:"pass"`
-	RetryAfter fsm.Millis `json:"retry_after,omitempty"` // what users' browsers are told; 5m when left out
+	RetryAfter fsm.Millis `json:"retry_after,omitempty"` // value of the Retry-After header; defaults to 5m
 }

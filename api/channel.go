@@ -2,32 +2,32 @@ package api
 
 import "kontiki/fsm"
 
-// Channel is where messages go, as GET /api/channels has it. Its URL is not shown.
+// Channel is a notification channel, as returned by GET /api/channels. Its URL is omitted.
 type Channel struct {
 	fsm.Channel
-	Waiting int `json:"waiting"` // events that it was not told of yet
+	Waiting int `json:"waiting"` // number of undelivered notifications
 }
 
-// ChannelSet is the body of PUT /api/channels/{name}. What is left out of a channel that is there stays as it is.
+// ChannelSet is the body of PUT /api/channels/{name}. For an existing channel, omitted fields are unchanged.
 type ChannelSet struct {
-	Project string          `json:"project,omitempty"` // "" for the cluster with all its projects; a channel stays with its own
+	Project string          `json:"project,omitempty"` // "" for the cluster and all projects; cannot be changed
 	Kind    fsm.ChannelKind `json:"kind,omitempty"`
 	URL     string          `json:"url,omitempty"`     // of a webhook, or of a chat service
-	To      []string        `json:"to,omitempty"`      // addresses of e-mail
-	Events  []string        `json:"events,omitempty"`  // all, when there are none yet
-	NewKey  bool            `json:"new_key,omitempty"` // makes another key for signing webhooks
-	// SigningKey is one of the caller's own, as whsec_ and 24 to 64 bytes in base64; "" to have one made.
+	To      []string        `json:"to,omitempty"`      // email addresses
+	Events  []string        `json:"events,omitempty"`  // defaults to all events
+	NewKey  bool            `json:"new_key,omitempty"` // generates a new webhook signing key
+	// SigningKey is a custom key: whsec_ followed by 24 to 64 bytes in base64. If empty, one is generated.
 	SigningKey string `json:"signing_key,omitempty"`
 }
 
-// ChannelSaved answers a ChannelSet.
+// ChannelSaved is the response to a ChannelSet.
 type ChannelSaved struct {
 	Channel
-	// SigningKey is shown when it is made, and never again: receivers verify webhooks with it.
+	// SigningKey is the key with which receivers verify webhooks. It is returned only when it is created.
 	SigningKey string `json:"signing_key,omitempty"`
 }
 
-// ChannelTest says how a test message went.
+// ChannelTest is the result of sending a test message.
 type ChannelTest struct {
 	Delivered bool   `json:"delivered"`
 	Error     string `json:"error,omitempty"`

@@ -1,26 +1,26 @@
-// Package api has the shapes of the HTTP API's requests and answers, so that server, client and CLI speak of the same
-// things. The objects of the replicated state (deployments, projects, nodes, repairs, audit records) are answered as
-// package fsm has them; here is what is not state. Times are RFC 3339 in UTC, durations Go duration strings.
+// Package api defines the requests and responses of the HTTP API, shared by the server, the client and the CLI. Objects
+// of the replicated state (deployments, projects, nodes, repairs, audit records) use the types of package fsm; this
+// package has everything else. Times are RFC 3339 in UTC, and durations are Go duration strings.
 //
-// It holds plain data only: values may be shared as long as nobody changes them.
+// The types are plain data, and values may be shared as long as they are not modified.
 package api
 
 import "kontiki/errs"
 
-// The headers with a meaning of their own.
+// HTTP headers and media types.
 const (
-	HeaderIndex      = "X-Kontiki-Index"        // answer: the log index the answer reflects at least
+	HeaderIndex      = "X-Kontiki-Index"        // response: the minimum log index that the response reflects
 	HeaderMinIndex   = "X-Kontiki-Min-Index"    // request: wait until the node has applied this index
-	HeaderLeader     = "X-Kontiki-Known-Leader" // answer: ID of the leader the node knows, absent when it knows none
-	HeaderStale      = "X-Kontiki-Stale-Ms"     // answer: milliseconds since the node last heard of a leader, or had all that was committed; 0 on it
-	HeaderNode       = "X-Kontiki-Node"         // answer: ID of the node that answered
-	HeaderRequestID  = "X-Request-Id"           // both: names the request in logs and errors
-	HeaderKey        = "Idempotency-Key"        // request: makes a write safe to repeat
-	HeaderReplayed   = "Idempotency-Replayed"   // answer: "true" when the write had been done before
-	HeaderHistory    = "X-Kontiki-History"      // answer: mirror or unavailable, see History; absent when the state has all there is
+	HeaderLeader     = "X-Kontiki-Known-Leader" // response: ID of the known leader; absent if there is none
+	HeaderStale      = "X-Kontiki-Stale-Ms"     // response: milliseconds since the node last heard from a leader, or was last up to date; 0 on the leader
+	HeaderNode       = "X-Kontiki-Node"         // response: ID of the responding node
+	HeaderRequestID  = "X-Request-Id"           // both: identifies the request in logs and errors
+	HeaderKey        = "Idempotency-Key"        // request: makes a write safe to retry
+	HeaderReplayed   = "Idempotency-Replayed"   // response: "true" if the write had already been applied
+	HeaderHistory    = "X-Kontiki-History"      // response: mirror or unavailable, see History; absent if the state has everything
 	HeaderLastEvent  = "Last-Event-ID"          // request: resume a stream of events after this log index
-	HeaderLacks      = "X-Kontiki-Lacks"        // answer to a backup: what is not in it, absent when it has all
-	HeaderLevel      = "X-Kontiki-Level"        // request to join: the highest level that the node's version follows; none means 1
+	HeaderLacks      = "X-Kontiki-Lacks"        // backup response: what the backup does not contain; absent if it is complete
+	HeaderLevel      = "X-Kontiki-Level"        // join request: the highest level that the node supports; absent means 1
 	ContentTypeJSON  = "application/json"
 	ContentTypeEvent = "text/event-stream"
 
@@ -28,26 +28,27 @@ const (
 	ContentTypeJSONLines = "application/x-ndjson"
 )
 
-// ErrorBody is the answer to every request that is refused or fails.
+// ErrorBody is the response to every request that is rejected or fails.
 type ErrorBody struct {
 	Error Error `json:"error"`
 }
 
-// Error is an errs.Error with the request it answers.
+// Error is an errs.Error with the ID of its request.
 type Error struct {
 	errs.Error
 	RequestID string `json:"request_id,omitempty"`
 }
 
-// Page is a part of a list. NextCursor asks for the next part, it is empty on the last.
+// Page is one page of a list. NextCursor requests the next page, and is empty on the last one.
 type Page[T any] struct {
 	Items      []T    `json:"items"`
 	NextCursor string `json:"next_cursor,omitempty"`
-	// History says what of a list is older than the state keeps; nil when the state has all there is.
+	// History describes the part of the list that is no longer in the cluster state. It is nil if the state has
+	// everything.
 	History *History `json:"history,omitempty"`
 }
 
-// The formats in which the audit can be had for other programs.
+// Export formats of the audit log.
 const (
 	FormatCSV       = "csv"
 	FormatJSONLines = "jsonl" // one record a line

@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// CheckDomain is fsm.CheckDomain for what people write: the hint has the form that a name of another script takes in the DNS.
+// CheckDomain is fsm.CheckDomain for user input. For an internationalised name, the hint suggests its Punycode form.
 func CheckDomain(domain string) error {
 	err := fsm.CheckDomain(domain)
 	if err == nil {

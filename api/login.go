@@ -5,8 +5,8 @@ import (
 	"encoding/hex"
 )
 
-// LoginCode is what people compare in the terminal and in the browser, of the SHA-256 in hex that POST /api/tokens takes as hash; "" when it is
-// none.
+// LoginCode returns the code that a user compares between the terminal and the browser. hash is the hex-encoded SHA-256
+// that is sent to POST /api/tokens. It returns "" if hash is invalid.
 func LoginCode(hash string) string {
 	b, err := hex.DecodeString(hash)
 	if err != nil || len(b) != 32 {

@@ -6,23 +6,24 @@ import (
 	"kontiki/fsm"
 )
 
-// Me answers GET /api/me: who asks, and what that may be.
+// Me is the response to GET /api/me: the caller's identity and roles.
 type Me struct {
-	Name  string `json:"name"`            // of the person, or of the token when it is nobody's own
-	User  bool   `json:"user,omitempty"`  // it is a person
-	Token string `json:"token,omitempty"` // name of the token; "session" of a person who has signed in
+	Name  string `json:"name"`            // the username, or the token's name if it belongs to no user
+	User  bool   `json:"user,omitempty"`  // the caller is a user
+	Token string `json:"token,omitempty"` // the token's name; "session" for a signed-in user
 	ID    string `json:"id,omitempty"`    // of the token
-	// Role is for the cluster, "" for none, and Projects has the roles that are higher for single projects.
+	// Role is the role on the cluster, or "". Projects holds any higher roles on individual projects.
 	Role      fsm.UserRole            `json:"role,omitempty"`
 	Projects  map[string]fsm.UserRole `json:"projects,omitempty"`
-	Actions   []string                `json:"actions,omitempty"` // the token is good for these only
+	Actions   []string                `json:"actions,omitempty"` // the token is limited to these actions
 	ExpiresAt fsm.Time                `json:"expires_at,omitzero"`
 	Level     fsm.Level               `json:"level"` // the cluster's
-	// Taken is the project that has the host of the request at other ports: browsers would send it what they keep for this one.
+	// Taken names the project that is served at the request's host on other ports. Browsers would send it this host's
+	// cookies.
 	Taken string `json:"taken,omitempty"`
 }
 
-// In gives the role for a project, or for the cluster with "".
+// In returns the role on a project, or on the cluster for "".
 func (m Me) In(project string) fsm.UserRole {
 	if r, ok := m.Projects[project]; ok && project != "" {
 		return r
@@ -30,8 +31,8 @@ func (m Me) In(project string) fsm.UserRole {
 	return m.Role
 }
 
-// Lacks gives the role that a route takes and that the caller does not have; "" when the caller may ask for it. project is what it is about,
-// "" for the cluster.
+// Lacks returns the role that a route requires if the caller does not have it, and otherwise "". project is "" for the
+// cluster.
 func (m Me) Lacks(route, project string) fsm.UserRole {
 	needed := Rules[route].Role
 	has := m.In(project)
@@ -50,12 +51,13 @@ func (m Me) Lacks(route, project string) fsm.UserRole {
 
 type viaKey struct{}
 
-// WithVia marks a request that another part of this process makes in somebody's name, such as fsm.ViaPage.
+// WithVia marks a request that another part of this process, such as the dashboard (fsm.ViaPage), makes on a user's
+// behalf.
 func WithVia(ctx context.Context, via string) context.Context {
 	return context.WithValue(ctx, viaKey{}, via)
 }
 
-// Via gives that mark, "" for a request that came from outside.
+// Via returns the value set by WithVia, or "" for an external request.
 func Via(ctx context.Context) string {
 	via, _ := ctx.Value(viaKey{}).(string)
 	return via

@@ -5,35 +5,36 @@ import (
 	"kontiki/fsm"
 )
 
-// The states of a mirror, besides those that its writer has: idle, connecting, streaming, catching_up and stopped.
+// Values of MirrorStatus.State. The writer also reports idle, connecting and catching_up.
 const (
 	MirrorOff       = "off"       // the leader is not configured with a database
-	MirrorStreaming = "streaming" // it has everything, or will in a moment
-	MirrorStopped   = "stopped"   // its writer looks again now and then, and writes nothing until somebody has mended what it found
+	MirrorStreaming = "streaming" // up to date, or nearly so
+	MirrorStopped   = "stopped"   // writing has stopped until an operator fixes the problem; it is rechecked periodically
 )
 
-// MirrorStatus answers GET /api/mirror: how the mirror in Postgres is, by the account of the leader, which writes it.
+// MirrorStatus is the response to GET /api/mirror: the status of the PostgreSQL mirror, as reported by the leader.
 type MirrorStatus struct {
 	State string `json:"state"`
 	Node  string `json:"node,omitempty"` // the leader
-	// Life changes when the mirror begins from nothing or is set back: within one life Applied never falls.
+	// Life changes when the mirror is recreated or rolled back. Applied never decreases within one Life.
 	Life        string `json:"life,omitempty"`
 	Applied     uint64 `json:"applied_index"` // everything up to this log index is in the mirror
-	HistoryFrom uint64 `json:"history_from"`  // what came and went before this log index may be missing
+	HistoryFrom uint64 `json:"history_from"`  // history before this log index may be incomplete
 	MirrorNumbers
-	// LastError is what went wrong last, also when it has gone right since.
+	// LastError is the most recent error, even if the mirror has recovered since.
 	LastError *MirrorError    `json:"last_error,omitempty"`
 	Verified  *MirrorVerified `json:"verified,omitempty"`
-	// Reported is how far the cluster knows the mirror to be: history waits for it. Null when none waits.
+	// Reported is the mirror's position in the cluster state. History after it is retained. It is null if no mirror is
+	// registered.
 	Reported *fsm.Mirrored `json:"reported"`
-	// Unknown is why the leader could not be asked; what only it knows is zero then.
+	// Unknown is the reason why the leader is unreachable. The fields that come from the leader are then zero.
 	Unknown string `json:"unknown,omitempty"`
 }
 
-// MirrorNumbers are those of the mirror's writer, counted since this leader leads.
+// MirrorNumbers holds the writer's statistics since the current leader was elected.
 type MirrorNumbers struct {
 	LagEntries    uint64  `json:"lag_entries"` // committed and not mirrored
-	LagSeconds    float64 `json:"lag_seconds"` // since when the oldest of them has been committed
+	LagSeconds    float64 `json:"lag_seconds"` // age of the oldest of those entries
 	Rows          uint64  `json:"rows"`
 	RowsPerSecond float64 `json:"rows_per_second"` // over the last seconds
 	Transactions  uint64  `json:"transactions"`
@@ -46,52 +47,53 @@ type MirrorError struct {
 	At fsm.Time `json:"at"`
 }
 
-// MirrorVerified is what comparing the mirror with the state has found since this leader leads. The writer does it all the
-// time, a little at once.
+// MirrorVerified holds the results of verifying the mirror against the state since the current leader was elected.
+// Verification runs continuously in small batches.
 type MirrorVerified struct {
-	Passes uint64     `json:"passes"`            // over everything
-	At     fsm.Time   `json:"at,omitzero"`       // the last of them was over
-	Took   fsm.Millis `json:"took"`              // it
-	Rows   uint64     `json:"rows"`              // that it compared
-	Found  fsm.Time   `json:"found_at,omitzero"` // something was set right last
+	Passes uint64     `json:"passes"`            // complete passes
+	At     fsm.Time   `json:"at,omitzero"`       // when the last pass finished
+	Took   fsm.Millis `json:"took"`              // duration of the last pass
+	Rows   uint64     `json:"rows"`              // rows that it compared
+	Found  fsm.Time   `json:"found_at,omitzero"` // when a difference was last repaired
 	MirrorVerification
 }
 
-// MirrorVerification answers POST /api/mirror/verify: what was found and, but for Altered, set right.
+// MirrorVerification is the response to POST /api/mirror/verify: the differences found. All except Altered were
+// repaired.
 type MirrorVerification struct {
-	Missing   uint64 `json:"missing"`   // rows that were not there
-	Differing uint64 `json:"differing"` // rows that were not as the state has it
-	Foreign   uint64 `json:"foreign"`   // rows that nothing in the state accounts for
-	// Altered counts rows of history that are not what was written: nobody knows what they were.
+	Missing   uint64 `json:"missing"`   // rows that were missing
+	Differing uint64 `json:"differing"` // rows that differed from the state
+	Foreign   uint64 `json:"foreign"`   // rows with no counterpart in the state
+	// Altered counts history rows that were modified after they were written. Their original content is unknown.
 	Altered uint64 `json:"altered"`
 }
 
-// Mended is how many rows were set right.
+// Mended returns the number of repaired rows.
 func (v MirrorVerification) Mended() uint64 { return v.Missing + v.Differing + v.Foreign }
 
-// MirrorRebuilt answers POST /api/mirror/rebuild.
+// MirrorRebuilt is the response to POST /api/mirror/rebuild.
 type MirrorRebuilt struct {
 	Applied uint64     `json:"applied_index"` // log index that the mirror is at now
-	Rows    int        `json:"rows"`          // of what the state has; those that were right are not written again
+	Rows    int        `json:"rows"`          // rows for the current state, including those that were already correct
 	Took    fsm.Millis `json:"took"`
 }
 
 // The values of HeaderHistory.
 const (
-	HistoryMirror      = "mirror"      // some of the answer, or all, is no longer in the cluster's state, and comes from the mirror
-	HistoryUnavailable = "unavailable" // there may be more, older, that only a mirror has, and it could not be asked
+	HistoryMirror      = "mirror"      // part or all of the response comes from the mirror
+	HistoryUnavailable = "unavailable" // older items may exist, but the mirror is unavailable
 )
 
-// History says of a list what the cluster's state itself no longer keeps.
+// History describes the part of a list that is no longer in the cluster state.
 type History struct {
 	Available bool `json:"available"`
-	// Reason is why older history is not in the answer.
+	// Reason explains why older history is missing from the response.
 	Reason string `json:"reason,omitempty"`
-	// Items are the IDs of those in the answer that come from the mirror.
+	// Items lists the IDs of the items that come from the mirror.
 	Items []string `json:"items,omitempty"`
 }
 
-// PastDeployment is a deployment that only the mirror has any more; one that the state has bears no History.
+// PastDeployment is a deployment that may come from the mirror. History is omitted if it comes from the state.
 type PastDeployment struct {
 	fsm.Deployment
 	History History `json:"history,omitzero"`

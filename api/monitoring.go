@@ -5,27 +5,28 @@ import (
 	"kontiki/inventory"
 )
 
-// MonitoringHealth answers GET /api/monitoring/health: one word for an alerting system, and why it is that.
+// MonitoringHealth is the response to GET /api/monitoring/health: an overall status for monitoring systems, and the
+// alerts behind it.
 type MonitoringHealth struct {
-	Status string    `json:"status"` // ok, degraded or critical: as the worst alert
-	Alerts []Alert   `json:"alerts"` // the worst first
+	Status string    `json:"status"` // ok, degraded or critical, from the most severe alert
+	Alerts []Alert   `json:"alerts"` // most severe first
 	Leader string    `json:"leader,omitempty"`
 	Nodes  []Peer    `json:"nodes"`
-	Pass   *PassInfo `json:"pass"` // null when the leader cannot be asked
-	// Backup says how the backups are that the cluster makes by itself; it is left out before there are any, or a schedule for them.
+	Pass   *PassInfo `json:"pass"` // null if the leader is unreachable
+	// Backup is the status of the scheduled backups. It is omitted if no destination is configured.
 	Backup *BackupSummary `json:"backup,omitempty"`
-	// Unknown is why the leader could not be asked: what only it knows is not in the alerts then.
+	// Unknown is the reason why the leader is unreachable. Alerts that depend on the leader are then missing.
 	Unknown string `json:"unknown,omitempty"`
 }
 
-// The words of MonitoringHealth.Status.
+// Values of MonitoringHealth.Status.
 const (
 	HealthOK       = "ok"
 	HealthDegraded = "degraded"
 	HealthCritical = "critical"
 )
 
-// The severities of alerts. What is for information only leaves the status ok.
+// Alert severities. SeverityInfo does not affect the status.
 const (
 	SeverityInfo     = "info"
 	SeverityWarning  = "warning"
@@ -37,70 +38,71 @@ type Alert struct {
 	Severity string `json:"severity"`          // info, warning or critical
 	Kind     string `json:"kind"`              // such as node_lost, disk_low, engine_down, project_unhealthy, stuck, removals_held
 	Object   string `json:"object,omitempty"`  // name of the node or project, or ID of the deployment or repair
-	Project  string `json:"project,omitempty"` // that it is about; "" for the cluster
+	Project  string `json:"project,omitempty"` // the affected project; "" for the cluster
 	Message  string `json:"message"`
 	Hint     string `json:"hint,omitempty"`
-	// BeganAt is when it became an alert of the state; 0 for one that has just begun, and below level 6.
+	// BeganAt is when the alert was recorded. It is 0 for a new alert, and below level 6.
 	BeganAt fsm.Time `json:"began_at,omitzero"`
-	// Silenced is until when nobody is told of it; 0 when it is not silenced.
+	// Silenced is when the alert's silence expires, or 0 if it is not silenced.
 	Silenced fsm.Time `json:"silenced_until,omitzero"`
 }
 
-// PassInfo is how the leader's last full pass went.
+// PassInfo describes the leader's last full reconciliation pass.
 type PassInfo struct {
 	At       fsm.Time   `json:"at,omitzero"`
 	Took     fsm.Millis `json:"took"`
 	Deep     fsm.Time   `json:"deep_at,omitzero"`
 	Passes   uint64     `json:"passes"` // by this leader
 	Commands uint64     `json:"commands"`
-	Errors   []string   `json:"errors,omitempty"` // of the last one: nodes that could not be asked
+	Errors   []string   `json:"errors,omitempty"` // nodes that were unreachable in the last pass
 }
 
-// LeaderStatus is the leader's own account of its work. It goes from node to node and is no answer to users.
+// LeaderStatus is the status that only the leader knows. It is exchanged between nodes and is not part of the public
+// API.
 type LeaderStatus struct {
 	Leader   string                 `json:"leader"`
 	Term     uint64                 `json:"term"`
-	Since    fsm.Time               `json:"since,omitzero"` // when it began to lead; missing from an earlier version
+	Since    fsm.Time               `json:"since,omitzero"` // when it was elected; omitted by earlier versions
 	Pass     PassInfo               `json:"pass"`
-	Stuck    int                    `json:"stuck"`              // deployments that are now
-	Nodes    map[string]NodeSummary `json:"nodes"`              // of the newest report of each node on all its projects
-	Draining map[string]fsm.Millis  `json:"draining,omitempty"` // for how long nodes have been, as the leader saw it
-	Silent   map[string]string      `json:"silent,omitempty"`   // nodes without such a report, or with an old one, and why
-	Mirror   *MirrorStatus          `json:"mirror,omitempty"`   // nil when it is not configured with one
+	Stuck    int                    `json:"stuck"`              // number of stuck deployments
+	Nodes    map[string]NodeSummary `json:"nodes"`              // summary of each node's latest full report
+	Draining map[string]fsm.Millis  `json:"draining,omitempty"` // how long each node has been draining, as seen by the leader
+	Silent   map[string]string      `json:"silent,omitempty"`   // nodes without a recent report, with the reason
+	Mirror   *MirrorStatus          `json:"mirror,omitempty"`   // nil if no mirror is configured
 	States   *StateCheck            `json:"states,omitempty"`   // nil from an earlier version
-	Clocks   map[string]fsm.Millis  `json:"clocks,omitempty"`   // by how much those of the other nodes are ahead of the leader's
+	Clocks   map[string]fsm.Millis  `json:"clocks,omitempty"`   // how far each node's clock is ahead of the leader's
 	Former   []FormerNode           `json:"former,omitempty"`   // nodes that a recovery removed
 }
 
-// StateCheck is what came of the leader's last comparison of the nodes' states.
+// StateCheck is the result of the leader's last comparison of state hashes.
 type StateCheck struct {
-	Index uint64 `json:"index"` // of the log; 0 before the first one
-	// Differ are nodes whose state is not that of a majority of the voters, with what is done about it, and Split says that no
-	// majority has the same.
+	Index uint64 `json:"index"` // log index; 0 before the first comparison
+	// Differ maps each node that has diverged from the majority of the voters to the action taken. Split is true if no
+	// majority agrees.
 	Differ map[string]string `json:"differ,omitempty"`
 	Split  bool              `json:"split,omitempty"`
 	// Missing are the nodes that did not take part.
 	Missing []string `json:"missing,omitempty"`
-	// Replaced are nodes that were given the others' state by this leader, and when.
+	// Replaced maps the nodes that this leader has resynced to the time of the resync.
 	Replaced map[string]fsm.Time `json:"replaced,omitempty"`
 }
 
-// What is done about a node whose state differs.
+// Values of StateCheck.Differ.
 const (
-	StateFound     = "found"     // nothing yet, or nothing at all below Level2
-	StateReplacing = "replacing" // it is given the others' state
-	StateAgain     = "again"     // that was done not long ago: it has no vote and takes no users
+	StateFound     = "found"     // no action yet, and never any below Level2
+	StateReplacing = "replacing" // it is resyncing from the leader
+	StateAgain     = "again"     // it diverged again soon after a resync; it neither votes nor serves traffic
 )
 
-// NodeSummary is the sum of a node's report on all its projects.
+// NodeSummary summarises a node's full inventory report.
 type NodeSummary struct {
 	Containers ContainerStats               `json:"containers"`
 	Zombies    map[inventory.ZombieKind]int `json:"strays,omitempty"`
 	Disk       inventory.Disk               `json:"disk"`
 	Engine     string                       `json:"engine,omitempty"`      // why the Docker engine cannot be used
 	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // for how long, as the leader has seen it
-	Damaged    int                          `json:"damaged,omitempty"`     // blobs that are not what their digests say
-	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // addresses for users that another process has
+	Damaged    int                          `json:"damaged,omitempty"`     // blobs that do not match their digest
+	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // ingress addresses that another process holds
 	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when it last verified all its blobs for this leader
 
 	// Strays is the same map as Zombies in decoded values. It is never encoded.
@@ -109,7 +111,7 @@ type NodeSummary struct {
 	Strays map[inventory.ZombieKind]int `json:"-"`
 }
 
-// Summarise counts what a report has.
+// Summarise returns the summary of a report.
 func Summarise(r inventory.Report) NodeSummary {
 	r = withoutDeprecated(r)
 	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved}
@@ -125,21 +127,21 @@ func Summarise(r inventory.Report) NodeSummary {
 	return out
 }
 
-// Stats answers GET /api/monitoring/stats. What nobody could be asked for is null, never 0.
+// Stats is the response to GET /api/monitoring/stats. A value that could not be obtained is null, never 0.
 type Stats struct {
 	Leader      string                   `json:"leader"`
 	Term        uint64                   `json:"term"`
-	Lag         map[string]uint64        `json:"lag"`        // entries, by node; one that does not answer is missing
-	Containers  *ContainerStats          `json:"containers"` // null when the leader cannot be asked
-	Zombies     map[string]int           `json:"zombies"`    // by kind, as the nodes said last; null when the leader cannot be asked
-	Projects    map[fsm.HealthStatus]int `json:"projects"`   // that serve, by health
+	Lag         map[string]uint64        `json:"lag"`        // log entries behind, by node; unreachable nodes are omitted
+	Containers  *ContainerStats          `json:"containers"` // null if the leader is unreachable
+	Zombies     map[string]int           `json:"zombies"`    // orphaned resources by kind; null if the leader is unreachable
+	Projects    map[fsm.HealthStatus]int `json:"projects"`   // live projects, by health
 	Deployments DeploymentStats          `json:"deployments"`
-	Repairs     map[fsm.RepairKind]int   `json:"repairs"` // done, of those the state remembers
-	Pass        *PassInfo                `json:"pass"`    // null when the leader cannot be asked
-	Mirror      *MirrorStatus            `json:"mirror"`  // null when there is none or the leader cannot be asked
-	// Silent are the nodes whose containers and zombies are not counted, and why.
+	Repairs     map[fsm.RepairKind]int   `json:"repairs"` // completed repairs that are still in the state
+	Pass        *PassInfo                `json:"pass"`    // null if the leader is unreachable
+	Mirror      *MirrorStatus            `json:"mirror"`  // null if there is no mirror or the leader is unreachable
+	// Silent maps the nodes whose containers and orphans are not counted to the reason.
 	Silent map[string]string `json:"silent,omitempty"`
-	// Unknown is why the leader could not be asked.
+	// Unknown is the reason why the leader is unreachable.
 	Unknown string `json:"unknown,omitempty"`
 }
 
@@ -166,7 +168,7 @@ func (c *ContainerStats) count(one *inventory.Container) {
 	}
 }
 
-// Add adds what others count.
+// Add adds the counts of o to c.
 func (c *ContainerStats) Add(o ContainerStats) {
 	c.Total += o.Total
 	c.Healthy += o.Healthy
@@ -177,15 +179,15 @@ func (c *ContainerStats) Add(o ContainerStats) {
 
 // DeploymentStats counts deployments.
 type DeploymentStats struct {
-	Stuck    *int               `json:"stuck"` // now; null when the leader cannot be asked
+	Stuck    *int               `json:"stuck"` // null if the leader is unreachable
 	ByPhase  map[fsm.Phase]int  `json:"by_phase"`
 	ByStatus map[fsm.Status]int `json:"by_status"`
 	LastHour OutcomeStats       `json:"last_hour"`
 	LastDay  OutcomeStats       `json:"last_day"`
 }
 
-// OutcomeStats is how deployments ended in a span of time, by the log's own time. Cancelled ones are neither successes
-// nor failures; those that the state has forgotten are not in it.
+// OutcomeStats counts the deployments that finished in a period, by log time. It excludes cancelled deployments and
+// those no longer in the state.
 type OutcomeStats struct {
 	Succeeded    int        `json:"succeeded"`
 	Failed       int        `json:"failed"`
@@ -199,45 +201,46 @@ type StuckDeployment struct {
 	Project    string     `json:"project"`
 	Phase      fsm.Phase  `json:"phase"`
 	Attempt    int        `json:"attempt"`
-	Nodes      []string   `json:"nodes"` // whose steps are open
+	Nodes      []string   `json:"nodes"` // nodes with pending steps
 	Idle       fsm.Millis `json:"idle"`  // without progress or heartbeat, as the leader saw it
 	Limit      fsm.Millis `json:"limit"`
 	Times      int        `json:"times"` // how often it was found stuck
 }
 
-// Pass answers POST /api/monitoring/reconcile/trigger: what a full pass found and what it ordered, or would order.
+// Pass is the response to POST /api/monitoring/reconcile/trigger: the findings of a full pass, and the commands that it
+// proposed or would propose.
 type Pass struct {
 	DryRun   bool                        `json:"dry_run"`
 	Took     fsm.Millis                  `json:"took"`
 	Commands []PlannedCommand            `json:"commands"`
-	Held     []HeldRemoval               `json:"held,omitempty"`   // what waits for an operator's word
+	Held     []HeldRemoval               `json:"held,omitempty"`   // removals that need an operator's confirmation
 	Reports  map[string]inventory.Report `json:"reports"`          // by node
-	Silent   map[string]string           `json:"silent,omitempty"` // nodes that could not be asked, and why
+	Silent   map[string]string           `json:"silent,omitempty"` // unreachable nodes, with the reason
 }
 
-// PlannedCommand is one decision, for people.
+// PlannedCommand describes one command in readable form.
 type PlannedCommand struct {
 	Kind   fsm.Kind `json:"kind"`
 	What   string   `json:"what"`
 	Reason string   `json:"reason,omitempty"`
 }
 
-// HeldRemoval is something on a node that the state has no reason for. It stays until an operator confirms its removal.
+// HeldRemoval is an orphaned resource on a node. It is kept until an operator confirms its removal.
 type HeldRemoval struct {
 	Node       string `json:"node"`
 	Object     string `json:"object"`               // digest of a blob, or container:, server:, release: or image: with its ID
 	Bytes      int64  `json:"bytes,omitempty"`      // of a blob
-	Project    string `json:"project,omitempty"`    // that it says it is of; "" for a blob
-	Deployment string `json:"deployment,omitempty"` // the same
+	Project    string `json:"project,omitempty"`    // from the resource's labels; "" for a blob
+	Deployment string `json:"deployment,omitempty"` // from the resource's labels; "" for a blob
 }
 
-// LogLevel is the body of PUT /api/nodes/{id}/log-level and its answer.
+// LogLevel is the body of, and the response to, PUT /api/nodes/{id}/log-level.
 type LogLevel struct {
 	Level string     `json:"level"`         // debug, info, warn or error
-	For   fsm.Millis `json:"for,omitempty"` // then it goes back; 0 for until the node is started again
+	For   fsm.Millis `json:"for,omitempty"` // time until the level reverts; 0 keeps it until the node restarts
 }
 
-// StuckDeployments answers GET /api/monitoring/deployments/stuck.
+// StuckDeployments is the response to GET /api/monitoring/deployments/stuck.
 type StuckDeployments struct {
 	Items []StuckDeployment `json:"items"` // the longest idle first
 }

@@ -6,11 +6,13 @@ import "kontiki/fsm"
 type SignIn struct {
 	Name     string `json:"name"`
 	Password string `json:"password"`
-	// Browser is what an earlier answer gave to this browser: whoever shows it does not wait for what others try with the name.
+	// Browser is the marker from an earlier sign-in in this browser. It exempts the client from rate limits that others
+	// trigger for the username.
 	Browser string `json:"browser,omitempty"`
 }
 
-// SignedIn answers it. Secret is an API token's: it may do what the person may until then, and is shown this once.
+// SignedIn is the response to a sign-in. Secret is a bearer token with the user's permissions, and is returned only
+// once.
 type SignedIn struct {
 	Name      string   `json:"name"`
 	Secret    string   `json:"secret"`
@@ -18,7 +20,7 @@ type SignedIn struct {
 	Browser   string   `json:"browser"`
 }
 
-// PasswordSet is the body of POST /api/password: a new password, with the key of a one-time link or in place of the old one.
+// PasswordSet is the body of POST /api/password. It needs either the key from a one-time link or the old password.
 type PasswordSet struct {
 	Name     string `json:"name"`
 	Password string `json:"password"`
@@ -26,17 +28,17 @@ type PasswordSet struct {
 	Old      string `json:"old,omitempty"`
 }
 
-// Session is one of the caller's own.
+// Session is one of the caller's sessions.
 type Session struct {
 	ID         string   `json:"id"`
-	This       bool     `json:"this,omitempty"` // the request came with it
+	This       bool     `json:"this,omitempty"` // the session that made this request
 	Address    string   `json:"address,omitempty"`
 	CreatedAt  fsm.Time `json:"created_at"`
 	LastUsedAt fsm.Time `json:"last_used_at,omitzero"`
 	ExpiresAt  fsm.Time `json:"expires_at"`
 }
 
-// ThisSession is the ID under which DELETE /api/sessions ends the session that the request comes with.
+// ThisSession is the ID that makes DELETE /api/sessions sign out the current session.
 const ThisSession = "this"
 
 // UserAdd is the body of POST /api/users.
@@ -50,7 +52,7 @@ type UserSet struct {
 	Grants []fsm.Grant `json:"grants"`
 }
 
-// Invited answers those who add a person, or make a new link. Link is shown this once; it sets a password, once.
+// Invited is the response to adding or inviting a user. Link sets the password, works once and is returned only once.
 type Invited struct {
 	User fsm.User `json:"user"`
 	Link string   `json:"link"`

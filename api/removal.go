@@ -5,21 +5,21 @@ import (
 	"kontiki/inventory"
 )
 
-// StateRemoved is the state of a node that is no member any more.
+// StateRemoved is the state of a node that is no longer a member.
 const StateRemoved fsm.NodeState = "removed"
 
-// PeerRemoval answers GET /api/cluster/peers/{id}/removal: what becomes of what a node has on its Docker engine. A node that is
-// removed takes its containers down; its volumes stay where they are.
+// PeerRemoval is the response to GET /api/cluster/peers/{id}/removal: a node's containers and volumes. A removed node
+// deletes its containers and keeps its volumes.
 type PeerRemoval struct {
 	Node       string                `json:"node"`
 	State      fsm.NodeState         `json:"state"`
-	Engine     string                `json:"engine,omitempty"` // address of the engine there, "" without one
+	Engine     string                `json:"engine,omitempty"` // address of the node's Docker engine; "" if it has none
 	Containers []inventory.Belonging `json:"containers"`
 	Volumes    []inventory.Belonging `json:"volumes"`
-	// Kept are data of volumes that have waited on the node since the cluster was restored. They are lost with it.
+	// Kept lists volume data from a restore that is still waiting on the node. It is lost with the node.
 	Kept []fsm.KeptData `json:"kept,omitempty"`
-	// Unknown is why the node cannot be asked. What it has is not known then, and it takes nothing down as long as it is away:
-	// Cleanup is the command that does, on its machine, "" when there is nothing to do.
+	// Unknown is the reason why the node is unreachable. Its resources are then unknown, and it removes nothing until
+	// it is back. Cleanup is the command that removes them on its machine, or "" if none is needed.
 	Unknown string `json:"unknown,omitempty"`
 	Cleanup string `json:"cleanup,omitempty"`
 }

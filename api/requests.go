@@ -9,8 +9,8 @@ type ProjectCreate struct {
 	Metadata map[string]string `json:"metadata,omitempty"`
 }
 
-// ProjectUpdate is the body of PATCH /api/projects/{project}: what is left out stays. Metadata is merged, an empty
-// value removes its key.
+// ProjectUpdate is the body of PATCH /api/projects/{project}. Omitted fields are unchanged. Metadata is merged, and an
+// empty value removes its key.
 type ProjectUpdate struct {
 	Domains  *[]string         `json:"domains,omitempty"`
 	Metadata map[string]string `json:"metadata,omitempty"`
@@ -19,17 +19,18 @@ type ProjectUpdate struct {
 // TokenCreate is the body of POST /api/tokens.
 type TokenCreate struct {
 	Name string `json:"name"`
-	// Role is viewer, deployer, operator or admin. Without one the token may do what its maker may.
+	// Role is viewer, deployer, operator or admin. If empty, the token gets its creator's permissions.
 	Role     string      `json:"role,omitempty"`
-	Projects []string    `json:"projects,omitempty"` // that the role is for; none for the cluster
+	Projects []string    `json:"projects,omitempty"` // limits Role to these projects; empty for the cluster
 	Grants   []fsm.Grant `json:"grants,omitempty"`   // several roles, in place of Role and Projects
-	Actions  []string    `json:"actions,omitempty"`  // of Actions, that it is good for only; none for all that its role may do
-	TTL      fsm.Millis  `json:"ttl,omitempty"`      // from 1m to 87600h; for good when left out
-	// Hash is the SHA-256, in hex, of a secret that kontiki login has made: the answer has none, and the token is the caller's own.
+	Actions  []string    `json:"actions,omitempty"`  // limits the token to these keys of Actions; empty for no limit
+	TTL      fsm.Millis  `json:"ttl,omitempty"`      // 1m to 87600h; the token never expires if omitted
+	// Hash is the hex-encoded SHA-256 of a secret that kontiki login generated. The token then belongs to the caller,
+	// and the response has no secret.
 	Hash string `json:"hash,omitempty"`
 }
 
-// TokenCreated answers it. Secret is shown this once.
+// TokenCreated is the response to a TokenCreate. Secret is returned only once.
 type TokenCreated struct {
 	Token  fsm.Token `json:"token"`
 	Secret string    `json:"secret"`
@@ -37,32 +38,32 @@ type TokenCreated struct {
 
 // JoinTokenCreate is the body of POST /api/cluster/join-tokens.
 type JoinTokenCreate struct {
-	TTL fsm.Millis `json:"ttl,omitempty"` // from 1m to 168h, 1h when left out
+	TTL fsm.Millis `json:"ttl,omitempty"` // 1m to 168h; defaults to 1h
 }
 
-// JoinTokenCreated answers it. Token is shown this once.
+// JoinTokenCreated is the response to a JoinTokenCreate. Token is returned only once.
 type JoinTokenCreated struct {
 	Token     string   `json:"token"`
 	ExpiresAt fsm.Time `json:"expires_at"`
 }
 
-// RemovalsConfirm is the body of POST /api/cluster/peers/{id}/removals, and its answer: so many removals on that node,
-// as its "removals.held" says, are right.
+// RemovalsConfirm is the body of, and the response to, POST /api/cluster/peers/{id}/removals. Count must match the
+// node's "removals.held".
 type RemovalsConfirm struct {
 	Count int `json:"count"`
 }
 
 // JoinRequest is the body of POST /api/cluster/join.
 type JoinRequest struct {
-	Token string   `json:"token"` // as kontiki token join shows it
+	Token string   `json:"token"` // as printed by kontiki token join
 	Node  JoinNode `json:"node"`
 	CSR   []byte   `json:"csr"` // certificate request, DER; base64 in JSON
-	// Level is the highest that the joiner's version follows. It comes as HeaderLevel: commit 112726b refuses fields that it
-	// does not know.
+	// Level is the highest level that the joining node supports. It is sent as HeaderLevel, because release 112726b
+	// rejects unknown fields.
 	Level fsm.Level `json:"-"`
 }
 
-// JoinNode is the joiner's account of itself; addresses are host:port as the others reach it.
+// JoinNode describes the joining node. Addresses are the host:port at which other nodes reach it.
 type JoinNode struct {
 	ID          string `json:"id"`
 	ClusterAddr string `json:"cluster_addr"`
@@ -73,13 +74,13 @@ type JoinNode struct {
 	Incarnation string `json:"incarnation,omitempty"`
 }
 
-// JoinAnswer admits a node: what it needs to start. It carries the cluster's key and is never logged.
+// JoinAnswer holds what an admitted node needs to start. It contains the cluster's keys and must never be logged.
 type JoinAnswer struct {
 	ClusterID   string `json:"cluster_id"`
 	Certificate []byte `json:"certificate"` // the node's own, PEM; base64 in JSON
 	CACert      []byte `json:"ca_cert"`     // PEM
 	CAKey       []byte `json:"ca_key"`      // PEM: every node can admit others
-	// SecretKeys are the keys that values in the state are sealed with, by their IDs.
+	// SecretKeys are the keys that encrypt secrets in the state, by ID.
 	SecretKeys map[string][]byte `json:"secret_keys,omitempty"`
-	Nodes      []fsm.Node        `json:"nodes"` // the members, the new one among them
+	Nodes      []fsm.Node        `json:"nodes"` // all members, including the new one
 }

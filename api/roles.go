@@ -2,42 +2,42 @@ package api
 
 import "kontiki/fsm"
 
-// Rule says who may ask for a route.
+// Rule defines who may call a route.
 type Rule struct {
-	// Role is the lowest that may; "" for everybody whose token is good, and for routes that take none.
+	// Role is the minimum role. It is "" if any valid token may call the route, or none is needed.
 	Role fsm.UserRole
 	Of   Scope
-	// Action is what a token can be limited to that this route belongs to: one of Actions; "" for a route that such a token is not
-	// good for.
+	// Action is the key of Actions that includes this route. If it is "", tokens that are limited to actions cannot
+	// call the route.
 	Action string
-	// Commands are those of the command line that need no more than this.
+	// Commands lists the CLI commands that need no more than this rule.
 	Commands []string
 }
 
-// Scope is what the role has to be for.
+// Scope is what a role must apply to.
 type Scope string
 
 // The scopes.
 const (
 	OfCluster Scope = ""        // the cluster
-	OfProject Scope = "project" // the project that the path names, or whose deployment it names
-	OfAny     Scope = "any"     // the cluster or any project: the answer has only what the caller may see
+	OfProject Scope = "project" // the project in the path, or the project of the deployment in the path
+	OfAny     Scope = "any"     // the cluster or any project; the response is filtered for the caller
 )
 
 // The actions that tokens can be limited to.
 const (
-	ActionDeploy  = "deploy"  // what `kontiki deploy` asks for
-	ActionMetrics = "metrics" // what Prometheus asks for
+	ActionDeploy  = "deploy"  // the routes that `kontiki deploy` uses
+	ActionMetrics = "metrics" // the route that Prometheus scrapes
 )
 
-// Actions are all of them, with what a token that is limited to one is good for.
+// Actions maps each action to a description of what it permits.
 var Actions = map[string]string{
-	ActionDeploy:  "deploys, and follows how that goes",
-	ActionMetrics: "reads /metrics",
+	ActionDeploy:  "deploy and follow the progress",
+	ActionMetrics: "read /metrics",
 }
 
-// Rules has the rule of every route that is not open, by method and path. It is the one table of who may do what: the API goes by it, the
-// dashboard offers by it, and `kontiki help roles` and the manual are made of it.
+// Rules holds the rule of every authenticated route, by method and path. It is the single source of permissions for the
+// API, the dashboard, `kontiki help roles` and the manual.
 var Rules = map[string]Rule{
 	"GET /api/version":      {Of: OfAny, Action: ActionDeploy, Commands: []string{"version"}},
 	"GET /api/openapi.json": {Of: OfAny},
@@ -130,11 +130,11 @@ var Rules = map[string]Rule{
 	"POST /api/backups":         {Role: fsm.Operator, Commands: []string{"backup now"}},
 	"DELETE /api/backups/:name": {Role: fsm.Operator, Commands: []string{"backup forget"}},
 
-	// A backup has the keys to everything.
+	// A backup contains all of the cluster's keys.
 	"POST /api/backup": {Role: fsm.Admin, Commands: []string{"backup"}},
-	// A node that joins gets the keys to everything.
+	// A joining node receives all of the cluster's keys.
 	"POST /api/cluster/join-tokens": {Role: fsm.Admin, Commands: []string{"token join"}},
-	// Who may do something may let others do it, and nothing more.
+	// Anyone may create tokens, but only with permissions that they have themselves.
 	"GET /api/tokens":          {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token list"}},
 	"POST /api/tokens":         {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token create"}},
 	"DELETE /api/tokens/:id":   {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token revoke"}},

@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// SettingGroup is the settings about one subject.
+// SettingGroup is a group of related settings.
 type SettingGroup struct {
 	Name     string // in URLs
 	Title    string
@@ -24,80 +24,80 @@ type SettingGroup struct {
 
 // Setting is one of the cluster's settings.
 type Setting struct {
-	Name  string // as in JSON; what is in an object has its name before it and a dot
-	About string // what it says, as the rest of a line that begins with the name
+	Name  string // JSON name; nested fields are joined with a dot
+	About string // description, shown after the name
 }
 
-// SettingGroups has all settings. It is the one place that says what they mean: the command line's help, the dashboard and the manual
-// have it from here.
+// SettingGroups lists all settings. It is the single source of their descriptions for the CLI help, the dashboard and
+// the manual.
 var SettingGroups = []SettingGroup{
 	{"addresses", "Addresses", []Setting{
-		{"base_domain", "domain below which each project has a host; hosts below a former one are redirected for 30 days"},
-		{"api_domain", "host under which the ingress serves the API, webhooks and the dashboard"},
-		{"public_addresses", "where users reach the cluster, when that is not at its nodes: a list with commas"},
-		{"https_port", "port that users are redirected to, when that is not 443"},
-		{"resolver", "DNS server, host:port, that nodes ask about domains"},
+		{"base_domain", "each project is served at a subdomain of this domain; a previous base domain redirects for 30 days"},
+		{"api_domain", "hostname at which the ingress serves the API, webhooks and the dashboard"},
+		{"public_addresses", "comma-separated public addresses of the cluster, if they differ from the nodes' addresses"},
+		{"https_port", "port for redirects to HTTPS, if not 443"},
+		{"resolver", "DNS server (host:port) that nodes use to check domains"},
 	}},
 	{"certificates", "Certificates", []Setting{
-		{"acme_email", "orders certificates from Let's Encrypt, which writes to this address"},
-		{"acme_directory", "URL of another authority's ACME directory"},
-		{"acme_ca", "CA that this authority's own server has its certificate from, in PEM"},
-		{"acme_credential", "credential of the kind acme, for authorities that know their customers"},
-		{"dns_credential", "credential of the kind rfc2136: one certificate for all hosts below base_domain"},
+		{"acme_email", "contact email for Let's Encrypt; setting it enables automatic certificates"},
+		{"acme_directory", "ACME directory URL of a CA other than Let's Encrypt"},
+		{"acme_ca", "root certificate (PEM) to trust when connecting to that ACME server"},
+		{"acme_credential", "acme credential, for CAs that require external account binding"},
+		{"dns_credential", "rfc2136 credential, used to get one wildcard certificate for base_domain"},
 	}},
 	{"deployments", "Deployments", []Setting{
-		{"queue", "latest: a newer queued deployment of a project replaces older ones; all: each runs"},
-		{"builds", "deployments that one node builds at a time"},
-		{"max_attempts", "tries of a step before its deployment fails"},
-		{"retry_backoff", "wait before the second try; doubles each time"},
-		{"keep", "versions that worked which are kept of each project, for rollbacks"},
-		{"keep_logs", "how long logs stay of what failed and of containers that are gone; 0s: as long as the deployment is known"},
-		{"on_demand", "on: requests to an old version's own host start its container again; off: they get 404"},
-		{"wanted_idle", "how long such a container runs after its last request"},
-		{"sources.local", "true: deployments may be made from git repositories on a node's own disk"},
-		{"sources.private", "true: git servers may be at loopback, private and link-local addresses"},
-		{"sources.limit", "bytes that a clone of a repository may have"},
+		{"queue", "latest: a new deployment replaces the project's older queued ones; all: run every one"},
+		{"builds", "maximum concurrent builds per node"},
+		{"max_attempts", "maximum attempts per step before the deployment fails"},
+		{"retry_backoff", "delay before the first retry; doubles with each attempt"},
+		{"keep", "number of successful deployments kept per project for rollbacks"},
+		{"keep_logs", "retention of the logs of failed deployments and removed containers; 0s: as long as the deployment"},
+		{"on_demand", "on: a request to an old deployment's own hostname starts its container; off: it returns 404"},
+		{"wanted_idle", "idle time after which an on-demand container stops"},
+		{"sources.local", "true: allow deploying from git repositories on a node's local disk"},
+		{"sources.private", "true: allow git servers at loopback, private and link-local addresses"},
+		{"sources.limit", "maximum size of a git clone in bytes"},
 	}},
-	{"limits", "Time limits of deployments", append(append([]Setting{
-		{"stuck", "without progress for this long a deployment is stuck"},
-	}, ofPhases("stuck_phases", "the same for the phase %s alone")...), ofPhases("deadlines", "longest time in the phase %s")...)},
+	{"limits", "Deployment timeouts", append(append([]Setting{
+		{"stuck", "time without progress after which a deployment counts as stuck"},
+	}, ofPhases("stuck_phases", "overrides stuck for the %s phase")...), ofPhases("deadlines", "timeout for the %s phase")...)},
 	{"nodes", "Nodes", []Setting{
-		{"node_away", "without contact for this long a running deployment goes on without a node"},
-		{"node_lost", "without contact for this long a node's replicas are placed elsewhere"},
-		{"full_pass", "how often the leader asks every node what it has"},
-		{"deep_pass", "how often releases and blobs are compared byte by byte"},
+		{"node_away", "time without contact after which a running deployment continues without the node"},
+		{"node_lost", "time without contact after which a node's replicas are rescheduled"},
+		{"full_pass", "interval at which the leader checks the inventory of every node"},
+		{"deep_pass", "interval at which site files and blobs are verified byte by byte"},
 	}},
 	{"alerts", "Alerts", []Setting{
-		{"alerts.disk_low", "per cent of a disk that are free, below which there is a warning, unless alerts.disk_low_bytes are"},
+		{"alerts.disk_low", "warn if free disk space is below both this percentage and alerts.disk_low_bytes"},
 		{"alerts.disk_low_bytes", "see alerts.disk_low"},
-		{"alerts.disk_full", "the same for a critical alert, unless alerts.disk_full_bytes are free"},
+		{"alerts.disk_full", "critical alert if free disk space is below both this percentage and alerts.disk_full_bytes"},
 		{"alerts.disk_full_bytes", "see alerts.disk_full"},
-		{"alerts.behind", "log entries that a node may be behind"},
-		{"alerts.slow_write", "how long a write to a node's log may take"},
-		{"alerts.restarts", "restarts of one container within alerts.restarts_within"},
+		{"alerts.behind", "alert if a node lags by more than this many log entries"},
+		{"alerts.slow_write", "alert if writes to a node's log take longer than this"},
+		{"alerts.restarts", "alert if a container restarts this many times within alerts.restarts_within"},
 		{"alerts.restarts_within", "see alerts.restarts"},
-		{"alerts.long_drain", "how long draining a node may take"},
-		{"alerts.repair_attempts", "attempts at one repair that may fail"},
-		{"alerts.hold", "how long something has to last before channels are told, and to be over before it counts as over"},
+		{"alerts.long_drain", "alert if draining a node takes longer than this"},
+		{"alerts.repair_attempts", "alert after this many failed attempts at one repair"},
+		{"alerts.hold", "how long a problem must last before channels are notified, and be gone before it is resolved"},
 	}},
 	{"mail", "Mail", []Setting{
-		{"mail_server", "server that takes mail, host:port; port 465 for TLS from the beginning, else STARTTLS"},
-		{"mail_from", "address that mail is from"},
-		{"mail_credential", "credential of the kind smtp to sign in with there"},
+		{"mail_server", "SMTP server (host:port); port 465 uses implicit TLS, other ports use STARTTLS"},
+		{"mail_from", "sender address for email notifications"},
+		{"mail_credential", "smtp credential for the mail server"},
 	}},
 	{"backups", "Backups", []Setting{
-		{"backup_every", "how often the cluster makes a backup by itself, such as 24h"},
-		{"backup_at", "time of day, hh:mm in UTC, that they begin at"},
-		{"backup_keep", "backups that are kept, the newest; 7 unless set"},
-		{"backup_to", "folder on the nodes, such as a mounted share, or s3://<bucket>/<prefix>"},
-		{"backup_recipients", "public keys of age that they are encrypted for: a list with commas; kontiki backup key makes one"},
-		{"backup_volumes", "true: the data of volumes are in them; containers that have some are paused while theirs are read"},
-		{"backup_credential", "credential of the kind s3 for that bucket"},
-		{"backup_endpoint", "URL of the S3 service, when that is not https at the credential's host"},
+		{"backup_every", "interval between scheduled backups, such as 24h"},
+		{"backup_at", "start time of scheduled backups, as hh:mm in UTC"},
+		{"backup_keep", "number of backups to keep; defaults to 7"},
+		{"backup_to", "destination: a directory on the nodes, such as a network mount, or s3://<bucket>/<prefix>"},
+		{"backup_recipients", "comma-separated age public keys to encrypt backups for; create one with kontiki backup key"},
+		{"backup_volumes", "true: include volume data; containers are paused while their volumes are read"},
+		{"backup_credential", "s3 credential for the backup bucket"},
+		{"backup_endpoint", "URL of the S3 service; defaults to https:// and the credential's host"},
 	}},
 }
 
-// ofPhases makes a setting for each phase that takes time.
+// ofPhases returns one setting for each phase that takes time.
 func ofPhases(group, about string) []Setting {
 	var out []Setting
 	for _, p := range fsm.Phases {
@@ -108,7 +108,7 @@ func ofPhases(group, about string) []Setting {
 	return out
 }
 
-// AllSettings gives those of all groups.
+// AllSettings returns the settings of all groups.
 func AllSettings() []Setting {
 	var out []Setting
 	for _, g := range SettingGroups {
@@ -117,7 +117,7 @@ func AllSettings() []Setting {
 	return out
 }
 
-// SettingNamed finds a setting; ok is false when there is none of the name.
+// SettingNamed returns the setting with the given name, and whether it exists.
 func SettingNamed(name string) (x Setting, ok bool) {
 	all := AllSettings()
 	i := slices.IndexFunc(all, func(x Setting) bool { return x.Name == name })
@@ -127,7 +127,7 @@ func SettingNamed(name string) (x Setting, ok bool) {
 	return all[i], true
 }
 
-// SettingTexts gives settings by their names, as they are typed. What is not set is left out.
+// SettingTexts returns the values of the settings by name, formatted as a user would type them. Unset ones are omitted.
 func SettingTexts(s fsm.Settings) (map[string]string, error) {
 	encoded, err := json.Marshal(s)
 	if err != nil {
@@ -135,14 +135,14 @@ func SettingTexts(s fsm.Settings) (map[string]string, error) {
 	}
 	var named map[string]any
 	in := json.NewDecoder(bytes.NewReader(encoded))
-	in.UseNumber() // a number of bytes is not to be shown, or sent, as 1e+09
+	in.UseNumber() // keep large numbers from being formatted as 1e+09
 	if err := in.Decode(&named); err != nil {
 		return nil, fmt.Errorf("decode settings: %w", err)
 	}
 	flat := map[string]string{}
 	for name, v := range named {
 		switch v := v.(type) {
-		case nil: // a group that nothing is set in
+		case nil: // an empty group
 		case map[string]any:
 			for key, v := range v {
 				flat[name+"."+key] = fmt.Sprint(v)
@@ -160,18 +160,18 @@ func SettingTexts(s fsm.Settings) (map[string]string, error) {
 	return flat, nil
 }
 
-// Default is the setting's value in a fresh cluster, "" for none.
+// Default returns the setting's value in a new cluster, or "" if it has none.
 func (x Setting) Default() string {
 	s := fsm.DefaultSettings()
 	s.Alerts = fsm.DefaultAlertRules()
 	texts, err := SettingTexts(s)
 	if err != nil {
-		return "" // settings can be encoded
+		return "" // cannot happen: settings always encode
 	}
 	return texts[x.Name]
 }
 
-// Kind is how a setting is written.
+// Kind is the type of a setting's value.
 type Kind string
 
 // The kinds.
@@ -180,10 +180,10 @@ const (
 	KindNumber   Kind = "number"
 	KindSwitch   Kind = "switch"   // true or false
 	KindDuration Kind = "duration" // such as 30s
-	KindList     Kind = "list"     // with commas
+	KindList     Kind = "list"     // comma-separated
 )
 
-// Kind says how the setting is written.
+// Kind returns the type of the setting's value.
 func (x Setting) Kind() Kind {
 	t := reflect.TypeFor[fsm.Settings]()
 	for _, name := range strings.Split(x.Name, ".") {
@@ -211,18 +211,18 @@ func (x Setting) Kind() Kind {
 	return KindText
 }
 
-// Choices are the only values that a setting of text takes, nil when it takes others.
+// Choices returns the allowed values of a text setting, or nil if it accepts any text.
 func (x Setting) Choices() []string {
 	return map[string][]string{"queue": {"latest", "all"}, "on_demand": {"on", "off"}}[x.Name]
 }
 
-// OfPhase reports whether the setting is for one phase, and need not be set.
+// OfPhase reports whether this is an optional per-phase setting.
 func (x Setting) OfPhase() bool {
 	return strings.HasPrefix(x.Name, "deadlines.") || strings.HasPrefix(x.Name, "stuck_phases.")
 }
 
-// SettingsChange adds to changes, as PATCH /api/cluster/settings takes them, that a setting gets the value that somebody typed. No text
-// unsets it.
+// SettingsChange parses text and adds it to changes, a body for PATCH /api/cluster/settings. Empty text unsets the
+// setting.
 func (x Setting) SettingsChange(changes map[string]any, text string) error {
 	value, err := x.value(text)
 	if err != nil {
@@ -240,12 +240,12 @@ func (x Setting) SettingsChange(changes map[string]any, text string) error {
 	return nil
 }
 
-// Unset reports whether the setting can go without a value.
+// Unset reports whether the setting may be unset.
 func (x Setting) Unset() bool {
 	return x.Default() == "" || x.OfPhase() || strings.HasPrefix(x.Name, "alerts.")
 }
 
-// value makes what JSON has for a text.
+// value converts text to the setting's JSON value.
 func (x Setting) value(text string) (any, error) {
 	bad := func(hint, format string, args ...any) (any, error) {
 		return nil, errs.New(errs.Invalid, format, args...).WithField(x.Name).WithHint("%s", hint)

@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-// ParseSpan reads a length of time as people write it: 90d for days, or as Go does, such as 12h or 1h30m. It is above zero.
+// ParseSpan parses a positive duration: a number of days such as 90d, or a Go duration such as 12h or 1h30m.
 func ParseSpan(text string) (time.Duration, error) {
 	const day, most = 24 * time.Hour, math.MaxInt64 / int64(24*time.Hour)
 	if days, is := strings.CutSuffix(text, "d"); is {
@@ -19,5 +19,5 @@ func ParseSpan(text string) (time.Duration, error) {
 	} else if d, err := time.ParseDuration(text); err == nil && d > 0 {
 		return d, nil
 	}
-	return 0, errs.New(errs.Invalid, "%q is not a length of time", errs.Clip(text)).WithHint("write it such as 90d, 12h or 30m")
+	return 0, errs.New(errs.Invalid, "%q is not a valid duration", errs.Clip(text)).WithHint("use a value such as 90d, 12h or 30m")
 }

@@ -7,35 +7,34 @@ import (
 	"kontiki/fsm"
 )
 
-// Spec is how a version is to be run, as users say it: what is left out is left to the project file, then to the
-// defaults. It is the spec of a deployment request and of kontiki.yaml. An empty list says nothing here and
-// in health, as programs written for commit 112726b send it for what they leave to the file; in runtime it takes back the file's.
+// Spec holds the settings of a deployment request or of kontiki.yaml. Omitted fields fall back to the project file,
+// then to the defaults. An empty list counts as omitted here and in Health, because clients written for release 112726b
+// send one in that case. In Runtime, an empty list clears the project file's value.
 type Spec struct {
 	Replicas  *fsm.Replicas     `json:"replicas,omitempty"`
 	Port      *int              `json:"port,omitempty"`
 	Command   []string          `json:"command,omitempty"`
-	Env       map[string]string `json:"env,omitempty"` // in clear; no answer ever has it
+	Env       map[string]string `json:"env,omitempty"` // plaintext; never included in a response
 	Health    *HealthSpec       `json:"health,omitempty"`
 	Resources *fsm.Resources    `json:"resources,omitempty"`
 	Volumes   []fsm.Volume      `json:"volumes,omitempty"`
-	// ImageVolumes says whether what containers write at the VOLUMEs of their image is kept.
+	// ImageVolumes controls whether data in the image's VOLUME paths is kept.
 	ImageVolumes *fsm.ImageVolumes `json:"image_volumes,omitempty"`
 	Domains      []string          `json:"domains,omitempty"`
 	StopGrace    *fsm.Millis       `json:"stop_grace,omitempty"`
 	Drain        *fsm.Millis       `json:"drain,omitempty"`
 	Overlap      *bool             `json:"overlap,omitempty"`
-	// ResponseTimeout is how long the application may take to begin an answer.
+	// ResponseTimeout is how long the application may take to start a response.
 	ResponseTimeout *fsm.Millis `json:"response_timeout,omitempty"`
 	// Runtime is how the container's process is run.
 	Runtime        *RuntimeSpec `json:"runtime,omitempty"`
 	Build          *fsm.Build   `json:"build,omitempty"`
 	RollbackWindow *fsm.Millis  `json:"rollback_window,omitempty"`
-	// Edge is what the ingress does with requests.
+	// Edge configures how the ingress handles requests.
 	Edge *EdgeSpec `json:"edge,omitempty"`
 }
 
-// EdgeSpec is the part of a Spec that says what the ingress does with requests, as fsm.Edge tells it. An empty list takes back the
-// project file's.
+// EdgeSpec configures how the ingress handles requests; see fsm.Edge. An empty list clears the project file's value.
 type EdgeSpec struct {
 	HTTPS       *fsm.HTTPSMode   `json:"https,omitempty"`
 	HSTS        *fsm.Millis      `json:"hsts,omitempty"`
@@ -49,7 +48,7 @@ type EdgeSpec struct {
 	DomainCheck *string          `json:"domain_check,omitempty"`
 }
 
-// HealthSpec is the part of a Spec that says how the health of a release is checked.
+// HealthSpec configures a deployment's health check.
 type HealthSpec struct {
 	Type        *fsm.HealthType `json:"type,omitempty"`
 	Path        *string         `json:"path,omitempty"`
@@ -61,8 +60,8 @@ type HealthSpec struct {
 	Host        *string         `json:"host,omitempty"`
 }
 
-// RuntimeSpec is the part of a Spec that says how the container's process is run, as fsm.Runtime tells it. What is said to be
-// false, 0 or "" is so, whatever the project file says.
+// RuntimeSpec configures the container's process; see fsm.Runtime. An explicit false, 0 or "" overrides the project
+// file.
 type RuntimeSpec struct {
 	Entrypoint []string              `json:"entrypoint,omitzero"`
 	User       *string               `json:"user,omitempty"`
@@ -73,7 +72,8 @@ type RuntimeSpec struct {
 	Ulimits    map[string]fsm.Ulimit `json:"ulimits,omitzero"`
 }
 
-// Over gives base with everything that s says; env stays base's, because it is clear here and sealed there.
+// Over returns base with the fields that s sets. Env is not applied, because it is plaintext in s and encrypted in
+// base.
 func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
@@ -153,8 +153,8 @@ func (h HealthSpec) over(base *fsm.Health) {
 	}
 }
 
-// overBuild puts a build over another as a whole. One that says nothing but which credentials goes over those alone: they are named
-// for what the tree's own project file says of the rest.
+// overBuild replaces the build settings as a whole. If s sets only credentials, it replaces only those, so that the
+// rest still comes from the project file.
 func (s Spec) overBuild(base *fsm.Build) {
 	if s.Build != nil && s.Build.Credential+s.Build.SSH != "" && reflect.DeepEqual(*s.Build, fsm.Build{Credential: s.Build.Credential, SSH: s.Build.SSH}) {
 		base.Credential, base.SSH = cmp.Or(s.Build.Credential, base.Credential), cmp.Or(s.Build.SSH, base.SSH)
@@ -172,14 +172,14 @@ func set[T any](to, from *T) {
 // Deploy is the body of POST /api/projects/{project}/deployments as application/json, for a git repository or an image;
 // as multipart/form-data it is the part "deployment", followed by the part "archive".
 type Deploy struct {
-	Create      bool       `json:"create,omitempty"` // make the project if it is not there
+	Create      bool       `json:"create,omitempty"` // create the project if it does not exist
 	Label       string     `json:"label,omitempty"`
 	Preview     bool       `json:"preview,omitempty"`
 	Environment string     `json:"environment,omitempty"` // overlay of the project file in the source's tree
 	Git         *fsm.Git   `json:"git,omitempty"`
 	Image       *fsm.Image `json:"image,omitempty"`
 	Spec        Spec       `json:"spec,omitzero"`
-	// Complete says that the spec has all that the project file in the tree says, which is then not read.
+	// Complete is true if Spec already includes the source's project file, which is then not read.
 	Complete bool `json:"complete,omitempty"`
 	// Inherit keeps every setting and variable that neither Spec nor the project file names. It is InheritLive, or the number or
 	// ID of the deployment to take them from; "" starts from the defaults.
@@ -188,45 +188,45 @@ type Deploy struct {
 
 // Rollback is the body of POST /api/projects/{project}/rollback.
 type Rollback struct {
-	Deployment string `json:"deployment,omitempty"` // ID or number; "" for the one that was active before
-	// Variables has the active version run again with the project's variables as they are now. It goes with no deployment.
+	Deployment string `json:"deployment,omitempty"` // ID or number; "" for the previously live deployment
+	// Variables redeploys the live deployment with the project's current variables. Deployment must then be empty.
 	Variables bool `json:"variables,omitempty"`
 }
 
-// EnvChange is the body of PATCH /api/projects/{project}/env. Values are never answered.
+// EnvChange is the body of PATCH /api/projects/{project}/env. Values are never returned.
 type EnvChange struct {
 	Set   map[string]string `json:"set,omitempty"`
 	Unset []string          `json:"unset,omitempty"`
-	// File is a whole file of variables, read by the rules of Compose; Set goes before it.
+	// File is the content of a .env file in Docker Compose syntax. Set takes precedence over it.
 	File string `json:"file,omitempty"`
 }
 
-// CredentialSet is the body of PUT /api/credentials/{name}. Secret is never answered.
+// CredentialSet is the body of PUT /api/credentials/{name}. Secret is never returned.
 type CredentialSet struct {
 	Kind       fsm.CredentialKind `json:"kind"`
 	Server     string             `json:"server"`
 	Username   string             `json:"username,omitempty"`
 	Secret     string             `json:"secret"`
 	KnownHosts string             `json:"known_hosts,omitempty"`
-	Projects   []string           `json:"projects,omitempty"` // that may use it; when left out, those of before, or all
+	Projects   []string           `json:"projects,omitempty"` // projects that may use it; if omitted, unchanged, or all for a new credential
 }
 
 // CredentialAllow is the body of PATCH /api/credentials/{name}.
 type CredentialAllow struct {
-	Projects []string `json:"projects"` // that may use it; [] for all
+	Projects []string `json:"projects"` // projects that may use it; [] for all
 }
 
 // HookSet is the body of PUT /api/projects/{project}/hook.
 type HookSet struct {
 	Git      fsm.Git  `json:"git"`
 	Branches []string `json:"branches,omitempty"`
-	Secret   string   `json:"secret,omitempty"` // made when left out
+	Secret   string   `json:"secret,omitempty"` // generated if omitted
 	// Environment is the overlay of the project file in the tree that pushes use.
 	Environment string `json:"environment,omitempty"`
 }
 
-// HookCreated answers it. Secret is shown this once.
+// HookCreated is the response to a HookSet. Secret is returned only once.
 type HookCreated struct {
-	Path   string `json:"path"` // of the URL to enter at the git server: any node, or the load balancer, in front
+	Path   string `json:"path"` // URL path for the git server, on any node or the load balancer
 	Secret string `json:"secret"`
 }

@@ -2,21 +2,21 @@ package api
 
 import "kontiki/fsm"
 
-// Upgrade answers GET and POST /api/cluster/upgrade: at which level the cluster is, and how far its nodes are with a version
-// that follows a higher one.
+// Upgrade is the response to GET and POST /api/cluster/upgrade: the cluster's feature level and the progress of a
+// rolling upgrade.
 type Upgrade struct {
-	Level  fsm.Level `json:"level"`          // what the cluster is at
-	Newest fsm.Level `json:"newest"`         // the highest that a node in contact follows; above Level an upgrade is pending
-	Next   fsm.Level `json:"next,omitempty"` // the cluster's next: every node follows it; 0 when there is none
-	// In is when the cluster takes the step to Next by itself, if all nodes stay ready.
+	Level  fsm.Level `json:"level"`          // the cluster's current level
+	Newest fsm.Level `json:"newest"`         // the highest level that any reachable node supports
+	Next   fsm.Level `json:"next,omitempty"` // a higher level that every node supports; 0 if there is none
+	// In is the time until the cluster moves to Next automatically, if all nodes stay ready.
 	In    fsm.Millis      `json:"in"`
 	Nodes []UpgradingNode `json:"nodes"` // sorted by ID
 }
 
-// Pending reports whether a node follows a higher level than the cluster's.
+// Pending reports whether a node supports a higher level than the cluster's.
 func (u Upgrade) Pending() bool { return u.Newest > u.Level }
 
-// Lacking gives the nodes that lack something, by their IDs.
+// Lacking returns the IDs of the nodes whose Lacks equals what.
 func (u Upgrade) Lacking(what string) (ids []string) {
 	for _, n := range u.Nodes {
 		if n.Lacks == what {
@@ -29,15 +29,15 @@ func (u Upgrade) Lacking(what string) (ids []string) {
 // UpgradingNode is a node and the version it runs.
 type UpgradingNode struct {
 	ID      string     `json:"id"`
-	Version string     `json:"version,omitempty"` // as it said when it joined or last started
-	Level   fsm.Level  `json:"level,omitempty"`   // the highest that it follows; 0 when it does not answer
-	Ready   fsm.Millis `json:"ready"`             // for how long without a break
+	Version string     `json:"version,omitempty"` // as reported when it joined or last started
+	Level   fsm.Level  `json:"level,omitempty"`   // the highest level that it supports; 0 if it is unreachable
+	Ready   fsm.Millis `json:"ready"`             // how long it has continuously been ready
 	Lacks   string     `json:"lacks,omitempty"`   // what a pending upgrade waits for: contact, update or time
 }
 
-// What a node may lack.
+// Values of UpgradingNode.Lacks.
 const (
-	LacksContact = "contact" // it does not answer
-	LacksUpdate  = "update"  // it runs a version that does not follow the newest level
+	LacksContact = "contact" // it is unreachable
+	LacksUpdate  = "update"  // its version does not support the newest level
 	LacksTime    = "time"    // it is not ready, or has not been for long enough
 )

@@ -7,18 +7,19 @@ import (
 	"kontiki/fsm"
 )
 
-// UsageMinutes is how many minutes a Measured goes back.
+// UsageMinutes is the length of a Measured series in minutes.
 const UsageMinutes = 60
 
-// Usage answers GET /api/monitoring/usage: what the machines and their containers use. Nodes ask each other for it too.
+// Usage is the response to GET /api/monitoring/usage: the resource usage of machines and containers. Nodes also
+// exchange it with each other.
 type Usage struct {
-	Nodes      []NodeUsage      `json:"nodes"`      // by ID; empty for who has a role for some projects only
-	Containers []ContainerUsage `json:"containers"` // those that run, by project, deployment and node
-	// Unknown are nodes that were asked and did not tell, and why.
+	Nodes      []NodeUsage      `json:"nodes"`      // sorted by ID; empty for a caller without a cluster role
+	Containers []ContainerUsage `json:"containers"` // running containers, sorted by project, deployment and node
+	// Unknown maps the nodes that reported no usage to the reason.
 	Unknown map[string]string `json:"unknown,omitempty"`
 }
 
-// NodeUsage is what a machine uses, with everything that runs on it.
+// NodeUsage is the total resource usage of a machine.
 type NodeUsage struct {
 	Node   string   `json:"node"`
 	At     fsm.Time `json:"at,omitzero"`      // when it was last measured, by the node's clock
@@ -28,7 +29,7 @@ type NodeUsage struct {
 	Memory Measured `json:"memory"` // bytes
 }
 
-// ContainerUsage is what a container uses.
+// ContainerUsage is the resource usage of a container.
 type ContainerUsage struct {
 	Project    string   `json:"project"`
 	Deployment string   `json:"deployment,omitempty"` // missing for the server of a project's static sites
@@ -38,16 +39,16 @@ type ContainerUsage struct {
 	Memory     Measured `json:"memory"`    // bytes, without the page cache
 }
 
-// Measured is a quantity in the last hour.
+// Measured holds a metric's values over the last hour.
 type Measured struct {
 	Now   *float64 `json:"now"`             // null when it was not measured in the last minute
 	Max   *float64 `json:"max"`             // of the hour; null when it was never measured
 	Limit float64  `json:"limit,omitempty"` // missing for none
-	// Series has one value a minute, the newest last: UsageMinutes of them. What was not measured is null.
+	// Series has UsageMinutes values, one per minute, oldest first. Missing measurements are null.
 	Series []*float64 `json:"series"`
 }
 
-// Sort puts nodes and containers into the order that answers have.
+// Sort sorts the nodes and containers into response order.
 func (u *Usage) Sort() {
 	slices.SortFunc(u.Nodes, func(a, b NodeUsage) int { return cmp.Compare(a.Node, b.Node) })
 	slices.SortFunc(u.Containers, func(a, b ContainerUsage) int {

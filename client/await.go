@@ -8,7 +8,7 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// Await asks until done or the context ends; errors on the way mean "not yet".
+// Await polls done until it returns true or ctx ends. An error from done counts as "not yet".
 func Await(ctx context.Context, what string, done func(context.Context) (bool, error)) error {
 	var last error
 	for {
@@ -20,7 +20,7 @@ func Await(ctx context.Context, what string, done func(context.Context) (bool, e
 			last = err
 		}
 		if err := backoff.For(ctx, 20*time.Millisecond); err != nil {
-			return fmt.Errorf("waited in vain for %s (last answer: %v): %w", what, last, err)
+			return fmt.Errorf("gave up waiting for %s (last error: %v): %w", what, last, err)
 		}
 	}
 }

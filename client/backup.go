@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// prepareBackup is how much longer than others a node is given until a backup begins: it reads all blobs first.
+// prepareBackup is the extra time allowed before a backup's first byte, because the node verifies all blobs first.
 const prepareBackup = 10 * time.Minute
 
 // Backup has a node create a backup and writes it to w. After an error, discard what was written. If requested content cannot be read,
@@ -41,7 +41,7 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 	case to.err != nil:
 		return n, "", to.err
 	case err != nil:
-		return n, "", errs.New(errs.Unavailable, "the backup was cut off after %d bytes: %w", n, err).WithHint("try again; the node's log says why, unless it ended")
+		return n, "", errs.New(errs.Unavailable, "the backup was cut off after %d bytes: %w", n, err).WithHint("retry; if the node is still running, its log shows the cause")
 	}
 	return n, lacks, nil
 }
@@ -55,7 +55,7 @@ func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*answer, err
 		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup})
 }
 
-// sink remembers why it takes no more: that has nothing to do with the node.
+// sink records a write error, so that it is not blamed on the node.
 type sink struct {
 	w   io.Writer
 	err error
@@ -67,17 +67,17 @@ func (s *sink) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// Backups lists the backups that the cluster has made by itself.
+// Backups lists the cluster's scheduled backups.
 func (c *Client) Backups(ctx context.Context) (api.Backups, error) {
 	return get[api.Backups](ctx, c, "/api/backups", nil)
 }
 
-// AskBackup has the cluster make one now, and gives it as it is at the beginning.
+// AskBackup starts a backup to the configured destination, and returns it while it is still in progress.
 func (c *Client) AskBackup(ctx context.Context) (fsm.Backup, error) {
 	return send[fsm.Backup](ctx, c, http.MethodPost, "/api/backups", nil)
 }
 
-// ForgetBackup has the cluster know no more of a backup, by its name. The file stays.
+// ForgetBackup removes the named backup from the list. Its file is not deleted.
 func (c *Client) ForgetBackup(ctx context.Context, name string) error {
 	return c.remove(ctx, "/api/backups/"+url.PathEscape(name))
 }

@@ -17,32 +17,32 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// slowest is how many bytes a second a node is given to pass an upload on to the others before it answers.
+// slowest is the minimum rate, in bytes per second, at which a node is assumed to replicate an upload.
 const slowest = 4 << 20
 
-// maxAnswer bounds what is read of an answer that is no stream.
+// maxAnswer limits the size of a response that is not a stream.
 const maxAnswer = 64 << 20
 
-// call is one request, whichever node it is sent to.
+// call is a request that can be sent to any node.
 type call struct {
 	method string
-	path   string // escaped, below the node's own
+	path   string // escaped, relative to the node's URL
 	query  url.Values
 	header http.Header
-	body   io.ReadSeeker // nil for none; sent again from its start when another node is asked
+	body   io.ReadSeeker // nil for none; rewound for each attempt
 	size   int64         // of the body
-	sent   func(int64)   // told how much of the body was sent, may be nil
-	longer time.Duration // than others a node is given to answer
+	sent   func(int64)   // optional; called with the number of bytes sent
+	longer time.Duration // extra time allowed for the response
 }
 
-// get asks and decodes the answer.
+// get sends a GET request and decodes the response.
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
 	var out T
 	err := c.do(ctx, call{method: http.MethodGet, path: path, query: query}, &out)
 	return out, err
 }
 
-// send writes under an idempotency key, with in as JSON (nil for no body), and decodes the answer.
+// send sends a write with an idempotency key and in as its JSON body (nil for none), and decodes the response.
 func send[T any](ctx context.Context, c *Client, method, path string, in any) (T, error) {
 	return sendWith[T](ctx, c, method, path, in, http.Header{})
 }
@@ -64,13 +64,13 @@ func sendWith[T any](ctx context.Context, c *Client, method, path string, in any
 	return out, err
 }
 
-// remove deletes under an idempotency key.
+// remove sends a DELETE request with an idempotency key.
 func (c *Client) remove(ctx context.Context, path string) error {
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}}
 	return c.do(ctx, call{method: http.MethodDelete, path: path, header: header}, nil)
 }
 
-// do asks and decodes the answer into out (nil for none).
+// do sends the call and decodes the response into out, unless out is nil.
 func (c *Client) do(ctx context.Context, k call, out any) error {
 	a, err := c.ask(ctx, k)
 	if err != nil {
@@ -81,17 +81,17 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 		return nil
 	}
 	if err := json.NewDecoder(io.LimitReader(a.body, maxAnswer)).Decode(out); err != nil {
-		return errs.New(errs.Unavailable, "read the answer of %s: %w", a.node.Host, err).
-			WithHint("check that it is a Kontiki node, and of this version")
+		return errs.New(errs.Unavailable, "read the response from %s: %w", a.node.Host, err).
+			WithHint("check that it is a Kontiki node of a compatible version")
 	}
 	return nil
 }
 
-// ask sends the call to one node after the other until one has an answer that asking again could not better.
+// ask tries the nodes in turn until one succeeds or fails permanently, or the retry time runs out.
 func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 	first := int(c.first.Load())
 	var giveUp time.Time
-	var why error // an answer, if there was one, else the last connection that failed
+	var why error // the last API error if there was one, otherwise the last connection error
 	for try := 0; ; try++ {
 		at := (first + try) % len(c.nodes)
 		a, err := c.attempt(ctx, k, c.nodes[at])
@@ -120,13 +120,14 @@ func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 	}
 }
 
-// isAnswer reports whether a node gave the error, or what it is shown to be.
+// isAnswer reports whether err is an API error rather than a connection error.
 func isAnswer(err error) bool {
 	var e *errs.Error
 	return errors.As(err, &e)
 }
 
-// finally says why the client gives up: what a node answered, or that none did.
+// finally returns the error with which the client gives up: an API error, a cancellation, or that no node was
+// reachable.
 func (c *Client) finally(ctx context.Context, last error) error {
 	var e *errs.Error
 	if errors.As(last, &e) {
@@ -138,18 +139,18 @@ func (c *Client) finally(ctx context.Context, last error) error {
 	return c.unreachable(last)
 }
 
-// retryable marks an error after which the next node is asked.
+// retryable marks an error after which the next node is tried.
 type retryable struct{ error }
 
-// Unwrap gives the error itself.
+// Unwrap returns the underlying error.
 func (r retryable) Unwrap() error { return r.error }
 
-// retryDelay is the pause after a round in which no node could answer: an election takes a few tenths of a second.
+// retryDelay returns the delay after a round in which every node failed. An election takes a few tenths of a second.
 func retryDelay(round int) time.Duration {
 	return backoff.Doubled(50*time.Millisecond, round, time.Second)
 }
 
-// answer is a node's answer below 400; its body must be closed.
+// answer is a successful response. The caller must call close.
 type answer struct {
 	node   *url.URL
 	header http.Header
@@ -157,12 +158,12 @@ type answer struct {
 	close  func()
 }
 
-// attempt asks one node.
+// attempt sends the call to one node.
 func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*answer, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	idle := c.idle + time.Duration(k.size/slowest)*time.Second + k.longer
 	alive := time.AfterFunc(idle, func() {
-		cancel(fmt.Errorf("no sign of life from %s for %s", node.Host, idle))
+		cancel(fmt.Errorf("no response from %s for %s", node.Host, idle))
 	})
 	touch := func() { alive.Reset(idle) }
 	stop := func() { alive.Stop(); cancel(nil) }
@@ -183,7 +184,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*answer, e
 		if onlyNodes(err) {
 			return nil, c.wrongPort(node)
 		}
-		return nil, retryable{fmt.Errorf("ask %s: %w", node.Host, err)}
+		return nil, retryable{fmt.Errorf("request to %s: %w", node.Host, err)}
 	}
 	touch()
 	done := func() { _ = res.Body.Close(); stop() }
@@ -204,7 +205,7 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 	}
 	req, err := http.NewRequestWithContext(ctx, k.method, target, nil)
 	if err != nil {
-		return nil, nil, errs.New(errs.Invalid, "make the request: %w", err)
+		return nil, nil, errs.New(errs.Invalid, "create the request: %w", err)
 	}
 	for name, values := range k.header {
 		req.Header[name] = values
@@ -219,7 +220,7 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 		return req, nil, nil
 	}
 	if _, err := k.body.Seek(0, io.SeekStart); err != nil {
-		return nil, nil, errs.New(errs.Invalid, "go back to the start of the content: %w", err)
+		return nil, nil, errs.New(errs.Invalid, "rewind the request body: %w", err)
 	}
 	body := &content{from: k.body, touch: touch, sent: k.sent}
 	req.ContentLength = k.size
@@ -229,12 +230,12 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 	return req, body, nil
 }
 
-// refusal turns an answer that is no success into the error it carries.
+// refusal converts an unsuccessful response to an error.
 func refusal(res *http.Response, node *url.URL) error {
 	var body api.ErrorBody
-	b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<20)) // a broken body is as good as one in another format
+	b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<20)) // a truncated body is handled like an unknown format
 	if err := json.Unmarshal(b, &body); err != nil || body.Error.Code == "" {
-		e := errs.New(errs.Unavailable, "%s answers with status %s, and not as a Kontiki node does", node.Host, res.Status).
+		e := errs.New(errs.Unavailable, "%s responded with status %s, and does not look like a Kontiki node", node.Host, res.Status).
 			WithHint("check the address and the port of the node")
 		return maybeAgain(res.StatusCode, e)
 	}

@@ -9,17 +9,17 @@ import (
 	"kontiki/fsm"
 )
 
-// Certificates lists what each host is served with over HTTPS, by host.
+// Certificates lists hosts with their HTTPS certificates, sorted by host.
 func (c *Client) Certificates(ctx context.Context, l List) (api.Page[api.Certificate], error) {
 	return get[api.Page[api.Certificate]](ctx, c, "/api/certificates", l.values())
 }
 
-// Certificate says what a host is served with over HTTPS.
+// Certificate returns a host's HTTPS certificate.
 func (c *Client) Certificate(ctx context.Context, host string) (api.Certificate, error) {
 	return get[api.Certificate](ctx, c, certificatePath(host), nil)
 }
 
-// SetCertificate stores a certificate of the user's own for a host or *.<domain>, and says what that is served with now.
+// SetCertificate uploads a certificate for a host or *.<domain>, and returns the certificate now served for it.
 func (c *Client) SetCertificate(ctx context.Context, name string, in api.CertificateSet) (api.Certificate, error) {
 	return send[api.Certificate](ctx, c, http.MethodPut, certificatePath(name), in)
 }
@@ -31,12 +31,13 @@ func (c *Client) RemoveCertificate(ctx context.Context, name string) error {
 
 func certificatePath(name string) string { return "/api/certificates/" + url.PathEscape(name) }
 
-// BeginMaintenance has the project's hosts answer 503 on all nodes, except to those who have the pass.
+// BeginMaintenance enables maintenance mode: the project returns 503 on all nodes, except to visitors who have the
+// pass.
 func (c *Client) BeginMaintenance(ctx context.Context, project string, in api.MaintenanceSet) (fsm.Project, error) {
 	return send[fsm.Project](ctx, c, http.MethodPut, projectPath(project)+"/maintenance", in)
 }
 
-// EndMaintenance has the project serve its users again.
+// EndMaintenance disables maintenance mode.
 func (c *Client) EndMaintenance(ctx context.Context, project string) error {
 	return c.remove(ctx, projectPath(project)+"/maintenance")
 }

@@ -9,7 +9,7 @@ import (
 	"kontiki/api"
 )
 
-// Channels lists where messages go, without the URLs.
+// Channels lists notification channels, without their URLs.
 func (c *Client) Channels(ctx context.Context, l List) (api.Page[api.Channel], error) {
 	return get[api.Page[api.Channel]](ctx, c, "/api/channels", l.values())
 }
@@ -19,17 +19,17 @@ func (c *Client) Channel(ctx context.Context, name string) (api.Channel, error) 
 	return get[api.Channel](ctx, c, channelPath(name), nil)
 }
 
-// SetChannel makes a channel, or changes what in names of it. The answer is the only place where a signing key is shown.
+// SetChannel creates a channel, or updates the fields set in in. A new signing key is returned only once.
 func (c *Client) SetChannel(ctx context.Context, name string, in api.ChannelSet) (api.ChannelSaved, error) {
 	return send[api.ChannelSaved](ctx, c, http.MethodPut, channelPath(name), in)
 }
 
-// DeleteChannel removes a channel with what waits for it.
+// DeleteChannel deletes a channel and its pending notifications.
 func (c *Client) DeleteChannel(ctx context.Context, name string) error {
 	return c.remove(ctx, channelPath(name))
 }
 
-// TestChannel sends a test message to a channel, and says how that went.
+// TestChannel sends a test message to a channel and returns the result.
 func (c *Client) TestChannel(ctx context.Context, name string) (api.ChannelTest, error) {
 	var out api.ChannelTest
 	err := c.do(ctx, call{method: http.MethodPost, path: channelPath(name) + "/test", header: http.Header{api.HeaderKey: {keyFor(ctx)}}, longer: 30 * time.Second}, &out)

@@ -1,12 +1,11 @@
-// Package client talks to a Kontiki cluster over its HTTP API: the CLI, joining nodes and the tests use it.
+// Package client is the Go client for Kontiki's HTTP API. The CLI, joining nodes and the tests use it.
 //
-// A Client knows several nodes and asks any of them: when a connection is refused or breaks, or a node answers that it
-// cannot do it now, the next one is asked, until Patience is over. Every write carries an Idempotency-Key, so asking
-// again is safe. A Client remembers the highest log index it has seen and makes every node catch up with it before it
-// answers: it reads its own writes through any node.
+// A Client fails over between nodes: if a connection fails, or a node is temporarily unavailable, it tries the next one
+// until Config.Patience runs out. Writes carry an Idempotency-Key, so retries are safe. A Client also sends the highest
+// log index that it has seen, so it reads its own writes through any node.
 //
-// A Client may be used by many goroutines at once. Errors are *errs.Error with the code the server gave, or
-// Unavailable when no node answered.
+// A Client is safe for concurrent use. Errors are *errs.Error with the server's code, or errs.Unavailable if no node
+// was reachable.
 package client
 
 import (
@@ -25,36 +24,36 @@ import (
 	"kontiki/errs"
 )
 
-// Config says how to reach a cluster.
+// Config configures a Client.
 type Config struct {
-	// Addresses are the nodes to ask, as host:port (which means https) or as URL; at least one.
+	// Addresses lists at least one node, as a URL or as host:port (which implies https).
 	Addresses []string
-	// Token is the API token's secret; empty for what needs none.
+	// Token is the API token. It may be empty for requests that need none.
 	Token string
-	// TLS says whom to trust: a config with the cluster's CA in RootCAs, or pki.PinnedTLS. Nil trusts
-	// what the system trusts. It is not used when HTTPClient is given.
+	// TLS is a config with the cluster's CA in RootCAs, or pki.PinnedTLS. If nil, the system roots are used. It is
+	// ignored if HTTPClient is set.
 	TLS *tls.Config
-	// HTTPClient sends the requests; nil for one of the Client's own.
+	// HTTPClient sends the requests. If nil, the Client creates its own.
 	HTTPClient *http.Client
-	// Patience is for how long a request that failed is tried again; 0 means 15 s.
+	// Patience is how long a failed request is retried; 0 means 15 s.
 	Patience time.Duration
-	// Idle is how long a node may give no sign of life while it is asked; 0 means 20 s. For an upload it is longer, by
-	// its size.
+	// Idle is how long a request may go without any progress; 0 means 20 s. It is extended for uploads in proportion to
+	// their size.
 	Idle time.Duration
 }
 
-// Client asks the nodes of one cluster.
+// Client sends requests to the nodes of one cluster.
 type Client struct {
 	nodes    []*url.URL
 	token    string
 	http     *http.Client
 	patience time.Duration
 	idle     time.Duration
-	first    atomic.Uint32 // which node is asked first: the last one that answered
+	first    atomic.Uint32 // index of the node to try first: the last one that responded
 	index    atomic.Uint64 // the highest log index seen
 }
 
-// New makes a Client; it connects to nobody yet. The error is of code Invalid.
+// New returns a Client without connecting. Its errors have the code errs.Invalid.
 func New(cfg Config) (*Client, error) {
 	c := &Client{token: cfg.Token, http: cfg.HTTPClient, patience: cfg.Patience, idle: cfg.Idle}
 	for _, a := range cfg.Addresses {
@@ -65,8 +64,8 @@ func New(cfg Config) (*Client, error) {
 		c.nodes = append(c.nodes, u)
 	}
 	if len(c.nodes) == 0 {
-		return nil, errs.New(errs.Invalid, "no node address is given").WithField("addresses").
-			WithHint("name a node, such as https://127.0.0.1:7400")
+		return nil, errs.New(errs.Invalid, "a node address is required").WithField("addresses").
+			WithHint("specify a node, such as https://127.0.0.1:7400")
 	}
 	if c.patience == 0 {
 		c.patience = 15 * time.Second
@@ -88,7 +87,7 @@ func parseAddress(address string) (*url.URL, error) {
 	u, err := url.Parse(full)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || u.RawQuery != "" {
 		return nil, errs.New(errs.Invalid, "%q is not the address of a node", address).WithField("addresses").
-			WithHint("give host:port or a URL such as https://127.0.0.1:7400")
+			WithHint("use host:port or a URL such as https://127.0.0.1:7400")
 	}
 	u.Path = strings.TrimSuffix(u.Path, "/")
 	return u, nil
@@ -102,7 +101,7 @@ func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 			TLSHandshakeTimeout: 3 * time.Second, ExpectContinueTimeout: time.Second,
 			MaxIdleConns: 256, MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute,
 		},
-		// The token goes to the nodes that were named and to nobody they point at.
+		// Do not follow redirects, so that the token goes only to the configured nodes.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
@@ -110,7 +109,7 @@ func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 // Close drops the idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Index is the highest log index the Client has seen; Observe makes it know one that was seen elsewhere.
+// Index returns the highest log index that the Client has seen.
 func (c *Client) Index() uint64 { return c.index.Load() }
 
 // Observe makes later reads reflect at least the log index.
@@ -125,8 +124,8 @@ func (c *Client) Observe(index uint64) {
 
 type keyOfContext struct{}
 
-// WithKey gives a context under which the next write carries this Idempotency-Key instead of a fresh one: use it to
-// repeat a write of an earlier process. One key is for one write.
+// WithKey returns a context whose write uses the given Idempotency-Key instead of a generated one, for example to retry
+// a write of an earlier process. Use each key for only one write.
 func WithKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, keyOfContext{}, key)
 }
@@ -138,7 +137,7 @@ func keyFor(ctx context.Context) string {
 	return "c-" + rand.Text()
 }
 
-// apiPort is where nodes have their API unless they are told otherwise, and otherPorts what else they have there.
+// apiPort is the default API port, and otherPorts are a node's other default ports.
 const apiPort = "7400"
 
 var otherPorts = []string{"7401", "7443", "7480"}
@@ -148,23 +147,24 @@ func (c *Client) unreachable(last error) error {
 	for i, u := range c.nodes {
 		tried[i] = u.Host
 		if slices.Contains(otherPorts, u.Port()) || u.Port() == "" && net.ParseIP(u.Hostname()) != nil {
-			check = "the address and its port, for the API has " + apiPort + " unless api_addr names another"
+			check = "the address and its port (the API listens on " + apiPort + " unless api_addr is set)"
 		}
 	}
-	return errs.New(errs.Unavailable, "no node answers: %w", last).WithHint("tried %s; check %s, and that the nodes run", strings.Join(tried, ", "), check)
+	return errs.New(errs.Unavailable, "no node is reachable: %w", last).WithHint("tried %s; check %s, and that the nodes are running", strings.Join(tried, ", "), check)
 }
 
-// onlyNodes reports whether a server has ended the connection because the client showed no certificate.
+// onlyNodes reports whether the server closed the connection because it requires a client certificate.
 func onlyNodes(err error) bool {
 	const certificateRequired = tls.AlertError(116) // RFC 8446, section 6
 	var remote *net.OpError
 	return errors.As(err, &remote) && remote.Op == "remote error" && remote.Err.Error() == certificateRequired.Error()
 }
 
-// wrongPort says that a node was asked at the port for other nodes. Asking it again is of no use, but further nodes may answer.
+// wrongPort returns the error for a request that was sent to a node's cluster port. It is retryable only if there are
+// other nodes to try.
 func (c *Client) wrongPort(node *url.URL) error {
-	e := errs.New(errs.Unavailable, "%s takes only callers with a certificate, as the port does at which nodes reach each other", node.Host).
-		WithHint("kontiki commands go to the port of the API, which is %s unless api_addr names another: https://%s", apiPort, net.JoinHostPort(node.Hostname(), apiPort))
+	e := errs.New(errs.Unavailable, "%s requires a client certificate, so it is probably the cluster port for traffic between nodes", node.Host).
+		WithHint("use the API port, which is %s unless api_addr is set: https://%s", apiPort, net.JoinHostPort(node.Hostname(), apiPort))
 	if len(c.nodes) > 1 {
 		return retryable{e}
 	}

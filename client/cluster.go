@@ -13,18 +13,19 @@ import (
 	"kontiki/fsm"
 )
 
-// Version says what answers.
+// Version returns the version and ID of the responding node.
 func (c *Client) Version(ctx context.Context) (api.Version, error) {
 	return get[api.Version](ctx, c, "/api/version", nil)
 }
 
-// Ready reports whether a node serves users, with a leader or without: nil, or why not. Unlike other calls it asks once.
+// Ready returns nil if the first node can serve user traffic, with or without a leader. Unlike other calls, it does not
+// retry.
 func (c *Client) Ready(ctx context.Context) error { return c.readyFor(ctx, "/readyz") }
 
-// ReadyForWrites reports whether a node knows a leader and has caught up: nil, or why not. It asks once too.
+// ReadyForWrites returns nil if the first node knows a leader and has caught up. It does not retry.
 func (c *Client) ReadyForWrites(ctx context.Context) error {
 	err := c.readyFor(ctx, "/readyz?for="+api.ForWrites)
-	if errs.CodeOf(err) == errs.UnknownField { // a node of commit 112726b, where readyz is about nothing else
+	if errs.CodeOf(err) == errs.UnknownField { // in release 112726b, /readyz always means ready for writes
 		return c.Ready(ctx)
 	}
 	return err
@@ -39,7 +40,7 @@ func (c *Client) readyFor(ctx context.Context, path string) error {
 	return nil
 }
 
-// Status says how the cluster is, as one node sees it.
+// Status returns the cluster's status as seen by one node.
 func (c *Client) Status(ctx context.Context) (api.ClusterStatus, error) {
 	return get[api.ClusterStatus](ctx, c, "/api/cluster", nil)
 }
@@ -49,26 +50,26 @@ func (c *Client) Peers(ctx context.Context) (api.Page[api.Peer], error) {
 	return get[api.Page[api.Peer]](ctx, c, "/api/cluster/peers", nil)
 }
 
-// RemovePeer takes a node out of the cluster for good.
+// RemovePeer permanently removes a node from the cluster.
 func (c *Client) RemovePeer(ctx context.Context, id string) error {
 	return c.remove(ctx, "/api/cluster/peers/"+url.PathEscape(id))
 }
 
-// DiscardPeer is RemovePeer for a node that keeps data of volumes since the cluster was restored: they are given up.
+// DiscardPeer is like RemovePeer, but also discards any volume data from a restore that is still waiting on the node.
 func (c *Client) DiscardPeer(ctx context.Context, id string) error {
 	err := c.remove(ctx, "/api/cluster/peers/"+url.PathEscape(id)+"?discard_kept_volumes=true")
 	if errs.CodeOf(err) == errs.UnknownField {
-		return errs.From(err).WithHint("the node that was asked runs an earlier version, and has changed nothing: update it, or ask another one")
+		return errs.From(err).WithHint("the node runs an earlier version, and has changed nothing: update it, or use another node")
 	}
 	return err
 }
 
-// PeerRemoval says what becomes of what a node has on its engine when it is removed, or was.
+// PeerRemoval reports what happens, or has happened, to a node's containers and volumes when it is removed.
 func (c *Client) PeerRemoval(ctx context.Context, id string) (api.PeerRemoval, error) {
 	return get[api.PeerRemoval](ctx, c, "/api/cluster/peers/"+url.PathEscape(id)+"/removal", nil)
 }
 
-// ConfirmRemovals says that so many removals, as many as are held back for the node, are right.
+// ConfirmRemovals confirms the removals that are on hold for a node. count must match their number.
 func (c *Client) ConfirmRemovals(ctx context.Context, node string, count int) error {
 	_, err := send[api.RemovalsConfirm](ctx, c, http.MethodPost, "/api/cluster/peers/"+url.PathEscape(node)+"/removals", api.RemovalsConfirm{Count: count})
 	return err
@@ -79,25 +80,25 @@ func (c *Client) Hashes(ctx context.Context) (api.Hashes, error) {
 	return get[api.Hashes](ctx, c, "/api/cluster/hashes", nil)
 }
 
-// Join asks to be admitted; the request's join token authorises it. It goes to the nodes as any other request: the
-// first node that admits answers.
+// Join asks the cluster to admit a node, authenticated by the request's join token. It fails over like any other
+// request.
 func (c *Client) Join(ctx context.Context, r api.JoinRequest) (api.JoinAnswer, error) {
 	return sendWith[api.JoinAnswer](ctx, c, http.MethodPost, "/api/cluster/join", r, http.Header{api.HeaderLevel: {strconv.Itoa(int(r.Level))}})
 }
 
-// Upgrade says at which level the cluster is, and how far its nodes are with a version that follows a higher one. A node of
-// commit 112726b answers NotFound.
+// Upgrade returns the cluster's feature level and the progress of a rolling upgrade. Release 112726b returns
+// errs.NotFound.
 func (c *Client) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	return get[api.Upgrade](ctx, c, "/api/cluster/upgrade", nil)
 }
 
-// FinishUpgrade takes the cluster to the next level now, and gives what Upgrade does then; errs.UpgradePending while a node
-// does not follow it or does not answer. Without a next level it changes nothing.
+// FinishUpgrade raises the cluster's level now and returns the new status. It fails with errs.UpgradePending while a
+// node is unreachable or does not support the level. If there is no higher level, it changes nothing.
 func (c *Client) FinishUpgrade(ctx context.Context) (api.Upgrade, error) {
 	return send[api.Upgrade](ctx, c, http.MethodPost, "/api/cluster/upgrade", nil)
 }
 
-// CreateJoinToken makes a token that admits one node within ttl (0 for the default, 1 h).
+// CreateJoinToken creates a single-use join token that expires after ttl (0 means 1 h).
 func (c *Client) CreateJoinToken(ctx context.Context, ttl fsm.Millis) (api.JoinTokenCreated, error) {
 	in := map[string]any{}
 	if ttl != 0 {
@@ -111,7 +112,7 @@ func (c *Client) Tokens(ctx context.Context, l List) (api.Page[fsm.Token], error
 	return get[api.Page[fsm.Token]](ctx, c, "/api/tokens", l.values())
 }
 
-// CreateToken makes an API token; the answer is the only place its secret is shown.
+// CreateToken creates an API token. Its secret is returned only once.
 func (c *Client) CreateToken(ctx context.Context, t api.TokenCreate) (api.TokenCreated, error) {
 	return send[api.TokenCreated](ctx, c, http.MethodPost, "/api/tokens", t)
 }
@@ -126,18 +127,18 @@ func (c *Client) Settings(ctx context.Context) (fsm.Settings, error) {
 	return get[fsm.Settings](ctx, c, "/api/cluster/settings", nil)
 }
 
-// UpdateSettings changes some settings, by their JSON names, and gives all of them.
+// UpdateSettings updates the settings in changes, keyed by JSON name, and returns all settings.
 func (c *Client) UpdateSettings(ctx context.Context, changes map[string]any) (fsm.Settings, error) {
 	return send[fsm.Settings](ctx, c, http.MethodPatch, "/api/cluster/settings", changes)
 }
 
-// RepairFilter chooses repairs; empty fields choose all.
+// RepairFilter selects repairs. An empty field matches everything.
 type RepairFilter struct {
 	Node    string
 	Project string
 	State   fsm.StepState
 	Kind    fsm.RepairKind
-	Since   string // a duration before now such as 10m, or a time in RFC 3339; open repairs are given however old
+	Since   string // a duration such as 10m, or an RFC 3339 time; pending repairs always match
 	List
 }
 
@@ -152,12 +153,12 @@ func (c *Client) Repairs(ctx context.Context, f RepairFilter) (api.Page[fsm.Repa
 	return get[api.Page[fsm.Repair]](ctx, c, "/api/repairs", v)
 }
 
-// AuditFilter chooses audit records; empty fields choose all.
+// AuditFilter selects audit records. An empty field matches everything.
 type AuditFilter struct {
-	Who     string // a person, a token or an address
+	Who     string // a user, token or address
 	Action  string // such as deployment.create, or deployment for all of them
-	Object  string // or project
-	Refused bool   // only what was refused
+	Object  string // an object or project name
+	Refused bool   // only denied requests
 	Since   string // a duration before now such as 7d, or a time in RFC 3339
 	Until   string
 	List
@@ -181,7 +182,7 @@ func (c *Client) Audit(ctx context.Context, f AuditFilter) (api.Page[fsm.Audit],
 	return get[api.Page[fsm.Audit]](ctx, c, "/api/audit", f.query())
 }
 
-// ExportAudit writes all that the filter chooses in a format, api.FormatCSV or api.FormatJSONLines.
+// ExportAudit writes all matching records as api.FormatCSV or api.FormatJSONLines.
 func (c *Client) ExportAudit(ctx context.Context, f AuditFilter, format string, to io.Writer) error {
 	v := f.query()
 	v.Set("format", format)
@@ -191,27 +192,27 @@ func (c *Client) ExportAudit(ctx context.Context, f AuditFilter, format string, 
 	}
 	defer a.close()
 	if _, err := io.Copy(to, a.body); err != nil {
-		return fmt.Errorf("read the audit: %w", err)
+		return fmt.Errorf("read the audit log: %w", err)
 	}
 	return nil
 }
 
-// SetLogLevel changes what a node logs and gives what is in force there now.
+// SetLogLevel sets a node's log level and returns the level now in effect.
 func (c *Client) SetLogLevel(ctx context.Context, node string, l api.LogLevel) (api.LogLevel, error) {
 	return send[api.LogLevel](ctx, c, http.MethodPut, "/api/nodes/"+url.PathEscape(node)+"/log-level", l)
 }
 
-// DrainPlan says what a node serves and where that would go if the node were drained.
+// DrainPlan returns what a node serves and where a drain would move it.
 func (c *Client) DrainPlan(ctx context.Context, node string) (api.DrainPlan, error) {
 	return get[api.DrainPlan](ctx, c, "/api/cluster/peers/"+url.PathEscape(node)+"/drain", nil)
 }
 
-// Drain has a node serve nothing; it gives the node as it is then, which takes its time to be drained.
+// Drain starts draining a node and returns the node. It does not wait for the drain to finish.
 func (c *Client) Drain(ctx context.Context, node string) (fsm.Node, error) {
 	return send[fsm.Node](ctx, c, http.MethodPost, "/api/cluster/peers/"+url.PathEscape(node)+"/drain", nil)
 }
 
-// Undrain gives a node work again.
+// Undrain resumes scheduling on a node.
 func (c *Client) Undrain(ctx context.Context, node string) (fsm.Node, error) {
 	return send[fsm.Node](ctx, c, http.MethodPost, "/api/cluster/peers/"+url.PathEscape(node)+"/undrain", nil)
 }

@@ -6,10 +6,10 @@ import (
 	"sync"
 )
 
-var errDetached = errors.New("the request is over")
+var errDetached = errors.New("the request has ended")
 
-// content is a request's body for one attempt. The HTTP transport may go on reading after an attempt is over; detach
-// keeps it away from what the next attempt sends.
+// content is the request body for one attempt. The HTTP transport may keep reading after the attempt ends; detach stops
+// it from consuming the next attempt's data.
 type content struct {
 	mu    sync.Mutex
 	from  io.Reader // nil when detached
@@ -43,7 +43,7 @@ func (b *content) detach() {
 	b.mu.Unlock()
 }
 
-// touching tells when something comes in.
+// touching is a reader that calls touch after every read.
 type touching struct {
 	io.Reader
 	touch func()

@@ -13,7 +13,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Filter chooses deployments; empty fields choose all.
+// Filter selects deployments. An empty field matches everything.
 type Filter struct {
 	Project string
 	Status  fsm.Status
@@ -30,7 +30,7 @@ func (c *Client) Deployments(ctx context.Context, f Filter) (api.Page[fsm.Deploy
 	return get[api.Page[fsm.Deployment]](ctx, c, "/api/deployments", v)
 }
 
-// Every visits the deployments that the filter chooses, newest first, part by part; after an error it ends.
+// Every iterates over all matching deployments, newest first, fetching pages as needed. It stops after an error.
 func (c *Client) Every(ctx context.Context, f Filter) iter.Seq2[fsm.Deployment, error] {
 	return All(func(l List) (api.Page[fsm.Deployment], error) { f.List = l; return c.Deployments(ctx, f) })
 }
@@ -40,23 +40,23 @@ func (c *Client) Deployment(ctx context.Context, id string) (fsm.Deployment, err
 	return get[fsm.Deployment](ctx, c, deploymentPath(id), nil)
 }
 
-// Cancel ends a queued or running deployment.
+// Cancel cancels a queued or running deployment.
 func (c *Client) Cancel(ctx context.Context, id string) (fsm.Deployment, error) {
 	return send[fsm.Deployment](ctx, c, http.MethodPost, deploymentPath(id)+"/cancel", nil)
 }
 
-// Logs gets what the deployment's steps have written so far, of all nodes.
+// Logs returns the output of the deployment's steps so far, from all nodes.
 func (c *Client) Logs(ctx context.Context, id string) (api.Logs, error) {
 	return get[api.Logs](ctx, c, deploymentPath(id)+"/logs", nil)
 }
 
 func deploymentPath(id string) string { return "/api/deployments/" + url.PathEscape(id) }
 
-// How is how a version is to be run; zero values leave it to the defaults.
+// How holds the options of a deployment. Zero values select the defaults.
 type How struct {
-	Create   bool // make the project if it is not there
+	Create   bool // create the project if it does not exist
 	Replicas fsm.Replicas
-	Label    string // what the user calls this version
+	Label    string // a user-defined label for the deployment
 	Health   fsm.Health
 }
 
@@ -86,22 +86,22 @@ func (h How) values() url.Values {
 	return v
 }
 
-// PlanRequest says what is to be planned; zero values leave it to the defaults.
+// PlanRequest describes a deployment to plan. Zero values select the defaults.
 type PlanRequest struct {
 	How
 	Source    fsm.SourceType
 	Kind      fsm.ArtifactKind // when it is known
 	Preview   bool
 	Exclusive bool // old and new container must not run at the same time
-	Overlap   bool // they may, though they have the same volumes
-	// ImageVolumes says whether the data of the image are kept, "" for the usual.
+	Overlap   bool // they may run at the same time, even with the same volumes
+	// ImageVolumes controls whether data in the image's VOLUME paths is kept; "" for the default.
 	ImageVolumes fsm.ImageVolumes
-	Unread       bool // a project file that may say so is read by the node that builds
+	Unread       bool // a project file, read only during the build, may change these options
 }
 
-// Plan says what a deployment would do if it were made now.
+// Plan returns what a deployment would do if it were created now.
 func (c *Client) Plan(ctx context.Context, project string, r PlanRequest) (api.Plan, error) {
-	r.Label = "" // says nothing about it
+	r.Label = "" // irrelevant to the plan
 	v := r.How.values()
 	setIf(v, "source", string(r.Source))
 	setIf(v, "kind", string(r.Kind))
@@ -111,7 +111,7 @@ func (c *Client) Plan(ctx context.Context, project string, r PlanRequest) (api.P
 			v.Set(name, "true")
 		}
 	}
-	if r.Overlap && !r.Exclusive { // a name of its own is refused by earlier nodes
+	if r.Overlap && !r.Exclusive { // earlier versions would reject a separate parameter
 		v.Set("exclusive", "false")
 	}
 	return get[api.Plan](ctx, c, projectPath(project)+"/plan", v)
@@ -139,10 +139,10 @@ func withoutValues(spec api.Spec) api.Spec {
 // DeployRequest is an archive to deploy.
 type DeployRequest struct {
 	Project     string
-	Archive     io.ReadSeeker // of any format that nodes take; read from its start, maybe more than once, never all at once
-	ContentType string        // empty leaves it to the server to look
+	Archive     io.ReadSeeker // any supported format; streamed from the start, possibly more than once
+	ContentType string        // if empty, the server detects the format
 	How
-	OnSent func(sent int64) // told how many bytes are sent, from 0 again when another node is asked; may be nil
+	OnSent func(sent int64) // optional; called with the bytes sent, restarting at 0 on a retry
 }
 
 // Deploy uploads an archive and queues its deployment; it returns when a majority of nodes holds the archive and the
@@ -157,7 +157,7 @@ func (c *Client) Deploy(ctx context.Context, r DeployRequest) (fsm.Deployment, e
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {r.ContentType}}
 	if size > 256<<10 {
-		header.Set("Expect", "100-continue") // a node that refuses says so before the archive is sent
+		header.Set("Expect", "100-continue") // lets a node reject the request before the archive is sent
 	}
 	var out fsm.Deployment
 	err = c.do(ctx, call{method: http.MethodPost, path: projectPath(r.Project) + "/deployments", query: r.How.values(),

@@ -16,26 +16,25 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// Follow calls fn for everything that happens to a deployment after the log index since (0 for all from its
-// beginning) and returns nil when it has come to its end, of which fn was told by an EventEnd. When the connection is
-// lost it goes on through another node, without a gap and without telling anything twice. An error of fn ends it and
-// is returned.
+// Follow calls fn for each event of a deployment after the log index since (0 for all). It returns nil after passing an
+// EventEnd to fn. If the connection is lost, it resumes through another node without gaps or duplicates. If fn returns
+// an error, Follow stops and returns it.
 func (c *Client) Follow(ctx context.Context, deployment string, since uint64, fn func(api.Event) error) error {
 	return c.stream(ctx, deploymentPath(deployment)+"/events", nil, since, fn)
 }
 
-// Events calls fn for everything that happens to the deployments of a project ("" for all) after the log index since
-// (0 for now) until ctx ends or fn returns an error.
+// Events calls fn for each deployment event of a project ("" for all) after the log index since (0 for now), until ctx
+// ends or fn returns an error.
 func (c *Client) Events(ctx context.Context, project string, since uint64, fn func(api.Event) error) error {
 	v := url.Values{}
 	setIf(v, "project", project)
 	return c.stream(ctx, "/api/events", v, since, fn)
 }
 
-// errEnd says that a stream has told all it will ever tell.
+// errEnd signals that a stream is complete.
 var errEnd = errors.New("end of the stream")
 
-// fnError is an error of the caller's own.
+// fnError wraps an error from the caller's callback.
 type fnError struct{ error }
 
 func (c *Client) stream(ctx context.Context, path string, query url.Values, since uint64, fn func(api.Event) error) error {
@@ -52,9 +51,9 @@ func (c *Client) stream(ctx context.Context, path string, query url.Values, sinc
 	})
 }
 
-// resume has read read a stream, and when the connection breaks off go on with that of another node from the place that from
-// gives ("" for the beginning), until read gives errEnd or an fnError. read reports whether it has told anything; as long as
-// no connection does, the pauses between them grow, and in the end it is given up.
+// resume passes a stream to read until read returns errEnd or an fnError. If the connection breaks, it reconnects to
+// another node at the position that from returns ("" for the start). read reports whether it delivered anything. While
+// nothing is delivered, resume backs off and eventually gives up.
 func (c *Client) resume(ctx context.Context, path string, query url.Values, from func() string, read func(io.Reader) (told bool, err error)) error {
 	broken := 0
 	for {
@@ -75,12 +74,12 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 		case errors.Is(err, errEnd):
 			return nil
 		case ctx.Err() != nil:
-			return errs.New(errs.Timeout, "following was cancelled: %w", context.Cause(ctx))
+			return errs.New(errs.Timeout, "the stream was cancelled: %w", context.Cause(ctx))
 		}
 		if broken++; told {
 			broken = 1
 		}
-		c.first.Add(1) // the node broke off: the next one is asked
+		c.first.Add(1) // this node dropped the connection, so try the next one
 		if giveUp := 10 * c.patience; retryDelay(broken)*time.Duration(broken) > giveUp || backoff.For(ctx, retryDelay(broken)) != nil {
 			return c.finally(ctx, err)
 		}
@@ -89,12 +88,12 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 
 // position is how far a stream has been read.
 type position struct {
-	index uint64          // everything up to here has been told
-	told  map[string]bool // messages after index that have been told, when a connection broke between two of one index
+	index uint64          // everything up to this index has been delivered
+	told  map[string]bool // delivered messages after index, in case a connection breaks within one index
 	seen  int
 }
 
-// events tells fn the messages of one connection.
+// events passes the messages of one connection to fn.
 func (p *position) events(body io.Reader, single bool, fn func(api.Event) error) error {
 	return readStream(body, func(m streamed) error { return p.tell(m.id, m.data, single, fn) })
 }
@@ -125,7 +124,7 @@ func (p *position) tell(id, data []byte, single bool, fn func(api.Event) error) 
 	return nil
 }
 
-// keyOf names a message so that it is known again on another connection, where the state beside a line may be newer.
+// keyOf returns a key that identifies a message across connections, even if the state sent with it has changed.
 func keyOf(e api.Event, data []byte) string {
 	if e.Event == nil {
 		return string(data)

@@ -13,13 +13,13 @@ import (
 	"kontiki/errs"
 )
 
-// LogFilter chooses lines of a project's logs; zero values choose all.
+// LogFilter selects lines of a project's logs. Zero values match everything.
 type LogFilter struct {
 	Deployment string
 	Since      string // a duration before now such as 10m, or a time in RFC 3339
-	NoBuild    bool   // without what the deployments' steps wrote
-	Cursor     string // of an earlier answer: what follows it
-	Limit      int    // lines of one answer; 0 leaves it to the server
+	NoBuild    bool   // omit the output of deployment steps
+	Cursor     string // resume after an earlier response
+	Limit      int    // maximum lines per response; 0 for the server's default
 }
 
 func (f LogFilter) values() url.Values {
@@ -36,21 +36,21 @@ func (f LogFilter) values() url.Values {
 	return v
 }
 
-// ProjectLogs gets a part of a project's logs, of all nodes by time; the answer's Cursor asks for what follows.
+// ProjectLogs returns one page of a project's logs from all nodes, ordered by time. Pass its Cursor to get the next
+// page.
 func (c *Client) ProjectLogs(ctx context.Context, project string, f LogFilter) (api.ProjectLogs, error) {
 	return get[api.ProjectLogs](ctx, c, projectPath(project)+"/logs", f.values())
 }
 
-// LogSink is told of a project's logs. An error of either ends the following and is returned.
+// LogSink receives a project's logs. An error from either function stops FollowProjectLogs and is returned.
 type LogSink struct {
 	Line func(api.LogLine) error
-	// Silent is told which nodes cannot be asked and why, each time that changes; may be nil.
+	// Silent, if not nil, is called with the unreachable nodes and the reasons whenever they change.
 	Silent func(map[string]string) error
 }
 
-// FollowProjectLogs tells sink of a project's lines, those that are there and those to come, until ctx ends, sink returns
-// an error or there is nothing more to come. When the connection is lost it goes on through another node: each line has
-// been told once, and none is left out.
+// FollowProjectLogs passes a project's existing and future log lines to sink until ctx ends, sink returns an error or
+// no more lines can follow. If the connection is lost, it resumes through another node without gaps or duplicates.
 func (c *Client) FollowProjectLogs(ctx context.Context, project string, f LogFilter, sink LogSink) error {
 	v := f.values()
 	v.Set("follow", "true")
@@ -63,7 +63,7 @@ func (c *Client) FollowProjectLogs(ctx context.Context, project string, f LogFil
 	})
 }
 
-// logTail is how far a project's logs have been told.
+// logTail tracks the position in a followed log stream.
 type logTail struct {
 	cursor string
 	told   int
@@ -77,7 +77,7 @@ func (t *logTail) message(m streamed) error {
 	case api.EventSilent:
 		var nodes map[string]string
 		if err := json.Unmarshal(m.data, &nodes); err != nil {
-			return errs.New(errs.Unavailable, "read which nodes are silent: %w", err)
+			return errs.New(errs.Unavailable, "read the list of unreachable nodes: %w", err)
 		}
 		if t.sink.Silent == nil {
 			return nil
@@ -102,14 +102,14 @@ func (t *logTail) message(m streamed) error {
 // streamed is one message of a stream of events; id is nil when it has none.
 type streamed struct{ id, event, data []byte }
 
-// readStream calls fn for each whole message of a stream until it breaks off or fn returns an error.
+// readStream calls fn for each complete message until the stream ends or fn returns an error.
 func readStream(body io.Reader, fn func(streamed) error) error {
 	lines := bufio.NewReaderSize(body, 64<<10)
 	var m streamed
 	for {
 		line, err := lines.ReadBytes('\n')
 		if err != nil {
-			return err // a message that is cut off is not told
+			return err // a truncated message is dropped
 		}
 		line = bytes.TrimRight(line, "\r\n")
 		name, value, _ := bytes.Cut(line, []byte(":"))

@@ -9,17 +9,17 @@ import (
 	"kontiki/fsm"
 )
 
-// MonitoringHealth says whether the cluster is ok, degraded or critical, and why.
+// MonitoringHealth returns the cluster's health (ok, degraded or critical) and the reasons.
 func (c *Client) MonitoringHealth(ctx context.Context) (api.MonitoringHealth, error) {
 	return get[api.MonitoringHealth](ctx, c, "/api/monitoring/health", nil)
 }
 
-// Stats gives numbers of the whole cluster; what nobody could be asked for is nil.
+// Stats returns cluster-wide statistics. Values that could not be obtained are nil.
 func (c *Client) Stats(ctx context.Context) (api.Stats, error) {
 	return get[api.Stats](ctx, c, "/api/monitoring/stats", nil)
 }
 
-// Usage gives what the nodes and their containers use: of a node or all for "", and of a project's containers or all for "".
+// Usage returns the resource usage of nodes and containers. A non-empty node or project filters the result.
 func (c *Client) Usage(ctx context.Context, node, project string) (api.Usage, error) {
 	q := url.Values{}
 	for name, value := range map[string]string{"node": node, "project": project} {
@@ -36,8 +36,8 @@ func (c *Client) Stuck(ctx context.Context) ([]api.StuckDeployment, error) {
 	return found.Items, err
 }
 
-// Reconcile makes the leader compare everything the nodes have with what is committed, now, and gives what it found and
-// ordered; with dry it orders nothing.
+// Reconcile runs a full reconciliation pass on the leader now, and returns its findings and commands. With dry, it
+// changes nothing.
 func (c *Client) Reconcile(ctx context.Context, dry bool) (api.Pass, error) {
 	path := "/api/monitoring/reconcile/trigger"
 	if dry {
@@ -46,16 +46,16 @@ func (c *Client) Reconcile(ctx context.Context, dry bool) (api.Pass, error) {
 	return sendLong[api.Pass](ctx, c, path)
 }
 
-// AlertFilter chooses alerts; empty fields choose all.
+// AlertFilter selects alerts. An empty field matches everything.
 type AlertFilter struct {
 	State   string // api.AlertOpen or api.AlertOver
 	Kind    string
 	Project string
-	Since   string // a duration before now such as 10m, or a time in RFC 3339; open ones are given however old
+	Since   string // a duration such as 10m, or an RFC 3339 time; open alerts always match
 	List
 }
 
-// Alerts lists alerts, those that last first. A cluster below level 6 answers UpgradePending.
+// Alerts lists alerts, open ones first. A cluster below level 6 returns errs.UpgradePending.
 func (c *Client) Alerts(ctx context.Context, f AlertFilter) (api.Alerts, error) {
 	v := f.values()
 	setIf(v, "state", f.State)
@@ -65,12 +65,12 @@ func (c *Client) Alerts(ctx context.Context, f AlertFilter) (api.Alerts, error) 
 	return get[api.Alerts](ctx, c, "/api/alerts", v)
 }
 
-// Silence keeps alerts from being told for a while.
+// Silence suppresses notifications for matching alerts for a given duration.
 func (c *Client) Silence(ctx context.Context, in api.SilenceSet) (fsm.Silence, error) {
 	return send[fsm.Silence](ctx, c, http.MethodPut, "/api/alerts/silences", in)
 }
 
-// EndSilence has alerts told again.
+// EndSilence removes a silence.
 func (c *Client) EndSilence(ctx context.Context, kind, object string) error {
 	q := url.Values{"kind": {kind}}
 	setIf(q, "object", object)

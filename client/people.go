@@ -12,12 +12,12 @@ import (
 	"kontiki/fsm"
 )
 
-// Me says who asks, and what that may do.
+// Me returns the caller's identity and roles.
 func (c *Client) Me(ctx context.Context) (api.Me, error) {
 	return get[api.Me](ctx, c, "/api/me", nil)
 }
 
-// SignIn makes a session; the answer is the only place its secret is shown.
+// SignIn creates a session. Its secret is returned only once.
 func (c *Client) SignIn(ctx context.Context, in api.SignIn) (api.SignedIn, error) {
 	return send[api.SignedIn](ctx, c, http.MethodPost, "/api/sessions", in)
 }
@@ -29,7 +29,7 @@ func (c *Client) SignInWithToken(ctx context.Context) (api.SignedIn, error) {
 	return out, err
 }
 
-// SetPassword sets a password with the key of a one-time link, or in place of the old one.
+// SetPassword sets a password, authenticated by the key from a one-time link or by the old password.
 func (c *Client) SetPassword(ctx context.Context, in api.PasswordSet) error {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -44,7 +44,7 @@ func (c *Client) Sessions(ctx context.Context, l List) (api.Page[api.Session], e
 	return get[api.Page[api.Session]](ctx, c, "/api/sessions", l.values())
 }
 
-// EndSessions ends one of the caller's own sessions, or with "" all.
+// EndSessions signs out one of the caller's sessions, or all of them if id is "".
 func (c *Client) EndSessions(ctx context.Context, id string) error {
 	path := "/api/sessions"
 	if id != "" {
@@ -53,32 +53,32 @@ func (c *Client) EndSessions(ctx context.Context, id string) error {
 	return c.remove(ctx, path)
 }
 
-// Users lists the people who can sign in, by name.
+// Users lists users, sorted by name.
 func (c *Client) Users(ctx context.Context, l List) (api.Page[fsm.User], error) {
 	return get[api.Page[fsm.User]](ctx, c, "/api/users", l.values())
 }
 
-// AddUser adds a person; the answer is the only place the one-time link is shown.
+// AddUser creates a user. The one-time link for setting the password is returned only once.
 func (c *Client) AddUser(ctx context.Context, in api.UserAdd) (api.Invited, error) {
 	return send[api.Invited](ctx, c, http.MethodPost, "/api/users", in)
 }
 
-// SetUser changes a person's roles.
+// SetUser updates a user's roles.
 func (c *Client) SetUser(ctx context.Context, name string, in api.UserSet) (fsm.User, error) {
 	return send[fsm.User](ctx, c, http.MethodPatch, userPath(name), in)
 }
 
-// InviteUser makes another one-time link; earlier ones are no good any more.
+// InviteUser creates a new one-time link and invalidates earlier ones.
 func (c *Client) InviteUser(ctx context.Context, name string) (api.Invited, error) {
 	return send[api.Invited](ctx, c, http.MethodPost, userPath(name)+"/invite", nil)
 }
 
-// SignOutUser ends all sessions of a person.
+// SignOutUser signs out all of a user's sessions.
 func (c *Client) SignOutUser(ctx context.Context, name string) error {
 	return c.remove(ctx, userPath(name)+"/sessions")
 }
 
-// RemoveUser removes a person with all sessions and tokens.
+// RemoveUser deletes a user, including their sessions and tokens.
 func (c *Client) RemoveUser(ctx context.Context, name string) error {
 	return c.remove(ctx, userPath(name))
 }

@@ -13,10 +13,10 @@ import (
 	"kontiki/fsm"
 )
 
-// List asks for one part of a list.
+// List selects one page of a list.
 type List struct {
-	Limit  int    // 1 to 200; 0 leaves it to the server
-	Cursor string // NextCursor of the part before
+	Limit  int    // 1 to 200; 0 for the server's default
+	Cursor string // NextCursor of the previous page
 }
 
 func (l List) values() url.Values {
@@ -34,7 +34,7 @@ func setIf(v url.Values, name, value string) {
 	}
 }
 
-// All visits every item of a list, part by part; after an error it ends. list asks for one part:
+// All iterates over every item of a list and stops after an error. list fetches one page:
 //
 //	for p, err := range client.All(func(l client.List) (api.Page[fsm.Project], error) { return c.Projects(ctx, l) }) {
 func All[T any](list func(List) (api.Page[T], error)) iter.Seq2[T, error] {
@@ -64,12 +64,12 @@ func (c *Client) Projects(ctx context.Context, l List) (api.Page[fsm.Project], e
 	return get[api.Page[fsm.Project]](ctx, c, "/api/projects", l.values())
 }
 
-// Project gets a project, with the rollback at work.
+// Project returns a project, with any rollback in progress.
 func (c *Client) Project(ctx context.Context, name string) (api.Project, error) {
 	return get[api.Project](ctx, c, projectPath(name), nil)
 }
 
-// CreateProject makes a project.
+// CreateProject creates a project.
 func (c *Client) CreateProject(ctx context.Context, p api.ProjectCreate) (fsm.Project, error) {
 	return send[fsm.Project](ctx, c, http.MethodPost, "/api/projects", p)
 }
@@ -86,10 +86,11 @@ func (c *Client) DeleteProject(ctx context.Context, name string) error {
 
 func projectPath(name string) string { return "/api/projects/" + url.PathEscape(name) }
 
-// clearWithin is how long nodes take at most to remove what they have on their engines.
+// clearWithin is the timeout for ClearProjects.
 const clearWithin = 30 * time.Second
 
-// ClearProjects ends what is queued or runs, deletes all projects and waits until the nodes have removed what they had.
+// ClearProjects cancels all queued and running deployments, deletes all projects and waits until the nodes have cleaned
+// up.
 func (c *Client) ClearProjects(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, clearWithin)
 	defer cancel()
@@ -98,7 +99,7 @@ func (c *Client) ClearProjects(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if _, err := c.Cancel(ctx, d.ID); err != nil && errs.CodeOf(err) != errs.Conflict { // it has ended by itself
+			if _, err := c.Cancel(ctx, d.ID); err != nil && errs.CodeOf(err) != errs.Conflict { // a conflict means that it has already finished
 				return err
 			}
 		}

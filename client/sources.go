@@ -17,12 +17,12 @@ import (
 	"kontiki/fsm"
 )
 
-// DeploySource queues the deployment of a git repository or an image, which in names.
+// DeploySource queues a deployment of the git repository or image in in.
 func (c *Client) DeploySource(ctx context.Context, project string, in api.Deploy) (fsm.Deployment, error) {
 	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/deployments", in)
 }
 
-// Upload is an archive to deploy as Deploy says.
+// Upload is an archive with the options for its deployment.
 type Upload struct {
 	Project string
 	Archive io.ReadSeeker // as in DeployRequest
@@ -30,8 +30,8 @@ type Upload struct {
 	OnSent  func(sent int64)
 }
 
-// DeployUpload uploads an archive and queues its deployment; it returns when a majority of nodes holds the archive and
-// the deployment is committed. The whole goes under one idempotency key, from its beginning when another node is asked.
+// DeployUpload uploads an archive and queues its deployment. It returns once a majority of the nodes holds the archive
+// and the deployment is committed. A retry resends the whole upload with the same idempotency key.
 func (c *Client) DeployUpload(ctx context.Context, u Upload) (fsm.Deployment, error) {
 	var out fsm.Deployment
 	body, contentType, err := newForm(u.Deploy, u.Archive)
@@ -40,14 +40,14 @@ func (c *Client) DeployUpload(ctx context.Context, u Upload) (fsm.Deployment, er
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {contentType}}
 	if body.size > 256<<10 {
-		header.Set("Expect", "100-continue") // a node that refuses says so before the archive is sent
+		header.Set("Expect", "100-continue") // lets a node reject the request before the archive is sent
 	}
 	err = c.do(ctx, call{method: http.MethodPost, path: projectPath(u.Project) + "/deployments", header: header, body: body,
 		size: body.size, sent: u.OnSent}, &out)
 	return out, err
 }
 
-// form is the two parts of an upload: what stands around the archive is in memory, the archive is read as it is sent.
+// form is a multipart upload body. The archive is streamed; everything around it is kept in memory.
 type form struct {
 	head, tail []byte
 	archive    io.ReadSeeker
@@ -93,7 +93,7 @@ func (f *form) Read(p []byte) (int, error) { return f.parts.Read(p) }
 // Seek implements io.Seeker, to the beginning only.
 func (f *form) Seek(offset int64, whence int) (int64, error) {
 	if offset != 0 || whence != io.SeekStart {
-		return 0, errors.New("only to the beginning")
+		return 0, errors.New("can only seek to the start")
 	}
 	if _, err := f.archive.Seek(0, io.SeekStart); err != nil {
 		return 0, err
@@ -102,7 +102,7 @@ func (f *form) Seek(offset int64, whence int) (int64, error) {
 	return 0, nil
 }
 
-// RollbackPlan says what Rollback would do if it were asked for now.
+// RollbackPlan returns what Rollback would do now.
 func (c *Client) RollbackPlan(ctx context.Context, project, deployment string) (api.RollbackPlan, error) {
 	v := url.Values{}
 	setIf(v, "deployment", deployment)
@@ -114,13 +114,12 @@ func (c *Client) ApplyEnvPlan(ctx context.Context, project string) (api.Rollback
 	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", url.Values{"variables": {"true"}})
 }
 
-// ApplyEnv queues the project's active version once more, with the variables as they are now.
+// ApplyEnv redeploys the project's live deployment with the current variables.
 func (c *Client) ApplyEnv(ctx context.Context, project string) (fsm.Deployment, error) {
 	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", api.Rollback{Variables: true})
 }
 
-// Rollback queues a deployment of what an earlier one of the project was, named by its ID or number; "" for the one that
-// was active before.
+// Rollback redeploys an earlier deployment, given by ID or number, or the previously live one if deployment is "".
 func (c *Client) Rollback(ctx context.Context, project, deployment string) (fsm.Deployment, error) {
 	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", api.Rollback{Deployment: deployment})
 }
