@@ -16,7 +16,7 @@ func TestAwaitTellsTheLastAnswer(t *testing.T) {
 		}
 		return false, errors.New("only water")
 	})
-	if err == nil || !strings.Contains(err.Error(), "waited in vain for a ship") || !strings.Contains(err.Error(), "only water") {
+	if err == nil || !strings.Contains(err.Error(), "gave up waiting for a ship") || !strings.Contains(err.Error(), "only water") {
 		t.Error(err)
 	}
 }

@@ -173,7 +173,7 @@ func TestThePortForNodesIsToldFromTheAPIs(t *testing.T) {
 	}
 	for address, likely := range map[string]bool{"http://10.0.0.1:7401": true, "10.0.0.1": true, "[::1]": true, "10.0.0.1:7400": false, "kontiki.example.org": false, "10.0.0.1:8400": false} {
 		e := errs.From(newClient(t, Config{}, address).unreachable(io.EOF))
-		if strings.Contains(e.Hint, "the API has 7400") != likely || !strings.Contains(e.Hint, strings.TrimPrefix(address, "http://")) {
+		if strings.Contains(e.Hint, "the API listens on 7400") != likely || !strings.Contains(e.Hint, strings.TrimPrefix(address, "http://")) {
 			t.Errorf("%s: %s", address, e.Hint)
 		}
 	}

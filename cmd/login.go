@@ -115,7 +115,7 @@ func (l *loginCmd) answering(ctx context.Context, x access) (string, error) {
 		}
 	}
 	if errs.CodeOf(last) == errs.Internal { // connection errors have no code
-		last = errs.New(errs.Unavailable, "no node answers: %w", last)
+		last = errs.New(errs.Unavailable, "no node is reachable: %w", last)
 	}
 	return "", last
 }

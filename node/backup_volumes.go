@@ -19,14 +19,15 @@ import (
 	"kontiki/internal/peer"
 )
 
-// headerVolumes names the volumes whose data an answer has, after its body.
+// headerVolumes is the HTTP trailer that lists the volumes in a response.
 const headerVolumes = "Kontiki-Volumes"
 
-// volumesWrite is how long whoever reads the data of volumes may not take anything: containers are paused for them.
+// volumesWrite is how long a reader of volume data may stall. It is short because containers are paused during the
+// copy.
 const volumesWrite = 30 * time.Second
 
-// collectVolumes has the data of all volumes copied from the nodes that have them into what is held for a backup. Containers are paused for as long
-// as that copy takes, not for as long as somebody reads the backup. What cannot be had is told in it.
+// collectVolumes copies the data of all volumes from their nodes into the backup's hold. Containers are thus paused
+// only for this copy, not for the whole download. Data that cannot be read is listed as missing in the backup.
 func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *blob.Hold, c *backup.Content, alive func()) error {
 	add := func(data backup.VolumeData, err error) error {
 		switch {
@@ -112,7 +113,7 @@ func missingUnused(p *fsm.Project, expected []fsm.VolumeRecord) (out []string) {
 	return out
 }
 
-// holdKept copies data that wait since an earlier restore.
+// holdKept copies volume data that is still waiting from an earlier restore.
 func (n *Node) holdKept(ctx context.Context, k fsm.KeptVolumes, held *blob.Hold, alive func()) error {
 	r, err := n.openKeptData(ctx, k)
 	if err != nil {
@@ -143,7 +144,7 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 	return slices.Compact(nodes)
 }
 
-// readVolumes copies a project's data of one node, and notes what they are; nothing when there are none.
+// readVolumes copies a project's volume data from one node and fills in data. It does nothing if there is none.
 func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *blob.Hold, alive func()) error {
 	r, names, err := n.openVolumes(ctx, data.Node, data.Project)
 	if err != nil {
@@ -164,7 +165,7 @@ func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *b
 	return nil
 }
 
-// lively tells that something was read.
+// lively is a reader that calls alive on every read.
 type lively struct {
 	r     io.Reader
 	alive func()
@@ -175,12 +176,12 @@ func (l *lively) Read(b []byte) (int, error) {
 	return l.r.Read(b)
 }
 
-// openVolumes gives a project's data of a node, which may be this one. Their names are known when all was read.
+// openVolumes opens a project's volume data on any node. names is valid once r has been read to the end.
 func (n *Node) openVolumes(ctx context.Context, node, project string) (r io.ReadCloser, names func() []string, err error) {
 	if node != n.ID() {
 		other := n.fsm.State().Node(node)
 		if other == nil {
-			return nil, nil, errs.New(errs.NotFound, "it is no member any more")
+			return nil, nil, errs.New(errs.NotFound, "the node is no longer a member of the cluster")
 		}
 		res, err := peer.Client{HTTP: n.port.Client()}.Open(ctx, cluster.PeerURL(node, other.ClusterAddr, ""), peer.Call{Path: "/volumes/" + project})
 		if err != nil {
@@ -201,7 +202,7 @@ func (n *Node) openVolumes(ctx context.Context, node, project string) (r io.Read
 	return r, func() []string { return found }, nil
 }
 
-// serveVolumes gives another node what a project has in volumes on this one.
+// serveVolumes streams a project's local volume data to another node.
 func (n *Node) serveVolumes(w http.ResponseWriter, r *http.Request) {
 	if n.containers == nil {
 		peer.Refuse(w, errs.New(errs.NoEngine, "node %q has no Docker engine", n.ID()))
@@ -210,19 +211,19 @@ func (n *Node) serveVolumes(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Trailer", headerVolumes)
 	names, err := n.containers.ReadVolumes(r.Context(), r.PathValue("project"), hurried{w, http.NewResponseController(w)})
 	if err != nil {
-		n.cfg.Logger.Warn("the data of volumes were not read to their end", "project", r.PathValue("project"), "error", err)
-		panic(http.ErrAbortHandler) // an end would look like that of the data
+		n.cfg.Logger.Warn("failed to read volume data", "project", r.PathValue("project"), "error", err)
+		panic(http.ErrAbortHandler) // a clean end would make the data look complete
 	}
 	w.Header().Set(headerVolumes, strings.Join(names, " "))
 }
 
-// hurried writes for as long as somebody reads.
+// hurried extends the write deadline before each write, so that a stalled reader times out.
 type hurried struct {
 	w http.ResponseWriter
 	c *http.ResponseController
 }
 
 func (h hurried) Write(b []byte) (int, error) {
-	_ = h.c.SetWriteDeadline(time.Now().Add(volumesWrite)) // a connection without deadlines has none to miss
+	_ = h.c.SetWriteDeadline(time.Now().Add(volumesWrite)) // fails only if the connection does not support deadlines
 	return h.w.Write(b)
 }

@@ -79,7 +79,7 @@ func (n *Node) CheckRemoval(id string) error { return n.cluster.CheckRemoval(id)
 // fieldRecovery marks the error for a node that a recovery removed.
 const fieldRecovery = "recovery"
 
-// authorize is asked for every connection between nodes: who was removed stays outside.
+// authorize rejects removed nodes. It is called for every connection between nodes.
 func (n *Node) authorize(nodeID string) error {
 	// A recovered node applies its removals only once it leads. Until then, a leader among the old nodes could overwrite its log.
 	if n.fence.Removed(nodeID) {
