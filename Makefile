@@ -5,7 +5,10 @@ ENGINE   = env=$$(scripts/setup compiler git docker engines newer debian postgre
 .DEFAULT_GOAL := help
 PREFIX  ?= /usr/local
 BIN     := bin/kontiki
-.PHONY: help build install package test demo screenshots bench faults sim cover lint fmt clean
+# The quick tests are those of the packages that start no nodes, Docker engines, databases or ACME servers.
+QUICK    = $(shell go list ./... | grep -vE '^kontiki/(systemtest|node|cmd|scripts|internal/(engine/docker|mirror|certs))(/|$$)')
+COUNT   ?= 30
+.PHONY: help build install package test flakes demo screenshots bench faults sim cover lint fmt clean
 
 help: ## list the targets
 	@sed -nE 's/^([a-z]+):.*## (.*)/\1\t\2/p' Makefile | expand -t 13
@@ -28,6 +31,9 @@ package: build ## make a Debian package and a tarball for amd64 and one for arm6
 test: ALSO := chromium
 test: ## the tests with the race detector, on real processes, a real Docker engine and PostgreSQL; `make faults` has more
 	$(ENGINE) go test -race -count=1 -p 2 -timeout 60m ./systemtest ./node ./internal/engine/docker ./...
+
+flakes: ## repeat the quick tests 30 times (COUNT=n), shuffled, with the race detector
+	env=$$(scripts/setup compiler git prometheus) && eval "$$env" && go test -race -shuffle=on -count=$(COUNT) -timeout 0 -skip '^TestTheReleasedVersion' $(QUICK)
 
 demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, containers; no failed request (KEEP=1 leaves it running)
 	@go build -o bin/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
