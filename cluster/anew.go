@@ -17,30 +17,29 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// logFiles is what there is in the log's directory beside the log itself: notes about it, and logs that were set aside. A nil
-// one, that of a store in memory, has nothing.
+// logFiles manages the files next to the Raft log: marker files and archived logs. It is nil for an in-memory store.
 type logFiles struct {
 	dir   string
-	moved bool  // the log's file is another one than at the last run
-	anew  *anew // until the log that was begun anew is filled
-	trust bool  // an operator has said that the log is to be taken as it is
+	moved bool  // the log file was moved or copied since the last run
+	anew  *anew // set until the leader has refilled the log
+	trust bool  // an operator has asked to trust the log as it is
 }
 
-// anew says that the log was to begin anew, and what the node had before that.
+// resync records a requested resync from the leader, and where the log ended before it.
 type anew struct {
-	Aside string `json:"aside"` // where the old log goes, in the log's directory
+	Aside string `json:"aside"` // directory below asideDir that receives the old log
 	Had   place  `json:"had"`
 }
 
 const (
-	inodeFile = "inode" // tells the log's file from a copy
+	inodeFile = "inode" // identifies the log file, to detect a copy
 	anewFile  = "anew.json"
-	trustFile = "trust-log" // made by an operator: the log is taken as it is, once
+	trustFile = "trust-log" // created by an operator to trust the log as it is, for one start
 	asideDir  = "aside"
 	mostAside = 2
 )
 
-// openFiles reads the notes and ends what a node that begins anew has left to do.
+// openFiles reads the marker files and, if a resync was requested, finishes archiving the old log.
 func openFiles(dir string, log *slog.Logger) (*logFiles, error) {
 	f := &logFiles{dir: dir}
 	err := f.readAnew()
@@ -48,23 +47,23 @@ func openFiles(dir string, log *slog.Logger) (*logFiles, error) {
 		err = f.setAside(log)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("begin the log in %s anew: %w", dir, err)
+		return nil, fmt.Errorf("reset the Raft log in %s for a resync: %w", dir, err)
 	}
 	if err = os.Remove(f.path(trustFile)); err == nil {
 		f.trust = true
-		log.Warn("the log is taken as it is, as an operator has said: what the node may have lost is not asked for", "path", dir)
+		log.Warn("trusting the Raft log as the operator requested; skipping the check for lost entries", "path", dir)
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("remove what an operator has said: %w", err)
+		return nil, fmt.Errorf("remove the trust-log file: %w", err)
 	}
 	was, err := os.ReadFile(f.path(inodeFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read where the log's file was: %w", err)
+		return nil, fmt.Errorf("read the recorded inode of the Raft log: %w", err)
 	}
 	f.moved = len(was) > 0 && string(was) != f.inode()
 	return f, nil
 }
 
-// readAnew reads whether the log is to begin anew.
+// readResync loads the resync marker, if there is one.
 func (f *logFiles) readAnew() error {
 	text, err := os.ReadFile(f.path(anewFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -81,7 +80,8 @@ func (f *logFiles) path(name ...string) string {
 	return filepath.Join(append([]string{f.dir}, name...)...)
 }
 
-// inode names the log's file: a copy has another number or time of birth. It is "" when there is none.
+// inode identifies the log file by inode number and creation time, which differ for a copy. It returns "" if the file
+// does not exist.
 func (f *logFiles) inode() string {
 	var s unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, f.path(boltFile), 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {
@@ -90,7 +90,7 @@ func (f *logFiles) inode() string {
 	return fmt.Sprintf("%d %d.%09d\n", s.Ino, s.Btime.Sec, s.Btime.Nsec)
 }
 
-// settled takes the log's file for the one that belongs here.
+// settled records the current log file as the original, so that the next start does not treat it as a copy.
 func (f *logFiles) settled() error {
 	if f == nil {
 		return nil
@@ -104,13 +104,13 @@ func (f *logFiles) settled() error {
 // strict reports whether the log may be an older copy.
 func (f *logFiles) strict() bool { return f != nil && f.moved && !f.trust }
 
-// trusted reports whether an operator has said that the log is to be taken as it is.
+// trusted reports whether an operator has asked to trust the log as it is.
 func (f *logFiles) trusted() bool { return f != nil && f.trust }
 
-// refills reports whether the log was begun anew and may still be empty.
+// refills reports whether a resync is in progress, so that the log may still be empty.
 func (f *logFiles) refills() bool { return f != nil && f.anew != nil }
 
-// filled is told when a log that was begun anew has what the node had before.
+// filled removes the resync marker. It is called once the log has caught up to where it ended before the resync.
 func (f *logFiles) filled() error {
 	if f == nil || f.anew == nil {
 		return nil
@@ -119,21 +119,23 @@ func (f *logFiles) filled() error {
 	return os.Remove(f.path(anewFile))
 }
 
-// BeginAnew has the next Open set this node's log and snapshots aside and begin with none, to be filled by the leader. The
-// node keeps its term and its vote, and has no say in elections until it has what it had before.
+// BeginAnew requests a resync: the next Open archives this node's log and snapshots and starts with an empty log, which
+// the leader refills. The node keeps its term and its vote. Until it has caught up to where its old log ended, it does
+// not stand for election and votes only for candidates whose log reaches that far.
 func (c *Cluster) BeginAnew() error {
 	if c.store.files == nil {
-		return errs.New(errs.Unavailable, "a log in memory is not set aside")
+		return errs.New(errs.Unavailable, "cannot resync an in-memory Raft log")
 	}
 	note := anew{Aside: time.Now().UTC().Format("20060102T150405.000000000Z"), Had: c.reach()}
-	return wrap("take note that the log is to begin anew", c.store.files.writeAnew(note))
+	return wrap("record the resync request", c.store.files.writeAnew(note))
 }
 
-// BeginsAnew reports whether the next start sets the log in dir aside, since the node's state was not that of the others.
+// BeginsAnew reports whether the next start will archive the log in dir and resync, because the node's state diverged
+// from the cluster's.
 func BeginsAnew(dir string) (bool, error) {
 	f := &logFiles{dir: dir}
 	if err := f.readAnew(); err != nil || f.anew == nil {
-		return false, wrap("read whether the log begins anew", err)
+		return false, wrap("check for a pending resync", err)
 	}
 	_, err := os.Stat(f.path(asideDir, f.anew.Aside, boltFile))
 	return errors.Is(err, fs.ErrNotExist), nil
@@ -147,7 +149,8 @@ func (f *logFiles) writeAnew(note anew) error {
 	return writeSynced(f.path(anewFile), text)
 }
 
-// recount adds to what the node had what it has stored since it was told to begin anew, until it stopped: end is that of its log.
+// recount updates the resync marker with what the node stored between the resync request and its shutdown. end is the
+// end of its log.
 func (f *logFiles) recount(end place, log *slog.Logger) error {
 	if _, err := os.Stat(f.path("snapshots")); err == nil {
 		store, err := raft.NewFileSnapshotStoreWithLogger(f.dir, 1, raftLogger(log))
@@ -171,8 +174,8 @@ func (f *logFiles) recount(end place, log *slog.Logger) error {
 	return f.writeAnew(*f.anew)
 }
 
-// setAside moves the log and the snapshots aside and leaves a log with nothing but the term and the vote. It may have been cut
-// off at any point, and goes on from there: the log that is moved last is the sign that it was done.
+// setAside archives the log and the snapshots and leaves a log that holds only the term and the vote. It can resume
+// after a crash at any point: the log is moved last, so its presence in the archive shows that the move is complete.
 func (f *logFiles) setAside(log *slog.Logger) error {
 	aside, fresh := f.path(asideDir, f.anew.Aside), f.path(boltFile+".new")
 	if _, err := os.Stat(filepath.Join(aside, boltFile)); errors.Is(err, fs.ErrNotExist) {
@@ -188,12 +191,12 @@ func (f *logFiles) setAside(log *slog.Logger) error {
 				return err
 			}
 		}
-		log.Warn("the node's log begins anew and is filled by the leader; what it had is kept", "path", aside, "index", f.anew.Had.Index)
+		log.Warn("resyncing the Raft log from the leader; the old log was archived", "path", aside, "index", f.anew.Had.Index)
 	}
 	return errors.Join(disk.SyncDir(aside), f.putInPlace(fresh), f.tidy())
 }
 
-// putInPlace makes the fresh log the node's own, unless that was done.
+// putInPlace renames the fresh log into place, unless that was already done.
 func (f *logFiles) putInPlace(fresh string) error {
 	if err := os.Rename(fresh, f.path(boltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -201,7 +204,7 @@ func (f *logFiles) putInPlace(fresh string) error {
 	return errors.Join(os.WriteFile(f.path(inodeFile), []byte(f.inode()), 0o600), disk.SyncDir(f.dir))
 }
 
-// tidy removes the oldest of what was set aside; the names begin with the time.
+// tidy removes all but the newest maxAside archives. Their names are timestamps.
 func (f *logFiles) tidy() error {
 	entries, err := os.ReadDir(f.path(asideDir))
 	if err != nil {
@@ -213,7 +216,8 @@ func (f *logFiles) tidy() error {
 	return err
 }
 
-// remade makes a log at fresh that has only the term and the vote of the one at path, and says where that one ends.
+// newEmptyLog creates a log at fresh with only the term and the vote of the log at path. It returns the end of the old
+// log.
 func remade(path, fresh string) (end place, err error) {
 	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return end, err
@@ -249,7 +253,7 @@ func remade(path, fresh string) (end place, err error) {
 	return (&guard{stores: stores{log: from, path: path}}).last()
 }
 
-// writeSynced replaces a file: after a crash it has the old or the new content.
+// writeSynced replaces a file atomically: after a crash it has either the old or the new content.
 func writeSynced(path string, data []byte) error {
 	f, err := os.Create(path + ".new")
 	if err != nil {
@@ -262,9 +266,9 @@ func writeSynced(path string, data []byte) error {
 	return errors.Join(os.Rename(f.Name(), path), disk.SyncDir(filepath.Dir(path)))
 }
 
-// end is where the log ends; the zero place when it is empty.
+// end returns the position of the last log entry, or the zero value if the log is empty.
 func (g *guard) end() place {
-	end, _ := g.last() // an entry that cannot be read has ended the node
+	end, _ := g.last() // an unreadable entry has already stopped the node
 	return end
 }
 

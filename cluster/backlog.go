@@ -7,17 +7,18 @@ import (
 )
 
 const (
-	// A node that starts applies the entries since the latest snapshot anew, some ten megabytes a second. So there is another one
-	// when they have grown to replayBytes, or to the size of the state if that is larger: then writing snapshots costs no more
-	// than writing the log. Beyond mostReplayBytes the start counts for more.
+	// At startup a node replays the entries since the latest snapshot, at about 10 MB/s. A new snapshot is therefore
+	// due when those entries reach replayBytes or the size of the state, whichever is larger, so that writing snapshots
+	// costs no more than writing the log. maxReplayBytes caps that threshold to keep startup fast.
 	replayBytes     = 4 << 20
 	mostReplayBytes = 16 << 20
-	// replayEntries bounds their number, for small ones cost as well.
+	// replayEntries limits the number of entries to replay, because small entries take time too.
 	replayEntries = 4096
-	// restFor is for how many times as long as a snapshot took no number of entries brings the next one: then writing them takes a
-	// node a tenth of its time at most, however large the state. Bytes do.
+	// restFor sets how long the entry limit is ignored after a snapshot, as a multiple of the time that the snapshot
+	// took. Snapshots triggered by that limit thus take at most a tenth of a node's time, however large the state. The
+	// byte limit always applies.
 	restFor = 10
-	// compactPause is how long a snapshot that failed is left alone.
+	// compactPause is the delay before a failed snapshot is retried.
 	compactPause = 5 * time.Second
 )
 
@@ -27,8 +28,8 @@ type backlog struct {
 	entries int64
 	bytes   int64
 	state   int64     // size of the latest snapshot
-	rest    time.Time // until when the number of entries brings none
-	spread  float64   // of the limits, so that not all nodes write one at once
+	rest    time.Time // the entry limit is ignored until this time
+	spread  float64   // jitter for the limits, so that nodes do not all snapshot at once
 	due     chan struct{}
 }
 
@@ -50,27 +51,28 @@ func (b *backlog) add(size int) {
 	}
 }
 
-// mark gives what a snapshot of now covers.
+// mark returns the number of entries and bytes that a snapshot taken now would cover.
 func (b *backlog) mark() (entries, bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.entries, b.bytes
 }
 
-// covered notes that there is a snapshot of so many bytes of a state with those entries, and how long it took to write.
+// covered records a finished snapshot: the entries and bytes it covers, the size of the state, and how long it took to
+// write.
 func (b *backlog) covered(entries, bytes, state int64, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.entries, b.bytes, b.state = b.entries-entries, b.bytes-bytes, state
 	b.rest = time.Now().Add(restFor * took)
 	select {
-	case <-b.due: // it was for this one
+	case <-b.due: // this snapshot satisfies the pending signal
 	default:
 	}
 }
 
-// keepShort writes snapshots by how much there is to apply anew, as long as the cluster lives. Raft itself looks only at the
-// number of entries, and only now and then.
+// runSnapshots takes a snapshot whenever the backlog is too large, until the cluster stops. Raft's own trigger
+// considers only the number of entries, and only at intervals.
 func (c *Cluster) keepShort() {
 	for {
 		select {
@@ -79,7 +81,7 @@ func (c *Cluster) keepShort() {
 			return
 		}
 		if err := c.await(c.life.ctx, c.raft.Snapshot()); err != nil {
-			c.log.Debug("no snapshot now", "err", err)
+			c.log.Debug("snapshot skipped", "err", err)
 			c.pause(c.life.ctx, nil, compactPause)
 		}
 	}

@@ -3,16 +3,19 @@ package cluster
 import "time"
 
 const (
-	// beatsIn is how many heartbeats a follower gets in the time that a leader of the first step goes on without answers.
+	// heartbeatsPerTimeout is the number of heartbeats that a follower receives per leader timeout in the fastest
+	// timeout tier.
 	beatsIn = 3
-	// alone is how often a node without followers looks whether it has any.
+	// alone is how often a leader without followers checks for new ones.
 	alone = time.Second
 )
 
-// keepBeat has a leader's heartbeats for all followers go out together, as long as the cluster lives. Raft would send each
-// follower ten in a timeout, each at a time of its own, and what an idle leader costs is how often its process wakes up. So
-// while this node leads, Raft lives by a longer timeout, by which it sends fewer (Timing.leading), and is asked at each beat
-// whether it leads: then it sends one to everybody at once. Its own are enough while its main loop waits for the disk.
+// runHeartbeats makes a leader send its heartbeats to all followers at the same moment, until the cluster stops.
+//
+// By itself Raft sends each follower ten heartbeats per timeout, on separate timers, and an idle leader's CPU cost
+// depends on how often it wakes up. So while this node is the leader, Raft gets a longer timeout, which makes it send
+// fewer (Timing.leading), and periodic VerifyLeader calls trigger one heartbeat to every follower at once. Raft's own
+// heartbeats still suffice while its main loop waits for the disk.
 func (c *Cluster) keepBeat() {
 	for c.life.ctx.Err() == nil {
 		if c.IsLeader() {
@@ -24,16 +27,16 @@ func (c *Cluster) keepBeat() {
 	}
 }
 
-// beat returns when this node leads no more.
+// sendHeartbeats triggers heartbeats until this node is no longer the leader.
 func (c *Cluster) beat() {
 	every := c.cfg.Timing.Lease / beatsIn
-	if c.cfg.Timing.stepped() { // the first step's, also in a later one
+	if c.cfg.Timing.stepped() { // all tiers use the interval of the fastest one
 		every = DefaultHeartbeat / beatsIn
 	}
 	for c.IsLeader() && c.life.ctx.Err() == nil {
 		pause := alone
 		if len(c.configuration().Servers) > 1 {
-			c.raft.VerifyLeader() // its answer is the heartbeats'
+			c.raft.VerifyLeader() // called only to trigger the heartbeats
 			pause = every
 		}
 		due := time.Now().Add(pause)
@@ -42,8 +45,8 @@ func (c *Cluster) beat() {
 	}
 }
 
-// leading gives the timings of a leader's Raft. It waits up to a fifth of the heartbeat timeout between two heartbeats, which must
-// not cost the lease.
+// leading returns the timeouts that Raft uses on a leader. Raft waits up to a fifth of the heartbeat timeout between
+// heartbeats, and the lease must not expire in that time.
 func (t Timing) leading() Timing {
 	t.Heartbeat = max(t.Heartbeat, min(t.Heartbeat*10/beatsIn, 4*t.Lease))
 	t.Election = max(t.Election, t.Heartbeat)

@@ -11,16 +11,16 @@ import (
 	"slices"
 )
 
-// bolt trusts its file: given damaged pages it panics, some of it on goroutines of its own where nobody can catch it,
-// or it shows a shorter tree without a word. So before bolt opens the file its structure is verified here, by the
-// rules bolt writes by (go.etcd.io/bbolt/internal/common): both meta pages with their checksums; every page reachable
-// once, of a known kind and with its own number; elements that fill their page without a gap, in the order of their
-// keys. What the elements hold is verified by the checksums in it (integrity.go), and that the tree is the newest one
-// by the high-water mark.
+// bolt trusts its file. On damaged pages it either panics, sometimes on its own goroutines where the panic cannot be
+// recovered, or silently returns a smaller tree. So the file's structure is verified before bolt opens it, against the
+// rules that bolt follows when writing (go.etcd.io/bbolt/internal/common): both meta pages have valid checksums; every
+// page is reachable once, has a known type and carries its own number; elements are contiguous and sorted by key.
+// Checksums verify the contents of the elements (integrity.go), and the high-water mark verifies that the tree is the
+// newest one.
 //
-// Of the two meta pages bolt would use the older when the newer is damaged, and so forget the last write. A write torn
-// by a power cut looks the same as a flipped bit. We refuse both: the meta page is far smaller than a sector, and the
-// other nodes have the data.
+// If the newer meta page is damaged, bolt falls back to the older one and loses the last write. A write torn by a power
+// failure looks the same as a flipped bit. Both are rejected here: a torn meta page is unlikely because it is far
+// smaller than a sector, and the other nodes have the data.
 
 const (
 	metaMagic   = 0xED0CDAED
@@ -43,18 +43,18 @@ type boltFileCheck struct {
 	seen     map[uint64]bool
 }
 
-// boltBuckets are the buckets raft-boltdb makes, with the keys Raft puts into the one of settings.
+// boltBuckets are the buckets that raft-boltdb creates; boltKeys are the keys that Raft stores in the "conf" bucket.
 var (
 	boltBuckets = []string{"conf", "logs"}
 	boltKeys    = []string{"CurrentTerm", "LastVoteCand", "LastVoteTerm"}
 )
 
-// checkBolt verifies the file's structure. expect says that there must be something in it.
+// checkBolt verifies the file's structure. If expect is set, the file must exist and must not be empty.
 func checkBolt(path string, expect bool) (err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if expect {
-			return errors.New("it is gone, but this node has had state before")
+			return errors.New("the file is missing, but this node previously had state")
 		}
 		return nil
 	}
@@ -68,9 +68,9 @@ func checkBolt(path string, expect bool) (err error) {
 	}
 	if info.Size() == 0 {
 		if expect {
-			return errors.New("it is empty, but this node has had state before")
+			return errors.New("the file is empty, but this node previously had state")
 		}
-		return nil // the process died right after making it
+		return nil // the process died right after creating the file
 	}
 	c := &boltFileCheck{file: f, seen: map[uint64]bool{}}
 	return c.check(info.Size())
@@ -82,7 +82,7 @@ func (c *boltFileCheck) check(size int64) error {
 		return err
 	}
 	if int64(c.end)*c.pageSize > size {
-		return fmt.Errorf("it is cut short: %d bytes of at least %d", size, int64(c.end)*c.pageSize)
+		return fmt.Errorf("the file is truncated: %d bytes, expected at least %d", size, int64(c.end)*c.pageSize)
 	}
 	var found []string
 	err = c.walk(root, bounds{}, func(flags uint32, key, value []byte) error {
@@ -90,12 +90,12 @@ func (c *boltFileCheck) check(size int64) error {
 		return c.bucket(flags, string(key), value)
 	})
 	if err == nil && len(found) > 0 && !slices.Equal(found, boltBuckets) {
-		err = fmt.Errorf("it holds %q, not the buckets of a Raft log", found)
+		err = fmt.Errorf("the file contains %q instead of the buckets of a Raft log", found)
 	}
 	return err
 }
 
-// metas verifies both meta pages and gives the root of the newer.
+// metas verifies both meta pages and returns the root page of the newer one.
 func (c *boltFileCheck) metas() (root uint64, err error) {
 	head := make([]byte, pageHeader+metaSize)
 	if _, err := c.file.ReadAt(head, 0); err != nil {
@@ -103,7 +103,7 @@ func (c *boltFileCheck) metas() (root uint64, err error) {
 	}
 	c.pageSize = int64(binary.LittleEndian.Uint32(head[pageHeader+8:]))
 	if c.pageSize < 512 || c.pageSize > 1<<20 {
-		return 0, fmt.Errorf("the first meta page gives a page size of %d", c.pageSize)
+		return 0, fmt.Errorf("the first meta page has an invalid page size of %d", c.pageSize)
 	}
 	var newest uint64
 	for page := range uint64(2) {
@@ -119,7 +119,7 @@ func (c *boltFileCheck) metas() (root uint64, err error) {
 		case binary.LittleEndian.Uint32(meta) != metaMagic, binary.LittleEndian.Uint32(meta[4:]) != metaVersion,
 			int64(binary.LittleEndian.Uint32(meta[8:])) != c.pageSize,
 			binary.LittleEndian.Uint64(meta[metaSize-8:]) != sum.Sum64():
-			return 0, fmt.Errorf("meta page %d fails its checksum", page)
+			return 0, fmt.Errorf("checksum mismatch in meta page %d", page)
 		}
 		if tx := binary.LittleEndian.Uint64(meta[48:]); page == 0 || tx > newest {
 			newest = tx
@@ -144,17 +144,17 @@ func (c *boltFileCheck) bucket(flags uint32, name string, value []byte) error {
 	if root := binary.LittleEndian.Uint64(value); root != 0 {
 		return c.walk(root, bounds{}, entry)
 	}
-	p, err := parsePage(value[16:]) // a small bucket lives inside its parent
+	p, err := parsePage(value[16:]) // a small bucket is stored inline in its parent
 	if err != nil {
 		return fmt.Errorf("bucket %s: %w", name, err)
 	}
 	return p.leaves(bounds{}, entry)
 }
 
-// bounds are the keys between which those of a page must lie: low <= key < high; nil is no bound.
+// bounds is the key range of a page: low <= key < high. nil means unbounded.
 type bounds struct{ low, high []byte }
 
-// walk verifies the tree below a page and gives its leaves' elements in order.
+// walk verifies the tree below a page and calls leaf for each leaf element, in order.
 func (c *boltFileCheck) walk(id uint64, within bounds, leaf func(flags uint32, key, value []byte) error) error {
 	p, err := c.read(id)
 	if err != nil {
@@ -167,7 +167,7 @@ func (c *boltFileCheck) walk(id uint64, within bounds, leaf func(flags uint32, k
 		return nil
 	}
 	if p.flags != pageBranch || len(p.elements) == 0 {
-		return fmt.Errorf("page %d is of an unknown kind", id)
+		return fmt.Errorf("page %d has an unknown type", id)
 	}
 	for i, e := range p.elements {
 		below := bounds{e.key, within.high}
@@ -184,7 +184,7 @@ func (c *boltFileCheck) walk(id uint64, within bounds, leaf func(flags uint32, k
 	return nil
 }
 
-// boltPage is a page taken apart.
+// boltPage is a parsed page.
 type boltPage struct {
 	id       uint64
 	flags    uint16
@@ -195,8 +195,8 @@ type boltPage struct {
 
 type boltElement struct {
 	key, value []byte
-	flags      uint32 // of a leaf
-	child      uint64 // of a branch
+	flags      uint32 // leaf pages only
+	child      uint64 // branch pages only
 }
 
 func (e boltElement) in(b bounds) error {
@@ -208,7 +208,7 @@ func (e boltElement) in(b bounds) error {
 
 func (c *boltFileCheck) read(id uint64) (boltPage, error) {
 	if id < 2 || id >= c.end || c.seen[id] {
-		return boltPage{}, errors.New("it cannot be part of the tree")
+		return boltPage{}, errors.New("page is out of range or referenced twice")
 	}
 	c.seen[id] = true
 	head := make([]byte, pageHeader)
@@ -217,7 +217,7 @@ func (c *boltFileCheck) read(id uint64) (boltPage, error) {
 	}
 	overflow := uint64(binary.LittleEndian.Uint32(head[12:]))
 	if id+overflow >= c.end {
-		return boltPage{}, errors.New("it reaches beyond the end")
+		return boltPage{}, errors.New("page extends past the end of the file")
 	}
 	data := make([]byte, c.pageSize*int64(overflow+1))
 	if _, err := c.file.ReadAt(data, int64(id)*c.pageSize); err != nil {
@@ -228,18 +228,18 @@ func (c *boltFileCheck) read(id uint64) (boltPage, error) {
 	case err != nil:
 		return p, err
 	case p.id != id:
-		return p, fmt.Errorf("it says it is page %d", p.id)
+		return p, fmt.Errorf("header has the wrong page number %d", p.id)
 	case (p.used+c.pageSize-1)/c.pageSize != int64(overflow)+1:
-		return p, fmt.Errorf("it says it takes %d pages for %d bytes", overflow+1, p.used)
+		return p, fmt.Errorf("header claims %d pages for %d bytes", overflow+1, p.used)
 	}
 	return p, nil
 }
 
-// parsePage takes a page apart. bolt writes the elements' keys and values one after another behind the elements, so
-// where each begins is known before it is read.
+// parsePage parses a page. bolt writes keys and values contiguously after the element headers, so the expected offset
+// of each is known.
 func parsePage(data []byte) (boltPage, error) {
 	if len(data) < pageHeader {
-		return boltPage{}, errors.New("it is cut short")
+		return boltPage{}, errors.New("page is truncated")
 	}
 	p := boltPage{
 		id: binary.LittleEndian.Uint64(data), flags: binary.LittleEndian.Uint16(data[8:]), overflow: binary.LittleEndian.Uint32(data[12:]),
@@ -247,7 +247,7 @@ func parsePage(data []byte) (boltPage, error) {
 	count := int64(binary.LittleEndian.Uint16(data[10:]))
 	p.used = pageHeader + count*element
 	if p.used > int64(len(data)) || p.flags != pageLeaf && p.flags != pageBranch {
-		return p, errors.New("its header makes no sense")
+		return p, errors.New("invalid page header")
 	}
 	for i := range count {
 		at := pageHeader + i*element
@@ -263,7 +263,7 @@ func parsePage(data []byte) (boltPage, error) {
 			e.child = binary.LittleEndian.Uint64(raw[8:])
 		}
 		if at+pos != p.used || p.used+keySize+valueSize > int64(len(data)) {
-			return p, fmt.Errorf("element %d of %d is not where it belongs", i+1, count)
+			return p, fmt.Errorf("element %d of %d has an invalid offset or size", i+1, count)
 		}
 		e.key = data[p.used : p.used+keySize]
 		e.value = data[p.used+keySize : p.used+keySize+valueSize]
@@ -273,10 +273,10 @@ func parsePage(data []byte) (boltPage, error) {
 	return p, nil
 }
 
-// leaves verifies the order of a leaf page's elements and gives each.
+// leaves verifies the order of a leaf page's elements and calls leaf for each.
 func (p boltPage) leaves(within bounds, leaf func(flags uint32, key, value []byte) error) error {
 	if p.flags != pageLeaf {
-		return errors.New("it is not a leaf")
+		return errors.New("not a leaf page")
 	}
 	for i, e := range p.elements {
 		if err := e.in(within); err != nil {

@@ -14,16 +14,16 @@ import (
 	"kontiki/errs"
 )
 
-// Cluster is a node's part in its Raft group. Open makes one.
+// Cluster is a node's membership in its Raft group. Use Open to create one.
 type Cluster struct {
 	cfg       Config
-	process   string // random
+	process   string // random ID of this process
 	log       *slog.Logger
 	raft      *raft.Raft
 	transport *transport
 	store     *guard
 	machine   *machine
-	stopRaft  func() raft.Future // Raft gives the future to wait on to its first caller only; this gives it to each
+	stopRaft  func() raft.Future // Raft returns its shutdown future only to the first caller; this returns it to all
 	queue     queue
 	view      view
 	pace      pace
@@ -33,24 +33,24 @@ type Cluster struct {
 	life      life
 }
 
-// life is what stopping needs.
+// life holds the state needed for shutdown.
 type life struct {
 	ctx    context.Context // done once the cluster stops
 	stop   context.CancelFunc
-	hard   context.Context // done a little later: for what is worth waiting for
+	hard   context.Context // canceled shortly after ctx, to give commits in flight time to finish
 	giveUp context.CancelFunc
 	failed chan error
 
 	mu      sync.Mutex
 	closing bool
-	futures sync.WaitGroup // waits on Raft that are under way; counted only while not closing
-	over    chan struct{}  // closed when Raft has ended: what it has not answered by then it never will
+	futures sync.WaitGroup // pending waits on Raft futures; none is added once closing is set
+	over    chan struct{}  // closed when Raft has stopped; futures still pending then never resolve
 	done    sync.WaitGroup // the package's goroutines
-	ended   chan struct{}  // closed when everything is
-	err     error          // of closing the stores
+	ended   chan struct{}  // closed when shutdown is complete
+	err     error          // from closing the stores
 }
 
-// Member is a node of the group's configuration.
+// Member is a node in the Raft configuration.
 type Member struct {
 	ID     string `json:"id"`
 	Addr   string `json:"addr"`
@@ -58,18 +58,18 @@ type Member struct {
 	Leader bool   `json:"leader"`
 }
 
-// Stats are a node's numbers for people and metrics.
+// Stats holds a node's Raft statistics, for status output and metrics.
 type Stats struct {
 	State                       string
 	Term                        uint64
 	LastIndex, CommitIndex      uint64
 	AppliedIndex, SnapshotIndex uint64
-	Elections                   uint64        // this node has stood in, since it was opened
-	WriteTypical, WriteLongest  time.Duration // of the last 16 writes to the log, syncs included
-	LeaderChanges               int           // of the last ten minutes, as this node has seen
-	Step                        int           // of timings that it lives by
-	Queued                      int           // proposals that wait for the leader
-	DiskStalled                 bool          // a write to the log takes longer than Timing.Stall
+	Elections                   uint64        // elections in which this node was a candidate since Open
+	WriteTypical, WriteLongest  time.Duration // median and maximum of the last 16 log writes, including syncs
+	LeaderChanges               int           // leader changes that this node saw in the last ten minutes
+	Step                        int           // the current timeout tier
+	Queued                      int           // proposals waiting for the leader
+	DiskStalled                 bool          // a log write is taking longer than Timing.Stall
 }
 
 func newCluster(cfg Config) *Cluster {
@@ -84,7 +84,7 @@ func newCluster(cfg Config) *Cluster {
 	return c
 }
 
-// begin starts the goroutines that live as long as the cluster.
+// begin starts the goroutines that run until the cluster stops.
 func (c *Cluster) begin() {
 	observations := make(chan raft.Observation, 1024)
 	observer := raft.NewObserver(observations, false, c.view.interested)
@@ -100,29 +100,31 @@ func (c *Cluster) begin() {
 	c.life.done.Go(c.keepBeat)
 }
 
-// Bootstrap makes the group, with this node, which peers reach at addr, as its one voter. Only `kontiki init` calls
-// it. Where there is a group already the error is of code Conflict.
+// Bootstrap creates the Raft group with this node as its only voter; peers reach it at addr. Only `kontiki init` calls
+// it. It returns a Conflict error if the node already belongs to a group.
 func (c *Cluster) Bootstrap(addr string) error {
 	err := c.await(c.life.ctx, c.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
 		ID: raft.ServerID(c.cfg.NodeID), Address: serverAddress(c.cfg.NodeID, addr),
 	}}}))
 	if errors.Is(err, raft.ErrCantBootstrap) {
-		return errs.New(errs.Conflict, "node %s belongs to a cluster already", c.cfg.NodeID)
+		return errs.New(errs.Conflict, "node %s already belongs to a cluster", c.cfg.NodeID)
 	}
-	return wrap("bootstrap the group", err)
+	return wrap("bootstrap the cluster", err)
 }
 
-// IsLeader reports whether this node leads, as far as it knows: another may have been elected a moment ago.
+// IsLeader reports whether this node believes it is the leader. Another node may have just been elected.
 func (c *Cluster) IsLeader() bool { return c.raft.State() == raft.Leader }
 
-// Leader gives the leader's ID and address and the term, as this node knows them; the ID is "" when there is none.
+// Leader returns the leader's ID and address and the current term, as known to this node. The ID is "" if there is no
+// leader.
 func (c *Cluster) Leader() (id, addr string, term uint64) {
 	serverAddr, _ := c.raft.LeaderWithID()
 	id, addr = splitAddress(serverAddr)
 	return id, addr, c.raft.CurrentTerm()
 }
 
-// Members gives the group's latest configuration, which may not be committed yet, in its own order.
+// Members returns the members of the latest Raft configuration, in Raft's order. That configuration may not be
+// committed yet.
 func (c *Cluster) Members() []Member {
 	leader, _, _ := c.Leader()
 	return membersOf(c.configuration(), leader)
@@ -137,14 +139,14 @@ func membersOf(group raft.Configuration, leader string) (members []Member) {
 }
 
 func (c *Cluster) configuration() raft.Configuration {
-	f := c.raft.GetConfiguration() // answered at once, from a copy
+	f := c.raft.GetConfiguration() // returns a copy without blocking
 	if f.Error() != nil {
 		return raft.Configuration{}
 	}
 	return f.Configuration()
 }
 
-// Stats gives the node's numbers.
+// Stats returns the node's Raft statistics.
 func (c *Cluster) Stats() Stats {
 	s := Stats{
 		State: c.raft.State().String(), Term: c.raft.CurrentTerm(), LastIndex: c.raft.LastIndex(),
@@ -158,13 +160,13 @@ func (c *Cluster) Stats() Stats {
 	return s
 }
 
-// Snapshot writes the state out and compacts the log now, instead of when Config.Snapshots says. Nothing new is no
-// error. On a follower it fails as long as the last thing it has applied is a change of the configuration; the leader
-// passes a barrier first.
+// Snapshot takes a snapshot and compacts the log now, regardless of Config.Snapshots. It returns nil if there is
+// nothing new to snapshot. On a follower it fails while the last applied entry is a configuration change; the leader
+// avoids that by committing a barrier first.
 func (c *Cluster) Snapshot(ctx context.Context) error {
 	if c.IsLeader() {
 		if err := c.await(ctx, c.raft.Barrier(c.cfg.Timing.Try)); err != nil {
-			return wrap("pass the barrier", err)
+			return wrap("wait for the Raft barrier", err)
 		}
 	}
 	err := c.await(ctx, c.raft.Snapshot())
@@ -174,33 +176,35 @@ func (c *Cluster) Snapshot(ctx context.Context) error {
 	return wrap("take a snapshot", err)
 }
 
-// Failed gives the one error after which the node has no part in its group any more, of a store that failed or was
-// found damaged. Nothing that was not stored has been acknowledged; the caller exits with it.
+// Failed returns a channel that receives an error if the store fails or is found to be corrupt. The node has then
+// stopped taking part in Raft, and the caller should exit with that error. No entry has been acknowledged without being
+// stored.
 func (c *Cluster) Failed() <-chan error { return c.life.failed }
 
-// fail is called by the store, on Raft's goroutines too: it must not wait for any of them.
+// fail reports a store failure and stops Raft. It may run on one of Raft's goroutines, so it must not wait for any of
+// them.
 func (c *Cluster) fail(err error) {
 	select {
 	case c.life.failed <- err:
 		c.log.Error("the Raft store failed", "path", c.store.path, "err", err)
-	default: // it has failed before
+	default: // a failure was already reported
 	}
 	c.life.stop()
 	c.stopRaft()
 }
 
-// Close leaves gracefully: a leader hands its role to the voter that is furthest along first, if one can take it. It
-// returns once everything has ended, or with ctx's error when that does not happen in time. It is idempotent.
+// Close shuts down gracefully. A leader first transfers leadership to the most up-to-date voter, if one is available.
+// Close returns when shutdown is complete, or with ctx's error if ctx is done first. It is idempotent.
 func (c *Cluster) Close(ctx context.Context) error {
 	if c.IsLeader() {
 		if err := c.TransferLeadership(ctx); err != nil {
-			c.log.Info("stopping without handing over", "err", err)
+			c.log.Info("stopping without transferring leadership", "err", err)
 		}
 	}
 	return c.end(ctx)
 }
 
-// Kill ends without handing over, as a process that dies.
+// Kill shuts down without transferring leadership, as if the process had crashed.
 func (c *Cluster) Kill() {
 	if err := c.end(context.Background()); err != nil {
 		c.log.Warn("stop", "err", err)
@@ -223,8 +227,8 @@ func (c *Cluster) end(ctx context.Context) error {
 	}
 }
 
-// shutdown ends in this order: our goroutines and what waits on Raft, which answers everything while it runs and not
-// all of it afterwards; the connections, so that nothing of Raft's waits for a peer; Raft; the stores.
+// shutdown stops things in this order: this package's goroutines and pending waits on Raft, because Raft resolves all
+// futures only while it runs; the connections, so that Raft does not block on a peer; Raft itself; the stores.
 func (c *Cluster) shutdown() {
 	c.life.stop()
 	c.settle()
@@ -240,7 +244,7 @@ func (c *Cluster) shutdown() {
 	close(c.life.ended)
 }
 
-// settle gives what waits on Raft the time in which Raft answers: a commit, or the loss of the lease.
+// settle waits up to Timing.Try for pending Raft futures, which resolve on a commit or when the lease expires.
 func (c *Cluster) settle() {
 	settled := make(chan struct{})
 	go func() {
@@ -255,7 +259,7 @@ func (c *Cluster) settle() {
 	}
 }
 
-// spawn starts a goroutine that ends with the cluster, unless that is ending already.
+// spawn runs f in a goroutine that shutdown waits for. It does nothing once shutdown has begun.
 func (c *Cluster) spawn(f func()) {
 	c.life.mu.Lock()
 	defer c.life.mu.Unlock()
@@ -266,7 +270,7 @@ func (c *Cluster) spawn(f func()) {
 
 var errStopping = errs.New(errs.Unavailable, "the node is stopping").WithHint("try again through another node")
 
-// await waits for Raft's answer, or for ctx, whichever comes first; the answer may never come when Raft stops.
+// await waits until the future resolves or ctx is done. A future may never resolve if Raft stops.
 func (c *Cluster) await(ctx context.Context, f raft.Future) error {
 	c.life.mu.Lock()
 	if c.life.closing {
@@ -289,7 +293,7 @@ func (c *Cluster) await(ctx context.Context, f raft.Future) error {
 	}
 }
 
-// wrap adds the action to an error; nil stays nil.
+// wrap prefixes err with the action. It returns nil if err is nil.
 func wrap(action string, err error) error {
 	if err == nil {
 		return nil

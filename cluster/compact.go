@@ -8,23 +8,23 @@ import (
 	"kontiki/errs"
 )
 
-// Compact takes a snapshot and keeps nothing in the log that is in it: a member without any entries is then given the state
-// itself, not the entries that may have led it astray. Only the leader does it.
+// Compact takes a snapshot and removes every entry that it covers from the log. A member with an empty log then
+// receives the snapshot, instead of replaying the entries that may have made it diverge. Call it only on the leader.
 func (c *Cluster) Compact(ctx context.Context) error {
 	keep := func(entries uint64) error {
 		return c.reload(func(conf *raft.ReloadableConfig) { conf.TrailingLogs = entries })
 	}
 	if err := keep(0); err != nil {
-		return wrap("have the log keep nothing behind a snapshot", err)
+		return wrap("disable trailing log entries", err)
 	}
 	err := c.Snapshot(ctx)
 	if back := keep(c.cfg.Snapshots.Trailing); err == nil {
-		err = wrap("have the log keep entries behind a snapshot", back)
+		err = wrap("re-enable trailing log entries", back)
 	}
 	return err
 }
 
-// HandOver gives the leadership to one voter and waits until that has it, or refuses.
+// HandOver transfers leadership to the given voter and waits until the transfer succeeds or fails.
 func (c *Cluster) HandOver(ctx context.Context, to string) error {
 	for _, m := range c.Members() {
 		if m.ID == to && m.Voter {
@@ -32,8 +32,8 @@ func (c *Cluster) HandOver(ctx context.Context, to string) error {
 			if !c.IsLeader() {
 				return nil
 			}
-			return wrap("hand the leadership to node "+to, err)
+			return wrap("transfer leadership to node "+to, err)
 		}
 	}
-	return errs.New(errs.Unavailable, "node %s has no vote and cannot lead", to)
+	return errs.New(errs.Unavailable, "node %s is not a voter and cannot become the leader", to)
 }

@@ -11,86 +11,90 @@ import (
 	"kontiki/fsm"
 )
 
-// StateMachine is what the group replicates; *fsm.FSM is it.
+// StateMachine is the state that the group replicates. *fsm.FSM implements it.
 type StateMachine interface {
-	// Apply carries out a log entry, once and in the order of the indexes, and gives one result per command, or nil when
-	// it has halted and only other nodes can tell. It never panics and depends on nothing but the entries so far.
+	// Apply applies a log entry. It is called once per entry, in index order. It returns one result per command, or nil
+	// if the state machine has halted and only other nodes can compute the results. It must not panic, and must depend
+	// only on the entries applied so far.
 	Apply(index, term uint64, entry []byte) []fsm.Result
-	// Snapshot gives the state of this moment; it is written out while Apply goes on.
+	// Snapshot returns the current state, which may be written out concurrently with Apply.
 	Snapshot() io.WriterTo
-	// Restore replaces the state by what a snapshot wrote; after an error the state is as it was.
+	// Restore replaces the state with a snapshot. On error the state is unchanged.
 	Restore(r io.Reader) error
-	// Applied gives the index of the last entry applied.
+	// Applied returns the index of the last applied entry.
 	Applied() uint64
-	// Level gives the level of what is applied: what the log may hold from there on.
+	// Level returns the cluster's feature level in the applied state, which determines what later entries may contain.
 	Level() fsm.Level
-	// Wait returns when Applied() >= index, or with ctx's error.
+	// Wait blocks until Applied() >= index, or returns ctx's error.
 	Wait(ctx context.Context, index uint64) error
 }
 
-// Config is what Open needs. Timing, Snapshots and Logger may be zero.
+// Config configures Open. Timing, Snapshots and Logger are optional.
 type Config struct {
-	// NodeID and ClusterID are this node's and its cluster's.
+	// NodeID and ClusterID identify this node and its cluster.
 	NodeID, ClusterID string
-	// Dir holds raft.db, its high-water mark and the snapshots. It is made when it is not there.
+	// Dir holds raft.db, its high-water mark and the snapshots. It is created if it does not exist.
 	Dir string
-	// Memory, when not nil, is used instead of Dir: for tests and throw-away nodes.
+	// Memory, if not nil, is used instead of Dir. It is for tests and temporary nodes.
 	Memory *MemoryStore
-	// Expect says that this node has had state before: then Open refuses an empty store.
+	// Expect means that this node previously had state, so Open rejects an empty store.
 	Expect bool
-	// Machine is what is replicated, Network how peers are reached. The caller closes the network, after the cluster.
+	// Machine is the replicated state. Network connects to peers; the caller closes it after closing the cluster.
 	Machine StateMachine
 	Network Network
-	// Timing and Snapshots are the settings; a zero field means its default.
+	// Zero fields of Timing and Snapshots take their defaults.
 	Timing    Timing
 	Snapshots Snapshots
 	Logger    *slog.Logger
-	// Synced, when not nil, is told how long each write to the log took, on Raft's goroutine: it must not wait.
+	// Synced, if not nil, is called with the duration of each log write. It runs on Raft's goroutine and must not
+	// block.
 	Synced func(took time.Duration)
 
-	// Ready, when not nil, says for how long the node has been ready for its users without a break, 0 when it is not.
+	// Ready, if not nil, returns how long the node has been continuously ready to serve, or 0 if it is not ready.
 	Ready func() time.Duration
 
 	// wrap lets tests put failing stores between Raft and the real ones.
 	wrap func(stores) stores
 }
 
-// The defaults of the timings that depend on the network between the nodes.
+// Defaults for the timeouts that depend on the network between the nodes.
 const (
 	DefaultHeartbeat = 150 * time.Millisecond
 	DefaultElection  = 150 * time.Millisecond
 	DefaultLease     = 120 * time.Millisecond
 )
 
-// Timing are the durations a cluster lives by; the defaults are in withDefaults.
+// Timing holds the Raft timeouts. See withDefaults for the defaults.
 type Timing struct {
-	// Heartbeat is how long a follower waits for its leader before it stands for election, Election how long a
-	// candidate waits for votes, Lease how long a leader goes on without hearing from a majority. Lease <= Heartbeat
-	// <= Election.
+	// Heartbeat is how long a follower waits for the leader before it starts an election. Election is how long a
+	// candidate waits for votes. Lease is how long a leader remains leader without contact with a quorum. They must
+	// satisfy Lease <= Heartbeat <= Election.
 	Heartbeat, Election, Lease time.Duration
-	// Commit is how often Raft tells an idle follower again how far the log is committed. The leader tells it at once
-	// (notices.go); this is for what is lost on the way.
+	// Commit is how often Raft resends the commit index to an idle follower. It is a fallback for lost commit
+	// notifications, which the leader sends immediately (commit_notify.go).
 	Commit time.Duration
-	// Hold is how long proposals and reads wait for a leader before they are refused with NoLeader. It is at least as
-	// long as several elections: else a slow group would refuse what it is about to be able to do.
+	// Hold is how long proposals and reads wait for a leader before they fail with NoLeader. The default covers several
+	// elections, so that a slow cluster does not reject requests just before it has a leader again.
 	Hold time.Duration
-	// Try bounds one attempt to reach a peer: a stopped one accepts connections and never answers.
+	// Try is the timeout of one request to a peer. A suspended process accepts connections but never responds.
 	Try time.Duration
-	// Stall is how long one write to the log may take before a leader gives way to nodes with a working disk.
+	// Stall is how long one log write may take before a leader steps down in favor of a node with a working disk.
 	Stall time.Duration
-	// Lost is how long a voter must be out of contact before a non-voter takes its place.
+	// Lost is how long a voter must be unreachable before a non-voter replaces it.
 	Lost time.Duration
 }
 
-// Snapshots says when the log is compacted.
+// Snapshots configures log compaction.
 type Snapshots struct {
-	// Threshold is how many entries since the last snapshot make another one due, Trailing how many are kept behind
-	// it so that a follower that was away for a little catches up from the log. An entry can hold 256 KiB.
+	// Threshold is the number of entries since the last snapshot that triggers a new one. Trailing is the number of
+	// entries kept after compaction, so that a briefly disconnected follower can catch up from the log. An entry can be
+	// up to 256 KiB.
 	Threshold, Trailing uint64
-	// Interval is how often it is looked at. Snapshots are due by what a start would have to apply before that (backlog.go):
-	// the default of the threshold is so high that this one hardly ever is.
+	// Interval is how often Threshold is checked. The default threshold is so high that snapshots are almost always
+	// triggered earlier, by the amount of log to replay at startup (backlog.go).
 	Interval time.Duration
-	// Retain is how many snapshots are kept; two, so that a torn newest one has an older behind it.
+	// Retain is the number of snapshots to keep. The default is two, so that there is a fallback if the newest is
+	// corrupt.
 	Retain int
 }
 
@@ -108,12 +112,12 @@ func (t Timing) withDefaults() Timing {
 	}
 }
 
-// check refuses what Raft would refuse, before anything is opened.
+// check rejects timeouts that Raft would reject, before anything is opened.
 func (t Timing) check() error {
 	if t.Lease < 5*time.Millisecond || t.Lease > t.Heartbeat || t.Heartbeat > t.Election || t.Commit < time.Millisecond {
-		return errs.New(errs.Invalid, "the Raft timing does not fit together: lease %s, heartbeat %s, election %s, commit %s",
+		return errs.New(errs.Invalid, "invalid Raft timeouts: lease %s, heartbeat %s, election %s, commit %s",
 			t.Lease, t.Heartbeat, t.Election, t.Commit).WithField("timing").
-			WithHint("5ms <= lease <= heartbeat <= election, and commit at least 1ms")
+			WithHint("use 5ms <= lease <= heartbeat <= election, and a commit timeout of at least 1ms")
 	}
 	return nil
 }
@@ -130,11 +134,11 @@ func (s Snapshots) withDefaults() Snapshots {
 func (c Config) withDefaults() (Config, error) {
 	switch {
 	case c.NodeID == "":
-		return c, errs.New(errs.Invalid, "the node has no ID").WithField("node")
+		return c, errs.New(errs.Invalid, "a node ID is required").WithField("node")
 	case c.Dir == "" && c.Memory == nil:
-		return c, errs.New(errs.Invalid, "no directory for the Raft log is given").WithField("data")
+		return c, errs.New(errs.Invalid, "a directory for the Raft log is required").WithField("data")
 	case c.Machine == nil || c.Network == nil:
-		return c, errs.New(errs.Internal, "cluster.Config lacks its Machine or its Network")
+		return c, errs.New(errs.Internal, "cluster.Config requires a Machine and a Network")
 	}
 	c.Timing, c.Snapshots = c.Timing.withDefaults(), c.Snapshots.withDefaults()
 	if err := c.Timing.check(); err != nil {

@@ -6,38 +6,39 @@ import (
 	"time"
 )
 
-// firstPause is how long to wait before a member that has not answered is asked again; it doubles, up to lastPause.
+// firstPause is the delay before retrying a member that did not respond. It doubles up to lastPause.
 const (
 	firstPause = 50 * time.Millisecond
 	lastPause  = 10 * time.Second
 )
 
-// waitTold is how often a node whose files were moved or copied says whose word it waits for.
+// waitLogInterval is how often a node whose log was moved or copied logs which members it is waiting for.
 const waitTold = time.Minute
 
-// keepBallot asks the other members, when the node starts, what they have seen of it, and lets it vote when they have
-// answered. It does not wait for those that are not there: when all nodes start at once, they have to find a leader as soon
-// as ever, which takes longer than these questions. Who answers later is heard as well, and takes the vote back if need be.
+// runVoteGuard asks the other members at startup how far they saw this node's log get, and allows voting once they have
+// responded. It does not wait for unreachable members: when all nodes start at once, the election must not be delayed,
+// and it takes longer than these requests anyway. A late response still counts, and restricts voting again if
+// necessary.
 //
-// Files that are others than at the last run (anew.go) may be an older copy, or moved in good faith. Then the node waits for as
-// many others as make a majority, however long that takes: one of them has every entry that this node may have helped to commit.
-// They say how far their own logs go, too.
+// If the log file is not the one from the last run (resync.go), it may be an older copy or may just have been moved.
+// The node then waits indefinitely for responses from a quorum of other voters, because one of them has every entry
+// that this node may have helped to commit. They also report where their own logs end.
 func (c *Cluster) keepBallot() {
 	ctx := c.life.ctx
 	c.prepareBallot()
 	defer func() {
 		if err := c.ballot.traces.close(); err != nil {
-			c.log.Debug("write down what was seen of other nodes", "err", err)
+			c.log.Debug("save peer progress", "err", err)
 		}
 	}()
 	p := poll{cluster: c, words: make(chan word), strict: c.store.files.strict(), asked: map[string]bool{}, heard: map[string]bool{}, silent: map[string]bool{}}
 	p.ask()
-	var limit <-chan time.Time // none for files that were moved
+	var limit <-chan time.Time // no timeout if the log was moved
 	if p.strict {
-		c.log.Warn("the files of this node's log were moved or copied since it last ran: it votes when the others have said what they know of it",
+		c.log.Warn("the Raft log was moved or copied since the last run; this node will not vote until its peers confirm that the log is current",
 			"path", c.store.path, "waits_for", p.missing())
 	} else {
-		limit = time.After(c.timing().Heartbeat) // before that no node that started with this one stands for election
+		limit = time.After(c.timing().Heartbeat) // a node that started at the same time cannot start an election sooner
 	}
 	told := time.Now()
 	tick := time.NewTicker(savePace)
@@ -60,10 +61,10 @@ func (c *Cluster) keepBallot() {
 			if !p.strict || c.ballot.isOpen() {
 				continue
 			}
-			p.ask() // the members may be others by now
+			p.ask() // the membership may have changed
 			if time.Since(told) >= waitTold {
 				told = time.Now()
-				c.log.Warn("this node does not vote yet: the files of its log were moved or copied, and too few others have said what they know of it",
+				c.log.Warn("this node cannot vote yet: its Raft log was moved or copied, and too few peers have confirmed that the log is current",
 					"waits_for", p.missing(), "to_go_on_without", c.store.files.path(trustFile))
 			}
 		case <-ctx.Done():
@@ -72,17 +73,17 @@ func (c *Cluster) keepBallot() {
 	}
 }
 
-// poll is the question to the other members, and who has answered.
+// poll tracks the progress requests to the other members and their responses.
 type poll struct {
 	cluster              *Cluster
 	words                chan word
-	strict               bool // the files were moved: a majority has to answer
+	strict               bool // the log was moved, so a quorum must respond
 	asked, heard, silent map[string]bool
 	others               []Member
 	needed               int
 }
 
-// ask asks the members that were not asked yet.
+// ask sends a request to each member that has not been asked yet.
 func (p *poll) ask() {
 	p.others, p.needed = p.cluster.electorate()
 	for _, m := range p.others {
@@ -103,7 +104,7 @@ func (p *poll) take(w word) {
 	p.cluster.weigh(*w.said, p.strict)
 }
 
-// missing gives the members that have not answered.
+// missing returns the members that have not responded.
 func (p *poll) missing() (ids []string) {
 	for _, m := range p.others {
 		if !p.heard[m.ID] {
@@ -113,7 +114,7 @@ func (p *poll) missing() (ids []string) {
 	return ids
 }
 
-// enough reports whether the node may vote after what it was told.
+// enough reports whether enough members have responded for the node to vote.
 func (p *poll) enough() bool {
 	missing := p.missing()
 	if len(p.others)-len(missing) >= p.needed {
@@ -122,14 +123,14 @@ func (p *poll) enough() bool {
 	return !p.strict && !slices.ContainsFunc(missing, func(id string) bool { return !p.silent[id] })
 }
 
-// prepareBallot takes up what an earlier process of this node has left.
+// loadVoteGuard loads the peer progress and the resync marker saved by the previous run.
 func (c *Cluster) prepareBallot() {
 	files := c.store.files
 	if files == nil {
 		return
 	}
 	if err := c.ballot.traces.open(files.dir); err != nil {
-		c.log.Warn("what other nodes have shown is not known any more", "err", err)
+		c.log.Warn("cannot load the saved peer progress", "err", err)
 	}
 	if files.anew != nil && !files.trust {
 		c.ballot.mu.Lock()
@@ -138,8 +139,8 @@ func (c *Cluster) prepareBallot() {
 	}
 }
 
-// electorate gives whom to ask and how many of them must answer: all other members, or, when files were moved, as many of the other
-// voters as make a majority.
+// electorate returns the members to ask and how many must respond. Normally that is all other members. If the log was
+// moved, it is enough other voters to form a quorum.
 func (c *Cluster) electorate() (others []Member, needed int) {
 	if c.store.files.trusted() {
 		return nil, 0
@@ -159,13 +160,13 @@ func (c *Cluster) electorate() (others []Member, needed int) {
 	return others, len(others)
 }
 
-// word is what a member said, or nil when it did not answer.
+// pollReply is a member's response. said is nil if the member did not respond.
 type word struct {
 	from string
 	said *testimony
 }
 
-// consult asks a member until it answers; the first time that it does not it says so.
+// pollMember asks a member until it responds or leaves the cluster. It reports the first failure and the response.
 func (c *Cluster) consult(ctx context.Context, m Member, words chan<- word) {
 	stays := func(other Member) bool { return other.ID == m.ID }
 	for pause := firstPause; ctx.Err() == nil && slices.ContainsFunc(c.Members(), stays); pause = min(2*pause, lastPause) {
@@ -187,10 +188,11 @@ func (c *Cluster) consult(ctx context.Context, m Member, words chan<- word) {
 	}
 }
 
-// weigh compares what a member says with what this node has.
+// compareProgress compares a member's report with this node's log and vote, and restricts voting if the node has lost
+// either.
 func (c *Cluster) weigh(said testimony, strict bool) {
 	was, term := said.Seen.Last, said.Seen.Voted
-	if strict { // only a candidate sees who votes for it, and it may be one that does not answer: the others had its term from it
+	if strict { // only the candidate saw this node's vote and it may be unreachable, but the others know its term
 		was, term = later(was, said.Last), max(term, said.Term)
 	}
 	voted, err := c.store.GetUint64([]byte("LastVoteTerm"))
@@ -205,29 +207,29 @@ func (c *Cluster) weigh(said testimony, strict bool) {
 		return
 	}
 	b.lacks = was
-	told := "other nodes have more than this one, whose files were moved: until it has caught up it votes only for a node that has it all"
+	told := "this node's Raft log was moved and is behind its peers; until it catches up, it votes only for up-to-date candidates"
 	if have.before(said.Seen.Last) {
-		told = "this node has less than it had before, such as an older copy of its data: until it has caught up it votes only for a node that has it all"
+		told = "this node has lost Raft log entries, for example because its data is an older copy; until it catches up, it votes only for up-to-date candidates"
 	}
 	c.log.Warn(told, "path", c.store.path, "ends_at", have.Index, "until", was.Index, "term", was.Term)
 }
 
-// lookAgain gives the vote back to a node that has caught up, and writes down what it has seen of others.
+// checkCaughtUp saves the peer progress, and lifts the voting restriction once this node has caught up.
 func (c *Cluster) lookAgain() {
 	if err := c.ballot.traces.save(); err != nil {
-		c.log.Debug("write down what was seen of other nodes", "err", err)
+		c.log.Debug("save peer progress", "err", err)
 	}
 	lacks := c.ballot.missing()
 	if lacks == (place{}) || c.reach().before(lacks) {
 		return
 	}
 	if err := c.store.files.filled(); err != nil {
-		c.log.Warn("take note that the log is filled", "path", c.store.path, "err", err)
+		c.log.Warn("cannot remove the resync marker", "path", c.store.path, "err", err)
 	}
 	c.ballot.mu.Lock()
 	c.ballot.lacks = place{}
 	c.ballot.mu.Unlock()
-	c.log.Info("this node has caught up with what it had before, and votes again", "index", lacks.Index)
+	c.log.Info("this node has caught up and votes normally again", "index", lacks.Index)
 }
 
 func (c *Cluster) openBallot() {
@@ -235,7 +237,7 @@ func (c *Cluster) openBallot() {
 	c.ballot.open, c.ballot.waits = true, nil
 	c.ballot.mu.Unlock()
 	if err := c.store.files.settled(); err != nil {
-		c.log.Warn("take note of where the log's file is", "path", c.store.path, "err", err)
+		c.log.Warn("cannot record the inode of the Raft log", "path", c.store.path, "err", err)
 	}
 }
 

@@ -2,8 +2,8 @@ package cluster
 
 import "time"
 
-// LeaderContact gives how long ago this node heard from a leader, by its own clock: 0 on the leader itself, -1 when it
-// has not since it started.
+// LeaderContact returns the time since this node last heard from a leader, by its own clock. It returns 0 on the
+// leader, and -1 if there has been no contact since startup.
 func (c *Cluster) LeaderContact() time.Duration {
 	if c.IsLeader() {
 		return 0

@@ -25,11 +25,11 @@ const (
 	lockFile = "lock"
 )
 
-// openDisk opens the stores in dir. What it cannot read as it was written it refuses with StateCorrupt; whether the
-// contents belong together is for checkState to say.
+// openDisk opens the stores in cfg.Dir. It returns a StateCorrupt error for damaged files. checkState verifies that the
+// contents are consistent with each other.
 func openDisk(cfg Config) (s stores, err error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return s, fmt.Errorf("make the folder for the Raft log: %w", err)
+		return s, fmt.Errorf("create the Raft log directory: %w", err)
 	}
 	if err := disk.Access(cfg.Dir, ""); err != nil {
 		return s, err
@@ -72,8 +72,8 @@ func openDisk(cfg Config) (s stores, err error) {
 
 func openBolt(path string) (*raftboltdb.BoltStore, error) { return boltAt(path, false) }
 
-// boltAt turns bolt's panics on pages it does not understand into errors. Faults of its memory map, as on a file
-// that is shorter than it says, are panics too for as long as SetPanicOnFault holds.
+// boltAt opens a bolt store and converts bolt's panics on invalid pages into errors. SetPanicOnFault makes memory-map
+// faults, such as on a truncated file, recoverable as well.
 func boltAt(path string, readOnly bool) (store *raftboltdb.BoltStore, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -83,7 +83,7 @@ func boltAt(path string, readOnly bool) (store *raftboltdb.BoltStore, err error)
 	}()
 	store, err = raftboltdb.New(raftboltdb.Options{
 		Path: path,
-		// The free list can be found from the tree; writing it costs more with every free page.
+		// The free list can be rebuilt from the tree, and writing it gets slower with every free page.
 		BoltOptions:             &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second, ReadOnly: readOnly},
 		MsgpackUseNewTimeFormat: true,
 	})
@@ -91,12 +91,12 @@ func boltAt(path string, readOnly bool) (store *raftboltdb.BoltStore, err error)
 	case err == nil:
 		return store, nil
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, os.ErrPermission):
-		return nil, errs.New(storeCode(err), "open %s: %w", path, err).WithHint("make room, or give the node's user the right to write there")
+		return nil, errs.New(storeCode(err), "open %s: %w", path, err).WithHint("free disk space, or give the node's user write access to the directory")
 	}
 	return nil, corrupt(path, err)
 }
 
-// lock keeps a second process off the folder.
+// lock takes an exclusive lock on the directory, so that no other process can use it.
 func lock(dir string) (unlock func() error, err error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -108,12 +108,12 @@ func lock(dir string) (unlock func() error, err error) {
 func hold(f *os.File, dir string, how int) (unlock func() error, err error) {
 	if err := syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(errs.New(errs.Conflict, "the data directory of %s is in use by another process", dir).
-			WithHint("stop the other kontiki first"), f.Close())
+			WithHint("stop the other kontiki process first"), f.Close())
 	}
 	return f.Close, nil
 }
 
-// closers closes what was opened, the last first.
+// closers closes resources in the reverse order of opening.
 type closers struct{ all []func() error }
 
 func (c *closers) add(f func() error) { c.all = append(c.all, f) }
@@ -128,8 +128,8 @@ func (c *closers) close() error {
 	return err
 }
 
-// wholeSnapshots shows only snapshots whose bytes are what was written: Raft would stop at a torn one when it sends
-// it to a follower, and would not look whether the log reaches back to the one before.
+// verifiedSnapshots lists only snapshots with a valid checksum. Raft would get stuck on a corrupt snapshot when sending
+// it to a follower, and would not check whether the log reaches back to the previous one.
 type wholeSnapshots struct {
 	raft.SnapshotStore
 	torn      map[string]bool
@@ -151,10 +151,10 @@ func wholeOf(cfg Config, files raft.SnapshotStore, w *highWater) (*wholeSnapshot
 		return nil, fmt.Errorf("list the snapshots in %s: %w", cfg.Dir, err)
 	}
 	for _, meta := range all {
-		_, content, err := files.Open(meta.ID) // reads it all and compares the checksum
+		_, content, err := files.Open(meta.ID) // reads the whole snapshot and verifies its checksum
 		if err != nil {
 			s.torn[meta.ID] = true
-			cfg.Logger.Warn("a snapshot is torn and will not be used", "snapshot", meta.ID, "index", meta.Index, "err", err)
+			cfg.Logger.Warn("ignoring a corrupt snapshot", "snapshot", meta.ID, "index", meta.Index, "err", err)
 			continue
 		}
 		closeQuietly(cfg.Logger, content)
@@ -193,7 +193,7 @@ func (s *wholeSnapshots) Create(version raft.SnapshotVersion, index, term uint64
 	return &highWaterSink{SnapshotSink: sink, index: index, highWater: s.highWater}, nil
 }
 
-// highWaterSink tells the high-water mark when a snapshot is whole.
+// highWaterSink updates the high-water mark when a snapshot is complete.
 type highWaterSink struct {
 	raft.SnapshotSink
 	index     uint64

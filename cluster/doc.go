@@ -1,12 +1,12 @@
-// Package cluster is a node's Raft life: opening its log, electing, proposing through whichever node leads, reading
-// at a linearizable index, running the leader's role, and changing the membership. It knows nothing of what is
-// replicated but that commands go in and results come out (StateMachine).
+// Package cluster runs Raft on a node. It opens the log, takes part in elections, forwards proposals to the leader,
+// provides linearizable reads, runs the leader's tasks and changes the membership. It treats the replicated state as a
+// StateMachine that takes commands and returns results.
 //
-// Others see a Cluster, never Raft. The risks that were weighed stand where they are taken: propose.go (one entry in
-// flight), forward.go (what a lost answer means), integrity.go and highwater.go (what bolt does not notice), stall.go (a
-// leader whose disk hangs).
+// Other packages use a Cluster and never Raft directly. Design trade-offs are documented where they apply: propose.go
+// (one entry in flight), forward.go (lost responses), integrity.go and highwater.go (corruption that bolt does not
+// detect) and stall.go (a leader whose disk hangs).
 //
-// Concurrency: every exported method may be called by any number of goroutines. One goroutine, the dispatcher, alone
-// hands commands to Raft or to the leader, so their order is the order of the queue. Run and ManageMembers are loops
-// for one caller each. After Close or Kill has returned no goroutine of the package is left.
+// All exported methods are safe for concurrent use, except that Run and ManageMembers are loops for one caller each. A
+// single goroutine, the dispatcher, passes commands to Raft or to the leader, in queue order. Once Close or Kill has
+// returned, all of the package's goroutines have exited.
 package cluster

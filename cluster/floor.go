@@ -3,19 +3,21 @@ package cluster
 import "time"
 
 const (
-	// lookLate is how often a node that knows no leader looks whether it gets a processor in time.
+	// lagCheckInterval is how often a node without a leader checks whether it is being scheduled on time.
 	lookLate = 50 * time.Millisecond
-	// lateLooks is how many late looks take it to the next step of timings.
+	// lateChecks is the number of late checks after which it moves to the next timeout tier.
 	lateLooks = 3
-	// floorHolds is how long a node keeps a step of its own once there is a leader, which proposes one if there is need.
+	// floorHolds is how long a node keeps its local tier once there is a leader. The leader proposes a slower tier if
+	// one is needed.
 	floorHolds = time.Minute
 )
 
-// A step of timings is committed by a leader. On nodes that get a processor too late for the step in force, nobody becomes
-// leader, or stays it until that is done. So a node that knows no leader, and notices that it runs late itself, goes on to the next
-// step on its own: the floor. Other nodes' timings need not be the same.
+// Only a leader can commit a timeout tier. If the nodes are too starved of CPU for the current tier, none can become
+// leader, or stay leader long enough to commit a slower one. So a node that has no leader and notices that it is
+// running late moves to the next tier locally. This local minimum is the floor. Nodes do not need to use the same
+// timeouts.
 
-// awaitLeader waits for a change of leader, and raises the floor while there is none.
+// awaitLeader waits for a leader change, and raises the floor while there is no leader.
 func (c *Cluster) awaitLeader() {
 	leader, since, changed := c.view.look()
 	for late := 0; leader.ID == "" && c.life.ctx.Err() == nil && !c.IsLeader(); leader, since, changed = c.view.look() {
@@ -35,5 +37,5 @@ func (c *Cluster) awaitLeader() {
 	if time.Since(since) > floorHolds {
 		c.setFloor(0)
 	}
-	c.pause(c.life.ctx, changed, alone) // the change may have been there and gone
+	c.pause(c.life.ctx, changed, alone) // the timeout covers a leader change that was missed
 }

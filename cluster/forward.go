@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// maxForwards is how many groups a follower has under way to the leader: while one is being committed there, the
-	// next is on the wire.
+	// maxForwards is the number of groups that a follower may have in flight to the leader: one being committed and the
+	// next in transit.
 	maxForwards = 2
-	// maxAnswer bounds what is read of the leader's results.
+	// maxAnswer limits the size of the leader's response.
 	maxAnswer = 8 << 20
 
 	pathPropose   = "/cluster/propose"
@@ -28,11 +28,12 @@ const (
 	pathRemoval   = "/cluster/check-removal"
 	pathTraces    = "/cluster/traces"
 
-	// headerTerm says on an answer to pathPropose in which term, at the latest, its results were committed.
+	// headerTerm, in a response to pathPropose, is the latest term in which the results can have been committed.
 	headerTerm = "X-Kontiki-Term"
 )
 
-// sendGroup takes the next group and sends it to the leader, when a slot is free and there is something to send.
+// sendGroup sends the next group to the leader, if a slot is free and the queue is not empty. It reports whether it
+// sent one.
 func (c *Cluster) sendGroup(leader Member, slots chan struct{}) bool {
 	select {
 	case slots <- struct{}{}:
@@ -56,10 +57,12 @@ func (c *Cluster) sendGroup(leader Member, slots chan struct{}) bool {
 	return true
 }
 
-// forward sends a group to the leader. A lost or late answer says nothing about the group's fate, so it is sent again,
-// with the same IDs, to whoever leads then. The try is given up at once when another leader is known: one that was
-// stopped would keep its connections open and never answer. It is not given up early for anything else: a leader with a
-// slow disk would get the group again as a further entry, and each answer would come to a try that is over.
+// forward sends a group to the leader. After a lost or late response the outcome is unknown, so the group is resent
+// with the same IDs to the current leader.
+//
+// An attempt is canceled as soon as the leader changes, because a suspended leader keeps its connections open and never
+// responds. Nothing else cancels it early: a leader with a slow disk would append each retry as a new entry, and each
+// response would arrive after its attempt had ended.
 func (c *Cluster) forward(leader Member, group []*proposal, release func()) {
 	now, _, changed := c.view.look()
 	var results []fsm.Result
@@ -78,7 +81,7 @@ func (c *Cluster) forward(leader Member, group []*proposal, release func()) {
 	deliver(group, results, nil)
 }
 
-// post carries out one try.
+// post makes one attempt to forward a group.
 func (c *Cluster) post(leader Member, group []*proposal, changed <-chan struct{}) ([]fsm.Result, error) {
 	if err := fault.Point("cluster.forward.before"); err != nil {
 		return nil, err
@@ -98,7 +101,7 @@ func (c *Cluster) post(leader Member, group []*proposal, changed <-chan struct{}
 	defer peer.Discard(res)
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))
 	if err != nil {
-		return nil, wrap("read the answer of node "+leader.ID, err)
+		return nil, wrap("read the response from node "+leader.ID, err)
 	}
 	results, err := fsm.DecodeResults(body)
 	if err == nil && len(results) != len(group) {
@@ -107,7 +110,7 @@ func (c *Cluster) post(leader Member, group []*proposal, changed <-chan struct{}
 	if err != nil {
 		return nil, wrap("read the leader's results", err)
 	}
-	if term, err := strconv.ParseUint(res.Header.Get(headerTerm), 10, 64); err == nil { // else the next entry tells
+	if term, err := strconv.ParseUint(res.Header.Get(headerTerm), 10, 64); err == nil { // otherwise the next entry carries the commit index
 		c.transport.relay.committed(commitment{term, lastIndex(results)})
 	}
 	return results, fault.Point("cluster.forward.after")
@@ -120,18 +123,18 @@ func lastIndex(results []fsm.Result) (index uint64) {
 	return index
 }
 
-// applied waits until this node shows what has been written through it. A node that cannot keep up does not keep the
-// writer from its answer: the write is committed, and the index in the result says what to wait for.
+// applied waits until this node has applied the writes that it forwarded. The wait is bounded, so that a lagging node
+// does not withhold the response: the write is committed, and the result contains the index to wait for.
 func (c *Cluster) applied(results []fsm.Result) {
 	index := lastIndex(results)
 	ctx, cancel := context.WithTimeout(c.life.ctx, c.timing().Hold)
 	defer cancel()
 	if err := c.cfg.Machine.Wait(ctx, index); err != nil {
-		c.log.Warn("this node does not keep up with the leader", "index", index, "applied", c.cfg.Machine.Applied(), "err", err)
+		c.log.Warn("this node is lagging behind the leader", "index", index, "applied", c.cfg.Machine.Applied(), "err", err)
 	}
 }
 
-// tryUntil gives a context for one try: it ends when the leader changes, or its time is up.
+// tryUntil returns a context for one attempt. It is canceled when the leader changes or the limit has passed.
 func tryUntil(parent context.Context, changed <-chan struct{}, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(parent, limit)
 	go func() {
@@ -144,10 +147,10 @@ func tryUntil(parent context.Context, changed <-chan struct{}, limit time.Durati
 	return ctx, cancel
 }
 
-// ask puts a question to a peer and reads its answer; see peer.Client.
+// ask sends a request to a peer and decodes the response; see peer.Client.
 func (c *Cluster) ask(ctx context.Context, to Member, path string, out any) error {
 	return peer.Client{HTTP: c.cfg.Network.Client()}.Ask(ctx, PeerURL(to.ID, to.Addr, ""), peer.Call{Path: path}, out)
 }
 
-// retryIn is how long to leave a leader alone that could not be reached.
+// retryIn is the delay before retrying an unreachable leader.
 const retryIn = 50 * time.Millisecond

@@ -12,29 +12,30 @@ import (
 	"kontiki/internal/peer"
 )
 
-// Status is what a node says of itself to others.
+// Status is the Raft status that a node reports to its peers.
 type Status struct {
 	NodeID    string `json:"node"`
 	ClusterID string `json:"cluster"`
-	Process   string `json:"process"` // tells one run of the node from another
+	Process   string `json:"process"` // random; changes when the node restarts
 	State     string `json:"state"`
 	Leader    string `json:"leader"`
 	Term      uint64 `json:"term"`
-	// Applied is the index of the last entry its state machine has applied, Last that of the last one in its log.
+	// Applied is the index of the last applied entry. Last is the index of the last entry in the log.
 	Applied uint64 `json:"applied"`
 	Last    uint64 `json:"last"`
-	// Write is what a write to its log takes, typically, and Stalled says that one does not end.
+	// Write is the median duration of a log write. Stalled reports that a write is hanging.
 	Write   time.Duration `json:"write"`
 	Stalled bool          `json:"stalled,omitempty"`
-	NoVote  *NoVote       `json:"no_vote,omitempty"` // nil for a node that votes as ever
-	// Level is the highest that the node's version follows; commit 112726b says nothing, which means 1. Ready is for how long
-	// the node has been ready without a break.
+	NoVote  *NoVote       `json:"no_vote,omitempty"` // nil if the node votes normally
+	// Level is the highest feature level that the node's version supports. The first release (112726b) omits it, which
+	// means 1. Ready is how long the node has been continuously ready.
 	Level fsm.Level     `json:"level,omitempty"`
 	Ready time.Duration `json:"ready,omitempty"`
 }
 
-// Handler serves the node-to-node side: POST /cluster/propose, GET /cluster/read-index, GET /cluster/status, GET
-// /cluster/check-removal?id= and GET /cluster/traces?of=. The caller serves it where only nodes get in (Network.HTTP).
+// Handler returns the node-to-node API: POST /cluster/propose, GET /cluster/read-index, GET /cluster/status, GET
+// /cluster/check-removal?id= and GET /cluster/traces?of=. The caller must serve it on a listener that admits only nodes
+// (Network.HTTP).
 func (c *Cluster) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+pathPropose, c.servePropose)
@@ -45,7 +46,7 @@ func (c *Cluster) Handler() http.Handler {
 	return mux
 }
 
-// Status gives what GET /cluster/status answers.
+// Status returns this node's status, as served by GET /cluster/status.
 func (c *Cluster) Status() Status {
 	leader, _, term := c.Leader()
 	typical, _ := c.store.writes.quantiles()
@@ -60,8 +61,8 @@ func (c *Cluster) Status() Status {
 	}
 }
 
-// servePropose takes a follower's group into the leader's queue. What it refuses it refuses whole, and a group of
-// which a part was committed comes again with the same IDs.
+// servePropose adds a follower's group to the leader's queue. An error applies to the whole group. If part of it was
+// committed, the follower resends it with the same IDs.
 func (c *Cluster) servePropose(w http.ResponseWriter, r *http.Request) {
 	entry, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 2*maxGroupBytes))
 	if err != nil {
@@ -83,8 +84,8 @@ func (c *Cluster) servePropose(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/cbor")
-	w.Header().Set(headerTerm, strconv.FormatUint(c.raft.CurrentTerm(), 10)) // asked after the commit: not an earlier one
-	_, _ = w.Write(fsm.EncodeResults(results))                               // a follower that is gone asks again
+	w.Header().Set(headerTerm, strconv.FormatUint(c.raft.CurrentTerm(), 10)) // read after the commit, so never too low
+	_, _ = w.Write(fsm.EncodeResults(results))                               // the follower retries if the response is lost
 }
 
 func (c *Cluster) proposeForeign(ctx context.Context, commands [][]byte) ([]fsm.Result, error) {
@@ -107,14 +108,14 @@ func (c *Cluster) proposeForeign(ctx context.Context, commands [][]byte) ([]fsm.
 				return nil, o.err
 			}
 			results[i] = o.result
-		case <-ctx.Done(): // the follower has given up, and comes again
-			return nil, unknownOutcome("the follower did not wait for its results")
+		case <-ctx.Done(): // the follower gave up and will retry
+			return nil, unknownOutcome("the follower disconnected before the results were ready")
 		}
 	}
 	return results, nil
 }
 
-// readIndex is the answer to pathReadIndex.
+// readIndex is the response to pathReadIndex.
 type readIndex struct {
 	Index uint64 `json:"index,omitempty"`
 }
@@ -136,7 +137,7 @@ func (c *Cluster) answerRemoval(r *http.Request) (out struct{}, err error) {
 	return out, c.CheckRemoval(r.URL.Query().Get("id"))
 }
 
-// leading is an error that names the leader, unless this node is it.
+// leading returns nil on the leader, and otherwise a NotLeader error that names the leader.
 func (c *Cluster) leading() error {
 	if c.IsLeader() {
 		return nil

@@ -40,7 +40,7 @@ func TestHandlerRefuses(t *testing.T) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 			continue
 		}
-		if c.to == follower && !strings.Contains(a.Error.Message, "node "+leader.id+" does") {
+		if c.to == follower && !strings.Contains(a.Error.Message, "the leader is node "+leader.id) {
 			t.Errorf("%s: it does not say who leads: %s", name, w.Body)
 		}
 	}

@@ -25,7 +25,7 @@ type highWater struct {
 	seen seen
 }
 
-// seen has the last entry, the newest snapshot and the highest term and vote that were stored.
+// seen holds the highest log index, snapshot index, term and vote term that were stored.
 type seen struct{ last, snapshot, term, vote uint64 }
 
 const (
@@ -33,29 +33,29 @@ const (
 	highWaterSize = 4*8 + 4
 )
 
-// openHighWater opens the high-water mark in dir, or makes it; existed tells which.
+// openHighWater opens or creates the high-water mark in dir. existed reports whether there was one.
 func openHighWater(dir string) (w *highWater, existed bool, err error) {
 	if w, existed, err = readHighWater(dir); err != nil {
 		return nil, existed, err
 	}
 	w.file, err = os.OpenFile(filepath.Join(dir, highWaterFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, false, fmt.Errorf("open the Raft witness: %w", err)
+		return nil, false, fmt.Errorf("open the Raft high-water mark: %w", err)
 	}
 	return w, existed, nil
 }
 
-// readHighWater gives the high-water mark in dir, which is not to be updated.
+// readHighWater reads the high-water mark in dir. The result is read-only.
 func readHighWater(dir string) (w *highWater, existed bool, err error) {
 	path := filepath.Join(dir, highWaterFile)
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, false, fmt.Errorf("read the Raft witness: %w", err)
+		return nil, false, fmt.Errorf("read the Raft high-water mark: %w", err)
 	}
 	w = &highWater{}
 	if existed = len(data) > 0; existed {
 		if len(data) != highWaterSize || crc32.Checksum(data[:highWaterSize-4], castagnoli) != binary.BigEndian.Uint32(data[highWaterSize-4:]) {
-			return nil, true, corrupt(path, errors.New("it fails its checksum"))
+			return nil, true, corrupt(path, errors.New("checksum mismatch"))
 		}
 		for i, field := range w.seen.fields() {
 			*field = binary.BigEndian.Uint64(data[8*i:])
@@ -66,7 +66,7 @@ func readHighWater(dir string) (w *highWater, existed bool, err error) {
 
 func (s *seen) fields() [4]*uint64 { return [4]*uint64{&s.last, &s.snapshot, &s.term, &s.vote} }
 
-// update changes the mark and writes it. A store in memory has a nil one, which does nothing.
+// update changes the mark and writes it. It does nothing on a nil mark, which is what an in-memory store has.
 func (w *highWater) update(change func(*seen)) error {
 	if w == nil {
 		return nil

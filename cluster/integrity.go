@@ -14,8 +14,9 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// bolt checks nothing but its two meta pages: a flipped bit elsewhere comes back as data. So every entry carries, in
-// the Extensions that Raft leaves to layers like this one, a checksum over what it is.
+// logSum returns the checksum of an entry. bolt checksums only its two meta pages and returns a flipped bit anywhere
+// else as data. So every entry carries its own checksum in the Extensions field, which Raft reserves for layers like
+// this one.
 func logSum(l *raft.Log) uint32 {
 	var head [17]byte
 	binary.BigEndian.PutUint64(head[:], l.Index)
@@ -24,7 +25,7 @@ func logSum(l *raft.Log) uint32 {
 	return crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, l.Data)
 }
 
-// sealLog gives a copy with the checksum: Raft goes on using the original.
+// sealLog returns a copy of the entry with its checksum set. Raft keeps using the original.
 func sealLog(l *raft.Log) *raft.Log {
 	sealed := *l
 	sealed.Extensions = binary.BigEndian.AppendUint32(nil, logSum(l))
@@ -33,18 +34,19 @@ func sealLog(l *raft.Log) *raft.Log {
 
 func checkLog(index uint64, l *raft.Log) error {
 	if l.Index != index {
-		return fmt.Errorf("it says it is entry %d", l.Index)
+		return fmt.Errorf("the stored entry has the wrong index %d", l.Index)
 	}
 	if len(l.Extensions) != 4 {
-		return errors.New("it has no checksum")
+		return errors.New("checksum is missing")
 	}
 	if got, want := logSum(l), binary.BigEndian.Uint32(l.Extensions); got != want {
-		return fmt.Errorf("its checksum is %08x, not %08x", got, want)
+		return fmt.Errorf("checksum mismatch: got %08x, expected %08x", got, want)
 	}
 	return nil
 }
 
-// sealValue and openValue do the same for the term and the vote; the key counts, so that none stands for another.
+// sealValue appends a checksum to a stored term or vote; openValue verifies it. The checksum covers the key, so that
+// one value cannot be mistaken for another.
 func sealValue(key, value []byte) []byte {
 	sealed := append(make([]byte, 0, len(value)+4), value...)
 	return binary.BigEndian.AppendUint32(sealed, valueSum(key, value))
@@ -52,11 +54,11 @@ func sealValue(key, value []byte) []byte {
 
 func openValue(key, sealed []byte) ([]byte, error) {
 	if len(sealed) < 4 {
-		return nil, fmt.Errorf("the value of %q is cut short", key)
+		return nil, fmt.Errorf("the value of %q is truncated", key)
 	}
 	value := sealed[:len(sealed)-4]
 	if valueSum(key, value) != binary.BigEndian.Uint32(sealed[len(value):]) {
-		return nil, fmt.Errorf("the value of %q fails its checksum", key)
+		return nil, fmt.Errorf("checksum mismatch in the value of %q", key)
 	}
 	return value, nil
 }
@@ -65,8 +67,8 @@ func valueSum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-// corrupt says that stored state is not what was written. The node must not go on with less than it has promised the
-// others, so the way back is to join as a new one.
+// corrupt returns a StateCorrupt error. A node must not continue with less data than it has acknowledged to its peers,
+// so the only recovery is to rejoin as a new node.
 func corrupt(path string, why error) *errs.Error {
 	return errs.New(errs.StateCorrupt, "the Raft state in %s is damaged: %w", path, why).WithHint("%s", recovery)
 }
@@ -74,7 +76,7 @@ func corrupt(path string, why error) *errs.Error {
 const recovery = "move the data directory away, run `kontiki peers remove <id of this node>` on another node, " +
 	"and join again under a new ID"
 
-// storeCode tells a full disk from the rest.
+// storeCode returns DiskFull if err is caused by a full disk or quota, and Unavailable otherwise.
 func storeCode(err error) errs.Code {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return errs.DiskFull
@@ -82,8 +84,8 @@ func storeCode(err error) errs.Code {
 	return errs.Unavailable
 }
 
-// checkLogs reads the whole log and gives its first and last index; both are 0 when it is empty. Up to the given
-// snapshot there may be gaps, where a follower was brought up to date by one.
+// checkLogs verifies the whole log and returns its first and last index, or zeros if it is empty. Gaps are allowed up
+// to the snapshot index, because a follower may have caught up from a snapshot.
 func (g *guard) checkLogs(snapshot uint64) (first, last uint64, err error) {
 	first, err = g.FirstIndex()
 	if err != nil {
@@ -104,7 +106,7 @@ func (g *guard) checkLogs(snapshot uint64) (first, last uint64, err error) {
 			return 0, 0, fmt.Errorf("entry %d: %w", i, err)
 		}
 		if l.Term < term {
-			return 0, 0, fmt.Errorf("entry %d is of term %d, the one before it of %d", i, l.Term, term)
+			return 0, 0, fmt.Errorf("entry %d has term %d, but the previous entry has term %d", i, l.Term, term)
 		}
 		term = l.Term
 	}

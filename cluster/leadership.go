@@ -8,13 +8,14 @@ import (
 	"kontiki/errs"
 )
 
-// Run carries out the leader's role whenever this node leads, until ctx is done or the cluster stops: it passes the
-// barrier, so that everything earlier leaders committed is applied here, and calls role with a context that ends when
-// the leadership does. It waits for role to return before it looks at anything else: there are never two roles at
-// once on a node. A role that returns early is not called again in that term. Run gives ctx's error, or nil when the
-// cluster stopped. It must be called once only: Raft tells one listener.
+// Run calls role whenever this node becomes the leader, until ctx is done or the cluster stops. It first commits a
+// barrier, so that all entries from earlier terms are applied. The context passed to role is canceled when leadership
+// is lost. Run waits for role to return, so calls never overlap. If role returns early, it is not called again in that
+// term.
+//
+// Run returns ctx's error, or nil if the cluster stopped. Call it only once: Raft notifies a single listener.
 func (c *Cluster) Run(ctx context.Context, role func(ctx context.Context, term uint64)) error {
-	lead := c.IsLeader() // a node that led before Run was called may have said so already
+	lead := c.IsLeader() // the notification may have been sent before Run was called
 	for {
 		if lead {
 			lead = c.lead(ctx, role)
@@ -30,10 +31,10 @@ func (c *Cluster) Run(ctx context.Context, role func(ctx context.Context, term u
 	}
 }
 
-// lead runs the role for one term and says whether there is another one to lead already: Raft keeps only the latest
-// change, so gained while leading means lost and gained.
+// lead runs role for one term and reports whether this node already leads a later term. Raft keeps only the latest
+// notification, so "gained" while leading means that leadership was lost and regained.
 func (c *Cluster) lead(ctx context.Context, role func(ctx context.Context, term uint64)) (again bool) {
-	select { // what is there is from before; what comes from here on ends this term
+	select { // discard a stale notification; any later one ends this term
 	case <-c.raft.LeaderCh():
 	default:
 	}
@@ -47,7 +48,7 @@ func (c *Cluster) lead(ctx context.Context, role func(ctx context.Context, term 
 	go func() {
 		defer close(done)
 		if c.settleIn(inner, term) {
-			c.log.Info("leading", "term", term)
+			c.log.Info("gained leadership", "term", term)
 			role(inner, term)
 		}
 	}()
@@ -58,11 +59,11 @@ func (c *Cluster) lead(ctx context.Context, role func(ctx context.Context, term 
 	}
 	cancel()
 	<-done
-	c.log.Info("leading no more", "term", term)
+	c.log.Info("lost leadership", "term", term)
 	return again
 }
 
-// settleIn passes the barrier; false says that the term is over.
+// awaitBarrier commits a barrier, retrying as needed. It returns false if the term has ended.
 func (c *Cluster) settleIn(ctx context.Context, term uint64) bool {
 	for ctx.Err() == nil {
 		if err := c.barrier(ctx, term); err == nil {
@@ -74,43 +75,43 @@ func (c *Cluster) settleIn(ctx context.Context, term uint64) bool {
 	return false
 }
 
-// handOverTries is how often a leader offers the leadership: Raft gives the others no more than Timing.Election to take it, which
-// is short for a machine that is busy.
+// handOverTries is the number of attempts to transfer leadership. Raft allows only Timing.Election for each, which is
+// short on a busy machine.
 const handOverTries = 5
 
-// TransferLeadership hands the leadership to the voter that is furthest along and waits until it has it. It is no
-// error when this node does not lead. When nobody can take it the error is of code Unavailable.
+// TransferLeadership transfers leadership to the most up-to-date voter and waits for the transfer. It returns nil if
+// this node is not the leader, and an Unavailable error if no voter can take over.
 func (c *Cluster) TransferLeadership(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.life.ctx, cancel)() // Raft that has stopped, such as for its disk, may take the offer and never answer
+	defer context.AfterFunc(c.life.ctx, cancel)() // a stopped Raft (after a disk failure, say) may accept the request and never resolve it
 	for range handOverTries {
 		if !c.IsLeader() {
 			return nil
 		}
 		if reachable, _ := c.voters(); reachable < 2 {
-			return errs.New(errs.Unavailable, "no other voter can take the leadership")
+			return errs.New(errs.Unavailable, "no other voter is available to become the leader")
 		}
 		err = c.await(ctx, c.raft.LeadershipTransfer())
 		if err == nil || c.raft.State() != raft.Leader {
 			return nil
 		}
 		_, _, changed := c.view.look()
-		c.pause(ctx, changed, c.timing().Election) // an offer that was not taken in time is under way a little longer
+		c.pause(ctx, changed, c.timing().Election) // a transfer that timed out may still complete
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	return errs.New(errs.Unavailable, "hand over the leadership: %w", err).WithHint("try again")
+	return errs.New(errs.Unavailable, "transfer leadership: %w", err).WithHint("try again")
 }
 
-// giveWay is called after a write that stalled: the next will, too.
+// stepDown transfers leadership after a stalled write, because the next write is likely to stall too.
 func (c *Cluster) giveWay() {
 	c.spawn(func() {
 		ctx, cancel := context.WithTimeout(c.life.ctx, c.timing().Hold)
 		defer cancel()
 		if err := c.TransferLeadership(ctx); err != nil {
-			c.log.Warn("the disk is slow and nobody can take the leadership", "path", c.store.path, "err", err)
+			c.log.Warn("the disk is slow, but leadership could not be transferred", "path", c.store.path, "err", err)
 		}
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// allowed refuses what takes a higher level than the cluster's, and names the members that still run an earlier version. This
-// node may be behind: it looks again once it has what was committed before the question.
+// allowed returns an error if needs is above the cluster's level. The error names the members that still run an older
+// version. This node may be lagging, so it catches up with the leader and checks again before it fails.
 func (c *Cluster) allowed(ctx context.Context, needs fsm.Level) error {
 	if needs <= c.cfg.Machine.Level() {
 		return nil
@@ -35,7 +35,8 @@ func (c *Cluster) allowed(ctx context.Context, needs fsm.Level) error {
 	return fsm.UpgradePending(needs, has, waiting)
 }
 
-// Statuses asks members for their status, all at once and for Timing.Try at most; one that does not answer has none.
+// Statuses requests the status of the members concurrently and waits at most Timing.Try. The result is keyed by ID,
+// with nil for a member that did not respond.
 func (c *Cluster) Statuses(ctx context.Context, members []Member) map[string]*Status {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()

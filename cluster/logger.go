@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger gives Raft a logger that ends in ours. Raft calls routine things of a distributed system errors (a peer
-// that does not answer), so its levels count one lower here.
+// raftLogger returns a logger for Raft that writes to log. Raft logs routine events, such as an unreachable peer, as
+// errors, so each level is lowered by one.
 func raftLogger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 	l.RegisterSink(slogSink{log})

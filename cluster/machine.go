@@ -12,18 +12,19 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// machine puts a StateMachine behind Raft's interface. Recall applies entries to it too, ahead of Raft.
+// machine adapts a StateMachine to raft.FSM. Recall also applies entries through it, ahead of Raft.
 type machine struct {
 	sm      StateMachine
 	backlog *backlog
-	mark    *mark // nil without a disk
+	mark    *mark // nil for an in-memory store
 
 	mu    sync.Mutex // held while an entry is applied or a snapshot restored
-	given uint64     // up to where Raft has had it go
+	given uint64     // the last index that Raft applied or restored
 }
 
-// Apply implements raft.FSM; the response is a []fsm.Result. What Recall has applied is not applied again: nobody waits for
-// the results of an entry from before this start. A fault at its point is a node that misses an entry.
+// Apply implements raft.FSM and returns a []fsm.Result. It skips entries that Recall has already applied; they predate
+// this process, so no caller is waiting for their results. A fault at its fault point simulates a node that misses an
+// entry.
 func (m *machine) Apply(l *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -37,13 +38,13 @@ func (m *machine) Apply(l *raft.Log) any {
 	return results
 }
 
-// Snapshot implements raft.FSM. Raft calls a snapshot by the index that it has had applied, so there is none of a state that
-// is ahead of that.
+// Snapshot implements raft.FSM. Raft labels a snapshot with the last index that it applied, so Snapshot fails while
+// Recall has moved the state past that index.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.sm.Applied() > m.given {
-		return nil, errors.New("the state is ahead of what a leader has confirmed since the start: the next snapshot will do")
+		return nil, errors.New("the locally replayed state is ahead of the confirmed commit index; the snapshot is postponed")
 	}
 	entries, bytes := m.backlog.mark()
 	return snapshot{m.sm.Snapshot(), func(size int64, took time.Duration) { m.backlog.covered(entries, bytes, size, took) }}, nil
@@ -62,7 +63,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// snapshot is a moment of the state machine, which Raft writes out beside Apply. Raft closes or cancels the sink.
+// snapshot is a point-in-time state that Raft writes out concurrently with Apply. Raft closes or cancels the sink.
 type snapshot struct {
 	state   io.WriterTo
 	written func(size int64, took time.Duration)

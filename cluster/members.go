@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	// maxVoters is how many nodes vote; each write waits for more than half of them.
+	// maxVoters is the maximum number of voters. Each write waits for a majority of them.
 	maxVoters = 5
 	// caughtUp is how many entries a node may be behind and still become a voter.
 	caughtUp = 100
 )
 
-// DesiredMember is a node that belongs to the cluster, whatever Raft's configuration says so far.
+// DesiredMember is a node that should be a member, whether or not it is in the Raft configuration yet.
 type DesiredMember struct {
 	ID, Addr string
-	Leaving  bool // it stays, and votes no more: it is about to be wanted no more, or its state is not the others'
+	Leaving  bool // keep it as a non-voter: it is about to be removed, or its state has diverged
 }
 
-// ManageMembers brings the configuration to what desired gives, one change at a time, until ctx is done. It is part
-// of the leader's role. Each pass looks at what is there and takes the next step, so a new leader just goes on. It
-// looks again when desired gives something else, for which it is asked whenever changed's channel is closed, and from time
-// to time, because nodes come and go by themselves.
+// ManageMembers reconciles the Raft configuration with the result of desired, one change at a time, until ctx is done.
+// Run it on the leader. Each pass decides from the current state alone, so a new leader simply continues. It calls
+// desired whenever the channel returned by changed is closed, and starts a pass if the result differs. It also starts
+// one periodically, because nodes fail and recover on their own.
 func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMember, changed func() <-chan struct{}) {
 	reported := ""
 	for ctx.Err() == nil {
@@ -39,20 +39,20 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 		if err == nil && step.kind != stepNone {
 			c.log.Info("membership changed", "step", step.kind, "member", step.member.ID)
 			reported = ""
-			if step.kind != stepTransfer { // after that one the role is about to end: until it does, each look would show the same
+			if step.kind != stepTransfer { // after a transfer this loop is about to be canceled; until then every pass would repeat it
 				continue
 			}
 		}
 		if text := step.String(); (err != nil || step.why != "") && text != reported && ctx.Err() == nil {
-			reported = text // the same obstacle is told once
-			c.log.Warn("membership change waits", "step", step.kind, "member", step.member.ID, "why", step.why, "err", err)
+			reported = text // log each reason only once
+			c.log.Warn("membership change is blocked", "step", step.kind, "member", step.member.ID, "why", step.why, "err", err)
 		}
 		c.idle(ctx, changed, func() bool { return !slices.Equal(desired(), s.desired) })
 	}
 }
 
-// idle waits until a change makes news true, for Timing.Try at most: most changes are none of the members, and each look asks
-// those that do not vote.
+// idle waits until news returns true after a change, or for at most Timing.Try. It filters changes because most do not
+// affect the membership, and each pass sends a request to every non-voter.
 func (c *Cluster) idle(ctx context.Context, changed func() <-chan struct{}, news func() bool) {
 	timer := time.NewTimer(c.cfg.Timing.Try)
 	defer timer.Stop()
@@ -71,14 +71,14 @@ func (c *Cluster) idle(ctx context.Context, changed func() <-chan struct{}, news
 	}
 }
 
-// survey is what a membership decision is made from.
+// survey is the input of a membership decision.
 type survey struct {
 	self    string
 	members []Member
 	desired []DesiredMember
-	silent  map[string]time.Duration // of other members, time out of contact
-	lost    time.Duration            // from when on a voter is given up
-	// behind is how far nodes that are no voters are behind, by ID; one that does not answer is not in it.
+	silent  map[string]time.Duration // how long each other member has been unreachable
+	lost    time.Duration            // how long a voter may be unreachable before it is replaced
+	// behind is the number of entries that each non-voter lags, by ID. Nodes that did not respond are absent.
 	behind map[string]uint64
 }
 
@@ -93,18 +93,18 @@ const (
 	stepTransfer stepKind = "transfer"
 )
 
-// step is one change; why says what keeps one from being made.
+// step is one membership change. If the change is blocked, why is the reason.
 type step struct {
 	kind   stepKind
 	member Member
 	why    string
 }
 
-// String gives the step as a line of a log.
+// String formats the step for logging.
 func (s step) String() string { return string(s.kind) + " " + s.member.ID + " " + s.why }
 
-// nextStep decides. It is a pure function; of several possible steps it takes the one that makes the group safer
-// first: more voters before fewer.
+// nextStep returns the next membership change. It is a pure function. It prefers changes that make the group safer: it
+// adds voters before it removes any.
 func nextStep(s survey) step {
 	for _, choose := range []func(survey) (step, bool){addStep, promoteStep, replaceStep, leaveStep, removeStep, stayStep} {
 		if st, ok := choose(s); ok {
@@ -114,7 +114,8 @@ func nextStep(s survey) step {
 	return step{kind: stepNone}
 }
 
-// addStep adds, as a non-voter, a node that is wanted and answers; a voter would count before it could vote.
+// addStep adds a desired, reachable node as a non-voter. As a voter it would count towards the quorum before it could
+// vote.
 func addStep(s survey) (step, bool) {
 	for _, d := range s.desired {
 		_, answers := s.behind[d.ID]
@@ -132,8 +133,8 @@ func promoteStep(s survey) (step, bool) {
 	return step{}, false
 }
 
-// replaceStep makes room for a non-voter that could vote, where all places are taken and one voter has been away for
-// long. It stays a member, and votes again when there is room.
+// replaceStep demotes a voter that has been unreachable for a long time, if all voter slots are taken and a non-voter
+// is ready to replace it. The demoted node remains a member and is promoted again when a slot is free.
 func replaceStep(s survey) (step, bool) {
 	if _, ok := s.successor(); !ok {
 		return step{}, false
@@ -146,7 +147,7 @@ func replaceStep(s survey) (step, bool) {
 	return step{}, false
 }
 
-// successor gives the non-voter that is wanted and furthest along, if one is near enough to vote.
+// successor returns the most up-to-date desired non-voter, if one has caught up enough to vote.
 func (s survey) successor() (Member, bool) {
 	var able []Member
 	for _, m := range s.members {
@@ -171,8 +172,8 @@ func (s survey) leaves(id string) bool {
 	return slices.ContainsFunc(s.desired, func(d DesiredMember) bool { return d.ID == id && d.Leaving })
 }
 
-// leaveStep takes the vote of a member that leaves, while it is there: of two voters the one that stays could never do that
-// alone, and could not lead without the other's vote.
+// leaveStep demotes a leaving member while it is still reachable. With two voters, the remaining one could neither
+// commit that change alone nor be elected without the other's vote.
 func leaveStep(s survey) (step, bool) {
 	for _, m := range s.voters() {
 		switch {
@@ -186,7 +187,7 @@ func leaveStep(s survey) (step, bool) {
 	return step{}, false
 }
 
-// removeStep removes a member that is wanted no more. An empty list of desired members is never taken for a wish.
+// removeStep removes a member that is no longer desired. An empty list of desired members never removes anything.
 func removeStep(s survey) (step, bool) {
 	if len(s.desired) == 0 {
 		return step{}, false
@@ -195,7 +196,7 @@ func removeStep(s survey) (step, bool) {
 		switch {
 		case s.wants(m.ID):
 		case !s.keepsQuorumWithout(m.ID):
-			return step{kind: stepNone, member: m, why: "the group would lose its majority"}, true
+			return step{kind: stepNone, member: m, why: "the cluster would lose quorum"}, true
 		case m.ID == s.self:
 			return step{kind: stepTransfer, member: m}, true
 		default:
@@ -205,11 +206,12 @@ func removeStep(s survey) (step, bool) {
 	return step{}, false
 }
 
-// stayStep says why a member that leaves keeps its vote: its removal waits for that, and so does who asked for it.
+// stayStep reports why a leaving member is still a voter. Its removal, and the user who requested it, wait for the
+// demotion.
 func stayStep(s survey) (step, bool) {
 	for _, m := range s.voters() {
-		if s.leaves(m.ID) { // or leaveStep had taken it
-			return step{kind: stepNone, member: m, why: "it is to vote no more, and the group would lose its majority without its vote"}, true
+		if s.leaves(m.ID) { // otherwise leaveStep would have demoted it
+			return step{kind: stepNone, member: m, why: "cannot demote this voter: the cluster would lose quorum"}, true
 		}
 	}
 	return step{}, false
@@ -219,7 +221,7 @@ func (s survey) voters() []Member {
 	return slices.DeleteFunc(slices.Clone(s.members), func(m Member) bool { return !m.Voter })
 }
 
-// keepsQuorumWithout reports whether the voters that answer are a majority of those that are left.
+// keepsQuorumWithout reports whether the reachable voters still form a quorum without the given member.
 func (s survey) keepsQuorumWithout(id string) bool {
 	left, answer := 0, 0
 	for _, m := range s.voters() {
@@ -252,15 +254,15 @@ func (c *Cluster) survey(ctx context.Context, desired []DesiredMember) survey {
 	return s
 }
 
-// dialBack asks a node at the address it gave how far it is: one that cannot be reached must not become a member, for
-// a group of one would lose its majority to it.
+// dialBack contacts a node at its advertised address and returns how far it lags. An unreachable node must not become a
+// member, because a single-node cluster could lose quorum.
 func (c *Cluster) dialBack(ctx context.Context, d DesiredMember) (behind uint64, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()
 	var status Status
 	err := c.ask(ctx, Member{ID: d.ID, Addr: d.Addr}, pathStatus, &status)
 	if err != nil || status.NodeID != d.ID || status.ClusterID != c.cfg.ClusterID {
-		c.log.Debug("a node does not answer where it should", "member", d.ID, "addr", d.Addr, "err", err)
+		c.log.Debug("node is unreachable at its advertised address", "member", d.ID, "addr", d.Addr, "err", err)
 		return 0, false
 	}
 	if mine := c.cfg.Machine.Applied(); mine > status.Applied {
@@ -269,8 +271,8 @@ func (c *Cluster) dialBack(ctx context.Context, d DesiredMember) (behind uint64,
 	return behind, true
 }
 
-// take carries a step out and waits until it is committed. The barrier after it lets a snapshot be taken: Raft
-// refuses one as long as the last thing in the log is a change of the configuration.
+// take performs a step and waits until it is committed. The barrier that follows makes snapshots possible again: Raft
+// refuses to take one while the last log entry is a configuration change.
 func (c *Cluster) take(ctx context.Context, s step) error {
 	if s.kind == stepNone {
 		return nil
@@ -302,7 +304,8 @@ func (c *Cluster) take(ctx context.Context, s step) error {
 	return wrap("change the membership", err)
 }
 
-// voters counts, on the leader, the voters that answer, itself among them, and all of them.
+// voters returns the number of reachable voters, including this node, and the total. It is meaningful only on the
+// leader.
 func (c *Cluster) voters() (reachable, all int) {
 	silent := c.silences()
 	for _, m := range c.Members() {
@@ -316,9 +319,9 @@ func (c *Cluster) voters() (reachable, all int) {
 	return reachable, all
 }
 
-// CheckRemoval says whether a member can be removed: the error is of code QuorumLoss when the voters that are left
-// and answer would be no majority. Any node can be asked; only the leader knows who answers, so the others ask it. What
-// is no member takes no vote along: a node that has joined and never started is none yet.
+// CheckRemoval checks whether a member can be removed. It returns a QuorumLoss error if the remaining reachable voters
+// would not form a quorum. It can be called on any node; followers ask the leader, which alone knows who is reachable.
+// It returns nil for a non-member, such as a node that has joined but never started.
 func (c *Cluster) CheckRemoval(id string) error {
 	if !slices.ContainsFunc(c.Members(), func(m Member) bool { return m.ID == id }) {
 		return nil
@@ -330,8 +333,8 @@ func (c *Cluster) CheckRemoval(id string) error {
 	if s.keepsQuorumWithout(id) {
 		return nil
 	}
-	return errs.New(errs.QuorumLoss, "without node %s the cluster would lose its majority", id).WithField("id").
-		WithHint("bring back the nodes that do not answer, or add one, first: see `kontiki peers`")
+	return errs.New(errs.QuorumLoss, "removing node %s would make the cluster lose quorum", id).WithField("id").
+		WithHint("first restart the unreachable nodes or add a node; see `kontiki peers`")
 }
 
 func (c *Cluster) askRemoval(id string) error {

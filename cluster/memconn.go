@@ -14,8 +14,8 @@ type memoryConn struct {
 	in, out *memoryStream
 }
 
-// memoryStream is one direction. What is written waits here until the network lets the reader have it; there is no
-// limit to it, since every user of the network has deadlines and gives a silent connection up.
+// memoryStream is one direction of a connection. It buffers writes until the network delivers them. The buffer is
+// unbounded, because every user of the network has deadlines and abandons an unresponsive connection.
 type memoryStream struct {
 	net      *MemoryNetwork
 	from, to *MemoryNode
@@ -26,9 +26,9 @@ type memoryStream struct {
 	heldEnd    bool          // closed while the writer is paused
 	ended      bool          // the writer has closed: the reader sees it after the data
 	broken     bool          // the reader has closed
-	deadline   time.Time     // of reads
+	deadline   time.Time     // read deadline
 	changed    chan struct{} // closed and replaced when one of these changes
-	writeLimit time.Time     // writes fail after it; they never wait
+	writeLimit time.Time     // write deadline; writes never block
 }
 
 func newMemoryConns(a, b *MemoryNode) (*memoryConn, *memoryConn) {
@@ -47,8 +47,8 @@ func (s *memoryStream) update(change func()) {
 	s.changed = make(chan struct{})
 }
 
-// Read implements net.Conn. A paused reader gets nothing, not even the end of its time; once it is continued, what has
-// arrived comes first.
+// Read implements net.Conn. A paused reader gets no data and no timeout. Once it is resumed, buffered data takes
+// precedence over the deadline.
 func (c *memoryConn) Read(p []byte) (int, error) {
 	s, held := c.in, false
 	for len(p) > 0 {
@@ -81,8 +81,8 @@ func (c *memoryConn) Read(p []byte) (int, error) {
 	return 0, nil
 }
 
-// release lets go what was written while the writer was paused, and the end of it, when it is no more. A writer that
-// was killed in its pause never sent anything.
+// release delivers the data and the close that were held while the writer was paused, once it has resumed. If the
+// writer was killed while paused, the held data is dropped.
 func (s *memoryStream) release() {
 	paused, _ := s.from.pausing()
 	s.mu.Lock()

@@ -11,24 +11,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MemoryNetwork connects any number of nodes inside one process, with the habits of TCP: while a direction between
-// two nodes is cut nothing that way arrives, neither data nor the end of a connection, and what was sent arrives when
-// it heals. It is meant for tests, in testing/synctest bubbles too: nothing in it uses real sockets or time.
+// MemoryNetwork connects nodes within one process and behaves like TCP: while a direction is cut, neither data nor a
+// close is delivered, and both arrive once it heals. It is for tests. It uses no real sockets or time, so it also works
+// in testing/synctest bubbles.
 type MemoryNetwork struct {
 	mu      sync.Mutex
-	nodes   map[string]*MemoryNode // by ID, which is the address too
+	nodes   map[string]*MemoryNode // by ID, which is also the address
 	cut     map[[2]string]bool     // from, to
 	paused  map[string]bool        // nodes
 	changed chan struct{}          // closed and replaced when one of these changes
 }
 
-// NewMemoryNetwork makes a network without nodes.
+// NewMemoryNetwork returns an empty network.
 func NewMemoryNetwork() *MemoryNetwork {
 	return &MemoryNetwork{nodes: map[string]*MemoryNode{}, cut: map[[2]string]bool{}, paused: map[string]bool{}, changed: make(chan struct{})}
 }
 
-// Node gives a node its place in the network; its address is its ID. A node that was closed takes its place again by
-// another call.
+// Node adds a node to the network, with its ID as its address. Call it again to restart a closed node.
 func (m *MemoryNetwork) Node(id string) *MemoryNode {
 	n := &MemoryNode{id: id, net: m, http: newAcceptQueue(streamAddr(id)), open: map[*memoryConn]struct{}{}}
 	n.raft = &memoryRaft{acceptQueue: newAcceptQueue(streamAddr(serverAddress(id, id))), node: n}
@@ -40,10 +39,10 @@ func (m *MemoryNetwork) Node(id string) *MemoryNode {
 	return n
 }
 
-// Cut stops everything from one node to another, in that direction only.
+// Cut blocks all traffic from one node to another, in that direction only.
 func (m *MemoryNetwork) Cut(from, to string) { m.update(func() { m.cut[[2]string{from, to}] = true }) }
 
-// Isolate cuts a node off from all others, both ways.
+// Isolate blocks all traffic to and from a node.
 func (m *MemoryNetwork) Isolate(id string) {
 	m.update(func() {
 		for other := range m.nodes {
@@ -54,7 +53,7 @@ func (m *MemoryNetwork) Isolate(id string) {
 	})
 }
 
-// Partition cuts the given nodes, which go on reaching each other, off from all others.
+// Partition separates the given nodes from all others. They can still reach each other.
 func (m *MemoryNetwork) Partition(ids ...string) {
 	inside := map[string]bool{}
 	for _, id := range ids {
@@ -71,7 +70,7 @@ func (m *MemoryNetwork) Partition(ids ...string) {
 	})
 }
 
-// Heal ends every cut.
+// Heal removes all cuts.
 func (m *MemoryNetwork) Heal() { m.update(func() { clear(m.cut) }) }
 
 func (m *MemoryNetwork) update(change func()) {
@@ -82,7 +81,7 @@ func (m *MemoryNetwork) update(change func()) {
 	m.changed = make(chan struct{})
 }
 
-// reach says whether from reaches to, and what to wait for when it does not.
+// reach reports whether from can reach to, and returns a channel that is closed at the next change.
 func (m *MemoryNetwork) reach(from, to string) (ok bool, changed <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -104,7 +103,7 @@ type MemoryNode struct {
 	shut bool
 }
 
-// Addr gives the node's ID.
+// Addr returns the node's ID.
 func (n *MemoryNode) Addr() string { return n.id }
 
 // Raft implements Network.
@@ -116,10 +115,10 @@ func (n *MemoryNode) HTTP() net.Listener { return n.http }
 // Client implements Network.
 func (n *MemoryNode) Client() *http.Client { return &http.Client{Transport: n.client} }
 
-// Close implements Network: every connection breaks.
+// Close implements Network. It closes all of the node's connections.
 func (n *MemoryNode) Close() error {
 	n.cancel()
-	n.net.update(func() {}) // who waits for a paused node hears of its end
+	n.net.update(func() {}) // wake goroutines that wait for this node to resume
 	n.mu.Lock()
 	n.shut = true
 	open := n.open
@@ -132,7 +131,7 @@ func (n *MemoryNode) Close() error {
 	return nil
 }
 
-// dial goes through when there is a way there and back, as a handshake needs, and the node itself is not paused.
+// dial connects once both directions are open, as a handshake requires, and this node is not paused.
 func (n *MemoryNode) dial(ctx context.Context, addr, proto string) (net.Conn, error) {
 	for {
 		there, changed := n.net.reach(n.id, addr)
@@ -197,5 +196,5 @@ func (r *memoryRaft) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 	return r.node.dial(ctx, addr, ProtoRaft)
 }
 
-// Close implements net.Listener and breaks the node's connections, as a process that ends does.
+// Close implements net.Listener. It closes all of the node's connections, as if its process had exited.
 func (r *memoryRaft) Close() error { return r.node.Close() }

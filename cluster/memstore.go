@@ -10,23 +10,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MemoryStore keeps a node's log, term, vote and snapshots in memory. A Cluster that is killed and opened again on the
-// same MemoryStore finds what it had stored, as after kill -9 of a process with a disk.
+// MemoryStore keeps a node's log, term, vote and snapshots in memory. A Cluster that is killed and reopened on the same
+// MemoryStore finds its stored state, as it would on disk after kill -9.
 type MemoryStore struct {
 	log       memoryLog
 	snapshots *memorySnapshots
 }
 
-// NewMemoryStore makes an empty one.
+// NewMemoryStore returns an empty store.
 func NewMemoryStore() *MemoryStore {
 	return &MemoryStore{log: memoryLog{raft.NewInmemStore()}, snapshots: &memorySnapshots{}}
 }
 
-// memoryLog is raft's own log in memory.
+// memoryLog wraps Raft's in-memory log store.
 type memoryLog struct{ *raft.InmemStore }
 
-// DeleteRange implements raft.LogStore. Raft asks from 0 on for an emptied log; raft.InmemStore would take its last index
-// to be the one before that from then on, and the next deletion would never end.
+// DeleteRange implements raft.LogStore. For an empty log Raft passes first == 0. That would underflow the last index of
+// raft.InmemStore, and the next deletion would never finish.
 func (l memoryLog) DeleteRange(first, last uint64) error {
 	return l.InmemStore.DeleteRange(max(first, 1), last)
 }
@@ -35,14 +35,14 @@ func (m *MemoryStore) stores() stores {
 	return stores{log: m.log, stable: m.log, snapshots: m.snapshots, path: "memory", close: func() error { return nil }}
 }
 
-// memorySnapshots is a raft.SnapshotStore that shows a snapshot only once it is whole.
+// memorySnapshots is a raft.SnapshotStore that lists a snapshot only once it is complete.
 type memorySnapshots struct {
 	mu     sync.Mutex
 	newest *memorySink
 	made   int
 }
 
-// memorySink is a snapshot being written, and afterwards the snapshot.
+// memorySink receives a snapshot and holds it once it is complete.
 type memorySink struct {
 	bytes.Buffer
 	meta  raft.SnapshotMeta
@@ -77,7 +77,7 @@ func (m *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.newest == nil || m.newest.meta.ID != id {
-		return nil, nil, fmt.Errorf("there is no snapshot %s", id)
+		return nil, nil, fmt.Errorf("snapshot %s not found", id)
 	}
 	meta := m.newest.meta
 	return &meta, io.NopCloser(bytes.NewReader(slices.Clone(m.newest.Bytes()))), nil

@@ -8,18 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Network is how a node reaches its peers: Raft's own connections and HTTP between nodes, both on one address.
-// Port is the real one, MemoryNode the simulated.
+// Network connects a node to its peers. It carries Raft and node-to-node HTTP on one address. Port is the real
+// implementation and MemoryNode the simulated one.
 type Network interface {
-	// Addr gives the address peers dial, as host:port.
+	// Addr returns the host:port that peers dial.
 	Addr() string
-	// Raft gives the streams Raft speaks on. Closing it closes every Raft connection, not the HTTP ones.
+	// Raft returns the stream layer for Raft. Closing it closes all Raft connections, but not the HTTP ones.
 	Raft() raft.StreamLayer
-	// HTTP gives the listener of the node-to-node HTTP, for the caller to serve.
+	// HTTP returns the listener for node-to-node HTTP, which the caller serves.
 	HTTP() net.Listener
-	// Client reaches peers at the addresses PeerURL makes, and refuses any other node than the one that was named.
+	// Client returns a client for URLs built by PeerURL. It rejects any node other than the one in the URL.
 	Client() *http.Client
-	// Close ends everything.
+	// Close shuts down the network.
 	Close() error
 }
 
@@ -28,7 +28,8 @@ var (
 	_ Network = (*MemoryNode)(nil)
 )
 
-// PeerURL gives the address of a path on a peer for Network.Client. An empty nodeID means whichever node is there.
+// PeerURL returns the URL of a path on a peer, for use with Network.Client. An empty nodeID accepts any node at that
+// address.
 func PeerURL(nodeID, addr, path string) string {
 	if nodeID == "" {
 		return "https://" + addr + path
@@ -36,8 +37,8 @@ func PeerURL(nodeID, addr, path string) string {
 	return "https://" + nodeID + "@" + addr + path
 }
 
-// Raft dials by address alone, but a connection must reach the node that was meant, not whoever lives at its address
-// today. So the address Raft stores is <node ID>@<host:port>.
+// serverAddress returns the address that Raft stores: <node ID>@<host:port>. Raft dials by address only, and the ID
+// ensures that a connection reaches the intended node even if another node now has that address.
 func serverAddress(id, addr string) raft.ServerAddress { return raft.ServerAddress(id + "@" + addr) }
 
 func splitAddress(a raft.ServerAddress) (id, addr string) {

@@ -10,21 +10,22 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// noticeAfter is how long the leader waits, once a follower has stored entries, whether a further entry will say that they
-// are committed.
+// notifyDelay is how long the leader waits before it sends a commit notification, in case a new entry carries the
+// commit index instead.
 const noticeAfter = time.Millisecond
 
-// notices tells followers that what they have stored is committed when no further entry does. Raft itself would say so only
-// every Timing.Commit: that often enough for who waits for it would cost an idle leader more than all the rest. A notice is a
-// request without entries that Raft might have sent as well: the follower's latest one, with the commit index of now.
+// commitNotifier sends followers the new commit index when no further entry carries it. Raft itself does so only every
+// Timing.Commit, and an interval short enough for waiting readers would dominate an idle leader's CPU use. A
+// notification is an empty AppendEntries request that Raft could have sent itself: the follower's latest request with
+// the current commit index.
 type notices struct {
 	mu        sync.Mutex
 	followers map[raft.ServerID]*noticed
-	stored    chan struct{} // holds one value when a follower has stored what it does not know to be committed
-	entry     atomic.Bool   // a further entry is on its way into the log, and will tell
+	stored    chan struct{} // signaled when a follower has entries that it does not know are committed
+	entry     atomic.Bool   // a new entry is being appended and will carry the commit index
 }
 
-// follows says that an entry is on its way; done says that it is committed, or will not be.
+// follows records that a new entry is being appended. Call done once it is committed or has failed.
 func (n *notices) follows() (done func()) {
 	n.entry.Store(true)
 	return func() {
@@ -40,19 +41,19 @@ func (n *notices) wake() {
 	}
 }
 
-// noticed is what a follower has answered last.
+// followerCommit tracks what a follower last acknowledged.
 type noticed struct {
 	target raft.ServerAddress
-	last   *raft.AppendEntriesRequest // where its log agrees with the leader's, in the form of a request without entries
-	told   uint64                     // how far it knows the log to be committed
-	busy   bool                       // a notice is on its way
+	last   *raft.AppendEntriesRequest // an empty request at the position where its log matches the leader's
+	told   uint64                     // the commit index that it knows
+	busy   bool                       // a notification is in flight
 }
 
 func newNotices() *notices {
 	return &notices{followers: map[raft.ServerID]*noticed{}, stored: make(chan struct{}, 1)}
 }
 
-// taken notes that a follower has taken a request of Raft's.
+// taken records that a follower accepted an AppendEntries request from Raft.
 func (n *notices) taken(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest) {
 	last := after(args)
 	told := min(args.LeaderCommitIndex, last.PrevLogEntry)
@@ -69,15 +70,15 @@ func (n *notices) taken(id raft.ServerID, target raft.ServerAddress, args *raft.
 	}
 }
 
-// notice is one that is due.
+// commitNotice is a commit notification to send.
 type notice struct {
 	to     raft.ServerID
 	target raft.ServerAddress
 	args   *raft.AppendEntriesRequest
 }
 
-// due gives the notices to send when the leader of a term has a log that ends at last and is committed up to commit. wait says
-// that there will be more to tell in a moment.
+// due returns the notifications to send, given the leader's term, last index and commit index. wait reports that more
+// will be due shortly.
 func (n *notices) due(term, last, commit uint64) (due []notice, wait bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -86,7 +87,7 @@ func (n *notices) due(term, last, commit uint64) (due []notice, wait bool) {
 		switch {
 		case f.last.Term != term:
 			delete(n.followers, id)
-		case has < last || f.told >= has: // the next entry tells it, or there is nothing to tell
+		case has < last || f.told >= has: // the next entry carries the commit index, or the follower already knows it
 		case f.busy || commit <= f.told:
 			wait = true
 		default:
@@ -99,7 +100,7 @@ func (n *notices) due(term, last, commit uint64) (due []notice, wait bool) {
 	return due, wait
 }
 
-// sent notes what came of a notice. After an error Raft's own next request tells.
+// sent records the result of a notification. After an error, Raft's next request carries the commit index.
 func (n *notices) sent(what notice, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -112,7 +113,7 @@ func (n *notices) sent(what notice, err error) {
 	}
 }
 
-// giveNotice tells followers what is committed, as long as the cluster lives.
+// runCommitNotifier sends commit notifications until the cluster stops.
 func (c *Cluster) giveNotice() {
 	for {
 		select {
@@ -145,7 +146,8 @@ func (c *Cluster) logPosition() (term, last, commit uint64) {
 	return c.raft.CurrentTerm(), last, commit
 }
 
-// give sends a notice. What the follower answers is for Raft to find out by itself.
+// sendNotice sends a commit notification. It ignores the response; Raft learns the follower's state from its own
+// requests.
 func (t *transport) give(n notice) {
 	err := errStalled
 	if !t.stall.stalled.Load() {

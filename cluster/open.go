@@ -9,9 +9,9 @@ import (
 	"kontiki/errs"
 )
 
-// Open starts the node's part in its group, or refuses: with StateCorrupt when the stored state is not what was
-// stored (or is gone where Config.Expect says there was some), with Conflict when another process has it open. It
-// never makes a group: a node with an empty store waits to be added by another one, or for Bootstrap.
+// Open opens the node's stores and starts Raft. It returns a StateCorrupt error if the stored state is damaged, or is
+// missing although Config.Expect is set, and a Conflict error if another process has it open. Open never creates a
+// group: a node with an empty store waits for Bootstrap, or for a leader to add it.
 func Open(cfg Config) (*Cluster, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -48,11 +48,11 @@ func (c *Cluster) openStores() error {
 	return nil
 }
 
-// checkState verifies every stored value and that log, snapshots and high-water mark fit together.
+// checkState verifies every stored value, and that the log, the snapshots and the high-water mark are consistent.
 func (g *guard) checkState(expect bool) error {
 	metas, err := g.snapshots.List()
 	if err != nil {
-		return fmt.Errorf("list the snapshots beside %s: %w", g.path, err)
+		return fmt.Errorf("list the snapshots for %s: %w", g.path, err)
 	}
 	var snapshot uint64
 	if len(metas) > 0 {
@@ -67,26 +67,26 @@ func (g *guard) checkState(expect bool) error {
 		return asCorrupt(g.path, err)
 	}
 	if expect && last == 0 && snapshot == 0 {
-		return corrupt(g.path, errors.New("it is empty, but this node has had state before"))
+		return corrupt(g.path, errors.New("the log is empty, but this node previously had state"))
 	}
 	if last > 0 && first > snapshot+1 {
-		return corrupt(g.path, fmt.Errorf("the log begins at entry %d and the newest whole snapshot ends at %d", first, snapshot))
+		return corrupt(g.path, fmt.Errorf("the log begins at entry %d, but the newest valid snapshot ends at %d", first, snapshot))
 	}
 	if g.highWater == nil {
 		return nil
 	}
 	was := g.highWater.seen
 	if reach := max(last, snapshot); reach < max(was.last, was.snapshot) {
-		return corrupt(g.path, fmt.Errorf("it ends at entry %d, but entry %d had been stored", reach, max(was.last, was.snapshot)))
+		return corrupt(g.path, fmt.Errorf("the log ends at entry %d, but entry %d was previously stored", reach, max(was.last, was.snapshot)))
 	}
 	if known.term < was.term || known.vote < was.vote {
-		return corrupt(g.path, fmt.Errorf("it knows term %d and a vote in term %d, but had stored %d and %d",
+		return corrupt(g.path, fmt.Errorf("the log has term %d and a vote in term %d, but previously had %d and %d",
 			known.term, known.vote, was.term, was.vote))
 	}
 	return nil
 }
 
-// checkTerms reads the stable values Raft keeps.
+// checkTerms reads and verifies the stored term and vote.
 func (g *guard) checkTerms() (known seen, err error) {
 	if known.term, err = g.GetUint64([]byte("CurrentTerm")); err != nil {
 		return known, err
@@ -98,7 +98,7 @@ func (g *guard) checkTerms() (known seen, err error) {
 	return known, err
 }
 
-// asCorrupt makes an error of reading a StateCorrupt one, unless it has a class of its own.
+// asCorrupt converts a read error into a StateCorrupt error, unless it already has a more specific code.
 func asCorrupt(path string, err error) error {
 	if code := errs.CodeOf(err); code == errs.StateCorrupt || code == errs.DiskFull || code == errs.UnknownCommand {
 		return err
@@ -106,15 +106,15 @@ func asCorrupt(path string, err error) error {
 	return corrupt(path, err)
 }
 
-// start makes the transport and Raft and the goroutines beside it.
+// start creates the transport and starts Raft and the background goroutines.
 func (c *Cluster) start() error {
 	t, log := c.cfg.Timing, raftLogger(c.cfg.Logger)
 	c.transport = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  c.cfg.Network.Raft(),
 		Logger:  log,
 		MaxPool: 4,
-		// Pipelining lets one failed write of a follower's store wedge it for good; one at a time costs no more here than
-		// the noise of two syncs.
+		// With pipelining, one failed write to a follower's store can block that follower permanently. Sending one
+		// request at a time costs no more than the variance of two syncs.
 		MaxRPCsInFlight:         1,
 		Timeout:                 t.Try,
 		MsgpackUseNewTimeFormat: true,
@@ -130,9 +130,9 @@ func (c *Cluster) start() error {
 	conf.SnapshotThreshold, conf.TrailingLogs = c.cfg.Snapshots.Threshold, c.cfg.Snapshots.Trailing
 	conf.NoLegacyTelemetry = true
 	conf.Logger = log
-	cache, err := raft.NewLogCache(16, c.store) // what followers ask for next; grouped entries are large
+	cache, err := raft.NewLogCache(16, c.store) // holds the entries that followers need next; small because entries are large
 	if err != nil {
-		return fmt.Errorf("make the log cache: %w", err)
+		return fmt.Errorf("create the Raft log cache: %w", err)
 	}
 	c.raft, err = c.newRaft(conf, cache)
 	if err != nil {
@@ -143,7 +143,8 @@ func (c *Cluster) start() error {
 	return nil
 }
 
-// newRaft turns a panic of Raft's constructor into an error: it meets stored state first.
+// newRaft calls raft.NewRaft and converts a panic into an error, because the constructor reads stored state that may be
+// corrupt.
 func (c *Cluster) newRaft(conf *raft.Config, log raft.LogStore) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {

@@ -10,8 +10,8 @@ import (
 	"kontiki/internal/base/halfopen"
 )
 
-// peerClient sends HTTP requests to peers. Each peer has connections of its own, keyed by ID and address: a request
-// for one node can never go out on a connection to another.
+// peerClient sends HTTP requests to peers. It keeps one connection pool per node ID and address, so a request for one
+// node never uses a connection to another.
 type peerClient struct {
 	dial func(ctx context.Context, id, addr string) (net.Conn, error)
 
@@ -23,7 +23,7 @@ func newPeerClient(dial func(ctx context.Context, id, addr string) (net.Conn, er
 	return &peerClient{dial: dial, peers: map[[2]string]*http.Transport{}}
 }
 
-// RoundTrip implements http.RoundTripper for addresses made by PeerURL.
+// RoundTrip implements http.RoundTripper for URLs built by PeerURL.
 func (p *peerClient) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.WithContext(halfopen.Request(r.Context()))
 	id := r.URL.User.Username()
@@ -32,8 +32,8 @@ func (p *peerClient) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	clean := r.Clone(r.Context())
 	clean.URL.User = nil
-	// http.Client makes credentials of a URL's user, without a password; the ID is none, and the other end reads this
-	// header. With a password they are those of a user whose request is passed on.
+	// http.Client turns the URL's user, here the node ID, into basic auth without a password. Remove it, because the
+	// peer would treat it as a credential. A header with a password belongs to a forwarded user request and is kept.
 	if user, password, ok := r.BasicAuth(); ok && user == id && password == "" {
 		clean.Header.Del("Authorization")
 	}
@@ -55,10 +55,10 @@ func (p *peerClient) transport(id, addr string) *http.Transport {
 				return halfopen.Conn(conn), nil
 			},
 			ExpectContinueTimeout: time.Second,
-			// Users' requests that another node's instance serves come this way too.
+			// User requests proxied to a replica on another node also use this pool.
 			MaxIdleConnsPerHost: 64,
 			IdleConnTimeout:     time.Minute,
-			// The peer's clients may ask for bodies as they are stored; compressing between nodes is not ours to decide.
+			// Pass bodies through unchanged: the original client chooses the encoding.
 			DisableCompression: true,
 		}
 		p.peers[key] = t
@@ -66,7 +66,7 @@ func (p *peerClient) transport(id, addr string) *http.Transport {
 	return t
 }
 
-// CloseIdleConnections lets http.Client close what is not in use.
+// CloseIdleConnections closes the idle connections to all peers. http.Client calls it.
 func (p *peerClient) CloseIdleConnections() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -23,30 +23,30 @@ import (
 	"kontiki/pki"
 )
 
-// ProtoRaft is what ALPN calls Raft on a Port. It is spoken there as long as the process runs; HTTP may end before.
+// ProtoRaft is the ALPN protocol name of Raft on a Port. Raft is served until the process exits; HTTP may stop earlier.
 const ProtoRaft = "kontiki-raft/1"
 
 const (
 	protoHTTP = "http/1.1"
-	// handshakeTime bounds what a connection may take before it has shown who it is.
+	// handshakeTime is the timeout of the TLS handshake.
 	handshakeTime = 5 * time.Second
 )
 
-// PortConfig is what NewPort needs.
+// PortConfig configures NewPort.
 type PortConfig struct {
-	// Bind is the host:port to listen on; Advertise, when set, the one peers are told to dial.
+	// Bind is the host:port to listen on. Advertise, if set, is the address that peers dial instead.
 	Bind, Advertise string
 	// Bundle is the node's identity.
 	Bundle *pki.Bundle
-	// Authorize is asked before a connection is used, in both directions; its error refuses the node. It is where
-	// removed nodes are turned away (errs.RemovedPeer). nil allows every node of the cluster.
+	// Authorize is called for every incoming and outgoing connection, and rejects the peer by returning an error. It is
+	// how removed nodes are rejected (errs.RemovedPeer). If nil, every node of the cluster is allowed.
 	Authorize func(nodeID string) error
-	// Elsewhere gives further addresses at which a node may be, beside the one that is dialled: it may have moved. nil knows none.
+	// Elsewhere, if not nil, returns additional addresses to try for a node, in case it has moved.
 	Elsewhere func(nodeID string) []string
 	Logger    *slog.Logger
 }
 
-// Port is the cluster address of a node: one listener with mutual TLS, on which ALPN tells Raft from HTTP.
+// Port is a node's cluster port: one mutual-TLS listener that uses ALPN to separate Raft from HTTP.
 type Port struct {
 	cfg      PortConfig
 	bundle   atomic.Pointer[pki.Bundle]
@@ -61,7 +61,7 @@ type Port struct {
 	cancel   context.CancelFunc
 }
 
-// NewPort listens at once, so that a taken port is known before anything else has started.
+// NewPort starts listening immediately, so that a port conflict is detected before anything else starts.
 func NewPort(cfg PortConfig) (*Port, error) {
 	listener, err := net.Listen("tcp", cfg.Bind)
 	if err != nil {
@@ -93,22 +93,23 @@ func NewPort(cfg PortConfig) (*Port, error) {
 	return p, nil
 }
 
-// Addr gives the address peers dial.
+// Addr returns the address that peers dial.
 func (p *Port) Addr() string { return p.addr }
 
-// Raft gives Raft's side of the port.
+// Raft returns the stream layer for Raft.
 func (p *Port) Raft() raft.StreamLayer { return p.raft }
 
-// HTTP gives the listener of node-to-node HTTP; its connections are *tls.Conn with the handshake done.
+// HTTP returns the listener for node-to-node HTTP. Its connections are *tls.Conn with a completed handshake.
 func (p *Port) HTTP() net.Listener { return p.http }
 
-// Client gives the client for peers. It sets no deadline of its own.
+// Client returns an HTTP client for peers. It has no timeout.
 func (p *Port) Client() *http.Client { return &http.Client{Transport: p.client} }
 
-// Exact gives the client that looks for a node only at the address that it is given.
+// Exact is like Client, but dials only the address in the URL and ignores PortConfig.Elsewhere.
 func (p *Port) Exact() *http.Client { return &http.Client{Transport: p.exact} }
 
-// Close stops listening and closes every Raft connection and every unused HTTP one, and waits for its goroutines.
+// Close stops listening, closes all Raft connections and idle HTTP connections, and waits for the port's goroutines to
+// exit.
 func (p *Port) Close() error {
 	p.cancel()
 	err := p.listener.Close()
@@ -122,7 +123,8 @@ func (p *Port) Close() error {
 	return err
 }
 
-// Renew has new connections use another bundle of the same node. Raft connections with nodes that it does not know are closed.
+// Renew switches new connections to another bundle of the same node. It closes Raft connections to peers that the new
+// bundle does not trust.
 func (p *Port) Renew(b *pki.Bundle) {
 	p.bundle.Store(b)
 	p.raft.closeIf(func(c *raftConn) bool {
@@ -133,7 +135,7 @@ func (p *Port) Renew(b *pki.Bundle) {
 	p.exact.CloseIdleConnections()
 }
 
-// Disconnect closes the Raft connections from and to a node: one that has just been removed is cut off at once.
+// Disconnect closes all Raft connections to and from a node, so that a removed node is cut off immediately.
 func (p *Port) Disconnect(nodeID string) {
 	p.raft.closeIf(func(c *raftConn) bool { return c.peer == nodeID })
 }
@@ -146,7 +148,7 @@ func (p *Port) accept() {
 				return
 			}
 			p.cfg.Logger.Warn("accept from peer", "err", err)
-			select { // out of file descriptors, most likely: leave others time to close theirs
+			select { // probably out of file descriptors: wait for some to be closed
 			case <-time.After(10 * time.Millisecond):
 				continue
 			case <-p.ctx.Done():
@@ -157,10 +159,10 @@ func (p *Port) accept() {
 	}
 }
 
-// welcome finds out who is there and what it speaks, and hands the connection on.
+// handshake authenticates an incoming connection and passes it to the listener for its protocol.
 func (p *Port) welcome(raw net.Conn) {
 	protos := []string{ProtoRaft, protoHTTP}
-	if p.http.closed() { // said in the handshake, so that the peer knows that no request has got here
+	if p.http.closed() { // fail in the handshake, so that the peer knows that no request was received
 		protos = protos[:1]
 	}
 	conn := tls.Server(raw, p.bundle.Load().ServerTLS(protos...))
@@ -191,14 +193,15 @@ func (p *Port) welcome(raw net.Conn) {
 	}
 }
 
-// explain answers a refused node's first request, so that it can tell its operator why.
+// explain responds to a rejected node's first request with the error, so that the node can report the reason to its
+// operator.
 func (p *Port) explain(conn net.Conn, refusal error) {
 	status, body, err := peer.Refusal(refusal)
 	if err == nil {
 		err = conn.SetDeadline(time.Now().Add(handshakeTime))
 	}
 	var r *http.Request
-	if err == nil { // an answer before the question would be thrown away
+	if err == nil { // the client would discard a response sent before its request
 		r, err = http.ReadRequest(bufio.NewReader(conn))
 	}
 	if err == nil {
@@ -210,19 +213,19 @@ func (p *Port) explain(conn net.Conn, refusal error) {
 		err = resp.Write(conn)
 	}
 	if err != nil {
-		p.cfg.Logger.Debug("explain a refusal", "err", err)
+		p.cfg.Logger.Debug("send rejection to peer", "err", err)
 	}
 }
 
-// drop closes a connection whose end nobody waits for.
+// drop closes a connection and only logs an error.
 func (p *Port) drop(conn net.Conn) {
 	if err := conn.Close(); err != nil {
 		p.cfg.Logger.Debug("close connection", "err", err)
 	}
 }
 
-// dial connects to a peer, wherever it is: at addr or at one of the places that are known beside it. Each end shows who it is, so that
-// the first that answers as that node is it.
+// dial connects to a peer, trying addr and its other known addresses concurrently. Both ends authenticate, so the first
+// successful connection is to the right node.
 func (p *Port) dial(ctx context.Context, id, addr, proto string) (net.Conn, error) {
 	addrs := []string{addr}
 	if id != "" {
@@ -250,7 +253,7 @@ func (p *Port) dial(ctx context.Context, id, addr, proto string) (net.Conn, erro
 	}
 	var first net.Conn
 	var failed error
-	for range addrs { // the others end at once when one has answered
+	for range addrs { // the first success cancels the other attempts
 		switch a := <-answers; {
 		case a.err != nil:
 			failed = errors.Join(failed, a.err)
@@ -267,8 +270,8 @@ func (p *Port) dial(ctx context.Context, id, addr, proto string) (net.Conn, erro
 	return nil, failed
 }
 
-// dialAt connects to a peer at one address. Whatever goes wrong before the connection stands is a *net.OpError of a dial: nothing was
-// sent.
+// dialAt connects to a peer at one address. Every error is a *net.OpError with Op "dial", which tells callers that
+// nothing was sent.
 func (p *Port) dialAt(ctx context.Context, id, addr, proto string) (net.Conn, error) {
 	if id != "" {
 		if err := p.cfg.Authorize(id); err != nil {
@@ -278,7 +281,7 @@ func (p *Port) dialAt(ctx context.Context, id, addr, proto string) (net.Conn, er
 	return dialWith(ctx, p.bundle.Load(), id, addr, proto, handshakeTime)
 }
 
-// dialWith connects to a node with the keys of one.
+// dialWith connects to a node, authenticating with the given bundle.
 func dialWith(ctx context.Context, keys *pki.Bundle, id, addr, proto string, within time.Duration) (net.Conn, error) {
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: within}, Config: keys.ClientTLS(id, proto)}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
@@ -292,7 +295,7 @@ func notDialled(id, addr string, err error) error {
 	return &net.OpError{Op: "dial", Net: "node " + id + " at " + addr, Err: err}
 }
 
-// acceptQueue is a net.Listener fed by another one.
+// acceptQueue is a net.Listener for connections that another listener accepted.
 type acceptQueue struct {
 	addr  net.Addr
 	conns chan net.Conn
@@ -304,12 +307,12 @@ func newAcceptQueue(addr net.Addr) *acceptQueue {
 	return &acceptQueue{addr: addr, conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// offer blocks until somebody accepts conn; when nobody will any more it closes it.
+// offer blocks until conn is accepted. It closes conn if the queue is closed first.
 func (q *acceptQueue) offer(conn net.Conn) {
 	select {
 	case q.conns <- conn:
 	case <-q.done:
-		_ = conn.Close() // nobody is left to tell
+		_ = conn.Close() // there is no caller to report an error to
 	}
 }
 
@@ -341,8 +344,8 @@ func (q *acceptQueue) Close() error {
 // Addr implements net.Listener.
 func (q *acceptQueue) Addr() net.Addr { return q.addr }
 
-// raftPort is the raft.StreamLayer of a Port. It knows its connections, because Raft's transport leaves those it has
-// accepted open when it closes.
+// raftPort is the raft.StreamLayer of a Port. It tracks its connections, because Raft's transport leaves accepted
+// connections open when it closes.
 type raftPort struct {
 	*acceptQueue
 	port *Port
@@ -352,7 +355,7 @@ type raftPort struct {
 	shut bool
 }
 
-// raftConn is a connection that raftPort knows.
+// raftConn is a connection tracked by a raftPort.
 type raftConn struct {
 	net.Conn
 	peer string
@@ -367,7 +370,7 @@ func (c *raftConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Dial implements raft.StreamLayer for addresses made by serverAddress.
+// Dial implements raft.StreamLayer for addresses built by serverAddress.
 func (r *raftPort) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(r.port.ctx, timeout)
 	defer cancel()
@@ -386,7 +389,7 @@ func (r *raftPort) track(conn net.Conn, peer string) net.Conn {
 	r.open[c] = struct{}{}
 	r.mu.Unlock()
 	if shut {
-		_ = c.Close() // whoever gets it finds it closed
+		_ = c.Close() // the caller gets a closed connection
 	}
 	return c
 }
@@ -410,7 +413,7 @@ func (r *raftPort) closeIf(which func(*raftConn) bool) {
 	}
 	r.mu.Unlock()
 	for _, c := range closing {
-		_ = c.Conn.Close() // the goroutine that uses it sees the error and closes it for good
+		_ = c.Conn.Close() // the goroutine that uses it sees an error and cleans up
 		r.mu.Lock()
 		delete(r.open, c)
 		r.mu.Unlock()

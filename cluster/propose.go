@@ -9,18 +9,20 @@ import (
 	"kontiki/fsm"
 )
 
-// Propose has a command committed through whichever node leads, and gives its result once this node has applied it.
-// Through elections and lost answers it tries the same command again, which the state machine applies once.
+// Propose commits a command through the current leader and returns its result once this node has applied it. It retries
+// after elections and lost responses; the state machine applies each command only once.
 //
-// The error is nil when the command took effect. A refusal by the state machine is committed like a success: the error is
-// the result's Err, and the result tells its index and whether it is a repetition. With any other error the result is
-// empty: TooLarge for a command over 256 KiB, UpgradePending for one above the cluster's level, NoLeader when there was no
-// leader for Timing.Hold, Unavailable when ctx or the node ended, both only for a command that was not sent; Timeout for
-// one that was, whose outcome is unknown; TooMany when too many wait. fsmtest.CheckPropose holds every Propose to this.
+// The error is nil if the command took effect. A command that the state machine rejects is still committed: the error
+// is then the result's Err, and the result has the index and reports whether the command was a duplicate.
 //
-// The leader puts everything that waits into one log entry and has one entry in flight; meanwhile the next group
-// forms. So a group waits for nothing but the one before it: more entries in flight were measured to be slower, as
-// they share the one disk. Followers send their groups to the leader in the same way (forward.go).
+// With any other error the result is empty. The code is TooLarge for a command over 256 KiB, UpgradePending for one
+// above the cluster's level, and TooMany if the queue is full. For a command that was never sent, it is NoLeader if
+// there was no leader for Timing.Hold, or Unavailable if ctx was done or the node stopped. For a command that was sent,
+// it is Timeout, and the outcome is unknown. fsmtest.CheckPropose tests this contract.
+//
+// The leader batches all waiting commands into one log entry and keeps one entry in flight while the next group forms,
+// so a group waits only for the previous one. More entries in flight measured slower, because they share one disk.
+// Followers batch their commands to the leader in the same way (forward.go).
 func (c *Cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	if err := c.allowed(ctx, cmd.Needs); err != nil {
 		return fsm.Result{}, err
@@ -35,8 +37,8 @@ func (c *Cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 	return c.wait(ctx, p)
 }
 
-// ProposeAll is Propose for commands that are to be seen together: they share a log entry, but for what is over the size of a group.
-// The error is that of the first that did not take effect.
+// ProposeAll is like Propose for commands that should become visible together. They share one log entry, unless they
+// exceed the size limit of a group. It returns the error of the first command that failed.
 func (c *Cluster) ProposeAll(ctx context.Context, cmds []fsm.Command) (err error) {
 	group := make([]*proposal, len(cmds))
 	for i, cmd := range cmds {
@@ -60,8 +62,8 @@ func (c *Cluster) ProposeAll(ctx context.Context, cmds []fsm.Command) (err error
 
 func newProposal(data []byte, foreign bool) (*proposal, error) {
 	if len(data) > maxGroupBytes {
-		return nil, errs.New(errs.TooLarge, "a command of %d bytes is over the limit of %d", len(data), maxGroupBytes).
-			WithHint("large content belongs into a blob")
+		return nil, errs.New(errs.TooLarge, "the command is too large: %d bytes, the limit is %d", len(data), maxGroupBytes).
+			WithHint("store large content in a blob")
 	}
 	return &proposal{data: data, foreign: foreign, done: make(chan outcome, 1)}, nil
 }
@@ -76,9 +78,9 @@ func (c *Cluster) wait(ctx context.Context, p *proposal) (fsm.Result, error) {
 	case <-ctx.Done():
 	}
 	if c.queue.leave(p) {
-		return fsm.Result{}, unknownOutcome("the write was sent, and the time was up before its answer came")
+		return fsm.Result{}, unknownOutcome("the write was sent, but timed out waiting for a response")
 	}
-	return fsm.Result{}, errs.New(errs.Unavailable, "the write was not sent before its time was up: %w", ctx.Err()).
+	return fsm.Result{}, errs.New(errs.Unavailable, "the write timed out before it was sent: %w", ctx.Err()).
 		WithHint("try again")
 }
 
@@ -86,7 +88,7 @@ func unknownOutcome(what string) *errs.Error {
 	return errs.New(errs.Timeout, "%s", what).WithHint("outcome unknown; retry under the same Idempotency-Key")
 }
 
-// dispatch is the goroutine that takes proposals from the queue, as long as the cluster lives.
+// dispatch commits or forwards queued proposals until the cluster stops.
 func (c *Cluster) dispatch() {
 	defer c.stopProposals()
 	slots := make(chan struct{}, maxForwards)
@@ -121,9 +123,9 @@ func (c *Cluster) dispatch() {
 	}
 }
 
-// commit puts a group into the log as the leader and answers it. Raft answers when it is applied here, or when the
-// leadership is lost, which the lease bounds; while the disk hangs it does not, and neither could anybody else. When
-// the node stops it may never answer.
+// commit appends a group to the log on the leader and delivers its results. Raft resolves the future when the entry is
+// applied or leadership is lost, which the lease bounds. It does not while the disk hangs, when no result is available
+// anyway, and may never do so if the node stops.
 func (c *Cluster) commit(group []*proposal) {
 	data := make([][]byte, len(group))
 	for i, p := range group {
@@ -143,20 +145,21 @@ func (c *Cluster) commit(group []*proposal) {
 		return
 	}
 	if !ok || len(results) != len(group) {
-		deliver(group, nil, errs.New(errs.Internal, "the state machine gave %d results for %d commands", len(results), len(group)))
+		deliver(group, nil, errs.New(errs.Internal, "the state machine returned %d results for %d commands", len(results), len(group)))
 		return
 	}
 	deliver(group, results, nil)
 	c.queue.gather()
 }
 
-// handing is how long a leader that takes no entries, which hands over most likely, is left alone.
+// handing is the delay before retrying on a leader that rejects entries, most likely because it is transferring
+// leadership.
 const handing = 5 * time.Millisecond
 
-// retry has a group that was not acknowledged tried again. It may be in the log all the same: the state machine knows
-// its commands by their IDs.
+// retry requeues a group that was not acknowledged. The group may already be in the log; the state machine deduplicates
+// commands by ID.
 func (c *Cluster) retry(group []*proposal, why error) {
-	c.log.Debug("a group of commands goes again", "commands", len(group), "err", why)
+	c.log.Debug("retrying a group of commands", "commands", len(group), "err", why)
 	_, _, changed := c.view.look()
 	if !c.queue.putBack(group) {
 		answerStopped(group)
@@ -165,7 +168,7 @@ func (c *Cluster) retry(group []*proposal, why error) {
 	}
 }
 
-// pause waits for a change of leader, but not for long.
+// pause waits until changed is closed, the limit has passed, ctx is done or the cluster stops.
 func (c *Cluster) pause(ctx context.Context, changed <-chan struct{}, limit time.Duration) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -187,7 +190,7 @@ func deliver(group []*proposal, results []fsm.Result, err error) {
 	}
 }
 
-// refuseForeign answers what other nodes sent here in the belief that this one leads.
+// refuseForeign fails the proposals that other nodes forwarded to this node as their leader.
 func (c *Cluster) refuseForeign(leader Member) {
 	if group := c.queue.remove(func(p *proposal) bool { return p.foreign }); len(group) > 0 {
 		deliver(group, nil, notLeader(c.cfg.NodeID, leader.ID))
@@ -196,30 +199,30 @@ func (c *Cluster) refuseForeign(leader Member) {
 
 func notLeader(self, leader string) *errs.Error {
 	if leader == "" || leader == self {
-		return errs.New(errs.NotLeader, "node %s does not lead, and knows no leader", self)
+		return errs.New(errs.NotLeader, "node %s is not the leader and knows of no leader", self)
 	}
-	return errs.New(errs.NotLeader, "node %s does not lead, node %s does", self, leader)
+	return errs.New(errs.NotLeader, "node %s is not the leader; the leader is node %s", self, leader)
 }
 
-// refuseHeld gives up what has waited for a leader long enough.
+// refuseHeld fails all queued proposals after there has been no leader for Timing.Hold.
 func (c *Cluster) refuseHeld() {
-	giveUp(c.queue.remove(func(*proposal) bool { return true }), "there is no leader, and the one before did not answer the write", c.noLeader())
+	giveUp(c.queue.remove(func(*proposal) bool { return true }), "there is no leader, and the previous leader did not respond to the write", c.noLeader())
 }
 
 func (c *Cluster) noLeader() *errs.Error {
-	return errs.New(errs.NoLeader, "node %s has known no leader for %s", c.cfg.NodeID, c.timing().Hold).
-		WithHint("a majority of the voters must run and reach each other: see `kontiki peers`; retry under the same Idempotency-Key")
+	return errs.New(errs.NoLeader, "node %s has had no leader for %s", c.cfg.NodeID, c.timing().Hold).
+		WithHint("a majority of the voters must be running and able to reach each other; check `kontiki peers`, then retry under the same Idempotency-Key")
 }
 
-// stopProposals answers what is left when the cluster stops.
+// stopProposals fails the proposals that are still queued when the cluster stops.
 func (c *Cluster) stopProposals() { answerStopped(c.queue.shut()) }
 
 func answerStopped(group []*proposal) {
-	giveUp(group, "the node stopped before the answer to the write came", errStopping)
+	giveUp(group, "the node stopped before the write was acknowledged", errStopping)
 }
 
-// giveUp answers what was not sent with unsent, and the rest with why its outcome is unknown: it may be in a log, and be
-// committed from there.
+// giveUp fails unsent proposals with unsent. Proposals that were sent fail with an unknown outcome, because they may be
+// in a log and may still be committed.
 func giveUp(group []*proposal, why string, unsent *errs.Error) {
 	for _, p := range group {
 		err := unsent

@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// A group is at most this large: beyond it, waiting for one's group costs more than sharing the write saves.
+	// Limits on the size of a group. Above them, waiting for the group costs more than sharing the write saves.
 	maxGroupCommands = 200
 	maxGroupBytes    = 256 << 10
-	// maxQueued bounds the memory of a node that cannot get rid of its proposals.
+	// maxQueued bounds memory use on a node whose proposals are not being committed.
 	maxQueued = 16384
 )
 
-// proposal is a command on its way. It is answered once.
+// proposal is a pending command. It receives exactly one outcome.
 type proposal struct {
 	data []byte
-	// foreign came from another node and is never sent on: one hop at most.
+	// foreign marks a proposal forwarded by another node. It is never forwarded again.
 	foreign bool
-	// sent says that it may be in a log by now, so that without an answer its outcome is unknown. gone says that
-	// nobody waits any more. Both belong to the queue's lock.
+	// sent means that the command may be in a log, so its outcome is unknown without a response. gone means that the
+	// caller has stopped waiting. The queue's mutex guards both.
 	sent, gone bool
 	done       chan outcome
 }
@@ -37,11 +37,11 @@ type outcome struct {
 type queue struct {
 	mu    sync.Mutex
 	items []*proposal
-	ended bool          // nobody takes any more
-	wake  chan struct{} // holds one value when the dispatcher should look again
+	ended bool          // the dispatcher has stopped
+	wake  chan struct{} // signals the dispatcher to check the queue
 }
 
-// add puts proposals at the end, all or none.
+// add appends all of the proposals, or none.
 func (q *queue) add(ps ...*proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -49,14 +49,14 @@ func (q *queue) add(ps ...*proposal) error {
 		return errStopping
 	}
 	if len(q.items)+len(ps) > maxQueued {
-		return errs.New(errs.TooMany, "%d writes wait for the leader already", len(q.items)).WithHint("try again later")
+		return errs.New(errs.TooMany, "too many pending writes: %d are waiting for the leader", len(q.items)).WithHint("try again later")
 	}
 	q.items = append(q.items, ps...)
 	q.poke()
 	return nil
 }
 
-// putBack puts proposals that were taken at the front again; false says that the queue has ended.
+// putBack returns proposals to the front of the queue. It returns false if the queue is shut down.
 func (q *queue) putBack(ps []*proposal) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -68,7 +68,7 @@ func (q *queue) putBack(ps []*proposal) bool {
 	return true
 }
 
-// shut ends the queue and gives what is left in it.
+// shut shuts the queue down and returns the remaining proposals.
 func (q *queue) shut() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -77,7 +77,7 @@ func (q *queue) shut() []*proposal {
 	return left
 }
 
-// take gives the next group.
+// take removes and returns the next group.
 func (q *queue) take() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -95,14 +95,14 @@ func (q *queue) take() []*proposal {
 		size += len(p.data)
 		group = append(group, p)
 	}
-	clear(q.items[:n]) // let go of them: the array lives on
+	clear(q.items[:n]) // the backing array would keep them from being garbage collected
 	q.items = q.items[n:]
 	return group
 }
 
-// gather lets those who have just had their answer come back with their next command before the next group is taken.
-// Without it two half-size groups take turns: measured with 64 proposers, 32 commands per entry became 55, with 256,
-// 131 became 174. It gives way only to goroutines that are ready to run, and only while they bring something.
+// gather lets callers that have just received a result submit their next command before the next group is taken.
+// Without it, two half-size groups alternate. It raised the commands per entry from 32 to 55 with 64 proposers, and
+// from 131 to 174 with 256. It yields only to runnable goroutines, and only while the queue keeps growing.
 func (q *queue) gather() {
 	for before, now := -1, q.len(); now > before && now < maxGroupCommands; now = q.len() {
 		before = now
@@ -110,7 +110,7 @@ func (q *queue) gather() {
 	}
 }
 
-// remove takes out and gives those that which chooses.
+// remove removes and returns the proposals for which which returns true.
 func (q *queue) remove(which func(*proposal) bool) []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -125,7 +125,7 @@ func (q *queue) remove(which func(*proposal) bool) []*proposal {
 	return out
 }
 
-// leave says that nobody waits for p any more, and whether it may have been sent.
+// leave records that the caller has stopped waiting for p, and reports whether p may have been sent.
 func (q *queue) leave(p *proposal) (sent bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

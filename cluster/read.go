@@ -10,14 +10,14 @@ import (
 	"kontiki/errs"
 )
 
-// reads knows for which term this node, as leader, has passed its barrier.
+// reads records the last term in which this node, as leader, committed its barrier.
 type reads struct {
 	mu   sync.Mutex
 	term uint64
 }
 
-// ReadIndex gives an index that covers every write acknowledged before the call, anywhere in the cluster: a reader
-// that waits for it (StateMachine.Wait) reads no less than that. The errors are those of Propose.
+// ReadIndex returns an index that covers every write acknowledged anywhere in the cluster before the call. A reader
+// that waits for that index (StateMachine.Wait) sees all of those writes. It returns the same errors as Propose.
 func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
 	for {
 		leader, since, changed := c.view.look()
@@ -38,16 +38,16 @@ func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
 		case c.life.ctx.Err() != nil:
 			return 0, errStopping
 		case ctx.Err() != nil:
-			return 0, errs.New(errs.Unavailable, "no leader confirmed the read before its time was up: %w", err).WithHint("try again")
+			return 0, errs.New(errs.Unavailable, "timed out waiting for a leader to confirm the read: %w", err).WithHint("try again")
 		}
 		c.pause(ctx, changed, retryIn)
 	}
 }
 
-// leaderIndex is the leader's side. The index is that of the state machine, not of the log: barriers and elections
-// take indexes that a state machine never sees. Every acknowledged write is applied here: those of this term before
-// they were acknowledged, those of earlier terms by the barrier. A quorum of voters then confirms that no later
-// leader can have acknowledged any.
+// leaderIndex implements ReadIndex on the leader. It returns the state machine's index rather than the log's, because
+// barriers and elections use indexes that the state machine never sees. Every acknowledged write is applied here:
+// writes of this term before they were acknowledged, and writes of earlier terms by the barrier. A quorum of voters
+// then confirms that no newer leader can have acknowledged a write.
 func (c *Cluster) leaderIndex(ctx context.Context) (uint64, error) {
 	term := c.raft.CurrentTerm()
 	if err := c.barrier(ctx, term); err != nil {
@@ -55,12 +55,12 @@ func (c *Cluster) leaderIndex(ctx context.Context) (uint64, error) {
 	}
 	index := c.cfg.Machine.Applied()
 	if err := c.confirmLeadership(ctx, term); err != nil {
-		return 0, wrap("confirm the leadership", err)
+		return 0, wrap("confirm leadership", err)
 	}
 	return index, nil
 }
 
-// barrier has every entry of earlier terms applied here, once in a term.
+// barrier ensures that all entries from earlier terms are applied. It commits a barrier once per term.
 func (c *Cluster) barrier(ctx context.Context, term uint64) error {
 	c.reads.mu.Lock()
 	passed := c.reads.term == term
@@ -69,7 +69,7 @@ func (c *Cluster) barrier(ctx context.Context, term uint64) error {
 		return nil
 	}
 	if err := c.await(ctx, c.raft.Barrier(c.cfg.Timing.Try)); err != nil {
-		return wrap("pass the barrier", err)
+		return wrap("wait for the Raft barrier", err)
 	}
 	if c.raft.CurrentTerm() != term || c.raft.State() != raft.Leader {
 		return notLeader(c.cfg.NodeID, "")
@@ -80,7 +80,7 @@ func (c *Cluster) barrier(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// askIndex is the follower's side.
+// askIndex implements ReadIndex on a follower.
 func (c *Cluster) askIndex(ctx context.Context, leader Member, changed <-chan struct{}) (uint64, error) {
 	try, cancel := tryUntil(ctx, changed, c.cfg.Timing.Try)
 	defer cancel()

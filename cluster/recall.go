@@ -18,19 +18,19 @@ import (
 const (
 	markFile = "committed"
 	markSize = 2*8 + 4
-	markSync = time.Second // after a change; what a power cut takes of the mark is no older
+	markSync = time.Second // delay before a change is synced; a power failure loses at most this much
 )
 
-// mark is a small file beside raft.db that names the last entry this node has applied. Raft keeps that to itself: it hears from
-// a leader which entries of its log are committed, and a node that starts without one would have nothing but its last
-// snapshot. The mark is a help, not a proof of anything: without it, or with one that cannot be read, the node waits for a
-// leader. A nil mark, that of a store in memory, knows nothing.
+// mark is a small file next to raft.db that records the last entry that this node applied. Raft does not persist its
+// commit index but learns it from a leader, so a node that starts without a leader would have only its last snapshot.
+// The mark is only a hint: if it is missing or unreadable, the node waits for a leader. An in-memory store has a nil
+// mark, which records nothing.
 type mark struct {
 	log *slog.Logger
 
 	mu      sync.Mutex
 	file    *os.File
-	syncing *time.Timer // nil when everything is synced, or about to be
+	syncing *time.Timer // nil when no sync is scheduled
 	failed  bool
 }
 
@@ -40,13 +40,13 @@ func openMark(dir string, log *slog.Logger) *mark {
 	}
 	file, err := os.OpenFile(filepath.Join(dir, markFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		log.Warn("without a majority this node will start from its last snapshot", "err", err)
+		log.Warn("cannot open the applied-index file; after a restart without quorum, this node will use its last snapshot", "err", err)
 		return nil
 	}
 	return &mark{file: file, log: log}
 }
 
-// set names an entry that was applied.
+// set records an applied entry.
 func (m *mark) set(index, term uint64) {
 	if m == nil {
 		return
@@ -59,7 +59,7 @@ func (m *mark) set(index, term uint64) {
 	}
 	if _, err := m.file.WriteAt(data, 0); err != nil {
 		if !m.failed {
-			m.log.Warn("without a majority this node will start from an older state", "err", err)
+			m.log.Warn("cannot write the applied-index file; after a restart without quorum, this node will use an older state", "err", err)
 		}
 		m.failed = true
 		return
@@ -84,11 +84,11 @@ func (m *mark) sync() {
 		return
 	}
 	if err := file.Sync(); err != nil && !errors.Is(err, os.ErrClosed) {
-		m.log.Debug("sync the mark of what is committed", "err", err)
+		m.log.Debug("sync the applied-index file", "err", err)
 	}
 }
 
-// get gives the entry that was named last; 0 when none can be read.
+// get returns the last recorded entry, or zeros if the mark is unreadable.
 func (m *mark) get() (index, term uint64) {
 	if m == nil {
 		return 0, 0
@@ -122,7 +122,7 @@ func (m *mark) close() error {
 	return file.Close()
 }
 
-// marked gives the state machine its mark, which is closed with the stores.
+// marked returns the machine with its mark opened. The mark is closed together with the stores.
 func (c *Cluster) marked(s *stores) *machine {
 	m := &machine{sm: c.cfg.Machine, backlog: c.backlog, mark: openMark(c.cfg.Dir, c.log)}
 	rest := s.close
@@ -130,9 +130,9 @@ func (c *Cluster) marked(s *stores) *machine {
 	return m
 }
 
-// Recall brings the state machine to where it was before this start, out of the node's own log. It is for a node that has no
-// leader to confirm what of its log is committed. It ends as soon as Raft applies something: that goes on by itself then. It
-// may end the calling goroutine, when the log turns out to be damaged; the error is in Failed then.
+// Recall replays the local log up to the last entry that this node applied before it restarted. It is for a node that
+// has no leader to confirm the commit index. It returns as soon as Raft applies an entry, since Raft takes over from
+// there. If the log is corrupt, Recall may exit the calling goroutine; Failed then delivers the error.
 func (c *Cluster) Recall(ctx context.Context) error {
 	applied := c.cfg.Machine.Applied()
 	last, term := c.machine.mark.get()
@@ -142,14 +142,14 @@ func (c *Cluster) Recall(ctx context.Context) error {
 	var marked raft.Log
 	switch err := c.store.GetLog(last, &marked); {
 	case errors.Is(err, raft.ErrLogNotFound) || err == nil && marked.Term != term:
-		return nil // it is not the log that the mark was made for
+		return nil // the mark belongs to a different log
 	case err != nil:
 		return wrap("read the log", err)
 	}
 	for index := applied + 1; index <= last && ctx.Err() == nil; index++ {
 		var l raft.Log
 		if err := c.store.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
-			continue // of a gap below the snapshot, where the state begins
+			continue // a gap before the snapshot that the state was restored from
 		} else if err != nil {
 			return wrap(fmt.Sprintf("read entry %d of the log", index), err)
 		}
@@ -160,8 +160,8 @@ func (c *Cluster) Recall(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// recall applies an entry that follows on what was applied last; false when somebody else has applied something meanwhile, or
-// the state machine does not take it.
+// replayLocal applies the next entry. It returns false if Raft has applied an entry in the meantime, or if the state
+// machine did not apply this one.
 func (m *machine) recall(l *raft.Log, applied *uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

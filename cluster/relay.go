@@ -6,14 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// relay stands between the network and Raft's main loop and has a follower apply what is committed as early as it can
-// know. Raft stores the entries it is sent before it looks at what came with them as committed, and hears of the last
-// commit with the next entry: whoever waits for an entry on a follower would wait for the sync of the next one too. So
-// the relay gives Raft requests without entries that the leader might have sent as well: one before each request with
-// entries, and one when the leader has said in another way, by answering a forwarded group, how far it has committed: at once,
-// and again behind entries that come later than that word, when others were enough for the majority.
+// relay sits between the network and Raft's main loop, and lets a follower apply committed entries as early as
+// possible.
+//
+// Raft stores the entries of a request before it looks at the request's commit index, and learns of a commit only with
+// the next entry. A caller waiting for an entry on a follower would thus also wait for the next entry's sync. So the
+// relay injects empty AppendEntries requests that the leader could have sent itself. It injects one before each request
+// with entries. It injects another when the response to a forwarded group reveals the commit index, and again after
+// entries that arrive later than that response because other followers formed the quorum.
 type relay struct {
-	ballot *ballot // judges what comes in; may be nil
+	ballot *ballot // filters incoming requests; may be nil
 	in     <-chan raft.RPC
 	out    chan raft.RPC
 	heard  chan commitment
@@ -21,14 +23,15 @@ type relay struct {
 	stop   func()
 	done   sync.WaitGroup
 
-	// What follows is the goroutine's own. last is where the leader's log ended in its latest request, in the form of a
-	// request without entries; told is how much Raft has been told is committed; word is what the leader has said last that is.
+	// Only the run goroutine uses the following fields. last is an empty request at the end of the leader's latest
+	// request. told is the commit index that Raft has been given. known is the latest commit that the leader reported
+	// in a response.
 	last *raft.AppendEntriesRequest
 	told uint64
 	word commitment
 }
 
-// commitment says that the log is committed up to index, in term or an earlier one.
+// commitment states that the log is committed up to index, in the given term or an earlier one.
 type commitment struct{ term, index uint64 }
 
 func newRelay(in <-chan raft.RPC, votes *ballot) *relay {
@@ -38,14 +41,14 @@ func newRelay(in <-chan raft.RPC, votes *ballot) *relay {
 	return r
 }
 
-// close ends it; what is under way is left unanswered, as Raft leaves it.
+// close stops the relay. Requests in flight get no response, as when Raft stops.
 func (r *relay) close() {
 	r.stop()
 	r.done.Wait()
 }
 
-// committed passes on what the leader has said. It does not wait for Raft: a later one takes the place of one that has
-// not been looked at.
+// committed passes on a commit reported by the leader. It does not block: a newer commitment replaces one that has not
+// been processed.
 func (r *relay) committed(c commitment) {
 	select {
 	case <-r.heard:
@@ -53,7 +56,7 @@ func (r *relay) committed(c commitment) {
 	}
 	select {
 	case r.heard <- c:
-	default: // another one came between; it is as new as this
+	default: // a concurrent call got there first, with an equally recent commitment
 	}
 }
 
@@ -78,8 +81,8 @@ func (r *relay) run() {
 	}
 }
 
-// latest gives the later one of two requests without entries. Those that only tell what is committed come on a connection of
-// their own, so that one may arrive behind entries that were sent after it.
+// latest returns the later of r.last and next. Commit notifications use their own connection, so one may arrive after
+// entries that were sent later.
 func (r *relay) latest(next *raft.AppendEntriesRequest, entries int) *raft.AppendEntriesRequest {
 	if r.last != nil && entries == 0 && r.last.Term == next.Term && r.last.PrevLogEntry > next.PrevLogEntry {
 		return r.last
@@ -87,7 +90,7 @@ func (r *relay) latest(next *raft.AppendEntriesRequest, entries int) *raft.Appen
 	return next
 }
 
-// pass hands on an RPC; false says that the relay was closed.
+// pass forwards an RPC to Raft. It returns false if the relay is closed.
 func (r *relay) pass(rpc raft.RPC) bool {
 	select {
 	case r.out <- rpc:
@@ -97,10 +100,12 @@ func (r *relay) pass(rpc raft.RPC) bool {
 	}
 }
 
-// tell gives Raft a request without entries that says what is committed, when that is news. The request's leader must
-// be of the commitment's term or a later one: only then its log holds all of it. And what is committed ends where the
-// request says that the logs agree: what this node has after that may be another leader's. When Raft refuses the
-// request, nothing is lost.
+// tell sends Raft an empty request with the commit index, if that index is new. It returns false if the relay is
+// closed.
+//
+// The request must come from a leader of the commitment's term or a later one, because only such a leader has all of
+// the committed entries. The index is capped at the position where the logs match, because later local entries may come
+// from another leader. It is harmless if Raft rejects the request.
 func (r *relay) tell(args *raft.AppendEntriesRequest, c commitment) bool {
 	if args == nil || args.Term < c.term {
 		return true
@@ -124,7 +129,7 @@ func (r *relay) tell(args *raft.AppendEntriesRequest, c commitment) bool {
 	}
 }
 
-// before gives the request without entries that could come just before args; nil when args has none itself.
+// before returns the empty request that could directly precede args, or nil if args has no entries.
 func before(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	if len(args.Entries) == 0 {
 		return nil
@@ -134,7 +139,7 @@ func before(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	return &r
 }
 
-// after gives the request without entries that could come next.
+// after returns the empty request that could directly follow args.
 func after(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	r := *args
 	r.Entries = nil

@@ -10,11 +10,12 @@ import (
 	"kontiki/errs"
 )
 
-// Replay gives a state machine what a node that does not run has stored, as the node would when it starts, but only up to
-// the entry at upTo: the newest whole snapshot that is not beyond it, then the log. Everything is verified as by Open, and
-// nothing is changed. each, when not nil, is called after the snapshot and after each entry with its index; its error ends
-// the replay. The error is of code StateCorrupt, Conflict when the node runs, or NotFound when that entry is not stored or no
-// snapshot reaches back to it.
+// Replay loads a stopped node's stored state into a state machine, up to the entry at upTo: first the newest valid
+// snapshot at or before that index, then the log. It verifies the data as Open does and does not change it. If each is
+// not nil, it is called with the index after the snapshot and after every entry; an error from it stops the replay.
+//
+// Replay returns a StateCorrupt error if the data is damaged, Conflict if the node is running, and NotFound if an entry
+// needed to reach upTo is not stored.
 func Replay(dir string, upTo uint64, machine StateMachine, each func(index uint64) error) (err error) {
 	cfg := Config{Dir: dir, Expect: true, Logger: slog.New(slog.DiscardHandler), Snapshots: Snapshots{}.withDefaults()}
 	s, err := openDisk(cfg)
@@ -56,11 +57,11 @@ func Replay(dir string, upTo uint64, machine StateMachine, each func(index uint6
 	return nil
 }
 
-// restoreBefore restores the newest snapshot that is not beyond an index, and gives its own; 0 without one.
+// restoreBefore restores the newest snapshot at or before upTo and returns its index, or 0 if there is none.
 func (g *guard) restoreBefore(upTo uint64, machine StateMachine) (uint64, error) {
 	metas, err := g.snapshots.List()
 	if err != nil {
-		return 0, fmt.Errorf("list the snapshots beside %s: %w", g.path, err)
+		return 0, fmt.Errorf("list the snapshots for %s: %w", g.path, err)
 	}
 	for _, m := range metas {
 		if m.Index > upTo {
@@ -68,7 +69,7 @@ func (g *guard) restoreBefore(upTo uint64, machine StateMachine) (uint64, error)
 		}
 		meta, content, err := g.snapshots.Open(m.ID)
 		if err != nil {
-			return 0, fmt.Errorf("open the snapshot of entry %d: %w", m.Index, err)
+			return 0, fmt.Errorf("open the snapshot at entry %d: %w", m.Index, err)
 		}
 		return meta.Index, errors.Join(machine.Restore(content), content.Close())
 	}

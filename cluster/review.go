@@ -25,16 +25,17 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Reviewed is where a node's log ends.
+// Reviewed describes the end of a node's log.
 type Reviewed struct {
 	Last    uint64   // the index of its last entry
-	Members []Member // of the group, as they are there
+	Members []Member // the Raft configuration at that entry
 }
 
-// Review brings the state machine to where this node's own snapshots and log end. It only reads: whoever runs it may be another user than the
-// node's, and what is in the directory is for the node's next start. The node must not run.
+// Review inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is read-only,
+// because the caller may be a different user than the node's, and the directory must stay intact for the next start.
+// The node must not be running.
 func Review(cfg Config) (out Reviewed, err error) {
-	cfg.Network = struct{ Network }{} // nobody is reached
+	cfg.Network = struct{ Network }{} // placeholder; no peer is contacted
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return out, err
 	}
@@ -74,7 +75,7 @@ func Review(cfg Config) (out Reviewed, err error) {
 	return Reviewed{Last: max(from, last), Members: membersOf(group, "")}, nil
 }
 
-// groupAt gives the configuration that a snapshot has; that of index 0 has none.
+// groupAt returns the Raft configuration of the snapshot at index. It is empty for index 0.
 func (g *guard) groupAt(index uint64) (raft.Configuration, error) {
 	metas, err := g.snapshots.List()
 	for _, m := range metas {
@@ -85,7 +86,7 @@ func (g *guard) groupAt(index uint64) (raft.Configuration, error) {
 	return raft.Configuration{}, err
 }
 
-// readDisk is openDisk for one who only reads: it makes, changes and removes nothing.
+// readDisk is a read-only openDisk: it creates, changes and removes nothing.
 func readDisk(cfg Config) (s stores, err error) {
 	if err := disk.Access(cfg.Dir, ""); err != nil {
 		return s, err
@@ -103,14 +104,14 @@ func readDisk(cfg Config) (s stores, err error) {
 	closers.add(unlock)
 	files := &logFiles{dir: cfg.Dir}
 	if err := files.readAnew(); err != nil {
-		return s, fmt.Errorf("read whether the log in %s begins anew: %w", cfg.Dir, err)
+		return s, fmt.Errorf("check for a pending resync in %s: %w", cfg.Dir, err)
 	}
 	w, existed, err := readHighWater(cfg.Dir)
 	if err != nil {
 		return s, err
 	}
 	s = stores{highWater: w, files: files, path: filepath.Join(cfg.Dir, boltFile), close: closers.close}
-	expect := cfg.Expect && !files.refills() // which may have been cut off while it changed the log
+	expect := cfg.Expect && !files.refills() // a resync may have been interrupted while it replaced the log
 	if err := checkBolt(s.path, expect || existed && w.seen != seen{}); err != nil {
 		return s, corrupt(s.path, err)
 	}
@@ -133,7 +134,8 @@ func readDisk(cfg Config) (s stores, err error) {
 	return s, err
 }
 
-// lockToRead makes sure that no node uses the folder. One that has never started there has no lock.
+// lockToRead takes a shared lock, which fails if a node is using the directory. There is no lock file if the node has
+// never started.
 func lockToRead(dir string) (unlock func() error, err error) {
 	f, err := os.Open(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -145,7 +147,7 @@ func lockToRead(dir string) (unlock func() error, err error) {
 	return hold(f, dir, syscall.LOCK_SH)
 }
 
-// hasBuckets reports whether there is a log at path: the node may have ended while it made its file.
+// hasBuckets reports whether path holds an initialized log. The node may have crashed while it was creating the file.
 func hasBuckets(path string) (has bool, err error) {
 	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
 		return false, nil
@@ -161,10 +163,11 @@ func hasBuckets(path string) (has bool, err error) {
 	return has, errors.Join(err, db.Close())
 }
 
-// storedSnapshots reads what Raft's own store of snapshots has written to a folder. That store itself writes there when it is opened.
+// storedSnapshots is a read-only view of a directory written by raft.FileSnapshotStore, which itself writes to the
+// directory when opened.
 type storedSnapshots struct{ dir string }
 
-// snapshotMeta is what Raft writes beside a snapshot.
+// snapshotMeta is the metadata that Raft stores next to a snapshot.
 type snapshotMeta struct {
 	raft.SnapshotMeta
 	CRC []byte
@@ -178,7 +181,7 @@ func (s storedSnapshots) meta(id string) (m snapshotMeta, err error) {
 	return m, err
 }
 
-// List implements raft.SnapshotStore: the newest is the first. What is not whole is left out, as Raft does.
+// List implements raft.SnapshotStore. It returns the newest snapshot first and, like Raft, skips incomplete ones.
 func (s storedSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -212,7 +215,7 @@ func (s storedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	_, err = io.Copy(sum, f)
 	if err == nil && !bytes.Equal(sum.Sum(nil), m.CRC) {
-		err = errors.New("it fails its checksum")
+		err = errors.New("checksum mismatch")
 	}
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
@@ -228,5 +231,5 @@ func (s storedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 
 // Create implements raft.SnapshotStore.
 func (s storedSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
-	return nil, errs.New(errs.Internal, "%s is only read", s.dir)
+	return nil, errs.New(errs.Internal, "%s is read-only", s.dir)
 }

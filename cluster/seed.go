@@ -10,8 +10,8 @@ import (
 	"kontiki/errs"
 )
 
-// Seed makes, in an empty directory, the log of a new group that begins with a state from elsewhere: state is what a snapshot of the state
-// machine wrote at an index and in a term. This node, which peers reach at addr, is the group's one voter.
+// Seed creates the Raft state of a new group in an empty directory, starting from existing data. state is a state
+// machine snapshot taken at the given index and term. This node, which peers reach at addr, is the only voter.
 func Seed(cfg Config, addr string, index, term uint64, state io.Reader) (err error) {
 	c, err := prepared(cfg)
 	if err != nil {
@@ -19,12 +19,12 @@ func Seed(cfg Config, addr string, index, term uint64, state io.Reader) (err err
 	}
 	defer func() { err = errors.Join(err, c.store.close()) }()
 	if has, err := raft.HasExistingState(c.store, c.store, c.store.snapshots); err != nil || has {
-		return errors.Join(errs.New(errs.Conflict, "%s has the log of a node already", cfg.Dir), err)
+		return errors.Join(errs.New(errs.Conflict, "%s already contains a Raft log", cfg.Dir), err)
 	}
 	if err := c.store.SetUint64([]byte("CurrentTerm"), term); err != nil {
 		return fmt.Errorf("write the term: %w", err)
 	}
-	_, nobody := raft.NewInmemTransport("") // only writes addresses
+	_, nobody := raft.NewInmemTransport("") // used only to encode addresses
 	sink, err := c.store.snapshots.Create(raft.SnapshotVersionMax, index, term, c.alone(addr), index, nobody)
 	if err != nil {
 		return fmt.Errorf("write the first snapshot: %w", err)
@@ -35,8 +35,9 @@ func Seed(cfg Config, addr string, index, term uint64, state io.Reader) (err err
 	return wrap("write the first snapshot", sink.Close())
 }
 
-// Recover makes this node, which peers reach at addr, the one voter of its group, with everything that its log has. It is for when the
-// majority is gone for good: what only the others had is lost, and what they had not confirmed yet counts. The node must not run.
+// Recover makes this node, which peers reach at addr, the only voter of its group, keeping everything in its log. Use
+// it when quorum is permanently lost. Entries that only other nodes had are lost, and uncommitted local entries become
+// committed. The node must not be running.
 func Recover(cfg Config, addr string) (err error) {
 	c, err := prepared(cfg)
 	if err != nil {
@@ -45,14 +46,14 @@ func Recover(cfg Config, addr string) (err error) {
 	defer func() { err = errors.Join(err, c.store.close()) }()
 	conf := raft.DefaultConfig()
 	conf.LocalID, conf.Logger = raft.ServerID(c.cfg.NodeID), raftLogger(c.cfg.Logger)
-	_, nobody := raft.NewInmemTransport("") // only writes addresses
+	_, nobody := raft.NewInmemTransport("") // used only to encode addresses
 	err = raft.RecoverCluster(conf, c.machine, c.store, c.store, c.store.snapshots, nobody, c.alone(addr))
 	return wrap("recover the log", err)
 }
 
-// prepared opens the stores of a node that does not run.
+// prepared opens the stores of a stopped node without starting Raft.
 func prepared(cfg Config) (*Cluster, error) {
-	cfg.Network = struct{ Network }{} // nobody is reached
+	cfg.Network = struct{ Network }{} // placeholder; no peer is contacted
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func prepared(cfg Config) (*Cluster, error) {
 	return c, c.openStores()
 }
 
-// alone is the group of this node.
+// alone returns a Raft configuration that contains only this node.
 func (c *Cluster) alone(addr string) raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(c.cfg.NodeID), Address: serverAddress(c.cfg.NodeID, addr)}}}
 }

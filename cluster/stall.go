@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// stallWatch notices a write to the log that does not end. Raft's main loop is then inside that write and cannot step
-// down, while its heartbeats go on and keep the others from electing a leader whose disk works. So for as long as the
-// write lasts, nothing is sent to followers; they elect, and when the write ends at last this node finds it has lost.
+// stallWatch detects a hanging log write. Raft's main loop is blocked in that write and cannot step down, while its
+// heartbeats continue and prevent the others from electing a leader with a working disk. So nothing is sent to
+// followers while the write hangs. They elect a new leader, which this node discovers once the write returns.
 type stallWatch struct {
 	after time.Duration
-	// ended is called after a write that stalled, on Raft's goroutine: it must not wait for Raft.
+	// ended is called after a stalled write returns. It runs on Raft's goroutine and must not wait for Raft.
 	ended   func()
 	mu      sync.Mutex
 	stalled atomic.Bool
 }
 
-// watch begins a write; the function it gives ends it. Raft has one write at a time.
+// watch starts timing a write; call done when it returns. Raft performs one write at a time.
 func (s *stallWatch) watch() (done func()) {
 	over := false
 	timer := time.AfterFunc(s.after, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.stalled.Store(!over) // it may come just after the write's end
+		s.stalled.Store(!over) // the timer may fire just after the write returned
 	})
 	return func() {
 		timer.Stop()
@@ -38,9 +38,10 @@ func (s *stallWatch) watch() (done func()) {
 	}
 }
 
-var errStalled = errors.New("the disk under the Raft log does not answer: not sending as leader")
+var errStalled = errors.New("the disk with the Raft log is not responding; replication is paused")
 
-// latencies remembers how long the last writes took: so few that a disk that is mended soon shows it, on an idle node too.
+// latencies records the durations of the last writes. The window is small, so that a recovered disk shows quickly even
+// on an idle node.
 type latencies struct {
 	mu   sync.Mutex
 	last [16]time.Duration
@@ -54,7 +55,7 @@ func (l *latencies) add(d time.Duration) {
 	l.n++
 }
 
-// quantiles gives the middle and the longest of the last writes.
+// quantiles returns the median and the maximum of the recorded durations.
 func (l *latencies) quantiles() (p50, longest time.Duration) {
 	l.mu.Lock()
 	seen := slices.Clone(l.last[:min(l.n, len(l.last))])

@@ -13,10 +13,12 @@ import (
 	"kontiki/fsm"
 )
 
-// timingSteps are the timings that a group lives by, the quickest first. Which of them is committed (fsm.ClusterTiming): the
-// leader measures how late followers answer, and goes to the next step before that costs it the leadership.
+// timeoutTiers are the sets of Raft timeouts that a cluster can use, fastest first. The current tier is replicated
+// (fsm.ClusterTiming). The leader measures its followers' response times and moves to a slower tier before delays cost
+// it the leadership.
 //
-// Nodes take a step up at slightly different moments. A leader of any step sends heartbeats often enough for all (beat).
+// Nodes switch tiers at slightly different moments, so a leader always sends heartbeats often enough for every tier
+// (sendHeartbeats).
 var timingSteps = [fsm.TimingSteps]Timing{
 	{Heartbeat: DefaultHeartbeat, Election: DefaultElection, Lease: DefaultLease},
 	{Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond, Lease: 400 * time.Millisecond},
@@ -24,15 +26,15 @@ var timingSteps = [fsm.TimingSteps]Timing{
 }
 
 const (
-	// strained is how many of the last strainSpan seconds must have had late answers before the next step is taken.
+	// The cluster moves to a slower tier when responses were late in strained of the last strainSpan seconds.
 	strained, strainSpan = 2, 10
-	// calm is for how many seconds all answers must have been early before a step is taken back.
+	// calm is the number of seconds for which all responses must be fast before the cluster returns to a faster tier.
 	calm = 600
-	// flapping is how many changes of leader within a minute are a reason for the next step as well.
+	// flapping is the number of leader changes within a minute that also triggers a slower tier.
 	flapping = 3
 )
 
-// chooseStep gives the step to live by. delays has how late a majority's answers were in each of the last seconds, the newest
+// chooseTier returns the tier to use. delays holds the quorum's response time for each of the last seconds, newest
 // last.
 func chooseStep(now int, delays []time.Duration) int {
 	late := 0
@@ -50,21 +52,21 @@ func chooseStep(now int, delays []time.Duration) int {
 	return now
 }
 
-// stepped reports whether the node lives by the committed steps: timings other than the defaults hold as they are.
+// tiered reports whether the node follows the cluster's timeout tier. Custom timeouts are never adjusted.
 func (t Timing) stepped() bool {
 	return t.Heartbeat == DefaultHeartbeat && t.Election == DefaultElection && t.Lease == DefaultLease
 }
 
-// pace is what Raft lives by now.
+// tierState holds the timeout tier that Raft currently uses.
 type pace struct {
-	step      atomic.Int32 // in force: the longer of the next two
-	mu        sync.Mutex   // held while Raft is told
+	step      atomic.Int32 // the effective tier: the slower of committed and floor
+	mu        sync.Mutex   // held while Raft is reconfigured
 	committed int
-	floor     int // taken without a leader (floor.go)
+	floor     int // chosen locally while there is no leader (timeout_floor.go)
 	leading   bool
 }
 
-// timing gives what this node lives by now.
+// timing returns this node's effective timeouts.
 func (c *Cluster) timing() Timing {
 	t := c.cfg.Timing
 	if step := c.pace.step.Load(); step > 0 {
@@ -74,8 +76,8 @@ func (c *Cluster) timing() Timing {
 	return t
 }
 
-// SetStep has the node live by a step of timings while it runs. It is called with what is committed, however often, and does
-// nothing when the node was given timings of its own.
+// SetStep switches the running node to the committed timeout tier. It may be called repeatedly with the same value. It
+// does nothing if the node has custom timeouts.
 func (c *Cluster) SetStep(step int) {
 	c.pace.mu.Lock()
 	defer c.pace.mu.Unlock()
@@ -84,7 +86,7 @@ func (c *Cluster) SetStep(step int) {
 	}
 }
 
-// setFloor has the node live by a step at least, until another one is committed.
+// setFloor sets the node's minimum tier, until a different tier is committed.
 func (c *Cluster) setFloor(step int) {
 	c.pace.mu.Lock()
 	defer c.pace.mu.Unlock()
@@ -93,7 +95,7 @@ func (c *Cluster) setFloor(step int) {
 	}
 }
 
-// setPace puts a committed step and a floor in force.
+// setTier applies a committed tier and a floor.
 func (c *Cluster) setPace(committed, floor int) {
 	step := max(committed, floor)
 	if !c.cfg.Timing.stepped() || step < 0 || step >= len(timingSteps) {
@@ -105,17 +107,17 @@ func (c *Cluster) setPace(committed, floor int) {
 	}
 	c.tellRaft()
 	t := c.timing()
-	c.log.Info("the timings have changed", "heartbeat", t.Heartbeat, "election", t.Election, "lease", t.Lease, "committed", step == committed)
+	c.log.Info("Raft timeouts changed", "heartbeat", t.Heartbeat, "election", t.Election, "lease", t.Lease, "committed", step == committed)
 }
 
-// committedStep gives the step that the group lives by.
+// committedTier returns the cluster's committed timeout tier.
 func (c *Cluster) committedStep() int {
 	c.pace.mu.Lock()
 	defer c.pace.mu.Unlock()
 	return c.pace.committed
 }
 
-// retime has Raft live by the timings of a leader, or of a node that does not lead.
+// retime switches Raft between the timeouts of a leader and those of a follower.
 func (c *Cluster) retime(leading bool) {
 	c.pace.mu.Lock()
 	defer c.pace.mu.Unlock()
@@ -126,17 +128,17 @@ func (c *Cluster) retime(leading bool) {
 func (c *Cluster) tellRaft() {
 	t := c.timing()
 	if c.pace.leading {
-		if c.cfg.Timing.stepped() { // contact is up to a beat old, and nobody stands for election before that
+		if c.cfg.Timing.stepped() { // the last contact may be one heartbeat interval old, and no election starts before this timeout
 			t.Lease = t.Heartbeat
 		}
 		t = t.leading()
 	}
 	if err := changeTiming(c.raft, t); err != nil {
-		c.log.Error("the timings of Raft stay as they are", "err", err)
+		c.log.Error("cannot change the Raft timeouts", "err", err)
 	}
 }
 
-// reload changes what Raft lets change while it runs; two changes at once would lose one.
+// reload changes Raft's reloadable configuration. The lock prevents concurrent changes from overwriting each other.
 func (c *Cluster) reload(change func(*raft.ReloadableConfig)) error {
 	c.pace.mu.Lock()
 	defer c.pace.mu.Unlock()
@@ -145,8 +147,9 @@ func (c *Cluster) reload(change func(*raft.ReloadableConfig)) error {
 	return c.raft.ReloadConfig(conf)
 }
 
-// changeTiming changes the timeouts and the leader lease of a running Raft. Raft requires that the lease never exceeds the
-// heartbeat timeout, so a shorter lease is set before the timeouts and a longer one after them. The caller holds pace.mu.
+// changeTiming changes the timeouts and the leader lease of a running Raft. Raft requires that the lease never exceeds
+// the heartbeat timeout, so a shorter lease is set before the timeouts and a longer one after them. The caller holds
+// tierState.mu.
 func changeTiming(r *raft.Raft, t Timing) error {
 	timeouts := r.ReloadableConfig()
 	if err := setLeaderLease(r, min(t.Lease, timeouts.HeartbeatTimeout)); err != nil {
@@ -159,7 +162,8 @@ func changeTiming(r *raft.Raft, t Timing) error {
 	return setLeaderLease(r, t.Lease)
 }
 
-// ManageTiming has the group live by the step that fits, until ctx is done. It is part of the leader's role in a term.
+// ManageTiming adapts the cluster's timeout tier to the measured response times until ctx is done. Run it on the
+// leader, with the current term.
 func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 	if !c.cfg.Timing.stepped() {
 		return
@@ -188,20 +192,20 @@ func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 		cmd := fsm.NewCommand(fsm.ClusterTiming{Step: next}, fsm.NodeActor(c.cfg.NodeID))
 		cmd.Term = term
 		if _, err := c.Propose(ctx, cmd); err != nil && ctx.Err() == nil {
-			c.log.Warn("the group's timings could not be changed", "step", next, "err", err)
+			c.log.Warn("cannot change the cluster's timeout tier", "step", next, "err", err)
 		}
 		delays = nil
 	}
 }
 
-// flaps reports whether the leadership has changed again and again, and not because somebody was away: what cost the leader
-// before this one its leadership nobody has measured.
+// flaps reports whether the leader has changed repeatedly although all voters are reachable. A new leader needs this
+// signal, because it has no measurements of the delays that deposed its predecessor.
 func (c *Cluster) flaps() bool {
 	reachable, all := c.voters()
 	return reachable == all && c.view.changesWithin(time.Minute) >= flapping
 }
 
-// delays has how long followers take to answer heartbeats, and how late this node is itself with its own.
+// delays records how long followers take to respond to heartbeats, and how late this node is in sending them.
 type delays struct {
 	mu    sync.Mutex
 	worst map[string]time.Duration
@@ -216,7 +220,7 @@ func (d *delays) add(id string, late time.Duration) {
 	d.worst[id] = max(d.worst[id], late)
 }
 
-// take gives the worst since it was asked last.
+// take returns the longest delay of each node since the previous call.
 func (d *delays) take() map[string]time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -225,8 +229,9 @@ func (d *delays) take() map[string]time.Duration {
 	return worst
 }
 
-// majorityDelay gives how late a leader has had answers of a majority: its own delay, and that of the quickest followers it
-// takes. One voter that is slow, or away, costs no leadership. It is not known when fewer have answered.
+// majorityDelay returns how long the leader took to hear from a quorum: its own delay plus that of the slowest follower
+// it needs. A single slow or unreachable voter does not threaten the leadership. The result is false if too few
+// followers responded.
 func majorityDelay(worst map[string]time.Duration, members []Member) (time.Duration, bool) {
 	var all []time.Duration
 	var own time.Duration
@@ -242,7 +247,7 @@ func majorityDelay(worst map[string]time.Duration, members []Member) (time.Durat
 			}
 		}
 	}
-	needed := (others + 1) / 2 // beside the leader
+	needed := (others + 1) / 2 // in addition to the leader
 	if needed == 0 || len(all) < needed {
 		return 0, needed == 0
 	}

@@ -14,29 +14,28 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// stores is where a node's Raft state lives. highWater and files may be nil.
+// stores holds a node's Raft state. highWater and files may be nil.
 type stores struct {
 	log       raft.LogStore
 	stable    raft.StableStore
 	snapshots raft.SnapshotStore
 	highWater *highWater
-	files     *logFiles // nil in memory
-	path      string    // what to name in errors
+	files     *logFiles // nil for an in-memory store
+	path      string    // used in error messages
 	close     func() error
 }
 
-// guard stands between Raft and its stores. It gives every entry and every stable value a checksum and verifies it on
-// each read, tells the high-water mark what was stored, measures writes, and turns an error of the store into the end of the
-// node's part in the group.
+// guard wraps Raft's stores. It adds a checksum to every entry and stable value and verifies it on each read, updates
+// the high-water mark, times writes, and stops Raft when a store fails.
 //
-// Raft answers some errors of its stores with a panic on its own goroutine (a log entry that cannot be read, a term
-// that cannot be written). A panic would name a stack instead of a path and a remedy, so once the node runs the guard
-// ends that goroutine instead (runtime.Goexit runs Raft's own clean-up) after it has reported the failure; Cluster
-// then shuts Raft down, and the process exits.
+// Raft panics on its own goroutine after some store errors, such as an unreadable entry or a failed write of the term.
+// A panic would print a stack trace instead of a path and a hint. So once the node is running, the guard reports the
+// failure and exits that goroutine with runtime.Goexit, which runs Raft's deferred cleanup. Cluster then shuts Raft
+// down, and the process exits.
 type guard struct {
 	stores
 	fail    func(error)
-	running atomic.Bool // false while opening: there an error can still be returned
+	running atomic.Bool // false during Open, when errors can still be returned
 	stall   *stallWatch
 	writes  latencies
 	synced  func(time.Duration)
@@ -63,7 +62,7 @@ func (g *guard) LastIndex() (uint64, error) {
 func (g *guard) GetLog(index uint64, log *raft.Log) error {
 	err := g.log.GetLog(index, log)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		return raft.ErrLogNotFound // Raft compares it
+		return raft.ErrLogNotFound // Raft compares it with ==
 	}
 	if err == nil {
 		err = checkLog(index, log)
@@ -141,7 +140,7 @@ func (g *guard) Set(key, value []byte) error {
 	return err
 }
 
-// Get implements raft.StableStore; a key that was never set gives no value.
+// Get implements raft.StableStore. It returns nil for a key that was never set.
 func (g *guard) Get(key []byte) ([]byte, error) {
 	sealed, err := g.stable.Get(key)
 	if err != nil && err.Error() != "not found" || err == nil && len(sealed) == 0 {
@@ -174,20 +173,20 @@ func (g *guard) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// failed reports an error of the store and gives it with its path; nil stays nil.
+// failed reports a store error and returns it with the path added. It returns nil if err is nil.
 func (g *guard) failed(action string, err error) error {
 	if err == nil {
 		return nil
 	}
 	e := errs.New(storeCode(err), "%s %s: %w", action, g.path, err).
-		WithHint("mend the disk or make room on it, then start the node again: it catches up by itself")
+		WithHint("repair the disk or free disk space, then restart the node; it catches up automatically")
 	if g.running.Load() {
 		g.fail(e)
 	}
 	return e
 }
 
-// park reports the failure and, once the node runs, does not return.
+// park reports the failure and exits the calling goroutine. It does nothing before the node is running.
 func (g *guard) park(failure error) {
 	if g.running.Load() {
 		g.fail(failure)

@@ -17,35 +17,37 @@ import (
 	"kontiki/errs"
 )
 
-// trace is what a node has shown of itself: how far its log had come, and the last term in which it voted or stood.
+// nodeProgress is what a node was seen to reach: the end of its log, and the last term in which it voted or was a
+// candidate.
 type trace struct {
 	Last  place  `json:"last"`
 	Voted uint64 `json:"voted,omitempty"`
 }
 
-// traces is what this node has seen of the others, by ID. A file beside the log has it too, at most a second later: it is
-// not synced, and one that is torn counts as none, for what is missing there only asks less of others.
+// peerProgress is the progress that this node has observed for each peer, by ID. It is saved next to the log within a
+// second. The file is not synced and is ignored if corrupt, because missing data only makes the check on other nodes
+// less strict.
 type traces struct {
 	mu    sync.Mutex
 	of    map[string]trace
-	fresh bool // something is not in the file
+	fresh bool // there are unsaved changes
 	file  *os.File
 }
 
 const tracesFile = "traces"
 
-// open reads what the last process of this node had seen.
+// open loads the peer progress saved by the previous run.
 func (t *traces) open(dir string) error {
 	path := filepath.Join(dir, tracesFile)
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read what was seen of other nodes: %w", err)
+		return fmt.Errorf("read the peer progress file: %w", err)
 	}
 	of := map[string]trace{}
 	if len(data) > 8 {
 		size := int(binary.BigEndian.Uint32(data))
 		if size <= len(data)-8 && crc32.Checksum(data[8:8+size], castagnoli) == binary.BigEndian.Uint32(data[4:]) {
-			_ = json.Unmarshal(data[8:8+size], &of) // its checksum is good
+			_ = json.Unmarshal(data[8:8+size], &of) // the checksum is valid
 		}
 	}
 	for id, was := range of {
@@ -54,10 +56,10 @@ func (t *traces) open(dir string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	return wrap("open what was seen of other nodes", err)
+	return wrap("open the peer progress file", err)
 }
 
-// saw adds what a node has just shown.
+// saw records newly observed progress of a peer.
 func (t *traces) saw(id string, now trace) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,7 +80,7 @@ func (t *traces) get(id string) trace {
 	return t.of[id]
 }
 
-// save writes what is new to the file, if there is one.
+// save writes unsaved changes to the file, if there is one.
 func (t *traces) save() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -107,7 +109,8 @@ func (t *traces) close() error {
 	return err
 }
 
-// testimony answers GET /cluster/traces?of=<id>: what this node has seen of that one, how far its own log goes, and its term.
+// progressReport is the response to GET /cluster/traces?of=<id>: the progress observed for that node, and the
+// responder's own last log position and term.
 type testimony struct {
 	Of   string `json:"of"`
 	Seen trace  `json:"seen"`
@@ -120,7 +123,8 @@ func (c *Cluster) answerTraces(r *http.Request) (testimony, error) {
 	return testimony{Of: id, Seen: c.ballot.traces.get(id), Last: c.reach(), Term: c.raft.CurrentTerm()}, nil
 }
 
-// askTraces asks a member what it has seen of this node. One that does not know the question has seen nothing.
+// requestProgress asks a member what progress it has observed for this node. An older version without this endpoint
+// counts as having observed none.
 func (c *Cluster) askTraces(ctx context.Context, m Member) (testimony, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()
@@ -130,12 +134,12 @@ func (c *Cluster) askTraces(ctx context.Context, m Member) (testimony, error) {
 		return said, nil
 	}
 	if err == nil && said.Of != c.cfg.NodeID {
-		err = fmt.Errorf("node %s speaks of %q", m.ID, said.Of)
+		err = fmt.Errorf("node %s reported on the wrong node %q", m.ID, said.Of)
 	}
 	return said, err
 }
 
-// reach is where this node's log ends, in its snapshot when there is nothing after that.
+// reach returns the position of this node's last entry, or of its snapshot if that is later.
 func (c *Cluster) reach() (end place) {
 	if metas, err := c.store.snapshots.List(); err == nil && len(metas) > 0 {
 		end = place{metas[0].Term, metas[0].Index}
@@ -143,5 +147,6 @@ func (c *Cluster) reach() (end place) {
 	return later(end, c.store.end())
 }
 
-// savePace is how often what was seen is written down, and a node that lacks something looks whether it still does.
+// saveInterval is how often peer progress is saved, and how often a node with lost entries checks whether it has caught
+// up.
 const savePace = time.Second

@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// keepTrying is for how long entries are offered to a follower that refuses connections before Raft is told that it
-	// failed, tryEvery the pause between two offers. Raft waits twice as long after each failure, up to ten seconds, and
-	// does not notice that the follower is back meanwhile: one that was restarted would stand idle for that long.
+	// keepTrying is how long the transport retries a follower that refuses connections before it reports the failure to
+	// Raft; tryEvery is the retry interval. Raft's own backoff doubles up to ten seconds, so a restarted follower could
+	// sit idle for that long.
 	keepTrying = 20 * time.Second
 	tryEvery   = 100 * time.Millisecond
 )
 
-// transport is Raft's own, silent while the disk stalls, patient with followers that are being started again, and with a
-// relay before what it receives.
+// transport wraps Raft's network transport. It stops replicating while the disk is stalled, retries followers that are
+// restarting, and passes incoming requests through a relay.
 type transport struct {
 	*raft.NetworkTransport
 	stall   *stallWatch
@@ -31,17 +31,17 @@ type transport struct {
 	delays  delays
 	acks    heartbeatAcks
 
-	ballot *ballot // this node's right to vote; nil for one without conditions
+	ballot *ballot // restricts this node's voting; nil means no restriction
 }
 
-// beats lets heartbeats through until it is closed. The transport hands them to Raft itself, past Raft's own loop, in the
-// goroutines of its connections; after Raft has ended one of them could still want to store a term.
+// beats lets heartbeats through until it is closed. The transport handles heartbeats on its connections' goroutines,
+// bypassing Raft's main loop, so without this gate one could try to store a term after Raft has stopped.
 type beats struct {
 	mu     sync.RWMutex
 	closed bool
 }
 
-// guard gives a handler that refuses what comes after close.
+// guard wraps a handler so that it rejects heartbeats after close.
 func (b *beats) guard(handle func(raft.RPC)) func(raft.RPC) {
 	if handle == nil {
 		return nil
@@ -57,7 +57,7 @@ func (b *beats) guard(handle func(raft.RPC)) func(raft.RPC) {
 	}
 }
 
-// close returns when no heartbeat is being handled and none will be.
+// close waits for heartbeats in progress and rejects later ones.
 func (b *beats) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,8 +115,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// offer sends entries, again and again to a follower that refuses connections, and once more when the one in use was closed: the
-// follower may have been started again since.
+// offer sends entries to a follower. It retries while the follower refuses connections, and once if the connection was
+// closed, because the follower may have restarted.
 func (t *transport) offer(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	closed := false
 	for began := time.Now(); ; {
@@ -147,7 +147,8 @@ func isClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// isHeartbeat tells a heartbeat from entries; its failure is what silence is judged by, so it is told at once.
+// isHeartbeat reports whether a request is a heartbeat. Heartbeats are not retried, because their failure is how
+// unreachable followers are detected.
 func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 	return args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
 }

@@ -8,24 +8,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// view is what this node sees of its group: who leads, and, while it leads itself, who does not answer.
+// view is this node's view of the cluster: the current leader and, on the leader, which followers are unreachable.
 type view struct {
 	elections atomic.Uint64
 
 	mu      sync.Mutex
 	leader  Member      // ID is "" when there is none
-	term    uint64      // the latest that had a leader
-	changes []time.Time // when the latest later terms had theirs, the newest last
+	term    uint64      // the latest term that had a leader
+	changes []time.Time // times of recent leader changes, newest last
 	since   time.Time
 	changed chan struct{}        // closed and replaced when leader changes
-	beats   map[string]heartbeat // while it leads, by follower: the newest term's last one that was answered, or its first
+	beats   map[string]heartbeat // on the leader, by follower: the last successful heartbeat of the newest term, or else its first
 }
 
 func (v *view) init() {
 	v.since, v.changed, v.beats = time.Now(), make(chan struct{}), map[string]heartbeat{}
 }
 
-// look gives the leader, since when it has been that one (or none), and a channel that is closed at the next change.
+// current returns the leader (zero if none), the time of the last change, and a channel that is closed at the next
+// change.
 func (v *view) look() (leader Member, since time.Time, changed <-chan struct{}) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -40,7 +41,7 @@ func (v *view) interested(o *raft.Observation) bool {
 	return false
 }
 
-// heartbeat is one heartbeat that this node, leading in that term, sent to a follower.
+// heartbeat is one heartbeat that this node sent to a follower as the leader of a term.
 type heartbeat struct {
 	to     string
 	term   uint64
@@ -48,9 +49,9 @@ type heartbeat struct {
 	failed bool
 }
 
-// heard notes what came of a heartbeat; of one that failed it keeps when the last one was sent that did not. Raft reports
-// failures too, but without their term: one of an earlier leadership that ends late would count in this one, which has no
-// reason to take it back, as long as it lasts.
+// heard records the result of a heartbeat. For a failure it keeps the send time of the last successful one. Raft also
+// reports failures, but without their term: a late failure from an earlier term would count against the current one,
+// and would never be cleared.
 func (v *view) heard(h heartbeat) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -64,8 +65,8 @@ func (v *view) heard(h heartbeat) {
 	v.beats[h.to] = h
 }
 
-// watch follows what Raft reports. An observation says only that something has changed; who leads is asked anew, so
-// that none that was dropped leaves a wrong picture behind.
+// watch keeps the view up to date. It treats an observation only as a signal and queries the leader again, so that a
+// dropped observation cannot leave the view stale.
 func (c *Cluster) watch(observations <-chan raft.Observation) {
 	for {
 		leader, _ := c.raft.LeaderWithID()
@@ -98,12 +99,12 @@ func (v *view) update(address raft.ServerAddress, term uint64) {
 }
 
 const (
-	// changeSpan is the time that Stats counts changes of leader in, mostChanges how many are kept.
+	// changeSpan is the window in which Stats counts leader changes; maxChanges is how many are remembered.
 	changeSpan  = 10 * time.Minute
 	mostChanges = 1000
 )
 
-// changesWithin counts the changes of leader in the last while.
+// changesWithin returns the number of leader changes within the last span.
 func (v *view) changesWithin(span time.Duration) (n int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -121,14 +122,15 @@ func (v *view) note(data any) {
 	}
 }
 
-// PeerHealth gives, on the leader, for each other member how long it has been out of contact, by this node's own
-// clock; 0 while it answers. A fresh leader has not heard of anybody's silence yet: until it could have, it gives the
-// least there is above 0, which says neither that a member answers nor that it is gone. On other nodes it is empty.
+// PeerHealth returns how long each other member has been unreachable, by this node's clock, or 0 if it is responding. A
+// new leader cannot have detected a failure yet, so at first it reports at least 1ns, which means unknown. The result
+// is empty on a follower.
 func (c *Cluster) PeerHealth() map[string]time.Duration {
 	return c.aged(c.silences())
 }
 
-// aged raises what a fresh leader takes for an answer: a heartbeat to a stopped node fails after one try only.
+// aged marks members as unknown while the leader is new, because a heartbeat to a suspended node fails only after
+// Timing.Try.
 func (c *Cluster) aged(health map[string]time.Duration) map[string]time.Duration {
 	if _, since, _ := c.view.look(); time.Since(since) >= 2*c.cfg.Timing.Try {
 		return health
@@ -139,8 +141,8 @@ func (c *Cluster) aged(health map[string]time.Duration) map[string]time.Duration
 	return health
 }
 
-// silences gives, on the leader, for each other member how long its heartbeats of this term have failed, 0 when they
-// have not.
+// silences returns how long heartbeats to each other member have been failing in this term, or 0 if they succeed. It is
+// empty on a follower.
 func (c *Cluster) silences() map[string]time.Duration {
 	out := map[string]time.Duration{}
 	if !c.IsLeader() {

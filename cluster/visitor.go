@@ -9,8 +9,8 @@ import (
 	"kontiki/pki"
 )
 
-// Visitor gives a client that asks nodes at the addresses of PeerURL with a node's keys, for who does not listen as that node. within bounds
-// what a connection takes.
+// Visitor returns a client for PeerURL URLs that authenticates with a node's keys, for callers that do not run that
+// node's Port. within is the connection timeout.
 func Visitor(keys *pki.Bundle, within time.Duration) *http.Client {
 	return &http.Client{Transport: newPeerClient(func(ctx context.Context, id, addr string) (net.Conn, error) {
 		return dialWith(ctx, keys, id, addr, protoHTTP, within)

@@ -9,12 +9,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A node whose data is older than what it has told the others may have forgotten entries that were acknowledged because it
-// had them, and votes that it gave. Raft trusts its stores, so this stands before it, in the transport: such a node votes
-// only for who has all that it lacks, and does not stand for election, until it has caught up. What it lacks the other
-// members tell (traces.go).
+// A node that starts from an older copy of its data may have lost entries that it acknowledged and votes that it cast.
+// Raft trusts its stores, so the vote guard sits in front of it, in the transport. Until such a node has caught up, it
+// does not stand for election and votes only for candidates that have all of the lost entries. It learns what it has
+// lost from the other members (peer_progress.go).
 
-// place is a position in a log: an entry's index and the term it was made in.
+// logPos is a position in a log: an entry's term and index.
 type place struct {
 	Term  uint64 `json:"term,omitempty"`
 	Index uint64 `json:"index,omitempty"`
@@ -30,19 +30,19 @@ func later(a, b place) place {
 	return a
 }
 
-// ballot is this node's right to vote.
+// voteGuard decides whether this node may vote or stand for election.
 type ballot struct {
 	mu     sync.Mutex
-	open   bool     // the other members have been asked; who does not answer in time counts as asked, unless files were moved
-	lacks  place    // how far this node's log went once; none when it has it all
-	voted  uint64   // the last term it voted in, when its own store knows only of earlier ones
-	waits  []string // members that have not answered yet, while a majority has to
+	open   bool     // the other members have responded or timed out; a moved log allows no timeout
+	lacks  place    // where this node's log once ended; zero if nothing was lost
+	voted  uint64   // the last term it voted in, if its store has lost that vote
+	waits  []string // members that have not responded yet, while a quorum must
 	traces traces
 }
 
-var errNoVote = errors.New("this node has no vote until it has caught up with what it had before")
+var errNoVote = errors.New("this node cannot stand for election until it has caught up")
 
-// mayVote reports whether this node may give its vote, in a term, to a candidate whose log ends at last.
+// mayVote reports whether this node may vote in a term for a candidate whose log ends at last.
 func (b *ballot) mayVote(term uint64, last place) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -56,14 +56,14 @@ func (b *ballot) mayStand(term uint64) bool {
 	return b.open && term > b.voted && b.lacks == place{}
 }
 
-// NoVote says why a node stands for no election and votes at most for some.
+// NoVote explains why a node does not stand for election and restricts its votes.
 type NoVote struct {
-	Waits []string `json:"waits,omitempty"` // members that have not said yet what they know of it, where its files were moved or copied
-	Ends  uint64   `json:"ends,omitempty"`  // index at which its log ends, where that went on before
-	Went  uint64   `json:"went,omitempty"`  // and to where it went
+	Waits []string `json:"waits,omitempty"` // members that have yet to confirm its log, after the log was moved or copied
+	Ends  uint64   `json:"ends,omitempty"`  // index at which its log ends now, if it has lost entries
+	Went  uint64   `json:"went,omitempty"`  // index that its log must reach again
 }
 
-// noVote gives nil for a node that votes as ever.
+// noVote returns nil if the node votes normally.
 func (c *Cluster) noVote() *NoVote {
 	c.ballot.mu.Lock()
 	out := NoVote{Waits: c.ballot.waits, Went: c.ballot.lacks.Index}
@@ -83,11 +83,11 @@ func (b *ballot) votedIn() uint64 {
 	return b.voted
 }
 
-// judge answers, in place of Raft, what this node must not be asked now; it reports whether it did. It takes note of what
-// the sender shows of itself.
+// intercept records the sender's progress, and rejects election requests that this node must not grant now. It reports
+// whether it responded, in which case Raft must not see the request.
 func (b *ballot) judge(rpc raft.RPC) bool {
 	switch r := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest: // what it brings along is not stored here yet, and may be on no other node
+	case *raft.AppendEntriesRequest: // ignore the new entries: they are not stored here yet, and may be on no other node
 		b.traces.saw(string(r.ID), trace{Last: place{r.PrevLogTerm, r.PrevLogEntry}})
 	case *raft.InstallSnapshotRequest:
 		b.traces.saw(string(r.ID), trace{Last: place{r.LastLogTerm, r.LastLogIndex}})
@@ -102,7 +102,7 @@ func (b *ballot) judge(rpc raft.RPC) bool {
 		last := place{r.LastLogTerm, r.LastLogIndex}
 		b.traces.saw(string(r.ID), trace{Last: last})
 		if !b.mayVote(r.Term, last) {
-			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil) // so that it goes on from there
+			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil) // the candidate continues from this term
 			return true
 		}
 	case *raft.TimeoutNowRequest:
@@ -114,10 +114,10 @@ func (b *ballot) judge(rpc raft.RPC) bool {
 	return false
 }
 
-// refused has a ballot judge what comes in; without one, in a transport of its own, nothing is refused.
+// refused reports whether the vote guard rejected an incoming request. Without a guard nothing is rejected.
 func (r *relay) refused(rpc raft.RPC) bool { return r.ballot != nil && r.ballot.judge(rpc) }
 
-// acknowledged takes note of what a follower has stored.
+// acknowledged records the entries that a follower has stored.
 func (b *ballot) acknowledged(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	if b == nil || !resp.Success {
 		return
@@ -141,8 +141,8 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	return err
 }
 
-// RequestPreVote implements raft.WithPreVote. It binds nobody, so it may be about a term in which this node has voted: the election after
-// it takes the node to the next one.
+// RequestPreVote implements raft.WithPreVote. A pre-vote is not binding, so it is allowed for a term in which this node
+// has already voted; the election that follows moves the node to the next term.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
 	if t.ballot != nil && !t.ballot.mayStand(math.MaxUint64) {

@@ -23,25 +23,25 @@ const (
 	fileKey    = "node.key"
 )
 
-// Bundle is what a node has: the cluster's authority, and its own certificate and key.
+// Bundle is a node's TLS identity: the cluster's CAs and the node's own certificate and key.
 type Bundle struct {
-	// CA is the authority that signed the node's certificate.
+	// CA is the CA that signed the node's certificate.
 	CA  *CA
-	all []*CA // that are trusted, the oldest first: CA, the one before for a while, and the next one
-	// Cert and Key are the node's own, PEM.
+	all []*CA // trusted CAs, oldest first: CA and, during a rotation, its predecessor or successor
+	// Cert and Key are the node's certificate and private key, PEM-encoded.
 	Cert, Key []byte
 
 	leaf *x509.Certificate
 	pair tls.Certificate
 }
 
-// NewBundle puts a bundle together and checks it: the certificate must be of the authority and of the key. Otherwise
-// the error is of code IdentityMismatch.
+// NewBundle returns a bundle after checking that the certificate is currently valid, is signed by ca and matches the
+// key. Otherwise it returns an IdentityMismatch error.
 func NewBundle(ca *CA, certPEM, keyPEM []byte) (*Bundle, error) {
 	return newBundle(ca, []*CA{ca}, certPEM, keyPEM)
 }
 
-// BundleOf is NewBundle for a cluster with several authorities, of which one has signed the certificate.
+// BundleOf is like NewBundle for a cluster with several CAs, one of which signed the certificate.
 func BundleOf(all []*CA, certPEM, keyPEM []byte) (b *Bundle, err error) {
 	var failed error
 	for _, ca := range all {
@@ -58,20 +58,21 @@ func BundleOf(all []*CA, certPEM, keyPEM []byte) (b *Bundle, err error) {
 func newBundle(ca *CA, all []*CA, certPEM, keyPEM []byte) (*Bundle, error) {
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
-		return nil, errs.New(errs.IdentityMismatch, "the node's certificate and key do not belong together: %w", err)
+		return nil, errs.New(errs.IdentityMismatch, "the node's certificate does not match its key: %w", err)
 	}
 	leaf := pair.Leaf
 	if err := verify(leaf, ca.cert, x509.ExtKeyUsageServerAuth); isUntimely(err) {
 		return nil, err
 	} else if err != nil {
-		return nil, errs.New(errs.IdentityMismatch, "the node's certificate is not of this cluster: %w", err)
+		return nil, errs.New(errs.IdentityMismatch, "the node's certificate does not belong to this cluster: %w", err)
 	}
-	// The CA's certificate goes along, so that a joiner can compare it with the fingerprint it was given.
+	// Include the CA certificate, so that a joining node can compare it with the fingerprint in its token.
 	pair.Certificate = append(pair.Certificate, ca.cert.Raw)
 	return &Bundle{CA: ca, all: all, Cert: certPEM, Key: keyPEM, leaf: leaf, pair: pair}, nil
 }
 
-// Issue makes a whole bundle for a node of the authority's own cluster: `kontiki init` and tests need no request.
+// Issue creates a key and a certificate for a node and returns them as a bundle. It is for `kontiki init` and tests,
+// which need no certificate request.
 func (ca *CA) Issue(nodeID string, hosts []string) (*Bundle, error) {
 	key, err := NewKey()
 	if err != nil {
@@ -92,20 +93,20 @@ func (ca *CA) Issue(nodeID string, hosts []string) (*Bundle, error) {
 	return NewBundle(ca, certPEM, keyPEM)
 }
 
-// Covers reports whether the node's certificate is good for all these hosts.
+// Covers reports whether the node's certificate is valid for all of the hosts.
 func (b *Bundle) Covers(hosts []string) bool {
 	return !slices.ContainsFunc(hosts, func(h string) bool { return b.leaf.VerifyHostname(h) != nil })
 }
 
-// Authorities gives those that are trusted, the oldest first.
+// Authorities returns the trusted CAs, oldest first.
 func (b *Bundle) Authorities() []*CA {
-	if len(b.all) == 0 { // a bundle that was put together by hand
+	if len(b.all) == 0 { // a Bundle built as a struct literal
 		return []*CA{b.CA}
 	}
 	return slices.Clone(b.all)
 }
 
-// reissue gives the bundle with a new certificate over the node's key.
+// reissue returns a bundle with a new certificate for the node's existing key.
 func (b *Bundle) reissue(signer *CA, all []*CA, hosts []string) (*Bundle, error) {
 	key, err := parseKey(b.Key)
 	if err != nil {
@@ -122,17 +123,17 @@ func (b *Bundle) reissue(signer *CA, all []*CA, hosts []string) (*Bundle, error)
 	return newBundle(signer, all, certPEM, b.Key)
 }
 
-// ID gives the node's ID, as its certificate has it.
+// ID returns the node ID in the certificate.
 func (b *Bundle) ID() string { return nodeOf(b.leaf) }
 
-// ClusterID gives the ID of the cluster the bundle belongs to.
+// ClusterID returns the ID of the bundle's cluster.
 func (b *Bundle) ClusterID() string { return b.CA.ClusterID() }
 
-// Save writes the bundle below dir (<data>/tls), each file whole or not at all; keys are readable by the owner only.
-// The node's certificate comes last: Load finds a bundle only once everything is there.
+// Save writes the bundle to dir (<data>/tls). Each file is replaced atomically, and keys are readable only by the
+// owner. The node's certificate is written last, so Load finds a bundle only once it is complete.
 func (b *Bundle) Save(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the folder for keys: %w", err)
+		return fmt.Errorf("create the TLS directory: %w", err)
 	}
 	certs, keys := JoinPEM(b.Authorities())
 	for _, f := range []struct {
@@ -149,8 +150,9 @@ func (b *Bundle) Save(dir string) error {
 	return nil
 }
 
-// Load reads what Save wrote and checks that it belongs together. Where there is no bundle the error is fs.ErrNotExist,
-// where there is a broken one it is of code IdentityMismatch and names the folder.
+// Load reads and verifies a bundle written by Save. If the node's certificate has expired and one of the CAs is still
+// valid, it issues and saves a new one. The error wraps fs.ErrNotExist if there is no bundle. For a damaged bundle it
+// is an IdentityMismatch error that names the directory.
 func Load(dir string) (*Bundle, error) {
 	files := map[string][]byte{fileCert: nil, fileCACert: nil, fileCAKey: nil, fileKey: nil}
 	for name := range files {
@@ -183,13 +185,13 @@ func Load(dir string) (*Bundle, error) {
 }
 
 func broken(dir string, err error) error {
-	// The cause's own class, such as fs.ErrNotExist, must not show: this is no node that was never set up.
+	// Do not wrap err: fs.ErrNotExist would make this look like a node that was never set up.
 	return errs.New(errs.IdentityMismatch, "the keys in %s are damaged: %s", dir, err).
-		WithHint("restore the folder from a copy, or move the data directory away, run `kontiki peers remove` for this " +
-			"node on another one and join again under a new ID")
+		WithHint("restore the directory from a backup, or move the data directory away, run `kontiki peers remove` for this " +
+			"node on another node, and join again under a new ID")
 }
 
-// writeFile replaces a file so that after a crash at any moment it is there as it was or as it is to be.
+// writeFile replaces a file atomically: after a crash it has either the old or the new content.
 func writeFile(path string, data []byte, mode fs.FileMode) error {
 	if err := fault.Point("pki.save.before"); err != nil {
 		return err
@@ -207,7 +209,7 @@ func writeFile(path string, data []byte, mode fs.FileMode) error {
 	return fault.Point("pki.save.after")
 }
 
-// writeTemp leaves a synced file of a new name in dir and gives its path; on an error it leaves none.
+// writeTemp writes and syncs a temporary file in dir and returns its path. On error it removes the file.
 func writeTemp(dir string, data []byte, mode fs.FileMode) (string, error) {
 	f, err := os.CreateTemp(dir, ".new-*")
 	if err != nil {

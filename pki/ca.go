@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// backdate lets a node whose clock is behind accept a certificate made just now, also when it takes local time for UTC.
+	// backdate lets a node whose clock is behind, or mistakes local time for UTC, accept a newly issued certificate.
 	backdate = 7 * 24 * time.Hour
 
 	scheme  = "kontiki"
@@ -37,12 +37,12 @@ type CA struct {
 
 	cert    *x509.Certificate
 	key     *ecdsa.PrivateKey
-	derived map[string][]byte // keys that it took over from the authority before, by purpose
+	derived map[string][]byte // derived keys inherited from the previous CA, by purpose
 	cross   [][]byte          // cross-certificates that lead from it to earlier CAs, newest first, DER
 }
 
-// NewCA makes the authority of a new cluster. clusterID becomes the host of every node's URI, so it must be made of
-// letters, digits, '-', '_' and '.'; otherwise the error is of code Invalid.
+// NewCA creates the CA of a new cluster. clusterID becomes the host in every node's URI, so it must consist of up to
+// 128 letters, digits, '-', '_' and '.'. Otherwise NewCA returns an Invalid error.
 func NewCA(clusterID string) (*CA, error) {
 	if err := checkName("cluster", clusterID); err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func NewCA(clusterID string) (*CA, error) {
 	return makeCA(clusterID, nil)
 }
 
-// makeCA makes an authority. old is the one that it follows, nil for a cluster's first.
+// makeCA creates a CA. old is its predecessor, or nil for a cluster's first CA.
 func makeCA(clusterID string, old *CA) (*CA, error) {
 	key, err := NewKey()
 	if err != nil {
@@ -89,7 +89,7 @@ func makeCA(clusterID string, old *CA) (*CA, error) {
 	return ParseCA(pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: der}), keyPEM)
 }
 
-// ParseCA reads an authority from its PEM forms.
+// ParseCA parses a CA from its PEM-encoded certificate and key.
 func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
 	cert, err := parseCert(certPEM)
 	if err != nil {
@@ -100,23 +100,23 @@ func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
 		return nil, fmt.Errorf("read the CA key: %w", err)
 	}
 	if !key.PublicKey.Equal(cert.PublicKey) {
-		return nil, errs.New(errs.IdentityMismatch, "the CA's key does not belong to its certificate")
+		return nil, errs.New(errs.IdentityMismatch, "the CA key does not match the CA certificate")
 	}
 	if !cert.IsCA || clusterOf(cert) == "" {
-		return nil, errs.New(errs.IdentityMismatch, "the CA's certificate is not the certificate of a Kontiki cluster")
+		return nil, errs.New(errs.IdentityMismatch, "the certificate is not a Kontiki cluster CA")
 	}
 	return &CA{Cert: certPEM, Key: keyPEM, cert: cert, key: key, derived: derivedKeys(keyPEM), cross: crossCertificates(keyPEM)}, nil
 }
 
-// ClusterID gives the ID of the cluster the authority belongs to.
+// ClusterID returns the ID of the CA's cluster.
 func (ca *CA) ClusterID() string { return clusterOf(ca.cert) }
 
-// Fingerprint gives the SHA-256 of the CA certificate's DER form, as 64 lower-case hex digits.
+// Fingerprint returns the SHA-256 hash of the DER-encoded CA certificate, as 64 lower-case hex digits.
 func (ca *CA) Fingerprint() string { return fingerprint(ca.cert) }
 
-// IssueNode signs a node's certificate over the key of its request (DER, from NewCSR) and gives it as PEM. hosts are
-// the DNS names and IP addresses it is reached by; localhost and the loopback addresses are always among them. The
-// request's signature and node ID are checked; every other wish in it is ignored.
+// IssueNode signs a node certificate for the key in a certificate request (DER, from NewCSR) and returns it as PEM.
+// hosts are the node's DNS names and IP addresses; localhost and the loopback addresses are always added. IssueNode
+// checks the request's signature and node ID, and ignores its other fields.
 func (ca *CA) IssueNode(nodeID string, csrDER []byte, hosts []string) ([]byte, error) {
 	if err := checkName("node", nodeID); err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (ca *CA) IssueNode(nodeID string, csrDER []byte, hosts []string) ([]byte, e
 		return nil, errs.New(errs.Invalid, "check the certificate request: %w", err).WithField("csr")
 	}
 	if csr.Subject.CommonName != nodeID {
-		return nil, errs.New(errs.IdentityMismatch, "the certificate request is of node %q, not of %q",
+		return nil, errs.New(errs.IdentityMismatch, "the certificate request is for node %q, expected %q",
 			csr.Subject.CommonName, nodeID).WithField("csr")
 	}
 	serial, err := newSerial()
@@ -154,7 +154,7 @@ func (ca *CA) IssueNode(nodeID string, csrDER []byte, hosts []string) ([]byte, e
 	return pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: der}), nil
 }
 
-// until is the end of a certificate that the authority signs now: it does not outlast the authority.
+// until returns the expiry time of a certificate issued now, which is never later than the CA's own.
 func (ca *CA) until(now time.Time) time.Time {
 	if end := now.Add(validity()); end.Before(ca.cert.NotAfter) {
 		return end
@@ -162,16 +162,16 @@ func (ca *CA) until(now time.Time) time.Time {
 	return ca.cert.NotAfter
 }
 
-// NewKey makes an ECDSA key on P-256.
+// NewKey generates an ECDSA P-256 key.
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a key: %w", err)
+		return nil, fmt.Errorf("generate a key: %w", err)
 	}
 	return key, nil
 }
 
-// EncodeKey gives a key's PEM form (PKCS #8).
+// EncodeKey returns the key as PEM-encoded PKCS #8.
 func EncodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -180,12 +180,12 @@ func EncodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: der}), nil
 }
 
-// NewCSR gives the DER form of a request for the node's certificate, which proves that the asker has the key.
+// NewCSR returns a DER-encoded certificate request for a node. It proves that the requester holds the key.
 func NewCSR(key *ecdsa.PrivateKey, nodeID string) ([]byte, error) {
 	template := &x509.CertificateRequest{Subject: pkix.Name{CommonName: nodeID}}
 	der, err := x509.CreateCertificateRequest(rand.Reader, template, key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate request: %w", err)
+		return nil, fmt.Errorf("create a certificate request: %w", err)
 	}
 	return der, nil
 }
@@ -202,22 +202,22 @@ func addHosts(template *x509.Certificate, hosts []string) {
 	}
 }
 
-// newSerial makes a random serial number: no node keeps a count of the certificates it has signed.
+// newSerial returns a random serial number, so that nodes need no counter of issued certificates.
 func newSerial() (*big.Int, error) {
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("make a serial number: %w", err)
+		return nil, fmt.Errorf("generate a serial number: %w", err)
 	}
 	return n, nil
 }
 
-// checkName refuses IDs that could not stand in a URI unescaped, or that a reader of one could take for a path.
+// checkName rejects IDs that would need escaping in a URI or could be mistaken for a path.
 func checkName(what, id string) error {
 	ok := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_.", r)
 	}
 	if id == "" || len(id) > 128 || strings.Trim(id, ".") == "" || strings.ContainsFunc(id, func(r rune) bool { return !ok(r) }) {
-		return errs.New(errs.Invalid, "%q cannot be the ID of a %s", id, what).WithField(what).
+		return errs.New(errs.Invalid, "%q is not a valid %s ID", id, what).WithField(what).
 			WithHint("use up to 128 letters, digits, '-', '_' and '.'")
 	}
 	return nil
@@ -226,7 +226,7 @@ func checkName(what, id string) error {
 func parseCert(certPEM []byte) (*x509.Certificate, error) {
 	block, _ := pem.Decode(certPEM)
 	if block == nil || block.Type != pemCert {
-		return nil, errors.New("no PEM certificate in it")
+		return nil, errors.New("no PEM certificate found")
 	}
 	return x509.ParseCertificate(block.Bytes)
 }
@@ -234,7 +234,7 @@ func parseCert(certPEM []byte) (*x509.Certificate, error) {
 func parseKey(keyPEM []byte) (*ecdsa.PrivateKey, error) {
 	block, _ := pem.Decode(keyPEM)
 	if block == nil || block.Type != pemKey {
-		return nil, errors.New("no PEM key in it")
+		return nil, errors.New("no PEM key found")
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -242,7 +242,7 @@ func parseKey(keyPEM []byte) (*ecdsa.PrivateKey, error) {
 	}
 	ec, ok := key.(*ecdsa.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("it is a %T, not an ECDSA key", key)
+		return nil, fmt.Errorf("the key is a %T, not an ECDSA key", key)
 	}
 	return ec, nil
 }
@@ -252,7 +252,8 @@ func fingerprint(cert *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// clusterOf and nodeOf read a certificate's URI; they give "" when it has none of ours.
+// clusterOf returns the cluster ID in a certificate's kontiki:// URI, and nodeOf the node ID. Both return "" if there
+// is none.
 func clusterOf(cert *x509.Certificate) string {
 	for _, u := range cert.URIs {
 		if u.Scheme == scheme {

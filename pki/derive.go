@@ -6,9 +6,9 @@ import (
 	"fmt"
 )
 
-// DeriveKey gives 32 bytes that every node of the cluster has and nobody else, the same for the same purpose for as long
-// as the authority lasts, and of no use for anything but that purpose (HKDF-SHA256 over the CA's private key). Those of stablePurposes
-// stay the same for as long as the cluster lives.
+// DeriveKey returns a 32-byte secret for one purpose, derived from the CA's private key with HKDF-SHA256. Every node of
+// the cluster derives the same key, and keys for different purposes are independent. A key changes when the CA is
+// replaced, unless its purpose is in stablePurposes.
 func (ca *CA) DeriveKey(purpose string) ([]byte, error) {
 	if key := ca.derived[purpose]; key != nil {
 		return key, nil

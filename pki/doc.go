@@ -1,11 +1,10 @@
-// Package pki is a Kontiki cluster's own certificate authority: the keys and certificates with which nodes know each
-// other, and the TLS configurations made from them.
+// Package pki implements a Kontiki cluster's certificate authority (CA): the keys and certificates with which nodes
+// authenticate each other, and the TLS configurations built from them.
 //
-// Every certificate belongs to one cluster and names one node, in a URI SAN of the form
-// kontiki://<cluster>/node/<node>. Both ends of a connection between nodes check the chain up to the cluster's CA and
-// that name, so a certificate of another cluster, or of another node than the one that was meant, is refused.
-// Every node holds the CA's key, so any node can admit a joiner; it leaves a node only inside the answer to a join.
+// Every node certificate names one cluster and one node, in a URI SAN of the form kontiki://<cluster>/node/<node>. Both
+// ends of a connection between nodes verify the chain to the cluster's CA and that name, so a certificate of another
+// cluster or of the wrong node is rejected. Every node holds the CA's key, so any node can admit a new one; a joining
+// node receives the key in the join response.
 //
-// A Bundle and a CA are values that nobody changes after making them: they are safe for concurrent use, and so are the
-// TLS configurations they give.
+// Bundle and CA values are immutable. They and the TLS configurations that they return are safe for concurrent use.
 package pki

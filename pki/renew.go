@@ -7,19 +7,20 @@ import (
 	"time"
 )
 
-// When what is replaced, by the life of a certificate. The new authority is trusted from when it is made; nodes show its certificates only when
-// the old one is about to end, so that those who know no other can go on for as long as it lasts.
+// Renewal thresholds, as fractions of a certificate's lifetime. A new CA is trusted as soon as it is created, but nodes
+// switch to its certificates only when the old CA is about to expire. Clients that know only the old CA thus keep
+// working for as long as possible.
 const (
-	renewAt = 3 // a third is left
-	// lastTenth is how near its end an authority signs no more, in parts of its life, and lastDay the most that this may be.
+	renewAt = 3 // renew when a third of the lifetime is left
+	// A CA stops signing in the last tenth of its lifetime or on its last day, whichever is shorter.
 	lastTenth = 10
 	lastDay   = 24 * time.Hour
 )
 
-// lifetimeVariable shortens the life of all certificates, for tests.
+// lifetimeVariable is the environment variable that overrides the lifetime of all certificates, for tests.
 const lifetimeVariable = "KONTIKI_TEST_CERTIFICATE_LIFETIME"
 
-// validity is how long certificates last.
+// validity returns the lifetime of new certificates.
 func validity() time.Duration {
 	if d, err := time.ParseDuration(os.Getenv(lifetimeVariable)); err == nil && d > 0 {
 		return d
@@ -27,21 +28,22 @@ func validity() time.Duration {
 	return 10 * 365 * 24 * time.Hour
 }
 
-// Span is from when to when a certificate is good, without the time that it is dated back.
+// Span is a certificate's validity period, excluding the backdating that allows for clock skew.
 type Span struct{ From, Until time.Time }
 
 func spanOf(c *x509.Certificate) Span { return Span{c.NotBefore.Add(backdate), c.NotAfter} }
 
-// Part gives a part of the span.
+// Part returns the length of the span divided by of.
 func (s Span) Part(of int) time.Duration { return s.Until.Sub(s.From) / time.Duration(of) }
 
-// Left reports whether no more than a part of the span is left.
+// Left reports whether less than part remains until the span ends.
 func (s Span) Left(part time.Duration) bool { return time.Until(s.Until) < part }
 
-// Span gives how long the authority lasts.
+// Span returns the CA's validity period.
 func (ca *CA) Span() Span { return spanOf(ca.cert) }
 
-// Due reports whether it is time for a successor: the authority ages, or was made by a clock that was wrong.
+// Due reports whether the CA should be replaced: less than a third of its lifetime is left, or it is not currently
+// valid, for example because it was created with a wrong clock.
 func (ca *CA) Due() bool { return !ca.inTime() || ca.Span().Left(ca.Span().Part(renewAt)) }
 
 func (ca *CA) inTime() bool {
@@ -49,32 +51,33 @@ func (ca *CA) inTime() bool {
 	return !now.Before(ca.cert.NotBefore) && now.Before(ca.cert.NotAfter)
 }
 
-// signs reports whether the authority is good, and not about to end.
+// signs reports whether the CA is valid and not about to expire.
 func (ca *CA) signs() bool {
 	return ca.inTime() && !ca.Span().Left(min(lastDay, ca.Span().Part(lastTenth)))
 }
 
 func (ca *CA) is(other *CA) bool { return ca.Fingerprint() == other.Fingerprint() }
 
-// Latest gives the newest authority of the bundle.
+// Latest returns the newest CA in the bundle.
 func (b *Bundle) Latest() *CA {
 	all := b.Authorities()
 	return all[len(all)-1]
 }
 
-// Span gives how long the node's certificate lasts.
+// Span returns the validity period of the node's certificate.
 func (b *Bundle) Span() Span { return spanOf(b.leaf) }
 
-// Wish is what a bundle is to be like.
+// Wish is the desired state of a bundle; see Bundle.Renewed.
 type Wish struct {
-	Authorities []*CA // of the cluster, beside those that the bundle has, the newest last
-	// AtOnce has the newest authority sign now, and not when the one before is about to end; Alone has no others than these trusted.
+	Authorities []*CA // the cluster's CAs, newest last; they are added to those in the bundle
+	// AtOnce switches to the newest CA now, instead of when the previous one is about to expire. Alone stops trusting
+	// every CA that is not in Authorities.
 	AtOnce, Alone bool
-	Hosts         []string // that the node's certificate is to be good for
+	Hosts         []string // hosts that the node's certificate must be valid for
 }
 
-// Renewed gives the bundle that the node is to have next, which is b itself when nothing is due. It takes one step at a time: an authority is
-// given up only when the node's certificate is not of it.
+// Renewed returns the next bundle on the way to w, or b itself if nothing needs to change. It takes one step per call:
+// a CA is dropped only after the node's certificate has been reissued by another.
 func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 	all := b.Authorities()
 	for _, ca := range w.Authorities {
@@ -88,7 +91,7 @@ func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 	}
 	signer := signerOf(wanted)
 	if b.CA.signs() && slices.ContainsFunc(wanted, b.CA.is) {
-		signer = b.CA // a node never goes back to an earlier authority: others may have given that up
+		signer = b.CA // never return to an older CA: other nodes may have dropped it
 	}
 	if w.AtOnce {
 		signer = wanted[len(wanted)-1]
@@ -105,7 +108,7 @@ func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 	return newBundle(signer, kept, b.Cert, b.Key)
 }
 
-// signerOf gives the authority that signs now: the first one for as long as it lasts.
+// signerOf returns the CA that signs now: the oldest one that is valid and not about to expire, or else the newest.
 func signerOf(all []*CA) *CA {
 	if i := slices.IndexFunc(all, (*CA).signs); i >= 0 {
 		return all[i]
@@ -113,7 +116,7 @@ func signerOf(all []*CA) *CA {
 	return all[len(all)-1]
 }
 
-// Issue makes a whole bundle for a node of a cluster with these authorities.
+// Issue creates a bundle for a node of a cluster with the given CAs.
 func Issue(all []*CA, nodeID string, hosts []string) (*Bundle, error) {
 	b, err := signerOf(all).Issue(nodeID, hosts)
 	if err != nil {
@@ -122,10 +125,11 @@ func Issue(all []*CA, nodeID string, hosts []string) (*Bundle, error) {
 	return newBundle(b.CA, all, b.Cert, b.Key)
 }
 
-// LookEvery is how often to look whether something is due.
+// LookEvery returns how often to check whether a certificate or CA is due for renewal.
 func LookEvery() time.Duration { return min(2*time.Second, max(validity()/200, 50*time.Millisecond)) }
 
-// revived gives the bundle of a node whose certificate has ended while it was down, when it has the next authority already.
+// revived reissues the certificate of a node that was down when it expired. It succeeds only if the node already has a
+// valid CA.
 func revived(all []*CA, certPEM, keyPEM []byte) (*Bundle, bool) {
 	signer := signerOf(all)
 	leaf, err := parseCert(certPEM)
@@ -140,7 +144,7 @@ func revived(all []*CA, certPEM, keyPEM []byte) (*Bundle, bool) {
 	return b, err == nil
 }
 
-// ages reports whether the node's certificate is near its end, and another one of the authority would last longer.
+// ages reports whether the node's certificate expires soon and a new one from signer would last significantly longer.
 func (b *Bundle) ages(signer *CA) bool {
 	s := b.Span()
 	return s.Left(s.Part(renewAt)) && signer.until(time.Now()).Sub(s.Until) > s.Part(lastTenth)

@@ -11,20 +11,21 @@ import (
 	"fmt"
 )
 
-// A cluster's authority is replaced before it ends. The new one's certificate has the one before in it, with that one's signature over the
-// new key. So whoever trusts an authority can follow to all that came after it, also years later, with nothing but what a server shows:
-// contexts and join tokens with an old fingerprint, and nodes that were down meanwhile.
+// A cluster's CA is replaced before it expires. The new CA certificate embeds its predecessor's certificate and the
+// predecessor's signature over the new key. Anyone who trusts one CA can therefore verify all of its successors, even
+// years later, from the chain that a server presents. This keeps contexts and join tokens with an old fingerprint
+// working, as well as nodes that were down during the rotation.
 
-// succession is the extension with the authority before. The number is random, below the arc for those.
+// succession is the OID of the extension that holds the previous CA. It is a random number in the UUID arc (2.25).
 var succession = asn1.ObjectIdentifier{2, 25, 1637284510}
 
 // predecessor is the extension's content.
 type predecessor struct {
 	Certificate []byte // DER
-	Signature   []byte // of that authority, over the digest of the new one's public key
+	Signature   []byte // by that CA, over the digest of its successor's public key
 }
 
-// mostGenerations bounds how far back an authority is followed.
+// mostGenerations limits how many predecessors are followed.
 const mostGenerations = 100
 
 func successionDigest(publicKey []byte) []byte {
@@ -32,7 +33,7 @@ func successionDigest(publicKey []byte) []byte {
 	return sum[:]
 }
 
-// stablePurposes are those of derived keys that a new authority takes over: what was made with them is compared later.
+// stablePurposes lists the derived keys that a new CA inherits, because values computed with them are compared later.
 var stablePurposes = []string{"request fingerprints"}
 
 const (
@@ -40,11 +41,11 @@ const (
 	headerPurpose = "Purpose"
 )
 
-// Successor makes the authority that is to follow.
+// Successor creates the CA that will replace this one.
 func (ca *CA) Successor() (*CA, error) {
 	next, err := makeCA(ca.ClusterID(), ca)
 	if err != nil {
-		return nil, fmt.Errorf("make a new authority: %w", err)
+		return nil, fmt.Errorf("create a new CA: %w", err)
 	}
 	keyPEM := next.Key
 	for _, purpose := range stablePurposes {
@@ -61,7 +62,7 @@ func (ca *CA) Successor() (*CA, error) {
 	return ParseCA(next.Cert, append(keyPEM, cross...))
 }
 
-// endorse gives the extension for the certificate of a successor with this public key.
+// endorse returns the succession extension for a successor with the given public key.
 func (ca *CA) endorse(key *ecdsa.PublicKey) (pkix.Extension, error) {
 	public, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
@@ -75,7 +76,7 @@ func (ca *CA) endorse(key *ecdsa.PublicKey) (pkix.Extension, error) {
 	return pkix.Extension{Id: succession, Value: value}, err
 }
 
-// before gives the authority that has endorsed this one, nil when there is none, or when its signature is not good.
+// before returns the predecessor that endorsed a CA, or nil if there is none or its signature is invalid.
 func before(c *x509.Certificate) *x509.Certificate {
 	for _, e := range c.Extensions {
 		if !e.Id.Equal(succession) {
@@ -98,7 +99,7 @@ func before(c *x509.Certificate) *x509.Certificate {
 	return nil
 }
 
-// follows reports whether an authority is the one with the fingerprint, or came after it.
+// follows reports whether c is the CA with the fingerprint or one of its successors.
 func follows(c *x509.Certificate, caFingerprint string) bool {
 	for range mostGenerations {
 		if c == nil {
@@ -112,10 +113,10 @@ func follows(c *x509.Certificate, caFingerprint string) bool {
 	return false
 }
 
-// Follows reports whether the authority is the one with the fingerprint, or came after it.
+// Follows reports whether ca is the CA with the fingerprint or one of its successors.
 func (ca *CA) Follows(caFingerprint string) bool { return follows(ca.cert, caFingerprint) }
 
-// derivedKeys reads the keys that an authority has taken over, by purpose.
+// derivedKeys parses the derived keys that a CA inherited, by purpose.
 func derivedKeys(keyPEM []byte) map[string][]byte {
 	out := map[string][]byte{}
 	for block, rest := pem.Decode(keyPEM); block != nil; block, rest = pem.Decode(rest) {
@@ -126,7 +127,7 @@ func derivedKeys(keyPEM []byte) map[string][]byte {
 	return out
 }
 
-// JoinPEM gives several authorities as one text each of certificates and keys, which ParseAuthorities reads.
+// JoinPEM concatenates the certificates and the keys of several CAs, in the format that ParseAuthorities reads.
 func JoinPEM(all []*CA) (certPEM, keyPEM []byte) {
 	for _, ca := range all {
 		certPEM, keyPEM = append(certPEM, ca.Cert...), append(keyPEM, ca.Key...)
@@ -134,8 +135,8 @@ func JoinPEM(all []*CA) (certPEM, keyPEM []byte) {
 	return certPEM, keyPEM
 }
 
-// ParseAuthorities reads one authority or several. A certificate without its key, and a key without its certificate, are left out: the
-// files of the two are written one after the other. Without any that is whole the error is that of ParseCA.
+// ParseAuthorities parses one or more CAs. It skips certificates and keys that have no counterpart, because the two
+// files are not written atomically together. If there is no complete CA, it returns the error from ParseCA.
 func ParseAuthorities(certPEM, keyPEM []byte) ([]*CA, error) {
 	certs, keys := split(certPEM, pemCert), split(keyPEM, pemKey)
 	var all []*CA
@@ -154,7 +155,7 @@ func ParseAuthorities(certPEM, keyPEM []byte) ([]*CA, error) {
 	return []*CA{ca}, err
 }
 
-// split gives the parts of a text that begin with a block of the type each.
+// split splits PEM data into parts that each begin with a block of the given type.
 func split(text []byte, begin string) (parts [][]byte) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == begin {

@@ -55,7 +55,7 @@ func TestAWrongClockIsSaidToBeOne(t *testing.T) {
 			"a node that is asked":   n1.ServerTLS("p").VerifyConnection(good),
 			"a node that is started": loaded,
 		} {
-			if !strings.Contains(errs.From(err).Message, "the clock of this machine says 2000-01-01 00:00:00 UTC") || !strings.Contains(errs.From(err).Hint, "timedatectl") {
+			if !strings.Contains(errs.From(err).Message, "this machine's clock reads 2000-01-01 00:00:00 UTC") || !strings.Contains(errs.From(err).Hint, "timedatectl") {
 				t.Errorf("%s is told %v", what, err)
 			}
 		}

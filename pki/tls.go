@@ -11,8 +11,9 @@ import (
 	"kontiki/errs"
 )
 
-// ServerTLS gives the accepting end of a connection between nodes: TLS 1.3, with a client certificate of any node of
-// this cluster. protos are the ALPN protocols that are served; a peer that offers none of them is refused.
+// ServerTLS returns the server configuration for connections between nodes. It requires TLS 1.3 and a client
+// certificate of any node in this cluster. protos are the ALPN protocols served; a peer that offers only others is
+// rejected.
 func (b *Bundle) ServerTLS(protos ...string) *tls.Config {
 	cfg := b.base(protos)
 	cfg.ClientAuth = tls.RequireAnyClientCert
@@ -20,18 +21,18 @@ func (b *Bundle) ServerTLS(protos ...string) *tls.Config {
 	return cfg
 }
 
-// ClientTLS gives the dialling end: it refuses a server that is not the node peerNodeID of this cluster; "" accepts
-// any node of it.
+// ClientTLS returns the client configuration for connections between nodes. It accepts only the node peerNodeID of this
+// cluster, or any of its nodes if peerNodeID is "".
 func (b *Bundle) ClientTLS(peerNodeID, proto string) *tls.Config {
 	cfg := b.base([]string{proto})
-	// A peer is known by its node ID, not by the address it happens to have today, so the chain is verified by
-	// verifyPeer instead of against a host name.
+	// A peer is identified by its node ID, not by its current address, so verifyPeer replaces host name verification.
 	cfg.InsecureSkipVerify = true
 	cfg.VerifyConnection = b.verifyPeer(peerNodeID, x509.ExtKeyUsageServerAuth)
 	return cfg
 }
 
-// APITLS gives the public API's listener: the node's certificate with the CA's behind it, no client certificate.
+// APITLS returns the server configuration for the public API. It presents the node's certificate followed by the CA's,
+// and requests no client certificate.
 func (b *Bundle) APITLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS12,
@@ -40,7 +41,8 @@ func (b *Bundle) APITLS() *tls.Config {
 	}
 }
 
-// APITLS is Bundle.APITLS for a bundle that is replaced while the node runs.
+// APITLS is like Bundle.APITLS, but calls now at each handshake, so that the bundle can be replaced while the node
+// runs.
 func APITLS(now func() *Bundle) *tls.Config {
 	cfg := now().APITLS()
 	cfg.Certificates = nil
@@ -48,14 +50,15 @@ func APITLS(now func() *Bundle) *tls.Config {
 	return cfg
 }
 
-// PinnedTLS gives the dialling end of who has nothing but the fingerprint of the cluster's CA, from a join token or a context:
-// it accepts only a chain whose CA has that fingerprint, or came after the one that has it, and whose leaf that CA signed for a server.
-// With any other server the handshake fails with the error stranger; when only the time is wrong, it says so.
+// PinnedTLS returns a client configuration for callers that have only the fingerprint of the cluster's CA, from a join
+// token or a context. It accepts only a server certificate signed by that CA or one of its successors. With any other
+// server the handshake fails with the error stranger. If only the validity period is wrong, the error says so instead.
 func PinnedTLS(caFingerprint string, stranger error) *tls.Config {
 	return FollowingTLS(caFingerprint, stranger, func(string) {})
 }
 
-// FollowingTLS is PinnedTLS that tells the fingerprint of the CA that came after. It is told in the handshake, once or more.
+// FollowingTLS is like PinnedTLS, and also calls next with the fingerprint of the successor CA if the server uses one.
+// next is called during the handshake, possibly more than once.
 func FollowingTLS(caFingerprint string, stranger error, next func(caFingerprint string)) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -78,8 +81,8 @@ func FollowingTLS(caFingerprint string, stranger error, next func(caFingerprint 
 	}
 }
 
-// NodeID gives the ID of the node at the other end, "" when it showed no certificate of a node. The chain has been
-// verified by the connection's configuration when that came from ServerTLS or ClientTLS.
+// NodeID returns the peer's node ID, or "" if it presented no node certificate. It does not verify the chain; a
+// configuration from ServerTLS or ClientTLS has already done so.
 func NodeID(cs tls.ConnectionState) string {
 	if len(cs.PeerCertificates) == 0 {
 		return ""
@@ -98,7 +101,7 @@ func (b *Bundle) base(protos []string) *tls.Config {
 func (b *Bundle) verifyPeer(nodeID string, usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
 	return func(cs tls.ConnectionState) error {
 		if len(cs.PeerCertificates) == 0 {
-			return errors.New("the peer shows no certificate")
+			return errors.New("the peer presented no certificate")
 		}
 		leaf := cs.PeerCertificates[0]
 		if err := b.trusts(cs.PeerCertificates, usage); isUntimely(err) {
@@ -107,14 +110,14 @@ func (b *Bundle) verifyPeer(nodeID string, usage x509.ExtKeyUsage) func(tls.Conn
 			return errs.New(errs.IdentityMismatch, "the peer is not a node of cluster %s: %w", b.ClusterID(), err)
 		}
 		if id := nodeOf(leaf); nodeID != "" && id != nodeID {
-			return errs.New(errs.IdentityMismatch, "reached node %q where node %q was meant", id, nodeID)
+			return errs.New(errs.IdentityMismatch, "connected to node %q, expected node %q", id, nodeID)
 		}
 		return nil
 	}
 }
 
-// trusts checks that one of the node's authorities signed the first certificate, or one that came after them and is shown with it: this
-// node may have been down when that was made.
+// trusts checks that the first certificate was signed by one of the node's CAs, or by a successor included in the
+// chain. This node may have been down when the successor was created.
 func (b *Bundle) trusts(chain []*x509.Certificate, usage x509.ExtKeyUsage) (failed error) {
 	for _, ca := range b.Authorities() {
 		err := verify(chain[0], ca.cert, usage)
@@ -135,21 +138,21 @@ func (b *Bundle) trusts(chain []*x509.Certificate, usage x509.ExtKeyUsage) (fail
 	return failed
 }
 
-// Signed reports whether one of the node's authorities, or one that came after them, has signed what the other end of a connection showed.
-// It is asked when the node has given up an authority since.
+// Signed reports whether the peer's certificate was signed by one of the node's CAs or by a successor. Use it to
+// recheck open connections after a CA has been dropped.
 func (b *Bundle) Signed(cs tls.ConnectionState) bool {
 	return len(cs.PeerCertificates) > 0 && b.trusts(cs.PeerCertificates, x509.ExtKeyUsageAny) == nil
 }
 
-// verify checks that ca signed leaf, that both are in time, and that leaf names a node of the CA's cluster. When only the time
-// is wrong the error is an untimelyError.
+// verify checks that ca signed leaf, that both are currently valid, and that leaf names a node of the CA's cluster. It
+// returns an untimelyError if only the validity period is wrong.
 func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 	roots := x509.NewCertPool()
 	roots.AddCert(ca)
 	options := x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: time.Now()}
 	_, err := leaf.Verify(options)
 	var invalid x509.CertificateInvalidError
-	if errors.As(err, &invalid) && invalid.Reason == x509.Expired { // that is looked at before the signature
+	if errors.As(err, &invalid) && invalid.Reason == x509.Expired { // x509 checks the time before the signature
 		now := options.CurrentTime
 		if options.CurrentTime = ca.NotBefore; leaf.NotBefore.After(ca.NotBefore) {
 			options.CurrentTime = leaf.NotBefore
@@ -162,15 +165,15 @@ func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 		return err
 	}
 	if cluster := clusterOf(leaf); cluster == "" || cluster != clusterOf(ca) {
-		return fmt.Errorf("certificate is of cluster %q, not of %q", cluster, clusterOf(ca))
+		return fmt.Errorf("certificate belongs to cluster %q, expected %q", cluster, clusterOf(ca))
 	}
 	if nodeOf(leaf) == "" {
-		return errors.New("certificate names no node")
+		return errors.New("certificate has no node ID")
 	}
 	return nil
 }
 
-// untimelyError says that a certificate is all right but for the time. It wraps an error of the table.
+// untimelyError reports a certificate that is expired or not yet valid, but otherwise correct. It wraps an *errs.Error.
 type untimelyError struct{ error }
 
 func (e *untimelyError) Unwrap() error { return e.error }
@@ -182,12 +185,12 @@ func isUntimely(err error) bool {
 
 func untimely(cert *x509.Certificate, now time.Time) error {
 	from, to := cert.NotBefore.UTC().Format(time.DateTime), cert.NotAfter.UTC().Format(time.DateTime)
-	hint := "set the clock of this machine, or that of the machine that made the certificate: timedatectl set-ntp true"
+	hint := "correct the clock on this machine, or on the machine that issued the certificate: timedatectl set-ntp true"
 	if now.After(cert.NotAfter) {
-		hint = "if the clock of this machine is right, its node was down for too long: remove it with `kontiki peers remove` and join again " +
-			"under a new ID; else set the clock: timedatectl set-ntp true"
+		hint = "if this machine's clock is correct, the node was down for too long: remove it with `kontiki peers remove` and join again " +
+			"under a new ID; otherwise correct the clock: timedatectl set-ntp true"
 	}
-	return &untimelyError{errs.New(errs.IdentityMismatch, "the certificate %q is good from %s to %s UTC, and the clock of this machine says %s UTC",
+	return &untimelyError{errs.New(errs.IdentityMismatch, "the certificate %q is valid from %s to %s UTC, but this machine's clock reads %s UTC",
 		cert.Subject.CommonName, from, to, now.UTC().Format(time.DateTime)).WithHint("%s", hint)}
 }
 
@@ -196,27 +199,27 @@ const (
 	hexDigits    = "0123456789abcdef"
 )
 
-// FormatJoinToken gives what `kontiki token join` shows: kj1.<fingerprint>.<secret>.
+// FormatJoinToken returns a join token as printed by `kontiki token join`: kj1.<fingerprint>.<secret>.
 func FormatJoinToken(caFingerprint, secret string) string {
 	return tokenVersion + "." + caFingerprint + "." + secret
 }
 
-// ParseJoinToken takes such a token apart; errors are of code JoinToken and never repeat the token.
+// ParseJoinToken parses a join token. Errors have the code JoinToken and never include the token.
 func ParseJoinToken(token string) (caFingerprint, secret string, err error) {
 	parts := strings.Split(strings.TrimSpace(token), ".")
 	if len(parts) != 3 || parts[0] != tokenVersion {
-		return "", "", badToken("it does not have the form kj1.<fingerprint>.<secret>")
+		return "", "", badToken("expected the form kj1.<fingerprint>.<secret>")
 	}
 	if len(parts[1]) != 64 || strings.Trim(parts[1], hexDigits) != "" {
-		return "", "", badToken("its fingerprint is not 64 hex digits")
+		return "", "", badToken("the fingerprint must be 64 hex digits")
 	}
 	if parts[2] == "" {
-		return "", "", badToken("its secret is missing")
+		return "", "", badToken("the secret is missing")
 	}
 	return parts[1], parts[2], nil
 }
 
 func badToken(why string) error {
-	return errs.New(errs.JoinToken, "this is not a join token: %s", why).WithField("token").
+	return errs.New(errs.JoinToken, "invalid join token: %s", why).WithField("token").
 		WithHint("copy the whole line that `kontiki token join` prints on a node of the cluster")
 }

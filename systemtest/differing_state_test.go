@@ -98,7 +98,7 @@ func TestAnOlderCopyOfANodesDataLosesNothing(t *testing.T) {
 	older.start(t)
 	away.start(t)
 	await(t, "it waits for the others' word", 20*time.Second, func() error {
-		if log := older.lastLines(200); !strings.Contains(log, "were moved or copied since it last ran") {
+		if log := older.lastLines(200); !strings.Contains(log, "was moved or copied since the last run") {
 			return fmt.Errorf("it says:\n%s", log)
 		}
 		return nil
