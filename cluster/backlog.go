@@ -10,8 +10,8 @@ const (
 	// At startup a node replays the entries since the latest snapshot, at about 10 MB/s. A new snapshot is therefore
 	// due when those entries reach replayBytes or the size of the state, whichever is larger, so that writing snapshots
 	// costs no more than writing the log. maxReplayBytes caps that threshold to keep startup fast.
-	replayBytes     = 4 << 20
-	mostReplayBytes = 16 << 20
+	replayBytes    = 4 << 20
+	maxReplayBytes = 16 << 20
 	// replayEntries limits the number of entries to replay, because small entries take time too.
 	replayEntries = 4096
 	// restFor sets how long the entry limit is ignored after a snapshot, as a multiple of the time that the snapshot
@@ -42,7 +42,7 @@ func (b *backlog) add(size int) {
 	b.entries++
 	b.bytes += int64(size)
 	longer := 1 + b.spread/2
-	large := float64(b.bytes) >= float64(min(max(replayBytes, b.state), mostReplayBytes))*longer
+	large := float64(b.bytes) >= float64(min(max(replayBytes, b.state), maxReplayBytes))*longer
 	if large || float64(b.entries) >= replayEntries*longer && !time.Now().Before(b.rest) {
 		select {
 		case b.due <- struct{}{}:
@@ -73,7 +73,7 @@ func (b *backlog) covered(entries, bytes, state int64, took time.Duration) {
 
 // runSnapshots takes a snapshot whenever the backlog is too large, until the cluster stops. Raft's own trigger
 // considers only the number of entries, and only at intervals.
-func (c *Cluster) keepShort() {
+func (c *Cluster) runSnapshots() {
 	for {
 		select {
 		case <-c.backlog.due:

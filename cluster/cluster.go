@@ -26,9 +26,9 @@ type Cluster struct {
 	stopRaft  func() raft.Future // Raft returns its shutdown future only to the first caller; this returns it to all
 	queue     queue
 	view      view
-	pace      pace
+	tierState tierState
 	reads     reads
-	ballot    ballot
+	voteGuard voteGuard
 	backlog   *backlog
 	life      life
 }
@@ -80,7 +80,7 @@ func newCluster(cfg Config) *Cluster {
 	c.stopRaft = sync.OnceValue(func() raft.Future { return c.raft.Shutdown() })
 	c.queue.wake = make(chan struct{}, 1)
 	c.view.init()
-	c.store = &guard{fail: c.fail, synced: cfg.Synced, stall: &stallWatch{after: cfg.Timing.Stall, ended: c.giveWay}}
+	c.store = &guard{fail: c.fail, synced: cfg.Synced, stall: &stallWatch{after: cfg.Timing.Stall, ended: c.stepDown}}
 	return c
 }
 
@@ -94,10 +94,10 @@ func (c *Cluster) begin() {
 		c.raft.DeregisterObserver(observer)
 	})
 	c.life.done.Go(c.dispatch)
-	c.life.done.Go(c.keepBallot)
-	c.life.done.Go(c.giveNotice)
-	c.life.done.Go(c.keepShort)
-	c.life.done.Go(c.keepBeat)
+	c.life.done.Go(c.runVoteGuard)
+	c.life.done.Go(c.runCommitNotifier)
+	c.life.done.Go(c.runSnapshots)
+	c.life.done.Go(c.runHeartbeats)
 }
 
 // Bootstrap creates the Raft group with this node as its only voter; peers reach it at addr. Only `kontiki init` calls
@@ -150,7 +150,7 @@ func (c *Cluster) configuration() raft.Configuration {
 func (c *Cluster) Stats() Stats {
 	s := Stats{
 		State: c.raft.State().String(), Term: c.raft.CurrentTerm(), LastIndex: c.raft.LastIndex(),
-		CommitIndex: c.raft.CommitIndex(), AppliedIndex: c.cfg.Machine.Applied(), Elections: c.view.elections.Load(), LeaderChanges: c.view.changesWithin(changeSpan), Step: int(c.pace.step.Load()),
+		CommitIndex: c.raft.CommitIndex(), AppliedIndex: c.cfg.Machine.Applied(), Elections: c.view.elections.Load(), LeaderChanges: c.view.changesWithin(changeSpan), Step: int(c.tierState.step.Load()),
 		Queued: c.queue.len(), DiskStalled: c.store.stall.stalled.Load(),
 	}
 	s.WriteTypical, s.WriteLongest = c.store.writes.quantiles()

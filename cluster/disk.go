@@ -130,22 +130,22 @@ func (c *closers) close() error {
 
 // verifiedSnapshots lists only snapshots with a valid checksum. Raft would get stuck on a corrupt snapshot when sending
 // it to a follower, and would not check whether the log reaches back to the previous one.
-type wholeSnapshots struct {
+type verifiedSnapshots struct {
 	raft.SnapshotStore
 	torn      map[string]bool
 	highWater *highWater
 }
 
-func openSnapshots(cfg Config, w *highWater) (*wholeSnapshots, error) {
+func openSnapshots(cfg Config, w *highWater) (*verifiedSnapshots, error) {
 	files, err := raft.NewFileSnapshotStoreWithLogger(cfg.Dir, cfg.Snapshots.Retain, raftLogger(cfg.Logger))
 	if err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
 	}
-	return wholeOf(cfg, files, w)
+	return verifySnapshots(cfg, files, w)
 }
 
-func wholeOf(cfg Config, files raft.SnapshotStore, w *highWater) (*wholeSnapshots, error) {
-	s := &wholeSnapshots{SnapshotStore: files, torn: map[string]bool{}, highWater: w}
+func verifySnapshots(cfg Config, files raft.SnapshotStore, w *highWater) (*verifiedSnapshots, error) {
+	s := &verifiedSnapshots{SnapshotStore: files, torn: map[string]bool{}, highWater: w}
 	all, err := files.List()
 	if err != nil {
 		return nil, fmt.Errorf("list the snapshots in %s: %w", cfg.Dir, err)
@@ -169,7 +169,7 @@ func closeQuietly(log *slog.Logger, c io.Closer) {
 }
 
 // List implements raft.SnapshotStore.
-func (s *wholeSnapshots) List() ([]*raft.SnapshotMeta, error) {
+func (s *verifiedSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.SnapshotStore.List()
 	var whole []*raft.SnapshotMeta
 	for _, meta := range all {
@@ -181,7 +181,7 @@ func (s *wholeSnapshots) List() ([]*raft.SnapshotMeta, error) {
 }
 
 // Create implements raft.SnapshotStore.
-func (s *wholeSnapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
+func (s *verifiedSnapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	if err := fault.Point("cluster.snapshot.before"); err != nil {
 		return nil, err

@@ -64,7 +64,7 @@ func (c *Cluster) sendGroup(leader Member, slots chan struct{}) bool {
 // responds. Nothing else cancels it early: a leader with a slow disk would append each retry as a new entry, and each
 // response would arrive after its attempt had ended.
 func (c *Cluster) forward(leader Member, group []*proposal, release func()) {
-	now, _, changed := c.view.look()
+	now, _, changed := c.view.current()
 	var results []fsm.Result
 	err := errors.New("the leader has changed")
 	if now.ID == leader.ID {

@@ -42,7 +42,7 @@ func (c *Cluster) Handler() http.Handler {
 	mux.HandleFunc("GET "+pathReadIndex, peer.Serve(c.answerReadIndex))
 	mux.HandleFunc("GET "+pathStatus, peer.Serve(func(*http.Request) (Status, error) { return c.Status(), nil }))
 	mux.HandleFunc("GET "+pathRemoval, peer.Serve(c.answerRemoval))
-	mux.HandleFunc("GET "+pathTraces, peer.Serve(c.answerTraces))
+	mux.HandleFunc("GET "+pathTraces, peer.Serve(c.serveProgress))
 	return mux
 }
 
@@ -142,6 +142,6 @@ func (c *Cluster) leading() error {
 	if c.IsLeader() {
 		return nil
 	}
-	leader, _, _ := c.view.look()
+	leader, _, _ := c.view.current()
 	return notLeader(c.cfg.NodeID, leader.ID)
 }

@@ -47,7 +47,7 @@ func (c *Cluster) lead(ctx context.Context, role func(ctx context.Context, term 
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if c.settleIn(inner, term) {
+		if c.awaitBarrier(inner, term) {
 			c.log.Info("gained leadership", "term", term)
 			role(inner, term)
 		}
@@ -64,12 +64,12 @@ func (c *Cluster) lead(ctx context.Context, role func(ctx context.Context, term 
 }
 
 // awaitBarrier commits a barrier, retrying as needed. It returns false if the term has ended.
-func (c *Cluster) settleIn(ctx context.Context, term uint64) bool {
+func (c *Cluster) awaitBarrier(ctx context.Context, term uint64) bool {
 	for ctx.Err() == nil {
 		if err := c.barrier(ctx, term); err == nil {
 			return c.raft.CurrentTerm() == term
 		}
-		_, _, changed := c.view.look()
+		_, _, changed := c.view.current()
 		c.pause(ctx, changed, retryIn)
 	}
 	return false
@@ -96,7 +96,7 @@ func (c *Cluster) TransferLeadership(ctx context.Context) (err error) {
 		if err == nil || c.raft.State() != raft.Leader {
 			return nil
 		}
-		_, _, changed := c.view.look()
+		_, _, changed := c.view.current()
 		c.pause(ctx, changed, c.timing().Election) // a transfer that timed out may still complete
 		if ctx.Err() != nil {
 			break
@@ -106,7 +106,7 @@ func (c *Cluster) TransferLeadership(ctx context.Context) (err error) {
 }
 
 // stepDown transfers leadership after a stalled write, because the next write is likely to stall too.
-func (c *Cluster) giveWay() {
+func (c *Cluster) stepDown() {
 	c.spawn(func() {
 		ctx, cancel := context.WithTimeout(c.life.ctx, c.timing().Hold)
 		defer cancel()

@@ -338,7 +338,7 @@ func (c *Cluster) CheckRemoval(id string) error {
 }
 
 func (c *Cluster) askRemoval(id string) error {
-	leader, _, _ := c.view.look()
+	leader, _, _ := c.view.current()
 	if leader.ID == "" {
 		return c.noLeader()
 	}

@@ -118,7 +118,7 @@ func (c *Cluster) start() error {
 		MaxRPCsInFlight:         1,
 		Timeout:                 t.Try,
 		MsgpackUseNewTimeFormat: true,
-	}), c.store.stall, &c.ballot, c.life.ctx.Done())
+	}), c.store.stall, &c.voteGuard, c.life.ctx.Done())
 	c.transport.heard = c.view.heard
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.cfg.NodeID)

@@ -155,12 +155,12 @@ func (p *Port) accept() {
 				return
 			}
 		}
-		p.done.Go(func() { p.welcome(conn) })
+		p.done.Go(func() { p.handshake(conn) })
 	}
 }
 
 // handshake authenticates an incoming connection and passes it to the listener for its protocol.
-func (p *Port) welcome(raw net.Conn) {
+func (p *Port) handshake(raw net.Conn) {
 	protos := []string{ProtoRaft, protoHTTP}
 	if p.http.closed() { // fail in the handshake, so that the peer knows that no request was received
 		protos = protos[:1]

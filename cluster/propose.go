@@ -93,7 +93,7 @@ func (c *Cluster) dispatch() {
 	defer c.stopProposals()
 	slots := make(chan struct{}, maxForwards)
 	for c.life.ctx.Err() == nil {
-		leader, since, changed := c.view.look()
+		leader, since, changed := c.view.current()
 		var held <-chan time.Time
 		switch {
 		case c.IsLeader():
@@ -131,7 +131,7 @@ func (c *Cluster) commit(group []*proposal) {
 	for i, p := range group {
 		data[i] = p.data
 	}
-	committed := c.transport.notices.follows()
+	committed := c.transport.commitNotifier.follows()
 	f := c.raft.Apply(c.cfg.Machine.Level().EncodeEntry(data), c.cfg.Timing.Try)
 	err := c.await(c.life.hard, f)
 	committed()
@@ -160,7 +160,7 @@ const handing = 5 * time.Millisecond
 // commands by ID.
 func (c *Cluster) retry(group []*proposal, why error) {
 	c.log.Debug("retrying a group of commands", "commands", len(group), "err", why)
-	_, _, changed := c.view.look()
+	_, _, changed := c.view.current()
 	if !c.queue.putBack(group) {
 		answerStopped(group)
 	} else if c.IsLeader() {

@@ -27,9 +27,9 @@ func TestRaftIsTheVersionWhosePrivateFieldsWereReviewed(t *testing.T) {
 func TestRaftStillHasThePrivateFields(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		n := g.leader()
-		n.pace.mu.Lock()
+		n.tierState.mu.Lock()
 		err := setLeaderLease(n.raft, DefaultLease)
-		n.pace.mu.Unlock()
+		n.tierState.mu.Unlock()
 		if err != nil {
 			t.Error(err)
 		}
@@ -54,7 +54,7 @@ func TestTheLeaseChangesWhileRaftRuns(t *testing.T) {
 			g.propose(leader, fmt.Sprint("step ", step))
 			before = leader.raft.CurrentTerm()
 			g.memory.Pause(leader.id)
-			time.Sleep(timingSteps[0].Heartbeat * 4) // its clock and that of the others go on
+			time.Sleep(timeoutTiers[0].Heartbeat * 4) // its clock and that of the others go on
 			g.memory.Continue(leader.id)
 			time.Sleep(time.Second)
 			return before, g.leader().raft.CurrentTerm()

@@ -20,7 +20,7 @@ type reads struct {
 // that waits for that index (StateMachine.Wait) sees all of those writes. It returns the same errors as Propose.
 func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
 	for {
-		leader, since, changed := c.view.look()
+		leader, since, changed := c.view.current()
 		index, err := uint64(0), error(nil)
 		switch {
 		case c.IsLeader():

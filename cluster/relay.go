@@ -15,27 +15,27 @@ import (
 // with entries. It injects another when the response to a forwarded group reveals the commit index, and again after
 // entries that arrive later than that response because other followers formed the quorum.
 type relay struct {
-	ballot *ballot // filters incoming requests; may be nil
-	in     <-chan raft.RPC
-	out    chan raft.RPC
-	heard  chan commitment
-	closed chan struct{}
-	stop   func()
-	done   sync.WaitGroup
+	voteGuard *voteGuard // filters incoming requests; may be nil
+	in        <-chan raft.RPC
+	out       chan raft.RPC
+	heard     chan commitment
+	closed    chan struct{}
+	stop      func()
+	done      sync.WaitGroup
 
 	// Only the run goroutine uses the following fields. last is an empty request at the end of the leader's latest
 	// request. told is the commit index that Raft has been given. known is the latest commit that the leader reported
 	// in a response.
-	last *raft.AppendEntriesRequest
-	told uint64
-	word commitment
+	last  *raft.AppendEntriesRequest
+	told  uint64
+	known commitment
 }
 
 // commitment states that the log is committed up to index, in the given term or an earlier one.
 type commitment struct{ term, index uint64 }
 
-func newRelay(in <-chan raft.RPC, votes *ballot) *relay {
-	r := &relay{ballot: votes, in: in, out: make(chan raft.RPC), heard: make(chan commitment, 1), closed: make(chan struct{})}
+func newRelay(in <-chan raft.RPC, votes *voteGuard) *relay {
+	r := &relay{voteGuard: votes, in: in, out: make(chan raft.RPC), heard: make(chan commitment, 1), closed: make(chan struct{})}
 	r.stop = sync.OnceFunc(func() { close(r.closed) })
 	r.done.Go(r.run)
 	return r
@@ -63,8 +63,8 @@ func (r *relay) committed(c commitment) {
 func (r *relay) run() {
 	for ok := true; ok; {
 		select {
-		case r.word = <-r.heard:
-			ok = r.tell(r.last, r.word)
+		case r.known = <-r.heard:
+			ok = r.tell(r.last, r.known)
 		case rpc := <-r.in:
 			if r.refused(rpc) {
 				continue
@@ -74,7 +74,7 @@ func (r *relay) run() {
 				ok = r.tell(before(args), commitment{args.Term, args.LeaderCommitIndex})
 				r.last = r.latest(after(args), len(args.Entries))
 			}
-			ok = ok && r.pass(rpc) && (!is || r.tell(r.last, r.word))
+			ok = ok && r.pass(rpc) && (!is || r.tell(r.last, r.known))
 		case <-r.closed:
 			ok = false
 		}

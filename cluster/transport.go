@@ -22,16 +22,16 @@ const (
 // restarting, and passes incoming requests through a relay.
 type transport struct {
 	*raft.NetworkTransport
-	stall   *stallWatch
-	heard   func(heartbeat)
-	ended   <-chan struct{} // closed when the cluster stops
-	relay   *relay
-	beats   beats
-	notices *notices
-	delays  delays
-	acks    heartbeatAcks
+	stall          *stallWatch
+	heard          func(heartbeat)
+	ended          <-chan struct{} // closed when the cluster stops
+	relay          *relay
+	beats          beats
+	commitNotifier *commitNotifier
+	delays         delays
+	acks           heartbeatAcks
 
-	ballot *ballot // restricts this node's voting; nil means no restriction
+	voteGuard *voteGuard // restricts this node's voting; nil means no restriction
 }
 
 // beats lets heartbeats through until it is closed. The transport handles heartbeats on its connections' goroutines,
@@ -69,9 +69,9 @@ var (
 	_ raft.WithClose   = (*transport)(nil)
 )
 
-func newTransport(t *raft.NetworkTransport, stall *stallWatch, votes *ballot, ended <-chan struct{}) *transport {
+func newTransport(t *raft.NetworkTransport, stall *stallWatch, votes *voteGuard, ended <-chan struct{}) *transport {
 	return &transport{NetworkTransport: t, stall: stall, heard: func(heartbeat) {}, ended: ended, relay: newRelay(t.Consumer(), votes),
-		ballot: votes, notices: newNotices()}
+		voteGuard: votes, commitNotifier: newCommitNotifier()}
 }
 
 // Consumer implements raft.Transport.
@@ -96,7 +96,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if !isHeartbeat(args) {
 		err := t.offer(id, target, args, resp)
 		if err == nil && resp.Success {
-			t.notices.taken(id, target, args)
+			t.commitNotifier.taken(id, target, args)
 		}
 		return err
 	}
@@ -125,7 +125,7 @@ func (t *transport) offer(id raft.ServerID, target raft.ServerAddress, args *raf
 		}
 		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 		if err == nil {
-			t.ballot.acknowledged(id, args, resp)
+			t.voteGuard.acknowledged(id, args, resp)
 		}
 		if !closed && isClosed(err) {
 			closed = true

@@ -27,7 +27,7 @@ func (v *view) init() {
 
 // current returns the leader (zero if none), the time of the last change, and a channel that is closed at the next
 // change.
-func (v *view) look() (leader Member, since time.Time, changed <-chan struct{}) {
+func (v *view) current() (leader Member, since time.Time, changed <-chan struct{}) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.leader, v.since, v.changed
@@ -86,7 +86,7 @@ func (v *view) update(address raft.ServerAddress, term uint64) {
 	defer v.mu.Unlock()
 	if id != "" && term > v.term {
 		if v.term > 0 {
-			v.changes = append(v.changes[max(0, len(v.changes)-mostChanges+1):], time.Now())
+			v.changes = append(v.changes[max(0, len(v.changes)-maxChanges+1):], time.Now())
 		}
 		v.term = term
 	}
@@ -100,8 +100,8 @@ func (v *view) update(address raft.ServerAddress, term uint64) {
 
 const (
 	// changeSpan is the window in which Stats counts leader changes; maxChanges is how many are remembered.
-	changeSpan  = 10 * time.Minute
-	mostChanges = 1000
+	changeSpan = 10 * time.Minute
+	maxChanges = 1000
 )
 
 // changesWithin returns the number of leader changes within the last span.
@@ -132,7 +132,7 @@ func (c *Cluster) PeerHealth() map[string]time.Duration {
 // aged marks members as unknown while the leader is new, because a heartbeat to a suspended node fails only after
 // Timing.Try.
 func (c *Cluster) aged(health map[string]time.Duration) map[string]time.Duration {
-	if _, since, _ := c.view.look(); time.Since(since) >= 2*c.cfg.Timing.Try {
+	if _, since, _ := c.view.current(); time.Since(since) >= 2*c.cfg.Timing.Try {
 		return health
 	}
 	for id, silent := range health {

@@ -15,15 +15,17 @@ import (
 // lost from the other members (peer_progress.go).
 
 // logPos is a position in a log: an entry's term and index.
-type place struct {
+type logPos struct {
 	Term  uint64 `json:"term,omitempty"`
 	Index uint64 `json:"index,omitempty"`
 }
 
 // before reports whether a log that ends at p is less up to date, by Raft's own rule, than one that ends at o.
-func (p place) before(o place) bool { return p.Term < o.Term || p.Term == o.Term && p.Index < o.Index }
+func (p logPos) before(o logPos) bool {
+	return p.Term < o.Term || p.Term == o.Term && p.Index < o.Index
+}
 
-func later(a, b place) place {
+func later(a, b logPos) logPos {
 	if a.before(b) {
 		return b
 	}
@@ -31,29 +33,29 @@ func later(a, b place) place {
 }
 
 // voteGuard decides whether this node may vote or stand for election.
-type ballot struct {
-	mu     sync.Mutex
-	open   bool     // the other members have responded or timed out; a moved log allows no timeout
-	lacks  place    // where this node's log once ended; zero if nothing was lost
-	voted  uint64   // the last term it voted in, if its store has lost that vote
-	waits  []string // members that have not responded yet, while a quorum must
-	traces traces
+type voteGuard struct {
+	mu           sync.Mutex
+	open         bool     // the other members have responded or timed out; a moved log allows no timeout
+	lacks        logPos   // where this node's log once ended; zero if nothing was lost
+	voted        uint64   // the last term it voted in, if its store has lost that vote
+	waits        []string // members that have not responded yet, while a quorum must
+	peerProgress peerProgress
 }
 
 var errNoVote = errors.New("this node cannot stand for election until it has caught up")
 
 // mayVote reports whether this node may vote in a term for a candidate whose log ends at last.
-func (b *ballot) mayVote(term uint64, last place) bool {
+func (b *voteGuard) mayVote(term uint64, last logPos) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.open && term > b.voted && !last.before(b.lacks)
 }
 
 // mayStand reports whether this node may stand for election in a term.
-func (b *ballot) mayStand(term uint64) bool {
+func (b *voteGuard) mayStand(term uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.open && term > b.voted && b.lacks == place{}
+	return b.open && term > b.voted && b.lacks == logPos{}
 }
 
 // NoVote explains why a node does not stand for election and restricts its votes.
@@ -65,9 +67,9 @@ type NoVote struct {
 
 // noVote returns nil if the node votes normally.
 func (c *Cluster) noVote() *NoVote {
-	c.ballot.mu.Lock()
-	out := NoVote{Waits: c.ballot.waits, Went: c.ballot.lacks.Index}
-	c.ballot.mu.Unlock()
+	c.voteGuard.mu.Lock()
+	out := NoVote{Waits: c.voteGuard.waits, Went: c.voteGuard.lacks.Index}
+	c.voteGuard.mu.Unlock()
 	if len(out.Waits) == 0 && out.Went == 0 {
 		return nil
 	}
@@ -77,7 +79,7 @@ func (c *Cluster) noVote() *NoVote {
 	return &out
 }
 
-func (b *ballot) votedIn() uint64 {
+func (b *voteGuard) votedIn() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.voted
@@ -85,22 +87,22 @@ func (b *ballot) votedIn() uint64 {
 
 // intercept records the sender's progress, and rejects election requests that this node must not grant now. It reports
 // whether it responded, in which case Raft must not see the request.
-func (b *ballot) judge(rpc raft.RPC) bool {
+func (b *voteGuard) intercept(rpc raft.RPC) bool {
 	switch r := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest: // ignore the new entries: they are not stored here yet, and may be on no other node
-		b.traces.saw(string(r.ID), trace{Last: place{r.PrevLogTerm, r.PrevLogEntry}})
+		b.peerProgress.saw(string(r.ID), nodeProgress{Last: logPos{r.PrevLogTerm, r.PrevLogEntry}})
 	case *raft.InstallSnapshotRequest:
-		b.traces.saw(string(r.ID), trace{Last: place{r.LastLogTerm, r.LastLogIndex}})
+		b.peerProgress.saw(string(r.ID), nodeProgress{Last: logPos{r.LastLogTerm, r.LastLogIndex}})
 	case *raft.RequestVoteRequest:
-		last := place{r.LastLogTerm, r.LastLogIndex}
-		b.traces.saw(string(r.ID), trace{Last: last, Voted: r.Term})
+		last := logPos{r.LastLogTerm, r.LastLogIndex}
+		b.peerProgress.saw(string(r.ID), nodeProgress{Last: last, Voted: r.Term})
 		if !b.mayVote(r.Term, last) {
 			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: r.RPCHeader, Term: r.Term}, nil)
 			return true
 		}
 	case *raft.RequestPreVoteRequest:
-		last := place{r.LastLogTerm, r.LastLogIndex}
-		b.traces.saw(string(r.ID), trace{Last: last})
+		last := logPos{r.LastLogTerm, r.LastLogIndex}
+		b.peerProgress.saw(string(r.ID), nodeProgress{Last: last})
 		if !b.mayVote(r.Term, last) {
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil) // the candidate continues from this term
 			return true
@@ -115,28 +117,28 @@ func (b *ballot) judge(rpc raft.RPC) bool {
 }
 
 // refused reports whether the vote guard rejected an incoming request. Without a guard nothing is rejected.
-func (r *relay) refused(rpc raft.RPC) bool { return r.ballot != nil && r.ballot.judge(rpc) }
+func (r *relay) refused(rpc raft.RPC) bool { return r.voteGuard != nil && r.voteGuard.intercept(rpc) }
 
 // acknowledged records the entries that a follower has stored.
-func (b *ballot) acknowledged(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+func (b *voteGuard) acknowledged(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	if b == nil || !resp.Success {
 		return
 	}
-	last := place{args.PrevLogTerm, args.PrevLogEntry}
+	last := logPos{args.PrevLogTerm, args.PrevLogEntry}
 	if n := len(args.Entries); n > 0 {
-		last = place{args.Entries[n-1].Term, args.Entries[n-1].Index}
+		last = logPos{args.Entries[n-1].Term, args.Entries[n-1].Index}
 	}
-	b.traces.saw(string(id), trace{Last: last})
+	b.peerProgress.saw(string(id), nodeProgress{Last: last})
 }
 
 // RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if t.ballot != nil && !t.ballot.mayStand(args.Term) {
+	if t.voteGuard != nil && !t.voteGuard.mayStand(args.Term) {
 		return errNoVote
 	}
 	err := t.NetworkTransport.RequestVote(id, target, args, resp)
-	if t.ballot != nil && err == nil && resp.Granted {
-		t.ballot.traces.saw(string(id), trace{Voted: args.Term})
+	if t.voteGuard != nil && err == nil && resp.Granted {
+		t.voteGuard.peerProgress.saw(string(id), nodeProgress{Voted: args.Term})
 	}
 	return err
 }
@@ -145,7 +147,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 // has already voted; the election that follows moves the node to the next term.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
-	if t.ballot != nil && !t.ballot.mayStand(math.MaxUint64) {
+	if t.voteGuard != nil && !t.voteGuard.mayStand(math.MaxUint64) {
 		return errNoVote
 	}
 	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
@@ -155,8 +157,8 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
 	resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
-	if t.ballot != nil && err == nil && resp.Success {
-		t.ballot.traces.saw(string(id), trace{Last: place{args.LastLogTerm, args.LastLogIndex}})
+	if t.voteGuard != nil && err == nil && resp.Success {
+		t.voteGuard.peerProgress.saw(string(id), nodeProgress{Last: logPos{args.LastLogTerm, args.LastLogIndex}})
 	}
 	return err
 }

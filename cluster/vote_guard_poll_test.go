@@ -49,7 +49,7 @@ func TestAMovedLogAsksTheMembersOfNow(t *testing.T) {
 			gone = id
 		}
 	}
-	g.until("it knows its file", moved.ballot.isOpen)
+	g.until("it knows its file", moved.voteGuard.isOpen)
 	g.kill(moved.id)
 	dir := filepath.Join(g.dir, moved.id)
 	copied := copyDir(t, dir)
@@ -62,7 +62,7 @@ func TestAMovedLogAsksTheMembersOfNow(t *testing.T) {
 	g.desired = slices.DeleteFunc(g.desired, func(d DesiredMember) bool { return d.ID == gone })
 	g.manage(func() bool { return g.leader().votersKnown() == 3 })
 	g.kill(gone)
-	g.until("it votes, though a member that it knew is gone", g.open(moved.id).ballot.isOpen)
+	g.until("it votes, though a member that it knew is gone", g.open(moved.id).voteGuard.isOpen)
 }
 
 // Only the candidate sees a vote. When it is away, a node whose files were moved learns from the others' terms that it may have voted in them,
@@ -71,7 +71,7 @@ func TestMovedLogsDoNotVoteTwiceInATerm(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
 	for id := range g.nodes {
-		g.until(id+" knows its file", g.nodes[id].ballot.isOpen)
+		g.until(id+" knows its file", g.nodes[id].voteGuard.isOpen)
 	}
 	behind := g.follower().id // its term is to be later than the others', and its log shorter
 	g.kill(behind)
@@ -94,8 +94,8 @@ func TestMovedLogsDoNotVoteTwiceInATerm(t *testing.T) {
 	}
 	g.propose(g.leader(), "after")
 	for id, n := range g.nodes {
-		g.until(id+" has heard both", n.ballot.isOpen)
-		if voted := n.ballot.votedIn(); id != behind && voted < late {
+		g.until(id+" has heard both", n.voteGuard.isOpen)
+		if voted := n.voteGuard.votedIn(); id != behind && voted < late {
 			t.Errorf("%s may vote in term %d again", id, voted+1)
 		}
 	}
@@ -105,9 +105,9 @@ func TestMovedLogsDoNotVoteTwiceInATerm(t *testing.T) {
 }
 
 func TestACandidateIsToldOfALaterTerm(t *testing.T) {
-	b := &ballot{open: true, voted: 9}
+	b := &voteGuard{open: true, voted: 9}
 	answer := make(chan raft.RPCResponse, 1)
-	if !b.judge(raft.RPC{Command: &raft.RequestPreVoteRequest{Term: 6}, RespChan: answer}) {
+	if !b.intercept(raft.RPC{Command: &raft.RequestPreVoteRequest{Term: 6}, RespChan: answer}) {
 		t.Fatal("it may vote in a term in which it has")
 	}
 	if got := (<-answer).Response.(*raft.RequestPreVoteResponse); got.Granted || got.Term != 9 {

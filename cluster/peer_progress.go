@@ -19,31 +19,31 @@ import (
 
 // nodeProgress is what a node was seen to reach: the end of its log, and the last term in which it voted or was a
 // candidate.
-type trace struct {
-	Last  place  `json:"last"`
+type nodeProgress struct {
+	Last  logPos `json:"last"`
 	Voted uint64 `json:"voted,omitempty"`
 }
 
 // peerProgress is the progress that this node has observed for each peer, by ID. It is saved next to the log within a
 // second. The file is not synced and is ignored if corrupt, because missing data only makes the check on other nodes
 // less strict.
-type traces struct {
+type peerProgress struct {
 	mu    sync.Mutex
-	of    map[string]trace
+	of    map[string]nodeProgress
 	fresh bool // there are unsaved changes
 	file  *os.File
 }
 
-const tracesFile = "traces"
+const peerProgressFile = "traces"
 
 // open loads the peer progress saved by the previous run.
-func (t *traces) open(dir string) error {
-	path := filepath.Join(dir, tracesFile)
+func (t *peerProgress) open(dir string) error {
+	path := filepath.Join(dir, peerProgressFile)
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read the peer progress file: %w", err)
 	}
-	of := map[string]trace{}
+	of := map[string]nodeProgress{}
 	if len(data) > 8 {
 		size := int(binary.BigEndian.Uint32(data))
 		if size <= len(data)-8 && crc32.Checksum(data[8:8+size], castagnoli) == binary.BigEndian.Uint32(data[4:]) {
@@ -60,28 +60,28 @@ func (t *traces) open(dir string) error {
 }
 
 // saw records newly observed progress of a peer.
-func (t *traces) saw(id string, now trace) {
+func (t *peerProgress) saw(id string, now nodeProgress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	was := t.of[id]
-	next := trace{Last: later(was.Last, now.Last), Voted: max(was.Voted, now.Voted)}
+	next := nodeProgress{Last: later(was.Last, now.Last), Voted: max(was.Voted, now.Voted)}
 	if id == "" || next == was {
 		return
 	}
 	if t.of == nil {
-		t.of = map[string]trace{}
+		t.of = map[string]nodeProgress{}
 	}
 	t.of[id], t.fresh = next, true
 }
 
-func (t *traces) get(id string) trace {
+func (t *peerProgress) get(id string) nodeProgress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.of[id]
 }
 
 // save writes unsaved changes to the file, if there is one.
-func (t *traces) save() error {
+func (t *peerProgress) save() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.fresh || t.file == nil {
@@ -98,7 +98,7 @@ func (t *traces) save() error {
 	return err
 }
 
-func (t *traces) close() error {
+func (t *peerProgress) close() error {
 	err := t.save()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,24 +111,24 @@ func (t *traces) close() error {
 
 // progressReport is the response to GET /cluster/traces?of=<id>: the progress observed for that node, and the
 // responder's own last log position and term.
-type testimony struct {
-	Of   string `json:"of"`
-	Seen trace  `json:"seen"`
-	Last place  `json:"last"`
-	Term uint64 `json:"term,omitempty"`
+type progressReport struct {
+	Of   string       `json:"of"`
+	Seen nodeProgress `json:"seen"`
+	Last logPos       `json:"last"`
+	Term uint64       `json:"term,omitempty"`
 }
 
-func (c *Cluster) answerTraces(r *http.Request) (testimony, error) {
+func (c *Cluster) serveProgress(r *http.Request) (progressReport, error) {
 	id := r.URL.Query().Get("of")
-	return testimony{Of: id, Seen: c.ballot.traces.get(id), Last: c.reach(), Term: c.raft.CurrentTerm()}, nil
+	return progressReport{Of: id, Seen: c.voteGuard.peerProgress.get(id), Last: c.reach(), Term: c.raft.CurrentTerm()}, nil
 }
 
 // requestProgress asks a member what progress it has observed for this node. An older version without this endpoint
 // counts as having observed none.
-func (c *Cluster) askTraces(ctx context.Context, m Member) (testimony, error) {
+func (c *Cluster) requestProgress(ctx context.Context, m Member) (progressReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()
-	var said testimony
+	var said progressReport
 	err := c.ask(ctx, m, pathTraces+"?of="+c.cfg.NodeID, &said)
 	if errs.CodeOf(err) == errs.NotFound {
 		return said, nil
@@ -140,13 +140,13 @@ func (c *Cluster) askTraces(ctx context.Context, m Member) (testimony, error) {
 }
 
 // reach returns the position of this node's last entry, or of its snapshot if that is later.
-func (c *Cluster) reach() (end place) {
+func (c *Cluster) reach() (end logPos) {
 	if metas, err := c.store.snapshots.List(); err == nil && len(metas) > 0 {
-		end = place{metas[0].Term, metas[0].Index}
+		end = logPos{metas[0].Term, metas[0].Index}
 	}
 	return later(end, c.store.end())
 }
 
 // saveInterval is how often peer progress is saved, and how often a node with lost entries checks whether it has caught
 // up.
-const savePace = time.Second
+const saveInterval = time.Second

@@ -103,7 +103,7 @@ func readDisk(cfg Config) (s stores, err error) {
 	}
 	closers.add(unlock)
 	files := &logFiles{dir: cfg.Dir}
-	if err := files.readAnew(); err != nil {
+	if err := files.readResync(); err != nil {
 		return s, fmt.Errorf("check for a pending resync in %s: %w", cfg.Dir, err)
 	}
 	w, existed, err := readHighWater(cfg.Dir)
@@ -130,7 +130,7 @@ func readDisk(cfg Config) (s stores, err error) {
 		empty := raft.NewInmemStore()
 		s.log, s.stable = empty, empty
 	}
-	s.snapshots, err = wholeOf(cfg, storedSnapshots{filepath.Join(cfg.Dir, "snapshots")}, w)
+	s.snapshots, err = verifySnapshots(cfg, storedSnapshots{filepath.Join(cfg.Dir, "snapshots")}, w)
 	return s, err
 }
 

@@ -19,7 +19,7 @@ import (
 //
 // Nodes switch tiers at slightly different moments, so a leader always sends heartbeats often enough for every tier
 // (sendHeartbeats).
-var timingSteps = [fsm.TimingSteps]Timing{
+var timeoutTiers = [fsm.TimingSteps]Timing{
 	{Heartbeat: DefaultHeartbeat, Election: DefaultElection, Lease: DefaultLease},
 	{Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond, Lease: 400 * time.Millisecond},
 	{Heartbeat: 1500 * time.Millisecond, Election: 1500 * time.Millisecond, Lease: 1200 * time.Millisecond},
@@ -36,29 +36,29 @@ const (
 
 // chooseTier returns the tier to use. delays holds the quorum's response time for each of the last seconds, newest
 // last.
-func chooseStep(now int, delays []time.Duration) int {
+func chooseTier(now int, delays []time.Duration) int {
 	late := 0
 	for _, d := range delays[max(0, len(delays)-strainSpan):] {
-		if d > timingSteps[now].Lease/3 {
+		if d > timeoutTiers[now].Lease/3 {
 			late++
 		}
 	}
 	switch {
-	case late >= strained && now+1 < len(timingSteps):
+	case late >= strained && now+1 < len(timeoutTiers):
 		return now + 1
-	case now > 0 && len(delays) >= calm && slices.Max(delays) < timingSteps[now-1].Lease/8:
+	case now > 0 && len(delays) >= calm && slices.Max(delays) < timeoutTiers[now-1].Lease/8:
 		return now - 1
 	}
 	return now
 }
 
 // tiered reports whether the node follows the cluster's timeout tier. Custom timeouts are never adjusted.
-func (t Timing) stepped() bool {
+func (t Timing) tiered() bool {
 	return t.Heartbeat == DefaultHeartbeat && t.Election == DefaultElection && t.Lease == DefaultLease
 }
 
 // tierState holds the timeout tier that Raft currently uses.
-type pace struct {
+type tierState struct {
 	step      atomic.Int32 // the effective tier: the slower of committed and floor
 	mu        sync.Mutex   // held while Raft is reconfigured
 	committed int
@@ -69,8 +69,8 @@ type pace struct {
 // timing returns this node's effective timeouts.
 func (c *Cluster) timing() Timing {
 	t := c.cfg.Timing
-	if step := c.pace.step.Load(); step > 0 {
-		s := timingSteps[step]
+	if step := c.tierState.step.Load(); step > 0 {
+		s := timeoutTiers[step]
 		t.Heartbeat, t.Election, t.Lease, t.Hold = s.Heartbeat, s.Election, s.Lease, max(t.Hold, 4*s.Election)
 	}
 	return t
@@ -79,56 +79,56 @@ func (c *Cluster) timing() Timing {
 // SetStep switches the running node to the committed timeout tier. It may be called repeatedly with the same value. It
 // does nothing if the node has custom timeouts.
 func (c *Cluster) SetStep(step int) {
-	c.pace.mu.Lock()
-	defer c.pace.mu.Unlock()
-	if step != c.pace.committed {
-		c.setPace(step, 0)
+	c.tierState.mu.Lock()
+	defer c.tierState.mu.Unlock()
+	if step != c.tierState.committed {
+		c.setTier(step, 0)
 	}
 }
 
 // setFloor sets the node's minimum tier, until a different tier is committed.
 func (c *Cluster) setFloor(step int) {
-	c.pace.mu.Lock()
-	defer c.pace.mu.Unlock()
-	if step != c.pace.floor {
-		c.setPace(c.pace.committed, step)
+	c.tierState.mu.Lock()
+	defer c.tierState.mu.Unlock()
+	if step != c.tierState.floor {
+		c.setTier(c.tierState.committed, step)
 	}
 }
 
 // setTier applies a committed tier and a floor.
-func (c *Cluster) setPace(committed, floor int) {
+func (c *Cluster) setTier(committed, floor int) {
 	step := max(committed, floor)
-	if !c.cfg.Timing.stepped() || step < 0 || step >= len(timingSteps) {
+	if !c.cfg.Timing.tiered() || step < 0 || step >= len(timeoutTiers) {
 		return
 	}
-	c.pace.committed, c.pace.floor = committed, floor
-	if was := c.pace.step.Swap(int32(step)); int(was) == step {
+	c.tierState.committed, c.tierState.floor = committed, floor
+	if was := c.tierState.step.Swap(int32(step)); int(was) == step {
 		return
 	}
-	c.tellRaft()
+	c.applyTiming()
 	t := c.timing()
 	c.log.Info("Raft timeouts changed", "heartbeat", t.Heartbeat, "election", t.Election, "lease", t.Lease, "committed", step == committed)
 }
 
 // committedTier returns the cluster's committed timeout tier.
-func (c *Cluster) committedStep() int {
-	c.pace.mu.Lock()
-	defer c.pace.mu.Unlock()
-	return c.pace.committed
+func (c *Cluster) committedTier() int {
+	c.tierState.mu.Lock()
+	defer c.tierState.mu.Unlock()
+	return c.tierState.committed
 }
 
 // retime switches Raft between the timeouts of a leader and those of a follower.
 func (c *Cluster) retime(leading bool) {
-	c.pace.mu.Lock()
-	defer c.pace.mu.Unlock()
-	c.pace.leading = leading
-	c.tellRaft()
+	c.tierState.mu.Lock()
+	defer c.tierState.mu.Unlock()
+	c.tierState.leading = leading
+	c.applyTiming()
 }
 
-func (c *Cluster) tellRaft() {
+func (c *Cluster) applyTiming() {
 	t := c.timing()
-	if c.pace.leading {
-		if c.cfg.Timing.stepped() { // the last contact may be one heartbeat interval old, and no election starts before this timeout
+	if c.tierState.leading {
+		if c.cfg.Timing.tiered() { // the last contact may be one heartbeat interval old, and no election starts before this timeout
 			t.Lease = t.Heartbeat
 		}
 		t = t.leading()
@@ -140,8 +140,8 @@ func (c *Cluster) tellRaft() {
 
 // reload changes Raft's reloadable configuration. The lock prevents concurrent changes from overwriting each other.
 func (c *Cluster) reload(change func(*raft.ReloadableConfig)) error {
-	c.pace.mu.Lock()
-	defer c.pace.mu.Unlock()
+	c.tierState.mu.Lock()
+	defer c.tierState.mu.Unlock()
 	conf := c.raft.ReloadableConfig()
 	change(&conf)
 	return c.raft.ReloadConfig(conf)
@@ -165,7 +165,7 @@ func changeTiming(r *raft.Raft, t Timing) error {
 // ManageTiming adapts the cluster's timeout tier to the measured response times until ctx is done. Run it on the
 // leader, with the current term.
 func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
-	if !c.cfg.Timing.stepped() {
+	if !c.cfg.Timing.tiered() {
 		return
 	}
 	tick := time.NewTicker(time.Second)
@@ -181,12 +181,12 @@ func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 		if d, ok := majorityDelay(c.transport.delays.take(), c.Members()); ok {
 			delays = append(delays[max(0, len(delays)-calm+1):], d)
 		}
-		next := chooseStep(int(c.pace.step.Load()), delays)
+		next := chooseTier(int(c.tierState.step.Load()), delays)
 		if fresh && c.flaps() {
-			next = min(next+1, len(timingSteps)-1)
+			next = min(next+1, len(timeoutTiers)-1)
 		}
 		fresh = false
-		if next == c.committedStep() || c.cfg.Machine.Level() < fsm.Level2 {
+		if next == c.committedTier() || c.cfg.Machine.Level() < fsm.Level2 {
 			continue
 		}
 		cmd := fsm.NewCommand(fsm.ClusterTiming{Step: next}, fsm.NodeActor(c.cfg.NodeID))

@@ -153,7 +153,7 @@ func (c *Cluster) Recall(ctx context.Context) error {
 		} else if err != nil {
 			return wrap(fmt.Sprintf("read entry %d of the log", index), err)
 		}
-		if l.Type == raft.LogCommand && !c.machine.recall(&l, &applied) {
+		if l.Type == raft.LogCommand && !c.machine.replayLocal(&l, &applied) {
 			return nil
 		}
 	}
@@ -162,7 +162,7 @@ func (c *Cluster) Recall(ctx context.Context) error {
 
 // replayLocal applies the next entry. It returns false if Raft has applied an entry in the meantime, or if the state
 // machine did not apply this one.
-func (m *machine) recall(l *raft.Log, applied *uint64) bool {
+func (m *machine) replayLocal(l *raft.Log, applied *uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.sm.Applied() != *applied {

@@ -19,31 +19,31 @@ import (
 
 // logFiles manages the files next to the Raft log: marker files and archived logs. It is nil for an in-memory store.
 type logFiles struct {
-	dir   string
-	moved bool  // the log file was moved or copied since the last run
-	anew  *anew // set until the leader has refilled the log
-	trust bool  // an operator has asked to trust the log as it is
+	dir    string
+	moved  bool    // the log file was moved or copied since the last run
+	resync *resync // set until the leader has refilled the log
+	trust  bool    // an operator has asked to trust the log as it is
 }
 
 // resync records a requested resync from the leader, and where the log ended before it.
-type anew struct {
+type resync struct {
 	Aside string `json:"aside"` // directory below asideDir that receives the old log
-	Had   place  `json:"had"`
+	Had   logPos `json:"had"`
 }
 
 const (
-	inodeFile = "inode" // identifies the log file, to detect a copy
-	anewFile  = "anew.json"
-	trustFile = "trust-log" // created by an operator to trust the log as it is, for one start
-	asideDir  = "aside"
-	mostAside = 2
+	inodeFile  = "inode" // identifies the log file, to detect a copy
+	resyncFile = "anew.json"
+	trustFile  = "trust-log" // created by an operator to trust the log as it is, for one start
+	asideDir   = "aside"
+	maxAside   = 2
 )
 
 // openFiles reads the marker files and, if a resync was requested, finishes archiving the old log.
 func openFiles(dir string, log *slog.Logger) (*logFiles, error) {
 	f := &logFiles{dir: dir}
-	err := f.readAnew()
-	if err == nil && f.anew != nil {
+	err := f.readResync()
+	if err == nil && f.resync != nil {
 		err = f.setAside(log)
 	}
 	if err != nil {
@@ -64,14 +64,14 @@ func openFiles(dir string, log *slog.Logger) (*logFiles, error) {
 }
 
 // readResync loads the resync marker, if there is one.
-func (f *logFiles) readAnew() error {
-	text, err := os.ReadFile(f.path(anewFile))
+func (f *logFiles) readResync() error {
+	text, err := os.ReadFile(f.path(resyncFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil {
-		f.anew = &anew{}
-		err = json.Unmarshal(text, f.anew)
+		f.resync = &resync{}
+		err = json.Unmarshal(text, f.resync)
 	}
 	return err
 }
@@ -108,15 +108,15 @@ func (f *logFiles) strict() bool { return f != nil && f.moved && !f.trust }
 func (f *logFiles) trusted() bool { return f != nil && f.trust }
 
 // refills reports whether a resync is in progress, so that the log may still be empty.
-func (f *logFiles) refills() bool { return f != nil && f.anew != nil }
+func (f *logFiles) refills() bool { return f != nil && f.resync != nil }
 
 // filled removes the resync marker. It is called once the log has caught up to where it ended before the resync.
 func (f *logFiles) filled() error {
-	if f == nil || f.anew == nil {
+	if f == nil || f.resync == nil {
 		return nil
 	}
-	f.anew = nil
-	return os.Remove(f.path(anewFile))
+	f.resync = nil
+	return os.Remove(f.path(resyncFile))
 }
 
 // BeginAnew requests a resync: the next Open archives this node's log and snapshots and starts with an empty log, which
@@ -126,32 +126,32 @@ func (c *Cluster) BeginAnew() error {
 	if c.store.files == nil {
 		return errs.New(errs.Unavailable, "cannot resync an in-memory Raft log")
 	}
-	note := anew{Aside: time.Now().UTC().Format("20060102T150405.000000000Z"), Had: c.reach()}
-	return wrap("record the resync request", c.store.files.writeAnew(note))
+	note := resync{Aside: time.Now().UTC().Format("20060102T150405.000000000Z"), Had: c.reach()}
+	return wrap("record the resync request", c.store.files.writeResync(note))
 }
 
 // BeginsAnew reports whether the next start will archive the log in dir and resync, because the node's state diverged
 // from the cluster's.
 func BeginsAnew(dir string) (bool, error) {
 	f := &logFiles{dir: dir}
-	if err := f.readAnew(); err != nil || f.anew == nil {
+	if err := f.readResync(); err != nil || f.resync == nil {
 		return false, wrap("check for a pending resync", err)
 	}
-	_, err := os.Stat(f.path(asideDir, f.anew.Aside, boltFile))
+	_, err := os.Stat(f.path(asideDir, f.resync.Aside, boltFile))
 	return errors.Is(err, fs.ErrNotExist), nil
 }
 
-func (f *logFiles) writeAnew(note anew) error {
+func (f *logFiles) writeResync(note resync) error {
 	text, err := json.Marshal(note)
 	if err != nil {
 		return err
 	}
-	return writeSynced(f.path(anewFile), text)
+	return writeSynced(f.path(resyncFile), text)
 }
 
 // recount updates the resync marker with what the node stored between the resync request and its shutdown. end is the
 // end of its log.
-func (f *logFiles) recount(end place, log *slog.Logger) error {
+func (f *logFiles) recount(end logPos, log *slog.Logger) error {
 	if _, err := os.Stat(f.path("snapshots")); err == nil {
 		store, err := raft.NewFileSnapshotStoreWithLogger(f.dir, 1, raftLogger(log))
 		if err != nil {
@@ -162,24 +162,24 @@ func (f *logFiles) recount(end place, log *slog.Logger) error {
 			return err
 		}
 		for _, meta := range metas {
-			end = later(end, place{meta.Term, meta.Index})
+			end = later(end, logPos{meta.Term, meta.Index})
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if !f.anew.Had.before(end) {
+	if !f.resync.Had.before(end) {
 		return nil
 	}
-	f.anew.Had = end
-	return f.writeAnew(*f.anew)
+	f.resync.Had = end
+	return f.writeResync(*f.resync)
 }
 
 // setAside archives the log and the snapshots and leaves a log that holds only the term and the vote. It can resume
 // after a crash at any point: the log is moved last, so its presence in the archive shows that the move is complete.
 func (f *logFiles) setAside(log *slog.Logger) error {
-	aside, fresh := f.path(asideDir, f.anew.Aside), f.path(boltFile+".new")
+	aside, fresh := f.path(asideDir, f.resync.Aside), f.path(boltFile+".new")
 	if _, err := os.Stat(filepath.Join(aside, boltFile)); errors.Is(err, fs.ErrNotExist) {
-		end, err := remade(f.path(boltFile), fresh)
+		end, err := newEmptyLog(f.path(boltFile), fresh)
 		if err == nil {
 			err = errors.Join(f.recount(end, log), os.MkdirAll(aside, 0o700))
 		}
@@ -191,7 +191,7 @@ func (f *logFiles) setAside(log *slog.Logger) error {
 				return err
 			}
 		}
-		log.Warn("resyncing the Raft log from the leader; the old log was archived", "path", aside, "index", f.anew.Had.Index)
+		log.Warn("resyncing the Raft log from the leader; the old log was archived", "path", aside, "index", f.resync.Had.Index)
 	}
 	return errors.Join(disk.SyncDir(aside), f.putInPlace(fresh), f.tidy())
 }
@@ -210,7 +210,7 @@ func (f *logFiles) tidy() error {
 	if err != nil {
 		return err
 	}
-	for _, old := range entries[:max(0, len(entries)-mostAside)] { // by name
+	for _, old := range entries[:max(0, len(entries)-maxAside)] { // by name
 		err = errors.Join(err, os.RemoveAll(f.path(asideDir, old.Name())))
 	}
 	return err
@@ -218,7 +218,7 @@ func (f *logFiles) tidy() error {
 
 // newEmptyLog creates a log at fresh with only the term and the vote of the log at path. It returns the end of the old
 // log.
-func remade(path, fresh string) (end place, err error) {
+func newEmptyLog(path, fresh string) (end logPos, err error) {
 	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return end, err
 	}
@@ -267,19 +267,19 @@ func writeSynced(path string, data []byte) error {
 }
 
 // end returns the position of the last log entry, or the zero value if the log is empty.
-func (g *guard) end() place {
+func (g *guard) end() logPos {
 	end, _ := g.last() // an unreadable entry has already stopped the node
 	return end
 }
 
-func (g *guard) last() (place, error) {
+func (g *guard) last() (logPos, error) {
 	index, err := g.LastIndex()
 	if err != nil || index == 0 {
-		return place{}, err
+		return logPos{}, err
 	}
 	var last raft.Log
 	if err := g.GetLog(index, &last); err != nil {
-		return place{}, err
+		return logPos{}, err
 	}
-	return place{last.Term, last.Index}, nil
+	return logPos{last.Term, last.Index}, nil
 }

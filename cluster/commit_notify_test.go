@@ -94,7 +94,7 @@ func TestNotices(t *testing.T) {
 		"this node leads in a new term": {with(8, 7), 4, 8, 8, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newNotices()
+			n := newCommitNotifier()
 			n.taken("n2", "n2@x", c.taken)
 			due, wait := n.due(c.term, c.last, c.commit)
 			var got *raft.AppendEntriesRequest
@@ -109,7 +109,7 @@ func TestNotices(t *testing.T) {
 }
 
 func TestANoticeThatFailedIsGivenAgain(t *testing.T) {
-	n := newNotices()
+	n := newCommitNotifier()
 	n.taken("n2", "n2@x", &raft.AppendEntriesRequest{Term: 1, Entries: []*raft.Log{{Index: 1, Term: 1}}})
 	for _, result := range []error{errors.New("lost"), nil} {
 		due, _ := n.due(1, 1, 1)
@@ -141,7 +141,7 @@ func TestHeartbeatsGoOutTogether(t *testing.T) {
 			}
 			leader.view.mu.Unlock()
 		}
-		if most := 2 * int(time.Second/(DefaultLease/beatsIn)); len(moments) > most { // Raft adds some of its own
+		if most := 2 * int(time.Second/(DefaultLease/heartbeatsPerTimeout)); len(moments) > most { // Raft adds some of its own
 			t.Errorf("heartbeats at %d moments of a second, at most %d are expected", len(moments), most)
 		}
 	})

@@ -12,21 +12,21 @@ import (
 
 // notifyDelay is how long the leader waits before it sends a commit notification, in case a new entry carries the
 // commit index instead.
-const noticeAfter = time.Millisecond
+const notifyDelay = time.Millisecond
 
 // commitNotifier sends followers the new commit index when no further entry carries it. Raft itself does so only every
 // Timing.Commit, and an interval short enough for waiting readers would dominate an idle leader's CPU use. A
 // notification is an empty AppendEntries request that Raft could have sent itself: the follower's latest request with
 // the current commit index.
-type notices struct {
+type commitNotifier struct {
 	mu        sync.Mutex
-	followers map[raft.ServerID]*noticed
+	followers map[raft.ServerID]*followerCommit
 	stored    chan struct{} // signaled when a follower has entries that it does not know are committed
 	entry     atomic.Bool   // a new entry is being appended and will carry the commit index
 }
 
 // follows records that a new entry is being appended. Call done once it is committed or has failed.
-func (n *notices) follows() (done func()) {
+func (n *commitNotifier) follows() (done func()) {
 	n.entry.Store(true)
 	return func() {
 		n.entry.Store(false)
@@ -34,7 +34,7 @@ func (n *notices) follows() (done func()) {
 	}
 }
 
-func (n *notices) wake() {
+func (n *commitNotifier) wake() {
 	select {
 	case n.stored <- struct{}{}:
 	default:
@@ -42,26 +42,26 @@ func (n *notices) wake() {
 }
 
 // followerCommit tracks what a follower last acknowledged.
-type noticed struct {
+type followerCommit struct {
 	target raft.ServerAddress
 	last   *raft.AppendEntriesRequest // an empty request at the position where its log matches the leader's
 	told   uint64                     // the commit index that it knows
 	busy   bool                       // a notification is in flight
 }
 
-func newNotices() *notices {
-	return &notices{followers: map[raft.ServerID]*noticed{}, stored: make(chan struct{}, 1)}
+func newCommitNotifier() *commitNotifier {
+	return &commitNotifier{followers: map[raft.ServerID]*followerCommit{}, stored: make(chan struct{}, 1)}
 }
 
 // taken records that a follower accepted an AppendEntries request from Raft.
-func (n *notices) taken(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest) {
+func (n *commitNotifier) taken(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest) {
 	last := after(args)
 	told := min(args.LeaderCommitIndex, last.PrevLogEntry)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f := n.followers[id]
 	if f == nil || f.last.Term != last.Term {
-		f = &noticed{}
+		f = &followerCommit{}
 		n.followers[id] = f
 	}
 	f.target, f.last, f.told = target, last, max(f.told, told)
@@ -71,7 +71,7 @@ func (n *notices) taken(id raft.ServerID, target raft.ServerAddress, args *raft.
 }
 
 // commitNotice is a commit notification to send.
-type notice struct {
+type commitNotice struct {
 	to     raft.ServerID
 	target raft.ServerAddress
 	args   *raft.AppendEntriesRequest
@@ -79,7 +79,7 @@ type notice struct {
 
 // due returns the notifications to send, given the leader's term, last index and commit index. wait reports that more
 // will be due shortly.
-func (n *notices) due(term, last, commit uint64) (due []notice, wait bool) {
+func (n *commitNotifier) due(term, last, commit uint64) (due []commitNotice, wait bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for id, f := range n.followers {
@@ -93,7 +93,7 @@ func (n *notices) due(term, last, commit uint64) (due []notice, wait bool) {
 		default:
 			args := *f.last
 			args.LeaderCommitIndex = min(commit, has)
-			due, f.busy = append(due, notice{id, f.target, &args}), true
+			due, f.busy = append(due, commitNotice{id, f.target, &args}), true
 			wait = wait || commit < has
 		}
 	}
@@ -101,7 +101,7 @@ func (n *notices) due(term, last, commit uint64) (due []notice, wait bool) {
 }
 
 // sent records the result of a notification. After an error, Raft's next request carries the commit index.
-func (n *notices) sent(what notice, err error) {
+func (n *commitNotifier) sent(what commitNotice, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f := n.followers[what.to]
@@ -114,22 +114,22 @@ func (n *notices) sent(what notice, err error) {
 }
 
 // runCommitNotifier sends commit notifications until the cluster stops.
-func (c *Cluster) giveNotice() {
+func (c *Cluster) runCommitNotifier() {
 	for {
 		select {
-		case <-c.transport.notices.stored:
+		case <-c.transport.commitNotifier.stored:
 		case <-c.life.ctx.Done():
 			return
 		}
-		for pause, wait := noticeAfter, true; wait && pause < c.cfg.Timing.Commit; pause *= 2 {
+		for pause, wait := notifyDelay, true; wait && pause < c.cfg.Timing.Commit; pause *= 2 {
 			c.pause(c.life.ctx, nil, pause)
-			if c.transport.notices.entry.Load() {
+			if c.transport.commitNotifier.entry.Load() {
 				break
 			}
-			var due []notice
-			due, wait = c.transport.notices.due(c.logPosition())
+			var due []commitNotice
+			due, wait = c.transport.commitNotifier.due(c.logPosition())
 			for _, n := range due {
-				c.spawn(func() { c.transport.give(n) })
+				c.spawn(func() { c.transport.sendNotice(n) })
 			}
 		}
 	}
@@ -148,10 +148,10 @@ func (c *Cluster) logPosition() (term, last, commit uint64) {
 
 // sendNotice sends a commit notification. It ignores the response; Raft learns the follower's state from its own
 // requests.
-func (t *transport) give(n notice) {
+func (t *transport) sendNotice(n commitNotice) {
 	err := errStalled
 	if !t.stall.stalled.Load() {
 		err = t.NetworkTransport.AppendEntries(n.to, n.target, n.args, &raft.AppendEntriesResponse{})
 	}
-	t.notices.sent(n, err)
+	t.commitNotifier.sent(n, err)
 }

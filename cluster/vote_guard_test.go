@@ -15,35 +15,35 @@ import (
 
 func TestANodeThatLacksEntriesVotesOnlyForThoseWhoHaveThem(t *testing.T) {
 	for name, c := range map[string]struct {
-		ballot *ballot
-		term   uint64
-		last   place
-		votes  bool
-		stands bool
+		voteGuard *voteGuard
+		term      uint64
+		last      logPos
+		votes     bool
+		stands    bool
 	}{
-		"nobody was asked yet":            {&ballot{}, 5, place{4, 100}, false, false},
-		"it has all it had":               {&ballot{open: true}, 5, place{}, true, true},
-		"the candidate has less":          {&ballot{open: true, lacks: place{4, 100}}, 5, place{4, 99}, false, false},
-		"the candidate has as much":       {&ballot{open: true, lacks: place{4, 100}}, 5, place{4, 100}, true, false},
-		"the candidate's term is later":   {&ballot{open: true, lacks: place{4, 100}}, 6, place{5, 7}, true, false},
-		"the candidate's term is earlier": {&ballot{open: true, lacks: place{4, 100}}, 6, place{3, 700}, false, false},
-		"it voted in that term":           {&ballot{open: true, voted: 6}, 6, place{5, 7}, false, false},
-		"it voted in an earlier one":      {&ballot{open: true, voted: 5}, 6, place{5, 7}, true, true},
+		"nobody was asked yet":            {&voteGuard{}, 5, logPos{4, 100}, false, false},
+		"it has all it had":               {&voteGuard{open: true}, 5, logPos{}, true, true},
+		"the candidate has less":          {&voteGuard{open: true, lacks: logPos{4, 100}}, 5, logPos{4, 99}, false, false},
+		"the candidate has as much":       {&voteGuard{open: true, lacks: logPos{4, 100}}, 5, logPos{4, 100}, true, false},
+		"the candidate's term is later":   {&voteGuard{open: true, lacks: logPos{4, 100}}, 6, logPos{5, 7}, true, false},
+		"the candidate's term is earlier": {&voteGuard{open: true, lacks: logPos{4, 100}}, 6, logPos{3, 700}, false, false},
+		"it voted in that term":           {&voteGuard{open: true, voted: 6}, 6, logPos{5, 7}, false, false},
+		"it voted in an earlier one":      {&voteGuard{open: true, voted: 5}, 6, logPos{5, 7}, true, true},
 	} {
-		if got := c.ballot.mayVote(c.term, c.last); got != c.votes {
+		if got := c.voteGuard.mayVote(c.term, c.last); got != c.votes {
 			t.Errorf("%s: it votes: %v", name, got)
 		}
-		if got := c.ballot.mayStand(c.term); got != c.stands {
+		if got := c.voteGuard.mayStand(c.term); got != c.stands {
 			t.Errorf("%s: it stands: %v", name, got)
 		}
 		answer := make(chan raft.RPCResponse, 1)
 		ask := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("n2")}, Term: c.term, LastLogIndex: c.last.Index, LastLogTerm: c.last.Term}
-		if refused := c.ballot.judge(raft.RPC{Command: ask, RespChan: answer}); refused == c.votes {
+		if refused := c.voteGuard.intercept(raft.RPC{Command: ask, RespChan: answer}); refused == c.votes {
 			t.Errorf("%s: the request is refused: %v", name, refused)
 		} else if refused && (<-answer).Response.(*raft.RequestVoteResponse).Granted {
 			t.Errorf("%s: the refusal is a vote", name)
 		}
-		if seen := c.ballot.traces.get("n2"); seen != (trace{Last: c.last, Voted: c.term}) {
+		if seen := c.voteGuard.peerProgress.get("n2"); seen != (nodeProgress{Last: c.last, Voted: c.term}) {
 			t.Errorf("%s: of the candidate it remembers %+v", name, seen)
 		}
 	}
@@ -53,7 +53,7 @@ func TestANodeThatLacksEntriesVotesOnlyForThoseWhoHaveThem(t *testing.T) {
 // files, with older content.
 func restore(t *testing.T, from, to string) {
 	t.Helper()
-	for _, name := range []string{boltFile, highWaterFile, tracesFile} {
+	for _, name := range []string{boltFile, highWaterFile, peerProgressFile} {
 		data, err := os.ReadFile(filepath.Join(from, name))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(to, name), data, 0o600)
@@ -101,7 +101,7 @@ func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
 	slow = leader.id
 	g.open(leader.id)
 	back := g.open(older)
-	g.until("it is told what it had", func() bool { id, _, _ := back.Leader(); return back.ballot.missing() != place{} || id != "" })
+	g.until("it is told what it had", func() bool { id, _, _ := back.Leader(); return back.voteGuard.missing() != logPos{} || id != "" })
 	g.open(away)
 	g.propose(g.leader(), "after")
 	for id, n := range g.nodes {
@@ -112,7 +112,7 @@ func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
 			}
 		}
 	}
-	g.until("the older copy votes again", func() bool { return g.nodes[older].ballot.mayStand(1 << 40) })
+	g.until("the older copy votes again", func() bool { return g.nodes[older].voteGuard.mayStand(1 << 40) })
 }
 
 // A log whose file was copied may be an older one: it votes with the word of enough others only, or with that of an operator.
@@ -121,7 +121,7 @@ func TestACopiedLogWaitsForTheOthers(t *testing.T) {
 	g.form(3)
 	g.propose(g.leader(), "before")
 	for id := range g.nodes {
-		g.until(id+" knows its file", func() bool { return g.nodes[id].ballot.isOpen() })
+		g.until(id+" knows its file", func() bool { return g.nodes[id].voteGuard.isOpen() })
 		g.kill(id)
 	}
 	dir := filepath.Join(g.dir, "n1")
@@ -129,13 +129,13 @@ func TestACopiedLogWaitsForTheOthers(t *testing.T) {
 	g.must(os.Remove(filepath.Join(dir, boltFile)))
 	restore(t, copied, dir)
 	n1 := g.open("n1")
-	g.until("n2, whose file is the one it had, votes without n3", g.open("n2").ballot.isOpen)
-	if n1.ballot.mayVote(1<<40, place{1 << 40, 1}) || n1.ballot.mayStand(1<<40) {
+	g.until("n2, whose file is the one it had, votes without n3", g.open("n2").voteGuard.isOpen)
+	if n1.voteGuard.mayVote(1<<40, logPos{1 << 40, 1}) || n1.voteGuard.mayStand(1<<40) {
 		t.Fatal("it has a vote, and n3 was not asked")
 	}
 	g.until("it says that it waits for n3", func() bool { no := n1.Status().NoVote; return no != nil && slices.Equal(no.Waits, []string{"n3"}) })
 	g.open("n3")
-	g.until("n1 has heard both", n1.ballot.isOpen)
+	g.until("n1 has heard both", n1.voteGuard.isOpen)
 	if no := n1.Status().NoVote; no != nil {
 		t.Errorf("it has a vote, and says %+v", no)
 	}
@@ -163,8 +163,8 @@ func TestAnEarlierVersionHasSeenNothing(t *testing.T) {
 	server := &http.Server{Handler: http.NotFoundHandler()}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(peer.HTTP()) }()
-	said, err := n.askTraces(soon(t), Member{ID: "n2", Addr: peer.Addr()})
-	if err != nil || said != (testimony{}) {
+	said, err := n.requestProgress(soon(t), Member{ID: "n2", Addr: peer.Addr()})
+	if err != nil || said != (progressReport{}) {
 		t.Errorf("it has seen %+v: %v", said, err)
 	}
 	if err := errors.Join(server.Close(), peer.Close()); err != nil {
@@ -175,28 +175,28 @@ func TestAnEarlierVersionHasSeenNothing(t *testing.T) {
 
 func TestWhatOthersHaveShownOutlivesAProcess(t *testing.T) {
 	dir := t.TempDir()
-	var first, second, torn traces
+	var first, second, torn peerProgress
 	if err := first.open(dir); err != nil {
 		t.Fatal(err)
 	}
-	first.saw("n2", trace{Last: place{3, 50}, Voted: 2})
-	first.saw("n2", trace{Last: place{3, 40}, Voted: 3}) // what it has shown does not go back
-	first.saw("n3", trace{Last: place{2, 60}})
-	first.saw("n3", trace{Last: place{3, 55}}) // another leader cut its log
+	first.saw("n2", nodeProgress{Last: logPos{3, 50}, Voted: 2})
+	first.saw("n2", nodeProgress{Last: logPos{3, 40}, Voted: 3}) // what it has shown does not go back
+	first.saw("n3", nodeProgress{Last: logPos{2, 60}})
+	first.saw("n3", nodeProgress{Last: logPos{3, 55}}) // another leader cut its log
 	if err := first.close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := second.open(dir); err != nil {
 		t.Fatal(err)
 	}
-	if n2, n3 := second.get("n2"), second.get("n3"); n2 != (trace{place{3, 50}, 3}) || n3 != (trace{Last: place{3, 55}}) {
+	if n2, n3 := second.get("n2"), second.get("n3"); n2 != (nodeProgress{logPos{3, 50}, 3}) || n3 != (nodeProgress{Last: logPos{3, 55}}) {
 		t.Errorf("it remembers %+v and %+v", n2, n3)
 	}
 	if err := second.close(); err != nil {
 		t.Fatal(err)
 	}
-	change(t, filepath.Join(dir, tracesFile), func(b []byte) []byte { b[20] ^= 1; return b })
-	if err := torn.open(dir); err != nil || torn.get("n2") != (trace{}) {
+	change(t, filepath.Join(dir, peerProgressFile), func(b []byte) []byte { b[20] ^= 1; return b })
+	if err := torn.open(dir); err != nil || torn.get("n2") != (nodeProgress{}) {
 		t.Errorf("of a torn file it takes %+v: %v", torn.get("n2"), err)
 	}
 	if err := torn.close(); err != nil {
@@ -225,8 +225,8 @@ func TestALogBeginsAnew(t *testing.T) {
 		_, _, term := follower.Leader()
 		g.kill(follower.id)
 		files := logFiles{dir: dir}
-		g.must(files.readAnew())
-		aside := files.path(asideDir, files.anew.Aside)
+		g.must(files.readResync())
+		aside := files.path(asideDir, files.resync.Aside)
 		cut(dir, aside)
 		again, err := g.tryOpen(follower.id, true)
 		g.must(err)
@@ -241,8 +241,8 @@ func TestALogBeginsAnew(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(aside, boltFile)); err != nil {
 			t.Errorf("%s: what it had is gone: %v", name, err)
 		}
-		g.until("it votes again", func() bool { return again.ballot.mayStand(1 << 40) })
-		if kept, err := os.ReadDir(files.path(asideDir)); err != nil || len(kept) > mostAside {
+		g.until("it votes again", func() bool { return again.voteGuard.mayStand(1 << 40) })
+		if kept, err := os.ReadDir(files.path(asideDir)); err != nil || len(kept) > maxAside {
 			t.Errorf("%s: %d logs are kept aside: %v", name, len(kept), err)
 		}
 	}
@@ -262,7 +262,7 @@ func move(t *testing.T, dir, aside string, names ...string) {
 
 func remake(t *testing.T, dir string) {
 	t.Helper()
-	if _, err := remade(filepath.Join(dir, boltFile), filepath.Join(dir, boltFile+".new")); err != nil {
+	if _, err := newEmptyLog(filepath.Join(dir, boltFile), filepath.Join(dir, boltFile+".new")); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -21,8 +21,8 @@ func TestALogThatBeginsAnewKnowsAllItHad(t *testing.T) {
 	}
 	again, err := g.tryOpen(follower.id, true)
 	g.must(err)
-	g.until("its ballot is open", again.ballot.isOpen)
-	if lacks := again.ballot.missing(); lacks.before(had) {
+	g.until("its ballot is open", again.voteGuard.isOpen)
+	if lacks := again.voteGuard.missing(); lacks.before(had) {
 		t.Errorf("it acknowledged entries up to %+v, and would vote for who has only %+v", had, lacks)
 	}
 	if no := again.Status().NoVote; no == nil || no.Ends != 0 || no.Went < had.Index {

@@ -34,7 +34,7 @@ func TestChooseStep(t *testing.T) {
 		"one step at a time":               {2, seconds(calm, 2*ms), 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := chooseStep(c.now, c.delays); got != c.want {
+			if got := chooseTier(c.now, c.delays); got != c.want {
 				t.Errorf("step %d, want %d", got, c.want)
 			}
 		})
@@ -42,7 +42,7 @@ func TestChooseStep(t *testing.T) {
 }
 
 func TestStepsAreTimings(t *testing.T) {
-	for i, s := range timingSteps {
+	for i, s := range timeoutTiers {
 		if err := errors.Join(s.withDefaults().check(), s.leading().withDefaults().check()); err != nil {
 			t.Errorf("step %d: %v", i, err)
 		}
@@ -125,9 +125,9 @@ func TestTheFloorHoldsUntilAStepIsCommitted(t *testing.T) {
 		take func(int)
 		step int
 		want int32
-	}{{n.setFloor, 1, 1}, {n.SetStep, 0, 1}, {n.setFloor, len(timingSteps), 1}, {n.SetStep, 2, 2}, {n.setFloor, 1, 2}, {n.SetStep, 0, 0}} {
-		if c.take(c.step); n.pace.step.Load() != c.want {
-			t.Errorf("%d: step %d, want %d", i, n.pace.step.Load(), c.want)
+	}{{n.setFloor, 1, 1}, {n.SetStep, 0, 1}, {n.setFloor, len(timeoutTiers), 1}, {n.SetStep, 2, 2}, {n.setFloor, 1, 2}, {n.SetStep, 0, 0}} {
+		if c.take(c.step); n.tierState.step.Load() != c.want {
+			t.Errorf("%d: step %d, want %d", i, n.tierState.step.Load(), c.want)
 		}
 	}
 }

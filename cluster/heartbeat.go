@@ -5,7 +5,7 @@ import "time"
 const (
 	// heartbeatsPerTimeout is the number of heartbeats that a follower receives per leader timeout in the fastest
 	// timeout tier.
-	beatsIn = 3
+	heartbeatsPerTimeout = 3
 	// alone is how often a leader without followers checks for new ones.
 	alone = time.Second
 )
@@ -16,11 +16,11 @@ const (
 // depends on how often it wakes up. So while this node is the leader, Raft gets a longer timeout, which makes it send
 // fewer (Timing.leading), and periodic VerifyLeader calls trigger one heartbeat to every follower at once. Raft's own
 // heartbeats still suffice while its main loop waits for the disk.
-func (c *Cluster) keepBeat() {
+func (c *Cluster) runHeartbeats() {
 	for c.life.ctx.Err() == nil {
 		if c.IsLeader() {
 			c.retime(true)
-			c.beat()
+			c.sendHeartbeats()
 			c.retime(false)
 		}
 		c.awaitLeader()
@@ -28,10 +28,10 @@ func (c *Cluster) keepBeat() {
 }
 
 // sendHeartbeats triggers heartbeats until this node is no longer the leader.
-func (c *Cluster) beat() {
-	every := c.cfg.Timing.Lease / beatsIn
-	if c.cfg.Timing.stepped() { // all tiers use the interval of the fastest one
-		every = DefaultHeartbeat / beatsIn
+func (c *Cluster) sendHeartbeats() {
+	every := c.cfg.Timing.Lease / heartbeatsPerTimeout
+	if c.cfg.Timing.tiered() { // all tiers use the interval of the fastest one
+		every = DefaultHeartbeat / heartbeatsPerTimeout
 	}
 	for c.IsLeader() && c.life.ctx.Err() == nil {
 		pause := alone
@@ -48,7 +48,7 @@ func (c *Cluster) beat() {
 // leading returns the timeouts that Raft uses on a leader. Raft waits up to a fifth of the heartbeat timeout between
 // heartbeats, and the lease must not expire in that time.
 func (t Timing) leading() Timing {
-	t.Heartbeat = max(t.Heartbeat, min(t.Heartbeat*10/beatsIn, 4*t.Lease))
+	t.Heartbeat = max(t.Heartbeat, min(t.Heartbeat*10/heartbeatsPerTimeout, 4*t.Lease))
 	t.Election = max(t.Election, t.Heartbeat)
 	return t
 }

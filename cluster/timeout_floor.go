@@ -4,9 +4,9 @@ import "time"
 
 const (
 	// lagCheckInterval is how often a node without a leader checks whether it is being scheduled on time.
-	lookLate = 50 * time.Millisecond
+	lagCheckInterval = 50 * time.Millisecond
 	// lateChecks is the number of late checks after which it moves to the next timeout tier.
-	lateLooks = 3
+	lateChecks = 3
 	// floorHolds is how long a node keeps its local tier once there is a leader. The leader proposes a slower tier if
 	// one is needed.
 	floorHolds = time.Minute
@@ -19,16 +19,16 @@ const (
 
 // awaitLeader waits for a leader change, and raises the floor while there is no leader.
 func (c *Cluster) awaitLeader() {
-	leader, since, changed := c.view.look()
-	for late := 0; leader.ID == "" && c.life.ctx.Err() == nil && !c.IsLeader(); leader, since, changed = c.view.look() {
-		due := time.Now().Add(lookLate)
-		c.pause(c.life.ctx, changed, lookLate)
+	leader, since, changed := c.view.current()
+	for late := 0; leader.ID == "" && c.life.ctx.Err() == nil && !c.IsLeader(); leader, since, changed = c.view.current() {
+		due := time.Now().Add(lagCheckInterval)
+		c.pause(c.life.ctx, changed, lagCheckInterval)
 		if time.Since(due) > c.timing().Lease/3 {
 			late++
 		}
-		if late >= lateLooks {
+		if late >= lateChecks {
 			late = 0
-			c.setFloor(int(c.pace.step.Load()) + 1)
+			c.setFloor(int(c.tierState.step.Load()) + 1)
 		}
 	}
 	if c.IsLeader() {

@@ -13,7 +13,7 @@ const (
 )
 
 // waitLogInterval is how often a node whose log was moved or copied logs which members it is waiting for.
-const waitTold = time.Minute
+const waitLogInterval = time.Minute
 
 // runVoteGuard asks the other members at startup how far they saw this node's log get, and allows voting once they have
 // responded. It does not wait for unreachable members: when all nodes start at once, the election must not be delayed,
@@ -23,15 +23,15 @@ const waitTold = time.Minute
 // If the log file is not the one from the last run (resync.go), it may be an older copy or may just have been moved.
 // The node then waits indefinitely for responses from a quorum of other voters, because one of them has every entry
 // that this node may have helped to commit. They also report where their own logs end.
-func (c *Cluster) keepBallot() {
+func (c *Cluster) runVoteGuard() {
 	ctx := c.life.ctx
-	c.prepareBallot()
+	c.loadVoteGuard()
 	defer func() {
-		if err := c.ballot.traces.close(); err != nil {
+		if err := c.voteGuard.peerProgress.close(); err != nil {
 			c.log.Debug("save peer progress", "err", err)
 		}
 	}()
-	p := poll{cluster: c, words: make(chan word), strict: c.store.files.strict(), asked: map[string]bool{}, heard: map[string]bool{}, silent: map[string]bool{}}
+	p := poll{cluster: c, replies: make(chan pollReply), strict: c.store.files.strict(), asked: map[string]bool{}, heard: map[string]bool{}, silent: map[string]bool{}}
 	p.ask()
 	var limit <-chan time.Time // no timeout if the log was moved
 	if p.strict {
@@ -41,28 +41,28 @@ func (c *Cluster) keepBallot() {
 		limit = time.After(c.timing().Heartbeat) // a node that started at the same time cannot start an election sooner
 	}
 	told := time.Now()
-	tick := time.NewTicker(savePace)
+	tick := time.NewTicker(saveInterval)
 	defer tick.Stop()
 	for {
 		switch {
-		case c.ballot.isOpen():
+		case c.voteGuard.isOpen():
 		case p.enough():
-			c.openBallot()
+			c.allowVoting()
 		case p.strict:
-			c.ballot.waitFor(p.missing())
+			c.voteGuard.waitFor(p.missing())
 		}
 		select {
-		case w := <-p.words:
+		case w := <-p.replies:
 			p.take(w)
 		case <-limit:
-			c.openBallot()
+			c.allowVoting()
 		case <-tick.C:
-			c.lookAgain()
-			if !p.strict || c.ballot.isOpen() {
+			c.checkCaughtUp()
+			if !p.strict || c.voteGuard.isOpen() {
 				continue
 			}
 			p.ask() // the membership may have changed
-			if time.Since(told) >= waitTold {
+			if time.Since(told) >= waitLogInterval {
 				told = time.Now()
 				c.log.Warn("this node cannot vote yet: its Raft log was moved or copied, and too few peers have confirmed that the log is current",
 					"waits_for", p.missing(), "to_go_on_without", c.store.files.path(trustFile))
@@ -76,7 +76,7 @@ func (c *Cluster) keepBallot() {
 // poll tracks the progress requests to the other members and their responses.
 type poll struct {
 	cluster              *Cluster
-	words                chan word
+	replies              chan pollReply
 	strict               bool // the log was moved, so a quorum must respond
 	asked, heard, silent map[string]bool
 	others               []Member
@@ -89,19 +89,19 @@ func (p *poll) ask() {
 	for _, m := range p.others {
 		if !p.asked[m.ID] {
 			p.asked[m.ID] = true
-			p.cluster.life.done.Go(func() { p.cluster.consult(p.cluster.life.ctx, m, p.words) })
+			p.cluster.life.done.Go(func() { p.cluster.pollMember(p.cluster.life.ctx, m, p.replies) })
 		}
 	}
 }
 
-func (p *poll) take(w word) {
+func (p *poll) take(w pollReply) {
 	if w.said == nil {
 		p.silent[w.from] = true
 		return
 	}
 	delete(p.silent, w.from)
 	p.heard[w.from] = true
-	p.cluster.weigh(*w.said, p.strict)
+	p.cluster.compareProgress(*w.said, p.strict)
 }
 
 // missing returns the members that have not responded.
@@ -124,18 +124,18 @@ func (p *poll) enough() bool {
 }
 
 // loadVoteGuard loads the peer progress and the resync marker saved by the previous run.
-func (c *Cluster) prepareBallot() {
+func (c *Cluster) loadVoteGuard() {
 	files := c.store.files
 	if files == nil {
 		return
 	}
-	if err := c.ballot.traces.open(files.dir); err != nil {
+	if err := c.voteGuard.peerProgress.open(files.dir); err != nil {
 		c.log.Warn("cannot load the saved peer progress", "err", err)
 	}
-	if files.anew != nil && !files.trust {
-		c.ballot.mu.Lock()
-		c.ballot.lacks = files.anew.Had
-		c.ballot.mu.Unlock()
+	if files.resync != nil && !files.trust {
+		c.voteGuard.mu.Lock()
+		c.voteGuard.lacks = files.resync.Had
+		c.voteGuard.mu.Unlock()
 	}
 }
 
@@ -161,23 +161,23 @@ func (c *Cluster) electorate() (others []Member, needed int) {
 }
 
 // pollReply is a member's response. said is nil if the member did not respond.
-type word struct {
+type pollReply struct {
 	from string
-	said *testimony
+	said *progressReport
 }
 
 // pollMember asks a member until it responds or leaves the cluster. It reports the first failure and the response.
-func (c *Cluster) consult(ctx context.Context, m Member, words chan<- word) {
+func (c *Cluster) pollMember(ctx context.Context, m Member, replies chan<- pollReply) {
 	stays := func(other Member) bool { return other.ID == m.ID }
 	for pause := firstPause; ctx.Err() == nil && slices.ContainsFunc(c.Members(), stays); pause = min(2*pause, lastPause) {
-		w := word{from: m.ID}
-		said, err := c.askTraces(ctx, m)
+		w := pollReply{from: m.ID}
+		said, err := c.requestProgress(ctx, m)
 		if err == nil {
 			w.said = &said
 		}
 		if err == nil || pause == firstPause {
 			select {
-			case words <- w:
+			case replies <- w:
 			case <-ctx.Done():
 			}
 		}
@@ -190,14 +190,14 @@ func (c *Cluster) consult(ctx context.Context, m Member, words chan<- word) {
 
 // compareProgress compares a member's report with this node's log and vote, and restricts voting if the node has lost
 // either.
-func (c *Cluster) weigh(said testimony, strict bool) {
+func (c *Cluster) compareProgress(said progressReport, strict bool) {
 	was, term := said.Seen.Last, said.Seen.Voted
 	if strict { // only the candidate saw this node's vote and it may be unreachable, but the others know its term
 		was, term = later(was, said.Last), max(term, said.Term)
 	}
 	voted, err := c.store.GetUint64([]byte("LastVoteTerm"))
 	have := c.reach()
-	b := &c.ballot
+	b := &c.voteGuard
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err == nil && term > voted {
@@ -215,45 +215,45 @@ func (c *Cluster) weigh(said testimony, strict bool) {
 }
 
 // checkCaughtUp saves the peer progress, and lifts the voting restriction once this node has caught up.
-func (c *Cluster) lookAgain() {
-	if err := c.ballot.traces.save(); err != nil {
+func (c *Cluster) checkCaughtUp() {
+	if err := c.voteGuard.peerProgress.save(); err != nil {
 		c.log.Debug("save peer progress", "err", err)
 	}
-	lacks := c.ballot.missing()
-	if lacks == (place{}) || c.reach().before(lacks) {
+	lacks := c.voteGuard.missing()
+	if lacks == (logPos{}) || c.reach().before(lacks) {
 		return
 	}
 	if err := c.store.files.filled(); err != nil {
 		c.log.Warn("cannot remove the resync marker", "path", c.store.path, "err", err)
 	}
-	c.ballot.mu.Lock()
-	c.ballot.lacks = place{}
-	c.ballot.mu.Unlock()
+	c.voteGuard.mu.Lock()
+	c.voteGuard.lacks = logPos{}
+	c.voteGuard.mu.Unlock()
 	c.log.Info("this node has caught up and votes normally again", "index", lacks.Index)
 }
 
-func (c *Cluster) openBallot() {
-	c.ballot.mu.Lock()
-	c.ballot.open, c.ballot.waits = true, nil
-	c.ballot.mu.Unlock()
+func (c *Cluster) allowVoting() {
+	c.voteGuard.mu.Lock()
+	c.voteGuard.open, c.voteGuard.waits = true, nil
+	c.voteGuard.mu.Unlock()
 	if err := c.store.files.settled(); err != nil {
 		c.log.Warn("cannot record the inode of the Raft log", "path", c.store.path, "err", err)
 	}
 }
 
-func (b *ballot) isOpen() bool {
+func (b *voteGuard) isOpen() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.open
 }
 
-func (b *ballot) waitFor(ids []string) {
+func (b *voteGuard) waitFor(ids []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waits = ids
 }
 
-func (b *ballot) missing() place {
+func (b *voteGuard) missing() logPos {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.lacks
