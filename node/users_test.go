@@ -135,7 +135,7 @@ func TestATakenPortForTLSIsNoFailure(t *testing.T) {
 	if n2.TLSAddr() != "" {
 		t.Errorf("it says that it listens on %s", n2.TLSAddr())
 	}
-	awaitPortTaken(t, c, api.SeverityInfo, "node n2 serves no users over HTTPS at "+l.Addr().String()+": another process listens there")
+	awaitPortTaken(t, c, api.SeverityInfo, "node n2 cannot serve traffic over HTTPS at "+l.Addr().String()+": the port is in use by another process")
 	roots := certify(t, n1, host)
 	awaitPortTaken(t, c, api.SeverityWarning, "over HTTPS at "+l.Addr().String())
 	if err := l.Close(); err != nil {
@@ -205,7 +205,7 @@ func TestATakenPortForUsers(t *testing.T) {
 	l = occupy()
 	n = start(t, cfg)
 	c := dial(t, made.Token, n)
-	awaitPortTaken(t, c, api.SeverityCritical, "node n1 serves no users over HTTP at "+cfg.IngressAddr)
+	awaitPortTaken(t, c, api.SeverityCritical, "node n1 cannot serve traffic over HTTP at "+cfg.IngressAddr)
 	if d := deploy(t, c, "hello", "first"); d.Status != fsm.StatusActive {
 		t.Errorf("a deployment there: %+v", d.Failure)
 	}

@@ -55,15 +55,15 @@ func TestWhatIsOverIsTold(t *testing.T) {
 		fsm.AlertsNote{Alerts: []fsm.AlertNote{{ID: id, Over: true}}})
 	res, body := c.get(t, "/alerts")
 	check(t, "/alerts", http.StatusOK, res, body)
-	has(t, body, "Over within a day", "Node n1 has little room &#34;")
+	has(t, body, "Resolved (24h)", "Node n1 has little room &#34;")
 }
 
 func TestComparingShowsWhatItOrders(t *testing.T) {
 	c := newCluster(t)
-	for _, row := range []struct{ dry, says string }{{"1", "this would be ordered:"}, {"", "this was ordered:"}} {
+	for _, row := range []struct{ dry, says string }{{"1", "Repairs that would run:"}, {"", "Repairs started:"}} {
 		res, body := c.order(t, c.signIn(t), "/alerts/compare", url.Values{"dry": {row.dry}})
 		check(t, "/alerts/compare", http.StatusOK, res, body)
-		has(t, body, row.says, "Place shop on n1.", "n2 was not compared:", "1 node was compared")
+		has(t, body, row.says, "Place shop on n1.", "n2 was not checked:", "Checked 1 node")
 	}
 	res, body := c.get(t, "/alerts/compare") // what a reload, and the page's own refresh, ask for
 	check(t, "/alerts/compare", http.StatusOK, res, body)
@@ -73,7 +73,7 @@ func TestHeldRemovalsAreConfirmedForTheNumberShown(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.RemovalsHold{Node: "n1", Count: 7, Of: 9})
 	_, body := c.get(t, "/alerts")
-	has(t, body, "7 removals on n1, of 9 objects", `name="count" value="7"`, "kontiki removals --confirm n1")
+	has(t, body, "7 removals on n1 (9 objects in total)", `name="count" value="7"`, "kontiki removals --confirm n1")
 	if res, _ := c.order(t, c.signIn(t), "/alerts/removals", url.Values{"node": {"n1"}, "count": {"6"}}); res.StatusCode != http.StatusConflict {
 		t.Errorf("another number: status %d", res.StatusCode)
 	}

@@ -24,8 +24,8 @@ func TestTheAuditCanBeSearchedAndExported(t *testing.T) {
 		"/audit":                          {"203.0.113.7", "<img"},
 		"/audit?object=shop":              {">shop<", ">blog<"},
 		"/audit?who=203.0.113.7&span=7d":  {">shop<", ">blog<"},
-		"/audit?what=refused":             {"refused: already exists", ">shop<"},
-		"/audit?what=node&object=nothing": {"Nothing like that", ">shop<"},
+		"/audit?what=refused":             {"denied: already exists", ">shop<"},
+		"/audit?what=node&object=nothing": {"No matching entries", ">shop<"},
 	} {
 		res, text := c.get(t, path)
 		if res.StatusCode != http.StatusOK || !strings.Contains(text, want[0]) || strings.Contains(text, want[1]) {

@@ -34,7 +34,7 @@ func TestWhatDiffersBetweenTwoVersions(t *testing.T) {
 		res, body := c.get(t, at)
 		check(t, at, http.StatusOK, res, body)
 		for name, two := range map[string][2]string{"ref": {"main", "next"}, "port": {"80", "8080"}, "resources.cpus": {"", "1.5"}, "access.users": {"", "ops"},
-			"OLD": {"set", ""}, "NEW": {"", "set"}, "www.example.org": {"", "answered"}} {
+			"OLD": {"set", ""}, "NEW": {"", "set"}, "www.example.org": {"", "configured"}} {
 			row := "<code>" + name + "</code></th>"
 			for _, side := range two {
 				if side == "" {

@@ -173,10 +173,10 @@ func TestWhatCannotBeDeployed(t *testing.T) {
 	}{
 		{"by a viewer", c.may(t, fsm.Viewer), http.StatusForbidden, "deployer", []one{{"file", "a/index.html", "x"}}},
 		{"by a stranger", "", http.StatusUnauthorized, "token", []one{{"file", "a/index.html", "x"}}},
-		{"nothing", c.may(t, fsm.Admin), http.StatusBadRequest, "No folder and no archive is chosen", []one{{"archive", "", ""}, {"file", "", ""}}},
+		{"nothing", c.may(t, fsm.Admin), http.StatusBadRequest, "No folder or archive is selected", []one{{"archive", "", ""}, {"file", "", ""}}},
 		{"a way out", c.may(t, fsm.Admin), http.StatusBadRequest, "points outside", []one{{"file", "a/../../x", "x"}}},
 		{"no archive", c.may(t, fsm.Admin), http.StatusUnprocessableEntity, "archive", []one{{"archive", "site.zip", "plain text"}}},
-		{"names that are none", c.may(t, fsm.Admin), http.StatusBadRequest, "cannot be read", []one{{name: "files", value: "{"}, {"file", "a", "x"}}},
+		{"names that are none", c.may(t, fsm.Admin), http.StatusBadRequest, "Cannot parse", []one{{name: "files", value: "{"}, {"file", "a", "x"}}},
 	} {
 		res, body := c.post(t, tt.token, "/deploy", append([]one{{name: "project", value: "site"}, {name: "from", value: "folder"}}, tt.fields...)...)
 		if res.StatusCode != tt.status || !strings.Contains(body, tt.says) {
@@ -186,7 +186,7 @@ func TestWhatCannotBeDeployed(t *testing.T) {
 	if c.State().Project("site") != nil {
 		t.Error("what was refused left a project behind")
 	}
-	for query, says := range map[string]string{"from=git&project=a": "No repository is named", "from=image&image=x": "No project is named", "from=image&image=x&project=a&port=x": "Port is",
+	for query, says := range map[string]string{"from=git&project=a": "A repository is required", "from=image&image=x": "A project is required", "from=image&image=x&project=a&port=x": "Invalid port",
 		"from=image&image=x&project=a&replicas=-3": "eplicas", "from=folder&project=..": "project"} {
 		if res, body := c.get(t, "/deploy/plan?"+query); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, says) {
 			t.Errorf("%s: status %d with\n%s", query, res.StatusCode, body)
@@ -207,11 +207,11 @@ func TestThePlanOfAFolder(t *testing.T) {
 		{`{"files":[{"path":".git/HEAD","size":9},{"path":"index.html","size":2000},{"path":"node_modules/x","size":9},{"path":"z.css","size":1}],
 			"texts":{".kontikiignore":"node_modules/","kontiki.yaml":"project: shop\nreplicas: 1\ndomains: www.example.org\nenv: {MODE: x}\n"}}`,
 			http.StatusOK, []string{"upload 2 files, 2.0 kB", `data-send="1-1,3-3"`, "replace #1", "add domain www.example.org", "add variable MODE", "run deployment #2 on n1<", `value="shop"`}},
-		{`{"size":12000000}`, http.StatusBadRequest, []string{"No project is named"}},
+		{`{"size":12000000}`, http.StatusBadRequest, []string{"A project is required"}},
 		{`{"files":[{"path":"index.html","size":1}],"texts":{"kontiki.yaml":"project: shop\nenv_file: .env\n"}}`, http.StatusBadRequest, []string{"env_file is not read on a node"}},
-		{`{"files":[{"path":"a","size":1}],"texts":{"kontiki.yaml":"project: shop\nimage: nginx\n"}}`, http.StatusBadRequest, []string{"in place of the folder"}},
+		{`{"files":[{"path":"a","size":1}],"texts":{"kontiki.yaml":"project: shop\nimage: nginx\n"}}`, http.StatusBadRequest, []string{"instead of the folder"}},
 		{`{"files":[]}`, http.StatusBadRequest, []string{"There is nothing to deploy in x"}},
-		{`{`, http.StatusBadRequest, []string{"cannot be read"}},
+		{`{`, http.StatusBadRequest, []string{"Cannot parse"}},
 	} {
 		res, body := c.post(t, admin, "/deploy/plan", one{name: "name", value: "x"}, one{name: "listing", value: tt.listing})
 		for _, has := range tt.says {
@@ -229,7 +229,7 @@ func TestAViewerSeesWhichRoleDeployingTakes(t *testing.T) {
 	for _, path := range []string{"/deploy/plan?from=image&image=x&project=shop", "/deployments/" + running} {
 		res, body := c.getAs(t, viewer, path)
 		check(t, path, http.StatusOK, res, body)
-		if !strings.Contains(body, "<button disabled>") || !strings.Contains(body, "takes the role deployer") {
+		if !strings.Contains(body, "<button disabled>") || !strings.Contains(body, "requires the deployer role") {
 			t.Errorf("%s does not say who may:\n%s", path, body)
 		}
 	}
@@ -256,11 +256,11 @@ func TestCancellingAndRollingBack(t *testing.T) {
 		}
 		res, body = c.get(t, leads)
 		check(t, leads, http.StatusOK, res, body)
-		if !strings.Contains(body, "Back to #1?") || !strings.Contains(body, "Keep #2") || !strings.Contains(body, "kontiki rollback shop --to 1") {
+		if !strings.Contains(body, "Roll back to #1?") || !strings.Contains(body, "Keep #2") || !strings.Contains(body, "kontiki rollback shop --to 1") {
 			t.Errorf("%s has the plan\n%s", leads, body)
 		}
 	}
-	if _, body = c.get(t, "/projects/shop?back=3"); !strings.Contains(body, "#3 cannot be gone back to") {
+	if _, body = c.get(t, "/projects/shop?back=3"); !strings.Contains(body, "Cannot roll back to #3") {
 		t.Errorf("one that never worked can be gone back to:\n%s", body)
 	}
 }

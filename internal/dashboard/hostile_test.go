@@ -147,7 +147,7 @@ func TestUsersTextStaysTextEverywhere(t *testing.T) {
 			t.Errorf("a program gets %+v, and not %q", events, text)
 		}
 		chat := got.chat[project]
-		if !strings.Contains(chat, "version 1") {
+		if !strings.Contains(chat, "deployment #1") {
 			t.Errorf("the chat of %s gets %q", project, chat)
 		}
 		for _, effect := range fsmtest.Effects {

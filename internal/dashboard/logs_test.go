@@ -16,7 +16,7 @@ func TestWhatIsFarBehindInALineIsShownWhenItIsSearchedFor(t *testing.T) {
 	c.fill(t)
 	c.write("n1", strings.Repeat("खोज ", 20000)+"needle"+strings.Repeat(" after", 100))
 	_, body := c.get(t, "/projects/shop/logs?q=NEEDLE")
-	if strings.Count(body, "<mark>needle</mark>") != 1 || len(body) > 60_000 || !strings.Contains(body, "only in the download") || strings.Contains(body, "\uFFFD") {
+	if strings.Count(body, "<mark>needle</mark>") != 1 || len(body) > 60_000 || !strings.Contains(body, "Download the log to see it") || strings.Contains(body, "\uFFFD") {
 		t.Errorf("a page of %d bytes:\n%.3000s", len(body), body)
 	}
 	if _, body := c.get(t, "/projects/shop/logs"); strings.Contains(body, "needle") || len(body) > 100_000 {
@@ -57,7 +57,7 @@ func TestLinesOfANodeThatWasAwayComeWhenItIsBack(t *testing.T) {
 	c.lines = append(c.lines, httpapi.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: "n2", Line: "of n2"}, Stream: "b", Place: "1"})
 	_, body := c.get(t, "/projects/shop/logs")
 	cursor := regexp.MustCompile(`data-cursor="([^"]+)"`).FindStringSubmatch(body)
-	if cursor == nil || !strings.Contains(body, "of n1") || strings.Contains(body, "of n2") || !strings.Contains(body, "n2 cannot be asked") {
+	if cursor == nil || !strings.Contains(body, "of n1") || strings.Contains(body, "of n2") || !strings.Contains(body, "n2 is unreachable") {
 		t.Fatalf("while n2 is away the log is\n%s", body)
 	}
 	c.back = true

@@ -66,10 +66,10 @@ func TestNodesShowWhatTheyUse(t *testing.T) {
 	c.measure(active)
 	res, body := c.get(t, "/nodes")
 	check(t, "/nodes", http.StatusOK, res, body)
-	wants(t, "/nodes", body, " since <time", "docker 28.5.1", ">31 %</span>", "9.4 of 16 GiB", "249 of 256 MiB", `class="st degraded">degraded</span>`,
-		`title="highest in the last hour: 31 %"`,
-		`<rect class="gap" x="57" width="2" height="24"/>`,                // the minute between
-		"Not known of n2:</span> its version of Kontiki does not measure", // and no 0 for it
+	wants(t, "/nodes", body, "(since <time", "docker 28.5.1", ">31 %</span>", "9.4 of 16 GiB", "249 of 256 MiB", `class="st degraded">degraded</span>`,
+		`title="peak in the last hour: 31 %"`,
+		`<rect class="gap" x="57" width="2" height="24"/>`,                      // the minute between
+		"No usage data from n2:</span> its version of Kontiki does not measure", // and no 0 for it
 	)
 	if row := regexp.MustCompile(`(?s)<a class="cut" href="/nodes/n2".*?</tr>`).FindString(body); !strings.Contains(row, `data-l="CPU">?</span>`) || strings.Contains(row, "0 %") {
 		t.Errorf("a node that does not measure is shown as\n%s", row)
@@ -86,22 +86,22 @@ func TestANodeWithItsPlans(t *testing.T) {
 	c.measure(active)
 	res, body := c.get(t, "/nodes/n1")
 	check(t, "/nodes/n1", http.StatusOK, res, body)
-	wants(t, "/nodes/n1", body, "Drain n1?", "Wait on n1", "no other node can run them now", "kontiki node drain n1", "See what that means", "249 of 256 MiB")
+	wants(t, "/nodes/n1", body, "Drain n1?", "Wait on n1", "no other node can run them now", "kontiki node drain n1", "Review removal", "249 of 256 MiB")
 	c.elsewhere = map[string][]string{active: {"n2"}}
 	_, body = c.get(t, "/nodes/n1")
 	wants(t, "/nodes/n1", body, "To n2", `<a href="/projects/shop">shop</a>`)
 	res, body = c.get(t, "/nodes/n2")
 	check(t, "/nodes/n2", http.StatusOK, res, body)
-	wants(t, "/nodes/n2", body, "It serves nothing.")
+	wants(t, "/nodes/n2", body, "No deployments on this node.")
 	res, body = c.get(t, "/nodes/n9")
 	check(t, "/nodes/n9", http.StatusNotFound, res, body)
 	c.has = inventory.Belongings{Containers: []inventory.Belonging{{ID: "c"}}, Volumes: []inventory.Belonging{{ID: "v", Name: "data", Project: "shop"}}}
 	res, body = c.get(t, "/nodes/n1?remove=plan")
 	check(t, "/nodes/n1?remove=plan", http.StatusOK, res, body)
-	wants(t, "/nodes/n1?remove=plan", body, "its 1 container", "data of shop", "Save their data first", "kontiki peers remove n1</code>")
+	wants(t, "/nodes/n1?remove=plan", body, "<span>1 container</span>", "data of shop", "Back up their data first", "kontiki peers remove n1</code>")
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level7}, fsm.VolumesKeep{Project: "shop", Kept: []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("a", 64), Size: 3 << 20, Names: []string{"data"}, From: "old", Holder: "n2"}}})
 	_, body = c.get(t, "/nodes/n2?remove=plan")
-	wants(t, "/nodes/n2?remove=plan", body, "Lost with it", "3.1 MB of shop", `name="kept"`, "kontiki peers remove n2 --discard-kept-volumes")
+	wants(t, "/nodes/n2?remove=plan", body, "Data lost", "3.1 MB of shop", `name="kept"`, "kontiki peers remove n2 --discard-kept-volumes")
 	cookie, sure := c.signIn(t), url.Values{"sure": {"yes"}}
 	if res, _ := c.order(t, cookie, "/nodes/n2/remove", sure); res.StatusCode != http.StatusConflict {
 		t.Errorf("a removal that does not say what is lost: %s", res.Status)
@@ -150,7 +150,7 @@ func TestRemovalsThatAreHeldBack(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.RemovalsHold{Node: "n1", Count: 7, Of: 9})
 	_, body := c.get(t, "/nodes/n1")
-	wants(t, "/nodes/n1", body, "Remove 7 objects that nobody knows?", "kontiki removals --confirm n1")
+	wants(t, "/nodes/n1", body, "Remove 7 unrecognized objects?", "kontiki removals --confirm n1")
 	if res, body := c.order(t, c.signIn(t), "/nodes/n1/removals", url.Values{"count": {"7"}}); res.StatusCode != http.StatusSeeOther || c.State().Node("n1").Removals.Allowed != 7 {
 		t.Errorf("status %d, %+v\n%s", res.StatusCode, c.State().Node("n1").Removals, body)
 	}
@@ -172,7 +172,7 @@ func TestAViewerChangesNoNode(t *testing.T) {
 	r.AddCookie(cookie)
 	res, body := c.do(t, r)
 	check(t, "/nodes/n2", http.StatusOK, res, body)
-	if n := strings.Count(body, "takes the role operator"); n != 4 || strings.Count(body, "<button disabled>") != n {
+	if n := strings.Count(body, "requires the operator role"); n != 4 || strings.Count(body, "<button disabled>") != n {
 		t.Errorf("%d buttons name the role that they take, want 4:\n%s", n, body)
 	}
 	for _, what := range []string{"drain", "undrain", "remove", "removals", "log-level"} {

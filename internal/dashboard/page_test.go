@@ -124,12 +124,12 @@ func TestPagesOfAnEmptyAndOfAFullCluster(t *testing.T) {
 		{"/", "1 of 2"},                              // replicas
 		{"/", "<dt>Replicas serving</dt><dd>1 of 2"}, // a degraded one does
 		{"/deployments/" + failed, "<h1>The container ended with exit code 1.</h1>"},
-		{"/deployments/" + failed, "#1</a> goes on serving"},
+		{"/deployments/" + failed, "#1</a> is still live"},
 		{"/deployments/" + failed, ">red\n"},
 		{"/deployments/" + running, `class="st running">pulling source`},
 		{"/deployments/" + running, "kontiki cancel " + running},
 		{"/projects/empty-one", "kontiki deploy . --project empty-one"},
-		{"/nodes", "n1 leads"},
+		{"/nodes", "Leader: n1"},
 	} {
 		if _, body := c.get(t, row.path); !strings.Contains(body, row.has) {
 			t.Errorf("%s lacks %q:\n%s", row.path, row.has, body)
@@ -154,7 +154,7 @@ func TestWhatNobodyKnowsIsUnknown(t *testing.T) {
 	}
 	c.silent, c.stale = true, 60_000_000_000
 	_, body := c.get(t, "/alerts")
-	for _, has := range []string{`class="st unknown">unknown`, "Stuck deployments are not known", `role="status">no leader confirms this`} {
+	for _, has := range []string{`class="st unknown">unknown`, "Cannot check for stuck deployments", `role="status">not confirmed by a leader`} {
 		if !strings.Contains(body, has) {
 			t.Errorf("without the leader's word the page lacks %q:\n%s", has, body)
 		}
@@ -164,7 +164,7 @@ func TestWhatNobodyKnowsIsUnknown(t *testing.T) {
 func TestHowManyNodesMayBeLost(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.JoinTokenCreate{ID: digest[7:], ExpiresAt: 1 << 50}, fsm.NodeJoin{TokenID: digest[7:], Node: fsm.Node{ID: "n3", ClusterAddr: "10.0.0.3:7401"}})
-	for apart, says := range map[string]string{"": "3 nodes vote; 1 may be lost", "n2": "3 nodes vote; none may be lost"} {
+	for apart, says := range map[string]string{"": "3 voters. Tolerates 1 node failure.", "n2": "3 voters. Cannot tolerate a node failure."} {
 		c.apart = apart
 		if _, body := c.get(t, "/nodes"); !strings.Contains(body, says) {
 			t.Errorf("with %q out of contact the page lacks %q:\n%s", apart, says, body)
@@ -216,7 +216,7 @@ func TestSigningInAndOut(t *testing.T) {
 	}
 	res, body := c.send(t, "wrong", "/nodes")
 	check(t, "a wrong token", http.StatusUnauthorized, res, body)
-	if len(res.Cookies()) != 0 || !strings.Contains(body, "No such token.") || !strings.Contains(body, `value="/nodes"`) {
+	if len(res.Cookies()) != 0 || !strings.Contains(body, "Invalid token.") || !strings.Contains(body, `value="/nodes"`) {
 		t.Errorf("a wrong token gives the cookies %v and\n%s", res.Cookies(), body)
 	}
 	if res, _ := c.send(t, fsmtest.Secret, "/", "Sec-Fetch-Site", "cross-site"); res.StatusCode != http.StatusForbidden || len(res.Cookies()) != 0 {
@@ -320,7 +320,7 @@ func TestSearchAndPagesOfManyProjects(t *testing.T) {
 func TestManyOpenPagesAreReadForOnce(t *testing.T) {
 	for _, row := range []struct{ page, reads, has string }{
 		{"/", "/api/projects", "made-meanwhile"}, {"/", "/api/certificates", "made-meanwhile"}, {"/", "/api/monitoring/health", "made-meanwhile"},
-		{"/", "/api/monitoring/stats", "made-meanwhile"}, {"/nodes", "/api/cluster", "n1 leads"},
+		{"/", "/api/monitoring/stats", "made-meanwhile"}, {"/nodes", "/api/cluster", "Leader: n1"},
 	} {
 		t.Run(row.reads, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { openMany(t, row.page, row.reads, row.has) })
@@ -375,7 +375,7 @@ func TestLogs(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	_, body := c.get(t, "/projects/shop/logs")
-	for _, has := range []string{"binary, ", "more</summary>", ">red</code>", "n2 cannot be asked", "&lt;script&gt;alert(1)"} {
+	for _, has := range []string{"binary, ", "more</summary>", ">red</code>", "n2 is unreachable", "&lt;script&gt;alert(1)"} {
 		if !strings.Contains(body, has) {
 			t.Errorf("the log lacks %q:\n%s", has, body)
 		}

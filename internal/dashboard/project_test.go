@@ -147,7 +147,7 @@ func TestVariables(t *testing.T) {
 		t.Errorf("it has %q, %v of %v", value, err, p.Env)
 	}
 	_, body = c.get(t, "/projects/shop")
-	for _, has := range []string{"STRIPE_KEY", "<bdi>admin</bdi>", "In force from the next deployment on", "Deploy #1 again", "kontiki env apply shop"} {
+	for _, has := range []string{"STRIPE_KEY", "<bdi>admin</bdi>", "Takes effect with the next deployment", "Redeploy #1", "kontiki env apply shop"} {
 		if !strings.Contains(body, has) {
 			t.Errorf("the page lacks %q:\n%s", has, body)
 		}
@@ -171,7 +171,7 @@ func TestVariables(t *testing.T) {
 	if env := c.State().Deployment(again).Spec.Env; len(env) != 2 {
 		t.Errorf("it has %v", env)
 	}
-	if _, body = c.get(t, "/projects/shop"); strings.Contains(body, "In force from the next") || strings.Contains(body, "env apply") {
+	if _, body = c.get(t, "/projects/shop"); strings.Contains(body, "Takes effect with the next") || strings.Contains(body, "env apply") {
 		t.Errorf("a version that has all variables is shown as\n%s", body)
 	}
 }
@@ -184,7 +184,7 @@ func TestRollbackWithItsPlan(t *testing.T) {
 	c.image(t, "shop")
 	res, body := c.get(t, "/projects/shop?back=1")
 	check(t, "the plan", http.StatusOK, res, body)
-	for _, has := range []string{"Back to #1?", "Keep #2", "kontiki rollback shop --to 1"} {
+	for _, has := range []string{"Roll back to #1?", "Keep #2", "kontiki rollback shop --to 1"} {
 		if !strings.Contains(body, has) {
 			t.Errorf("the plan lacks %q:\n%s", has, body)
 		}
@@ -192,7 +192,7 @@ func TestRollbackWithItsPlan(t *testing.T) {
 	for _, back := range []string{"2", "99", hostile} {
 		res, body := c.get(t, "/projects/shop?"+url.Values{"back": {back}}.Encode())
 		check(t, back, http.StatusOK, res, body)
-		if !strings.Contains(body, "cannot be gone back to") {
+		if !strings.Contains(body, "Cannot roll back") {
 			t.Errorf("back to %s is offered:\n%s", back, body)
 		}
 	}
@@ -264,7 +264,7 @@ func TestAViewerSeesWhichRoleAButtonTakes(t *testing.T) {
 	r.AddCookie(viewer)
 	res, body := c.do(t, r)
 	check(t, "a viewer's page", http.StatusOK, res, body)
-	for _, has := range []string{"<button disabled>Roll back to #1</button> <small>takes the role deployer", "<button disabled>Delete for good</button> <small>takes the role operator"} {
+	for _, has := range []string{"<button disabled>Roll back to #1</button> <small>requires the deployer role", "<button disabled>Delete permanently</button> <small>requires the operator role"} {
 		if !strings.Contains(body, has) {
 			t.Errorf("the page lacks %q:\n%s", has, body)
 		}

@@ -74,7 +74,7 @@ func TestSomebodyElsesChangeOfTheSameSettingIsNotLost(t *testing.T) {
 	if s := c.State().Settings(); s.Keep != 9 || s.Builds != 3 || s.MaxAttempts != 5 {
 		t.Errorf("half of it was done: %+v", s)
 	}
-	for _, has := range []string{`name="was.keep" value="9"`, `name="keep" value="7"`, `name="was.max_attempts" value="5"`, `name="max_attempts" value="6"`, "meanwhile"} {
+	for _, has := range []string{`name="was.keep" value="9"`, `name="keep" value="7"`, `name="was.max_attempts" value="5"`, `name="max_attempts" value="6"`, "Someone else changed this setting"} {
 		if !strings.Contains(body, has) {
 			t.Errorf("the form lacks %q:\n%s", has, body)
 		}

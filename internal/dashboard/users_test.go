@@ -98,7 +98,7 @@ func (b browser) add(t *testing.T, name string, roles ...string) browser {
 	if res, body := person.send(t, "/invite", set); res.StatusCode != http.StatusSeeOther || person.token() == "" {
 		t.Fatalf("the link: status %d with\n%s", res.StatusCode, body)
 	}
-	if res, body := b.browser().send(t, "/invite", set); res.StatusCode != http.StatusUnauthorized || !strings.Contains(body, "The link is no longer good") {
+	if res, body := b.browser().send(t, "/invite", set); res.StatusCode != http.StatusUnauthorized || !strings.Contains(body, "The link has expired or was already used") {
 		t.Errorf("the link a second time: status %d with\n%s", res.StatusCode, body)
 	}
 	return person
@@ -121,12 +121,12 @@ func TestTheFirstAdministratorAddsPeople(t *testing.T) {
 		}
 	}
 	_, hers := ann.send(t, "/people", nil)
-	for _, has := range []string{"Who else there is takes the role admin", "This browser", "Sign out everywhere"} {
+	for _, has := range []string{"You need the admin role to view other users", "This browser", "Sign out everywhere"} {
 		if !strings.Contains(hers, has) {
 			t.Errorf("her page lacks %q:\n%s", has, hers)
 		}
 	}
-	if res, body := ann.send(t, "/people", url.Values{"name": {"eve"}, "role": {"admin"}, "projects": {""}}); res.StatusCode != http.StatusForbidden || !strings.Contains(body, "takes the role admin") {
+	if res, body := ann.send(t, "/people", url.Values{"name": {"eve"}, "role": {"admin"}, "projects": {""}}); res.StatusCode != http.StatusForbidden || !strings.Contains(body, "requires the admin role") {
 		t.Errorf("she adds somebody: status %d with\n%s", res.StatusCode, body)
 	}
 	if res, body := admin.send(t, "/people/nobody", nil); res.StatusCode != http.StatusNotFound {
@@ -241,7 +241,7 @@ func TestOwnSessionsAndPassword(t *testing.T) {
 		t.Errorf("another password: status %d with\n%s", res.StatusCode, body)
 	}
 	other.wantOut(t)
-	if res, body := ann.send(t, "/people", nil); res.StatusCode != http.StatusOK || !strings.Contains(body, "1 open session") {
+	if res, body := ann.send(t, "/people", nil); res.StatusCode != http.StatusOK || !strings.Contains(body, "1 active session") {
 		t.Errorf("her own browser: status %d with\n%s", res.StatusCode, body)
 	}
 	other.send(t, "/sign-in", url.Values{"name": {"ann"}, "password": {next}})

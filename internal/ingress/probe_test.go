@@ -72,10 +72,10 @@ func TestProbeSaysWhatWasAnswered(t *testing.T) {
 		"no database": func(w http.ResponseWriter, _ *http.Request, _ string) {
 			http.Error(w, "no database", http.StatusInternalServerError)
 		},
-		`by release "other"`: func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderRelease, "other") },
-		`by node "n7"`:       func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderNode, "n7") },
-		"no response after":  hang,
-		"/health?deep=1":     hang,
+		`from deployment "other"`: func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderRelease, "other") },
+		`from node "n7"`:          func(w http.ResponseWriter, _ *http.Request, _ string) { w.Header().Set(HeaderNode, "n7") },
+		"no response after":       hang,
+		"/health?deep=1":          hang,
 	} {
 		n.site.mu.Lock()
 		n.site.handle = handle

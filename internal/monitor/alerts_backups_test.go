@@ -54,7 +54,7 @@ func TestAMissingBackupIsAnAlert(t *testing.T) {
 	log.Must(t, fsm.BackupOrder{ID: id, At: fsm.Now() + day, Node: "n1", Attempt: 1},
 		fsm.BackupReport{ID: id, Attempt: 1, At: fsm.Now() + day, Size: 10, Digest: aDigest, Missing: 1, Lacks: "the volumes of project shop on node n2"})
 	want("one that is not complete", 50*hour, "backup_failing warning")
-	if a := (View{State: log.State(), Now: fsm.Now()}).backupAlerts()[0]; !strings.Contains(a.Message, "lacks the volumes of project shop on node n2") {
+	if a := (View{State: log.State(), Now: fsm.Now()}).backupAlerts()[0]; !strings.Contains(a.Message, "missing the volumes of project shop on node n2") {
 		t.Errorf("it says %+v", a)
 	}
 	id = fsm.NewID()

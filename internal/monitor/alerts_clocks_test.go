@@ -21,8 +21,8 @@ func TestClocksThatAreApartAreAnAlert(t *testing.T) {
 		"one node ahead":            {map[string]fsm.Millis{"n2": 0, "n3": hour}, []string{"warning clock_apart n3"}, "the clock of node n3 is 1h0m0s ahead of that of n1, n2"},
 		"seconds behind":            {map[string]fsm.Millis{"n2": -7000, "n3": 0}, []string{"warning clock_apart n2"}, "node n2 is 7s behind"},
 		"the leader itself":         {map[string]fsm.Millis{"n2": hour, "n3": hour}, []string{"warning clock_apart n1"}, "node n1 is 1h0m0s behind that of n2, n3"},
-		"of two nobody knows which": {map[string]fsm.Millis{"n2": -hour}, []string{"warning clock_apart"}, "that of node n1 is 1h0m0s ahead of that of node n2"},
-		"of three all say another":  {map[string]fsm.Millis{"n2": hour, "n3": 2 * hour}, []string{"warning clock_apart"}, "node n2 is 1h0m0s ahead of that of node n1, that of node n3 is 2h0m0s ahead"},
+		"of two nobody knows which": {map[string]fsm.Millis{"n2": -hour}, []string{"warning clock_apart"}, "node n1 is 1h0m0s ahead of node n2"},
+		"of three all say another":  {map[string]fsm.Millis{"n2": hour, "n3": 2 * hour}, []string{"warning clock_apart"}, "node n2 is 1h0m0s ahead of node n1, node n3 is 2h0m0s ahead"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := newLog(t).look()

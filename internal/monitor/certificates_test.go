@@ -57,15 +57,15 @@ func TestEveryHostSaysWhatItIsServedWithAndWhyNot(t *testing.T) {
 		reason string // a part; "" for none
 		hint   string // a part
 	}{
-		{"without an address nothing is ordered", func(*log) {}, "www.example.org", "none", "before acme_email is set", "settings set acme_email="},
-		{"a host that no public authority knows", func(l *log) { l.set(withEmail) }, "shop.kontiki.localhost", "none", "no authority gives", "base_domain"},
+		{"without an address nothing is ordered", func(*log) {}, "www.example.org", "none", "acme_email is not set", "settings set acme_email="},
+		{"a host that no public authority knows", func(l *log) { l.set(withEmail) }, "shop.kontiki.localhost", "none", "do not issue certificates", "base_domain"},
 		{"an order is under way", func(l *log) { l.set(withEmail); l.order("www.example.org", nil) }, "www.example.org", "none", "node n1 has been ordering a certificate since 20", ""},
 		{"an order waits", func(l *log) {
 			l.set(withEmail)
 			l.order("www.example.org", &fsm.CertificateReport{Message: "port 80 is closed", Hint: "open it", RetryAfter: 600_000})
 		}, "www.example.org", "none", "port 80 is closed; the next attempt is at 20", "open it"},
 		{"it has one", func(l *log) { l.set(withEmail); l.order("www.example.org", &fsm.CertificateReport{Issued: &got}) }, "www.example.org", "acme", "", ""},
-		{"it has one that nobody renews", func(l *log) { l.order("www.example.org", &fsm.CertificateReport{Issued: &got}) }, "www.example.org", "acme", "before acme_email is set", "acme_email"},
+		{"it has one that nobody renews", func(l *log) { l.order("www.example.org", &fsm.CertificateReport{Issued: &got}) }, "www.example.org", "acme", "acme_email is not set", "acme_email"},
 		{"one's own goes before others", func(l *log) {
 			l.order("www.example.org", &fsm.CertificateReport{Message: "no"})
 			l.do(0, fsm.CertificateSet{Name: "*.example.org", Issued: issued(60*day, "*.example.org")})
@@ -78,16 +78,16 @@ func TestEveryHostSaysWhatItIsServedWithAndWhyNot(t *testing.T) {
 		}, "www.example.org", "acme", "", ""},
 		{"one's own ends", func(l *log) {
 			l.do(0, fsm.CertificateSet{Name: "*.example.org", Issued: issued(9*day, "*.example.org")})
-		}, "www.example.org", "own", "the certificate ends on 20", "certificate set '*.example.org'"},
+		}, "www.example.org", "own", "the certificate expires on 20", "certificate set '*.example.org'"},
 		{"nobody has the host", func(l *log) {
 			l.set(withEmail)
 			l.order("old.example.org", &fsm.CertificateReport{Message: "no"})
-		}, "old.example.org", "none", "no project has this host", "certificate remove 'old.example.org'"},
+		}, "old.example.org", "none", "no project uses this host", "certificate remove 'old.example.org'"},
 		{"the cluster's own", func(l *log) { l.set(func(s *fsm.Settings) { s.APIDomain = "kontiki.example.org" }) }, "kontiki.example.org", "none", "acme_email", "acme_email"},
 		{"a wildcard", func(l *log) {
 			l.set(func(s *fsm.Settings) { s.BaseDomain, s.DNSCredential = "apps.example.org", "dns" })
 		}, "*.apps.example.org", "none", "acme_email", "acme_email"},
-		{"a project without a version", func(l *log) { l.do(0, fsm.ProjectCreate{Name: "new", Domains: []string{"new.example.org"}}) }, "new.example.org", "none", "serves nothing yet", "kontiki deploy"},
+		{"a project without a version", func(l *log) { l.do(0, fsm.ProjectCreate{Name: "new", Domains: []string{"new.example.org"}}) }, "new.example.org", "none", "no live deployment", "kontiki deploy"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			l := atLevel5(t)

@@ -140,7 +140,7 @@ func TestNoServiceSaysASecretWhenItFails(t *testing.T) {
 				t.Errorf("after %d requests: %v", asked.Load(), err)
 			}
 			n.dial = func(context.Context, string, string) (net.Conn, error) { return nil, io.ErrUnexpectedEOF }
-			if err := n.Test(t.Context(), c); err == nil || strings.Contains(err.Error(), canary) || !strings.Contains(err.Error(), "does not answer") {
+			if err := n.Test(t.Context(), c); err == nil || strings.Contains(err.Error(), canary) || !strings.Contains(err.Error(), "cannot reach") {
 				t.Errorf("without a server: %v", err)
 			}
 		})

@@ -248,7 +248,7 @@ func TestADeployedVersionThatKeepsFailingIsTold(t *testing.T) {
 		t.Errorf("it is told as %+v", m)
 	}
 	log.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{{ID: id, Over: true}}})
-	if m := compose(log.State(), c, take(log.State(), c)); m.title != "shop: alert is over" || !strings.HasPrefix(m.items[0].text, "began and was over after") || len(m.items) != 1 {
+	if m := compose(log.State(), c, take(log.State(), c)); m.title != "shop: alert resolved" || !strings.HasPrefix(m.items[0].text, "raised and resolved after") || len(m.items) != 1 {
 		t.Errorf("its end is told as %+v", m)
 	}
 }
@@ -261,8 +261,8 @@ func TestARollbackIsToldAsWhatItIs(t *testing.T) {
 		{ID: "a", Event: fsm.NoticeReverted, Severity: fsm.SeverityWarning, Project: "shop", Deployment: "D2", Number: 2, Label: "basket", Actor: "ci", Message: "it is ill on node n1", Hint: "kontiki logs D2"},
 		{ID: "b", Event: fsm.NoticeDeployed, Project: "shop", Number: 3, Actor: fsm.NodeActor("n1"), Message: "it is version 1 again"},
 	})
-	want := []item{{"shop: version 2 (basket) by ci has failed since it was deployed: it is ill on node n1", "kontiki logs D2"}, {"shop serves version 3: it is version 1 again", ""}}
-	if m.title != "shop: new version failed, new version deployed" || !slices.Equal(m.items, want) || m.worst != fsm.SeverityWarning {
+	want := []item{{"shop: deployment #2 (basket) by ci failed after going live: it is ill on node n1", "kontiki logs D2"}, {"shop now serves deployment #3: it is version 1 again", ""}}
+	if m.title != "shop: deployment failed after going live, deployment succeeded" || !slices.Equal(m.items, want) || m.worst != fsm.SeverityWarning {
 		t.Errorf("it is told as %+v", m)
 	}
 }
@@ -271,7 +271,7 @@ func TestARollbackIsToldAsWhatItIs(t *testing.T) {
 func TestWhatWasDroppedIsCounted(t *testing.T) {
 	log, _ := cluster(t)
 	c := &fsm.Channel{Name: "ops", Kind: fsm.ChannelWebhook, Delivery: fsm.Delivery{Dropped: 12}}
-	for count, says := range map[int]string{1: "Older events were never sent, because too many waited: 12", mostItems + 1: "kontiki alerts. Older events were never sent, because too many waited: 12"} {
+	for count, says := range map[int]string{1: "Older events dropped because the queue was full: 12", mostItems + 1: "kontiki alerts. Older events dropped because the queue was full: 12"} {
 		var notices []*fsm.Notice
 		for i := range count {
 			notices = append(notices, &fsm.Notice{ID: fmt.Sprint(i), Event: fsm.NoticeFailed, Project: "shop", Number: uint64(i)})

@@ -75,7 +75,7 @@ func TestWhatAWebhookDoesNotTakeIsSaidWithoutItsURL(t *testing.T) {
 		}
 	}))
 	defer receiver.Close()
-	for path, want := range map[string]string{"/moved/": "status 307", "/no/": "status 403", "/broken/": "does not answer"} {
+	for path, want := range map[string]string{"/moved/": "status 307", "/no/": "status 403", "/broken/": "cannot reach"} {
 		asked.Store(0)
 		change(t, log, channel("ops", fsm.ChannelWebhook, receiver.URL+path+canary+"?token="+canary))
 		err := n.Test(t.Context(), log.State().Channel("ops"))
