@@ -68,8 +68,8 @@ func TestNodesShowWhatTheyUse(t *testing.T) {
 	check(t, "/nodes", http.StatusOK, res, body)
 	wants(t, "/nodes", body, "(since <time", "docker 28.5.1", ">31 %</span>", "9.4 of 16 GiB", "249 of 256 MiB", `class="st degraded">degraded</span>`,
 		`title="peak in the last hour: 31 %"`,
-		`<rect class="gap" x="57" width="2" height="24"/>`,                      // the minute between
-		"No usage data from n2:</span> its version of Kontiki does not measure", // and no 0 for it
+		`<rect class="gap" x="57" width="2" height="24"/>`,                                      // the minute between
+		"No usage data from n2:</span> the node&#39;s version of Kontiki does not report usage", // and no 0 for it
 	)
 	if row := regexp.MustCompile(`(?s)<a class="cut" href="/nodes/n2".*?</tr>`).FindString(body); !strings.Contains(row, `data-l="CPU">?</span>`) || strings.Contains(row, "0 %") {
 		t.Errorf("a node that does not measure is shown as\n%s", row)
