@@ -1,36 +1,36 @@
 # Rules for Prometheus, made of Kontiki's table of metrics.
 groups:
-  # What Kontiki raises itself. Alerts that are silenced there are left out.
+  # Alerts raised by Kontiki, excluding silenced ones.
   - name: kontiki
     rules:
       - alert: KontikiAlert
         expr: max by (severity, kind) ((kontiki_alerts{severity!="info"} > 0) unless (kontiki_alerts_silenced >= kontiki_alerts))
         for: 1m
         labels: {severity: "{{ $labels.severity }}"}
-        annotations: {summary: "{{ $value }} alerts of the kind {{ $labels.kind }}; see what to do: kontiki alerts"}
-  # What only Prometheus can see: that nobody answers, and how things develop. The job of your scrape configuration is called kontiki here.
+        annotations: {summary: "{{ $value }} alerts of kind {{ $labels.kind }}; for details: kontiki alerts"}
+  # Outages and trends that only Prometheus can detect. These rules assume that the scrape job is named kontiki.
   - name: kontiki-outside
     rules:
       - alert: KontikiNodeNotScraped
         expr: up{job="kontiki"} == 0
         for: 2m
         labels: {severity: "warning"}
-        annotations: {summary: "{{ $labels.instance }} does not answer Prometheus; see whether the cluster reaches it: kontiki peers"}
+        annotations: {summary: "{{ $labels.instance }} cannot be scraped; check whether the cluster can reach it: kontiki peers"}
       - alert: KontikiNoLeader
         expr: max(kontiki_raft_is_leader) != 1 or absent(kontiki_raft_is_leader)
         for: 1m
         labels: {severity: "critical"}
-        annotations: {summary: "No node that answers leads: nothing can be changed or repaired. A majority of the nodes must run and reach each other"}
+        annotations: {summary: "No reachable node is the leader: changes and repairs are unavailable. A majority of nodes must be running and connected"}
       - alert: KontikiNotReconciling
         expr: time() - max(kontiki_last_pass_timestamp_seconds) > 300 or absent(kontiki_last_pass_timestamp_seconds)
         for: 2m
         labels: {severity: "warning"}
-        annotations: {summary: "The leader has not compared the nodes with the state for five minutes; look at its log"}
+        annotations: {summary: "The leader has not reconciled for five minutes; check its log"}
       - alert: KontikiRequestsFail
         expr: sum(rate(kontiki_ingress_failures_total[5m])) / sum(rate(kontiki_ingress_requests_total[5m])) > 0.01
         for: 5m
         labels: {severity: "critical"}
-        annotations: {summary: "{{ $value | humanizePercentage }} of the users' requests are answered by no instance"}
+        annotations: {summary: "{{ $value | humanizePercentage }} of ingress requests got no response from any replica"}
       - alert: KontikiDeploymentsFail
         expr: max(increase(kontiki_deployments_total{outcome="failed"}[1h])) > 5
         labels: {severity: "warning"}
@@ -39,7 +39,7 @@ groups:
         expr: time() > max(kontiki_backup_due_timestamp_seconds > 0)
         for: 1h
         labels: {severity: "critical"}
-        annotations: {summary: "The cluster has made no backup by itself for longer than its schedule allows: kontiki backup list"}
+        annotations: {summary: "The scheduled backup is overdue: kontiki backup list"}
       - alert: KontikiContainersRestart
         expr: max by (node) (increase(kontiki_container_restarts_total[15m])) > 10
         labels: {severity: "warning"}
@@ -48,9 +48,9 @@ groups:
         expr: max by (node) (predict_linear(kontiki_node_disk_free_bytes[6h], 86400)) < 0
         for: 1h
         labels: {severity: "warning"}
-        annotations: {summary: "The disk of {{ $labels.node }} will be full within a day if this goes on: kontiki gc"}
+        annotations: {summary: "The disk of {{ $labels.node }} will be full within a day at the current rate: kontiki gc"}
       - alert: KontikiLogSlow
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(kontiki_log_sync_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: {severity: "warning"}
-        annotations: {summary: "{{ $labels.instance }} takes long to write its log: every change waits for that disk"}
+        annotations: {summary: "{{ $labels.instance }} has slow Raft log writes, which delay every change"}

@@ -43,9 +43,9 @@ tests:
         alertname: KontikiAlert
         exp_alerts:
           - exp_labels: {severity: critical, kind: node_lost}
-            exp_annotations: {summary: '2 alerts of the kind node_lost; see what to do: kontiki alerts'}
+            exp_annotations: {summary: '2 alerts of kind node_lost; for details: kontiki alerts'}
           - exp_labels: {severity: warning, kind: stuck}
-            exp_annotations: {summary: '1 alerts of the kind stuck; see what to do: kontiki alerts'}
+            exp_annotations: {summary: '1 alerts of kind stuck; for details: kontiki alerts'}
   - name: nobody answers
     interval: 30s
     input_series:
@@ -55,17 +55,17 @@ tests:
         alertname: KontikiNodeNotScraped
         exp_alerts:
           - exp_labels: {severity: warning, job: kontiki, instance: n1}
-            exp_annotations: {summary: 'n1 does not answer Prometheus; see whether the cluster reaches it: kontiki peers'}
+            exp_annotations: {summary: 'n1 cannot be scraped; check whether the cluster can reach it: kontiki peers'}
       - eval_time: 5m
         alertname: KontikiNoLeader
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: 'No node that answers leads: nothing can be changed or repaired. A majority of the nodes must run and reach each other'}
+            exp_annotations: {summary: 'No reachable node is the leader: changes and repairs are unavailable. A majority of nodes must be running and connected'}
       - eval_time: 5m
         alertname: KontikiNotReconciling
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: 'The leader has not compared the nodes with the state for five minutes; look at its log'}
+            exp_annotations: {summary: 'The leader has not reconciled for five minutes; check its log'}
   - name: things get worse
     interval: 1m
     input_series:
@@ -83,7 +83,7 @@ tests:
         alertname: KontikiRequestsFail
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "5% of the users' requests are answered by no instance"}
+            exp_annotations: {summary: "5% of ingress requests got no response from any replica"}
       - eval_time: 110m
         alertname: KontikiDeploymentsFail
         exp_alerts:
@@ -93,7 +93,7 @@ tests:
         alertname: KontikiNoBackup
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: 'The cluster has made no backup by itself for longer than its schedule allows: kontiki backup list'}
+            exp_annotations: {summary: 'The scheduled backup is overdue: kontiki backup list'}
       - eval_time: 110m
         alertname: KontikiContainersRestart
         exp_alerts:
@@ -103,9 +103,9 @@ tests:
         alertname: KontikiDiskFillsUp
         exp_alerts:
           - exp_labels: {severity: warning, node: n2}
-            exp_annotations: {summary: 'The disk of n2 will be full within a day if this goes on: kontiki gc'}
+            exp_annotations: {summary: 'The disk of n2 will be full within a day at the current rate: kontiki gc'}
       - eval_time: 110m
         alertname: KontikiLogSlow
         exp_alerts:
           - exp_labels: {severity: warning, instance: n1}
-            exp_annotations: {summary: 'n1 takes long to write its log: every change waits for that disk'}
+            exp_annotations: {summary: 'n1 has slow Raft log writes, which delay every change'}
