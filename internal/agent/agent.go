@@ -201,7 +201,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these take their slot together with the project lock, which may be a long wait
 				a.runRepair(ctx, r)
 			case fsm.RepairRetire:
-				if a.awaitAnswers(ctx, r.Project, r.Deployment) != nil {
+				if a.awaitDrained(ctx, r.Project, r.Deployment) != nil {
 					return
 				}
 				a.drains.Do(ctx, func() { a.runRepair(ctx, r) })

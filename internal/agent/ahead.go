@@ -10,17 +10,17 @@ import (
 )
 
 const (
-	aheadFor  = time.Second // time limit for running a phase early, so that the previous report is not delayed
-	aheadMost = 8 << 20     // size limit in bytes for inspecting an upload early
+	aheadFor      = time.Second // time limit for running a phase early, so that the previous report is not delayed
+	aheadMaxBytes = 8 << 20     // size limit in bytes for inspecting an upload early
 )
 
-// errLater means that a phase is too slow to run early.
-var errLater = errs.New(errs.Unavailable, "an image build needs a build slot")
+// errDeferred means that a phase is too slow to run early.
+var errDeferred = errs.New(errs.Unavailable, "an image build needs a build slot")
 
-// goOn also runs the next phase if that is known to be quick, and adds its result to the report. This saves log entries
+// runAhead also runs the next phase if that is known to be quick, and adds its result to the report. This saves log entries
 // for static deployments. If the phase fails or takes too long, nothing is reported: it runs again in its own turn and
 // fails there.
-func (st *step) goOn(ctx context.Context, report *fsm.StepReport) {
+func (st *step) runAhead(ctx context.Context, report *fsm.StepReport) {
 	phase := st.a.cfg.Replica.State().Level().Next(st.key.Phase)
 	work := st.ahead(phase)
 	if work == nil {
@@ -53,7 +53,7 @@ func (st *step) ahead(next fsm.Phase) func(*step, context.Context) (fsm.StepRepo
 	}
 	switch next {
 	case fsm.PhaseBuilding:
-		if st.d.Source.Type == fsm.SourceUpload && st.d.Source.Size <= aheadMost {
+		if st.d.Source.Type == fsm.SourceUpload && st.d.Source.Size <= aheadMaxBytes {
 			return (*step).ensureBuilt
 		}
 	case fsm.PhaseCreatingSymlinks:

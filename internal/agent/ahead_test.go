@@ -97,7 +97,7 @@ func TestLongWorkIsNotDoneAhead(t *testing.T) {
 			t.Errorf("it is in %s", d.Phase)
 		}
 	})
-	large := &step{d: &fsm.Deployment{Source: fsm.Source{Type: fsm.SourceUpload, Size: aheadMost + 1}}}
+	large := &step{d: &fsm.Deployment{Source: fsm.Source{Type: fsm.SourceUpload, Size: aheadMaxBytes + 1}}}
 	if large.ahead(fsm.PhaseBuilding) != nil {
 		t.Error("a large upload is looked through ahead")
 	}

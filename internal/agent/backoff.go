@@ -15,7 +15,7 @@ const (
 	dropDelay = 15 * time.Second
 
 	firstBackOff = 250 * time.Millisecond
-	mostBackOff  = 30 * time.Second
+	maxBackOff   = 30 * time.Second
 )
 
 // backOff delays the retries of repairs. The zero value is ready to use.
@@ -75,7 +75,7 @@ func pauseBefore(attempt int, began, eased time.Time) time.Duration {
 	if attempt <= 1 {
 		return 0
 	}
-	left := backoff.Doubled(firstBackOff, attempt-1, mostBackOff)
+	left := backoff.Doubled(firstBackOff, attempt-1, maxBackOff)
 	if eased.IsZero() {
 		return left
 	}

@@ -14,8 +14,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// mostWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024.
-const mostWarning = 1000
+// maxWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024.
+const maxWarning = 1000
 
 // ensureBuilt inspects the source tree, without trusting any earlier validation, and builds a site or an image from it.
 func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
@@ -39,9 +39,9 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 		st.log.line("info", "warning: "+w)
 	}
 	if found.Kind == fsm.ArtifactImage && st.early() {
-		return fsm.StepReport{}, errLater
+		return fsm.StepReport{}, errDeferred
 	}
-	if err := st.followed(found.Later); err != nil { // a retry may build on any node
+	if err := st.requireLevel(found.Later); err != nil { // a retry may build on any node
 		return fsm.StepReport{}, err
 	}
 	report := fsm.StepReport{}
@@ -64,7 +64,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 		return fsm.StepReport{}, err
 	}
 	if len(found.Warnings) > 0 { // for clients that follow the deployment without its log
-		report.Metadata["warning"] = errs.ClipTo(strings.Join(found.Warnings, "; "), mostWarning)
+		report.Metadata["warning"] = errs.ClipTo(strings.Join(found.Warnings, "; "), maxWarning)
 	}
 	return report, fault.Point("agent.building.after")
 }
@@ -84,8 +84,8 @@ func (st *step) sealed(ctx context.Context, found Found) (*fsm.Spec, error) {
 	return &spec, nil
 }
 
-// followed returns an error if the source uses a feature that older nodes in the cluster do not support.
-func (st *step) followed(l Later) error {
+// requireLevel returns an error if the source uses a feature that older nodes in the cluster do not support.
+func (st *step) requireLevel(l Later) error {
 	has := st.a.cfg.Replica.State().Level()
 	if has >= l.Level {
 		return nil
@@ -115,7 +115,7 @@ func (st *step) buildImage(ctx context.Context, archive *os.File, spec fsm.Spec,
 }
 
 func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, env map[string]string) (fsm.ImageRef, error) {
-	if err := st.takeBuild(ctx); err != nil {
+	if err := st.acquireBuildSlot(ctx); err != nil {
 		return fsm.ImageRef{}, err
 	}
 	defer func() { <-st.a.builds }()
@@ -164,8 +164,8 @@ func (st *step) baseCredential(ctx context.Context, build fsm.Build) (Credential
 	return st.a.credential(ctx, st.d.Project, build.Credential, st.log)
 }
 
-// takeBuild waits for a free build slot on this node.
-func (st *step) takeBuild(ctx context.Context) error {
+// acquireBuildSlot waits for a free build slot on this node.
+func (st *step) acquireBuildSlot(ctx context.Context) error {
 	select {
 	case st.a.builds <- struct{}{}:
 		return nil

@@ -232,7 +232,7 @@ func TestLogsAreBounded(t *testing.T) {
 		l.line("info", strings.Repeat("x", 20_000))
 	}
 	lines := strings.Split(strings.TrimSpace(b.String()), "\n")
-	if len(b.String()) > mostLog+mostLog/10 || len(lines[0]) > mostLine+100 || !strings.Contains(lines[len(lines)-1], "log truncated") {
+	if len(b.String()) > maxLog+maxLog/10 || len(lines[0]) > maxLine+100 || !strings.Contains(lines[len(lines)-1], "log truncated") {
 		t.Errorf("%d bytes in %d lines, the last one is %.100s", b.Len(), len(lines), lines[len(lines)-1])
 	}
 	l.say("", 40)

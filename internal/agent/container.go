@@ -28,10 +28,10 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		return inst, nil, err
 	}
 	defer release()
-	if a.supplanted(d) {
+	if a.mustNotStart(d) {
 		return inst, nil, errReplaced
 	}
-	if err := a.refuseDeaf(ctx, d); err != nil {
+	if err := a.requirePort(ctx, d); err != nil {
 		return inst, nil, err
 	}
 	if err := a.checkVolumeChange(d, log); err != nil {
@@ -54,7 +54,7 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if err := fault.Point("agent.container.before"); err != nil {
 		return inst, nil, err
 	}
-	made, err := a.mending(ctx, d)
+	made, err := a.withKeptData(ctx, d)
 	if err != nil {
 		return inst, nil, err
 	}
@@ -67,9 +67,9 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	return inst, held, fault.Point("agent.container.after")
 }
 
-// refuseDeaf rejects a deployment without a port if the active one has a port. Usually the image has lost its EXPOSE,
+// requirePort rejects a deployment without a port if the active one has a port. Usually the image has lost its EXPOSE,
 // and every request would fail. Rollbacks are exempt, because the user asked for that earlier deployment.
-func (a *Agent) refuseDeaf(ctx context.Context, d *fsm.Deployment) error {
+func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	active := s.ActiveOf(s.Project(d.Project))
 	if d.Status != fsm.StatusRunning || d.RollbackOf != "" || active == nil || !active.Listens() {
@@ -83,9 +83,9 @@ func (a *Agent) refuseDeaf(ctx context.Context, d *fsm.Deployment) error {
 		WithHint("set the port that it listens on, such as port: 8080, or EXPOSE it in the Dockerfile; deploy a worker without a port as a separate project")
 }
 
-// supplanted reports whether the deployment must not start here: it has ended, or it is live and a running deployment
+// mustNotStart reports whether the deployment must not start here: it has ended, or it is live and a running deployment
 // needs exclusive use of its volumes.
-func (a *Agent) supplanted(d *fsm.Deployment) bool {
+func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 	s := a.cfg.Replica.State()
 	now := s.Deployment(d.ID)
 	if now == nil || now.Status != fsm.StatusRunning && !now.Live() {

@@ -13,9 +13,9 @@ import (
 	"kontiki/inventory"
 )
 
-// mostTries is the maximum number of consecutive failed checks before a container is unhealthy. It is low because the
+// maxTries is the maximum number of consecutive failed checks before a container is unhealthy. It is low because the
 // leader is waiting for the response.
-const mostTries = 3
+const maxTries = 3
 
 const stateMissing = "missing" // state of a container that does not exist
 
@@ -43,8 +43,8 @@ func best(all []inventory.ContainerState, project, deployment, name string) *inv
 	return found
 }
 
-// asOrdered compares a container with its expected state, without running a health check.
-func asOrdered(c *inventory.ContainerState, o inventory.ContainerOrder) *inventory.Container {
+// compareContainer compares a container with its expected state, without running a health check.
+func compareContainer(c *inventory.ContainerState, o inventory.ContainerOrder) *inventory.Container {
 	if c == nil {
 		return &inventory.Container{Name: o.Name, State: stateMissing, Health: fsm.HealthUnhealthy, Reason: "it does not exist"}
 	}
@@ -87,7 +87,7 @@ func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inven
 		a.cfg.Logger.Warn("cannot determine the expected state of a site server", "project", d.Project, "error", err)
 	}
 	found := best(all, d.Project, "", o.Name)
-	c := asOrdered(found, o)
+	c := compareContainer(found, o)
 	switch {
 	case found == nil || !found.Running || found.CutOff:
 	case found.Unhealthy:
@@ -115,7 +115,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	if found != nil && found.Copied {
 		return nil, false
 	}
-	c := asOrdered(found, o)
+	c := compareContainer(found, o)
 	if found == nil || !found.Running || found.CutOff {
 		return c, true
 	}
@@ -148,7 +148,7 @@ func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment) (failed, err 
 			return nil, nil
 		case errs.CodeOf(failed) != errs.Unhealthy:
 			return nil, failed
-		case hasEnded(failed) || try >= min(d.Spec.Health.Retries, mostTries):
+		case hasEnded(failed) || try >= min(d.Spec.Health.Retries, maxTries):
 			return failed, nil
 		}
 		if err := backoff.For(ctx, pauseAfter(try, d.Spec.Health.Interval.Std())); err != nil {

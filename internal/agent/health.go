@@ -14,7 +14,7 @@ import (
 
 const (
 	firstPause = 10 * time.Millisecond  // initial delay between checks, so that a fast start is detected quickly
-	mostPause  = 500 * time.Millisecond // maximum delay between checks
+	maxPause   = 500 * time.Millisecond // maximum delay between checks
 	outputTime = 3 * time.Second        // timeout for reading a container's output
 	exitTime   = 10 * time.Second       // timeout for reading a container's exit status
 	outputTail = 10                     // lines of container output that are logged for a failed check
@@ -81,11 +81,11 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			}
 		}
 		if hasEnded(err) {
-			a.tellOutput(ctx, d, log)
+			a.logOutput(ctx, d, log)
 			return &finalError{fmt.Errorf("the container stopped: %w", err)}
 		}
 		if failures >= h.Retries {
-			a.tellOutput(ctx, d, log)
+			a.logOutput(ctx, d, log)
 			err = fmt.Errorf("health check %d failed, %s after start: %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, err))
 			if errs.CodeOf(err) == errs.Unhealthy {
 				return &finalError{err} // it has had all the time that its spec allows
@@ -130,7 +130,7 @@ func (a *Agent) lastExit(ctx context.Context, d *fsm.Deployment) error {
 func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *stepLog, seen, err error) error {
 	now := a.cfg.Replica.State().Deployment(d.ID)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) || now == nil || now.Status != fsm.StatusRunning {
-		a.tellOutput(ctx, d, log)
+		a.logOutput(ctx, d, log)
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		if crash := a.explainCheck(ctx, d, seen, nil); crash != nil {
@@ -143,7 +143,7 @@ func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *step
 // pauseAfter returns the delay after a failed check; try counts from 0. The delay grows with the elapsed time but stays
 // a small fraction of it.
 func pauseAfter(try int, interval time.Duration) time.Duration {
-	return min(firstPause<<min(try/2, 10), mostPause, interval)
+	return min(firstPause<<min(try/2, 10), maxPause, interval)
 }
 
 // checkApp runs one health check of the deployment's container, of the type in its spec.
@@ -182,9 +182,9 @@ func isYoung(err error) bool {
 	return errors.As(err, &e) && e.Young()
 }
 
-// tellOutput copies the container's last output lines to the step's log, and thus to its failure. It does so even after
+// logOutput copies the container's last output lines to the step's log, and thus to its failure. It does so even after
 // the step has timed out, because that is when users need them.
-func (a *Agent) tellOutput(ctx context.Context, d *fsm.Deployment, log *stepLog) {
+func (a *Agent) logOutput(ctx context.Context, d *fsm.Deployment, log *stepLog) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outputTime)
 	defer cancel()
 	if _, err := a.openEnv(ctx, d, log); err != nil {

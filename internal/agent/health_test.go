@@ -51,7 +51,7 @@ func TestHealthChecksOfAStart(t *testing.T) {
 				if took := time.Since(began); took > c.within || s.want(1, fsm.StatusActive) == nil {
 					t.Errorf("it is active after %s", took)
 				}
-				if most := int64(12 + c.takes/mostPause); made.Load() > most {
+				if most := int64(12 + c.takes/maxPause); made.Load() > most {
 					t.Errorf("it was checked %d times", made.Load())
 				}
 			})

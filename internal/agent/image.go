@@ -59,9 +59,9 @@ func (a *Agent) ensureImage(ctx context.Context, d *fsm.Deployment, log *stepLog
 	return nil, missing(img.ID, tried)
 }
 
-// outOfReach reports whether err may only mean that a registry, node or engine is temporarily unreachable. A blob is
+// isUnreachable reports whether err may only mean that a registry, node or engine is temporarily unreachable. A blob is
 // definitely missing once every node that could have it has responded.
-func outOfReach(err error) bool {
+func isUnreachable(err error) bool {
 	return errs.CodeOf(err) != errs.BlobMissing && errs.Transient(err) || errors.Is(err, errs.New(errs.Unavailable, ""))
 }
 
@@ -69,7 +69,7 @@ func outOfReach(err error) bool {
 // temporarily unreachable.
 func missing(id string, tried []error) error {
 	code := errs.ImageMissing
-	if slices.ContainsFunc(tried, outOfReach) {
+	if slices.ContainsFunc(tried, isUnreachable) {
 		code = errs.Unavailable
 	}
 	return errs.New(code, "image %s was not found on any node or registry: %w", id, errs.Join(tried...)).
@@ -94,7 +94,7 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 		}
 	}
 	_, err = a.cfg.Apps.Images.AskRegistry(ctx, img.Reference, c)
-	if errs.CodeOf(err) == errs.ImageMissing && ctx.Err() == nil && !outOfReach(err) {
+	if errs.CodeOf(err) == errs.ImageMissing && ctx.Err() == nil && !isUnreachable(err) {
 		if c.Secret == "" {
 			return err
 		}

@@ -103,7 +103,7 @@ func (st *step) authorizeImage(ctx context.Context, name string, img Image, c Cr
 		if ctx.Err() != nil {
 			return fmt.Errorf("check access to the image %s: %w", name, ctx.Err())
 		}
-		unreachable = unreachable || outOfReach(err) // the error is not reported: it may name another project's repository
+		unreachable = unreachable || isUnreachable(err) // the error is not reported: it may name another project's repository
 	}
 	switch {
 	case !unreachable:

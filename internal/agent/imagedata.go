@@ -24,14 +24,14 @@ func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) e
 	art.Image.Declares = fsm.Declared(volumes)
 	d := *st.d
 	d.Spec, d.Artifact = spec, art
-	for _, said := range aboutData(&d) {
+	for _, said := range describeVolumes(&d) {
 		st.log.line("info", said)
 	}
 	return nil
 }
 
-// aboutData returns log lines that explain what happens to the data in the image's volumes, or nil if it declares none.
-func aboutData(d *fsm.Deployment) []string {
+// describeVolumes returns log lines that explain what happens to the data in the image's volumes, or nil if it declares none.
+func describeVolumes(d *fsm.Deployment) []string {
 	declared := d.Artifact.Image.Declares.Volumes
 	if len(declared) == 0 {
 		return nil
@@ -139,8 +139,8 @@ func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, e
 	return c.Keeping(), nil
 }
 
-// mending returns the deployment to create containers from. An active deployment keeps the data in its image's volumes.
-func (a *Agent) mending(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
+// withKeptData returns the deployment to create containers from. An active deployment keeps the data in its image's volumes.
+func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
 	if d.Status != fsm.StatusActive {
 		return d, nil
 	}

@@ -13,9 +13,9 @@ import (
 	"kontiki/inventory"
 )
 
-// sight is a snapshot of the engine and the disk. It is taken before the state is read, so that the state accounts for
+// snapshot holds the contents of the engine and the disk. It is taken before the state is read, so that the state accounts for
 // everything in it.
-type sight struct {
+type snapshot struct {
 	servers  []inventory.ContainerState
 	itself   bool // the node itself serves sites
 	apps     []inventory.ContainerState
@@ -68,7 +68,7 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 		r.Holdings = append(r.Holdings, a.inspectApps(ctx, apps, &seen)...)
 	}
 	if len(q.Projects) == 0 {
-		r.Zombies = a.findZombies(s, &seen)
+		r.Zombies = a.findOrphans(s, &seen)
 	}
 	var err error
 	if r.Disk, err = a.cfg.Inspector.Disk(); err != nil {
@@ -110,14 +110,14 @@ func (a *Agent) serving(s *fsm.State, projects []string) (out []*fsm.Deployment)
 const engineLimit = 8 * time.Second
 
 // look queries the engine and the disk. It searches for orphans only when no projects are given.
-func (a *Agent) look(ctx context.Context, projects []string) (seen sight) {
+func (a *Agent) look(ctx context.Context, projects []string) (seen snapshot) {
 	began := time.Now()
 	limited, cancel := context.WithTimeout(ctx, engineLimit)
 	defer cancel()
-	a.lookAtEngine(limited, projects, &seen)
+	a.queryEngine(limited, projects, &seen)
 	if seen.engine != nil && time.Since(began) < time.Second && backoff.For(ctx, 200*time.Millisecond) == nil {
-		seen = sight{} // retry once: a single call may have failed
-		a.lookAtEngine(limited, projects, &seen)
+		seen = snapshot{} // retry once: a single call may have failed
+		a.queryEngine(limited, projects, &seen)
 	}
 	if len(projects) > 0 {
 		return seen
@@ -130,7 +130,7 @@ func (a *Agent) look(ctx context.Context, projects []string) (seen sight) {
 	return seen
 }
 
-func (a *Agent) lookAtEngine(ctx context.Context, projects []string, seen *sight) {
+func (a *Agent) queryEngine(ctx context.Context, projects []string, seen *snapshot) {
 	seen.servers, seen.itself, seen.engine = a.cfg.SiteServers.Servers(ctx, projects...)
 	if seen.engine == nil && a.hasEngine() {
 		seen.apps, seen.engine = a.cfg.Apps.Containers.Containers(ctx, projects...)
@@ -142,7 +142,7 @@ func (a *Agent) lookAtEngine(ctx context.Context, projects []string, seen *sight
 
 // inspectSite inspects a site on disk and its project's server. While the engine is not responding, the server is
 // reported as healthy, so that no repair is ordered. The engine's failure is reported separately.
-func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *sight, close bool) (inventory.Holding, bool) {
+func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *snapshot, close bool) (inventory.Holding, bool) {
 	h, err := a.cfg.Inspector.Inspect(ctx, d.Project, d.ID)
 	if err == nil && close && h.Release {
 		h.Release, err = a.matches(ctx, d, nil)
@@ -167,7 +167,7 @@ func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *sight,
 
 // Amiss returns those of the projects whose release or symlinks are damaged. It does not query the engine.
 func (a *Agent) Amiss(ctx context.Context, projects []string) (out []string) {
-	seen := sight{itself: true}
+	seen := snapshot{itself: true}
 	for _, d := range a.serving(a.cfg.Replica.State(), projects) {
 		if d.IsImage() || !a.settled.on(d) {
 			continue
@@ -206,7 +206,7 @@ func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Pace) (bool
 }
 
 // inspectApps inspects the containers of the deployments concurrently.
-func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *sight) []inventory.Holding {
+func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *snapshot) []inventory.Holding {
 	found := make([]*inventory.Holding, len(apps))
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, 16)

@@ -134,7 +134,7 @@ func (st *step) obtain(ctx context.Context) (obtained, error) {
 	if errs.CodeOf(err) == errs.ImageMissing && src.Pull != fsm.PullAlways {
 		return st.obtainFromPeer(ctx, src.Reference, c, err)
 	}
-	if errs.CodeOf(err) == errs.ImageMissing && outOfReach(err) {
+	if errs.CodeOf(err) == errs.ImageMissing && isUnreachable(err) {
 		return obtained{}, errs.New(errs.Unavailable, "pull %s: %w", src.Reference, err).WithHint("%s", errs.From(err).Hint)
 	}
 	if err != nil {
@@ -174,7 +174,7 @@ func (st *step) obtainFromPeer(ctx context.Context, reference string, c Credenti
 	found, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)
 	if errs.CodeOf(err) == errs.ImageMissing {
 		code := errs.ImageMissing
-		if outOfReach(pulled) {
+		if isUnreachable(pulled) {
 			code = errs.Unavailable
 		}
 		return obtained{}, errs.New(code, "%w; %v", pulled, err).WithHint("%s", errs.From(pulled).Hint)

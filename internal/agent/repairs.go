@@ -57,7 +57,7 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 	case fsm.RepairRestart:
 		err = a.restart(ctx, r, log, report)
 	case fsm.RepairRemove:
-		err = a.removeZombie(ctx, r, report)
+		err = a.removeOrphan(ctx, r, report)
 	case fsm.RepairFetchBlob:
 		err = a.fetchBlob(ctx, r, report)
 	case fsm.RepairDropBlob:
@@ -113,7 +113,7 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	if err := a.follow(ctx, r.Project); err != nil || d.IsImage() || r.Object != fsm.ObjectDeep {
 		return err
 	}
-	return a.mendRelease(ctx, d) // last, because service must be restored quickly and a large release is slow to read
+	return a.repairRelease(ctx, d) // last, because service must be restored quickly and a large release is slow to read
 }
 
 // ensureServed brings this node's instance of a live deployment to its expected state. If the deployment was replaced
@@ -133,7 +133,7 @@ func (a *Agent) ensureServed(ctx context.Context, slots *lock.Room, d *fsm.Deplo
 	if err := a.ensureLinked(ctx, d, log); err != nil || d.Serves(a.cfg.Node) {
 		return inst, held, err
 	}
-	return inst, held, a.ensureAnswers(ctx, slots, d, log)
+	return inst, held, a.awaitHealthy(ctx, slots, d, log)
 }
 
 // cleanup removes this node's files, container and images of a deployment, unless the node serves it. It waits for
@@ -268,9 +268,9 @@ func (a *Agent) needing(digest string) *fsm.Deployment {
 	return nil
 }
 
-// tellAfter is the number of failed switches after which the leader is notified. Only the leader can order the repair
+// notifyAfter is the number of failed switches after which the leader is notified. Only the leader can order the repair
 // of a damaged release, and the switch keeps failing until then.
-const tellAfter = 3
+const notifyAfter = 3
 
 // runSwitch points the project's current symlink to the active deployment. It retries until it succeeds or this node no
 // longer serves the project.
@@ -281,8 +281,8 @@ func (a *Agent) runSwitch(ctx context.Context, project string) {
 			return
 		}
 		a.cfg.Logger.Warn("cannot switch the current symlink; retrying", "project", project, "error", err)
-		if try >= tellAfter-1 {
-			a.tellOfSwitch(project)
+		if try >= notifyAfter-1 {
+			a.reportStuckSwitch(project)
 		}
 		if backoff.For(ctx, backoff.Doubled(100*time.Millisecond, try+1, 10*time.Second)) != nil {
 			return
@@ -290,8 +290,8 @@ func (a *Agent) runSwitch(ctx context.Context, project string) {
 	}
 }
 
-// tellOfSwitch includes a project whose switch keeps failing in the inventory, and notifies the leader.
-func (a *Agent) tellOfSwitch(project string) {
+// reportStuckSwitch includes a project whose switch keeps failing in the inventory, and notifies the leader.
+func (a *Agent) reportStuckSwitch(project string) {
 	s := a.cfg.Replica.State()
 	d := s.ActiveOf(s.Project(project))
 	if d == nil || !d.Serves(a.cfg.Node) {

@@ -25,7 +25,7 @@ func TestStepThatComesTooLateDoesNothing(t *testing.T) {
 		late := *d
 		late.Phase, late.Artifact = fsm.PhaseCopyingFiles, &fsm.Artifact{Content: d.Source.Digest, Manifest: d.Source.Digest}
 		st := &step{a: a, d: &late, key: fsm.StepKey{Deployment: d.ID, Phase: late.Phase, Attempt: 1, Node: "n1"}, log: &stepLog{}}
-		if _, err := st.attempt(context.Background()); !errors.Is(err, errNotAsked) {
+		if _, err := st.attempt(context.Background()); !errors.Is(err, errNotNeeded) {
 			t.Errorf("the attempt gives %v", err)
 		}
 		st.key.Deployment = id(9)

@@ -10,8 +10,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// mendRelease compares a release with its manifest byte by byte, and replaces it if it was modified.
-func (a *Agent) mendRelease(ctx context.Context, d *fsm.Deployment) error {
+// repairRelease compares a release with its manifest byte by byte, and replaces it if it was modified.
+func (a *Agent) repairRelease(ctx context.Context, d *fsm.Deployment) error {
 	unlock, err := a.locks.Shared(ctx, d.Project, nil)
 	if err != nil {
 		return err

@@ -22,9 +22,9 @@ func (a *Agent) graceOf(d *fsm.Deployment) time.Duration {
 // quietTime is how long other nodes may take to stop routing requests to this node.
 const quietTime = 500 * time.Millisecond
 
-// awaitAnswers waits for a replaced container to finish its requests, up to the project's drain timeout. It holds no
+// awaitDrained waits for a replaced container to finish its requests, up to the project's drain timeout. It holds no
 // lock or slot, and returns early if the deployment is live here again or has been deleted.
-func (a *Agent) awaitAnswers(ctx context.Context, project, deployment string) error {
+func (a *Agent) awaitDrained(ctx context.Context, project, deployment string) error {
 	began := time.Now()
 	for a.cfg.Apps.Containers.Busy(project, deployment) {
 		d := a.cfg.Replica.State().Deployment(deployment)

@@ -16,8 +16,8 @@ import (
 
 const (
 	tailLines = 20      // lines of a step's log that are included in its failure
-	mostLine  = 8 << 10 // maximum bytes per line that log readers accept
-	mostLog   = 4 << 20 // maximum bytes per attempt: build output is unbounded, and the log is read whole
+	maxLine   = 8 << 10 // maximum bytes per line that log readers accept
+	maxLog    = 4 << 20 // maximum bytes per attempt: build output is unbounded, and the log is read whole
 )
 
 // stepLog writes a step's log and keeps its last lines. A write error never fails the step. Secrets are redacted from
@@ -61,12 +61,12 @@ func (l *stepLog) line(level, message string) {
 	if len(l.tail) > tailLines {
 		l.tail = l.tail[1:]
 	}
-	text := errs.ClipTo(strings.ReplaceAll(message, "\n", " "), mostLine)
+	text := errs.ClipTo(strings.ReplaceAll(message, "\n", " "), maxLine)
 	switch before := l.written; {
-	case before > mostLog:
-	case before+len(text) > mostLog:
+	case before > maxLog:
+	case before+len(text) > maxLog:
 		l.write("error", fmt.Sprintf("log truncated: size limit reached at %d bytes", before))
-		l.written = mostLog + 1
+		l.written = maxLog + 1
 	default:
 		l.write(level, text)
 	}

@@ -47,7 +47,7 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 	}
 
 	report, err := st.attempt(ctx)
-	if ctx.Err() != nil || errors.Is(err, errNotAsked) {
+	if ctx.Err() != nil || errors.Is(err, errNotNeeded) {
 		return // the node is shutting down or the step is no longer needed: nothing to report
 	}
 	if err == nil {
@@ -97,7 +97,7 @@ func (st *step) asked() bool {
 	return s != nil && s.State == fsm.StepPending && s.Attempt == st.key.Attempt
 }
 
-var errNotAsked = errs.New(errs.StaleReport, "the step is no longer needed")
+var errNotNeeded = errs.New(errs.StaleReport, "the step is no longer needed")
 
 // attempt runs the step within the phase's deadline and sends heartbeats meanwhile.
 func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) {
@@ -119,10 +119,10 @@ func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) 
 	}
 	defer unlock()
 	if !st.asked() {
-		return report, errNotAsked // a removal may have run first, and nothing must be recreated
+		return report, errNotNeeded // a removal may have run first, and nothing must be recreated
 	}
 	if report, err = st.run(work, st.ensure); err == nil {
-		st.goOn(work, &report)
+		st.runAhead(work, &report)
 	}
 	return report, err
 }

@@ -15,13 +15,13 @@ func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 		return nil
 	}
 	return a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(v Volume) bool {
-		return v.Deployment != d.ID && !a.leftInVain(v) || a.inUse(v)
+		return v.Deployment != d.ID && !a.fromFailedDeployment(v) || a.inUse(v)
 	})
 }
 
-// leftInVain reports whether the volume was created for a failed or canceled deployment, recently enough that all later
+// fromFailedDeployment reports whether the volume was created for a failed or canceled deployment, recently enough that all later
 // deployments, which may also have used it, are still in the state.
-func (a *Agent) leftInVain(v Volume) bool {
+func (a *Agent) fromFailedDeployment(v Volume) bool {
 	s := a.cfg.Replica.State()
 	p, maker := s.Project(v.Project), s.Deployment(v.Deployment)
 	return p != nil && maker != nil && maker.Status.InVain() && maker.Number+fsm.KeepDeployments >= p.NextNumber

@@ -14,9 +14,9 @@ import (
 	"kontiki/inventory"
 )
 
-// zombieAge is how long an object must be unaccounted for before the node reports it as an orphan. This excludes
+// orphanAge is how long an object must be unaccounted for before the node reports it as an orphan. This excludes
 // objects that are being created, moved or removed.
-const zombieAge = 30 * time.Second
+const orphanAge = 30 * time.Second
 
 // zombies measures, on this node's monotonic clock, how long objects have been unaccounted for. The zero value is ready
 // to use.
@@ -25,9 +25,9 @@ type zombies struct {
 	first map[[3]string]time.Time // by object, project and deployment
 }
 
-// ripe returns the orphans that are older than zombieAge, and whether there are younger ones. The age of an object that
+// aged returns the orphans that are older than orphanAge, and whether there are younger ones. The age of an object that
 // disappears and returns starts from zero.
-func (s *zombies) ripe(found []inventory.Zombie) (out []inventory.Zombie, young bool) {
+func (s *zombies) aged(found []inventory.Zombie) (out []inventory.Zombie, young bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, first := time.Now(), map[[3]string]time.Time{}
@@ -38,7 +38,7 @@ func (s *zombies) ripe(found []inventory.Zombie) (out []inventory.Zombie, young 
 			at = now
 		}
 		first[key] = at
-		if now.Sub(at) >= zombieAge {
+		if now.Sub(at) >= orphanAge {
 			out = append(out, x)
 		} else {
 			young = true
@@ -48,22 +48,22 @@ func (s *zombies) ripe(found []inventory.Zombie) (out []inventory.Zombie, young 
 	return out, young
 }
 
-// findZombies returns the objects that have been unaccounted for since zombieAge ago. If there are younger ones, it
+// findOrphans returns the objects that have been unaccounted for since orphanAge ago. If there are younger ones, it
 // asks the leader to poll again when they are old enough.
-func (a *Agent) findZombies(s *fsm.State, seen *sight) []inventory.Zombie {
+func (a *Agent) findOrphans(s *fsm.State, seen *snapshot) []inventory.Zombie {
 	found := slices.DeleteFunc(a.unaccounted(s, seen), func(x inventory.Zombie) bool { return a.accounted(s, x, "") != "" })
-	out, young := a.zombies.ripe(found)
+	out, young := a.zombies.aged(found)
 	if young && a.cfg.Hint != nil {
-		time.AfterFunc(zombieAge+time.Second, func() { a.cfg.Hint("", "the node has orphans") })
+		time.AfterFunc(orphanAge+time.Second, func() { a.cfg.Hint("", "the node has orphans") })
 	}
 	return out
 }
 
 // unaccounted lists the objects in seen, except the containers of deployments that should run on this node.
-func (a *Agent) unaccounted(s *fsm.State, seen *sight) (out []inventory.Zombie) {
+func (a *Agent) unaccounted(s *fsm.State, seen *snapshot) (out []inventory.Zombie) {
 	for _, x := range seen.remains {
-		if x.Kind == inventory.ZombieContainer && a.runs(s, x.Deployment) && !a.twice(seen.apps, x) ||
-			x.Kind == inventory.ZombieServer && a.usesServer(s, &fsm.Repair{Project: x.Project}) && !a.twice(seen.servers, x) {
+		if x.Kind == inventory.ZombieContainer && a.runs(s, x.Deployment) && !a.isDuplicate(seen.apps, x) ||
+			x.Kind == inventory.ZombieServer && a.usesServer(s, &fsm.Repair{Project: x.Project}) && !a.isDuplicate(seen.servers, x) {
 			continue
 		}
 		out = append(out, x)
@@ -83,8 +83,8 @@ func (a *Agent) runs(s *fsm.State, deployment string) bool {
 	return d != nil && d.Live() && d.Serves(a.cfg.Node)
 }
 
-// twice reports whether x is a duplicate of a better container for the same deployment or server.
-func (a *Agent) twice(all []inventory.ContainerState, x inventory.Zombie) bool {
+// isDuplicate reports whether x is a duplicate of a better container for the same deployment or server.
+func (a *Agent) isDuplicate(all []inventory.ContainerState, x inventory.Zombie) bool {
 	c := best(all, x.Project, x.Deployment, "")
 	return c != nil && c.Container != x.ID && isOf(all, x.ID)
 }
@@ -132,8 +132,8 @@ func hasDeployments(s *fsm.State) bool {
 // objectOf returns the name of an orphan in a repair.
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
-// removeZombie removes the orphan that a repair names, unless the state now accounts for it.
-func (a *Agent) removeZombie(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
+// removeOrphan removes the orphan that a repair names, unless the state now accounts for it.
+func (a *Agent) removeOrphan(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	kind, id, found := strings.Cut(r.Object, ":")
 	if !found || id == "" || fsm.CheckName("project", r.Project) != nil {
 		return errs.New(errs.BadCommand, "%q of project %q is not a kind of object that can be removed", r.Object, r.Project)
@@ -191,7 +191,7 @@ func (a *Agent) needed(ctx context.Context, x inventory.Zombie, repair string) (
 	default:
 		return "", nil
 	}
-	if err != nil || a.twice(all, x) || !isOf(all, x.ID) {
+	if err != nil || a.isDuplicate(all, x) || !isOf(all, x.ID) {
 		return "", err
 	}
 	return "no other container can replace it", nil

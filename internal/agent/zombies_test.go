@@ -56,7 +56,7 @@ func TestZombies(t *testing.T) {
 		s.wantZombies()
 		all := s.litter()
 		s.wantZombies()
-		pass(zombieAge - time.Second)
+		pass(orphanAge - time.Second)
 		s.wantZombies()
 		pass(3 * time.Second)
 		if hints.Load() == 0 {
@@ -68,7 +68,7 @@ func TestZombies(t *testing.T) {
 		s.disk.set(func() { s.disk.releases["blog/"+id(8)] = true })
 		s.wantZombies(append(append([]inventory.Zombie{}, all[:4]...), all[5])...) // counted anew
 		for _, x := range all {
-			err := s.agent.removeZombie(context.Background(), &fsm.Repair{ID: "r", Project: x.Project, Deployment: x.Deployment, Object: objectOf(x)}, &fsm.RepairReport{})
+			err := s.agent.removeOrphan(context.Background(), &fsm.Repair{ID: "r", Project: x.Project, Deployment: x.Deployment, Object: objectOf(x)}, &fsm.RepairReport{})
 			if err != nil {
 				t.Errorf("%s: %v", objectOf(x), err)
 			}
@@ -94,7 +94,7 @@ func TestZombiesWaitForWork(t *testing.T) {
 		report := fsm.RepairReport{}
 		r := &fsm.Repair{ID: "r", Project: "blog", Deployment: id(8), Object: "release:" + id(8)}
 		done := make(chan error, 1)
-		go func() { done <- s.agent.removeZombie(context.Background(), r, &report) }()
+		go func() { done <- s.agent.removeOrphan(context.Background(), r, &report) }()
 		pass(time.Second)
 		s.stop() // the step lets go of the project
 		if err := <-done; err != nil || !strings.Contains(report.Message, "is in progress") {
@@ -121,7 +121,7 @@ func TestNeededThingsAreNotRemoved(t *testing.T) {
 			{Kind: inventory.ZombieImage, ID: s.get(1).Artifact.Image.ID, Project: "shop"},
 		} {
 			report := fsm.RepairReport{}
-			err := s.agent.removeZombie(context.Background(), &fsm.Repair{ID: "r", Project: x.Project, Deployment: x.Deployment, Object: objectOf(x)}, &report)
+			err := s.agent.removeOrphan(context.Background(), &fsm.Repair{ID: "r", Project: x.Project, Deployment: x.Deployment, Object: objectOf(x)}, &report)
 			if err != nil || !strings.HasPrefix(report.Message, "not removed: ") {
 				t.Errorf("%s: %v, %q", objectOf(x), err, report.Message)
 			}

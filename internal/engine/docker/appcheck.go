@@ -198,7 +198,7 @@ func (e *Engine) attach(ctx context.Context, id string, limit time.Duration) (st
 type tailBuffer struct{ kept []byte }
 
 func (b *tailBuffer) Write(p []byte) (int, error) {
-	const most = mostSaid + utf8.UTFMax // more than ending returns, so that it detects the truncation
+	const most = maxOutput + utf8.UTFMax // more than ending returns, so that it detects the truncation
 	b.kept = append(b.kept, p[max(0, len(p)-most):]...)
 	if extra := len(b.kept) - most; extra > 0 {
 		b.kept = b.kept[:copy(b.kept, b.kept[extra:])]
@@ -238,16 +238,16 @@ func (e *Engine) checkTCP(ctx context.Context, p part, c container.InspectRespon
 		case known && err == nil:
 			return nil
 		case known:
-			return deaf(p, err)
+			return notListening(p, err)
 		}
 	}
 	if err := staysOpen(ctx, at.Host); err != nil {
-		return deaf(p, err)
+		return notListening(p, err)
 	}
 	return nil
 }
 
-func deaf(p part, err error) error {
+func notListening(p part, err error) error {
 	return errs.New(errs.Unhealthy, "%s does not accept connections: %w", p, err).
 		WithHint("make the application listen on 0.0.0.0 and on the port in $PORT, or set port: to the one that it uses")
 }

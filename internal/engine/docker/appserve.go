@@ -118,7 +118,7 @@ func (e *Engine) StopContainer(ctx context.Context, project, deployment string, 
 			return err
 		}
 	}
-	t.place.set("")
+	t.cached.set("")
 	e.drop(p, t)
 	return nil
 }

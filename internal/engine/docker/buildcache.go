@@ -80,7 +80,7 @@ func (e *Engine) noteCache(ctx context.Context) error {
 	}
 	err = e.changeCache(ctx, func(ours map[string]cached, there []*control.UsageRecord) (remove []string) {
 		noteBuilds(ours, there, builds)
-		return tooMuch(ours, there, e.cfg.BuildCache)
+		return overLimit(ours, there, e.cfg.BuildCache)
 	})
 	for _, b := range builds {
 		if err == nil && !b.underWay {
@@ -128,9 +128,9 @@ func lastUse(r *control.UsageRecord) time.Time {
 // cacheSlack is how long after a build's last step the engine may still record a cache use.
 const cacheSlack = 10 * time.Second
 
-// tooMuch returns the entries to evict so that the rest fit in most bytes. Entries shared with images use no extra
+// overLimit returns the entries to evict so that the rest fit in most bytes. Entries shared with images use no extra
 // space.
-func tooMuch(ours map[string]cached, there []*control.UsageRecord, most int64) (remove []string) {
+func overLimit(ours map[string]cached, there []*control.UsageRecord, most int64) (remove []string) {
 	there = slices.DeleteFunc(slices.Clone(there), func(r *control.UsageRecord) bool { return r.Shared || ours[r.ID] == (cached{}) })
 	slices.SortFunc(there, func(a, b *control.UsageRecord) int { return ours[b.ID].Used.Compare(ours[a.ID].Used) })
 	for _, r := range there {

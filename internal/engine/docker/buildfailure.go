@@ -22,11 +22,11 @@ import (
 var (
 	fromLine = regexp.MustCompile(`(?i)^(\[[^\]]*\] )?FROM([ \t]|$)`)
 	exitCode = regexp.MustCompile(`exit code: (\d+)`)
-	// ranInVain matches the messages of different BuildKit versions for a failed command. They include the whole
+	// commandFailed matches the messages of different BuildKit versions for a failed command. They include the whole
 	// command.
-	ranInVain = regexp.MustCompile(`(?s)^(?:executor failed running \[.*\]|process ".*" did not complete successfully): (exit code: \d+.*)$`)
-	notThere  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKits write a colon
-	stepPlace = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
+	commandFailed = regexp.MustCompile(`(?s)^(?:executor failed running \[.*\]|process ".*" did not complete successfully): (exit code: \d+.*)$`)
+	fileNotFound  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKits write a colon
+	stepPlace     = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
 	// wrappers matches the prefixes that BuildKit adds to the cause.
 	wrappers = regexp.MustCompile(`^(rpc error: code = \w+ desc = |failed to solve: |failed to solve with frontend [^:]+: |failed to run Build function: |failed to compute cache key: |failed to calculate checksum of ref \S+: |dockerfile parse error on line \d+: )`)
 )
@@ -53,7 +53,7 @@ func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err er
 	if place := placeOf(err); place != "" {
 		at = place
 	}
-	if missing := notThere.FindStringSubmatch(text); missing != nil { // BuildKit may blame another COPY that runs in parallel
+	if missing := fileNotFound.FindStringSubmatch(text); missing != nil { // BuildKit may blame another COPY that runs in parallel
 		text = fmt.Sprintf("%q not found", "/"+missing[1])
 		if place := output.placeOfFile(missing[1]); place != "" {
 			at = place
@@ -62,13 +62,13 @@ func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err er
 	switch {
 	case strings.Contains(text, "no space left on device"):
 		return engineFailed(action, err)
-	case missesBase(text) && (step == "" || fromLine.MatchString(step) || internalStep.MatchString(step)):
+	case isPullFailure(text) && (step == "" || fromLine.MatchString(step) || internalStep.MatchString(step)):
 		return errs.New(errs.ImageMissing, "%s%s", at, text).
 			WithHint("check the base image's name and that this machine can reach its registry; for a private registry, set build.credential to a stored credential")
 	case ofEngine(err):
 		return engineFailed(action, err)
 	}
-	if ran := ranInVain.FindStringSubmatch(text); ran != nil && step != "" {
+	if ran := commandFailed.FindStringSubmatch(text); ran != nil && step != "" {
 		text = stepPlace.ReplaceAllString(step, "") + ": " + ran[1]
 	}
 	if len(last) > 0 {
@@ -121,8 +121,8 @@ func ofEngine(err error) bool {
 	return errors.As(err, &net) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.Canceled)
 }
 
-// missesBase reports whether the text says that the engine could not pull an image.
-func missesBase(text string) bool {
+// isPullFailure reports whether the text says that the engine could not pull an image.
+func isPullFailure(text string) bool {
 	text = strings.ToLower(text)
 	for _, part := range []string{"pull access denied", "manifest unknown", "blob unknown", "unknown blob", "not found", "repository does not exist", "dial tcp", "no such host",
 		"i/o timeout", "tls handshake", "unauthorized", "no basic auth credentials", "client.timeout", "toomanyrequests", "denied", "failed to do request", "failed with status code", "authorization failed"} {

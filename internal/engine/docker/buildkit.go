@@ -30,7 +30,7 @@ import (
 
 const (
 	largestMessage = 64 << 20        // maximum size of a BuildKit message, in bytes
-	lastWord       = 5 * time.Second // how long a build's output may lag behind its end
+	outputDelay    = 5 * time.Second // how long a build's output may lag behind its end
 )
 
 // buildKit returns a connection to the engine's BuildKit. Its requests belong to the build with the given ID.
@@ -96,7 +96,7 @@ func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]str
 			f.guard = &imageGuard{engine: e, authorize: b.Authorize}
 		}
 		if failed = f.run(ctx); failed != nil {
-			time.AfterFunc(lastWord, stop) // BuildKit was sent the error but may not have received it
+			time.AfterFunc(outputDelay, stop) // BuildKit was sent the error but may not have received it
 		}
 	})
 	_, err = control.NewControlClient(conn).Solve(ctx, &control.SolveRequest{Ref: id, Session: offer.ID(), Cache: &control.CacheOptions{},
@@ -105,7 +105,7 @@ func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]str
 	select { // a step's last output arrives after it ends
 	case <-followed:
 	case <-asked.Done():
-	case <-time.After(lastWord):
+	case <-time.After(outputDelay):
 	}
 	if err != nil {
 		stop()

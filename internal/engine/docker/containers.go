@@ -169,7 +169,7 @@ func (e *Engine) make(ctx context.Context, want blueprint, old []container.Inspe
 	config.Env = slices.Concat(config.Env, want.besides)
 	var made container.CreateResponse
 	err := call(ctx, e.limits.call, "create container "+want.name, func(ctx context.Context) (err error) {
-		return despiteRemovals(func() error {
+		return retryOnRemoval(func() error {
 			made, err = e.api.ContainerCreate(ctx, &config, want.host, nil, nil, want.name)
 			return err
 		})

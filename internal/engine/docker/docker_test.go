@@ -132,7 +132,7 @@ func sweep(t *testing.T, host, cluster, tag string) {
 		}
 	}
 	tags := []string{tag}
-	e := &Engine{cfg: engine.Config{ClusterID: cluster, NodeID: "n1"}, api: api, limits: usualLimits}
+	e := &Engine{cfg: engine.Config{ClusterID: cluster, NodeID: "n1"}, api: api, limits: defaultLimits}
 	images, err := e.listImages(ctx, image.ListOptions{})
 	if err != nil {
 		t.Error(err)
@@ -177,7 +177,7 @@ var health = fsm.DefaultSpec().Health
 
 func (e *Engine) ensure(t *testing.T, project string) string {
 	t.Helper()
-	endpoint, err := e.EnsureServer(t.Context(), project, health, unsaid)
+	endpoint, err := e.EnsureServer(t.Context(), project, health, discardProgress)
 	if err != nil {
 		t.Fatal(err)
 	}

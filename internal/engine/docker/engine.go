@@ -53,7 +53,7 @@ type limits struct {
 	idle     time.Duration // a transfer without progress for this long is aborted
 }
 
-var usualLimits = limits{ping: 2 * time.Second, start: 10 * time.Second, call: 20 * time.Second, stats: 5 * time.Second, image: 2 * time.Minute, registry: time.Minute, ready: 20 * time.Second,
+var defaultLimits = limits{ping: 2 * time.Second, start: 10 * time.Second, call: 20 * time.Second, stats: 5 * time.Second, image: 2 * time.Minute, registry: time.Minute, ready: 20 * time.Second,
 	steady: 5 * time.Second, grace: 10 * time.Second, again: 500 * time.Millisecond, quiet: 300 * time.Millisecond,
 	output: 5 * time.Second, hasty: 500 * time.Millisecond, idle: 2 * time.Minute}
 
@@ -85,7 +85,7 @@ type Engine struct {
 // tracked holds the in-memory state of one server or application.
 type tracked struct {
 	work    chan struct{} // held while its container is changed
-	place   place
+	cached  endpointCache
 	traffic traffic
 	check   atomic.Pointer[string] // exec ID of a health check that timed out
 	copied  atomic.Int64           // when its container was paused for a volume copy, in Unix seconds; 0 if it is not paused
@@ -96,7 +96,7 @@ func (t *tracked) release() { <-t.work }
 // Usable returns an error unless this program can serve with the engine at host (see Config.Host). The engine must
 // respond and run on this machine, and the program must be statically linked.
 func Usable(ctx context.Context, host string) error {
-	api, err := connectedClient(ctx, host, usualLimits.ping)
+	api, err := connectedClient(ctx, host, defaultLimits.ping)
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	cfg.BuildCache = cmp.Or(cfg.BuildCache, 10<<30)
 	api, err := newClient(cfg.Host)
 	if err == nil && !cfg.Later {
-		err = agree(ctx, api, usualLimits.start)
+		err = negotiate(ctx, api, defaultLimits.start)
 	}
 	if err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	if err != nil {
 		return nil, errors.Join(err, api.Close())
 	}
-	return &Engine{cfg: cfg, api: api, binary: bin, limits: usualLimits, http: newTransport(10 * time.Second), apps: newTransport(0),
+	return &Engine{cfg: cfg, api: api, binary: bin, limits: defaultLimits, http: newTransport(10 * time.Second), apps: newTransport(0),
 		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, orders: map[string]inventory.ContainerOrder{}}, nil
 }
 
@@ -186,7 +186,7 @@ func (e *Engine) Close() error {
 func connectedClient(ctx context.Context, host string, limit time.Duration) (*client.Client, error) {
 	api, err := newClient(host)
 	if err == nil {
-		err = agree(ctx, api, limit)
+		err = negotiate(ctx, api, limit)
 	}
 	if err != nil {
 		return nil, err
@@ -208,8 +208,8 @@ func newClient(host string) (*client.Client, error) {
 	return api, nil
 }
 
-// agree pings the engine and negotiates the API version. It closes the client on failure.
-func agree(ctx context.Context, api *client.Client, limit time.Duration) error {
+// negotiate pings the engine and negotiates the API version. It closes the client on failure.
+func negotiate(ctx context.Context, api *client.Client, limit time.Duration) error {
 	err := call(ctx, limit, "reach the Docker engine at "+api.DaemonHost(), func(ctx context.Context) error {
 		ping, err := api.Ping(ctx)
 		if err == nil {
@@ -267,7 +267,7 @@ func (e *Engine) tracked(p part) (*tracked, error) {
 	defer e.mu.Unlock()
 	t := e.parts[p]
 	if t == nil {
-		t = &tracked{work: make(chan struct{}, 1), place: place{turn: make(chan struct{}, 1)}}
+		t = &tracked{work: make(chan struct{}, 1), cached: endpointCache{turn: make(chan struct{}, 1)}}
 		maps.DeleteFunc(e.parts, func(_ part, t *tracked) bool { return t.absent() })
 		e.parts[p] = t
 	}
@@ -318,12 +318,12 @@ func (t *tracked) absent() bool {
 		return false
 	}
 	select {
-	case t.place.turn <- struct{}{}:
-		defer func() { <-t.place.turn }()
+	case t.cached.turn <- struct{}{}:
+		defer func() { <-t.cached.turn }()
 	default:
 		return false
 	}
-	return t.place.endpoint() == "" && !t.place.asked.IsZero() && time.Since(t.place.asked) > absentFor && !t.traffic.underWay()
+	return t.cached.endpoint() == "" && !t.cached.asked.IsZero() && time.Since(t.cached.asked) > absentFor && !t.traffic.underWay()
 }
 
 // acquire takes a lock implemented as a channel of capacity one, or fails when ctx is done.

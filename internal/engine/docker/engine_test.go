@@ -74,7 +74,7 @@ func openAt(t *testing.T, f *stubServer) *Engine {
 // everything runs each operation and gives its error.
 func everything(ctx context.Context, e *Engine) map[string]error {
 	out := map[string]error{}
-	_, out["ensure"] = e.EnsureServer(ctx, "shop", health, unsaid)
+	_, out["ensure"] = e.EnsureServer(ctx, "shop", health, discardProgress)
 	out["remove"] = e.RemoveServer(ctx, "shop")
 	_, _, out["list"] = e.Servers(ctx)
 	_, _, out["look"] = e.Servers(ctx, "shop")
@@ -140,7 +140,7 @@ func TestAnEngineThatFails(t *testing.T) {
 func TestAFullDiskIsSaidSo(t *testing.T) {
 	t.Parallel()
 	f := failingEngine(t, "write /var/lib/docker/x: no space left on device")
-	if _, err := openAt(t, f).EnsureServer(t.Context(), "shop", health, unsaid); errs.CodeOf(err) != errs.DiskFull {
+	if _, err := openAt(t, f).EnsureServer(t.Context(), "shop", health, discardProgress); errs.CodeOf(err) != errs.DiskFull {
 		t.Error(err)
 	}
 }
@@ -249,8 +249,8 @@ func TestAReplyThatIsLostMakesNoSecondServer(t *testing.T) {
 				if h == 1 {
 					spec = other
 				}
-				if _, err := e.EnsureServer(t.Context(), "shop", spec, unsaid); err != nil {
-					if _, err = e.EnsureServer(t.Context(), "shop", spec, unsaid); err != nil {
+				if _, err := e.EnsureServer(t.Context(), "shop", spec, discardProgress); err != nil {
+					if _, err = e.EnsureServer(t.Context(), "shop", spec, discardProgress); err != nil {
 						t.Fatalf("ensure %d: %v", i, err)
 					}
 				}
@@ -407,7 +407,7 @@ func TestTheImageHoldsTheBinaryAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	if err := pack(&b, bin, unsaid); err != nil {
+	if err := pack(&b, bin, discardProgress); err != nil {
 		t.Fatal(err)
 	}
 	r := tar.NewReader(&b)

@@ -62,11 +62,11 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	if c, err = e.bring(ctx, want, keep, serving); err != nil {
 		return c, err
 	}
-	t.place.set(published(c))
+	t.cached.set(published(c))
 	if err := e.removeAll(ctx, want, serving); err != nil {
 		return c, err
 	}
-	return c, e.rightName(ctx, want.blueprint, c)
+	return c, e.restoreName(ctx, want.blueprint, c)
 }
 
 // bring returns the container to keep, or else creates and starts one. If it replaces serving containers, bring waits
@@ -138,8 +138,8 @@ func (e *Engine) removeAll(ctx context.Context, want goal, old []container.Inspe
 	return nil
 }
 
-// rightName restores the name of a container that was renamed.
-func (e *Engine) rightName(ctx context.Context, want blueprint, c container.InspectResponse) error {
+// restoreName restores the name of a container that was renamed.
+func (e *Engine) restoreName(ctx context.Context, want blueprint, c container.InspectResponse) error {
 	if strings.TrimPrefix(c.Name, "/") == want.name {
 		return nil
 	}
@@ -191,14 +191,14 @@ func (e *Engine) lastLines(ctx context.Context, id string) string {
 	return ending(output.String())
 }
 
-// mostSaid is the maximum number of output bytes included in an error.
-const mostSaid = 2000
+// maxOutput is the maximum number of output bytes included in an error.
+const maxOutput = 2000
 
-// ending returns the last mostSaid bytes of a text.
+// ending returns the last maxOutput bytes of a text.
 func ending(text string) string {
 	text = strings.TrimSpace(text)
-	if len(text) > mostSaid {
-		text = "…" + strings.ToValidUTF8(text[len(text)-mostSaid:], "")
+	if len(text) > maxOutput {
+		text = "…" + strings.ToValidUTF8(text[len(text)-maxOutput:], "")
 	}
 	return text
 }

@@ -137,7 +137,7 @@ func TestAnUnhealthyServerIsReplaced(t *testing.T) {
 	e := open(t, func(c *engine.Config) { c.Check = []string{"fail"} })
 	quick := health
 	quick.Interval, quick.Retries, quick.StartPeriod = 50, 1, 0
-	if _, err := e.EnsureServer(t.Context(), "shop", quick, unsaid); err != nil {
+	if _, err := e.EnsureServer(t.Context(), "shop", quick, discardProgress); err != nil {
 		t.Fatal(err)
 	}
 	id := e.only(t).ID
@@ -148,7 +148,7 @@ func TestAnUnhealthyServerIsReplaced(t *testing.T) {
 	if e.works(t, "shop") {
 		t.Error("an unhealthy server is said to work")
 	}
-	if _, err := e.EnsureServer(t.Context(), "shop", quick, unsaid); err != nil {
+	if _, err := e.EnsureServer(t.Context(), "shop", quick, discardProgress); err != nil {
 		t.Fatal(err)
 	}
 	if e.only(t).ID == id {
@@ -182,7 +182,7 @@ func TestAnotherConfigurationReplacesTheServerWithoutAGap(t *testing.T) {
 	go func() {
 		other := health
 		other.Interval *= 2
-		_, err := e.EnsureServer(t.Context(), "shop", other, unsaid)
+		_, err := e.EnsureServer(t.Context(), "shop", other, discardProgress)
 		done <- err
 	}()
 	for running := true; running; {
@@ -212,7 +212,7 @@ func TestASuccessorThatDoesNotComeUpLeavesTheOldServer(t *testing.T) {
 	e.ensure(t, "shop")
 	old := e.only(t)
 	e.cfg.Command = []string{"crash"}
-	_, err := e.EnsureServer(t.Context(), "shop", health, unsaid)
+	_, err := e.EnsureServer(t.Context(), "shop", health, discardProgress)
 	if errs.CodeOf(err) != errs.DockerError || !strings.Contains(err.Error(), "boom: cannot go on") || !strings.Contains(err.Error(), "exited with code 3") {
 		t.Errorf("error is %v", err)
 	}
@@ -233,7 +233,7 @@ func TestAServerThatDoesNotListen(t *testing.T) {
 	t.Parallel()
 	e := open(t, func(c *engine.Config) { c.Command = []string{"idle"} })
 	e.limits.ready = time.Second
-	if _, err := e.EnsureServer(t.Context(), "shop", health, unsaid); errs.CodeOf(err) != errs.DockerTimeout || !strings.Contains(err.Error(), "docker logs") {
+	if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); errs.CodeOf(err) != errs.DockerTimeout || !strings.Contains(err.Error(), "docker logs") {
 		t.Errorf("error is %v", err)
 	}
 }
@@ -257,7 +257,7 @@ func TestCutOffAtEveryPointAndRunAgain(t *testing.T) {
 					t.Fatal(err)
 				}
 			case strings.HasPrefix(point, "docker.rename") || strings.HasPrefix(point, "docker.remove"):
-				if _, err := e.EnsureServer(t.Context(), "shop", other, unsaid); err != nil {
+				if _, err := e.EnsureServer(t.Context(), "shop", other, discardProgress); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -271,7 +271,7 @@ func TestCutOffAtEveryPointAndRunAgain(t *testing.T) {
 			if err := fault.Arm(point+"=error", dir); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := e.EnsureServer(t.Context(), "shop", health, unsaid); !errors.Is(err, fault.ErrInjected) {
+			if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); !errors.Is(err, fault.ErrInjected) {
 				t.Errorf("cut off: %v", err)
 			}
 			if _, err := os.Stat(filepath.Join(dir, point+".fired")); err != nil {
@@ -288,7 +288,7 @@ func TestCutOffAtEveryPointAndRunAgain(t *testing.T) {
 func TestAForeignContainerIsNeverTouched(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	if _, err := e.ensureImage(t.Context(), unsaid); err != nil {
+	if _, err := e.ensureImage(t.Context(), discardProgress); err != nil {
 		t.Fatal(err)
 	}
 	name := e.name(server("shop"))
@@ -307,7 +307,7 @@ func TestAForeignContainerIsNeverTouched(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.EnsureServer(t.Context(), "shop", health, unsaid); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), name) {
+	if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), name) {
 		t.Errorf("ensure: %v", err)
 	}
 	if err := e.RemoveServer(t.Context(), "shop"); err != nil {
@@ -328,7 +328,7 @@ func TestManyEnsureAtOnceMakeOneServer(t *testing.T) {
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
-			if _, err := e.EnsureServer(t.Context(), "shop", health, unsaid); err != nil {
+			if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); err != nil {
 				t.Error(err)
 			}
 		})

@@ -62,9 +62,9 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		case err != nil:
 			return err
 		case keep(known):
-			err = e.unname(ctx, d, img)
+			err = e.untag(ctx, d, img)
 		default:
-			err = e.letGo(ctx, d, img)
+			err = e.releaseImage(ctx, d, img)
 		}
 		if err != nil {
 			return err
@@ -93,7 +93,7 @@ func (e *Engine) removeProjectImages(ctx context.Context, project string, keep f
 			known, err = e.knownBy(img)
 		}
 		if err == nil && !keep(known) {
-			err = e.letGo(ctx, &fsm.Deployment{Project: project}, img)
+			err = e.releaseImage(ctx, &fsm.Deployment{Project: project}, img)
 		}
 		if err != nil {
 			return err
@@ -102,8 +102,8 @@ func (e *Engine) removeProjectImages(ctx context.Context, project string, keep f
 	return e.sweepStages(ctx, project)
 }
 
-// unname removes the deployment's tag from an image that is kept, unless it is the last tag.
-func (e *Engine) unname(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
+// untag removes the deployment's tag from an image that is kept, unless it is the last tag.
+func (e *Engine) untag(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
 	tag := e.appTag(d.Project, d.ID)
 	if !slices.Contains(img.RepoTags, tag) || len(img.RepoTags) < 2 {
 		return nil
@@ -111,9 +111,9 @@ func (e *Engine) unname(ctx context.Context, d *fsm.Deployment, img image.Inspec
 	return e.removeImage(ctx, tag)
 }
 
-// letGo removes Kontiki's tags from an image that no deployment needs, the ownership tag last. That removes the image
+// releaseImage removes Kontiki's tags from an image that no deployment needs, the ownership tag last. That removes the image
 // unless it has other tags.
-func (e *Engine) letGo(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
+func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
 	made := e.made(img)
 	var ours, own, others []string
 	for _, tag := range img.RepoTags {

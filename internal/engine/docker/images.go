@@ -79,11 +79,11 @@ func (e *Engine) Tag(ctx context.Context, project, deployment string, ref fsm.Im
 	if err != nil {
 		return err
 	}
-	return e.nameImage(ctx, img.ID, e.appTag(project, deployment))
+	return e.tagImage(ctx, img.ID, e.appTag(project, deployment))
 }
 
-// nameImage tags an image.
-func (e *Engine) nameImage(ctx context.Context, id, name string) error {
+// tagImage tags an image.
+func (e *Engine) tagImage(ctx context.Context, id, name string) error {
 	if err := fault.Point("docker.tag.before"); err != nil {
 		return err
 	}
@@ -169,12 +169,12 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 		return err
 	}
 	if slices.Contains(before, img.ID) { // it was already present under another ID, so it is not ours to remove
-		if err := e.nameImage(ctx, img.ID, e.foundTag(ref.ID)); err != nil {
+		if err := e.tagImage(ctx, img.ID, e.foundTag(ref.ID)); err != nil {
 			return err
 		}
 		return e.removeImage(ctx, e.ownTag(ref.ID))
 	}
-	return e.nameImage(ctx, img.ID, e.ownTag(ref.ID)) // for engines that ignore the tags in the archive
+	return e.tagImage(ctx, img.ID, e.ownTag(ref.ID)) // for engines that ignore the tags in the archive
 }
 
 // load sends the archive to the engine with name as its image's tag. It returns what the engine reports as loaded, and
@@ -235,7 +235,7 @@ func (e *Engine) imageIDs(ctx context.Context) ([]string, error) {
 
 func (e *Engine) listImages(ctx context.Context, opts image.ListOptions) (images []image.Summary, err error) {
 	err = call(ctx, e.limits.call, "list images", func(ctx context.Context) (err error) {
-		return despiteRemovals(func() error {
+		return retryOnRemoval(func() error {
 			images, err = e.api.ImageList(ctx, opts)
 			return err
 		})
@@ -247,9 +247,9 @@ func (e *Engine) listImages(ctx context.Context, opts image.ListOptions) (images
 	return images, err
 }
 
-// despiteRemovals retries a call that failed because another image was removed concurrently. With the containerd image
+// retryOnRemoval retries a call that failed because another image was removed concurrently. With the containerd image
 // store, the engine then misses manifests and layers that it has just looked up.
-func despiteRemovals(f func() error) (err error) {
+func retryOnRemoval(f func() error) (err error) {
 	for range 5 {
 		if err = f(); err == nil || !strings.Contains(err.Error(), "content digest") && !strings.Contains(err.Error(), "parent snapshot") {
 			return err

@@ -56,7 +56,7 @@ func of(id string) *fsm.Deployment {
 func (e *Engine) forget(t *testing.T, name string) {
 	t.Helper()
 	t.Cleanup(func() {
-		api, err := connectedClient(context.Background(), e.cfg.Host, usualLimits.call)
+		api, err := connectedClient(context.Background(), e.cfg.Host, defaultLimits.call)
 		if err != nil {
 			t.Error(err)
 			return

@@ -7,8 +7,8 @@ import (
 	"kontiki/inventory"
 )
 
-// mostOrders is the size limit of the cache of expected container states.
-const mostOrders = 8192
+// maxOrders is the size limit of the cache of expected container states.
+const maxOrders = 8192
 
 // ContainerOrder returns the expected state of a deployment's container. That depends on the image, so it returns
 // errs.ImageMissing if the image is absent.
@@ -34,7 +34,7 @@ func (e *Engine) ContainerOrder(ctx context.Context, d *fsm.Deployment) (invento
 	o = inventory.ContainerOrder{Name: want.name, Config: want.config.Labels[labelConfig], Image: img.ID, Listens: len(want.config.ExposedPorts) > 0}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.orders) >= mostOrders {
+	if len(e.orders) >= maxOrders {
 		clear(e.orders)
 	}
 	e.orders[d.ID] = o

@@ -8,8 +8,8 @@ import (
 	"github.com/docker/docker/api/types/container"
 )
 
-// place caches the endpoint of a server or an application.
-type place struct {
+// endpointCache caches the endpoint of a server or an application.
+type endpointCache struct {
 	url    atomic.Pointer[string]
 	stale  atomic.Bool   // the last lookup is out of date
 	turn   chan struct{} // held during a lookup; guards the fields below
@@ -18,37 +18,37 @@ type place struct {
 }
 
 // endpoint returns the URL, or "" if it is unknown.
-func (p *place) endpoint() string {
+func (p *endpointCache) endpoint() string {
 	if u := p.url.Load(); u != nil {
 		return *u
 	}
 	return ""
 }
 
-func (p *place) set(endpoint string) { p.url.Store(&endpoint) }
+func (p *endpointCache) set(endpoint string) { p.url.Store(&endpoint) }
 
 // forget clears the endpoint and forces the next lookup, regardless of the rate limit.
-func (p *place) forget() {
+func (p *endpointCache) forget() {
 	p.stale.Store(true)
 	p.set("")
 }
 
 // locate looks up the part's endpoint in the engine. It reuses a very recent result.
 func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error) {
-	place := &t.place
-	if err := acquire(ctx, place.turn); err != nil {
+	cache := &t.cached
+	if err := acquire(ctx, cache.turn); err != nil {
 		return "", err
 	}
-	defer func() { <-place.turn }()
-	if !place.stale.Swap(false) && time.Since(place.asked) < e.limits.again {
-		return place.endpoint(), place.failed
+	defer func() { <-cache.turn }()
+	if !cache.stale.Swap(false) && time.Since(cache.asked) < e.limits.again {
+		return cache.endpoint(), cache.failed
 	}
-	before := place.url.Load()
+	before := cache.url.Load()
 	found, err := e.list(ctx, p, "")
 	if ctx.Err() != nil {
 		return "", err // the client disconnected, which is not an engine failure
 	}
-	place.asked, place.failed = time.Now(), err
+	cache.asked, cache.failed = time.Now(), err
 	if err != nil {
 		return "", err
 	}
@@ -58,6 +58,6 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 			endpoint = u
 		}
 	}
-	place.url.CompareAndSwap(before, &endpoint) // the container's creator may have set a newer endpoint
-	return place.endpoint(), nil
+	cache.url.CompareAndSwap(before, &endpoint) // the container's creator may have set a newer endpoint
+	return cache.endpoint(), nil
 }

@@ -124,7 +124,7 @@ func (e *Engine) askRegistry(ctx context.Context, named engine.ImageName, shown 
 		return err
 	})
 	if err != nil {
-		return resolved{}, notToBeHad(named, err)
+		return resolved{}, registryError(named, err)
 	}
 	r := resolved{Digest: found.Descriptor.Digest}
 	for _, p := range found.Platforms {
@@ -172,7 +172,7 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 		return messages(dog.reader(r), (&pulling{say: say}).message)
 	})
 	if err != nil { // the engine may still finish the pull, so the marker is kept for a while; see settlePulls
-		return img, errors.Join(notToBeHad(named, err), intent.touch())
+		return img, errors.Join(registryError(named, err), intent.touch())
 	}
 	if err := fault.Point("docker.pull.after"); err != nil {
 		return img, err
@@ -183,18 +183,18 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 		return img, err
 	}
 	if !slices.Contains(before, img.ID) {
-		if err := e.nameImage(ctx, img.ID, e.ownTag(img.ID)); err != nil {
+		if err := e.tagImage(ctx, img.ID, e.ownTag(img.ID)); err != nil {
 			return img, err
 		}
 	}
-	if err := e.nameImage(ctx, img.ID, e.pulledTag(named)); err != nil {
+	if err := e.tagImage(ctx, img.ID, e.pulledTag(named)); err != nil {
 		return img, err
 	}
 	return img, intent.end()
 }
 
-// notToBeHad classifies a registry error: access denied, unreachable or not found.
-func notToBeHad(named engine.ImageName, err error) error {
+// registryError classifies a registry error: access denied, unreachable or not found.
+func registryError(named engine.ImageName, err error) error {
 	at := named.Registry()
 	if c := errs.CodeOf(err); c == errs.DiskFull {
 		return err

@@ -134,7 +134,7 @@ func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error 
 				return err
 			}
 			if !slices.Contains(before, img.ID) {
-				return e.nameImage(ctx, img.ID, e.ownTag(img.ID)) // its digest, once set, identifies the pull
+				return e.tagImage(ctx, img.ID, e.ownTag(img.ID)) // its digest, once set, identifies the pull
 			}
 		}
 		return nil
@@ -181,5 +181,5 @@ func (e *Engine) claimPulled(ctx context.Context, i intent, id string) error {
 	if err != nil || slices.Contains(before, id) {
 		return err
 	}
-	return e.nameImage(ctx, id, e.ownTag(id))
+	return e.tagImage(ctx, id, e.ownTag(id))
 }

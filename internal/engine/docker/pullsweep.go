@@ -92,5 +92,5 @@ func (e *Engine) removeUnused(ctx context.Context, id string, keep func(names []
 	if keep(known) || slices.ContainsFunc(img.RepoTags, func(tag string) bool { return strings.HasPrefix(tag, e.appRepository("")) }) {
 		return nil
 	}
-	return e.letGo(ctx, &fsm.Deployment{}, img)
+	return e.releaseImage(ctx, &fsm.Deployment{}, img)
 }

@@ -49,7 +49,7 @@ func (e *Engine) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 // a restarted container has a different port.
 func (e *Engine) forward(r *http.Request, p part, t *tracked, pass func(endpoint string) error) error {
 	var err error
-	known := t.place.endpoint()
+	known := t.cached.endpoint()
 	if known != "" {
 		if err = pass(known); err == nil || r.Context().Err() != nil {
 			return err

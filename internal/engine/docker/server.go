@@ -74,7 +74,7 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 	if err != nil {
 		return "", err
 	}
-	t.place.set(published(c))
+	t.cached.set(published(c))
 	return published(c), nil
 }
 
@@ -109,7 +109,7 @@ func (e *Engine) RemoveServer(ctx context.Context, project string) error {
 	if err != nil {
 		return err
 	}
-	t.place.set("")
+	t.cached.set("")
 	for _, c := range found {
 		if err := e.remove(ctx, p, c.ID, e.limits.grace); err != nil {
 			return err

@@ -69,8 +69,8 @@ func readBinary(path string) (binary, error) {
 // making is the log line for creating the server image, which takes from seconds to a minute on a slow disk.
 const making = "[1/1] create the site server image (not on this Docker engine yet)"
 
-// unsaid discards progress.
-func unsaid(string, int) {}
+// discardProgress discards progress.
+func discardProgress(string, int) {}
 
 // ensureImage ensures that the engine has this binary's image under its tag, and returns its ID. An image with
 // different content loses the tag.
@@ -94,7 +94,7 @@ func (e *Engine) ensureImage(ctx context.Context, say agent.Say) (id string, err
 	began := time.Now()
 	err = call(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, say) })
 	if err == nil {
-		err = e.dropNameless(ctx)
+		err = e.dropUntagged(ctx)
 	}
 	if err != nil {
 		return "", err
@@ -138,8 +138,8 @@ func (e *Engine) dropServerImage(ctx context.Context, id string) {
 	}
 }
 
-// dropNameless removes this binary's images that have lost their tag. Nodes that start together each create one.
-func (e *Engine) dropNameless(ctx context.Context) error {
+// dropUntagged removes this binary's images that have lost their tag. Nodes that start together each create one.
+func (e *Engine) dropUntagged(ctx context.Context) error {
 	found, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("dangling", "true"),
 		filters.Arg("label", labelBinary+"="+e.binary.digest))})
 	for _, img := range found {

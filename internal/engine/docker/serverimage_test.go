@@ -56,11 +56,11 @@ func TestImagesThatLostTheirNameGo(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	for range 2 {
-		if err := e.importImage(t.Context(), unsaid); err != nil {
+		if err := e.importImage(t.Context(), discardProgress); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := e.dropNameless(t.Context()); err != nil {
+	if err := e.dropUntagged(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if found := e.binaryImages(t); len(found) != 1 || len(found[0].RepoTags) != 1 {

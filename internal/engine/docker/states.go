@@ -40,7 +40,7 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 	if len(projects) > 1 {
 		listed = slices.DeleteFunc(listed, func(c container.Summary) bool { return !slices.Contains(projects, c.Labels[labelProject]) })
 	}
-	found, err := e.lookAll(ctx, listed)
+	found, err := e.inspectAll(ctx, listed)
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +59,8 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 	return out, nil
 }
 
-// lookAll inspects the listed containers concurrently, and omits those that have been removed since.
-func (e *Engine) lookAll(ctx context.Context, listed []container.Summary) ([]container.InspectResponse, error) {
+// inspectAll inspects the listed containers concurrently, and omits those that have been removed since.
+func (e *Engine) inspectAll(ctx context.Context, listed []container.Summary) ([]container.InspectResponse, error) {
 	found := make([]*container.InspectResponse, len(listed))
 	failed := make([]error, len(listed))
 	slots := make(chan struct{}, 8)

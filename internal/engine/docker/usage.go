@@ -58,7 +58,7 @@ func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 func (e *Engine) measure(ctx context.Context, listed container.Summary, use *engine.Use) {
 	ctx, cancel := context.WithTimeout(ctx, e.limits.stats)
 	defer cancel()
-	looked, err := e.lookAll(ctx, []container.Summary{listed})
+	looked, err := e.inspectAll(ctx, []container.Summary{listed})
 	if err != nil || len(looked) == 0 {
 		return
 	}

@@ -118,7 +118,7 @@ func (e *Engine) copyVolumes(ctx context.Context, project, what string, mounts [
 
 // withCopier creates a container for `kontiki volume-data`, calls run with its ID, and removes it.
 func (e *Engine) withCopier(ctx context.Context, project, what string, mounts []mount.Mount, run func(id string) error) error {
-	img, err := e.ensureImage(ctx, unsaid)
+	img, err := e.ensureImage(ctx, discardProgress)
 	if err != nil {
 		return err
 	}

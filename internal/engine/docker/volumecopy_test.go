@@ -114,7 +114,7 @@ func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
 	from.reads(t, d, "/data/x", "one")
 
 	// With the process that has a container copy the container goes, whatever it does. What has not been started stays, and paused applications do.
-	image, err := from.ensureImage(t.Context(), unsaid)
+	image, err := from.ensureImage(t.Context(), discardProgress)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,7 +41,7 @@ func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Re
 		return err
 	}
 	defer api.Close()
-	e := &Engine{api: api, limits: usualLimits}
+	e := &Engine{api: api, limits: defaultLimits}
 	defer func() { err = errors.Join(err, e.resume(ctx, ids...)) }()
 	for _, id := range ids {
 		err := call(context.WithoutCancel(ctx), e.limits.call, "pause container "+id, func(ctx context.Context) error { return api.ContainerPause(ctx, id) })

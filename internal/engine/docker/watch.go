@@ -14,7 +14,7 @@ import (
 
 const (
 	firstReconnect = 100 * time.Millisecond
-	mostReconnect  = 3 * time.Second
+	maxReconnect   = 3 * time.Second
 	// heartbeat is the interval for pinging the engine. The event stream of a hung engine just goes silent.
 	heartbeat = 5 * time.Second
 )
@@ -23,7 +23,7 @@ const (
 // request goes to a port that another container has taken over.
 func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
 	lost := "" // why the event stream failed
-	for pause := firstReconnect; ctx.Err() == nil; pause = min(2*pause, mostReconnect) {
+	for pause := firstReconnect; ctx.Err() == nil; pause = min(2*pause, maxReconnect) {
 		err := e.listen(ctx, func() {
 			pause = firstReconnect
 			if lost != "" {
@@ -34,7 +34,7 @@ func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
 		if ctx.Err() != nil {
 			break
 		}
-		e.forgetPlaces()
+		e.invalidateEndpoints()
 		if lost == "" {
 			lost = err.Error()
 			e.cfg.Logger.Warn("lost the Docker engine's event stream", "node", e.cfg.NodeID, "error", err)
@@ -122,7 +122,7 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	}
 	switch m.Action {
 	case events.ActionDie, events.ActionStop, events.ActionDestroy, events.ActionDisconnect:
-		e.misplace(p)
+		e.invalidateEndpoint(p)
 	}
 	return engine.Change{Project: p.project, Deployment: p.deployment, What: strings.TrimSpace(action)}, true
 }
@@ -136,20 +136,20 @@ func (e *Engine) partOf(labels map[string]string, image string) (part, bool) {
 	return p, e.owned(labels, image, p)
 }
 
-// misplace invalidates the part's cached endpoint.
-func (e *Engine) misplace(p part) {
+// invalidateEndpoint invalidates the part's cached endpoint.
+func (e *Engine) invalidateEndpoint(p part) {
 	e.mu.Lock()
 	t := e.parts[p]
 	e.mu.Unlock()
 	if t != nil {
-		t.place.forget()
+		t.cached.forget()
 	}
 }
 
-func (e *Engine) forgetPlaces() {
+func (e *Engine) invalidateEndpoints() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, t := range e.parts {
-		t.place.forget()
+		t.cached.forget()
 	}
 }

@@ -115,7 +115,7 @@ func TestWatchOfAnEngineThatRestarts(t *testing.T) {
 			return c.All && !c.Back && strings.Contains(c.What, "is unreachable")
 		})
 	})
-	if tr, err := e.tracked(application(d.Project, d.ID)); err != nil || tr.place.endpoint() != "" {
+	if tr, err := e.tracked(application(d.Project, d.ID)); err != nil || tr.cached.endpoint() != "" {
 		t.Errorf("it is still known where the container was: %v", err)
 	}
 	if found, err := e.Containers(t.Context()); err == nil {

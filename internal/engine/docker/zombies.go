@@ -157,6 +157,6 @@ func (e *Engine) removeZombieContainer(ctx context.Context, p part, id string, g
 	if err := e.remove(ctx, p, id, grace); err != nil {
 		return err
 	}
-	t.place.forget()
+	t.cached.forget()
 	return nil
 }
