@@ -39,7 +39,7 @@ func (s sites) Manifest(ctx context.Context, archive *os.File, format, root stri
 }
 
 func manifestOf(m source.Manifest) *agent.Manifest {
-	return &agent.Manifest{Encoded: m.Undated().Encode(), Files: len(m.Files), Bytes: m.Bytes(), Later: laterOf(m.Later), Rules: len(ruleFiles(m)) > 0,
+	return &agent.Manifest{Encoded: m.Undated().Encode(), Files: len(m.Files), Bytes: m.Bytes(), Requires: laterOf(m.Later), Rules: len(ruleFiles(m)) > 0,
 		Dated: func(before *os.File, made time.Time) []byte {
 			old := source.Manifest{}
 			if before != nil {
@@ -49,8 +49,8 @@ func manifestOf(m source.Manifest) *agent.Manifest {
 		}}
 }
 
-func laterOf(l source.Later) agent.Later {
-	return agent.Later{What: l.What, Level: fsm.Level(l.Level)}
+func laterOf(l source.Later) agent.RequiredLevel {
+	return agent.RequiredLevel{What: l.What, Level: fsm.Level(l.Level)}
 }
 
 // EnsureRelease implements agent.Sites.
@@ -169,7 +169,7 @@ func (s sites) Releases(ctx context.Context) (map[string][]string, error) {
 type embedded struct{ server *static.Server }
 
 // EnsureServer implements agent.SiteServers. The node itself is the server, so there is nothing to start.
-func (embedded) EnsureServer(context.Context, string, fsm.Health, agent.Say) (string, error) {
+func (embedded) EnsureServer(context.Context, string, fsm.Health, agent.ProgressFunc) (string, error) {
 	return "embedded", nil
 }
 

@@ -41,7 +41,7 @@ func (n *Node) approvedFor(project, credential string) bool {
 }
 
 // Clone implements agent.Sources.
-func (s sources) Clone(ctx context.Context, g fsm.Git, c agent.Credential, say agent.Say) (agent.Tree, error) {
+func (s sources) Clone(ctx context.Context, g fsm.Git, c agent.Credential, say agent.ProgressFunc) (agent.Tree, error) {
 	rules := s.rules()
 	tree, err := source.Clone(ctx, source.CloneRequest{URL: g.URL, Ref: cmp.Or(g.Commit, g.Ref), Submodules: g.Submodules, LFS: g.LFS,
 		Credential: source.GitCredential{Server: c.Server, Username: c.Username, Secret: c.Secret, KnownHosts: c.KnownHosts},
@@ -86,7 +86,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 		return agent.Found{}, err
 	}
 	if kind == source.KindImage {
-		found.Kind, found.Later = fsm.ArtifactImage, laterOf(survey.Later())
+		found.Kind, found.Requires = fsm.ArtifactImage, laterOf(survey.Later())
 		found.Warnings = append(s.removals(found, d), warnings(survey, nil, d)...)
 		return found, nil
 	}

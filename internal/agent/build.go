@@ -41,7 +41,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	if found.Kind == fsm.ArtifactImage && st.early() {
 		return fsm.StepReport{}, errDeferred
 	}
-	if err := st.requireLevel(found.Later); err != nil { // a retry may build on any node
+	if err := st.requireLevel(found.Requires); err != nil { // a retry may build on any node
 		return fsm.StepReport{}, err
 	}
 	report := fsm.StepReport{}
@@ -85,7 +85,7 @@ func (st *step) sealed(ctx context.Context, found Found) (*fsm.Spec, error) {
 }
 
 // requireLevel returns an error if the source uses a feature that older nodes in the cluster do not support.
-func (st *step) requireLevel(l Later) error {
+func (st *step) requireLevel(l RequiredLevel) error {
 	has := st.a.cfg.Replica.State().Level()
 	if has >= l.Level {
 		return nil

@@ -75,7 +75,7 @@ func TestACredentialThatIsForOthersNowIsNotUsed(t *testing.T) {
 func TestATreeWithLinksWaitsForTheUpgrade(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() {
-			s.disk.found = Found{Kind: fsm.ArtifactImage, Later: Later{What: "symbolic links", Level: fsm.Level3}}
+			s.disk.found = Found{Kind: fsm.ArtifactImage, Requires: RequiredLevel{What: "symbolic links", Level: fsm.Level3}}
 		})
 		from := func(n int) {
 			s.must(fsm.DeploymentCreate{ID: id(n), Project: "shop", Create: true, Spec: appSpec(), Source: ofGit()})

@@ -20,7 +20,7 @@ func (st *step) buildSite(ctx context.Context, archive *os.File, found Found, ro
 		}
 		m = &read
 	}
-	if err := st.requireLevel(m.Later); err != nil {
+	if err := st.requireLevel(m.Requires); err != nil {
 		return err
 	}
 	encoded, level := m.Encoded, st.a.cfg.Replica.State().Level()

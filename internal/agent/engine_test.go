@@ -88,7 +88,7 @@ func (d *disk) apps() Apps {
 	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1, FindVolumes: d.findVolumes}
 }
 
-func (d *disk) tell(say Say) {
+func (d *disk) tell(say ProgressFunc) {
 	d.mu.Lock()
 	told := d.told
 	d.mu.Unlock()
@@ -98,7 +98,7 @@ func (d *disk) tell(say Say) {
 }
 
 // Clone implements Sources.
-func (a apps) Clone(ctx context.Context, g fsm.Git, c Credential, say Say) (t Tree, err error) {
+func (a apps) Clone(ctx context.Context, g fsm.Git, c Credential, say ProgressFunc) (t Tree, err error) {
 	d := a.d
 	d.tell(say)
 	err = d.call(ctx, "Sources.Clone", func() {
@@ -127,7 +127,7 @@ func (a apps) Context(ctx context.Context, archive *os.File, _ string, w io.Writ
 }
 
 // Pull implements Images.
-func (d *disk) Pull(ctx context.Context, src fsm.Image, c Credential, say Say) (ref fsm.ImageRef, err error) {
+func (d *disk) Pull(ctx context.Context, src fsm.Image, c Credential, say ProgressFunc) (ref fsm.ImageRef, err error) {
 	d.tell(say)
 	failed := d.call(ctx, "Images.Pull", func() {
 		var ok bool
@@ -157,7 +157,7 @@ func (d *disk) AskRegistry(ctx context.Context, reference string, c Credential) 
 }
 
 // Build implements Images; the image is that of its source.
-func (d *disk) Build(ctx context.Context, b Build, say Say) (ref fsm.ImageRef, err error) {
+func (d *disk) Build(ctx context.Context, b Build, say ProgressFunc) (ref fsm.ImageRef, err error) {
 	d.set(func() { d.builds++; d.most = max(d.most, d.builds) })
 	defer d.set(func() { d.builds-- })
 	var text strings.Builder

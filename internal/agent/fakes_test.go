@@ -288,7 +288,7 @@ func (d *disk) Prune(ctx context.Context, project string, keep func(string) bool
 }
 
 // EnsureServer implements SiteServers.
-func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ Say) (string, error) {
+func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ ProgressFunc) (string, error) {
 	return "fake:80", d.call(ctx, "SiteServers.EnsureServer", func() { d.servers[project] = true })
 }
 

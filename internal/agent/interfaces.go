@@ -66,18 +66,18 @@ type Sites interface {
 
 // Manifest is the result of Sites.Manifest.
 type Manifest struct {
-	Encoded []byte
-	Files   int
-	Bytes   int64
-	Later   Later
-	Rules   bool // whether the site has serving rules, which apply from Level5
+	Encoded  []byte
+	Files    int
+	Bytes    int64
+	Requires RequiredLevel
+	Rules    bool // whether the site has serving rules, which apply from Level5
 	// Dated returns Encoded with modification times, the format used from Level4, for a deployment created at made.
 	// before is the manifest of the active deployment, or nil.
 	Dated func(before *os.File, made time.Time) []byte
 }
 
-// Later describes a feature of a source that older nodes cannot build or serve.
-type Later struct {
+// RequiredLevel describes a feature of a source that older nodes cannot build or serve.
+type RequiredLevel struct {
 	What  string    // user-facing name of the feature
 	Level fsm.Level // minimum cluster level, or 0 for any
 }
@@ -86,7 +86,7 @@ type Later struct {
 type SiteServers interface {
 	// EnsureServer ensures that the project's server is running and returns its local address, for display. It reports
 	// the progress of slow operations.
-	EnsureServer(ctx context.Context, project string, health fsm.Health, say Say) (endpoint string, err error)
+	EnsureServer(ctx context.Context, project string, health fsm.Health, say ProgressFunc) (endpoint string, err error)
 	// RemoveServer removes the project's server. A missing server is not an error.
 	RemoveServer(ctx context.Context, project string) error
 	// Servers returns the state of the given projects' servers, or of all servers. itself is true if there are none
@@ -144,8 +144,8 @@ type Secrets interface {
 	Credential(ctx context.Context, name string) (Credential, error)
 }
 
-// Say receives a line for the step's log and the progress in percent, or -1 if the progress is unknown.
-type Say func(line string, percent int)
+// ProgressFunc receives a line for the step's log and the progress in percent, or -1 if the progress is unknown.
+type ProgressFunc func(line string, percent int)
 
 // Tree is the result of a clone.
 type Tree struct {
@@ -162,8 +162,8 @@ type Found struct {
 	Spec *fsm.Spec
 	// SetBy records where the settings in Spec came from; nil below fsm.Level8.
 	SetBy fsm.SetBy
-	// Later applies to a tree that is built into an image. For a site, see Site.Later.
-	Later Later
+	// Requires applies to a tree that is built into an image. For a site, see Site.Requires.
+	Requires RequiredLevel
 	// Env holds the project file's variables in plain text.
 	Env map[string]string
 	// Warnings describe likely mistakes that do not stop the deployment.
@@ -175,7 +175,7 @@ type Found struct {
 // Sources fetches and reads deployment sources.
 type Sources interface {
 	// Clone fetches the tree of a commit. It may return errs.GitFailed, errs.Policy or errs.TooLarge.
-	Clone(ctx context.Context, g fsm.Git, c Credential, say Say) (Tree, error)
+	Clone(ctx context.Context, g fsm.Git, c Credential, say ProgressFunc) (Tree, error)
 	// Inspect determines what a source archive builds: an image if it has a Dockerfile, a site if it has index.html or
 	// an output directory. Otherwise it returns errs.NoIndex with the names that it searched for.
 	Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (Found, error)
@@ -202,13 +202,13 @@ type Build struct {
 // Images manages the images of this node's engine. Without an engine, every method returns errs.NoEngine.
 type Images interface {
 	// Pull pulls the image according to its pull policy. It returns errs.ImageMissing if the image is unavailable.
-	Pull(ctx context.Context, src fsm.Image, c Credential, say Say) (fsm.ImageRef, error)
+	Pull(ctx context.Context, src fsm.Image, c Credential, say ProgressFunc) (fsm.ImageRef, error)
 	// AskRegistry checks that the registry has the image, without pulling it, and returns the same errors as Pull.
 	// platforms lists the platforms that it is available for, and is empty if they are unknown.
 	AskRegistry(ctx context.Context, reference string, c Credential) (platforms []string, err error)
 	// Build builds the image unless it is already built. It returns errs.BuildFailed if the build fails, and cleans up
 	// after a failed or canceled build.
-	Build(ctx context.Context, b Build, say Say) (fsm.ImageRef, error)
+	Build(ctx context.Context, b Build, say ProgressFunc) (fsm.ImageRef, error)
 	// Has reports whether the engine has the image under any name.
 	Has(ctx context.Context, img fsm.ImageRef) (bool, error)
 	// Provenance reports how the image got onto the engine. It returns errs.ImageMissing if the image is absent.

@@ -28,7 +28,7 @@ func (n NoEngine) err() error {
 }
 
 // Pull implements Images.
-func (n NoEngine) Pull(context.Context, fsm.Image, Credential, Say) (fsm.ImageRef, error) {
+func (n NoEngine) Pull(context.Context, fsm.Image, Credential, ProgressFunc) (fsm.ImageRef, error) {
 	return fsm.ImageRef{}, n.err()
 }
 
@@ -38,7 +38,7 @@ func (n NoEngine) AskRegistry(context.Context, string, Credential) ([]string, er
 }
 
 // Build implements Images.
-func (n NoEngine) Build(context.Context, Build, Say) (fsm.ImageRef, error) {
+func (n NoEngine) Build(context.Context, Build, ProgressFunc) (fsm.ImageRef, error) {
 	return fsm.ImageRef{}, n.err()
 }
 

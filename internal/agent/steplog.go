@@ -42,7 +42,7 @@ func openStepLog(logs Logs, key fsm.StepKey, logger *slog.Logger) *stepLog {
 	return &stepLog{w: w, logger: logger}
 }
 
-// say implements Say for this log. An empty line only updates the progress.
+// say implements ProgressFunc for this log. An empty line only updates the progress.
 func (l *stepLog) say(line string, percent int) {
 	if percent >= 0 {
 		l.percent.Store(int32(min(percent, 100)))

@@ -41,7 +41,7 @@ func (p *planner) planEngines(r *removals) {
 		}
 		for _, i := range d.Instances {
 			n := p.node(i.Node)
-			if n == nil || n.Engine != fsm.EngineEmbedded || !p.ready(n.ID) || bound(d, n) || p.mending(n.ID, d.ID) || !p.servedBeside(d, n.ID) {
+			if n == nil || n.Engine != fsm.EngineEmbedded || !p.ready(n.ID) || bound(d, n) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 				continue
 			}
 			r.add(n.ID, fsm.RepairOrder{Repair: fsm.RepairCleanup, Node: n.ID, Project: d.Project, Deployment: d.ID,
@@ -125,7 +125,7 @@ func (p *planner) replicas(d *fsm.Deployment) int {
 // move retires the deployment from a draining node once all possible replacements are serving. An instance with volumes
 // stays.
 func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
-	if bound(d, n) || p.displaced(d.Project) || p.mending(n.ID, d.ID) || !p.servedBeside(d, n.ID) {
+	if bound(d, n) || p.displaced(d.Project) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 		return
 	}
 	if p.replicas(d) >= want || len(p.placing(d)) == 0 && len(p.free(d)) == 0 {
@@ -133,13 +133,13 @@ func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
 	}
 }
 
-// servedBeside reports whether another schedulable node serves the deployment. It ignores nodes that are repairing the
+// servedElsewhere reports whether another schedulable node serves the deployment. It ignores nodes that are repairing the
 // deployment, and nodes that have not reported since they reconnected, which may have nothing running.
-func (p *planner) servedBeside(d *fsm.Deployment, node string) bool {
+func (p *planner) servedElsewhere(d *fsm.Deployment, node string) bool {
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n, was := p.node(i.Node), p.s.Node(i.Node)
 		asked := was != nil && was.State == fsm.NodeReady && p.o.Whole[i.Node] != nil
-		return i.Node != node && n != nil && n.TakesWork() && asked && !p.mending(i.Node, d.ID)
+		return i.Node != node && n != nil && n.TakesWork() && asked && !p.repairing(i.Node, d.ID)
 	})
 }
 
@@ -183,21 +183,21 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 		if !p.keeps(d, n) {
 			continue
 		}
-		if !n.TakesWork() || !p.o.Whole[n.ID][d.ID] || p.mending(n.ID, d.ID) {
+		if !n.TakesWork() || !p.o.Whole[n.ID][d.ID] || p.repairing(n.ID, d.ID) {
 			return
 		}
 		all = append(all, i)
 	}
 	for range surplus {
-		i := p.least(all, d.HasVolumes())
+		i := p.bestToRetire(all, d.HasVolumes())
 		p.serving()[all[i].Node]--
 		p.retire(d, all[i].Node, "more replicas than desired", r)
 		all = slices.Delete(all, i, i+1)
 	}
 }
 
-// least returns the index of the best instance to retire.
-func (p *planner) least(all []fsm.Instance, volumes bool) int {
+// bestToRetire returns the index of the best instance to retire.
+func (p *planner) bestToRetire(all []fsm.Instance, volumes bool) int {
 	load, most, last, lowest := p.serving(), 0, 0, 0
 	for i, x := range all {
 		if load[x.Node] > load[all[most].Node] {

@@ -14,10 +14,10 @@ import (
 // fits reports whether the node can run the deployment.
 func fits(d *fsm.Deployment, n *fsm.Node) bool { return n.Runs(d) }
 
-// hopeless returns why a queued deployment can never run, or nil if it can. Either its volumes are unavailable, or it
+// unschedulable returns why a queued deployment can never run, or nil if it can. Either its volumes are unavailable, or it
 // is an image and no node has a Docker engine for its platform. A node's engine is unknown until the node has started.
-func (p *planner) hopeless(d *fsm.Deployment) *fsm.Failure {
-	if failure := p.bereft(d); failure != nil {
+func (p *planner) unschedulable(d *fsm.Deployment) *fsm.Failure {
+	if failure := p.volumesUnavailable(d); failure != nil {
 		return failure
 	}
 	if !d.IsImage() || slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool { return n.Engine == "" || fits(d, n) }) {

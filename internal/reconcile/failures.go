@@ -15,8 +15,8 @@ const (
 	longestPause = 5 * time.Minute
 	// healthyFor is the minimum time that a part must stay healthy to reset its repair backoff.
 	healthyFor = 30 * time.Second
-	// manyFailures is the number of recent failures that makes a crash loop.
-	manyFailures = 5
+	// crashLoopFailures is the number of recent failures that makes a crash loop.
+	crashLoopFailures = 5
 )
 
 // pause returns the delay before the next repair, based on the number of consecutive failures.

@@ -137,7 +137,7 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 	n := p.node(x.Node)
 	if n != nil && bound(d, n) {
 		if words, status := p.trouble(n); words != "" { // no other node can take over
-			x.Status, x.Reason = status, fmt.Sprintf("node %s has the volumes and %s: %s", x.Node, words, waysOut(x.Node))
+			x.Status, x.Reason = status, fmt.Sprintf("node %s has the volumes and %s: %s", x.Node, words, recoveryHint(x.Node))
 			return
 		}
 	}
@@ -166,7 +166,7 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 	case x.Status == "":
 		x.Status, x.Reason = fsm.HealthUnknown, "not checked yet"
 	}
-	if failures >= manyFailures && x.Status != fsm.HealthUnknown && h != nil {
+	if failures >= crashLoopFailures && x.Status != fsm.HealthUnknown && h != nil {
 		x.Status, x.Reason = crashLoop(x.Condition, h.Container)
 	}
 }

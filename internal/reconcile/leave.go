@@ -15,16 +15,16 @@ const leaveTime = 7 * time.Second
 // planLeaving completes the removal of leaving nodes that are no longer needed.
 func (p *planner) planLeaving() {
 	for _, n := range p.nodes {
-		if n.State == fsm.NodeLeaving && p.dispensable(n) {
+		if n.State == fsm.NodeLeaving && p.canLeave(n) {
 			p.emit(fsm.NodeLeft{ID: n.ID})
 		}
 	}
 }
 
-// dispensable reports whether a leaving node can be removed: it has no sole replica or blob copy, its traffic has
+// canLeave reports whether a leaving node can be removed: it has no sole replica or blob copy, its traffic has
 // moved, and it is no longer a voter (a cluster of two would otherwise lose the quorum that it needs to demote it).
 // Waiting is pointless if the node is unreachable, or if no other node is ready to take over.
-func (p *planner) dispensable(n *fsm.Node) bool {
+func (p *planner) canLeave(n *fsm.Node) bool {
 	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
 		return true
 	}

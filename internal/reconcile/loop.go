@@ -55,10 +55,10 @@ type Loop struct {
 	cfg     Config
 	watch   Watch
 	windows windows
-	survey  survey
+	poller  poller
 	heard   map[string]inventory.Report // for the next pass
 	rounds
-	looks
+	pollSchedule
 	account account
 	asks    chan *ask
 	done    chan struct{}
@@ -78,7 +78,7 @@ func NewLoop(cfg Config) *Loop {
 	if cfg.Tick == 0 {
 		cfg.Tick = 200 * time.Millisecond
 	}
-	return &Loop{cfg: cfg, survey: newSurvey(&cfg), heard: map[string]inventory.Report{}, asks: make(chan *ask), done: make(chan struct{})}
+	return &Loop{cfg: cfg, poller: newPoller(&cfg), heard: map[string]inventory.Report{}, asks: make(chan *ask), done: make(chan struct{})}
 }
 
 // Run runs a pass after every state change and on every tick, until ctx is done. If a command was not committed it
@@ -87,11 +87,11 @@ func (l *Loop) Run(ctx context.Context) {
 	defer close(l.done)
 	tick := time.NewTicker(l.cfg.Tick)
 	defer tick.Stop()
-	defer l.survey.wg.Wait()
+	defer l.poller.wg.Wait()
 	l.watch.inherit(l.cfg.Replica.State(), time.Now())
 	l.deep = time.Now()
 	for ctx.Err() == nil {
-		changed, answers := l.cfg.Replica.Changed(), l.survey.answers
+		changed, answers := l.cfg.Replica.Changed(), l.poller.answers
 		if !l.Pass(ctx) {
 			changed, answers = nil, nil
 		}
@@ -112,7 +112,7 @@ func (l *Loop) Run(ctx context.Context) {
 // answered processes a node's response and any others that are already waiting.
 func (l *Loop) answered(ctx context.Context, a answer) {
 	for {
-		l.survey.ended(ctx, a)
+		l.poller.ended(ctx, a)
 		if a.err == nil {
 			l.hear(a.node, a.report, a.asked)
 			a.report = l.watch.withRestarts(a.node, a.report)
@@ -122,7 +122,7 @@ func (l *Loop) answered(ctx context.Context, a answer) {
 		}
 		l.account.answered(a)
 		select {
-		case a = <-l.survey.answers:
+		case a = <-l.poller.answers:
 		default:
 			return
 		}
@@ -135,7 +135,7 @@ func (l *Loop) hear(node string, r inventory.Report, asked time.Time) {
 		l.engine(node, r.Engine, time.Now())
 	}
 	r = l.watch.answered(node, r, asked, time.Now())
-	l.lookForRest(l.cfg.Replica.State(), node, r, time.Now())
+	l.pollOmitted(l.cfg.Replica.State(), node, r, time.Now())
 	if before, ok := l.heard[node]; ok {
 		newer := map[string]bool{}
 		for i := range r.Holdings {
@@ -158,14 +158,14 @@ func (l *Loop) Pass(ctx context.Context) bool {
 	if everything {
 		l.watch.forget(s)
 		l.prune(s)
-		l.account.began(began, l.survey.begin(ctx, s))
+		l.account.began(began, l.poller.begin(ctx, s))
 	}
-	l.askAround(ctx, s, began)
+	l.pollDue(ctx, s, began)
 	o.Failing = l.windows.failing(s, began, o.Inventories)
 	o.InWindow = l.windows.open()
 	bodies := l.debounce(s, Plan(s, o), began)
 	ok := l.commit(ctx, bodies)
-	l.lookAgain(s, o, began)
+	l.pollUnhealthy(s, o, began)
 	l.heard = map[string]inventory.Report{}
 	took := time.Since(began)
 	l.account.passed(o)
@@ -194,17 +194,17 @@ func (l *Loop) known(w *Watch, s *fsm.State, now time.Time) Observation {
 	return o
 }
 
-// askAround sends the polls that are due outside a full pass: those for single projects, and the periodic deep
+// pollDue sends the polls that are due outside a full pass: those for single projects, and the periodic deep
 // verification.
-func (l *Loop) askAround(ctx context.Context, s *fsm.State, now time.Time) {
+func (l *Loop) pollDue(ctx context.Context, s *fsm.State, now time.Time) {
 	for _, d := range l.windows.due(s, now) {
 		for _, i := range d.Instances {
 			l.look(i.Node, d.Project, now)
 		}
 	}
-	l.askSick(ctx, s, now)
-	for node, projects := range l.dueLooks(s, now) {
-		if len(projects) > 0 && l.survey.ask(ctx, node, laneLook, inventory.Query{Projects: projects}) {
+	l.pollFailingEngines(ctx, s, now)
+	for node, projects := range l.duePolls(s, now) {
+		if len(projects) > 0 && l.poller.ask(ctx, node, laneLook, inventory.Query{Projects: projects}) {
 			l.looked(node, projects)
 		}
 	}
@@ -214,7 +214,7 @@ func (l *Loop) askAround(ctx context.Context, s *fsm.State, now time.Time) {
 	l.deep = now
 	for n := range s.Nodes() {
 		if n.State == fsm.NodeReady {
-			l.survey.ask(ctx, n.ID, laneDeep, inventory.Query{Deep: true})
+			l.poller.ask(ctx, n.ID, laneDeep, inventory.Query{Deep: true})
 		}
 	}
 }
@@ -236,8 +236,8 @@ func (l *Loop) scope(s *fsm.State, now time.Time) (scope map[string]bool, everyt
 	for d := range s.DeploymentsSince(l.seen) {
 		l.windows.note(s, d, now, first)
 		l.seen = d.ModifyIndex
-		l.lookAfter(d, now)
-		l.lookAtEngines(d, now)
+		l.pollChanged(d, now)
+		l.pollEngines(d, now)
 		scope[d.Project] = true
 	}
 	l.dueNotes(scope, now)

@@ -8,11 +8,11 @@ import (
 	"kontiki/fsm"
 )
 
-// justBack is how long a recovered engine may be too slow for work, because it is starting all its containers.
-const justBack = time.Minute
+// engineWarmUp is how long a recovered engine may be too slow for work, because it is starting all its containers.
+const engineWarmUp = time.Minute
 
-// goingDown is how long an engine that is shutting down may fail some calls while it still responds to others.
-const goingDown = 3 * time.Second
+// engineShutdown is how long an engine that is shutting down may fail some calls while it still responds to others.
+const engineShutdown = 3 * time.Second
 
 // Outage records the attempts that a step lost to an engine outage.
 type Outage struct {
@@ -31,8 +31,8 @@ func ofEngine(step *fsm.Step) bool {
 	return step.Failure != nil && (step.Failure.Code == errs.DockerTimeout || step.Failure.Code == errs.DockerError)
 }
 
-// failedForNow reports whether the step failed with a transient error and is waiting for a retry.
-func failedForNow(step *fsm.Step) bool {
+// awaitsRetry reports whether the step failed with a transient error and is waiting for a retry.
+func awaitsRetry(step *fsm.Step) bool {
 	return step.State == fsm.StepFailed && step.Failure != nil && step.Failure.Transient
 }
 
@@ -41,11 +41,11 @@ func failedForNow(step *fsm.Step) bool {
 // history, so it restarts the attempt count of a step whose last failure was an engine error.
 func (w *Watch) outage(d *fsm.Deployment, step *fsm.Step, failed, now time.Time, limit time.Duration) Outage {
 	x, h := w.outages[stepOf(d, step)], w.hosts[step.Node]
-	x.Unclear = failedForNow(step) && ofEngine(step) && h.asked.Before(failed.Add(goingDown)) && now.Sub(failed) < surveyLimit
+	x.Unclear = awaitsRetry(step) && ofEngine(step) && h.asked.Before(failed.Add(engineShutdown)) && now.Sub(failed) < pollTimeout
 	if w.outages == nil && ofEngine(step) {
 		x.Lost, x.since = step.Attempt-1, now
 	}
-	if x.Lost == step.Attempt || !failedForNow(step) || !h.unsteady(now) {
+	if x.Lost == step.Attempt || !awaitsRetry(step) || !h.unsteady(now) {
 		return x
 	}
 	if x.since.IsZero() {
@@ -59,18 +59,18 @@ func (w *Watch) outage(d *fsm.Deployment, step *fsm.Step, failed, now time.Time,
 
 // unsteady reports whether the engine is down or has just recovered.
 func (h Host) unsteady(now time.Time) bool {
-	return h.Engine != "" || !h.back.IsZero() && now.Sub(h.back) < justBack
+	return h.Engine != "" || !h.back.IsZero() && now.Sub(h.back) < engineWarmUp
 }
 
-// lookAtEngines schedules a poll of the nodes where an attempt failed, because the next action depends on whether their
+// pollEngines schedules a poll of the nodes where an attempt failed, because the next action depends on whether their
 // engine is down.
-func (l *looks) lookAtEngines(d *fsm.Deployment, now time.Time) {
+func (l *pollSchedule) pollEngines(d *fsm.Deployment, now time.Time) {
 	if d.Status != fsm.StatusRunning {
 		return
 	}
 	for i := range d.Steps {
-		if s := &d.Steps[i]; s.Phase == d.Phase && failedForNow(s) {
-			l.look(s.Node, d.Project, now.Add(goingDown))
+		if s := &d.Steps[i]; s.Phase == d.Phase && awaitsRetry(s) {
+			l.look(s.Node, d.Project, now.Add(engineShutdown))
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (p *planner) follows(d *fsm.Deployment, step *fsm.Step) string {
 
 // waitsForEngine reports whether the step failed and its node's engine is down, so that a retry would fail too.
 func (p *planner) waitsForEngine(step *fsm.Step) bool {
-	return failedForNow(step) && p.o.Hosts[step.Node].Engine != ""
+	return awaitsRetry(step) && p.o.Hosts[step.Node].Engine != ""
 }
 
 // able reports whether a node can continue with the current phase: it is reachable and is not waiting for an engine

@@ -33,18 +33,18 @@ func plan(s *fsm.State, o Observation) *planner {
 	p.planDrains(r)
 	p.planEngines(r)
 	p.planBalance(r)
-	if o.Scope == nil || p.toldOfZombies() {
-		r.strangers = true
+	if o.Scope == nil || p.orphansReported() {
+		r.complete = true
 		p.planRetention(r)
 		p.planBlobs(r)
-		p.planZombies(r)
+		p.planOrphans(r)
 	}
 	r.flush()
 	return p
 }
 
-// toldOfZombies reports whether any new report lists an orphan.
-func (p *planner) toldOfZombies() bool {
+// orphansReported reports whether any new report lists an orphan.
+func (p *planner) orphansReported() bool {
 	for _, r := range p.o.Inventories {
 		if len(r.Zombies) > 0 {
 			return true
@@ -74,8 +74,8 @@ type planner struct {
 	nodes    []*fsm.Node
 	load     map[string]int // builds per node, including those that this plan starts
 	index
-	out    []fsm.Body
-	braked []fsm.RepairOrder // removals that wait for an operator
+	out      []fsm.Body
+	heldBack []fsm.RepairOrder // removals that wait for an operator
 }
 
 func (p *planner) emit(b fsm.Body) { p.out = append(p.out, b) }
@@ -134,7 +134,7 @@ func (p *planner) ready(id string) bool {
 // planRunning checks every running deployment for missing content, lost nodes, and failed or stuck steps.
 func (p *planner) planRunning() {
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
-		if failure := p.lacking(d); failure != nil {
+		if failure := p.missingContent(d); failure != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 			continue
 		}
@@ -182,7 +182,7 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 	if len(targets) == 0 {
 		targets = p.pickTargets(d)
 	}
-	if failure := p.bereft(d); failure != nil && len(targets) == 0 {
+	if failure := p.volumesUnavailable(d); failure != nil && len(targets) == 0 {
 		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 		return true
 	}

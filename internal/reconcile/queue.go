@@ -10,7 +10,7 @@ import (
 // startQueued starts queued deployments, round-robin by project, within each builder's build limit.
 func (p *planner) startQueued() {
 	for _, d := range p.turns() {
-		if failure := p.hopeless(d); failure != nil {
+		if failure := p.unschedulable(d); failure != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 			continue
 		}

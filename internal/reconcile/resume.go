@@ -7,20 +7,20 @@ import (
 	"kontiki/fsm"
 )
 
-// lacking returns a failure if no node has the source or artifact that a running deployment needs. If a node might
+// missingContent returns a failure if no node has the source or artifact that a running deployment needs. If a node might
 // still have it, the deployment's own steps find out and report the result.
-func (p *planner) lacking(d *fsm.Deployment) *fsm.Failure {
+func (p *planner) missingContent(d *fsm.Deployment) *fsm.Failure {
 	what, gone := "", ""
 	switch a := d.Artifact; {
 	case d.RoleIn(d.Phase) == fsm.RoleBuilder:
-		what, gone = "source", p.nowhere(d.Source.Digest)
+		what, gone = "source", p.missingBlob(d.Source.Digest)
 	case a == nil:
 	case a.Kind != fsm.ArtifactImage:
-		if what, gone = "artifact", p.nowhere(a.Content); gone == "" {
-			gone = p.nowhere(a.Manifest)
+		if what, gone = "artifact", p.missingBlob(a.Content); gone == "" {
+			gone = p.missingBlob(a.Manifest)
 		}
 	case a.Image != nil && a.Image.Reference == "": // no registry has it
-		what, gone = "image", p.nowhere(a.Content)
+		what, gone = "image", p.missingBlob(a.Content)
 	}
 	if gone == "" {
 		return nil
@@ -29,8 +29,8 @@ func (p *planner) lacking(d *fsm.Deployment) *fsm.Failure {
 		Hint: "deploy it again"}
 }
 
-// nowhere returns the digest if no node has the blob, and "" otherwise.
-func (p *planner) nowhere(digest string) string {
+// missingBlob returns the digest if no node has the blob, and "" otherwise.
+func (p *planner) missingBlob(digest string) string {
 	if digest == "" {
 		return ""
 	}

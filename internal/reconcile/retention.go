@@ -73,7 +73,7 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 		case d.Status != fsm.StatusSuperseded && d.Status != fsm.StatusActive:
 			continue
 		}
-		if *counter++; *counter > p.settings.Keep && !p.spared(project, d) {
+		if *counter++; *counter > p.settings.Keep && !p.exempt(project, d) {
 			out = append(out, fsm.DeploymentCollect{ID: d.ID, Reason: fmt.Sprintf("retention keeps only the newest %d %s", p.settings.Keep, what)})
 		}
 	}
@@ -81,8 +81,8 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 	return out
 }
 
-// spared reports whether a deployment is kept regardless of its age.
-func (p *planner) spared(project *fsm.Project, d *fsm.Deployment) bool {
+// exempt reports whether a deployment is kept regardless of its age.
+func (p *planner) exempt(project *fsm.Project, d *fsm.Deployment) bool {
 	if d.ID == project.Active || p.rollbacks()[d.ID] {
 		return true
 	}

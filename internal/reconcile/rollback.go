@@ -29,9 +29,9 @@ type windows struct {
 
 // window is the rollback window of one deployment.
 type window struct {
-	since     time.Time   // when this leader saw the deployment become active
-	over      bool        // the window is closed, and stays closed
-	unhealthy row[string] // consecutive unhealthy reports, by node
+	since     time.Time      // when this leader saw the deployment become active
+	over      bool           // the window is closed, and stays closed
+	unhealthy streak[string] // consecutive unhealthy reports, by node
 	told      map[string]time.Time
 }
 
@@ -129,7 +129,7 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 func (p *planner) planRollbacks() {
 	for _, id := range slices.Sorted(maps.Keys(p.o.Failing)) {
 		d := p.s.Deployment(id)
-		target := p.wayBack(d)
+		target := p.rollbackTarget(d)
 		if target == nil {
 			continue
 		}
@@ -138,9 +138,9 @@ func (p *planner) planRollbacks() {
 	}
 }
 
-// wayBack returns the target for an automatic rollback of the deployment, or nil. A rollback is never rolled back,
+// rollbackTarget returns the target for an automatic rollback of the deployment, or nil. A rollback is never rolled back,
 // because that would return to the deployment that failed. Nor is a deployment that a newer one is about to replace.
-func (p *planner) wayBack(d *fsm.Deployment) *fsm.Deployment {
+func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
 	if d == nil || d.Status != fsm.StatusActive || p.isRollback(d) || p.hasNewer(d) {
 		return nil
 	}

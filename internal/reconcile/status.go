@@ -50,7 +50,7 @@ type account struct {
 func (a *account) began(at time.Time, nodes []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.open) > 0 && at.Sub(a.start) < surveyLimit {
+	if len(a.open) > 0 && at.Sub(a.start) < pollTimeout {
 		for _, n := range nodes { // the previous round continues and includes any new nodes
 			a.open[n] = true
 		}
@@ -191,7 +191,7 @@ func (l *Loop) told(ctx context.Context, a *ask) reply {
 		o := l.known(w, s, now)
 		o.Inventories, o.InWindow = a.reports, l.windows.open()
 		p := plan(s, o)
-		return reply{p.out, p.braked}
+		return reply{p.out, p.heldBack}
 	}
 	for node, r := range a.reports {
 		l.hear(node, r, a.at)
@@ -201,7 +201,7 @@ func (l *Loop) told(ctx context.Context, a *ask) reply {
 	p := plan(s, o)
 	bodies := l.debounce(s, p.out, now)
 	l.commit(ctx, bodies)
-	l.lookAgain(s, o, now)
+	l.pollUnhealthy(s, o, now)
 	l.heard = map[string]inventory.Report{}
-	return reply{bodies, p.braked}
+	return reply{bodies, p.heldBack}
 }

@@ -27,17 +27,17 @@ func (p *planner) trouble(n *fsm.Node) (string, fsm.HealthStatus) {
 	return "", ""
 }
 
-// waysOut returns the hint for a deployment whose volumes are on an unavailable node.
-func waysOut(node string) string {
+// recoveryHint returns the hint for a deployment whose volumes are on an unavailable node.
+func recoveryHint(node string) string {
 	return "bring the node back, or remove it and restore its volumes on another node: kontiki peers remove " + node
 }
 
-// bereft returns a failure if the deployment's existing volumes are unavailable, and nil if they are available or may
+// volumesUnavailable returns a failure if the deployment's existing volumes are unavailable, and nil if they are available or may
 // be soon.
-func (p *planner) bereft(d *fsm.Deployment) *fsm.Failure {
+func (p *planner) volumesUnavailable(d *fsm.Deployment) *fsm.Failure {
 	var first *fsm.Failure
 	for _, id := range p.s.VolumeNodes(d) {
-		n, hint := p.node(id), waysOut(id)
+		n, hint := p.node(id), recoveryHint(id)
 		words, _ := p.trouble(n)
 		if words == "" && n.Drain != "" {
 			words, hint = "is drained", "resume scheduling on the node: kontiki node undrain "+id

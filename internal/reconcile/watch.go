@@ -218,11 +218,11 @@ func (w *Watch) inheritInstance(id InstanceID, i fsm.Instance, now time.Time) {
 	}
 	f := w.of(id)
 	for _, p := range f.parts {
-		if p.Count >= manyFailures {
+		if p.Count >= crashLoopFailures {
 			return
 		}
 	}
-	f.failed(fsm.ObjectContainer, 0, now).Count = manyFailures
+	f.failed(fsm.ObjectContainer, 0, now).Count = crashLoopFailures
 }
 
 // ordered records a committed repair.

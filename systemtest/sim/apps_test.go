@@ -20,7 +20,7 @@ type uploads struct{ d *disk }
 var errNoSuchSource = errors.New("the simulation deploys uploads only")
 
 // Clone implements agent.Sources.
-func (uploads) Clone(context.Context, fsm.Git, agent.Credential, agent.Say) (agent.Tree, error) {
+func (uploads) Clone(context.Context, fsm.Git, agent.Credential, agent.ProgressFunc) (agent.Tree, error) {
 	return agent.Tree{}, errNoSuchSource
 }
 

@@ -166,7 +166,7 @@ func (d *disk) Prune(ctx context.Context, project string, keep func(string) bool
 }
 
 // EnsureServer implements agent.SiteServers.
-func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ agent.Say) (string, error) {
+func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ agent.ProgressFunc) (string, error) {
 	return "sim", d.do(ctx, func() error { d.servers[project] = true; return nil })
 }
 

@@ -34,7 +34,7 @@ const (
 // Build builds the image with the engine's BuildKit, unless it is already built, and reports output and progress to
 // say. A failed build is errs.BuildFailed, and an unavailable base image is errs.ImageMissing. Canceling ctx stops the
 // build, which leaves only cache entries behind.
-func (e *Engine) Build(ctx context.Context, b agent.Build, say agent.Say) (fsm.ImageRef, error) {
+func (e *Engine) Build(ctx context.Context, b agent.Build, say agent.ProgressFunc) (fsm.ImageRef, error) {
 	p := part{role: roleBuild, project: b.Project}
 	t, err := e.hold(ctx, p)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 // Pull pulls the image according to its pull policy and reports progress to say. It resolves a tag to a digest and
 // pulls by that, so that the machine's own tags do not change. An unavailable image is errs.ImageMissing, which wraps
 // errs.Unavailable if the registry is unreachable and a retry may help.
-func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential, say agent.Say) (fsm.ImageRef, error) {
+func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential, say agent.ProgressFunc) (fsm.ImageRef, error) {
 	if engine.IsImageID(src.Reference) {
 		return e.FindImage(ctx, src.Reference)
 	}

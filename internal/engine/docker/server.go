@@ -41,7 +41,7 @@ const (
 
 // EnsureServer ensures that the project's server is running, waits until it responds and returns its local URL; see
 // run.
-func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.Health, say agent.Say) (string, error) {
+func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.Health, say agent.ProgressFunc) (string, error) {
 	t, err := e.hold(ctx, server(project))
 	if err != nil {
 		return "", err

@@ -74,7 +74,7 @@ func discardProgress(string, int) {}
 
 // ensureImage ensures that the engine has this binary's image under its tag, and returns its ID. An image with
 // different content loses the tag.
-func (e *Engine) ensureImage(ctx context.Context, say agent.Say) (id string, err error) {
+func (e *Engine) ensureImage(ctx context.Context, say agent.ProgressFunc) (id string, err error) {
 	if e.making.Load() {
 		say(making, -1) // another project is creating it
 	}
@@ -149,7 +149,7 @@ func (e *Engine) dropUntagged(ctx context.Context) error {
 }
 
 // importImage imports a file system that contains only the binary, and reports the progress.
-func (e *Engine) importImage(ctx context.Context, say agent.Say) error {
+func (e *Engine) importImage(ctx context.Context, say agent.ProgressFunc) error {
 	r, w := io.Pipe()
 	packed := make(chan struct{})
 	go func() {
@@ -168,7 +168,7 @@ func (e *Engine) importImage(ctx context.Context, say agent.Say) error {
 }
 
 // pack writes a tar archive with the file as /kontiki.
-func pack(w io.Writer, path string, say agent.Say) error {
+func pack(w io.Writer, path string, say agent.ProgressFunc) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("open the server's binary: %w", err)
@@ -192,7 +192,7 @@ func pack(w io.Writer, path string, say agent.Say) error {
 type told struct {
 	r          io.Reader
 	read, size int64
-	say        agent.Say
+	say        agent.ProgressFunc
 }
 
 func (t *told) Read(b []byte) (int, error) {

@@ -31,7 +31,7 @@ func TestAPreviewThatANodeLeavesOutIsAskedForAgain(t *testing.T) {
 		l := NewLoop(Config{})
 		for _, projects := range [][]string{nil, {"blog"}} {
 			l.at = nil
-			l.lookForRest(w.f.State(), "n1", inventory.Report{Projects: projects}, time.Now())
+			l.pollOmitted(w.f.State(), "n1", inventory.Report{Projects: projects}, time.Now())
 			if len(l.at["n1"]) != 1 || l.at["n1"]["blog"].IsZero() {
 				t.Errorf("asked for %v, it is asked for %v again", projects, l.at)
 			}

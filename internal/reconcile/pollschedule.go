@@ -14,28 +14,28 @@ import (
 // log.
 const notePause = time.Second
 
-// longestLook is the maximum polling interval for an instance that stays unhealthy. longestSick is the maximum for a
+// maxPollInterval is the maximum polling interval for an instance that stays unhealthy. maxEnginePollInterval is the maximum for a
 // node whose engine is down, which gets no new work in the meantime.
 const (
-	longestLook = 30 * time.Second
-	longestSick = 8 * time.Second
+	maxPollInterval       = 30 * time.Second
+	maxEnginePollInterval = 8 * time.Second
 )
 
-// looks schedules polls of nodes and tracks delayed health updates. The zero value is ready to use. Only the loop's
+// pollSchedule schedules polls of nodes and tracks delayed health updates. The zero value is ready to use. Only the loop's
 // goroutine may use it.
-type looks struct {
+type pollSchedule struct {
 	at        map[string]map[string]time.Time // node → project, or "" for all → when
 	notes     map[string]time.Time            // deployment → time of its last health update
 	again     map[string]time.Time            // project → when its delayed health update is due
-	unhealthy row[InstanceID]                 // consecutive unhealthy polls
+	unhealthy streak[InstanceID]              // consecutive unhealthy polls
 	own       map[string]uint64               // deployment → log index of its last health update
-	sick      row[string]                     // consecutive reports of a failing engine, by node
+	sick      streak[string]                  // consecutive reports of a failing engine, by node
 	heal      map[string]time.Time            // node with a failing engine → time of its next full poll
 }
 
 // engine records the engine status that a node reported. A failing engine blocks new work on the node, so the node is
 // polled again soon, with exponential backoff.
-func (l *looks) engine(node, failing string, now time.Time) {
+func (l *pollSchedule) engine(node, failing string, now time.Time) {
 	if failing == "" {
 		delete(l.sick, node)
 		delete(l.heal, node)
@@ -45,25 +45,25 @@ func (l *looks) engine(node, failing string, now time.Time) {
 		l.heal = map[string]time.Time{}
 	}
 	if _, waits := l.heal[node]; !waits {
-		l.heal[node] = now.Add(backoff.Doubled(firstPause, l.sick.bad(node), longestSick))
+		l.heal[node] = now.Add(backoff.Doubled(firstPause, l.sick.bad(node), maxEnginePollInterval))
 	}
 }
 
-// askSick polls the nodes with failing engines to see whether they have recovered.
-func (l *Loop) askSick(ctx context.Context, s *fsm.State, now time.Time) {
+// pollFailingEngines polls the nodes with failing engines to see whether they have recovered.
+func (l *Loop) pollFailingEngines(ctx context.Context, s *fsm.State, now time.Time) {
 	for node, at := range l.heal {
 		n := s.Node(node)
 		switch {
 		case n == nil || n.State != fsm.NodeReady: // it gets a full poll when it reconnects
 			l.engine(node, "", now)
-		case !at.After(now) && l.survey.ask(ctx, node, laneAgain, inventory.Query{}):
+		case !at.After(now) && l.poller.ask(ctx, node, laneAgain, inventory.Query{}):
 			delete(l.heal, node)
 		}
 	}
 }
 
 // look schedules a poll of a node for one project, or for everything if project is "".
-func (l *looks) look(node, project string, at time.Time) {
+func (l *pollSchedule) look(node, project string, at time.Time) {
 	if l.at == nil {
 		l.at = map[string]map[string]time.Time{}
 	}
@@ -75,9 +75,9 @@ func (l *looks) look(node, project string, at time.Time) {
 	}
 }
 
-// dueLooks returns, for each reachable node, the sorted projects that are due to be polled. A poll for a whole node
+// duePolls returns, for each reachable node, the sorted projects that are due to be polled. A poll for a whole node
 // triggers a full pass instead.
-func (l *Loop) dueLooks(s *fsm.State, now time.Time) map[string][]string {
+func (l *Loop) duePolls(s *fsm.State, now time.Time) map[string][]string {
 	var out map[string][]string
 	for node, projects := range l.at {
 		n := s.Node(node)
@@ -105,7 +105,7 @@ func (l *Loop) dueLooks(s *fsm.State, now time.Time) map[string][]string {
 }
 
 // looked removes the scheduled polls that have been sent.
-func (l *looks) looked(node string, projects []string) {
+func (l *pollSchedule) looked(node string, projects []string) {
 	for _, project := range projects {
 		delete(l.at[node], project)
 	}
@@ -114,9 +114,9 @@ func (l *looks) looked(node string, projects []string) {
 	}
 }
 
-// lookAgain schedules another poll of each unhealthy instance, so that neither its recovery nor a postponed repair has
+// pollUnhealthy schedules another poll of each unhealthy instance, so that neither its recovery nor a postponed repair has
 // to wait for the next full pass.
-func (l *Loop) lookAgain(s *fsm.State, o Observation, now time.Time) {
+func (l *Loop) pollUnhealthy(s *fsm.State, o Observation, now time.Time) {
 	for node, r := range o.Inventories {
 		for i := range r.Holdings {
 			h := &r.Holdings[i]
@@ -127,14 +127,14 @@ func (l *Loop) lookAgain(s *fsm.State, o Observation, now time.Time) {
 				continue
 			}
 			f := o.Failures[id][assess(h).part]
-			l.look(node, h.Project, now.Add(max(l.lookPause(id), f.pause()-f.Since)))
+			l.look(node, h.Project, now.Add(max(l.pollDelay(id), f.pause()-f.Since)))
 		}
 	}
 }
 
-// lookForRest schedules another poll of the instances that a node left out of its report. The node was still working on
+// pollOmitted schedules another poll of the instances that a node left out of its report. The node was still working on
 // them, for example after a restart, so their status is unknown.
-func (l *Loop) lookForRest(s *fsm.State, node string, r inventory.Report, now time.Time) {
+func (l *Loop) pollOmitted(s *fsm.State, node string, r inventory.Report, now time.Time) {
 	if r.Engine != "" {
 		return // it is polled again anyway
 	}
@@ -146,7 +146,7 @@ func (l *Loop) lookForRest(s *fsm.State, node string, r inventory.Report, now ti
 		if told[d.ID] || !d.Live() || d.Artifact == nil || !d.Serves(node) {
 			return
 		}
-		l.look(node, d.Project, now.Add(l.lookPause(InstanceID{node, d.ID})))
+		l.look(node, d.Project, now.Add(l.pollDelay(InstanceID{node, d.ID})))
 	}
 	for _, live := range []func(func(*fsm.Deployment) bool){s.DeploymentsIn(fsm.StatusActive), s.OwnHostOnly()} {
 		for d := range live {
@@ -158,7 +158,7 @@ func (l *Loop) lookForRest(s *fsm.State, node string, r inventory.Report, now ti
 }
 
 // prune drops the entries of instances that no longer exist.
-func (l *looks) prune(s *fsm.State) {
+func (l *pollSchedule) prune(s *fsm.State) {
 	for id := range l.unhealthy {
 		if d := s.Deployment(id.Deployment); d == nil || !d.Live() || !d.Serves(id.Node) {
 			delete(l.unhealthy, id)
@@ -171,14 +171,14 @@ func (l *looks) prune(s *fsm.State) {
 	}
 }
 
-// lookPause counts an unhealthy poll of the instance and returns the delay before the next one.
-func (l *looks) lookPause(id InstanceID) time.Duration {
-	return backoff.Doubled(firstPause, l.unhealthy.bad(id), longestLook)
+// pollDelay counts an unhealthy poll of the instance and returns the delay before the next one.
+func (l *pollSchedule) pollDelay(id InstanceID) time.Duration {
+	return backoff.Doubled(firstPause, l.unhealthy.bad(id), maxPollInterval)
 }
 
-// lookAfter schedules a poll of the unhealthy instances of a deployment that has changed, because they may have been
+// pollChanged schedules a poll of the unhealthy instances of a deployment that has changed, because they may have been
 // repaired.
-func (l *looks) lookAfter(d *fsm.Deployment, now time.Time) {
+func (l *pollSchedule) pollChanged(d *fsm.Deployment, now time.Time) {
 	if !d.Live() || l.own[d.ID] == d.ModifyIndex {
 		delete(l.own, d.ID)
 		return
@@ -191,8 +191,8 @@ func (l *looks) lookAfter(d *fsm.Deployment, now time.Time) {
 	}
 }
 
-// noted records a committed health update, so that lookAfter does not mistake it for a repair.
-func (l *looks) noted(b fsm.Body, index uint64) {
+// noted records a committed health update, so that pollChanged does not mistake it for a repair.
+func (l *pollSchedule) noted(b fsm.Body, index uint64) {
 	note, ok := b.(fsm.HealthNote)
 	if !ok {
 		return
@@ -243,7 +243,7 @@ func (l *Loop) checkAgain(s *fsm.State, id string, at time.Time) {
 }
 
 // dueNotes adds the projects with a due health update to scope.
-func (l *looks) dueNotes(scope map[string]bool, now time.Time) {
+func (l *pollSchedule) dueNotes(scope map[string]bool, now time.Time) {
 	for project, at := range l.again {
 		if !at.After(now) {
 			scope[project] = true

@@ -86,7 +86,7 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 // excluded, because the two repairs would undo each other. The first replica goes to the node with its volumes.
 func (p *planner) free(d *fsm.Deployment) []string {
 	free := slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
-		return !p.takes(n) || !fits(d, n) || d.Serves(n.ID) || p.mending(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
+		return !p.takes(n) || !fits(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
 			p.s.CheckVolumePlacement(d, n.ID) != nil
 	})
 	Rank(free, In(p.s.RecordedNodes(d)), turnOf(d.Project))
@@ -129,7 +129,7 @@ func (p *planner) planBlobs(r *removals) {
 			if remembered[b.Digest] {
 				r.add(n, order)
 			} else {
-				r.addStrange(n, order)
+				r.addUnexplained(n, order)
 			}
 		}
 	}

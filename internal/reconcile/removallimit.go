@@ -23,34 +23,34 @@ const (
 // whatever its status, or did until it was pruned. Explained removals are spread over several passes. Unexplained
 // removals are limited per removalWindow; beyond the limit they wait for an operator's confirmation.
 type removals struct {
-	p         *planner
-	byNode    map[string][]fsm.Body
-	strange   map[string][]fsm.RepairOrder
-	strangers bool // whether the unexplained removals of all nodes have been collected
+	p        *planner
+	byNode   map[string][]fsm.Body
+	unknown  map[string][]fsm.RepairOrder
+	complete bool // whether the unexplained removals of all nodes have been collected
 }
 
 func (p *planner) removals() *removals {
-	return &removals{p: p, byNode: map[string][]fsm.Body{}, strange: map[string][]fsm.RepairOrder{}}
+	return &removals{p: p, byNode: map[string][]fsm.Body{}, unknown: map[string][]fsm.RepairOrder{}}
 }
 
 func (r *removals) add(node string, b fsm.Body) { r.byNode[node] = append(r.byNode[node], b) }
 
-func (r *removals) addStrange(node string, o fsm.RepairOrder) {
-	r.strange[node] = append(r.strange[node], o)
+func (r *removals) addUnexplained(node string, o fsm.RepairOrder) {
+	r.unknown[node] = append(r.unknown[node], o)
 }
 
 // flush emits at most the removal limit per node and pass: 5 or a fifth of the node's objects, whichever is greater.
 // The rest wait for the next pass or for an operator.
 func (r *removals) flush() {
 	held := slices.ContainsFunc(r.p.nodes, func(n *fsm.Node) bool { return n.Removals.Held > 0 })
-	if len(r.byNode) == 0 && (!r.strangers || len(r.strange) == 0 && !held) {
+	if len(r.byNode) == 0 && (!r.complete || len(r.unknown) == 0 && !held) {
 		return
 	}
 	holds := r.holds()
 	for _, n := range r.p.nodes {
 		limit := max(5, holds[n.ID]/5)
 		var orders []fsm.Body
-		if r.strangers {
+		if r.complete {
 			orders = r.unlessTooMany(n, holds[n.ID], limit)
 		}
 		orders = append(orders, r.byNode[n.ID]...)
@@ -80,26 +80,26 @@ func (r *removals) holds() map[string]int {
 // unlessTooMany returns the unexplained removals on a node if they are within the limit, together with those of the last
 // removalWindow. Otherwise it returns none, orders what an operator has confirmed, and records how many are held.
 func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Body) {
-	strange, was := r.strange[n.ID], n.Removals
-	stillHeld := was.Held > 0 && len(strange) >= was.Held // time alone does not release a hold
-	if len(strange) == 0 || !stillHeld && r.withRecent(n.ID, strange) <= limit {
+	unknown, was := r.unknown[n.ID], n.Removals
+	stillHeld := was.Held > 0 && len(unknown) >= was.Held // time alone does not release a hold
+	if len(unknown) == 0 || !stillHeld && r.withRecent(n.ID, unknown) <= limit {
 		if was.Held > 0 && r.p.ready(n.ID) { // nothing would be removed from an unreachable node anyway
 			r.p.emit(fsm.RemovalsHold{Node: n.ID})
 		}
-		for _, o := range strange {
+		for _, o := range unknown {
 			o.Reason = unexplained
 			orders = append(orders, o)
 		}
 		return orders
 	}
-	r.p.braked = append(r.p.braked, strange[min(len(strange), was.Allowed):]...)
+	r.p.heldBack = append(r.p.heldBack, unknown[min(len(unknown), was.Allowed):]...)
 	if was.Allowed > 0 {
-		for _, o := range strange[:min(len(strange), was.Allowed)] {
+		for _, o := range unknown[:min(len(unknown), was.Allowed)] {
 			o.Confirmed = true
 			r.p.emit(o)
 		}
-	} else if was.Held != len(strange) || was.Of != holds {
-		r.p.emit(fsm.RemovalsHold{Node: n.ID, Count: len(strange), Of: holds})
+	} else if was.Held != len(unknown) || was.Of != holds {
+		r.p.emit(fsm.RemovalsHold{Node: n.ID, Count: len(unknown), Of: holds})
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 type finding struct {
 	status fsm.HealthStatus
 	reason string
-	mend   fsm.RepairKind
+	repair fsm.RepairKind
 	part   string // one of the objects of fsm.RepairPlace
 }
 
@@ -107,7 +107,7 @@ func (p *planner) planRepairs() {
 			continue
 		}
 		for i := range r.Holdings {
-			p.mend(n, &r, &r.Holdings[i])
+			p.repair(n, &r, &r.Holdings[i])
 		}
 		p.planDamaged(n, r.Damaged)
 	}
@@ -123,25 +123,25 @@ func (p *planner) heldDeployment(n *fsm.Node, h *inventory.Holding) *fsm.Deploym
 	return d
 }
 
-// mend orders the repair of one instance, unless one is pending or the part is in backoff after repeated failures.
-func (p *planner) mend(n *fsm.Node, r *inventory.Report, h *inventory.Holding) {
+// repair orders the repair of one instance, unless one is pending or the part is in backoff after repeated failures.
+func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding) {
 	v := assess(h)
-	if v.mend == "" {
+	if v.repair == "" {
 		return
 	}
 	d := p.heldDeployment(n, h)
-	if d == nil || p.mending(n.ID, d.ID) {
+	if d == nil || p.repairing(n.ID, d.ID) {
 		return
 	}
-	if v.mend == fsm.RepairRestart && p.o.InWindow[d.ID] && p.wayBack(d) != nil {
+	if v.repair == fsm.RepairRestart && p.o.InWindow[d.ID] && p.rollbackTarget(d) != nil {
 		return // a restart would begin a new start period and hide the failure from the rollback check
 	}
 	if f := p.o.Failures[InstanceID{n.ID, d.ID}][v.part]; f.Since < f.pause() {
 		return
 	}
-	order := fsm.RepairOrder{Repair: v.mend, Node: n.ID, Project: d.Project, Deployment: d.ID, Reason: v.words(d, h, r.Deep)}
+	order := fsm.RepairOrder{Repair: v.repair, Node: n.ID, Project: d.Project, Deployment: d.ID, Reason: v.words(d, h, r.Deep)}
 	switch {
-	case v.mend != fsm.RepairPlace:
+	case v.repair != fsm.RepairPlace:
 	case r.Deep && !h.Release:
 		order.Object = fsm.ObjectDeep
 	default:
@@ -153,7 +153,7 @@ func (p *planner) mend(n *fsm.Node, r *inventory.Report, h *inventory.Holding) {
 // words returns the user-facing reason for a finding.
 func (v finding) words(d *fsm.Deployment, h *inventory.Holding, deep bool) string {
 	switch {
-	case d.IsImage() && h.Container == nil && v.mend != "":
+	case d.IsImage() && h.Container == nil && v.repair != "":
 		return "the container is stopped or unhealthy"
 	case deep && !h.Release:
 		return errs.Line(strings.Replace(v.reason, "the release is missing", "the release does not match its manifest", 1))
@@ -161,8 +161,8 @@ func (v finding) words(d *fsm.Deployment, h *inventory.Holding, deep bool) strin
 	return errs.Line(v.reason)
 }
 
-// mending reports whether the node has a pending repair that changes its instance of the deployment.
-func (p *planner) mending(node, deployment string) bool {
+// repairing reports whether the node has a pending repair that changes its instance of the deployment.
+func (p *planner) repairing(node, deployment string) bool {
 	for _, kind := range []fsm.RepairKind{fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairRetire} {
 		if p.open(node, kind, deployment, "") {
 			return true

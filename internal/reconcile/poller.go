@@ -11,8 +11,8 @@ import (
 
 // Timeouts for inventory requests. A deep poll reads all content at a limited rate.
 const (
-	surveyLimit = 15 * time.Second
-	deepLimit   = time.Hour
+	pollTimeout = 15 * time.Second
+	deepTimeout = time.Hour
 )
 
 // lane is the purpose of a poll. Each node has at most one poll in flight per lane, so that a poll of single projects
@@ -41,9 +41,9 @@ type asking struct {
 	lane lane
 }
 
-// survey polls nodes in the background, so that an unresponsive node delays neither a pass nor the other nodes'
+// poller polls nodes in the background, so that an unresponsive node delays neither a pass nor the other nodes'
 // responses. Only the loop's goroutine may use it.
-type survey struct {
+type poller struct {
 	cfg     *Config
 	answers chan answer
 	busy    map[asking]bool
@@ -51,12 +51,12 @@ type survey struct {
 	wg      sync.WaitGroup
 }
 
-func newSurvey(cfg *Config) survey {
-	return survey{cfg: cfg, answers: make(chan answer), busy: map[asking]bool{}, due: map[string]bool{}}
+func newPoller(cfg *Config) poller {
+	return poller{cfg: cfg, answers: make(chan answer), busy: map[asking]bool{}, due: map[string]bool{}}
 }
 
 // begin starts a full poll of every reachable node and returns their IDs.
-func (v *survey) begin(ctx context.Context, s *fsm.State) (asked []string) {
+func (v *poller) begin(ctx context.Context, s *fsm.State) (asked []string) {
 	for n := range s.Nodes() {
 		if n.State == fsm.NodeReady && v.cfg.Inventory != nil {
 			asked = append(asked, n.ID)
@@ -69,15 +69,15 @@ func (v *survey) begin(ctx context.Context, s *fsm.State) (asked []string) {
 }
 
 // ask starts a poll. It returns false if one is already in flight.
-func (v *survey) ask(ctx context.Context, node string, l lane, q inventory.Query) bool {
+func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query) bool {
 	id := asking{node, l}
 	if v.cfg.Inventory == nil || v.busy[id] {
 		return false
 	}
 	v.busy[id] = true
-	limit := surveyLimit
+	limit := pollTimeout
 	if l == laneDeep {
-		limit = deepLimit
+		limit = deepTimeout
 	}
 	asked := time.Now()
 	v.wg.Go(func() {
@@ -93,7 +93,7 @@ func (v *survey) ask(ctx context.Context, node string, l lane, q inventory.Query
 }
 
 // ended records a finished poll, and starts another if one was requested in the meantime.
-func (v *survey) ended(ctx context.Context, a answer) {
+func (v *poller) ended(ctx context.Context, a answer) {
 	delete(v.busy, asking{a.node, a.lane})
 	if a.err != nil && ctx.Err() == nil {
 		v.cfg.Logger.Debug("inventory request failed", "peer", a.node, "lane", a.lane, "error", a.err)
@@ -106,7 +106,7 @@ func (v *survey) ended(ctx context.Context, a answer) {
 
 // askAll polls all reachable nodes concurrently and waits for their responses.
 func askAll(ctx context.Context, cfg *Config, s *fsm.State) (reports map[string]inventory.Report, silent map[string]string) {
-	ctx, cancel := context.WithTimeout(ctx, surveyLimit)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	reports, silent = map[string]inventory.Report{}, map[string]string{}
 	var mu sync.Mutex

@@ -10,21 +10,21 @@ import (
 // objectOf returns the name of an orphan in a repair.
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
-// planZombies orders the removal of orphans: objects with Kontiki's labels that the state does not account for. Orphans
+// planOrphans orders the removal of orphans: objects with Kontiki's labels that the state does not account for. Orphans
 // of unknown deployments count as unexplained, because an empty or outdated state knows almost nothing that the nodes
 // have.
-func (p *planner) planZombies(r *removals) {
+func (p *planner) planOrphans(r *removals) {
 	for range p.s.Projects("") {
 		for _, n := range p.nodes {
 			if p.ready(n.ID) {
-				p.planZombiesOf(n, r)
+				p.planOrphansOf(n, r)
 			}
 		}
 		return // a state without any project accounts for nothing, and removes nothing
 	}
 }
 
-func (p *planner) planZombiesOf(n *fsm.Node, r *removals) {
+func (p *planner) planOrphansOf(n *fsm.Node, r *removals) {
 	named := map[string]bool{}
 	for _, x := range p.o.Zombies[n.ID] {
 		if named[objectOf(x)] {
@@ -40,7 +40,7 @@ func (p *planner) planZombiesOf(n *fsm.Node, r *removals) {
 		if d != nil || x.Kind == inventory.ZombieServer && p.s.Project(x.Project) != nil || x.Kind == inventory.ZombieBuild {
 			r.add(n.ID, order)
 		} else {
-			r.addStrange(n.ID, order)
+			r.addUnexplained(n.ID, order)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func TestNoAnswerIsNoHealthStatus(t *testing.T) {
 		s.activate("d2", "shop")
 		s.wantStatus("d2", fsm.StatusActive)
 		s.set(func() { s.says.hang, s.says.err = false, nil })
-		pass(time.Minute + surveyLimit)
+		pass(time.Minute + pollTimeout)
 		s.wantOrders("n2", 1)
 	})
 }
@@ -150,9 +150,9 @@ func TestANodeWhoseEngineFailsIsAskedAgainSoon(t *testing.T) {
 			t.Errorf("n3 was asked after %v seconds, want %v; n1 %d times", seconds, want, s.asked("n1")-n1)
 		}
 		s.set(func() { s.says.err = errs.New(errs.Unavailable, "no answer") })
-		pass(longestSick + time.Second)
+		pass(maxEnginePollInterval + time.Second)
 		s.set(func() { s.says.err, failing = nil, false })
-		pass(longestSick + time.Second)
+		pass(maxEnginePollInterval + time.Second)
 		s.wantOrders("n3", 1)
 	})
 }
@@ -186,7 +186,7 @@ func TestARoundThatWasWantedFollows(t *testing.T) {
 		var before int
 		s.set(func() { before = s.says.asked["n3"]; s.says.hang = false })
 		s.hush("n3", 0)
-		pass(surveyLimit + time.Second)
+		pass(pollTimeout + time.Second)
 		s.set(func() {
 			if s.says.asked["n3"] == before {
 				t.Error("n3 came back while the others were asked, and was not asked")
