@@ -52,7 +52,7 @@ func (s *buildSteps) line(l api.LogLine) error {
 		return nil
 	}
 	name, _, _ := strings.Cut(found[1], ": took ")
-	if name = l.Node + strings.TrimSuffix(name, ": done before"); !s.shown[name] {
+	if name = l.Node + strings.TrimSuffix(strings.TrimSuffix(name, ": done before"), " CACHED"); !s.shown[name] {
 		s.shown[name] = true
 		s.watcher.step(l, found[1])
 	}

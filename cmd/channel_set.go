@@ -57,7 +57,7 @@ Messages are grouped, and retried until they are delivered.`,
 	f.StringVar(&k.webhookFile, "webhook-file", "", "`file` with a webhook URL that contains a secret, - for standard input")
 	f.StringVar(&k.chat, "chat-file", "", "`file` with the URL of a chat service, - for standard input")
 	f.StringVar(&k.in.Project, "project", "", "only send events for this project")
-	f.StringSliceVar(&k.in.Events, "events", nil, "`events` to send: alerts, deployed, failed (default all)")
+	f.StringSliceVar(&k.in.Events, "events", nil, "`events` to send: alerts, deployed, failed; all by default")
 	f.BoolVar(&k.in.NewKey, "new-key", false, "generate a new signing key")
 	return c
 }

@@ -45,19 +45,19 @@ func TestCommandsFindADevNode(t *testing.T) {
 		}
 	}
 	notThatOne := "and not https://127.0.0.1:1 of " + stored
-	want(ExitOK, env, "status", first.Cluster, "this uses the --dev node at https://"+first.API, notThatOne)
+	want(ExitOK, env, "status", first.Cluster, "using the --dev node at https://"+first.API, notThatOne)
 	if code, out, said := (cmdline{args: []string{"context"}, env: env, job: true}).run(t); code != ExitOK || !strings.Contains(out, "https://127.0.0.1:1") || said != "" {
 		t.Errorf("a job goes elsewhere than before, exit code %d:\n%s%s", code, out, said)
 	}
-	want(ExitOK, env, "status --json", first.Cluster, `{"notice":"this uses the --dev node`)
-	want(ExitOK, env, "context", first.Context, first.API, "this context ends with it")
+	want(ExitOK, env, "status --json", first.Cluster, `{"notice":"using the --dev node`)
+	want(ExitOK, env, "context", first.Context, first.API, "this context ends when it stops")
 	for _, chosen := range []map[string]string{{"KONTIKI_SERVER": "https://127.0.0.1:2"}, {"KONTIKI_CONTEXT": stored}, {"KONTIKI_TOKEN": "kt_y"}} {
 		want(ExitUnreachable, merge(env, chosen), "status", "no node answers: ask 127.0.0.1:")
 	}
 	want(ExitUnreachable, env, "status --server https://127.0.0.1:2", "127.0.0.1:2")
 
 	second, stopSecond := startDev(t, env)
-	want(ExitOK, env, "status", second.Cluster, "2 --dev nodes run: this uses the newest, at https://"+second.API, first.API)
+	want(ExitOK, env, "status", second.Cluster, "2 --dev nodes are running: using the newest, at https://"+second.API, first.API)
 	stopSecond()
 	want(ExitOK, env, "status", first.Cluster)
 	stopFirst()
@@ -117,7 +117,7 @@ func TestWhichDevContextsCount(t *testing.T) {
 		owner int
 		says  string
 	}{
-		{"of a node that was killed", 0o600, os.Geteuid(), "the --dev node at https://127.0.0.1:3 has ended: this uses https://127.0.0.1:1"},
+		{"of a node that was killed", 0o600, os.Geteuid(), "the --dev node at https://127.0.0.1:3 has stopped: using https://127.0.0.1:1"},
 		{"that all may write", 0o666, os.Geteuid(), ""}, {"of another user", 0o600, 65534, ""},
 	} {
 		if tt.owner != os.Geteuid() && os.Geteuid() != 0 {
@@ -155,6 +155,6 @@ func TestADevClusterIsKept(t *testing.T) {
 	if again.Cluster != at.Cluster || again.Token != at.Token || again.Data != data {
 		t.Errorf("it was %+v, and is %+v", at, again)
 	}
-	l.has("status kept", "number 1")
+	l.has("status kept", "#1")
 	wantPage(t, again.Ingress, "kept.kontiki.localhost", "kept")
 }

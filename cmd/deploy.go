@@ -85,6 +85,11 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, conten
 	}
 	in.Git, in.Image, in.Spec, d.project = content.git, content.image, p.Spec, p.Name
 	if d.project == "" {
+		if d.project, err = d.app.defaultProject(c); err != nil {
+			return in, content, err
+		}
+	}
+	if d.project == "" {
 		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", content.asTyped()), "no project specified")
 	}
 	if !nameable(d.project) {

@@ -137,11 +137,19 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	if said := end.PhaseMetadata["warning"]; said != "" {
 		a.say("warning: %s", said)
 	}
+	what := fmt.Sprintf("#%d", end.Number)
+	if end.Status == fsm.StatusPreview {
+		what = "preview " + what
+	}
+	summary := fmt.Sprintf("Deployed %s in %.1fs (%s replicas)", what, took.Seconds(), strings.Replace(serving(end, nil), " of ", "/", 1))
+	if end.Status == fsm.StatusSuperseded {
+		summary += ", already superseded by a newer deployment"
+	}
 	if !end.Listens() {
-		a.say("%s: number %d runs on %s nodes, after %.1f s; it has no port, and so no address", end.Status, end.Number, serving(end, nil), took.Seconds())
+		a.say("%s; it has no port, and so no address", summary)
 		return nil
 	}
-	a.say("%s: number %d serves on %s nodes, after %.1f s", end.Status, end.Number, serving(end, nil), took.Seconds())
+	a.say("%s", summary)
 	a.sayHosts(ctx, c, end, host, settings, peers.Items)
 	_, err = fmt.Fprintln(a.Out, answer["url"])
 	return err
@@ -225,13 +233,13 @@ func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 	if len(f.LogTail) > 0 {
 		fmt.Fprintln(w, "  last log lines:")
 	}
-	for _, line := range f.LogTail {
+	for _, line := range collapse(f.LogTail) {
 		fmt.Fprintf(w, "    | %s\n", line)
 	}
 	if len(container) > 0 {
 		fmt.Fprintln(w, "  last container log lines:")
 	}
-	for _, line := range container {
+	for _, line := range collapse(container) {
 		fmt.Fprintf(w, "    | %s\n", line)
 	}
 	if f.Hint != "" {

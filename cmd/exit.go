@@ -153,7 +153,7 @@ func (a *app) showError(err error) {
 		fmt.Fprintln(a.Err, string(line))
 		return
 	}
-	fmt.Fprintln(a.Err, "kontiki:", e.Message)
+	fmt.Fprintln(a.Err, "kontiki:", strings.Join(collapse(strings.Split(e.Message, "\n")), "\n"))
 	for _, step := range []string{e.Hint, next} {
 		if step != "" {
 			fmt.Fprintln(a.Err, "  next:", step)

@@ -32,6 +32,7 @@ type fakeCluster struct {
 	unaware *errs.Error // the answer of a node that knows no levels
 	mirror  api.MirrorStatus
 	list    api.Page[fsm.Deployment]
+	logs    []api.LogLine
 }
 
 func (k *fakeCluster) env() map[string]string {
@@ -61,6 +62,7 @@ func (k *fakeCluster) env() map[string]string {
 		return k.upgrade
 	}))
 	mux.HandleFunc("GET /api/cluster", answer(func(*http.Request) any { return k.group }))
+	mux.HandleFunc("GET /api/projects/{name}/logs", answer(func(*http.Request) any { return map[string]any{"lines": k.logs} }))
 	mux.HandleFunc("GET /api/version", answer(func(*http.Request) any { return api.Version{Node: "n1", Version: "v1"} }))
 	mux.HandleFunc("GET /api/mirror", answer(func(*http.Request) any { return k.mirror }))
 	mux.HandleFunc("POST /api/mirror/verify", answer(func(*http.Request) any { return k.mirror.Verified.MirrorVerification }))

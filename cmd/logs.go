@@ -2,9 +2,11 @@ package cmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,6 +22,9 @@ type logsCmd struct {
 	follow  bool
 	since   string
 	noBuild bool
+	tail    string
+	keep    int            // how many of the existing lines to print; negative for all, and once they are printed
+	held    []api.LogLine  // the last of those lines
 	shown   map[logKey]int // lines of each step's log that were printed
 }
 
@@ -31,7 +36,7 @@ type logKey struct {
 }
 
 func newLogs(a *app) *cobra.Command {
-	l := &logsCmd{app: a, shown: map[logKey]int{}}
+	l := &logsCmd{app: a, keep: -1, shown: map[logKey]int{}}
 	c := &cobra.Command{
 		Use: "logs <project | deployment>", Short: "Show container and deployment logs from all nodes", Args: cobra.ExactArgs(1),
 		Long: `Shows a project's container and deployment logs from all nodes, merged by time. Specify a deployment to see only its logs. Secret values are
@@ -44,6 +49,7 @@ until it has finished and all its containers have stopped.`,
 	}
 	c.Flags().BoolVarP(&l.follow, "follow", "f", false, "stream new lines as they are written")
 	c.Flags().StringVar(&l.since, "since", "", "show lines since a duration ago (10m) or a timestamp (2006-01-02T15:04:05Z)")
+	c.Flags().StringVarP(&l.tail, "tail", "n", "all", "`number` of lines to show from the end of the logs")
 	c.Flags().BoolVar(&l.noBuild, "no-build", false, "omit the output of deployment steps")
 	return c
 }
@@ -52,6 +58,11 @@ func (l *logsCmd) run(ctx context.Context, name string) error {
 	since, err := parseSince(l.since)
 	if err != nil {
 		return err
+	}
+	if l.keep = -1; l.tail != "all" {
+		if l.keep, err = strconv.Atoi(l.tail); err != nil || l.keep < 0 {
+			return usage("specify a number of lines, or all", "--tail is %q", l.tail)
+		}
 	}
 	c, err := l.app.client()
 	if err != nil {
@@ -86,15 +97,22 @@ func parseSince(text string) (fsm.Time, error) {
 
 // project shows a project's logs.
 func (l *logsCmd) project(ctx context.Context, c *client.Client, name string, filter client.LogFilter) error {
-	if l.follow {
-		err := c.FollowProjectLogs(ctx, name, filter, client.LogSink{Line: l.printLine, Silent: l.silent})
-		if err != nil && ctx.Err() != nil {
-			return &exitError{code: ExitInterrupted, err: errs.New(errs.Timeout, "no longer following").WithHint("to resume: kontiki logs %s --follow --since 1m", name)}
+	if !l.follow || l.keep >= 0 {
+		if err := l.existing(ctx, c, name, &filter); err != nil || !l.follow {
+			return err
 		}
-		return err
 	}
+	err := c.FollowProjectLogs(ctx, name, filter, client.LogSink{Line: l.printLine, Silent: l.silent})
+	if err != nil && ctx.Err() != nil {
+		return &exitError{code: ExitInterrupted, err: errs.New(errs.Timeout, "no longer following").WithHint("to resume: kontiki logs %s --follow --since 1m", name)}
+	}
+	return err
+}
+
+// existing prints the lines that a project has logged so far, and advances the filter's cursor past them.
+func (l *logsCmd) existing(ctx context.Context, c *client.Client, name string, filter *client.LogFilter) error {
 	for {
-		part, err := c.ProjectLogs(ctx, name, filter)
+		part, err := c.ProjectLogs(ctx, name, *filter)
 		if err != nil {
 			return err
 		}
@@ -104,7 +122,7 @@ func (l *logsCmd) project(ctx context.Context, c *client.Client, name string, fi
 			}
 		}
 		if filter.Cursor = part.Cursor; !part.More || len(part.Lines) == 0 {
-			return l.silent(part.Silent)
+			return errors.Join(l.flush(), l.silent(part.Silent))
 		}
 	}
 }
@@ -150,10 +168,27 @@ func (l *logsCmd) print(ctx context.Context, c *client.Client, id string, since 
 			return err
 		}
 	}
+	return l.flush()
+}
+
+// flush prints the lines that --tail has held back. Later lines are printed as they arrive.
+func (l *logsCmd) flush() error {
+	held := l.held
+	l.keep, l.held = -1, nil
+	for _, line := range held {
+		if err := l.printLine(line); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
 func (l *logsCmd) printLine(line api.LogLine) error {
+	if l.keep >= 0 {
+		l.held = append(l.held, line)
+		l.held = l.held[max(0, len(l.held)-l.keep):]
+		return nil
+	}
 	if l.app.json {
 		return l.app.printJSON(line)
 	}

@@ -18,7 +18,7 @@ import (
 
 func newNode(a *app) *cobra.Command {
 	return group("node", "List, drain, remove and clean up nodes", nil,
-		newNodeDrain(a), newNodeUndrain(a), newNodeCleanup(a))
+		sameAs("peers list", newPeerList(a)), sameAs("peers remove", newPeerRemove(a)), newNodeDrain(a), newNodeUndrain(a), newNodeCleanup(a))
 }
 
 type drainCmd struct {

@@ -160,6 +160,21 @@ func count(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
+// collapse replaces each run of identical lines with one line and a count.
+func collapse(lines []string) (out []string) {
+	for len(lines) > 0 {
+		line, n := lines[0], 1
+		for n < len(lines) && lines[n] == line && line != "" {
+			n++
+		}
+		if n > 1 {
+			line += fmt.Sprintf(" (repeated %d times)", n)
+		}
+		out, lines = append(out, line), lines[n:]
+	}
+	return out
+}
+
 func orDash(s string) string {
 	if s == "" {
 		return "-"

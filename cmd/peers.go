@@ -9,9 +9,15 @@ import (
 )
 
 func newPeers(a *app) *cobra.Command {
-	list := func(c *cobra.Command, _ []string) error { return runPeers(c.Context(), a) }
-	return group("peers", "List and remove the cluster's nodes", list,
-		&cobra.Command{Use: "list", Short: "List the nodes", Args: cobra.NoArgs, RunE: list}, newPeerRemove(a))
+	list := newPeerList(a)
+	return group("peers", "List and remove the cluster's nodes", list.RunE, list, newPeerRemove(a))
+}
+
+func newPeerList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the nodes", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return runPeers(c.Context(), a) },
+	}
 }
 
 func runPeers(ctx context.Context, a *app) error {

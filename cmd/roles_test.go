@@ -20,7 +20,10 @@ func TestEveryCommandHasItsRole(t *testing.T) {
 	}
 	root := newRoot(&app{})
 	for _, c := range descendants(root) {
-		name := strings.TrimPrefix(c.CommandPath(), "kontiki ")
+		name := commandPath(c)
+		if original := c.Annotations[annotationSameAs]; original != "" {
+			name = original
+		}
 		stands := slices.ContainsFunc(ruled, func(r string) bool { return r == name || strings.HasPrefix(r, name+" --") })
 		if !stands && !c.HasSubCommands() && !slices.Contains(local, name) && !(c.Name() == "list" && slices.Contains(ruled, strings.TrimSuffix(name, " list"))) {
 			t.Errorf("%q is in no rule of api.Rules", name)

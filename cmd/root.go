@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"kontiki/node"
 )
 
 // Env is the environment that a command runs in. Tests supply their own.
@@ -95,6 +97,7 @@ nodes form a Raft group: if one fails, the others continue.
   kontiki deploy ./site --project hello      deploy a site
   kontiki rollback hello                     roll back to the previous deployment
   kontiki demo                               watch three nodes survive a leader failure`,
+		Version:       node.Version,
 		SilenceErrors: true, SilenceUsage: true,
 		PersistentPreRunE: func(c *cobra.Command, args []string) error {
 			if err := checkNamed(c, args); err != nil {
@@ -106,6 +109,7 @@ nodes form a Raft group: if one fails, the others continue.
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON; streaming commands print one document per line")
+	root.Flags().Bool("version", false, "print the version of this program")
 	a.access.addFlags(root.PersistentFlags())
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Deploying:"}, &cobra.Group{ID: "operate", Title: "Operating the cluster:"},
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
@@ -115,6 +119,7 @@ nodes form a Raft group: if one fails, the others continue.
 		newReconcile(a), newAlerts(a), newStuck(a), newMirror(a), newStats(a), newUsage(a), newNode(a), newUpgrade(a), newBackup(a), newLogLevel(a), newHashes(a), newAudit(a), newContext(a), newLogin(a), newLogout(a))
 	addTo(root, "node", newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newDemo(a))
 	root.AddCommand(newVersion(a), newCompletion(), newManual(), newExitCodes(), newRoles())
+	a.addConventions(root)
 	root.SetHelpCommandGroupID("")
 	root.SetHelpFunc(showHelp)
 	return root

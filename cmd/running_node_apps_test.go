@@ -133,7 +133,7 @@ func versions(t *testing.T, l live, ingress string) {
 	deploy("one", "--label", "first")
 	deploy("two", "--env", "SECRET="+canary, "--stop-grace", "3s")
 	out, said := deploy("three", "--preview")
-	if !strings.Contains(said, "+ run preview #3 on dev") || !strings.Contains(said, "project versions does not change") || !strings.Contains(out, "http://d3--versions.kontiki.localhost") || !strings.Contains(said, "preview: number 3 serves") {
+	if !strings.Contains(said, "+ run preview #3 on dev") || !strings.Contains(said, "project versions does not change") || !strings.Contains(out, "http://d3--versions.kontiki.localhost") || !strings.Contains(said, "Deployed preview #3 in ") {
 		t.Errorf("deploy --preview prints:\n%s%s", out, said)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "two")
@@ -143,7 +143,7 @@ func versions(t *testing.T, l live, ingress string) {
 	l.has("deployments --status preview", preview)
 
 	_, said = l.run(ExitOK, "rollback", "versions")
-	if !strings.Contains(said, "+ roll back to #1 (first), created ") || !strings.Contains(said, "~ replace #2") || !strings.Contains(said, "active: number 4") {
+	if !strings.Contains(said, "+ roll back to #1 (first), created ") || !strings.Contains(said, "~ replace #2") || !strings.Contains(said, "Deployed #4 in ") {
 		t.Errorf("rollback says:\n%s", said)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "one")
@@ -152,7 +152,7 @@ func versions(t *testing.T, l live, ingress string) {
 	l.run(ExitOK, "rollback", preview)
 	wantPage(t, ingress, "versions.kontiki.localhost", "three")
 	l.run(ExitOK, "env", "set", "versions", "LEVEL=info")
-	if out, said := l.run(ExitOK, "env", "apply", "versions"); !strings.Contains(out, "http://versions.kontiki.localhost") || !strings.Contains(said, "active: number 7") {
+	if out, said := l.run(ExitOK, "env", "apply", "versions"); !strings.Contains(out, "http://versions.kontiki.localhost") || !strings.Contains(said, "Deployed #7 in ") {
 		t.Errorf("env apply prints:\n%s%s", out, said)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "three")

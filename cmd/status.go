@@ -122,7 +122,13 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	if s.app.json {
 		return s.app.printJSON(out)
 	}
-	return s.app.table(nil, out.rows(members(ctx, c)))
+	rows := out.rows(members(ctx, c))
+	if out.Active != nil && out.Active.Listens() {
+		if link, err := projectLink(ctx, c, name); err == nil { // best effort: the status is useful without it
+			rows = append(rows, []string{"url", link.String()})
+		}
+	}
+	return s.app.table(nil, rows)
 }
 
 func (p projectStatus) rows(nodes []api.Peer) [][]string {

@@ -22,9 +22,11 @@ func newVolumeData(a *app) *cobra.Command {
 			return node.HoldPaused(c.Context(), ids, lease, a.In, a.Out)
 		}}
 	hold.Flags().DurationVar(&lease, "lease", 30*time.Second, "resume the containers and fail after this long without input")
-	return group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold,
+	c := group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold,
 		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),
 			RunE: func(_ *cobra.Command, args []string) error { return volume.Unpack(args[0], a.In) }})
+	c.Hidden = true
+	return c
 }
 
 // packVolumes writes a folder's content to standard output. Docker forwards a container's output for at most two

@@ -26,6 +26,11 @@ var (
 func (n *queriedNode) commands(t *testing.T) []string {
 	t.Helper()
 	lines := n.help(t)
+	for _, hidden := range []string{"serve", "volume-data"} { // not listed in the help, and missing in some released versions
+		if n.command(t, hidden, "--help").Run() == nil {
+			lines = append(lines, n.help(t, hidden)...)
+		}
+	}
 	for line := range strings.Lines(string(n.run(t, "help", "exit-codes"))) {
 		if found := exitCode.FindStringSubmatch(line); found != nil {
 			lines = append(lines, "exit "+found[1])
@@ -65,6 +70,9 @@ func (n *queriedNode) help(t *testing.T, path ...string) []string {
 			line += " = " + found[1]
 		}
 		lines, about = append(lines, line), ""
+		if head[1] != "" { // the long form works on its own, as in versions that had no shorthand
+			lines = append(lines, strings.Replace(line, " "+head[1]+" ", " ", 1))
+		}
 	}
 	for line := range strings.SplitSeq(string(n.run(t, append(path, "--help")...)), "\n") {
 		if line != "" && line[0] != ' ' {

@@ -29,7 +29,7 @@ func TestGettingStartedOnMachines(t *testing.T) {
 		awaitReady(t, m)
 	}
 	out := first.Run(t, here(rest+"kontiki peers; base64 -w0 cluster.age > encoded"))
-	has(t, out, "shop.example.org", "serves on 3 of 3 nodes", "n2", "n3")
+	has(t, out, "shop.example.org", "(3/3 replicas)", "n2", "n3")
 
 	last := machineOf(t, "n4")
 	last.Run(t, "echo "+first.Run(t, "cat "+userFile+"encoded")+" | base64 -d > "+userFile+"cluster.age; echo 'correct horse battery staple' > "+userFile+"passphrase")

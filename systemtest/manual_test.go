@@ -123,8 +123,8 @@ func TestManual(t *testing.T) {
 	if len(left) > 0 {
 		t.Errorf("at the end the engine has %v", left)
 	}
-	for _, want := range []string{"hello from a container", "hello from a commit", "hello from tomorrow", "active: number 1 serves on 3 of 3 nodes",
-		"active: number 4", "DATABASE_URL", "/hooks/code", "cluster.age, whole", "restored cluster"} {
+	for _, want := range []string{"hello from a container", "hello from a commit", "hello from tomorrow", "Deployed #1 in ", "(3/3 replicas)",
+		"Deployed #4 in ", "DATABASE_URL", "/hooks/code", "cluster.age, complete", "restored cluster"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in the output", want)
 		}

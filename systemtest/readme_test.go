@@ -27,5 +27,5 @@ func followReadme(t *testing.T, kontiki string) {
 	s.replace(t, "&& make ", "&& install -D "+kontiki+" kontiki/bin/kontiki && make ") // which make install takes where there is no Go
 	s.replace(t, "server --dev", "server --dev --cluster-addr "+first.cluster+" --api-addr "+first.api+" --ingress-addr "+first.ingress)
 	s.replace(t, ":7480", port(first.ingress))
-	has(t, s.run(t, runDir(t), "URL="+source, "PATH=/usr/sbin:/usr/bin:/sbin:/bin"), "active: number 1 serves on 1 of 1 nodes", "\n<h1>Hello</h1>\n")
+	has(t, s.run(t, runDir(t), "URL="+source, "PATH=/usr/sbin:/usr/bin:/sbin:/bin"), "Deployed #1 in ", "(1/1 replicas)", "\n<h1>Hello</h1>\n")
 }

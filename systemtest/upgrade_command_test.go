@@ -171,7 +171,7 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.install(t, tested)
-	wantText(t, s.upgrade(t, 2, server...), "was cut off", "add --yes")
+	wantText(t, s.upgrade(t, 2, server...), "An interrupted upgrade", "add --yes")
 	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 serves with kontiki")
 	if _, err := os.Stat(s.installed + ".previous"); !os.IsNotExist(err) {
 		t.Errorf("the earlier binary is still kept: %v", err)

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 }
 
 var (
-	toldOfSites  = []string{"3 voting nodes", "SIGKILL for the leader", "100 %  active", "is started again", "serves the second edition"}
+	toldOfSites  = []string{"3 voting nodes", "SIGKILL for the leader", "100 %  active", "is active; restarting", "serves the second edition"}
 	shownOfSites = []string{"copying_files", " 0 failed", "903 of 903 files right"}
 )
 
@@ -50,11 +50,11 @@ func TestDemo(t *testing.T) {
 	} else if _, err := os.Stat(dir[1]); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%s is left behind: %v", dir[1], err)
 	}
-	want(t, said.String(), append(toldOfSites, "node n4 joins the running cluster", "4 voting nodes", "a folder with a Dockerfile went up",
-		"number 1 of galley answers on n4, reached through each of 4 nodes", "number 2 of ferry answers", "ferry is rolled back to number 1",
-		"number 3 of ferry answers", "https://shop.example.org answers on all 4 nodes", "the Docker engine is rid")...)
+	want(t, said.String(), append(toldOfSites, "node n4 joins the running cluster", "4 voting nodes", "uploaded a folder with a Dockerfile",
+		"#1 of galley runs on n4 and is reachable through each of 4 nodes", "#2 of ferry runs", "rolling ferry back to #1",
+		"#3 of ferry runs", "https://shop.example.org answers on all 4 nodes", "removed the demo's containers")...)
 	want(t, said.String(), "PostgreSQL runs as process", "SQL says the same as the cluster: SELECT", "2 | active | 100 | active")
-	want(t, out.String(), append(shownOfSites, "the phases in SQL are those of the cluster", "equal on all 4 nodes", "of number 3, which goes back to number 1")...)
+	want(t, out.String(), append(shownOfSites, "the phases in SQL match the cluster", "equal on all 4 nodes", "from #3, a rollback to #1")...)
 	wantNothingLeft(t)
 	id := clusterID.FindStringSubmatch(said.String())
 	if id == nil {

@@ -56,8 +56,8 @@ func TestTheProbeJudgesEachAnswer(t *testing.T) {
 		{"a dead node is passed over", []*process{gone(t), first}, 2, 1, ""},
 		{"two dead nodes are a failure", []*process{gone(t), gone(t)}, 1, 1, "then on the next node"},
 		{"an error is a failure", []*process{site(t, "R1", always(503, "not here"))}, 1, 0, "status 503: not here"},
-		{"another body is a failure", []*process{site(t, "R1", always(200, "one and a half"))}, 1, 0, "of no edition"},
-		{"a release that changes is a failure", []*process{first, site(t, "R1", always(200, "two"))}, 2, 0, "release R1 gave both editions"},
+		{"another body is a failure", []*process{site(t, "R1", always(200, "one and a half"))}, 1, 0, "matches no edition"},
+		{"a release that changes is a failure", []*process{first, site(t, "R1", always(200, "two"))}, 2, 0, "release R1 served both editions"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := newProbe("host", tt.nodes, twoEditions)

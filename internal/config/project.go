@@ -56,6 +56,21 @@ func ReadProject(content []byte, r Reading) (Project, error) {
 	return p, p.check(r.File, root)
 }
 
+// ProjectName returns the project that a project file names, or "". It ignores all other keys, so their variables and env files
+// need not exist.
+func ProjectName(content []byte, r Reading) (string, error) {
+	root, err := parse(r.File, content, ProjectExample)
+	if err != nil {
+		return "", err
+	}
+	if root, err = overlaid(root, r); err != nil {
+		return "", err
+	}
+	var p Project
+	err = (&decoder{Reading: r, p: &p}).keys([]key{*find(projectKeys, "project")}, root, "")
+	return p.Name, err
+}
+
 var environmentName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
 
 // check rejects unknown keys, even in unused environments, and expands the short forms of values.

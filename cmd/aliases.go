@@ -1,0 +1,115 @@
+package cmd
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// synonyms are sets of interchangeable command names.
+var synonyms = [][]string{
+	{"list", "ls"}, {"remove", "rm", "delete"},
+	{"alert", "alerts"}, {"backup", "backups"}, {"certificate", "certificates"}, {"channel", "channels"}, {"credential", "credentials"},
+	{"deployment", "deployments"}, {"log", "logs"}, {"node", "nodes"}, {"peer", "peers"}, {"preview", "previews"}, {"project", "projects"},
+	{"removal", "removals"}, {"repair", "repairs"}, {"secret", "secrets"}, {"setting", "settings"}, {"token", "tokens"}, {"user", "users"},
+	{"volume", "volumes"}, {"webhook", "webhooks"},
+}
+
+// verbs maps the commands that list or remove under another name to the usual verb, whose synonyms they also accept.
+var verbs = map[string]string{"settings get": "list", "env unset": "remove", "token revoke": "remove"}
+
+// listings are the commands that print a list and have no list subcommand. They accept list and ls as a redundant argument.
+var listings = []string{"alerts", "audit", "removals", "repairs", "stuck"}
+
+// listedByPlural are the commands that run their list subcommand when they are called by their plural without arguments.
+var listedByPlural = []string{"backup", "node", "token"}
+
+// shorthands are the one-letter forms of flags, on every command that has the flag.
+var shorthands = map[string]string{"yes": "y", "project": "p"}
+
+// annotationSameAs marks a command that is a copy of another one. Its value is the original's path.
+const annotationSameAs = "same-as"
+
+// sameAs marks c as a copy of the command with the given path.
+func sameAs(path string, c *cobra.Command) *cobra.Command {
+	c.Annotations = map[string]string{annotationSameAs: path}
+	return c
+}
+
+// commandPath returns the path of c without the program name.
+func commandPath(c *cobra.Command) string {
+	return strings.TrimPrefix(c.CommandPath(), c.Root().Name()+" ")
+}
+
+// addConventions gives all commands below parent the aliases and shorthands that users know from other tools.
+func (a *app) addConventions(parent *cobra.Command) {
+	for _, c := range parent.Commands() {
+		addAliases(c)
+		a.acceptProject(c)
+		addShorthands(c)
+		switch path := commandPath(c); {
+		case slices.Contains(listings, path):
+			acceptListArgument(c)
+		case slices.Contains(listedByPlural, path):
+			listByPlural(c)
+		}
+		a.addConventions(c)
+	}
+}
+
+// synonymsOf returns all the names for what c does, or nil if it has only its own.
+func synonymsOf(c *cobra.Command) []string {
+	for _, names := range synonyms {
+		if slices.Contains(names, c.Name()) || slices.Contains(names, verbs[commandPath(c)]) {
+			return names
+		}
+	}
+	return nil
+}
+
+func addAliases(c *cobra.Command) {
+	for _, name := range synonymsOf(c) {
+		taken := slices.ContainsFunc(c.Parent().Commands(), func(other *cobra.Command) bool { return other.Name() == name || other.HasAlias(name) })
+		if !taken {
+			c.Aliases = append(c.Aliases, name)
+		}
+	}
+}
+
+// addShorthands registers the flags of c again, because pflag indexes a shorthand only when its flag is added.
+func addShorthands(c *cobra.Command) {
+	flags := c.Flags()
+	c.ResetFlags()
+	flags.VisitAll(func(f *pflag.Flag) {
+		if short := shorthands[f.Name]; short != "" {
+			f.Shorthand = short
+		}
+		c.Flags().AddFlag(f)
+	})
+}
+
+func acceptListArgument(c *cobra.Command) {
+	validate := c.Args
+	c.Args = func(c *cobra.Command, args []string) error {
+		if len(args) == 1 && (args[0] == "list" || args[0] == "ls") {
+			return nil
+		}
+		return validate(c, args)
+	}
+}
+
+func listByPlural(c *cobra.Command) {
+	run := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if c.CalledAs() == c.Name() || len(args) > 0 {
+			return run(c, args)
+		}
+		list, _, err := c.Find([]string{"list"})
+		if err != nil {
+			return err
+		}
+		return list.RunE(c, nil)
+	}
+}
