@@ -51,9 +51,9 @@ func TestAlertsAreShownWithWhatToDo(t *testing.T) {
 		{[]string{"alerts", "--since", "24h", "--project", "shop"}, ExitOK, "GET /api/alerts?limit=200&project=shop&since=24h", nil},
 		{[]string{"alerts", "--all", "--json"}, ExitOK, "GET /api/alerts?limit=200", []string{`"silences":[{`, `"items":[{`}},
 		{[]string{"alerts", "silence", "disk_low", "n2", "--for", "2h", "--reason", "the new disk comes"}, ExitOK, "PUT /api/alerts/silences", []string{"kontiki alerts unsilence disk_low n2"}},
-		{[]string{"alerts", "unsilence", "disk_low", "n2"}, ExitOK, "DELETE /api/alerts/silences?kind=disk_low&object=n2", []string{"disk_low n2 is told again"}},
+		{[]string{"alerts", "unsilence", "disk_low", "n2"}, ExitOK, "DELETE /api/alerts/silences?kind=disk_low&object=n2", []string{"notifications for disk_low n2 are enabled again"}},
 		{[]string{"alerts", "silence", "disk_low"}, ExitUsage, "", []string{"a silence needs a reason", "next: "}},
-		{[]string{"alerts", "silence", "disk_low", "--for", "-1h", "--reason", "x"}, ExitUsage, "", []string{"above zero"}},
+		{[]string{"alerts", "silence", "disk_low", "--for", "-1h", "--reason", "x"}, ExitUsage, "", []string{"positive duration"}},
 		{[]string{"alerts", "--since", "soon"}, ExitUsage, "", []string{"--since is"}},
 	} {
 		asked = nil

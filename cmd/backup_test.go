@@ -84,7 +84,7 @@ func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
 		return code, said
 	}
 	send = whole.Bytes()[:whole.Len()-1]
-	if code, said := run(file); code != ExitUnreachable || !strings.Contains(said, "did not arrive whole") || !strings.Contains(said, "next: try again; a file "+file+" from before is as it was") {
+	if code, said := run(file); code != ExitUnreachable || !strings.Contains(said, "is incomplete or corrupt") || !strings.Contains(said, "next: try again; any existing file "+file+" is unchanged") {
 		t.Errorf("cut off it ends with %d and says %q", code, said)
 	}
 	if now, err := os.ReadFile(file); err != nil || string(now) != "the one of yesterday" {

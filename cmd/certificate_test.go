@@ -110,7 +110,7 @@ func settingsOfHTTPS(t *testing.T, l live, ca string) {
 	}
 	l.has("webhook show shop", "https://kontiki.example.org:8443/hooks/shop")
 
-	if _, said := l.run(ExitOK, "settings", "set", "base_domain=apps.example.org"); !strings.Contains(said, "hosts below kontiki.localhost are redirected to those below apps.example.org for 30 days, until 20") {
+	if _, said := l.run(ExitOK, "settings", "set", "base_domain=apps.example.org"); !strings.Contains(said, "hosts under kontiki.localhost are redirected to those under apps.example.org for 30 days, until 20") {
 		t.Errorf("it says:\n%s", said)
 	}
 	out = l.has("settings set acme_email= public_addresses= https_port= acme_ca_file= acme_credential= api_domain= resolver= acme_directory=")
@@ -140,7 +140,7 @@ func TestManyHostsWithOneReasonAreOneLine(t *testing.T) {
 func TestUntilDay(t *testing.T) {
 	now := time.Date(2027, 1, 10, 12, 0, 0, 0, time.Local)
 	at := func(d time.Duration) fsm.Time { return fsm.Time(now.Add(d).UnixMilli()) }
-	for want, end := range map[string]fsm.Time{"-": 0, "2027-01-12 (in 2 days)": at(49 * time.Hour), "2027-01-09 (ended)": at(-24 * time.Hour)} {
+	for want, end := range map[string]fsm.Time{"-": 0, "2027-01-12 (in 2 days)": at(49 * time.Hour), "2027-01-09 (expired)": at(-24 * time.Hour)} {
 		if got := untilDay(end, now); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}

@@ -55,7 +55,7 @@ func TestWhereAChannelLeads(t *testing.T) {
 			t.Errorf("%v: exit code %d, %q, %s: %s", row.args, code, out, said, cmp.Diff(row.want, got))
 		}
 	}
-	if code, _, said := kontiki(t, "channel", "set", "ops", "--email", "a@example.org", "--webhook", "https://h/"); code != ExitUsage || !strings.Contains(said, "one place") {
+	if code, _, said := kontiki(t, "channel", "set", "ops", "--email", "a@example.org", "--webhook", "https://h/"); code != ExitUsage || !strings.Contains(said, "one destination") {
 		t.Errorf("two places: exit code %d, %s", code, said)
 	}
 }
@@ -94,7 +94,7 @@ func channelsOfARunningNode(t *testing.T, l live, site string) {
 		t.Error("nobody is told of the deployment")
 	}
 	l.has("channel list", "told", "webhook", "deployed")
-	if _, said := l.run(ExitUsage, "channel", "set", "nowhere"); !strings.Contains(said, "say where") {
+	if _, said := l.run(ExitUsage, "channel", "set", "nowhere"); !strings.Contains(said, "specify its destination") {
 		t.Errorf("a channel to nowhere: %s", said)
 	}
 	l.run(ExitOK, "channel", "delete", "told", "--yes")

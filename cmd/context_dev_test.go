@@ -87,11 +87,11 @@ func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 			t.Errorf("exit code %d, and it says %s", code, said)
 		}
 	}
-	fails("the --dev node that is starting does not answer")
+	fails("the --dev node that is starting is not responding")
 	if err := place.publish(access{servers: []string{"https://127.0.0.1:3"}}); err != nil {
 		t.Fatal(err)
 	}
-	fails("the --dev node at https://127.0.0.1:3 does not answer")
+	fails("the --dev node at https://127.0.0.1:3 is not responding")
 
 	there := httptest.NewServer(http.NotFoundHandler())
 	defer there.Close()

@@ -61,7 +61,7 @@ func TestABrokenContextFileIsNamed(t *testing.T) {
 
 func TestACertificateFileIsTrusted(t *testing.T) {
 	x := access{servers: []string{"https://127.0.0.1:1"}, ca: writeFile(t, "ca.crt", "no certificate")}
-	if _, err := x.client(0); err == nil || !strings.Contains(err.Error(), "has no certificate in it") {
+	if _, err := x.client(0); err == nil || !strings.Contains(err.Error(), "contains no certificate") {
 		t.Errorf("rubbish: %v", err)
 	}
 }

@@ -111,8 +111,8 @@ func TestWrongSources(t *testing.T) {
 		args []string
 		says string
 	}{
-		{"nothing", nil, "0 things to deploy"},
-		{"two", []string{site, "--image", "nginx"}, "2 things to deploy"},
+		{"nothing", nil, "0 sources specified"},
+		{"two", []string{site, "--image", "nginx"}, "2 sources specified"},
 		{"ref without git", []string{site, "--ref", "main"}, "are for --git"},
 		{"pull without image", []string{site, "--pull", "always"}, "is for --image"},
 		{"credential for a folder", []string{site, "--credential", "hub"}, "for --git and --image"},

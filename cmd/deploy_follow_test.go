@@ -123,10 +123,10 @@ func TestWriteFailure(t *testing.T) {
   last log lines:
     | started
     | file 17
-  last lines of its containers:
+  last container log lines:
     | n2  panic: no database
   hint: free 3 MB
-  the whole log: kontiki logs D7
+  full log: kontiki logs D7
 `
 	if diff := cmp.Diff(want, out.String()); diff != "" {
 		t.Error(diff)
@@ -176,7 +176,7 @@ func TestFailedContainersTellTheirLastLines(t *testing.T) {
 	server := httptest.NewServer(node)
 	defer server.Close()
 	code, _, problems := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}}.run(t)
-	want := "    | check 3 failed\n  last lines of its containers:\n    | n1  a\n"
+	want := "    | check 3 failed\n  last container log lines:\n    | n1  a\n"
 	if code != ExitDeployment || !strings.Contains(problems, want) || !strings.Contains(problems, "    | n1  panic:here\n") || strings.Count(problems, "| n1") != tailLines || strings.Count(problems, "told already") != 1 {
 		t.Errorf("exit code %d:\n%s", code, problems)
 	}
@@ -202,14 +202,14 @@ func TestHintsOfTheAPIAreForTheCommandLine(t *testing.T) {
 			t.Errorf("%q becomes %q", hint, got)
 		}
 	}
-	if got := withoutKeys(errs.Timeout, "outcome unknown; retry under the same Idempotency-Key"); got != "first see whether it was done: kontiki status" {
+	if got := withoutKeys(errs.Timeout, "outcome unknown; retry under the same Idempotency-Key"); got != "before retrying, check whether it succeeded: kontiki status" {
 		t.Errorf("what may be done already: %q", got)
 	}
 }
 
 // After a failed first deployment nothing serves, and it is not said that something does.
 func TestAFailedFirstDeploymentSaysThatNothingServes(t *testing.T) {
-	for active, want := range map[string]string{"": "project shop serves nothing yet", "D1": "the version that served before still serves"} {
+	for active, want := range map[string]string{"": "project shop has no live deployment yet", "D1": "the previous deployment is still live"} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintf(w, `{"name":"shop","active":%q}`, active)
 		}))

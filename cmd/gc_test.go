@@ -31,8 +31,8 @@ func TestGCShowsWhatTheLeaderRemovesByItself(t *testing.T) {
 		return out + problems
 	}
 	said := run("gc", "--dry-run")
-	for _, want := range []string{"the leader removes 1 blob that nothing refers to, 6.0 MiB on all nodes", "from node n1 what nothing needs: 3 of kind build, 2 of kind image\n",
-		"from node n2 what nothing needs: 1 of kind container\n"} {
+	for _, want := range []string{"the leader will remove 1 blob no longer referenced, 6.0 MiB across all nodes", "orphans from node n1: 3 of kind build, 2 of kind image\n",
+		"orphans from node n2: 1 of kind container\n"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not said:\n%s", want, said)
 		}
@@ -45,7 +45,7 @@ func TestGCShowsWhatTheLeaderRemovesByItself(t *testing.T) {
 		t.Errorf("it prints %s", out)
 	}
 	found = api.Garbage{Items: []api.Collected{}, Unknown: "nobody leads"}
-	if said := run("gc", "--dry-run"); !strings.Contains(said, "is not known: nobody leads") {
+	if said := run("gc", "--dry-run"); !strings.Contains(said, "cannot list the orphans on the nodes: nobody leads") {
 		t.Errorf("it says:\n%s", said)
 	}
 }

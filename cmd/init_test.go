@@ -44,10 +44,10 @@ func TestInitJoinAndServerRefuseWhatCannotWork(t *testing.T) {
 		t.Errorf("init does not say %q:\n%s", want, said)
 	}
 	run(ExitUsage, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
-	if _, said := run(ExitUsage, "server", "--dev", "--data", data); !strings.Contains(said, "was not made with --dev") {
+	if _, said := run(ExitUsage, "server", "--dev", "--data", data); !strings.Contains(said, "was not created with --dev") {
 		t.Errorf("server --dev with the data of a cluster says:\n%s", said)
 	}
-	if _, said := run(ExitUsage, "server", "--data", data, "--node", "n2"); !strings.Contains(said, "is that of node n1, not of n2") {
+	if _, said := run(ExitUsage, "server", "--data", data, "--node", "n2"); !strings.Contains(said, "belongs to node n1, not n2") {
 		t.Errorf("server says:\n%s", said)
 	}
 	other := filepath.Join(t.TempDir(), "d2")

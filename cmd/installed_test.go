@@ -70,7 +70,7 @@ func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
 	if want := machineAddress(); want != "" && id.Advertise != want {
 		t.Errorf("it is found at %s, not at %s", id.Advertise, want)
 	}
-	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "this machine is a node already") {
+	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "this machine is already a node") {
 		t.Errorf("the second time it says %s", out)
 	}
 	if out := m.run(ExitUsage, "recover"); !strings.Contains(out, id.ClusterID) {
@@ -126,7 +126,7 @@ func TestWhatRootMakesBelongsToTheServicesUser(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"server"}, {"server", "--data", m.data}, {"server", "--config", m.config}} {
-		if out := m.run(ExitUsage, args...); !strings.Contains(out, "and you are root") {
+		if out := m.run(ExitUsage, args...); !strings.Contains(out, "but you are root") {
 			t.Errorf("%v says %s", args, out)
 		}
 	}

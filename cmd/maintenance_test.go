@@ -20,7 +20,7 @@ func TestThePageOfAMaintenanceIsText(t *testing.T) {
 }
 
 func TestAMaintenanceEndsInTheFuture(t *testing.T) {
-	if code, _, problems := kontiki(t, "maintenance", "on", "shop", "--retry-after", "-5s"); code != ExitUsage || !strings.Contains(problems, "above zero") {
+	if code, _, problems := kontiki(t, "maintenance", "on", "shop", "--retry-after", "-5s"); code != ExitUsage || !strings.Contains(problems, "positive duration") {
 		t.Errorf("exit code %d: %s", code, problems)
 	}
 }

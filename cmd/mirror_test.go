@@ -26,13 +26,13 @@ written by   n1
 index        812
 behind       30 entries, 2.0 s
 rows         4000 in 99 transactions, 13 a second
-history      whole from index 12 on
+history      complete from index 12 on
 verified     2 passes, 500 rows in the last one, 0s ago
-found        0 missing, 1 differing, 0 foreign: set right; 0 of history altered: not known what they were
+found        corrected 0 missing, 1 differing, 0 foreign rows; 0 history rows were altered and cannot be restored
 last error   0s ago, write to database db at h:5432: it does not answer (unavailable)
              hint: look after it
-kept for it  history after index 800
-lost         7 parts of history, the last at index 830: too much waited
+retained     history after index 800
+lost         7 parts of history, the last at index 830: the backlog overflowed
 `
 	if diff := cmp.Diff(want, out); diff != "" || code != ExitOK {
 		t.Errorf("exit code %d: %s", code, diff)
@@ -40,18 +40,18 @@ lost         7 parts of history, the last at index 830: too much waited
 	k.run(ExitOK, "mirror status --json", `"lag_entries":30`, `"code":"unavailable"`)
 	k.mirror = api.MirrorStatus{State: api.MirrorOff, Node: "n2"}
 	code, out, _ = cmdline{args: []string{"mirror", "status"}, env: k.env()}.run(t)
-	if diff := cmp.Diff("state        off\nwritten by   n2\nkept for it  nothing\n", out); diff != "" || code != ExitOK {
+	if diff := cmp.Diff("state       off\nwritten by  n2\nretained    nothing\n", out); diff != "" || code != ExitOK {
 		t.Errorf("exit code %d: %s", code, diff)
 	}
 	k.mirror.Unknown = "n2 does not answer"
-	k.run(ExitOK, "mirror status", "the leader cannot be asked: n2 does not answer")
+	k.run(ExitOK, "mirror status", "cannot reach the leader: n2 does not answer")
 }
 
 func TestMirrorVerifyRebuildForget(t *testing.T) {
 	k := &fakeCluster{t: t, mirror: api.MirrorStatus{Verified: &api.MirrorVerified{}}}
-	k.run(ExitOK, "mirror verify", "all is as it was written")
+	k.run(ExitOK, "mirror verify", "no differences found")
 	k.mirror.Verified.MirrorVerification = api.MirrorVerification{Missing: 1, Differing: 2, Foreign: 3, Altered: 4}
-	k.run(ExitOK, "mirror verify", "1 missing, 2 differing, 3 foreign: set right; 4 of history altered")
+	k.run(ExitOK, "mirror verify", "corrected 1 missing, 2 differing, 3 foreign rows; 4 history rows were altered")
 	k.run(ExitOK, "mirror verify --json", `"altered":4`)
 	k.run(ExitUsage, "mirror rebuild", "Rebuild the mirror?", "--yes")
 	k.run(ExitUsage, "mirror forget", "Stop keeping history for a mirror?", "--yes")
@@ -106,7 +106,7 @@ func TestWhereTheMirrorIs(t *testing.T) {
 		{"bad environment", "KONTIKI_POSTGRES: invalid PostgreSQL connection string", "postgres://", map[string]string{"KONTIKI_POSTGRES": "postgres://u:geheim@h:x/d"}, nil},
 		{"no password file", "--postgres-password-file: read the password", "this user can read", nil, []string{"--postgres", "postgres://u@h/d", "--postgres-password-file", file + "x"}},
 		{"empty password file", "--postgres-password-file: the file is empty", "into it", nil, []string{"--postgres", "postgres://u@h/d", "--postgres-password-file", empty}},
-		{"a password for nothing", "--postgres-password-file: there is no database", "postgres too", nil, []string{"--postgres-password-file", file}},
+		{"a password for nothing", "--postgres-password-file: a password is set, but no database", "postgres too", nil, []string{"--postgres-password-file", file}},
 	} {
 		_, err := settingsOf(t, tt.env, append(base, tt.args...)...)
 		if err == nil || exitCode(err) != ExitUsage || !strings.Contains(err.Error(), tt.want) || !strings.Contains(hintOf(err), tt.hint) {

@@ -23,7 +23,7 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
   ! preview 4 of project shop is served only by this node: it stays here until another node can run it
   - preview 5 of project shop stops here; n2 serves it too
   ! release 6 of project store has volumes on this node: it stays here, and keeps the node draining
-    it gets no new work
+    no new replicas will be scheduled on it
 `
 	if diff := cmp.Diff(want, renderDrain(serving)); diff != "" {
 		t.Error(diff)
@@ -34,11 +34,11 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	k.asked = nil
 	k.run(ExitOK, "node drain n1 --yes", "1 release is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
 	k.wantAsked("GET /api/cluster/peers/n1/drain", "POST /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain")
-	k.run(ExitOK, "node drain n1 --yes", "is drained already")
+	k.run(ExitOK, "node drain n1 --yes", "is already drained")
 	k.plans = []api.DrainPlan{serving, draining}
 	k.run(ExitOK, "node drain n1 --yes --detach", "node n1 is draining")
 	k.plans = []api.DrainPlan{serving}
-	k.run(ExitFailed, "node drain n1 --yes", "somebody has given node", "work again")
+	k.run(ExitFailed, "node drain n1 --yes", "the drain was cancelled", "was undrained")
 	lost := draining
 	lost.State = fsm.NodeLost
 	k.plans = []api.DrainPlan{lost}

@@ -31,10 +31,10 @@ func TestRaftTimingsOfNobodyAreTheDefaults(t *testing.T) {
 
 func TestBadRaftTimingsAreRefusedAtTheDoor(t *testing.T) {
 	for _, tt := range []struct{ name, lines, want, hint string }{
-		{"no duration", "raft_lease: 100\n", `:3:raft_lease: "100" is not a valid time`, "from 20ms to 2s"},
-		{"too short", "raft_lease: 19ms\n", `:3:raft_lease: "19ms" is not a valid time`, "from 20ms to 2s"},
-		{"negative", "raft_heartbeat: -1s\n", `:3:raft_heartbeat: "-1s" is not a valid time`, "from 20ms to 2s"},
-		{"too long", "raft_election: 2001ms\n", `:3:raft_election: "2001ms" is not a valid time`, "from 20ms to 2s"},
+		{"no duration", "raft_lease: 100\n", `:3:raft_lease: "100" is not a valid Raft timeout`, "from 20ms to 2s"},
+		{"too short", "raft_lease: 19ms\n", `:3:raft_lease: "19ms" is not a valid Raft timeout`, "from 20ms to 2s"},
+		{"negative", "raft_heartbeat: -1s\n", `:3:raft_heartbeat: "-1s" is not a valid Raft timeout`, "from 20ms to 2s"},
+		{"too long", "raft_election: 2001ms\n", `:3:raft_election: "2001ms" is not a valid Raft timeout`, "from 20ms to 2s"},
 		{"lease above heartbeat", "raft_heartbeat: 200ms\nraft_election: 200ms\nraft_lease: 300ms\n",
 			":5:raft_lease: raft_lease is 300ms, which is longer than raft_heartbeat, 200ms", "raft_lease <= raft_heartbeat <= raft_election"},
 		{"heartbeat above election", "raft_heartbeat: 300ms\nraft_election: 200ms\n",

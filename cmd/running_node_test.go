@@ -106,7 +106,7 @@ func TestCommandsAgainstARunningNode(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "<h1>hello</h1>", "style.css": "body{}"})
 
 	out, said := l.run(ExitOK, "deploy", site, "--project", "hello")
-	for _, want := range []string{"+ create project hello, served as hello.kontiki.localhost", "+ upload 2 files, 20 B", "+ run deployment #1 on dev", "active: number 1 serves on 1 of 1 nodes"} {
+	for _, want := range []string{"+ create project hello, served as hello.kontiki.localhost", "+ upload 2 files, 20 B", "+ run deployment #1 on dev", "Deployed #1 in ", "(1/1 replicas)"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("deploy does not say %q:\n%s", want, said)
 		}
@@ -161,7 +161,7 @@ func wantPage(t *testing.T, ingress, host, want string) {
 func failingDeployment(t *testing.T, l live, ingress string) {
 	noIndex := siteFolder(t, map[string]string{"page.txt": "no index"})
 	_, said := l.run(ExitDeployment, "deploy", noIndex, "--project", "hello")
-	for _, want := range []string{"~ replace #2 (again), which stays live until then", "failed in building on node dev", "index.html", "last log lines:", "hint: ", "the version that served before still serves", "next: ", "kontiki status "} {
+	for _, want := range []string{"~ replace #2 (again), which stays live until then", "failed in building on node dev", "index.html", "last log lines:", "hint: ", "the previous deployment is still live", "next: ", "kontiki status "} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not said:\n%s", want, said)
 		}
@@ -176,7 +176,7 @@ func failingDeployment(t *testing.T, l live, ingress string) {
 
 func looking(t *testing.T, l live, id string) {
 	l.has("status", "leader", "dev", "API", "INGRESS")
-	l.has("status hello", "number 2 ("+id+") on 1 of 1 nodes", "number 3", "failed in building")
+	l.has("status hello", " http://hello.kontiki.localhost", "#2 ("+id+") on 1 of 1 nodes", "#3", "failed in building")
 	l.has("status "+id, "PHASE", "health_check", "done")
 	l.has("projects", "hello", id)
 	l.has("projects list --json", `{"items":[{"name":"hello"`)

@@ -18,11 +18,11 @@ func TestStatsSayWhatIsNotKnown(t *testing.T) {
 		Deployments: api.DeploymentStats{Stuck: &stuck, ByStatus: map[fsm.Status]int{fsm.StatusActive: 2}, LastHour: api.OutcomeStats{Succeeded: 3, Failed: 1, SuccessRate: .75, MeanDuration: 1500}},
 		Silent:      map[string]string{"n3": "no answer"}}}
 	k.run(ExitOK, "stats", "n1, term 3", "n1 0, n2 4", "3: 2 healthy, 0 unhealthy, 1 stopped; restarted 1 time", "container 2", "3 succeeded, 1 failed (75 % succeeded), in 1.5s on average",
-		"none came to its end", "took 12ms", "n3 did not answer", "node n3: no answer")
+		"none finished", "took 12ms", "n3 did not answer", "node n3: no answer")
 	k.run(ExitOK, "stats --json", `"stuck":1`)
 	k.stats = api.Stats{Unknown: "there is no leader"}
 	code, out, _ := cmdline{args: []string{"stats"}, env: k.env()}.run(t)
-	if code != ExitOK || strings.Count(out, "not known: there is no leader") != 4 {
+	if code != ExitOK || strings.Count(out, "unknown: there is no leader") != 4 {
 		t.Errorf("exit code %d:\n%s", code, out)
 	}
 }

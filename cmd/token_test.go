@@ -13,7 +13,7 @@ func TestUntilWhenAJoinTokenIsGood(t *testing.T) {
 	for ahead, want := range map[time.Duration]string{
 		0:                "until 2026-01-02 16:00:00",
 		20 * time.Second: "until 2026-01-02 16:00:20",
-		2 * time.Hour:    "for 1h0m0s from now on, until 2026-01-02 18:00:00 by the clock of the node that made it, which is 2h0m0s ahead of this machine's",
+		2 * time.Hour:    "for 1h0m0s, until 2026-01-02 18:00:00 by the clock of the issuing node, which is 2h0m0s ahead of this machine's",
 		-2 * time.Hour:   "which is 2h0m0s behind this machine's",
 	} {
 		if got := untilWhen(now.Add(ahead+time.Hour), now, time.Hour); !strings.HasSuffix(got, want) {
@@ -32,7 +32,7 @@ func limitedToken(t *testing.T, admin live, site string) {
 	if out, _ := ci.run(ExitOK, "deploy", site, "--project", "fresh"); !strings.HasPrefix(out, "http://fresh.") {
 		t.Errorf("deploy prints %q", out)
 	}
-	ci.has("status fresh", "number 1", "on 1 of 1 nodes")
+	ci.has("status fresh", "#1", "on 1 of 1 nodes")
 	ci.has("logs fresh", "health_check")
 	ci.run(ExitOK, "deploy", site, "--project", "fresh", "--detach")
 	ci.run(ExitNotFound, "cancel", fsm.NewID(), "--yes")

@@ -18,7 +18,7 @@ func TestUsage(t *testing.T) {
 	k.run(ExitOK, "usage",
 		"NODE  CPU   HIGHEST  MEMORY   HIGHEST  LIMIT\nn1    31 %  80 %     3.0 GiB  4.0 GiB  16.0 GiB\n",
 		"PROJECT  NODE  CONTAINER     CPU  HIGHEST  MEMORY     HIGHEST    LIMIT\nshop     n1    fedcba987654  0 %  130 %    100.0 MiB  200.0 MiB  512.0 MiB\nblog     n1    0123456789ab  ?    ?        ?          ?          -\n",
-		"not known of node n2: it does not answer")
+		"no usage data for node n2: it does not answer")
 	k.run(ExitOK, "usage shop --node n1 --json", `"max":130`)
 	k.run(ExitUsage, "usage shop blog")
 	k.wantAsked("GET /api/monitoring/usage", "GET /api/monitoring/usage?node=n1&project=shop")

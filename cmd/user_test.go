@@ -93,7 +93,7 @@ func TestPeopleOnTheCommandLine(t *testing.T) {
 	l := live{t, env}
 	out, said := l.run(ExitOK, "user", "add", "ann", "--role", "viewer", "--role", "deployer:shop")
 	link, err := url.Parse(strings.TrimSpace(out))
-	if err != nil || !strings.HasPrefix(out, env["KONTIKI_SERVER"]+"/invite#") || !strings.Contains(said, "only now") {
+	if err != nil || !strings.HasPrefix(out, env["KONTIKI_SERVER"]+"/invite#") || !strings.Contains(said, "only once") {
 		t.Fatalf("it prints %s%s (%v)", out, said, err)
 	}
 	l.has("user", "ann", "deployer:shop", "link open")

@@ -142,7 +142,7 @@ func TestTheProjectFileSaysWhatTheTreeIs(t *testing.T) {
 		"unknown key":    {map[string]string{"index.html": "x", "kontiki.yaml": "prt: 1"}, "", "", errs.Invalid, "kontiki.yaml:1:prt: unknown key"},
 		"no environment": {map[string]string{"index.html": "x"}, "live", "", errs.Invalid, "the source has no kontiki.yaml"},
 		"other one":      {map[string]string{"index.html": "x", "kontiki.yaml": "environments: {a: }"}, "live", "", errs.Invalid, "it has: a"},
-		"variable":       {map[string]string{"index.html": "x", "kontiki.yaml": "env: {A: \"${HOME}\"}"}, "", "", errs.Invalid, "a node has none"},
+		"variable":       {map[string]string{"index.html": "x", "kontiki.yaml": "env: {A: \"${HOME}\"}"}, "", "", errs.Invalid, "not available on a node"},
 		"neither":        {map[string]string{"main.go": "x"}, "", "", errs.NoIndex, "looked for Dockerfile and index.html"},
 		"together bad":   {map[string]string{"Dockerfile": "x", "kontiki.yaml": "volumes: [\"d:/d\"]"}, "", "", errs.Invalid, "several replicas"},
 	} {

@@ -44,7 +44,7 @@ func TestEnvFilesThatAreRefusedKeepTheirSecrets(t *testing.T) {
 		"A=1\nMIIsecret/+x\n":         "f:2:",
 		"A=1\nB=\"MIIsecret\nC=2\n":   "a quote is not closed",
 		"A=1\n\nMIIsecret":            "f:3: MIIsecret is not set",
-		"9MIIsecret=1":                "f:1: that is not the name",
+		"9MIIsecret=1":                "f:1: invalid variable",
 		"A=${MIIsecret+":              "$",
 		"A=1\nB=MIIsecret\xe4\n":      "f:2: the file is not UTF-8",
 		"A=1\n-----BEGIN MIIsecret\n": "f:2:",
@@ -65,7 +65,7 @@ func TestEnvFilesSayInWhichLineTheyGoWrong(t *testing.T) {
 	set := func(name string) (string, bool) { return "x", name == "SET" }
 	for content, want := range map[string]string{
 		"A=1\nB=\"x\ny\"\nC=\"open\nD=1\nE=2\n":  "a.env:4: a quote is not closed",
-		"Z=${SET:?}\nA=${X:?must be set}\nB=1\n": "a.env:2: the value takes a variable that has to be set",
+		"Z=${SET:?}\nA=${X:?must be set}\nB=1\n": "a.env:2: the value refers to a required variable",
 		"A=1\nB C=2\n":                           "a.env:2: ",
 	} {
 		if _, err := ParseEnvFile("a.env", []byte(content), set, func(string) {}); err == nil || !strings.Contains(err.Error(), want) {
