@@ -141,7 +141,7 @@ func TestUnreachableNodesEndWithCode3(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, problems := kontiki(t, "peers", "--server", free[0])
-	if code != ExitUnreachable || !strings.Contains(problems, "no node answers") || !strings.Contains(problems, "next: ") {
+	if code != ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
 		t.Errorf("exit code %d:\n%s", code, problems)
 	}
 	code, _, problems = kontiki(t, "--json", "peers", "--server", free[0])
@@ -149,7 +149,7 @@ func TestUnreachableNodesEndWithCode3(t *testing.T) {
 		t.Errorf("with --json exit code %d:\n%s", code, problems)
 	}
 	code, _, problems = kontiki(t, "login", "--no-browser", "--server", free[0])
-	if code != ExitUnreachable || !strings.Contains(problems, "no node answers") || !strings.Contains(problems, "next: ") {
+	if code != ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
 		t.Errorf("login: exit code %d:\n%s", code, problems)
 	}
 	code, out, _ := kontiki(t, "version", "--server", free[0])

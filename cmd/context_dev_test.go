@@ -52,7 +52,7 @@ func TestCommandsFindADevNode(t *testing.T) {
 	want(ExitOK, env, "status --json", first.Cluster, `{"notice":"using the --dev node`)
 	want(ExitOK, env, "context", first.Context, first.API, "this context ends when it stops")
 	for _, chosen := range []map[string]string{{"KONTIKI_SERVER": "https://127.0.0.1:2"}, {"KONTIKI_CONTEXT": stored}, {"KONTIKI_TOKEN": "kt_y"}} {
-		want(ExitUnreachable, merge(env, chosen), "status", "no node answers: ask 127.0.0.1:")
+		want(ExitUnreachable, merge(env, chosen), "status", "no node is reachable: request to 127.0.0.1:")
 	}
 	want(ExitUnreachable, env, "status --server https://127.0.0.1:2", "127.0.0.1:2")
 

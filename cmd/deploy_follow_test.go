@@ -160,7 +160,7 @@ func TestWhoCannotFollowLearnsThatTheDeploymentGoesOn(t *testing.T) {
 	}))
 	defer server.Close()
 	code, _, said := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}}.run(t)
-	for _, want := range []string{"no longer following; the deployment continues", "next: kontiki status " + end.ID, "no node answers"} {
+	for _, want := range []string{"no longer following; the deployment continues", "next: kontiki status " + end.ID, "no node is reachable"} {
 		if code != ExitUnreachable || !strings.Contains(said, want) {
 			t.Errorf("exit code %d, %q is not said:\n%s", code, want, said)
 		}
