@@ -49,8 +49,8 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "<h1>shop</h1>"})
 	l.run(ExitOK, "projects", "create", "shop", "--domain", "shop.example.org", "--domain", "www.example.org")
 	l.run(ExitOK, "deploy", site, "--project", "shop")
-	l.has("certificates", "HOST", "shop.kontiki.localhost", "\nshop.example.org, www.example.org: no certificate is ordered before acme_email is set\n  next: ",
-		"kontiki settings set acme_email=", "\nshop.kontiki.localhost: no authority gives")
+	l.has("certificates", "HOST", "shop.kontiki.localhost", "\nshop.example.org, www.example.org: automatic certificates are disabled because acme_email is not set\n  next: ",
+		"kontiki settings set acme_email=", "\nshop.kontiki.localhost: certificate authorities do not issue")
 
 	cert, key := selfSigned(t, "shop.example.org")
 	certFile, keyFile := writeFile(t, "cert.pem", cert), writeFile(t, "key.pem", key)
