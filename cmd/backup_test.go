@@ -31,8 +31,8 @@ func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
 	right, wrong, short, file := at("right", "a passphrase for tests\n"), at("wrong", "another passphrase it is"), at("short", "short"), at("cluster.age", "")
 
 	l.run(ExitUsage, "backup", file, "--passphrase-file", short)
-	l.has("backup "+file+" --passphrase-file "+right, "whole", "projects", "1")
-	l.has("backup verify "+file+" --passphrase-file "+right, "whole", "dev")
+	l.has("backup "+file+" --passphrase-file "+right, "complete", "projects", "1")
+	l.has("backup verify "+file+" --passphrase-file "+right, "complete", "dev")
 	l.run(ExitUsage, "backup", dir, "--passphrase-file", right)
 	before, err := os.ReadFile(file)
 	if err != nil {

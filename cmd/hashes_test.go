@@ -12,7 +12,7 @@ func TestNodesWithAnotherStateAreNamed(t *testing.T) {
 		"": {Equal: true, Hashes: map[string]string{"n1": "a", "n2": "a"}},
 		"the nodes' states differ at log index 7: n1, n3 against n2": {Index: 7, Hashes: map[string]string{"n1": "a", "n2": "b", "n3": "a"}},
 		"the nodes' states differ at log index 7: n1 against n2":     {Index: 7, Hashes: map[string]string{"n1": "b", "n2": "a"}, Errors: map[string]string{"n3": "no answer"}},
-		"some nodes did not report their state hash: n2, n3":      {Hashes: map[string]string{"n1": "a"}, Errors: map[string]string{"n3": "no answer", "n2": "no answer"}},
+		"some nodes did not report their state hash: n2, n3":         {Hashes: map[string]string{"n1": "a"}, Errors: map[string]string{"n3": "no answer", "n2": "no answer"}},
 	} {
 		err := differing(h)
 		if (err == nil) != h.Equal || err != nil && (!strings.Contains(err.Error(), want) || exitCode(err) != ExitFailed) {
