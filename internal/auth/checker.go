@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	mostAtOnce  = 4  // concurrent hashes: 76 MiB
-	mostWaiting = 20 // queued requests per client
-	patience    = 10 * time.Second
+	maxConcurrent = 4  // concurrent hashes: 76 MiB
+	maxQueued     = 20 // queued requests per client
+	queueTimeout  = 10 * time.Second
 )
 
 // Checker computes and verifies password hashes with limited concurrency, one at a time per client. A flood of sign-ins
@@ -29,19 +29,19 @@ type Checker struct {
 // NewChecker returns a Checker.
 func NewChecker() *Checker {
 	c := &Checker{waiting: map[string]int{}}
-	c.room = c.locks.Room(min(mostAtOnce, max(1, runtime.GOMAXPROCS(0)/2)))
+	c.room = c.locks.Room(min(maxConcurrent, max(1, runtime.GOMAXPROCS(0)/2)))
 	return c
 }
 
-// nobody is the dummy hash used when an account has none. No password hashes to all zeros.
-var nobody = stored{cost: present, salt: make([]byte, saltSize), key: make([]byte, keySize)}
+// dummyHash is the dummy hash used when an account has none. No password hashes to all zeros.
+var dummyHash = stored{cost: present, salt: make([]byte, saltSize), key: make([]byte, keySize)}
 
 // Check reports whether password matches hash. Without a valid hash it returns false, but takes just as long. A TooMany
 // error means that the password was not checked.
 func (c *Checker) Check(ctx context.Context, client, hash, password string) (right bool, err error) {
 	against, known := parse(hash)
 	if !known {
-		against = nobody
+		against = dummyHash
 	}
 	err = c.turn(ctx, client, func() { right = len(password) <= Longest && against.is(password) && known })
 	return right, err
@@ -56,21 +56,21 @@ func (c *Checker) Hash(ctx context.Context, client, password string) (hash strin
 // turn does the work when it is the client's turn.
 func (c *Checker) turn(ctx context.Context, client string, work func()) error {
 	if !c.wait(client, 1) {
-		return crowded()
+		return errBusy()
 	}
 	defer c.wait(client, -1)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, queueTimeout)
 	defer cancel()
 	release, err := c.locks.Alone(ctx, client, c.room)
 	if err != nil {
-		return crowded()
+		return errBusy()
 	}
 	defer release()
 	work()
 	return nil
 }
 
-func crowded() error {
+func errBusy() error {
 	return errs.New(errs.TooMany, "too many sign-in requests").WithHint("try again in a few seconds")
 }
 
@@ -79,7 +79,7 @@ func (c *Checker) wait(client string, more int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.waiting[client] + more
-	if n > mostWaiting {
+	if n > maxQueued {
 		return false
 	}
 	if c.waiting[client] = n; n == 0 {

@@ -26,8 +26,8 @@ func TestRightAndWrong(t *testing.T) {
 // What has no hash is compared all the same: how long an answer takes does not tell who is there.
 func TestNobodyCostsWhatSomebodyDoes(t *testing.T) {
 	somebody, ok := parse(newHash("p"))
-	if !ok || nobody.cost != somebody.cost || len(nobody.key) != len(somebody.key) || len(nobody.salt) != len(somebody.salt) {
-		t.Errorf("a wrong name is compared with %+v, a right one with %+v", nobody, somebody)
+	if !ok || dummyHash.cost != somebody.cost || len(dummyHash.key) != len(somebody.key) || len(dummyHash.salt) != len(somebody.salt) {
+		t.Errorf("a wrong name is compared with %+v, a right one with %+v", dummyHash, somebody)
 	}
 }
 
@@ -35,18 +35,18 @@ func TestFewAtATimeAndOneOfAClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewChecker()
 		goOn := make(chan struct{})
-		running, crowd := 0, make(chan error, 3*mostWaiting)
+		running, crowd := 0, make(chan error, 3*maxQueued)
 		work := func() { running++; <-goOn; running-- }
 		go func() { crowd <- c.turn(t.Context(), "a", work) }()
 		synctest.Wait()
-		for range mostWaiting + 4 {
+		for range maxQueued + 4 {
 			go func() { crowd <- c.turn(t.Context(), "a", func() { t.Error("a client has two turns at a time") }) }()
 		}
 		synctest.Wait()
 		if running != 1 || len(crowd) != 5 {
 			t.Errorf("%d run and %d were refused at once", running, len(crowd))
 		}
-		for range mostWaiting - 1 + 5 { // the others give up waiting
+		for range maxQueued - 1 + 5 { // the others give up waiting
 			if err := <-crowd; errs.CodeOf(err) != errs.TooMany {
 				t.Errorf("who cannot wait is told %v", err)
 			}

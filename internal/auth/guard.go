@@ -16,15 +16,15 @@ const (
 	free = 5
 	// longestPause caps the delay, which starts at one second and doubles.
 	longestPause = time.Minute
-	// besieged is the number of failed attempts from unknown clients at which an account is considered under attack.
-	besieged = 20
-	// strangersWait is how long each unknown client must then wait before every attempt, including its first.
-	strangersWait = 20 * time.Second
+	// attackThreshold is the number of failed attempts from unknown clients at which an account is considered under attack.
+	attackThreshold = 20
+	// unknownClientDelay is how long each unknown client must then wait before every attempt, including its first.
+	unknownClientDelay = 20 * time.Second
 	// freeTokens is the number of invalid API tokens a client may send before it is throttled. It is high because
 	// programs keep using revoked tokens.
 	freeTokens = 100
-	// mostCounted limits the number of counters, and so memory use.
-	mostCounted = 100_000
+	// maxCounters limits the number of counters, and so memory use.
+	maxCounters = 100_000
 )
 
 // Guard throttles failed sign-in attempts. Its counts are in memory, per node. It never locks an account: a known
@@ -81,12 +81,12 @@ func (a Attempt) own() []string {
 // stranger counts an unknown client's attempt against the account, and delays it if the account is under attack.
 func (g *Guard) stranger(a Attempt, now time.Time) error {
 	all := g.find(now, "account", a.Account)
-	if all.failed >= besieged {
+	if all.failed >= attackThreshold {
 		here := g.find(now, "here", a.Client, a.Account)
 		if here.last.IsZero() {
 			here.last = now
 		}
-		if wait := here.last.Add(strangersWait).Sub(now); wait > 0 {
+		if wait := here.last.Add(unknownClientDelay).Sub(now); wait > 0 {
 			return errs.New(errs.TooMany, "too many failed sign-in attempts for this user").
 				WithHint("try again in %s, or use a browser that has signed in before", seconds(wait))
 		}
@@ -143,7 +143,7 @@ func (g *Guard) find(now time.Time, of ...string) *count {
 	if c != nil && now.Sub(c.last) < forgetAfter {
 		return c
 	}
-	if c == nil && len(g.counts) >= mostCounted {
+	if c == nil && len(g.counts) >= maxCounters {
 		g.makeRoom(now)
 	}
 	c = &count{}
@@ -165,7 +165,7 @@ func (g *Guard) makeRoom(now time.Time) {
 				delete(g.counts, k)
 			}
 		}
-		if len(g.counts) < mostCounted*9/10 {
+		if len(g.counts) < maxCounters*9/10 {
 			return
 		}
 	}

@@ -51,7 +51,7 @@ func TestAnAddressIsSlowedDown(t *testing.T) {
 func TestAnAccountIsSlowedDownAndNeverLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
-		for i := range besieged {
+		for i := range attackThreshold {
 			if err := g.Begin(Attempt{Client: fmt.Sprint("botnet ", i), Account: "ann"}); err != nil {
 				t.Fatal(err)
 			}
@@ -134,10 +134,10 @@ func TestTheCountTakesNoEndOfMemory(t *testing.T) {
 		g := NewGuard()
 		guesser := Attempt{Client: "guesser", Account: "ann", Known: "x"}
 		fails(g, guesser)
-		for i := range 2 * mostCounted {
+		for i := range 2 * maxCounters {
 			_ = g.WrongToken(fmt.Sprint(i))
 		}
-		if len(g.counts) > mostCounted || g.Begin(guesser) == nil {
+		if len(g.counts) > maxCounters || g.Begin(guesser) == nil {
 			t.Errorf("it has %d counts, or has forgotten who guesses", len(g.counts))
 		}
 	})

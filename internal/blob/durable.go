@@ -10,8 +10,8 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// crowd is the number of concurrent writers above which they share syncs.
-const crowd = 2
+// sharedSyncThreshold is the number of concurrent writers above which they share syncs.
+const sharedSyncThreshold = 2
 
 // ShareSyncs makes concurrent writers share syncer: one file system sync costs more than one fsync, but less than many.
 // It must be called before the store is used.
@@ -19,7 +19,7 @@ func (s *Store) ShareSyncs(syncer *Syncer) { s.syncer = syncer }
 
 // sync makes a writer's data durable, by calling own or through the shared syncer.
 func (s *Store) sync(ctx context.Context, own func() error) error {
-	if s.syncer == nil || s.writers.Load() <= crowd {
+	if s.syncer == nil || s.writers.Load() <= sharedSyncThreshold {
 		return own()
 	}
 	return s.syncer.Sync(ctx)

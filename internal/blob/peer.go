@@ -119,17 +119,17 @@ func (s *Store) Push(ctx context.Context, client *http.Client, baseURL, digest s
 	return fault.Point("artifact.push.after")
 }
 
-// askTime is the timeout for checking whether a node has a blob. A frozen node accepts connections but never responds.
-const askTime = time.Second
+// statTimeout is the timeout for checking whether a node has a blob. A frozen node accepts connections but never responds.
+const statTimeout = time.Second
 
 // Size returns the size of a blob on another node, with a short timeout. It returns NotFound if the node lacks the
 // blob.
 func Size(ctx context.Context, client *http.Client, baseURL, digest string) (int64, error) {
-	short, cancel := context.WithTimeout(ctx, askTime)
+	short, cancel := context.WithTimeout(ctx, statTimeout)
 	defer cancel()
 	res, err := call(short, client, baseURL, peer.Call{Method: http.MethodHead, Path: blobPath + digest})
 	if short.Err() != nil && ctx.Err() == nil {
-		return 0, errs.New(errs.Unavailable, "node %s did not respond within %s", baseURL, askTime)
+		return 0, errs.New(errs.Unavailable, "node %s did not respond within %s", baseURL, statTimeout)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("check blob: %w", err)

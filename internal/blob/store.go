@@ -153,13 +153,13 @@ func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	return ref, fault.Point("artifact.put.after")
 }
 
-// roomy is a writer that fails instead of using the reserved space on dir's disk.
-type roomy struct {
+// spaceCheckWriter is a writer that fails instead of using the reserved space on dir's disk.
+type spaceCheckWriter struct {
 	io.Writer
 	dir string
 }
 
-func (r roomy) Write(b []byte) (int, error) {
+func (r spaceCheckWriter) Write(b []byte) (int, error) {
 	if err := disk.Room(r.dir, int64(len(b))); err != nil {
 		return 0, err
 	}
@@ -174,7 +174,7 @@ func (s *Store) fill(ctx context.Context, temp *os.File, r io.Reader, w want) (r
 		}
 	}()
 	hash := sha256.New()
-	size, err := copyLimited(ctx, io.MultiWriter(roomy{temp, s.dir}, hash), r, w.limit)
+	size, err := copyLimited(ctx, io.MultiWriter(spaceCheckWriter{temp, s.dir}, hash), r, w.limit)
 	if err != nil {
 		return Ref{}, err
 	}

@@ -22,7 +22,7 @@ import (
 const scopeACME = "acme" // encryption scope of the account key
 
 // account returns the cluster's ACME account, registering one if necessary.
-func (c *Certs) account(ctx context.Context, ca *authority) (acme.Account, error) {
+func (c *Certs) account(ctx context.Context, ca *acmeClient) (acme.Account, error) {
 	settings := c.cfg.State().Settings()
 	had := c.cfg.State().Cluster().ACME
 	if had != nil && accountOf(had, settings) {
@@ -66,7 +66,7 @@ func (c *Certs) openAccount(ctx context.Context, a *fsm.ACMEAccount) (acme.Accou
 
 // register returns the CA account for key, creating it if necessary. Setting acme_email implies agreeing to the terms
 // of service.
-func (c *Certs) register(ctx context.Context, ca *authority, key crypto.Signer) (acme.Account, error) {
+func (c *Certs) register(ctx context.Context, ca *acmeClient, key crypto.Signer) (acme.Account, error) {
 	settings := c.cfg.State().Settings()
 	account := acme.Account{Contact: []string{"mailto:" + settings.ACMEEmail}, TermsOfServiceAgreed: true, PrivateKey: key}
 	if settings.ACMECredential != "" {

@@ -27,10 +27,10 @@ type Config struct {
 
 // Certs serves the cluster's certificates on one node and places the orders that the leader assigns to it.
 type Certs struct {
-	cfg       Config
-	ready     cache
-	tickets   tickets
-	questions questions
+	cfg        Config
+	ready      cache
+	tickets    tickets
+	hostChecks hostChecks
 }
 
 // New returns the Certs for a node.

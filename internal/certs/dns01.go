@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	spreadLimit = 30 * time.Second // for the record to propagate
-	recordTTL   = time.Minute
+	propagationTimeout = 30 * time.Second // for the record to propagate
+	recordTTL          = time.Minute
 )
 
 // provider changes the records of DNS zones.
@@ -90,7 +90,7 @@ func zoneOf(ctx context.Context, server, name string) (string, error) {
 		WithHint("set dns_credential to the credential for the domain's primary DNS server")
 }
 
-// awaitRecord waits up to spreadLimit for the record to resolve, because secondary servers lag behind the primary.
+// awaitRecord waits up to propagationTimeout for the record to resolve, because secondary servers lag behind the primary.
 func awaitRecord(ctx context.Context, resolver, name, value string) {
 	if resolver == "" {
 		config, err := dns.ClientConfigFromFile("/etc/resolv.conf")
@@ -99,7 +99,7 @@ func awaitRecord(ctx context.Context, resolver, name, value string) {
 		}
 		resolver = withPort(config.Servers[0])
 	}
-	ctx, cancel := context.WithTimeout(ctx, spreadLimit)
+	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	for {
 		if answer, err := query(ctx, resolver, name, dns.TypeTXT); err == nil {

@@ -46,9 +46,9 @@ func explain(of *fsm.Certificate, err error) failure {
 
 func reason(of *fsm.Certificate, err error) failure {
 	failures := of.Order.Failures + 1
-	var m *misled
+	var m *precheckError
 	if errors.As(err, &m) { // retry soon: a user may be waiting for a DNS change, and the CA is not contacted
-		return failure{message: m.message, hint: m.hint, retry: misledFor(failures)}
+		return failure{message: m.message, hint: m.hint, retry: precheckBackoff(failures)}
 	}
 	var r *refusal
 	if !errors.As(err, &r) {
@@ -106,7 +106,7 @@ func refused(name, ca string, p acme.Problem, wait time.Duration, refusals int) 
 			f.hint = "check that all of the domain's DNS servers serve the record that the cluster creates with dns_credential"
 			break
 		}
-		f.hint, f.retry = "check that the cluster is publicly reachable under this name on ports 80 and 443", unreached(refusals)
+		f.hint, f.retry = "check that the cluster is publicly reachable under this name on ports 80 and 443", unreachableBackoff(refusals)
 	case "dns":
 		f.hint = fmt.Sprintf("check that the DNS servers of %s respond to A, AAAA and CAA queries", name)
 	case "externalAccountRequired":
@@ -128,16 +128,16 @@ func refused(name, ca string, p acme.Problem, wait time.Duration, refusals int) 
 // account settings change.
 const accountRetry = 10 * time.Second
 
-// misledFor returns the retry delay after that many consecutive DNS precheck failures.
-func misledFor(failures int) time.Duration {
+// precheckBackoff returns the retry delay after that many consecutive DNS precheck failures.
+func precheckBackoff(failures int) time.Duration {
 	return backoff.Doubled(5*time.Second, failures, time.Hour)
 }
 
-// mayHurry reports whether a failed order may be retried early, because its host resolved elsewhere or was unreachable.
+// canRetryEarly reports whether a failed order may be retried early, because its host resolved elsewhere or was unreachable.
 // Any other delay was requested by the CA, or the retry would fail again.
-func mayHurry(of *fsm.Certificate) bool {
+func canRetryEarly(of *fsm.Certificate) bool {
 	waits := pauseOf(of)
-	return waits == misledFor(of.Order.Failures) || of.Order.Refusals > 0 && of.Order.Refusals < mostRefusals && waits == unreached(of.Order.Refusals)
+	return waits == precheckBackoff(of.Order.Failures) || of.Order.Refusals > 0 && of.Order.Refusals < maxValidationFailures && waits == unreachableBackoff(of.Order.Refusals)
 }
 
 // notReached reports whether the CA could not reach the cluster under the host's name.
@@ -145,13 +145,13 @@ func notReached(p acme.Problem) bool {
 	return slices.Contains([]string{"connection", "unauthorized", "tls", "incorrectResponse"}, strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace))
 }
 
-// mostRefusals is the number of failed validations for one host after which a CA temporarily rejects its orders.
-const mostRefusals = 5
+// maxValidationFailures is the number of failed validations for one host after which a CA temporarily rejects its orders.
+const maxValidationFailures = 5
 
-// unreached returns the retry delay after the CA failed to reach the cluster that many times in a row. The first
+// unreachableBackoff returns the retry delay after the CA failed to reach the cluster that many times in a row. The first
 // retries are quick, because the next order uses the other challenge type, a failed node may be back, or a user may be
 // fixing a firewall. Later ones are slow, because CAs allow only about five such failures per hour.
-func unreached(failures int) time.Duration {
+func unreachableBackoff(failures int) time.Duration {
 	soon := []time.Duration{2 * time.Second, 20 * time.Second, time.Minute}
 	if failures <= len(soon) {
 		return soon[failures-1]

@@ -39,7 +39,7 @@ func TestWhyThereIsNoCertificate(t *testing.T) {
 		{"for days", 50, &refusal{error: errors.New("HTTP 502: Bad Gateway"), down: true}, "", "", time.Hour, 30 * time.Second},
 		{"one that says for how long", 0, &refusal{error: errors.New("HTTP 503"), down: true, wait: 2 * time.Hour}, "", "", 2 * time.Hour, 2 * time.Hour},
 		{"one that wants to be left alone for years", 0, &refusal{error: errors.New("HTTP 503"), down: true, wait: 20000 * time.Hour}, "", "", fsm.Longest.Std(), fsm.Longest.Std()},
-		{"a wrong record", 2, &misled{"shop.example.org leads elsewhere", "change it"}, "shop.example.org leads elsewhere", "change it", 20 * time.Second, 0},
+		{"a wrong record", 2, &precheckError{"shop.example.org leads elsewhere", "change it"}, "shop.example.org leads elsewhere", "change it", 20 * time.Second, 0},
 		{"something of ours", 0, errs.New(errs.KeyMissing, "no node has the key").WithHint("start them"), "the certificate for shop.example.org was not issued: no node has the key", "start them", 30 * time.Second, 0},
 	} {
 		f := explain(&fsm.Certificate{Name: "shop.example.org", Order: fsm.CertificateOrder{Failures: tt.failures, Refusals: tt.failures}}, tt.err)
@@ -72,7 +72,7 @@ func TestOnlyOurOwnPausesAreCutShort(t *testing.T) {
 		err  error
 		want bool
 	}{
-		{&misled{"shop.example.org leads elsewhere", "change it"}, true},
+		{&precheckError{"shop.example.org leads elsewhere", "change it"}, true},
 		{&refusal{error: acme.Problem{Type: acme.ProblemTypeConnection}}, true}, // up to four times
 		{&refusal{error: acme.Problem{Type: acme.ProblemTypeConnection}, wait: 24 * time.Hour}, false},
 		{&refusal{error: acme.Problem{Type: acme.ProblemTypeRateLimited}, wait: 7 * time.Minute}, false},
@@ -86,9 +86,9 @@ func TestOnlyOurOwnPausesAreCutShort(t *testing.T) {
 			want := tt.want
 			if f.refused {
 				of.Order.Refusals++
-				want = want && of.Order.Refusals < mostRefusals
+				want = want && of.Order.Refusals < maxValidationFailures
 			}
-			if got := mayHurry(&of); got != want {
+			if got := canRetryEarly(&of); got != want {
 				t.Errorf("after %d failures by %+v: %v", failures+1, tt.err, got)
 			}
 		}

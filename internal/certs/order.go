@@ -26,7 +26,7 @@ func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*fsm.Issued, er
 	if err := c.mayOrder(ctx, of); err != nil {
 		return nil, err
 	}
-	ca, err := authorityOf(c.cfg.State().Settings())
+	ca, err := newACMEClient(c.cfg.State().Settings())
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*fsm.Issued, er
 	return issued, nil
 }
 
-func (c *Certs) orderFrom(ctx context.Context, ca *authority, of *fsm.Certificate) (*fsm.Issued, error) {
+func (c *Certs) orderFrom(ctx context.Context, ca *acmeClient, of *fsm.Certificate) (*fsm.Issued, error) {
 	account, err := c.account(ctx, ca)
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (c *Certs) orderFrom(ctx context.Context, ca *authority, of *fsm.Certificat
 
 // newOrder places the order. If the CA has lost the account, it registers the same key again. A renewal names the
 // certificate it replaces, which exempts it from some CAs' rate limits.
-func (c *Certs) newOrder(ctx context.Context, ca *authority, account acme.Account, of *fsm.Certificate) (acme.Account, acme.Order, error) {
+func (c *Certs) newOrder(ctx context.Context, ca *acmeClient, account acme.Account, of *fsm.Certificate) (acme.Account, acme.Order, error) {
 	want := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: of.Name}}}
 	if dir, err := ca.GetDirectory(ctx); err == nil && dir.RenewalInfo != "" && of.Issued() && !of.Own {
 		if leaf, err := leafOf(of.Chain); err == nil {
@@ -94,7 +94,7 @@ func (c *Certs) newOrder(ctx context.Context, ca *authority, account acme.Accoun
 }
 
 // authorize proves to the CA that the cluster controls the name.
-func (c *Certs) authorize(ctx context.Context, ca *authority, account acme.Account, of *fsm.Certificate, url string) error {
+func (c *Certs) authorize(ctx context.Context, ca *acmeClient, account acme.Account, of *fsm.Certificate, url string) error {
 	authorization, err := ca.GetAuthorization(ctx, account, url)
 	if err != nil || authorization.Status == acme.StatusValid {
 		return err
@@ -147,7 +147,7 @@ func choose(offered []acme.Challenge, of *fsm.Certificate) (acme.Challenge, erro
 }
 
 // finalize generates the certificate's key and downloads the certificate.
-func (c *Certs) finalize(ctx context.Context, ca *authority, account acme.Account, name string, order acme.Order) (*fsm.Issued, error) {
+func (c *Certs) finalize(ctx context.Context, ca *acmeClient, account acme.Account, name string, order acme.Order) (*fsm.Issued, error) {
 	key, text, err := newKey()
 	if err != nil {
 		return nil, err

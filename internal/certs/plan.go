@@ -14,8 +14,8 @@ const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
 
 const (
 	orderLimit    = 5 * time.Minute     // an order with no result by then is reassigned
-	mostFirst     = 8                   // concurrent orders for new certificates per node
-	mostRenewals  = 2                   // concurrent renewals per node, in addition
+	maxNewOrders  = 8                   // concurrent orders for new certificates per node
+	maxRenewals   = 2                   // concurrent renewals per node, in addition
 	keepExpired   = 7 * 24 * time.Hour  // retention of an unused certificate after it expires
 	keepUnissued  = 24 * time.Hour      // retention of an unused order
 	keepCustomers = 14 * 24 * time.Hour // retention of a customer domain without a valid certificate; then its project is asked again
@@ -51,7 +51,7 @@ func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	}
 	most := len(names)
 	if a := s.Cluster().ACME; a == nil || !accountOf(a, settings) {
-		most = 1 - p.underWay // the first order creates the account
+		most = 1 - p.inProgress // the first order creates the account
 	}
 	for _, o := range p.due(names) {
 		if most <= 0 {
@@ -74,14 +74,14 @@ func accountOf(a *fsm.ACMEAccount, s fsm.Settings) bool {
 }
 
 type planner struct {
-	state    *fsm.State
-	now      fsm.Time
-	seen     Seen
-	wanted   map[string]bool
-	nodes    []string // that can place orders
-	load     map[string]*load
-	underWay int
-	room     int // for more certificates
+	state      *fsm.State
+	now        fsm.Time
+	seen       Seen
+	wanted     map[string]bool
+	nodes      []string // that can place orders
+	load       map[string]*load
+	inProgress int
+	room       int // for more certificates
 }
 
 // load counts a node's orders in progress.
@@ -113,7 +113,7 @@ func (p *planner) countNodes() bool {
 		for c := range p.state.CertificateOrders(id) {
 			if p.ordering(c) {
 				*load.of(!c.Issued())++
-				p.underWay++
+				p.inProgress++
 			}
 		}
 	}
@@ -216,9 +216,9 @@ func (p *planner) renewable(c *fsm.Certificate) bool {
 // place returns the node with the fewest orders, or "" if all are at their limit. A retry goes to a different node if
 // possible.
 func (p *planner) place(o order) string {
-	most, best := mostRenewals, ""
+	most, best := maxRenewals, ""
 	if o.first {
-		most = mostFirst
+		most = maxNewOrders
 	}
 	for i := range p.nodes {
 		id := p.nodes[(i+int(o.attempt%uint64(len(p.nodes))))%len(p.nodes)]

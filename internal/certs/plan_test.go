@@ -126,7 +126,7 @@ func TestAFirstCertificateWaitsForNoRenewal(t *testing.T) {
 		p.has(fmt.Sprintf("c%03d.example.net", i), now-hour, now+1+fsm.Time(i))
 	}
 	got := p.plan(now, Seen{})
-	if len(got) != 2+3*mostRenewals || !strings.HasPrefix(got[0], "shop.apps.example.org>") || !strings.HasPrefix(got[1], "zzz.example.org>") || !strings.HasPrefix(got[2], "c000.example.net>") {
+	if len(got) != 2+3*maxRenewals || !strings.HasPrefix(got[0], "shop.apps.example.org>") || !strings.HasPrefix(got[1], "zzz.example.org>") || !strings.HasPrefix(got[2], "c000.example.net>") {
 		t.Errorf("planned %v", got)
 	}
 	for _, order := range got[2:] { // renewals take their places
@@ -185,7 +185,7 @@ func TestANewHostWaitsForNoneThatHasFailed(t *testing.T) {
 		name := fmt.Sprintf("c%03d.example.net", i)
 		p.Must(t, fsm.CertificateOrdered{Name: name, Node: "n1", Attempt: 1}, fsm.CertificateReport{Name: name, Attempt: 1, Message: "no"})
 	}
-	if got := p.plan(now+1000, Seen{}); len(got) != 3*mostFirst || !strings.HasPrefix(got[0], "shop.apps.example.org>") || !strings.HasPrefix(got[1], "zzz.example.org>") {
+	if got := p.plan(now+1000, Seen{}); len(got) != 3*maxNewOrders || !strings.HasPrefix(got[0], "shop.apps.example.org>") || !strings.HasPrefix(got[1], "zzz.example.org>") {
 		t.Errorf("planned %v", got)
 	}
 }

@@ -123,14 +123,14 @@ func TestWhoNamesNoHostIsShownTheCertificateOfTheAPI(t *testing.T) {
 
 // Anybody can ask for any host.
 func TestQuestionsAboutUnknownHostsAreBounded(t *testing.T) {
-	q, answer := questions{}, make(chan struct{})
+	q, answer := hostChecks{}, make(chan struct{})
 	got := make(chan error)
-	for i := range mostQuestions {
+	for i := range maxHostChecks {
 		go func() {
 			got <- q.ask(t.Context(), string(rune('a'+i)), func(context.Context) error { <-answer; return errs.New(errs.NotFound, "nobody knows it") })
 		}()
 	}
-	for open := 0; open < mostQuestions; {
+	for open := 0; open < maxHostChecks; {
 		q.mu.Lock()
 		open = q.open
 		q.mu.Unlock()
@@ -139,7 +139,7 @@ func TestQuestionsAboutUnknownHostsAreBounded(t *testing.T) {
 		t.Errorf("one more question: %v", err)
 	}
 	close(answer)
-	for range mostQuestions {
+	for range maxHostChecks {
 		if err := <-got; errs.CodeOf(err) != errs.NotFound {
 			t.Errorf("the answer is %v", err)
 		}

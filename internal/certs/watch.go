@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	lookEvery   = 3 * time.Second  // interval between DNS polls of hosts without a certificate
-	mostLooks   = 200              // hosts per poll
-	looksLimit  = 20 * time.Second // timeout per poll
-	adviceEvery = 6 * time.Hour    // interval between renewal info requests per certificate
-	askedInVain = 10 * time.Minute // retry delay when the CA provides no renewal info
+	pollInterval     = 3 * time.Second  // interval between DNS polls of hosts without a certificate
+	maxHostsPerPoll  = 200              // hosts per poll
+	pollTimeout      = 20 * time.Second // timeout per poll
+	adviceEvery      = 6 * time.Hour    // interval between renewal info requests per certificate
+	renewalInfoRetry = 10 * time.Minute // retry delay when the CA provides no renewal info
 )
 
 // watch runs on the leader and finds reasons to order earlier than the state says: hosts whose DNS was fixed, and
@@ -28,33 +28,33 @@ type watch struct {
 	news chan struct{} // signalled when there is a new observation
 	stop func()
 
-	mu      sync.Mutex
-	sights  map[string]sight // orders by certificate, and the cluster-wide pause under ""; nil until first used
-	last    string           // last host polled; "" starts from the beginning
-	looked  map[string]time.Time
-	misled  map[string]bool   // hosts that failed the latest DNS check
-	mended  map[string]uint64 // hosts that pass it now, with the failed attempt whose delay can be skipped
-	advised map[string]advice // by certificate
+	mu        sync.Mutex
+	orderAges map[string]orderAge // orders by certificate, and the cluster-wide pause under ""; nil until first used
+	last      string              // last host polled; "" starts from the beginning
+	looked    map[string]time.Time
+	misrouted map[string]bool          // hosts that failed the latest DNS check
+	mended    map[string]uint64        // hosts that pass it now, with the failed attempt whose delay can be skipped
+	advised   map[string]renewalAdvice // by certificate
 
-	vain vain // used only by ask
+	failedLookup failedLookup // used only by ask
 }
 
-// vain records the last unsuccessful renewal info request.
-type vain struct {
+// failedLookup records the last unsuccessful renewal info request.
+type failedLookup struct {
 	directory string
 	at        time.Time
 }
 
-// sight records since when an order has been in its current state.
-type sight struct {
-	attempt  uint64
-	underWay bool
-	at       fsm.Time // in the log
-	since    time.Time
+// orderAge records since when an order has been in its current state.
+type orderAge struct {
+	attempt    uint64
+	inProgress bool
+	at         fsm.Time // in the log
+	since      time.Time
 }
 
-// advice is the renewal time that the CA suggests for a certificate.
-type advice struct {
+// renewalAdvice is the renewal time that the CA suggests for a certificate.
+type renewalAdvice struct {
 	of    fsm.Time // expiry of the certificate that it applies to
 	renew fsm.Time // 0 when there is no advice
 	asked time.Time
@@ -62,7 +62,7 @@ type advice struct {
 
 func newWatch(c *Certs) *watch {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{c: c, news: make(chan struct{}, 1), looked: map[string]time.Time{}, misled: map[string]bool{}, mended: map[string]uint64{}, advised: map[string]advice{}}
+	w := &watch{c: c, news: make(chan struct{}, 1), looked: map[string]time.Time{}, misrouted: map[string]bool{}, mended: map[string]uint64{}, advised: map[string]renewalAdvice{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { w.run(ctx, w.look) })
 	wg.Go(func() { w.run(ctx, w.ask) }) // separately, because an unreachable CA can block for long
@@ -95,25 +95,25 @@ func (w *watch) seen(s *fsm.State) Seen {
 // ages returns how long each order has been in its current state. Times in the log come from other nodes, whose clocks
 // may be wrong. A new leader uses them only for the initial age of failures; orders in progress restart at zero.
 func (w *watch) ages(s *fsm.State, now time.Time) map[string]time.Duration {
-	next, out := map[string]sight{}, map[string]time.Duration{}
-	see := func(name string, x sight) {
+	next, out := map[string]orderAge{}, map[string]time.Duration{}
+	see := func(name string, x orderAge) {
 		x.since = now
-		if had := w.sights[name]; had.attempt == x.attempt && had.underWay == x.underWay && had.at == x.at {
+		if had := w.orderAges[name]; had.attempt == x.attempt && had.inProgress == x.inProgress && had.at == x.at {
 			x.since = had.since
-		} else if w.sights == nil && !x.underWay {
+		} else if w.orderAges == nil && !x.inProgress {
 			x.since = now.Add(-max(now.Sub(x.at.Std()), 0))
 		}
 		next[name], out[name] = x, now.Sub(x.since)
 	}
 	for of := range s.Certificates() {
 		if of.Order.Node != "" || of.Order.Failures > 0 {
-			see(of.Name, sight{attempt: of.Order.Attempt, underWay: of.Order.Node != "", at: of.Order.At})
+			see(of.Name, orderAge{attempt: of.Order.Attempt, inProgress: of.Order.Node != "", at: of.Order.At})
 		}
 	}
 	if c := s.Cluster(); c != nil && c.ACMEPause != nil {
-		see("", sight{at: c.ACMEPause.At})
+		see("", orderAge{at: c.ACMEPause.At})
 	}
-	w.sights = next
+	w.orderAges = next
 	return out
 }
 
@@ -125,7 +125,7 @@ func (w *watch) run(ctx context.Context, look func(context.Context) (news bool))
 			default:
 			}
 		}
-		if backoff.For(ctx, lookEvery) != nil {
+		if backoff.For(ctx, pollInterval) != nil {
 			return
 		}
 	}
@@ -134,7 +134,7 @@ func (w *watch) run(ctx context.Context, look func(context.Context) (news bool))
 // look repeats the DNS check for hosts whose last order failed. It reports whether one now passes that previously
 // resolved elsewhere or to a node that was down.
 func (w *watch) look(ctx context.Context) (news bool) {
-	ctx, cancel := context.WithTimeout(ctx, looksLimit)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	s := w.c.cfg.State()
 	ours := sync.OnceValues(func() ([]netip.Addr, error) { return ourAddresses(ctx, s) })
@@ -147,11 +147,11 @@ func (w *watch) look(ctx context.Context) (news bool) {
 			return news
 		}
 		w.mu.Lock()
-		if err == nil && w.misled[of.Name] {
+		if err == nil && w.misrouted[of.Name] {
 			w.mended[of.Name] = of.Order.Attempt
 			news = true
 		}
-		w.misled[of.Name], w.looked[of.Name] = err != nil, time.Now()
+		w.misrouted[of.Name], w.looked[of.Name] = err != nil, time.Now()
 		w.mu.Unlock()
 	}
 	return news
@@ -161,14 +161,14 @@ func (w *watch) look(ctx context.Context) (news bool) {
 func (w *watch) failed(s *fsm.State) []*fsm.Certificate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.DeleteFunc(w.misled, func(host string, _ bool) bool { return s.Certificate(host) == nil })
+	maps.DeleteFunc(w.misrouted, func(host string, _ bool) bool { return s.Certificate(host) == nil })
 	maps.DeleteFunc(w.looked, func(host string, _ time.Time) bool { return s.Certificate(host) == nil })
 	var out []*fsm.Certificate
 	for of := range s.Certificates() {
-		if of.Name <= w.last || of.Order.Failures == 0 || of.Order.Node != "" || !mayHurry(of) || time.Since(w.looked[of.Name]) < lookAgain(of.Order.Failures) {
+		if of.Name <= w.last || of.Order.Failures == 0 || of.Order.Node != "" || !canRetryEarly(of) || time.Since(w.looked[of.Name]) < recheckDelay(of.Order.Failures) {
 			continue
 		}
-		if out = append(out, of); len(out) == mostLooks {
+		if out = append(out, of); len(out) == maxHostsPerPoll {
 			w.last = of.Name
 			return out
 		}
@@ -177,32 +177,34 @@ func (w *watch) failed(s *fsm.State) []*fsm.Certificate {
 	return out
 }
 
-// lookAgain returns the interval between DNS checks of a host with that many failures. It starts short, because a user
+// recheckDelay returns the interval between DNS checks of a host with that many failures. It starts short, because a user
 // who has just changed a record is waiting.
-func lookAgain(failures int) time.Duration { return min(misledFor(failures)/10, 30*time.Second) }
+func recheckDelay(failures int) time.Duration {
+	return min(precheckBackoff(failures)/10, 30*time.Second)
+}
 
 // ask requests suggested renewal times (RFC 9773) if the CA supports them, and reports whether it got any.
 func (w *watch) ask(ctx context.Context) (news bool) {
 	s := w.c.cfg.State()
 	directory := directoryOf(s.Settings())
-	if s.Settings().ACMEEmail == "" || s.Cluster().ACMEPause.Until() > fsm.Now() || w.vain.directory == directory && time.Since(w.vain.at) < askedInVain {
+	if s.Settings().ACMEEmail == "" || s.Cluster().ACMEPause.Until() > fsm.Now() || w.failedLookup.directory == directory && time.Since(w.failedLookup.at) < renewalInfoRetry {
 		return false
 	}
-	due := w.unadvised(s)
+	due := w.needRenewalInfo(s)
 	if len(due) == 0 {
 		return false
 	}
-	ca, err := authorityOf(s.Settings())
+	ca, err := newACMEClient(s.Settings())
 	if err != nil {
 		return false
 	}
 	defer ca.close()
 	for _, of := range due {
 		if dir, err := ca.GetDirectory(ctx); err != nil || dir.RenewalInfo == "" || ctx.Err() != nil {
-			w.vain = vain{directory, time.Now()}
+			w.failedLookup = failedLookup{directory, time.Now()}
 			return news
 		}
-		next := advice{of: of.NotAfter, asked: time.Now()}
+		next := renewalAdvice{of: of.NotAfter, asked: time.Now()}
 		leaf, err := leafOf(of.Chain)
 		if err == nil {
 			var info acme.RenewalInfo
@@ -214,15 +216,15 @@ func (w *watch) ask(ctx context.Context) (news bool) {
 		w.advised[of.Name] = next
 		w.mu.Unlock()
 		if err != nil && (ca.down.Load() || ca.wait.Load() > 0) { // fall back to the certificates' expiry times
-			w.vain = vain{directory, time.Now()}
+			w.failedLookup = failedLookup{directory, time.Now()}
 			return news
 		}
 	}
 	return news
 }
 
-// unadvised returns the certificates whose renewal info is missing or stale.
-func (w *watch) unadvised(s *fsm.State) []*fsm.Certificate {
+// needRenewalInfo returns the certificates whose renewal info is missing or stale.
+func (w *watch) needRenewalInfo(s *fsm.State) []*fsm.Certificate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var out []*fsm.Certificate

@@ -19,8 +19,8 @@ import (
 	"kontiki/internal/engine"
 )
 
-// mostOutputs is the number of removed containers per deployment whose output is kept on this node.
-const mostOutputs = 5
+// maxOutputs is the number of removed containers per deployment whose output is kept on this node.
+const maxOutputs = 5
 
 // outputSuffix marks the directories that hold the output of removed containers: <dir>/<deployment>.out/<container>.
 // Each line has the time in nanoseconds, the stream and the masked text.
@@ -98,8 +98,8 @@ func outputsIn(dir string) ([]string, error) {
 	return names, nil
 }
 
-// dropHalves removes temporary files left by a crash. A write takes seconds at most, so old ones are not in use.
-func dropHalves(dir string) error {
+// removePartial removes temporary files left by a crash. A write takes seconds at most, so old ones are not in use.
+func removePartial(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("list saved container output: %w", err)
@@ -115,9 +115,9 @@ func dropHalves(dir string) error {
 	return nil
 }
 
-// dropOutputs removes the oldest outputs beyond mostOutputs. It may run concurrently with itself.
+// dropOutputs removes the oldest outputs beyond maxOutputs. It may run concurrently with itself.
 func dropOutputs(dir string) error {
-	if err := dropHalves(dir); err != nil {
+	if err := removePartial(dir); err != nil {
 		return err
 	}
 	names, err := outputsIn(dir)
@@ -136,7 +136,7 @@ func dropOutputs(dir string) error {
 		written[name] = info.ModTime()
 	}
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(written[a].Compare(written[b]), strings.Compare(a, b)) })
-	for _, name := range names[:max(0, len(names)-mostOutputs)] {
+	for _, name := range names[:max(0, len(names)-maxOutputs)] {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove old container output: %w", err)
 		}

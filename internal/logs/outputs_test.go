@@ -152,7 +152,7 @@ func TestOutputOfManyContainers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range mostOutputs + 2 {
+	for i := range maxOutputs + 2 {
 		id := fmt.Sprint("container", 9-i)
 		if err := l.keepOutput(engine.Ending{Deployment: d, Container: id, Lines: []engine.Line{{At: began, Text: "x"}}}); err != nil {
 			t.Fatal(err)
@@ -163,7 +163,7 @@ func TestOutputOfManyContainers(t *testing.T) {
 		}
 	}
 	left, err := outputsIn(dir)
-	if err != nil || len(left) != mostOutputs || slices.Contains(left, "container9") || slices.Contains(left, "container8") {
+	if err != nil || len(left) != maxOutputs || slices.Contains(left, "container9") || slices.Contains(left, "container8") {
 		t.Errorf("kept are %q, %v", left, err)
 	}
 }
@@ -183,7 +183,7 @@ func TestOutputsOfContainersRemovedAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	var all sync.WaitGroup
-	for i := range 8 * mostOutputs {
+	for i := range 8 * maxOutputs {
 		all.Go(func() {
 			if err := l.keepOutput(engine.Ending{Deployment: d, Container: fmt.Sprint("c", i), Lines: []engine.Line{{Text: "x"}}}); err != nil {
 				t.Error(err)
@@ -191,7 +191,7 @@ func TestOutputsOfContainersRemovedAtOnce(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if left, err := outputsIn(dir); err != nil || len(left) > mostOutputs {
+	if left, err := outputsIn(dir); err != nil || len(left) > maxOutputs {
 		t.Errorf("kept are %q, %v", left, err)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"kontiki/internal/peer"
 )
 
-// mostLogLines is the maximum number of lines in one response.
-const mostLogLines = 5000
+// maxLogLines is the maximum number of lines in one response.
+const maxLogLines = 5000
 
 // ReadLogs returns a project's log lines from one node; see httpapi.ProjectLogs.
 func (l *Logs) ReadLogs(ctx context.Context, node string, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
@@ -33,7 +33,7 @@ func (l *Logs) ReadLogs(ctx context.Context, node string, q httpapi.LogQuery) ([
 
 // own merges this node's streams by time.
 func (l *Logs) own(ctx context.Context, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
-	q.Limit = min(cmp.Or(q.Limit, mostLogLines), mostLogLines)
+	q.Limit = min(cmp.Or(q.Limit, maxLogLines), maxLogLines)
 	there, err := l.withContainer(ctx, q.Project)
 	if err != nil {
 		return nil, err

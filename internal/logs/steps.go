@@ -26,8 +26,8 @@ import (
 // deployment, not per step, because creating files is the most expensive part of a small deployment.
 const logSuffix = ".log"
 
-// askLimit is the timeout for reading a deployment's log from another node.
-const askLimit = 2 * time.Second
+// peerTimeout is the timeout for reading a deployment's log from another node.
+const peerTimeout = 2 * time.Second
 
 // stepWriter adds the step name to each line. Each line is a single append, so lines do not interleave.
 type stepWriter struct {
@@ -250,5 +250,5 @@ func (l *Logs) readAt(ctx context.Context, node, deployment string) ([]api.LogLi
 		return l.read(deployment)
 	}
 	var lines []api.LogLine
-	return lines, l.cfg.Ask(ctx, node, peer.Call{Path: "/logs/" + deployment, Within: askLimit}, &lines)
+	return lines, l.cfg.Ask(ctx, node, peer.Call{Path: "/logs/" + deployment, Within: peerTimeout}, &lines)
 }

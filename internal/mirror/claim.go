@@ -78,17 +78,17 @@ func (s *session) refuse(h *head, committed uint64, force bool) error {
 // blocked wraps err. If it is a lock timeout, it first terminates the stale sessions that may hold the lock.
 func (s *session) blocked(ctx context.Context, doing string, err error) error {
 	if stateOf(err) == stateLockTimeout {
-		if ended := s.endOthers(ctx); ended != nil {
+		if ended := s.terminateOthers(ctx); ended != nil {
 			return ended
 		}
 	}
 	return s.m.failure(doing, err)
 }
 
-// endOthers terminates all other sessions of this cluster's leaders, up to this term. A frozen process, or a connection
+// terminateOthers terminates all other sessions of this cluster's leaders, up to this term. A frozen process, or a connection
 // that was lost without the server noticing, can hold the lock in an open transaction. A leader has only one session at
 // a time.
-func (s *session) endOthers(ctx context.Context) error {
+func (s *session) terminateOthers(ctx context.Context) error {
 	mine := s.name()
 	prefix := mine[:strings.LastIndexByte(mine, ' ')+1]
 	return s.exec(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user

@@ -140,7 +140,7 @@ func (s *session) estimate(ctx context.Context) error {
 // do runs a job and sends its result.
 func (s *session) do(ctx context.Context, j *job) error {
 	var o outcome
-	if j.anew {
+	if j.rebuildAll {
 		o.rebuilt, o.err = s.rebuild(ctx)
 	} else {
 		o.found, o.err = s.compareAll(ctx)

@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// copyMost limits the rows per COPY, so that it finishes within the statement timeout.
-const copyMost = 20_000
+// maxCopyRows limits the rows per COPY, so that it finishes within the statement timeout.
+const maxCopyRows = 20_000
 
 // copy streams rows into a table and returns their number.
 func (s *session) copy(ctx context.Context, table string, columns []string, next func(*line) bool) (int, error) {
@@ -17,7 +17,7 @@ func (s *session) copy(ctx context.Context, table string, columns []string, next
 	for more := true; more; {
 		n := 0
 		bounded := func(l *line) bool {
-			if n == copyMost {
+			if n == maxCopyRows {
 				return false
 			}
 			if more = next(l); more {

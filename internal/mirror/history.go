@@ -21,8 +21,8 @@ type HistoryQuery struct {
 	Limit   int    // 0 means 50; the maximum is 1000
 }
 
-// mostHistory is the maximum number of deployments per query.
-const mostHistory = 1000
+// maxHistory is the maximum number of deployments per query.
+const maxHistory = 1000
 
 // History returns the last known state of deployments, including those the cluster has deleted. A query by ID includes
 // the full timeline. Any node may call it. It returns Unavailable if the database is unreachable or is not this
@@ -75,7 +75,7 @@ func (m *Mirror) readable(ctx context.Context, conn *pgx.Conn) error {
 }
 
 func (m *Mirror) history(ctx context.Context, conn *pgx.Conn, q HistoryQuery) ([]fsm.Deployment, error) {
-	limit := min(max(cmp.Or(q.Limit, 50), 1), mostHistory)
+	limit := min(max(cmp.Or(q.Limit, 50), 1), maxHistory)
 	rows, err := conn.Query(ctx, `SELECT document::text FROM deployments WHERE ($1 = '' OR project = $1) AND ($2 = '' OR id < $2) AND ($3 = '' OR id = $3)
 		ORDER BY id DESC LIMIT $4`, q.Project, q.Before, q.ID, limit)
 	if err != nil {

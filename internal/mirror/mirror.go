@@ -102,12 +102,12 @@ func (m *Mirror) Close() {
 func (m *Mirror) settings(name string) map[string]string {
 	patience := number(int(m.cfg.Patience.Milliseconds()))
 	return map[string]string{"application_name": name, "timezone": "UTC", "datestyle": "ISO", "client_encoding": "UTF8",
-		"bytea_output": "hex", "statement_timeout": patience, "lock_timeout": number(int(m.lockPatience().Milliseconds())),
+		"bytea_output": "hex", "statement_timeout": patience, "lock_timeout": number(int(m.lockTimeout().Milliseconds())),
 		"idle_in_transaction_session_timeout": patience, "default_transaction_isolation": "read committed"}
 }
 
-// lockPatience returns how long a leader waits for its predecessor to release the lock.
-func (m *Mirror) lockPatience() time.Duration { return m.cfg.Patience / 10 }
+// lockTimeout returns how long a leader waits for its predecessor to release the lock.
+func (m *Mirror) lockTimeout() time.Duration { return m.cfg.Patience / 10 }
 
 // dial connects. The error is of code Unavailable.
 func (m *Mirror) dial(ctx context.Context, name string) (*pgx.Conn, error) {

@@ -8,14 +8,14 @@ import (
 	"kontiki/errs"
 )
 
-// firstRest is the initial retry delay. It doubles up to Config.Rest. Errors that need an operator use the maximum
+// initialRetryDelay is the initial retry delay. It doubles up to Config.Rest. Errors that need an operator use the maximum
 // immediately.
-const firstRest = 100 * time.Millisecond
+const initialRetryDelay = 100 * time.Millisecond
 
 // job is work for the goroutine of Run.
 type job struct {
-	anew  bool // rebuild, whatever state the mirror is in; otherwise verify
-	reply chan outcome
+	rebuildAll bool // rebuild, whatever state the mirror is in; otherwise verify
+	reply      chan outcome
 }
 
 type outcome struct {
@@ -36,7 +36,7 @@ func (m *Mirror) Run(ctx context.Context, term uint64) {
 }
 
 func (m *Mirror) repeat(ctx context.Context, term uint64) {
-	rest := firstRest
+	rest := initialRetryDelay
 	var next *job
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -53,7 +53,7 @@ func (m *Mirror) repeat(ctx context.Context, term uint64) {
 		case final(err):
 			rest = m.cfg.Rest
 		case time.Since(began) > m.cfg.Rest:
-			rest = firstRest
+			rest = initialRetryDelay
 		}
 		next = m.rest(ctx, rest/2+rand.N(rest), err)
 		rest = min(2*rest, m.cfg.Rest)
@@ -75,7 +75,7 @@ func (m *Mirror) rest(ctx context.Context, d time.Duration, because error) *job 
 		case <-ctx.Done():
 			return nil
 		case j := <-m.jobs:
-			if j.anew {
+			if j.rebuildAll {
 				return j
 			}
 			j.reply <- outcome{err: because}
@@ -91,13 +91,13 @@ func ended() error {
 }
 
 // ask hands a job to the goroutine of Run and waits for it.
-func (m *Mirror) ask(ctx context.Context, anew bool) (outcome, error) {
+func (m *Mirror) ask(ctx context.Context, rebuildAll bool) (outcome, error) {
 	var over chan struct{}
 	m.update(func(p *progress) { over = p.over })
 	if over == nil {
 		return outcome{}, ended()
 	}
-	j := &job{anew: anew, reply: make(chan outcome, 1)}
+	j := &job{rebuildAll: rebuildAll, reply: make(chan outcome, 1)}
 	select {
 	case m.jobs <- j:
 	case <-ctx.Done():

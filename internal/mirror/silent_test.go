@@ -46,7 +46,7 @@ func TestRunEndsThoughNobodyWaitsForARebuild(t *testing.T) {
 	mirror := newMirror(t, newMachine(t), "host="+dir+" dbname=x user=x sslmode=disable", func(c *Config) { c.Patience = 500 * time.Millisecond })
 	stop := running(t, mirror, 1)
 	failed(t, mirror, errs.Unavailable)
-	mirror.jobs <- &job{anew: true, reply: make(chan outcome, 1)} // as Rebuild does, whose caller has gone
+	mirror.jobs <- &job{rebuildAll: true, reply: make(chan outcome, 1)} // as Rebuild does, whose caller has gone
 	before := len(dialled)
 	until(t, "the rebuild is tried", func() bool { return len(dialled) > before })
 	stop()

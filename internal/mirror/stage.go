@@ -118,7 +118,7 @@ func (s *session) settle(ctx context.Context, c chunk, state *fsm.State, catchin
 	}
 	found.Missing, found.Differing = uint64(missing), uint64(differing)
 	if !catchingUp {
-		if found.Foreign, err = s.expel(ctx, c); err != nil {
+		if found.Foreign, err = s.deleteForeign(ctx, c); err != nil {
 			return found, err
 		}
 	}
@@ -137,9 +137,9 @@ func (s *session) settle(ctx context.Context, c chunk, state *fsm.State, catchin
 	return found, err
 }
 
-// expel deletes the rows in the chunk that the mirror did not write: those with neither an object in the state nor a
+// deleteForeign deletes the rows in the chunk that the mirror did not write: those with neither an object in the state nor a
 // deletion checksum.
-func (s *session) expel(ctx context.Context, c chunk) (uint64, error) {
+func (s *session) deleteForeign(ctx context.Context, c chunk) (uint64, error) {
 	where, args := c.where("t." + c.key)
 	gone := "DELETE FROM " + c.name + " t WHERE t.gone_index IS NULL AND t.checksum IS NULL" + where +
 		" AND NOT EXISTS (SELECT FROM stage_" + c.name + " s WHERE s." + c.key + " = t." + c.key + ")"

@@ -95,15 +95,15 @@ type changes struct {
 	state   *fsm.State
 	made    map[*table][]object // created after that index
 	changed map[*table][]object
-	gone    map[*table][]stone
+	gone    map[*table][]deletion
 	events  []*fsm.Deployment // with events after that index
 	audit   []record
 	lossy   bool // something created and deleted in between may be missing
 	rows    int  // number of rows written
 }
 
-// stone is a deleted object.
-type stone struct {
+// deletion is a deleted object.
+type deletion struct {
 	key   string
 	index uint64
 	last  *object // its last state, if the mirror does not have it
@@ -125,12 +125,12 @@ func (s *session) changes(state *fsm.State) *changes {
 			}
 		}
 	}
-	stones := s.stones(c)
+	deletions := s.deletions(c)
 	c.audit = recordsOf(source.AuditSince(s.applied), state.Index)
 	mirrored := state.Mirror()
 	// Deleted objects and the middle of long timelines are lost unless the state retained them for a mirror at this
 	// index.
-	shortened := stones > 0 || slices.ContainsFunc(c.events, func(d *fsm.Deployment) bool { return !d.WholeTimeline() })
+	shortened := deletions > 0 || slices.ContainsFunc(c.events, func(d *fsm.Deployment) bool { return !d.WholeTimeline() })
 	c.lossy = s.applied < state.TombstonesFrom() || s.applied < source.AuditFrom() ||
 		shortened && (mirrored == nil || max(mirrored.Freed, mirrored.Applied) > s.applied) || mirrored != nil && mirrored.OverflowIndex > s.applied
 	return c
@@ -150,9 +150,9 @@ func (t *table) since(state *fsm.State, index uint64) func(yield func(object) bo
 	}
 }
 
-// stones collects the deleted objects and returns the number of tombstones.
-func (s *session) stones(c *changes) (n int) {
-	c.gone = map[*table][]stone{}
+// deletions collects the deleted objects and returns the number of tombstones.
+func (s *session) deletions(c *changes) (n int) {
+	c.gone = map[*table][]deletion{}
 	at := map[string]int{} // positions in gone, by table and key; -1 if recreated, because the row then belongs to the new object
 	for _, t := range tables {
 		for _, o := range c.made[t] {
@@ -166,7 +166,7 @@ func (s *session) stones(c *changes) (n int) {
 		}
 		n++
 		place, seen := at[t.name+"/"+x.Key]
-		g := stone{key: x.Key, index: x.ModifyIndex}
+		g := deletion{key: x.Key, index: x.ModifyIndex}
 		if place >= 0 {
 			g.last = s.lastOf(x)
 		}
@@ -203,7 +203,7 @@ func (s *session) write(ctx context.Context, c *changes, careful bool) error {
 	c.rows = 0
 	events := slices.Clone(c.events)
 	for _, t := range tables {
-		more, err := s.bury(ctx, c, t)
+		more, err := s.markDeleted(ctx, c, t)
 		if err != nil {
 			return err
 		}
@@ -242,9 +242,9 @@ func (s *session) writeObjects(ctx context.Context, c *changes, t *table, carefu
 	return err
 }
 
-// bury marks objects as deleted, first writing their last state if the mirror lacks it. It returns the deployments that
+// markDeleted marks objects as deleted, first writing their last state if the mirror lacks it. It returns the deployments that
 // it wrote.
-func (s *session) bury(ctx context.Context, c *changes, t *table) (last []*fsm.Deployment, err error) {
+func (s *session) markDeleted(ctx context.Context, c *changes, t *table) (last []*fsm.Deployment, err error) {
 	gone := c.gone[t]
 	if len(gone) == 0 {
 		return nil, nil

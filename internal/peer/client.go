@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	mostRefusal = 64 << 10 // bytes read of an error response
-	mostAnswer  = 64 << 20 // bytes read of a JSON response
+	maxErrorSize    = 64 << 10 // bytes read of an error response
+	maxResponseSize = 64 << 20 // bytes read of a JSON response
 )
 
 // Call is a request to another node.
@@ -57,7 +57,7 @@ func (c Client) Ask(ctx context.Context, base string, q Call, out any) error {
 	if out == nil {
 		return nil
 	}
-	if err := json.NewDecoder(io.LimitReader(res.Body, mostAnswer)).Decode(out); err != nil {
+	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseSize)).Decode(out); err != nil {
 		return errs.New(errs.Unavailable, "read the response from node %s: %w", name(base), err)
 	}
 	return nil
@@ -106,7 +106,7 @@ func (q Call) request(ctx context.Context, base string) (*http.Request, error) {
 
 // refusal decodes an error response. Older versions send some errors as plain text, and a HEAD response has no body.
 func refusal(res *http.Response, node, path string) error {
-	text, _ := io.ReadAll(io.LimitReader(res.Body, mostRefusal)) // a partial body will do
+	text, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorSize)) // a partial body will do
 	var r refused
 	if json.Unmarshal(text, &r) == nil && r.Error != nil && r.Error.Code != "" {
 		return r.Error
@@ -131,8 +131,8 @@ func (t Text) Error() string {
 
 // Discard drains a short remainder of a response and closes it, so that the connection can be reused.
 func Discard(res *http.Response) {
-	_, _ = io.CopyN(io.Discard, res.Body, mostRefusal) // best effort
-	_ = res.Body.Close()                               // nothing was written
+	_, _ = io.CopyN(io.Discard, res.Body, maxErrorSize) // best effort
+	_ = res.Body.Close()                                // nothing was written
 }
 
 // name returns the node's name in a base URL, for messages.

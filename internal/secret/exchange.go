@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	askKeyTime   = 2 * time.Second // timeout for fetching a key from a node
-	pushKeyTime  = 5 * time.Second // timeout for sending a key to the nodes
-	keepKeyEvery = time.Minute
+	fetchKeyTimeout = 2 * time.Second // timeout for fetching a key from a node
+	pushKeyTimeout  = 5 * time.Second // timeout for sending a key to the nodes
+	keepKeyEvery    = time.Minute
 	// dropKeyAfter is how long a key must be unused before a node deletes it. It far exceeds the time between sealing
 	// and committing a value, and between distributing and activating a new key.
 	dropKeyAfter = time.Hour
@@ -85,7 +85,7 @@ func (s *Sealer) askAll(ctx context.Context, id string) ([]byte, error) {
 	for _, n := range others {
 		go func() {
 			var body keyBody
-			err := s.cfg.Ask(ctx, n.ID, peer.Call{Path: "/keys/" + id, Within: askKeyTime}, &body)
+			err := s.cfg.Ask(ctx, n.ID, peer.Call{Path: "/keys/" + id, Within: fetchKeyTimeout}, &body)
 			if err == nil && IDOf(body.Key) != id {
 				err = errs.New(errs.Digest, "the node sent the wrong key")
 			}
@@ -97,7 +97,7 @@ func (s *Sealer) askAll(ctx context.Context, id string) ([]byte, error) {
 	}
 	var tried []error
 	for range others {
-		a := <-answers // bounded by askKeyTime
+		a := <-answers // bounded by fetchKeyTimeout
 		if a.err == nil {
 			return a.key, nil
 		}
@@ -117,9 +117,9 @@ func (s *Sealer) others() []*fsm.Node {
 	return nodes
 }
 
-// spread sends a key to all other nodes and succeeds if a majority has it. It also waits for slower nodes, up to
-// pushKeyTime, so that fewer have to fetch it later.
-func (s *Sealer) spread(ctx context.Context, id string) error {
+// distribute sends a key to all other nodes and succeeds if a majority has it. It also waits for slower nodes, up to
+// pushKeyTimeout, so that fewer have to fetch it later.
+func (s *Sealer) distribute(ctx context.Context, id string) error {
 	if err := fault.Point("secret.key.spread.before"); err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (s *Sealer) spread(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, pushKeyTime)
+	ctx, cancel := context.WithTimeout(ctx, pushKeyTimeout)
 	defer cancel()
 	others := s.others()
 	failed := make([]error, len(others))
@@ -153,9 +153,9 @@ func (s *Sealer) Keep(ctx context.Context, changed func() <-chan struct{}) {
 	tick := time.NewTicker(keepKeyEvery)
 	defer tick.Stop()
 	for {
-		wake, before := changed(), s.presentID()
+		wake, before := changed(), s.currentID()
 		s.keepOnce(ctx, time.Now())
-		for waiting := true; waiting && s.presentID() == before; {
+		for waiting := true; waiting && s.currentID() == before; {
 			select {
 			case <-wake:
 				wake = changed()
@@ -168,7 +168,7 @@ func (s *Sealer) Keep(ctx context.Context, changed func() <-chan struct{}) {
 	}
 }
 
-func (s *Sealer) presentID() string {
+func (s *Sealer) currentID() string {
 	if c := s.cfg.State().Cluster(); c != nil {
 		return c.SecretKey
 	}

@@ -116,7 +116,7 @@ func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := s.spread(ctx, id); err != nil {
+	if err := s.distribute(ctx, id); err != nil {
 		return "", err
 	}
 	if err := fault.Point("secret.rotate.before"); err != nil {

@@ -21,7 +21,7 @@ import (
 
 func TestRotationResealsEverythingAndTheOldKeyGoes(t *testing.T) {
 	l := newLone(t, true)
-	first := l.presentID()
+	first := l.currentID()
 	secrettest.Plant(t, l, somewhere, func(b ...fsm.Body) { l.f.Must(t, b...) })
 	l.f.Must(t, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "hello", Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("0", 64)}})
@@ -29,7 +29,7 @@ func TestRotationResealsEverythingAndTheOldKeyGoes(t *testing.T) {
 		t.Fatalf("sealed with %v", keys)
 	}
 	r, err := l.Rotate(t.Context(), "root")
-	if err != nil || r.Resealed != 6 || r.Key == first || l.presentID() != r.Key {
+	if err != nil || r.Resealed != 6 || r.Key == first || l.currentID() != r.Key {
 		t.Fatalf("%+v %v", r, err)
 	}
 	if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{r.Key}) {
@@ -55,7 +55,7 @@ func TestRotationResealsEverythingAndTheOldKeyGoes(t *testing.T) {
 // the old key.
 func TestAValueThatWasOnItsWayIsSealedAnew(t *testing.T) {
 	l := newLone(t, true)
-	first := l.presentID()
+	first := l.currentID()
 	l.f.Must(t, fsm.ProjectCreate{Name: "p"})
 	late, err := l.SealEnv(t.Context(), map[string]string{"A": "late"})
 	if err != nil {
@@ -99,7 +99,7 @@ func TestResealingGoesOnPastDamage(t *testing.T) {
 	}
 	env["A"] = fsm.Sealed{Key: env["A"].Key, Box: env["B"].Box}
 	l.f.Must(t, fsm.ProjectEnv{Project: "p", Set: env}, fsm.ProjectEnv{Project: "q", Set: map[string]fsm.Sealed{"B": env["B"]}})
-	before := l.presentID()
+	before := l.currentID()
 	r, err := l.Rotate(t.Context(), "root")
 	if err != nil || r.Resealed != 2 {
 		t.Fatalf("%+v %v", r, err)
@@ -158,7 +158,7 @@ func TestRotationCutOffAtEveryPoint(t *testing.T) {
 		"secret.reseal.before", "secret.reseal.after", "secret.key.fetch.before", "secret.key.fetch.after"} {
 		t.Run(point, func(t *testing.T) {
 			l := newLone(t, true)
-			first := l.presentID()
+			first := l.currentID()
 			secrettest.Plant(t, l, somewhere, func(b ...fsm.Body) { l.f.Must(t, b...) })
 			marks := t.TempDir()
 			if err := fault.Arm(point+"=error", marks); err != nil {
@@ -180,14 +180,14 @@ func TestRotationCutOffAtEveryPoint(t *testing.T) {
 			if err := l.leadOnce(t.Context(), 1); err != nil {
 				t.Fatal(err)
 			}
-			if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{l.presentID()}) {
-				t.Errorf("the present key is %s, values are under %v", l.presentID(), keys)
+			if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{l.currentID()}) {
+				t.Errorf("the present key is %s, values are under %v", l.currentID(), keys)
 			}
 			// Keys that came to nothing go too.
 			now := time.Now()
 			l.keepOnce(t.Context(), now)
-			if l.keepOnce(t.Context(), now.Add(time.Hour)); !slices.Equal(l.cfg.Keys.IDs(), []string{l.presentID()}) {
-				t.Errorf("keys %v, needed is %s", l.cfg.Keys.IDs(), l.presentID())
+			if l.keepOnce(t.Context(), now.Add(time.Hour)); !slices.Equal(l.cfg.Keys.IDs(), []string{l.currentID()}) {
+				t.Errorf("keys %v, needed is %s", l.cfg.Keys.IDs(), l.currentID())
 			}
 		})
 	}

@@ -75,7 +75,7 @@ func (l *lone) loseKey(t *testing.T, id string) {
 // An answer that is not the key that was asked for is no answer.
 func TestAWrongKeyIsNotTaken(t *testing.T) {
 	l := newLone(t, true)
-	first := l.presentID()
+	first := l.currentID()
 	l.loseKey(t, first)
 	l.cfg.Ask = func(_ context.Context, _ string, _ peer.Call, out any) error {
 		out.(*keyBody).Key = make([]byte, KeySize)
@@ -110,8 +110,8 @@ func TestAnOlderClusterGetsItsFirstKey(t *testing.T) {
 	if _, err := l.SealEnv(t.Context(), map[string]string{"A": "a"}); errs.CodeOf(err) != errs.Unavailable || errs.From(err).Hint == "" {
 		t.Fatal(err)
 	}
-	if err := l.leadOnce(t.Context(), 1); err != nil || !l.cfg.Keys.Has(l.presentID()) {
-		t.Fatalf("%q %v", l.presentID(), err)
+	if err := l.leadOnce(t.Context(), 1); err != nil || !l.cfg.Keys.Has(l.currentID()) {
+		t.Fatalf("%q %v", l.currentID(), err)
 	}
 	if _, err := l.SealEnv(t.Context(), map[string]string{"A": "a"}); err != nil {
 		t.Fatal(err)
@@ -157,7 +157,7 @@ func TestAKeyIsTakenUnderItsOwnIDOnly(t *testing.T) {
 	l, other := newLone(t, true), newLone(t, true)
 	mux := http.NewServeMux()
 	l.Serve(mux)
-	key, err := other.cfg.Keys.Key(other.presentID())
+	key, err := other.cfg.Keys.Key(other.currentID())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,14 +166,14 @@ func TestAKeyIsTakenUnderItsOwnIDOnly(t *testing.T) {
 		method, id, body string
 		status           int
 	}{
-		{"GET", other.presentID(), "", 503},
-		{"PUT", l.presentID(), good, 400},
-		{"PUT", other.presentID(), "{", 400},
-		{"PUT", other.presentID(), `{"key":""}`, 400},
-		{"PUT", other.presentID(), strings.Repeat(" ", 2000) + good, 413},
-		{"PUT", other.presentID(), good, 204},
-		{"PUT", other.presentID(), good, 204},
-		{"GET", other.presentID(), "", 200},
+		{"GET", other.currentID(), "", 503},
+		{"PUT", l.currentID(), good, 400},
+		{"PUT", other.currentID(), "{", 400},
+		{"PUT", other.currentID(), `{"key":""}`, 400},
+		{"PUT", other.currentID(), strings.Repeat(" ", 2000) + good, 413},
+		{"PUT", other.currentID(), good, 204},
+		{"PUT", other.currentID(), good, 204},
+		{"GET", other.currentID(), "", 200},
 	} {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, httptest.NewRequest(c.method, "/keys/"+c.id, strings.NewReader(c.body)))

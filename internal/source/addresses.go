@@ -48,8 +48,8 @@ func notPublic(ip netip.Addr) string {
 	return ""
 }
 
-// keyServers lists the cloud metadata addresses that are not link-local.
-var keyServers = func() (all []netip.Prefix) {
+// metadataServers lists the cloud metadata addresses that are not link-local.
+var metadataServers = func() (all []netip.Prefix) {
 	for _, text := range []string{
 		"fd00:ec2::/64",      // AWS
 		"fd20:ce::254/128",   // Google Cloud
@@ -63,14 +63,14 @@ var keyServers = func() (all []netip.Prefix) {
 	return all
 }()
 
-// neverAsked returns why a node must never connect to an address, whatever the settings, or "" if it may. Link-local
+// forbiddenReason returns why a node must never connect to an address, whatever the settings, or "" if it may. Link-local
 // and cloud metadata addresses are meant for the host, not for the users who deploy to it.
-func neverAsked(ip netip.Addr) string {
-	for _, at := range leadsTo(ip) {
+func forbiddenReason(ip netip.Addr) string {
+	for _, at := range embeddedAddrs(ip) {
 		if at.IsLinkLocalUnicast() {
 			return "link-local"
 		}
-		for _, server := range keyServers {
+		for _, server := range metadataServers {
 			if server.Contains(at) {
 				return "a cloud metadata address"
 			}
@@ -87,8 +87,8 @@ var (
 	teredo     = netip.MustParsePrefix("2001::/32")
 )
 
-// leadsTo returns ip and the IPv4 addresses that a translator or tunnel could map it to.
-func leadsTo(ip netip.Addr) []netip.Addr {
+// embeddedAddrs returns ip and the IPv4 addresses that a translator or tunnel could map it to.
+func embeddedAddrs(ip netip.Addr) []netip.Addr {
 	ip = ip.Unmap().WithZone("")
 	all := []netip.Addr{ip}
 	if ip.Is4() {

@@ -25,7 +25,7 @@ func TestAddressesThatAreNeverAsked(t *testing.T) {
 	} {
 		ip := netip.MustParseAddr(bad)
 		for _, private := range []bool{false, true} {
-			if refused := judge("x", ip, private); refused == nil || refused.Code != errs.Policy || strings.Contains(refused.Hint, "sources.private") {
+			if refused := checkAllowed("x", ip, private); refused == nil || refused.Code != errs.Policy || strings.Contains(refused.Hint, "sources.private") {
 				t.Errorf("%s, private networks allowed %t: %v", bad, private, refused)
 			}
 		}
@@ -36,7 +36,7 @@ func TestAddressesThatAreNeverAsked(t *testing.T) {
 	}
 	for _, good := range []string{"10.0.0.1", "192.168.1.1", "172.16.0.1", "127.0.0.1", "::1", "fd00::1", "fc00::169.254.169.254", "100.64.0.1",
 		"64:ff9b::10.0.0.1", "64:ff9b:1::10.0.0.1", "::ffff:192.168.0.1", "2002:a00:1::1", "192.0.0.9", "8.8.8.8", "2606:4700::1111"} {
-		if refused := judge("x", netip.MustParseAddr(good), true); refused != nil {
+		if refused := checkAllowed("x", netip.MustParseAddr(good), true); refused != nil {
 			t.Errorf("%s: %v", good, refused)
 		}
 	}

@@ -27,7 +27,7 @@ func Context(ctx context.Context, file *os.File, format Format, w io.Writer) err
 		}
 		for _, at := range append([]string{e.Name}, s.same[e.Name]...) {
 			name, ok := under(s.Root, at)
-			if !ok || rules.leaveOut(name, e.Dir) {
+			if !ok || rules.isIgnored(name, e.Dir) {
 				continue
 			}
 			if err := c.entry(name, e, r); err != nil {

@@ -15,17 +15,17 @@ import (
 	"kontiki/errs"
 )
 
-// connectTime is the timeout for connecting, and again for the TLS or SSH handshake.
-const connectTime = 15 * time.Second
+// connectTimeout is the timeout for connecting, and again for the TLS or SSH handshake.
+const connectTimeout = 15 * time.Second
 
-func judge(host string, ip netip.Addr, private bool) *errs.Error {
+func checkAllowed(host string, ip netip.Addr, private bool) *errs.Error {
 	return CheckAddress("git server "+host, ip, private)
 }
 
 // CheckAddress rejects an address that the node must not connect to on behalf of a user. what names the target in the
 // error, such as "git server x". Private networks can be allowed; link-local and cloud metadata addresses cannot.
 func CheckAddress(what string, ip netip.Addr, private bool) *errs.Error {
-	why, hint := neverAsked(ip), "no setting allows this address; use a server with a private or public address"
+	why, hint := forbiddenReason(ip), "no setting allows this address; use a server with a private or public address"
 	if why == "" && !private {
 		why, hint = notPublic(ip), "an administrator can allow such servers: kontiki settings set sources.private=true"
 	}
@@ -85,7 +85,7 @@ func (g *guard) dial(ctx context.Context, kind, address string) (net.Conn, error
 	if err != nil {
 		return nil, fmt.Errorf("connect to %q: %w", address, err)
 	}
-	d := net.Dialer{Timeout: connectTime, Resolver: g.resolver, Control: func(_, resolved string, _ syscall.RawConn) error {
+	d := net.Dialer{Timeout: connectTimeout, Resolver: g.resolver, Control: func(_, resolved string, _ syscall.RawConn) error {
 		return g.admit(host, resolved)
 	}}
 	connect := g.connect
@@ -107,7 +107,7 @@ func (g *guard) admit(host, resolved string) error {
 	if err != nil {
 		return g.blame(fmt.Errorf("connect to %s: the address %q: %w", host, resolved, err))
 	}
-	if refused := judge(host, at.Addr(), g.private || g.exempt != nil && g.exempt(at)); refused != nil {
+	if refused := checkAllowed(host, at.Addr(), g.private || g.exempt != nil && g.exempt(at)); refused != nil {
 		return g.blame(refused)
 	}
 	return nil

@@ -44,7 +44,7 @@ func PackContext(ctx context.Context, dir, dockerfile string, w io.Writer, secre
 func FindDockerfile(dir, named string) string {
 	rules, _ := loadIgnores(dir) // errors are reported when the folder is packed
 	for _, name := range dockerfiles(named) {
-		if rules.leaveOut(name, false) {
+		if rules.isIgnored(name, false) {
 			continue
 		}
 		if info, err := os.Stat(filepath.Join(dir, filepath.FromSlash(name))); err == nil && info.Mode().IsRegular() {

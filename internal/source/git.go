@@ -146,7 +146,7 @@ func hide(c GitCredential) *strings.Replacer {
 
 func (c *clone) redact(text string) string { return redactURLs(c.hidden.Replace(text)) }
 
-func (c *clone) say(format string, args ...any) {
+func (c *clone) progressf(format string, args ...any) {
 	if c.Say != nil {
 		c.Say(c.redact(fmt.Sprintf(format, args...)))
 	}
@@ -176,7 +176,7 @@ func (c *clone) run() (*GitTree, error) {
 		return nil, err
 	}
 	tree.Commit, tree.dir = repo.commit.String(), c.dir
-	c.say("packed %d files, %s", tree.Files, sizeText(tree.Bytes))
+	c.progressf("packed %d files, %s", tree.Files, sizeText(tree.Bytes))
 	return tree, nil
 }
 

@@ -77,7 +77,7 @@ func found(u gitURL, s *filesystem.Storage, commit *object.Commit) (*repo, error
 }
 
 func (c *clone) connect(u gitURL) (remote, error) {
-	c.say("connecting to %s", u)
+	c.progressf("connecting to %s", u)
 	cred := c.credentialFor(u)
 	if u.scheme == "ssh" {
 		return c.connectSSH(u, cred)
@@ -135,16 +135,16 @@ func (c *clone) get(r remote, dir, ref string) (*object.Commit, *filesystem.Stor
 	if err != nil {
 		return nil, nil, err
 	}
-	if w.prefix == "" && givesBySHA(w, adv.Capabilities) {
+	if w.prefix == "" && allowsFetchBySHA(w, adv.Capabilities) {
 		commit, s, err := c.getExactly(r, dir, adv, w)
-		if err == nil || w.tip || !c.worthAll(err) {
+		if err == nil || w.tip || !c.shouldFetchAll(err) {
 			return commit, s, err
 		}
 		if adv, err = r.refs(c.ctx); err != nil {
 			return nil, nil, err
 		}
 	}
-	c.say("cannot fetch %s directly: fetching all branches and tags", w.what)
+	c.progressf("cannot fetch %s directly: fetching all branches and tags", w.what)
 	commit, s, err := c.getAll(r, dir, adv, w)
 	if errors.Is(err, plumbing.ErrObjectNotFound) {
 		err = noSuchCommit(w.what)
@@ -171,9 +171,9 @@ func (c *clone) getAll(r remote, dir string, adv *packp.AdvRefs, w want) (*objec
 	return c.receive(r, dir, req, w)
 }
 
-// worthAll reports whether fetching everything might help: err is the server's refusal to send an object by SHA, not a
+// shouldFetchAll reports whether fetching everything might help: err is the server's refusal to send an object by SHA, not a
 // failure that would recur.
-func (c *clone) worthAll(err error) bool {
+func (c *clone) shouldFetchAll(err error) bool {
 	var coded *errs.Error
 	return c.ctx.Err() == nil && c.guard.refusal() == nil && !errors.As(err, &coded) && !isDiskFull(err)
 }
@@ -193,7 +193,7 @@ func (c *clone) receive(r remote, dir string, req *packp.UploadPackRequest, w wa
 	if err != nil {
 		return nil, nil, err
 	}
-	c.say("%s is commit %s; %s received", w.what, commit.Hash, sizeText(c.guard.received()))
+	c.progressf("%s is commit %s; %s received", w.what, commit.Hash, sizeText(c.guard.received()))
 	return commit, s, nil
 }
 
@@ -220,8 +220,8 @@ type remoteLines struct {
 }
 
 const (
-	mostRemoteLines = 200
-	longestLine     = 8 << 10
+	maxRemoteLines = 200
+	longestLine    = 8 << 10
 )
 
 func (l *remoteLines) Write(p []byte) (int, error) {
@@ -231,9 +231,9 @@ func (l *remoteLines) Write(p []byte) (int, error) {
 		if i < 0 {
 			break
 		}
-		if line := errs.Line(string(l.rest[:i])); l.rest[i] == '\n' && line != "" && l.lines < mostRemoteLines {
+		if line := errs.Line(string(l.rest[:i])); l.rest[i] == '\n' && line != "" && l.lines < maxRemoteLines {
 			l.lines++
-			l.clone.say("remote: %s", line)
+			l.clone.progressf("remote: %s", line)
 		}
 		l.rest = l.rest[i+1:]
 	}

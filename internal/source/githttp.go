@@ -17,8 +17,8 @@ import (
 	"kontiki/errs"
 )
 
-// answerTime is the response header timeout. It is long because packing a large repository takes a while.
-const answerTime = 3 * time.Minute
+// responseTimeout is the response header timeout. It is long because packing a large repository takes a while.
+const responseTimeout = 3 * time.Minute
 
 // httpRemote is a git server over https. The library follows redirects only for the first request, never sends the
 // credential to another origin and never downgrades to http.
@@ -39,7 +39,7 @@ func (c *clone) connectHTTP(u gitURL, cred GitCredential) *httpRemote {
 func (c *clone) httpTransport() *http.Transport {
 	return &http.Transport{
 		DialContext: c.guard.dial, TLSClientConfig: &tls.Config{RootCAs: c.guard.roots, MinVersion: tls.VersionTLS12},
-		TLSHandshakeTimeout: connectTime, ResponseHeaderTimeout: answerTime, ForceAttemptHTTP2: true,
+		TLSHandshakeTimeout: connectTimeout, ResponseHeaderTimeout: responseTimeout, ForceAttemptHTTP2: true,
 		DisableCompression: true, MaxIdleConns: 4,
 	}
 }

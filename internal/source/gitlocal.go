@@ -23,7 +23,7 @@ func (c *clone) openLocal(u gitURL, ref string) (*repo, error) {
 	if _, err := os.Stat(filepath.Join(gitDir, "HEAD")); err != nil {
 		return nil, notLocal(u, err)
 	}
-	c.say("reading %s on this node", u)
+	c.progressf("reading %s on this node", u)
 	s := c.openStorage(gitDir)
 	adv, err := advertise(s)
 	if err != nil {
@@ -40,7 +40,7 @@ func (c *clone) openLocal(u gitURL, ref string) (*repo, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.say("%s is commit %s", w.what, commit.Hash)
+	c.progressf("%s is commit %s", w.what, commit.Hash)
 	r, err := found(u, s, commit)
 	if err == nil && c.LFS {
 		r.lfs = lfsLocal(filepath.Join(gitDir, "lfs", "objects"))

@@ -19,12 +19,12 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// mostSaid is the maximum number of dangling links that are reported by name.
-const mostSaid = 20
+// maxReportedLinks is the maximum number of dangling links that are reported by name.
+const maxReportedLinks = 20
 
-// mostFollowed limits the total number of links followed in a tree, because links whose paths go through other links
+// maxFollowedLinks limits the total number of links followed in a tree, because links whose paths go through other links
 // multiply the work.
-const mostFollowed = 1 << 20
+const maxFollowedLinks = 1 << 20
 
 // placed is a file and its path in the archive.
 type placed struct {
@@ -65,8 +65,8 @@ func (c *clone) layout(root *treeNode) (*layout, error) {
 	if len(l.files) == 0 {
 		return nil, gitFailed("the commit has no files").WithField("git.ref").WithHint("specify a commit that has files")
 	}
-	if l.dangling > mostSaid {
-		l.clone.say("skipped %d dangling links in total", l.dangling)
+	if l.dangling > maxReportedLinks {
+		l.clone.progressf("skipped %d dangling links in total", l.dangling)
 	}
 	slices.SortFunc(l.files, func(a, b placed) int { return cmp.Compare(a.path, b.path) })
 	return l, nil
@@ -112,9 +112,9 @@ func (l *layout) directory(at string, dir *treeNode, within []*treeNode) error {
 				continue // excluded whether its target is a file or a directory
 			}
 			var err error
-			if target, err = l.follow(n); errors.Is(err, errLinkToNothing) {
-				if l.dangling++; l.dangling <= mostSaid {
-					l.clone.say("skipped dangling link %q", name)
+			if target, err = l.follow(n); errors.Is(err, errDanglingLink) {
+				if l.dangling++; l.dangling <= maxReportedLinks {
+					l.clone.progressf("skipped dangling link %q", name)
 				}
 				continue
 			} else if err != nil {
@@ -163,20 +163,20 @@ func (l *layout) tooMany() error {
 		WithHint("deploy from a smaller repository, or exclude files with %s", ignoreFile)
 }
 
-// follow returns the target of a link, or errLinkToNothing if the link is dangling.
+// follow returns the target of a link, or errDanglingLink if the link is dangling.
 func (l *layout) follow(n *treeNode) (*treeNode, error) {
 	if err := l.clone.ctx.Err(); err != nil {
 		return nil, err
 	}
 	hops := 0
 	to, err := follow(n.parent, n.name, &hops)
-	if l.followed += hops; l.followed > mostFollowed {
+	if l.followed += hops; l.followed > maxFollowedLinks {
 		return nil, badTree(n.path(), "too many links in the tree point to other links")
 	}
 	switch {
-	case errors.Is(err, errLinkLeadsOut):
+	case errors.Is(err, errLinkEscapes):
 		return nil, badTree(to.path(), fmt.Sprintf("it is a symbolic link to a path outside the tree, %+q", errs.Clip(to.link)))
-	case errors.Is(err, errLinkCircle):
+	case errors.Is(err, errLinkLoop):
 		return nil, badTree(to.path(), err.Error())
 	}
 	return to, err

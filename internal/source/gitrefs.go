@@ -118,8 +118,8 @@ func noSuchCommit(what string) error {
 		WithHint("push the commit, or specify its full SHA")
 }
 
-// givesBySHA reports whether the server may accept a request for this object by SHA.
-func givesBySHA(w want, caps *capability.List) bool {
+// allowsFetchBySHA reports whether the server may accept a request for this object by SHA.
+func allowsFetchBySHA(w want, caps *capability.List) bool {
 	return w.tip || caps.Supports(capability.AllowReachableSHA1InWant) || caps.Supports("allow-any-sha1-in-want") ||
 		caps.Supports(capability.AllowTipSHA1InWant)
 }

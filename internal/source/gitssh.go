@@ -64,7 +64,7 @@ func (c *clone) connectSSH(u gitURL, cred GitCredential) (*sshRemote, error) {
 		user = basicUser(cred)
 	}
 	return c.dialSSH(u, &ssh.ClientConfig{User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: check,
-		HostKeyAlgorithms: algorithms, ClientVersion: "SSH-2.0-kontiki", Timeout: connectTime})
+		HostKeyAlgorithms: algorithms, ClientVersion: "SSH-2.0-kontiki", Timeout: connectTimeout})
 }
 
 func (c *clone) dialSSH(u gitURL, cfg *ssh.ClientConfig) (*sshRemote, error) {
@@ -74,14 +74,14 @@ func (c *clone) dialSSH(u gitURL, cfg *ssh.ClientConfig) (*sshRemote, error) {
 		return nil, err
 	}
 	stop := context.AfterFunc(c.ctx, func() { _ = conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(2 * connectTime)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(2 * connectTimeout)); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	sc, channels, requests, err := ssh.NewClientConn(conn, address, cfg)
 	if err != nil {
 		stop()
 		_ = conn.Close()
-		return nil, c.sshFault(u, err)
+		return nil, c.sshError(u, err)
 	}
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return nil, errors.Join(err, sc.Close())
@@ -89,8 +89,8 @@ func (c *clone) dialSSH(u gitURL, cfg *ssh.ClientConfig) (*sshRemote, error) {
 	return &sshRemote{client: ssh.NewClient(sc, channels, requests), url: u, guard: c.guard, stop: stop}, nil
 }
 
-// sshFault explains why the ssh handshake failed.
-func (c *clone) sshFault(u gitURL, err error) error {
+// sshError explains why the ssh handshake failed.
+func (c *clone) sshError(u gitURL, err error) error {
 	var key *knownhosts.KeyError
 	var revoked *knownhosts.RevokedError
 	switch {

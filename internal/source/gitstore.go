@@ -26,8 +26,8 @@ const (
 	maxObjects = 1_000_000
 	// streamed is the size above which objects are streamed from disk.
 	streamed = 1 << 20
-	// saidEvery is the number of bytes between progress lines.
-	saidEvery = 16 << 20
+	// progressInterval is the number of bytes between progress lines.
+	progressInterval = 16 << 20
 )
 
 // store writes a pack to disk, checks its limits and indexes it.
@@ -41,10 +41,10 @@ func (c *clone) store(dir string, pack io.Reader) (*filesystem.Storage, error) {
 		return nil, disk.Error(err, "store the clone")
 	}
 	defer f.Close()
-	if _, err := io.CopyBuffer(struct{ io.Writer }{f}, &progressReader{clone: c, r: pack, next: saidEvery}, make([]byte, copySize)); err != nil {
+	if _, err := io.CopyBuffer(struct{ io.Writer }{f}, &progressReader{clone: c, r: pack, next: progressInterval}, make([]byte, copySize)); err != nil {
 		return nil, err
 	}
-	if err := c.judge(f); err != nil {
+	if err := c.checkAllowed(f); err != nil {
 		return nil, err
 	}
 	sum, index, err := c.index(f)
@@ -69,9 +69,9 @@ func (c *clone) openStorage(dir string) *filesystem.Storage {
 	return s
 }
 
-// judge scans the pack and rejects it if indexing would use too much memory. The declared object sizes can be trusted
+// checkAllowed scans the pack and rejects it if indexing would use too much memory. The declared object sizes can be trusted
 // because the library enforces them.
-func (c *clone) judge(f *os.File) error {
+func (c *clone) checkAllowed(f *os.File) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return fmt.Errorf("read the clone: %w", err)
 	}
@@ -198,8 +198,8 @@ func (p *progressReader) Read(b []byte) (int, error) {
 	}
 	n, err := p.r.Read(b)
 	if p.sum += int64(n); p.sum >= p.next {
-		p.clone.say("%s received", sizeText(p.sum))
-		p.next += saidEvery
+		p.clone.progressf("%s received", sizeText(p.sum))
+		p.next += progressInterval
 	}
 	return n, err
 }

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	mostSubmodules = 64
-	mostNested     = 4       // submodule nesting depth
-	longestLink    = 4 << 10 // bytes of a symbolic link's target
-	smallFile      = 1 << 20 // bytes of .gitmodules or .kontikiignore
+	maxSubmodules     = 64
+	maxSubmoduleDepth = 4       // submodule nesting depth
+	longestLink       = 4 << 10 // bytes of a symbolic link's target
+	smallFile         = 1 << 20 // bytes of .gitmodules or .kontikiignore
 )
 
 // treeNode is a file, directory or link in a commit's tree, including submodules.
@@ -179,7 +179,7 @@ func (w *treeWalk) entry(n *treeNode, e object.TreeEntry, t *object.Tree, depth 
 		target, err := n.read(longestLink)
 		n.link = string(target)
 		if n.link == "" && err == nil {
-			err = badTree(n.path(), errLinkToNothing.Error())
+			err = badTree(n.path(), errDanglingLink.Error())
 		}
 		return err
 	}
@@ -205,11 +205,11 @@ func (w *treeWalk) submodules(root *treeNode) error {
 		return nil
 	}
 	if !w.clone.Submodules {
-		w.clone.say("skipped %d submodules (submodules are not enabled)", len(w.links))
+		w.clone.progressf("skipped %d submodules (submodules are not enabled)", len(w.links))
 		return nil
 	}
-	if w.nested >= mostNested {
-		return gitFailed("submodules are nested more than %d deep, at %s", mostNested, w.repo.url).WithField("git.submodules").
+	if w.nested >= maxSubmoduleDepth {
+		return gitFailed("submodules are nested more than %d deep, at %s", maxSubmoduleDepth, w.repo.url).WithField("git.submodules").
 			WithHint("deploy without submodules")
 	}
 	var modules config.Modules
@@ -233,8 +233,8 @@ func (w *treeWalk) submodules(root *treeNode) error {
 }
 
 func (w *treeWalk) submodule(n *treeNode, modules config.Modules) error {
-	if w.clone.modules++; w.clone.modules > mostSubmodules {
-		return errs.New(errs.TooLarge, "the repository has more than %d submodules", mostSubmodules).WithField("git.submodules").
+	if w.clone.modules++; w.clone.modules > maxSubmodules {
+		return errs.New(errs.TooLarge, "the repository has more than %d submodules", maxSubmodules).WithField("git.submodules").
 			WithHint("deploy without submodules")
 	}
 	for _, m := range modules.Submodules {

@@ -151,7 +151,7 @@ func (u gitURL) permitted(rules GitRules) error {
 		ip, err = netip.IPv6Loopback(), nil
 	}
 	if err == nil {
-		if refused := judge(u.host, ip, rules.Private); refused != nil {
+		if refused := checkAllowed(u.host, ip, rules.Private); refused != nil {
 			return refused.WithField("git.url")
 		}
 	}

@@ -25,8 +25,8 @@ var unpublished = mustParse(".env*", ".git", ignoreFile, ".dockerignore", ".giti
 
 // Limits for an ignore file.
 const (
-	mostRules = 1000
-	mostRule  = 4 << 10 // bytes
+	maxRules      = 1000
+	maxRuleLength = 4 << 10 // bytes
 )
 
 // rule is one line of an ignore file.
@@ -102,8 +102,8 @@ func parseIgnores(b []byte) (ignores, error) {
 	}
 	var rules []rule
 	for i, line := range bytes.Split(b, []byte("\n")) {
-		if len(rules) >= mostRules || len(line) > mostRule {
-			return ignores{}, errs.New(errs.Invalid, "%s:%d: the file has more than %d rules, or a line of more than %d bytes", ignoreFile, i+1, mostRules, mostRule).
+		if len(rules) >= maxRules || len(line) > maxRuleLength {
+			return ignores{}, errs.New(errs.Invalid, "%s:%d: the file has more than %d rules, or a line of more than %d bytes", ignoreFile, i+1, maxRules, maxRuleLength).
 				WithField(ignoreFile).WithHint("exclude folders instead of individual files")
 		}
 		r, ok, err := parseRule(string(line))
@@ -198,8 +198,8 @@ func (r *rule) match(name, base string) bool {
 	return matchElements(r.elements, strings.Split(name, "/"))
 }
 
-// leaveOut reports whether a path or one of its parent directories is excluded.
-func (all ignores) leaveOut(name string, dir bool) bool { return all.sieve().leaveOut(name, dir) }
+// isIgnored reports whether a path or one of its parent directories is excluded.
+func (all ignores) isIgnored(name string, dir bool) bool { return all.sieve().isIgnored(name, dir) }
 
 // sieve matches the paths of one tree in any order and caches the results for directories.
 type sieve struct {
@@ -209,12 +209,12 @@ type sieve struct {
 
 func (all ignores) sieve() sieve { return sieve{all, map[string]bool{}} }
 
-func (s sieve) leaveOut(name string, dir bool) bool {
+func (s sieve) isIgnored(name string, dir bool) bool {
 	if out, known := s.dirs[name]; known && dir {
 		return out
 	}
 	above := strings.LastIndexByte(name, '/')
-	out := above >= 0 && s.leaveOut(name[:above], true) || s.match(name, dir)
+	out := above >= 0 && s.isIgnored(name[:above], true) || s.match(name, dir)
 	if dir {
 		s.dirs[name] = out
 	}

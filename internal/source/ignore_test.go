@@ -66,7 +66,7 @@ func TestIgnoreFilesMeanWhatGitMakesOfThem(t *testing.T) {
 			}
 		}
 		for _, p := range paths {
-			if rules.leaveOut(p, false) {
+			if rules.isIgnored(p, false) {
 				got = append(got, p)
 			}
 		}
@@ -120,7 +120,7 @@ func TestASitePublishesNoSecretsAndLeftovers(t *testing.T) {
 // path and every directory above it.
 func BenchmarkIgnores(b *testing.B) {
 	lines := []string{"*.log", "node_modules/", "/build", "docs/**/*.md", "!keep.log"}
-	for i := range mostRules - len(lines) {
+	for i := range maxRules - len(lines) {
 		lines = append(lines, fmt.Sprintf([]string{"old%d.html", "/pages/%d/draft", "*.bak%d"}[i%3], i))
 	}
 	rules, err := parseIgnores([]byte(strings.Join(lines, "\n")))
@@ -135,7 +135,7 @@ func BenchmarkIgnores(b *testing.B) {
 		for b.Loop() {
 			sieve := rules.sieve()
 			for _, p := range paths {
-				sieve.leaveOut(p, false)
+				sieve.isIgnored(p, false)
 			}
 		}
 	})
@@ -165,7 +165,7 @@ func FuzzIgnores(f *testing.F) {
 	f.Add([]byte("*.log\n!a\n[[:digit:]]/**\n"), "a/b")
 	f.Fuzz(func(t *testing.T, file []byte, name string) {
 		if rules, err := parseIgnores(file); err == nil {
-			rules.leaveOut(name, true)
+			rules.isIgnored(name, true)
 		}
 	})
 }

@@ -27,7 +27,7 @@ const (
 	largestPointer = 1 << 10 // maximum size of a Git LFS pointer, in bytes
 	lfsBatch       = 100     // objects per batch request
 	lfsType        = "application/vnd.git-lfs+json"
-	lfsAnswer      = 4 << 20 // maximum size of a batch response, in bytes
+	maxLFSResponse = 4 << 20 // maximum size of a batch response, in bytes
 	lfsObjects     = "/objects/batch"
 )
 
@@ -99,7 +99,7 @@ func (c *clone) fetchLFS(r *repo, root *treeNode) error {
 		}
 		objects = append(objects, o)
 	}
-	c.say("downloading %d LFS files, %s", len(objects), sizeText(sum))
+	c.progressf("downloading %d LFS files, %s", len(objects), sizeText(sum))
 	err = r.lfs.get(c.ctx, objects, func(o lfsObject, content io.Reader) error { return keepLFS(c.ctx, dir, o, content) })
 	if err != nil {
 		return err
@@ -205,7 +205,7 @@ func (l *lfsRemote) get(ctx context.Context, objects []lfsObject, put func(lfsOb
 
 func (l *lfsRemote) server(ctx context.Context) (lfsServer, error) {
 	if l.configured != nil {
-		l.clone.say("%s sets the LFS server to %s", lfsConfig, l.configured.Href)
+		l.clone.progressf("%s sets the LFS server to %s", lfsConfig, l.configured.Href)
 		return *l.configured, nil
 	}
 	remote, err := l.clone.connect(l.url)
@@ -246,7 +246,7 @@ func (r *sshRemote) lfs(context.Context) (lfsServer, error) {
 	}
 	defer s.Close()
 	var server lfsServer
-	if err := json.NewDecoder(io.LimitReader(s.out, lfsAnswer)).Decode(&server); err != nil {
+	if err := json.NewDecoder(io.LimitReader(s.out, maxLFSResponse)).Decode(&server); err != nil {
 		return lfsServer{}, gitFailed("%s did not return an LFS server: %s", r.url, errs.Line(s.said.String())).WithField("git.lfs").
 			WithHint("deploy without LFS, or over https")
 	}
@@ -284,7 +284,7 @@ func (d *lfsDownload) batch(ctx context.Context, objects []lfsObject) error {
 	var answer struct {
 		Objects []lfsAction `json:"objects"`
 	}
-	if err := json.NewDecoder(io.LimitReader(res.Body, lfsAnswer)).Decode(&answer); err != nil {
+	if err := json.NewDecoder(io.LimitReader(res.Body, maxLFSResponse)).Decode(&answer); err != nil {
 		return gitFailed("the LFS server sent an invalid response").WithField("git.lfs").WithHint("deploy without LFS")
 	}
 	asked := map[lfsObject]bool{}

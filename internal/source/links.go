@@ -21,8 +21,8 @@ var (
 	errTooManyLinks = errors.New("too many links point to other links")
 )
 
-// mostSeen, multiplied by the file limit, bounds the number of names visited in linked folders.
-const mostSeen = 4
+// maxVisitedPerFile, multiplied by the file limit, bounds the number of names visited in linked folders.
+const maxVisitedPerFile = 4
 
 // links holds an archive's symbolic links and their possible targets.
 type links struct {
@@ -115,7 +115,7 @@ func (l *linking) fill(as, inside string) error {
 		if !in {
 			return nil
 		}
-		if l.seen++; l.seen > mostSeen*l.limits.Files {
+		if l.seen++; l.seen > maxVisitedPerFile*l.limits.Files {
 			return refuseEntry(as, errTooManyLinks)
 		}
 		var err error

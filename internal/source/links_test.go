@@ -76,7 +76,7 @@ func TestLinksThatAreIgnoredDoNotCount(t *testing.T) {
 
 func TestLongTargetsOfLinks(t *testing.T) {
 	l := links{to: map[string]string{"l": strings.Repeat("a/", 2000)}, limits: DefaultLimits}
-	if _, err := l.follow("l"); !errors.Is(err, errLinkToNothing) {
+	if _, err := l.follow("l"); !errors.Is(err, errDanglingLink) {
 		t.Error(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -41,7 +41,7 @@ func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
 	}
 	bytes, sieve, names := int64(0), rules.sieve(), newTree(len(l.Files)*maxDepth)
 	for _, f := range l.Files {
-		if f.Path == ignoreFile || context == nil && inGit(f.Path) || sieve.leaveOut(f.Path, false) || context.excludes(f.Path) {
+		if f.Path == ignoreFile || context == nil && inGit(f.Path) || sieve.isIgnored(f.Path, false) || context.excludes(f.Path) {
 			continue
 		}
 		reason := checkName(f.Path)
@@ -79,7 +79,7 @@ func (l Listing) ProjectFile() (text []byte, name string) {
 
 func (l Listing) dockerfile(rules ignores, named string) string {
 	for _, name := range dockerfiles(named) {
-		if !rules.leaveOut(name, false) && slices.ContainsFunc(l.Files, func(f File) bool { return f.Path == name }) {
+		if !rules.isIgnored(name, false) && slices.ContainsFunc(l.Files, func(f File) bool { return f.Path == name }) {
 			return name
 		}
 	}

@@ -114,7 +114,7 @@ func (r *rawReader) Read(p []byte) (int, error) {
 	}
 	r.zeros += int64(n - tail)
 	if r.ended && tail > 0 {
-		return n, errBehindEnd()
+		return n, errTrailingData()
 	}
 	if over := r.sum - r.meter.limits.Bytes - entryOverhead; over > 0 && over/entryOverhead > int64(r.meter.limits.Files) {
 		return n, tooMuch("the archive unpacks to more than %d bytes", r.meter.limits.Bytes)

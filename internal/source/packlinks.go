@@ -26,7 +26,7 @@ func (l *lister) link(name, at string) error {
 	}
 	to, err := filepath.EvalSymlinks(at)
 	if err != nil {
-		return cannotPack(name, errLinkToNothing)
+		return cannotPack(name, errDanglingLink)
 	}
 	rel, err := filepath.Rel(root, to)
 	if err != nil || !filepath.IsLocal(rel) {
@@ -78,7 +78,7 @@ func (l *lister) note(name, at string, e fs.DirEntry) error {
 		return nil
 	}
 	if len(l.within) > 0 {
-		if l.seen++; l.seen > mostSeen*DefaultLimits.Files {
+		if l.seen++; l.seen > maxVisitedPerFile*DefaultLimits.Files {
 			return cannotPack(name, errTooManyLinks)
 		}
 	}

@@ -54,7 +54,7 @@ func (s Survey) Pointers(site *Manifest) (names []string) {
 			rel, in := under(site.Root, p)
 			ok = in && published[rel]
 		} else {
-			ok = ok && !rules.leaveOut(name, false)
+			ok = ok && !rules.isIgnored(name, false)
 		}
 		if ok {
 			names = append(names, strings.TrimPrefix(p, path.Clean(s.Root)+"/"))

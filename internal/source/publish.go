@@ -59,5 +59,5 @@ func (p publication) folder(name string) bool {
 // leavesOut applies the ignore rules. They are relative to the tree root, and an output directory may lie outside it.
 func (p publication) leavesOut(name string, dir bool) bool {
 	inTree, _ := under(p.tree, name)
-	return p.secrets.all.leaveOut(inTree, dir)
+	return p.secrets.all.isIgnored(inTree, dir)
 }

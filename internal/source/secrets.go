@@ -12,7 +12,7 @@ func newSecrets(own ignores) secrets {
 
 // has reports whether a path in the tree is a secret file or folder.
 func (s secrets) has(name string, dir bool) bool {
-	return isProjectFile(name, "") || s.usual.leaveOut(name, dir) && s.all.leaveOut(name, dir)
+	return isProjectFile(name, "") || s.usual.isIgnored(name, dir) && s.all.isIgnored(name, dir)
 }
 
 // isSettings reports whether name is a project file, in which case a link's target is one too.

@@ -100,7 +100,7 @@ func TestSubmodulesThatAreRefused(t *testing.T) {
 	}
 	loop := s.repo(t, "loop") // one that has itself, an older commit each time
 	at := loop.commit(map[string]string{"index.html": "x"})
-	for range mostNested + 2 {
+	for range maxSubmoduleDepth + 2 {
 		_ = os.Remove(filepath.Join(loop.dir, ".gitmodules"))
 		loop.with("self", "./", at)
 		at = runGit(t, loop.dir, "rev-parse", "HEAD")

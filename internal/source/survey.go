@@ -167,7 +167,7 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 	switch {
 	case slices.ContainsFunc(dockerfiles(dockerfile), func(name string) bool {
 		_, link := s.links.to[path.Join(s.Root, name)]
-		return s.has(path.Join(s.Root, name)) && !link && !s.ignores.leaveOut(name, false)
+		return s.has(path.Join(s.Root, name)) && !link && !s.ignores.isIgnored(name, false)
 	}):
 		return KindImage, nil
 	case dockerfile != "":

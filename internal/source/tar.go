@@ -128,7 +128,7 @@ func (w *walk) tarEnd(raw *rawReader) error {
 	var other bzip2.StructuralError
 	switch {
 	case marked && (errors.Is(err, gzip.ErrHeader) || errors.As(err, &other)): // trailing data is not part of the compressed stream
-		return errBehindEnd()
+		return errTrailingData()
 	case err != nil:
 		return w.meter.blame(err, "")
 	}

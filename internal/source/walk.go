@@ -86,7 +86,7 @@ func Walk(ctx context.Context, file *os.File, format Format, limits Limits, fn f
 
 func errNoFiles() error { return refuse("the archive holds no files") }
 
-func errBehindEnd() error { return refuse("the archive has trailing data") }
+func errTrailingData() error { return refuse("the archive has trailing data") }
 
 // walk is the state of one Walk call.
 type walk struct {

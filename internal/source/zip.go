@@ -50,7 +50,7 @@ func (w *walk) zipEntry(f *zip.File) error {
 	case e.Dir || e.Link != "":
 		return w.visit(e, nil)
 	}
-	if err := w.onceForWindows(f, e.Name); err != nil {
+	if err := w.checkWindowsCase(f, e.Name); err != nil {
 		return err
 	}
 	body, err := openZipped(f)

@@ -37,9 +37,9 @@ func zipName(f *zip.File) string {
 // archived is the archive attribute. Windows sets it on real files; tools that merely claim to be FAT or NTFS do not.
 const archived = 0x20
 
-// onceForWindows rejects names that differ only in case in a zip created on Windows, where they are the same file. In
+// checkWindowsCase rejects names that differ only in case in a zip created on Windows, where they are the same file. In
 // other archives, and in URLs, they are distinct.
-func (w *walk) onceForWindows(f *zip.File, name string) error {
+func (w *walk) checkWindowsCase(f *zip.File, name string) error {
 	if from := f.CreatorVersion >> 8; w.limits.Known || from != creatorFAT && from != creatorNTFS || f.ExternalAttrs&archived == 0 {
 		return nil
 	}

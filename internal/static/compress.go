@@ -66,11 +66,11 @@ func holds(c coding, compressed io.Reader, size int64, tag string) bool {
 	}
 	sum := sha256.New()
 	n, err := io.Copy(sum, io.LimitReader(plain, size+1))
-	return err == nil && n == size && hex.EncodeToString(sum.Sum(nil))[:markSize] == tag
+	return err == nil && n == size && hex.EncodeToString(sum.Sum(nil))[:etagSize] == tag
 }
 
-// markOf returns the ETag value for data.
-func markOf(data []byte) string {
+// etagOf returns the ETag value for data.
+func etagOf(data []byte) string {
 	sum := sha256.Sum256(data)
-	return hex.EncodeToString(sum[:])[:markSize]
+	return hex.EncodeToString(sum[:])[:etagSize]
 }

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	mostKept       = 256 << 10 // size limit for files cached in memory
-	leastCompress  = 1 << 10   // smaller files fit in one packet anyway
-	mostCompressed = 8 << 20   // size limit for compressing on demand
-	mostChecked    = 64 << 20  // size limit for verifying precompressed variants
-	compressing    = 2         // how many files are compressed at once
+	maxCachedSize   = 256 << 10 // size limit for files cached in memory
+	minCompressSize = 1 << 10   // smaller files fit in one packet anyway
+	maxCompressSize = 8 << 20   // size limit for compressing on demand
+	maxVerifySize   = 64 << 20  // size limit for verifying precompressed variants
+	compressing     = 2         // how many files are compressed at once
 )
 
 // document is a file of a release with everything needed to serve it. It is built once and shared between requests.
@@ -72,9 +72,9 @@ var (
 	varyEncoding = []string{"Accept-Encoding"}
 )
 
-// document returns the cached or newly built document for an open file. The caller must pass it to giveBack. Only files
+// document returns the cached or newly built document for an open file. The caller must pass it to unref. Only files
 // that are unchanged since deployment are cached.
-func (a *answer) document(f *os.File, info fs.FileInfo, name string) *document {
+func (a *responder) document(f *os.File, info fs.FileInfo, name string) *document {
 	if d := a.memory.find(a.root, name); d != nil {
 		return d
 	}
@@ -84,7 +84,7 @@ func (a *answer) document(f *os.File, info fs.FileInfo, name string) *document {
 		d.describe(a.root, known, a.deployment+"-"+strconv.FormatInt(size, 36), size, f)
 		return d
 	}
-	if size <= mostKept && a.memory.room(d, size+documentCost) {
+	if size <= maxCachedSize && a.memory.room(d, size+documentCost) {
 		if body := readWhole(f, size, known.tag); body != nil {
 			d.describe(a.root, known, known.tag, size, bytes.NewReader(body))
 			d.plain.body = body
@@ -94,7 +94,7 @@ func (a *answer) document(f *os.File, info fs.FileInfo, name string) *document {
 		a.memory.shrink(d, size+documentCost)
 	}
 	d.describe(a.root, known, known.tag, size, f)
-	if d.text && size > mostKept && a.wanted(d) != (accepted{}) && unaltered(f, size, known.tag) && a.memory.room(d, documentCost) {
+	if d.text && size > maxCachedSize && a.wanted(d) != (accepted{}) && unaltered(f, size, known.tag) && a.memory.room(d, documentCost) {
 		a.memory.keep(a.root, d) // to cache its compressed forms
 	}
 	return d
@@ -112,9 +112,9 @@ func (d *document) describe(root *openRoot, known mark, tag string, size int64, 
 	if known.tag == "" || own != "" {
 		return
 	}
-	d.text = size >= leastCompress && size <= mostCompressed && isText(kind)
+	d.text = size >= minCompressSize && size <= maxCompressSize && isText(kind)
 	for c := range codings {
-		if size <= mostChecked && root.mark(d.name+codingEndings[c]).tag != "" {
+		if size <= maxVerifySize && root.mark(d.name+codingEndings[c]).tag != "" {
 			d.offers = append(d.offers, c)
 		}
 	}
@@ -138,13 +138,13 @@ func isText(contentType string) bool {
 func unaltered(f io.ReaderAt, size int64, tag string) bool {
 	sum := sha256.New()
 	n, err := io.Copy(sum, io.NewSectionReader(f, 0, size+1))
-	return err == nil && n == size && hex.EncodeToString(sum.Sum(nil))[:markSize] == tag
+	return err == nil && n == size && hex.EncodeToString(sum.Sum(nil))[:etagSize] == tag
 }
 
 // readWhole returns a file's content, or nil if it does not have the given size and tag.
 func readWhole(f io.ReaderAt, size int64, tag string) []byte {
 	data := make([]byte, size)
-	if n, err := f.ReadAt(data, 0); int64(n) != size || err != nil && err != io.EOF || markOf(data) != tag {
+	if n, err := f.ReadAt(data, 0); int64(n) != size || err != nil && err != io.EOF || etagOf(data) != tag {
 		return nil
 	}
 	return data

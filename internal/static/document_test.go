@@ -115,7 +115,7 @@ func text(what string, size int) string {
 }
 
 func TestTheClientGetsTheFormItWants(t *testing.T) {
-	app, page, large, binary := text("app", 5000), text("page", 3000), text("large", mostKept+1000), text("binary", 2*mostKept)
+	app, page, large, binary := text("app", 5000), text("page", 3000), text("large", maxCachedSize+1000), text("binary", 2*maxCachedSize)
 	f := files{
 		"index.html": page, "small.txt": "small", "photo.png": text("photo", 5000), "drawing.svgz": packed(t, gzipped, "<svg/>"),
 		"app.js": app, "app.js.br": packed(t, brotli, app), "app.js.gz": packed(t, gzipped, app),
@@ -196,7 +196,7 @@ func (b *began) WriteHeader(status int) {
 
 // Who serves a site may add headers when an answer begins, whatever it is.
 func TestEveryAnswerBegins(t *testing.T) {
-	s := served(t, files{"index.html": "home", "empty.txt": "", "large.png": text("large", mostKept+1)})
+	s := served(t, files{"index.html": "home", "empty.txt": "", "large.png": text("large", maxCachedSize+1)})
 	for _, method := range []string{"GET", "HEAD"} {
 		for path, want := range map[string]int{"/": 200, "/empty.txt": 200, "/large.png": 200, "/none": 404} {
 			for range 2 { // the second time from memory
@@ -234,7 +234,7 @@ func TestETagsNameTheBytesThatAreSent(t *testing.T) {
 }
 
 func TestConditionsAndRangesOfCompressedForms(t *testing.T) {
-	f := files{"app.js": text("app", 5000), "large.txt": text("large", mostKept+5000), "app.3f9a1c2b.js": text("hashed", 2000)}
+	f := files{"app.js": text("app", 5000), "large.txt": text("large", maxCachedSize+5000), "app.3f9a1c2b.js": text("hashed", 2000)}
 	ask := browse(t, served(t, f))
 	for _, path := range []string{"/app.js", "/large.txt"} {
 		plain, zipped := ask("GET", path), ask("GET", path, "Accept-Encoding", "gzip")

@@ -50,7 +50,7 @@ func (o *openRoot) page(name string, slash bool) string {
 
 // openFirst opens the first of the files that exists. Otherwise it returns the first error, preferring a real failure
 // to "not found".
-func (a *answer) openFirst(names ...string) (f *os.File, info fs.FileInfo, name string, err error) {
+func (a *responder) openFirst(names ...string) (f *os.File, info fs.FileInfo, name string, err error) {
 	for _, name := range names {
 		f, info, failure := a.open(name)
 		if failure == nil && info.Mode().IsRegular() {
@@ -69,7 +69,7 @@ func (a *answer) openFirst(names ...string) (f *os.File, info fs.FileInfo, name 
 
 // open opens a file under either Unicode normalization form of its name, because macOS stores accented letters
 // differently from how browsers request them.
-func (a *answer) open(name string) (*os.File, fs.FileInfo, error) {
+func (a *responder) open(name string) (*os.File, fs.FileInfo, error) {
 	f, info, err := a.openExactly(name)
 	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
 		if !errors.Is(err, fs.ErrNotExist) || form.IsNormalString(name) {
@@ -82,7 +82,7 @@ func (a *answer) open(name string) (*os.File, fs.FileInfo, error) {
 	return f, info, err
 }
 
-func (a *answer) openExactly(name string) (*os.File, fs.FileInfo, error) {
+func (a *responder) openExactly(name string) (*os.File, fs.FileInfo, error) {
 	f, err := a.root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block the request
 	if err != nil {
 		return nil, nil, err

@@ -18,20 +18,20 @@ const (
 	maxRoots = 128
 	// maxFiles limits the total number of files in the listings of open releases. Each takes 200 bytes.
 	maxFiles = 1_000_000
-	// lookAgain is how long a path lookup is cached when this process is notified of release changes.
-	lookAgain = 100 * time.Millisecond
+	// lookupTTL is how long a path lookup is cached when this process is notified of release changes.
+	lookupTTL = 100 * time.Millisecond
 )
 
 // roots keeps the most recently used release directories open. Paths are looked up on every request, so a release that
 // another process replaced is never served from its old directory. If this process manages the releases, it invalidates
 // entries itself and caches lookups briefly, so only manual changes are noticed late.
 type roots struct {
-	told  bool // notified of all changes except manual ones
-	mu    sync.Mutex
-	open  map[string]*openRoot
-	order list.List // of *openRoot, the last used in front
-	files int       // total files in the loaded listings
-	most  int       // limit for files, unless a single release exceeds it
+	notified bool // notified of all changes except manual ones
+	mu       sync.Mutex
+	open     map[string]*openRoot
+	order    list.List // of *openRoot, the last used in front
+	files    int       // total files in the loaded listings
+	most     int       // limit for files, unless a single release exceeds it
 	// memory caches the files of open releases. Lock order: roots.mu, then memory.mu.
 	memory memory
 }
@@ -86,23 +86,23 @@ func (c *roots) acquire(base, path string) (*openRoot, error) {
 	return c.add(&openRoot{Root: root, path: path, release: []string{filepath.Base(path)}, info: info, looked: now, users: 1}), nil
 }
 
-// recent returns the directory for a path that was verified within lookAgain, or nil.
+// recent returns the directory for a path that was verified within lookupTTL, or nil.
 func (c *roots) recent(path string, now time.Time) *openRoot {
-	if !c.told {
+	if !c.notified {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := c.open[path]
-	if o == nil || now.Sub(o.looked) > lookAgain {
+	if o == nil || now.Sub(o.looked) > lookupTTL {
 		return nil
 	}
 	o.users++
 	return o
 }
 
-// doubt forces the next request to verify the path again.
-func (c *roots) doubt(o *openRoot) {
+// invalidate forces the next request to verify the path again.
+func (c *roots) invalidate(o *openRoot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o.looked = time.Time{}

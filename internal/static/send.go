@@ -13,13 +13,13 @@ var nosniff = []string{"nosniff"}
 
 // Cache-Control values.
 var (
-	askAgain    = []string{"no-cache"} // cache but revalidate: a new release may be live
+	revalidate  = []string{"no-cache"} // cache but revalidate: a new release may be live
 	keep        = []string{"public, max-age=31536000, immutable"}
 	keepPrivate = []string{"private, max-age=31536000, immutable"} // authenticated responses must not be shared
 )
 
 // send responds with one form of a document. f is the document's open file, or nil if the form is in memory.
-func (a *answer) send(d *document, sent *form, f *os.File) {
+func (a *responder) send(d *document, sent *form, f *os.File) {
 	if sent.body == nil && sent.name != "" {
 		other, _, err := a.openExactly(sent.name)
 		if err != nil {
@@ -74,7 +74,7 @@ func conditional(r *http.Request) bool {
 // comparable returns the request without the conditions that a timestamp cannot decide. All forms of a file share one
 // time, so a date in If-Range does not identify the form being resumed. And after a rollback, a file has changed
 // although it is older than the client's copy.
-func (a *answer) comparable(d *document, modified time.Time) *http.Request {
+func (a *responder) comparable(d *document, modified time.Time) *http.Request {
 	r := a.r
 	if begun := r.Header.Get("If-Range"); begun != "" && !strings.Contains(begun, `"`) && a.wanted(d) != (accepted{}) {
 		r = without(r, "Range")
@@ -110,7 +110,7 @@ func (e exact) WriteHeader(status int) {
 	case status == http.StatusOK:
 		e.Header()["Content-Length"] = e.length
 	case status >= http.StatusBadRequest:
-		e.Header()["Cache-Control"] = askAgain
+		e.Header()["Cache-Control"] = revalidate
 		delete(e.Header(), "Content-Encoding")
 	}
 	e.ResponseWriter.WriteHeader(status)

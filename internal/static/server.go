@@ -105,8 +105,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, a asked) error {
 	}
 	defer s.roots.release(root)
 	w.Header()[ReleaseHeader] = root.release
-	if err = s.give(w, r, root, a); err != nil {
-		s.roots.doubt(root)
+	if err = s.respond(w, r, root, a); err != nil {
+		s.roots.invalidate(root)
 	}
 	return err
 }
@@ -116,25 +116,25 @@ func (s *Server) ServeFolder(w http.ResponseWriter, r *http.Request, name string
 	root, err := s.roots.acquire(s.dir, filepath.Join(s.dir, name))
 	if err == nil {
 		defer s.roots.release(root)
-		err = s.give(w, r, root, asked{project: name})
+		err = s.respond(w, r, root, asked{project: name})
 	}
 	if err != nil {
 		unavailable(w, name, err)
 	}
 }
 
-// give serves a request from an open directory. Its errors are the same as serve's.
-func (s *Server) give(w http.ResponseWriter, r *http.Request, root *openRoot, what asked) error {
+// respond serves a request from an open directory. Its errors are the same as serve's.
+func (s *Server) respond(w http.ResponseWriter, r *http.Request, root *openRoot, what asked) error {
 	h := w.Header()
 	h["X-Content-Type-Options"] = nosniff
-	h["Cache-Control"] = askAgain
+	h["Cache-Control"] = revalidate
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		h.Set("Allow", "GET, HEAD")
 		http.Error(w, "405 method not allowed", http.StatusMethodNotAllowed)
 		return nil
 	}
-	a := &answer{w: w, r: r, root: root, memory: &s.roots.memory, asked: what}
-	err := a.give()
+	a := &responder{w: w, r: r, root: root, memory: &s.roots.memory, asked: what}
+	err := a.respond()
 	if errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -155,8 +155,8 @@ func unavailable(w http.ResponseWriter, project string, err error) {
 	http.Error(w, "503 service unavailable", http.StatusServiceUnavailable)
 }
 
-// answer is the state of one request to one release.
-type answer struct {
+// responder is the state of one request to one release.
+type responder struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	root   *openRoot
@@ -164,9 +164,9 @@ type answer struct {
 	asked
 }
 
-// give writes the response. On error nothing was written: fs.ErrNotExist means that the release disappeared, and
+// respond writes the response. On error nothing was written: fs.ErrNotExist means that the release disappeared, and
 // anything else is a disk error.
-func (a *answer) give() error {
+func (a *responder) respond() error {
 	clean := path.Clean("/" + a.r.URL.Path)
 	name := strings.TrimPrefix(clean, "/")
 	slash := strings.HasSuffix(a.r.URL.Path, "/") || name == ""
@@ -197,7 +197,7 @@ func (a *answer) give() error {
 }
 
 // directory serves a directory's index page, or else the page with the directory's name.
-func (a *answer) directory(name, clean string, slash bool) error {
+func (a *responder) directory(name, clean string, slash bool) error {
 	var pages []string
 	for _, index := range indexFiles {
 		pages = append(pages, path.Join(name, index))
@@ -217,7 +217,7 @@ func (a *answer) directory(name, clean string, slash bool) error {
 }
 
 // first serves the first of the files that exists.
-func (a *answer) first(names ...string) error {
+func (a *responder) first(names ...string) error {
 	f, info, name, err := a.openFirst(names...)
 	if err != nil {
 		return a.failed(err, names...)
@@ -228,7 +228,7 @@ func (a *answer) first(names ...string) error {
 }
 
 // content sends a file. For a release it ignores the times on disk, which can differ between nodes.
-func (a *answer) content(f *os.File, info fs.FileInfo, name string) {
+func (a *responder) content(f *os.File, info fs.FileInfo, name string) {
 	if a.deployment == "" {
 		kind, coding := typeOf(f, name)
 		a.w.Header().Set("Content-Type", kind)
@@ -239,12 +239,12 @@ func (a *answer) content(f *os.File, info fs.FileInfo, name string) {
 		return
 	}
 	d := a.document(f, info, name)
-	defer a.memory.giveBack(d)
+	defer a.memory.unref(d)
 	a.send(d, a.choose(d, f), f)
 }
 
 // fromMemory serves the request from the cache, without disk access, and reports whether it could.
-func (a *answer) fromMemory(name string, slash bool) bool {
+func (a *responder) fromMemory(name string, slash bool) bool {
 	if a.deployment == "" {
 		return false
 	}
@@ -256,7 +256,7 @@ func (a *answer) fromMemory(name string, slash bool) bool {
 	if d == nil {
 		return false
 	}
-	defer a.memory.giveBack(d)
+	defer a.memory.unref(d)
 	sent := a.choose(d, nil)
 	if sent == nil || sent.body == nil {
 		return false

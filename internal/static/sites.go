@@ -66,7 +66,7 @@ func Open(dataDir string, syncer Syncer) (*Sites, error) {
 		return nil, err
 	}
 	s.server = NewServer(s.static)
-	s.server.roots.told = true
+	s.server.roots.notified = true
 	return s, nil
 }
 

@@ -18,8 +18,8 @@ import (
 const (
 	// pollEvery is the interval for checking every project's current link and adding new watches.
 	pollEvery = 2 * time.Second
-	// mostWatches limits the inotify watches; further projects are only polled.
-	mostWatches = 6000
+	// maxWatches limits the inotify watches; further projects are only polled.
+	maxWatches = 6000
 	// gather is how long events are batched before they are reported.
 	gather = 20 * time.Millisecond
 
@@ -128,7 +128,7 @@ func (w *watch) poll() {
 }
 
 func (w *watch) add(path, project string) {
-	if _, known := w.paths[path]; known || w.fd < 0 || w.full || len(w.paths) >= mostWatches {
+	if _, known := w.paths[path]; known || w.fd < 0 || w.full || len(w.paths) >= maxWatches {
 		return
 	}
 	wd, err := unix.InotifyAddWatch(w.fd, path, watched)

@@ -11,12 +11,12 @@ import (
 )
 
 // watched is what a watch has told.
-type told struct {
+type notified struct {
 	mu  sync.Mutex
 	all map[string]int
 }
 
-func (w *told) take(projects []string) {
+func (w *notified) take(projects []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range projects {
@@ -25,7 +25,7 @@ func (w *told) take(projects []string) {
 }
 
 // await waits until the project is told, and forgets what was.
-func (w *told) await(t *testing.T, project string, within time.Duration) {
+func (w *notified) await(t *testing.T, project string, within time.Duration) {
 	t.Helper()
 	deadline := time.After(within)
 	for {
@@ -76,7 +76,7 @@ func TestWatch(t *testing.T) {
 	putSite(t, data, "blog", "R1")
 	putSite(t, data, "other", "R9")
 	ctx, cancel := context.WithCancel(context.Background())
-	seen, done := &told{all: map[string]int{}}, make(chan error, 1)
+	seen, done := &notified{all: map[string]int{}}, make(chan error, 1)
 	go func() {
 		done <- s.Watch(ctx, func() map[string]string { return map[string]string{"blog": "R1", "late": "R2"} }, seen.take)
 	}()

@@ -46,8 +46,8 @@ func Booted() bool {
 	return err == nil && info.IsDir()
 }
 
-// mostSaid is how many bytes of a failed command's output the error includes.
-const mostSaid = 500
+// maxOutput is how many bytes of a failed command's output the error includes.
+const maxOutput = 500
 
 func run(ctx context.Context, name string, args ...string) error {
 	c := exec.CommandContext(ctx, name, args...)
@@ -57,5 +57,5 @@ func run(ctx context.Context, name string, args ...string) error {
 		return ctx.Err()
 	}
 	said := strings.TrimSpace(string(out))
-	return errs.New(errs.Internal, "%s: %w: %s", strings.Join(append([]string{name}, args...), " "), err, said[max(0, len(said)-mostSaid):])
+	return errs.New(errs.Internal, "%s: %w: %s", strings.Join(append([]string{name}, args...), " "), err, said[max(0, len(said)-maxOutput):])
 }

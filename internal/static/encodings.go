@@ -9,7 +9,7 @@ import (
 
 // wanted returns the encodings that the request accepts. Range requests get the plain form, unless If-Range shows that
 // the client is resuming another one.
-func (a *answer) wanted(d *document) accepted {
+func (a *responder) wanted(d *document) accepted {
 	values := a.r.Header["Accept-Encoding"]
 	if len(values) == 0 || len(d.offers) == 0 {
 		return accepted{}
@@ -23,7 +23,7 @@ func (a *answer) wanted(d *document) accepted {
 }
 
 // choose returns the form that the client prefers. If f is nil and that form is not built yet, it returns nil.
-func (a *answer) choose(d *document, f *os.File) *form {
+func (a *responder) choose(d *document, f *os.File) *form {
 	for wanted := a.wanted(d); ; {
 		best := codings
 		for _, c := range d.offers {
@@ -49,7 +49,7 @@ func (a *answer) choose(d *document, f *os.File) *form {
 }
 
 // make builds an encoded form from a precompressed file or by compressing now. Temporary failures are not cached.
-func (a *answer) make(d *document, c coding, f *os.File) *form {
+func (a *responder) make(d *document, c coding, f *os.File) *form {
 	d.making.Lock()
 	defer d.making.Unlock()
 	if made := d.coded[c].Load(); made != nil {
@@ -66,7 +66,7 @@ func (a *answer) make(d *document, c coding, f *os.File) *form {
 }
 
 // beside returns the site's precompressed variant of a document, if its content matches.
-func (a *answer) beside(d *document, c coding) *form {
+func (a *responder) beside(d *document, c coding) *form {
 	name := d.name + codingEndings[c]
 	known := a.root.mark(name)
 	if known.tag == "" || !slices.Contains(d.offers, c) {
@@ -83,7 +83,7 @@ func (a *answer) beside(d *document, c coding) *form {
 	}
 	made := newForm(codingNames[c], known.tag, size)
 	made.name = name
-	if size <= mostKept && a.memory.room(d, size) {
+	if size <= maxCachedSize && a.memory.room(d, size) {
 		if made.body = readWhole(f, size, known.tag); made.body == nil {
 			a.memory.shrink(d, size)
 			return noForm
@@ -107,7 +107,7 @@ func (o *openRoot) same(d *document, c coding, f io.ReaderAt) bool {
 var slots = make(chan struct{}, compressing)
 
 // compressed compresses the document. final is false if the cache is full or the file has changed.
-func (a *answer) compressed(d *document, c coding, f *os.File) (made *form, final bool) {
+func (a *responder) compressed(d *document, c coding, f *os.File) (made *form, final bool) {
 	size := d.plain.size
 	if !a.memory.room(d, size) {
 		return noForm, false
@@ -126,7 +126,7 @@ func (a *answer) compressed(d *document, c coding, f *os.File) (made *form, fina
 	if err != nil || int64(len(out)) >= size {
 		return noForm, true
 	}
-	smaller := newForm(codingNames[c], markOf(out), int64(len(out)))
+	smaller := newForm(codingNames[c], etagOf(out), int64(len(out)))
 	smaller.body = bytes.Clone(out)
 	left -= smaller.size
 	return &smaller, true

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	mostQuestions = 20              // hosts checked concurrently
-	questionLimit = 5 * time.Second // timeout for the whole check of a host
-	answerLimit   = 3 * time.Second // timeout for the projects' responses
-	askedAtOnce   = 20              // projects queried concurrently per host
-	refusedFor    = time.Minute     // how long a rejected host is cached
-	unsureFor     = 2 * time.Second // how long an inconclusive result is cached
-	mostRefused   = 10_000          // maximum number of cached hosts
+	maxHostChecks    = 20              // hosts checked concurrently
+	hostCheckTimeout = 5 * time.Second // timeout for the whole check of a host
+	projectTimeout   = 3 * time.Second // timeout for the projects' responses
+	askedAtOnce      = 20              // projects queried concurrently per host
+	refusedFor       = time.Minute     // how long a rejected host is cached
+	unsureFor        = 2 * time.Second // how long an inconclusive result is cached
+	maxCachedHosts   = 10_000          // maximum number of cached hosts
 )
 
 // Vouch is the on-demand TLS check: it asks the projects with a domain_check whether host is a customer domain. It
@@ -32,19 +32,19 @@ func (c *Certs) Vouch(ctx context.Context, host string) error {
 	if c.cfg.Ask == nil || fsm.CheckDomain(host) != nil || c.cfg.State().ReservedHost(host) {
 		return unknownHost(host)
 	}
-	return c.questions.ask(ctx, host, func(ctx context.Context) error { return c.vouch(ctx, host) })
+	return c.hostChecks.ask(ctx, host, func(ctx context.Context) error { return c.checkOnDemand(ctx, host) })
 }
 
 func unknownHost(host string) *errs.Error {
 	return errs.New(errs.NotFound, "no project serves the host %q", errs.Clip(host)).WithHint("add it to a project's domains")
 }
 
-func (c *Certs) vouch(ctx context.Context, host string) error {
+func (c *Certs) checkOnDemand(ctx context.Context, host string) error {
 	s := c.cfg.State()
 	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil { // or under a former base domain
 		return unknownHost(host)
 	}
-	project, err := c.whoKnows(ctx, s, host)
+	project, err := c.findProject(ctx, s, host)
 	if err != nil {
 		return err
 	}
@@ -55,10 +55,10 @@ func (c *Certs) vouch(ctx context.Context, host string) error {
 	return nil
 }
 
-// whoKnows returns the first project that accepts host. Projects are queried concurrently, so one that hangs does not
+// findProject returns the first project that accepts host. Projects are queried concurrently, so one that hangs does not
 // delay the others' customers.
-func (c *Certs) whoKnows(ctx context.Context, s *fsm.State, host string) (project string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+func (c *Certs) findProject(ctx context.Context, s *fsm.State, host string) (project string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, projectTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -118,30 +118,30 @@ func checkPath(d *fsm.Deployment, host string) string {
 // command returns a command with this node as the actor.
 func (c *Certs) command(b fsm.Body) fsm.Command { return fsm.NewCommand(b, fsm.NodeActor(c.cfg.Node)) }
 
-// questions tracks the checks of unconfigured hosts. Any client can trigger one, so concurrent callers share one check
+// hostChecks tracks the checks of unconfigured hosts. Any client can trigger one, so concurrent callers share one check
 // per host, the number of checks is limited, and rejections are cached.
-type questions struct {
+type hostChecks struct {
 	mu    sync.Mutex
-	about map[string]*question
+	about map[string]*hostCheck
 	open  int
 }
 
-type question struct {
+type hostCheck struct {
 	done  chan struct{} // closed when err is set
 	err   error
 	until time.Time // when the result expires
 }
 
-func (q *questions) ask(ctx context.Context, host string, answer func(context.Context) error) error {
+func (q *hostChecks) ask(ctx context.Context, host string, answer func(context.Context) error) error {
 	q.mu.Lock()
 	mine := q.about[host]
 	if mine == nil || !mine.until.IsZero() && time.Now().After(mine.until) {
-		if q.open >= mostQuestions {
+		if q.open >= maxHostChecks {
 			q.mu.Unlock()
 			return errs.New(errs.TooMany, "too many unknown hosts are being checked at once").WithHint("try again in a moment")
 		}
 		q.forget()
-		mine = &question{done: make(chan struct{})}
+		mine = &hostCheck{done: make(chan struct{})}
 		q.about[host] = mine
 		q.open++
 		go q.answer(context.WithoutCancel(ctx), mine, answer)
@@ -155,8 +155,8 @@ func (q *questions) ask(ctx context.Context, host string, answer func(context.Co
 	}
 }
 
-func (q *questions) answer(ctx context.Context, mine *question, answer func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, questionLimit)
+func (q *hostChecks) answer(ctx context.Context, mine *hostCheck, answer func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(ctx, hostCheckTimeout)
 	defer cancel()
 	err := answer(ctx)
 	q.mu.Lock()
@@ -173,11 +173,11 @@ func (q *questions) answer(ctx context.Context, mine *question, answer func(cont
 }
 
 // forget makes room for one more host. It evicts expired results and, if that is not enough, all completed ones.
-func (q *questions) forget() {
+func (q *hostChecks) forget() {
 	if q.about == nil {
-		q.about = map[string]*question{}
+		q.about = map[string]*hostCheck{}
 	}
-	if len(q.about) < mostRefused {
+	if len(q.about) < maxCachedHosts {
 		return
 	}
 	now := time.Now()
@@ -187,7 +187,7 @@ func (q *questions) forget() {
 				delete(q.about, host)
 			}
 		}
-		if len(q.about) < mostRefused {
+		if len(q.about) < maxCachedHosts {
 			return
 		}
 	}

@@ -21,7 +21,7 @@ func (p planned) leading() *Certs {
 func TestAPauseIsCountedByTheLeadersClock(t *testing.T) {
 	for _, off := range []fsm.Time{-hour, hour} {
 		p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
-		w := watch{c: p.leading(), sights: map[string]sight{}}
+		w := watch{c: p.leading(), orderAges: map[string]orderAge{}}
 		by := func(b fsm.Body) {
 			t.Helper()
 			cmd := fsm.NewCommand(b, "test")
@@ -79,7 +79,7 @@ func TestAnAuthorityThatIsAwayIsNotAskedAgainAtOnce(t *testing.T) {
 	chain, _ := acmetest.SelfSigned(t, time.Hour, "api.example.org")
 	p.Must(t, fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 1}, fsm.CertificateReport{Name: "api.example.org", Attempt: 1,
 		Issued: &fsm.Issued{Chain: []byte(chain), Key: fsm.Sealed{Key: "k", Box: []byte("key")}, Hosts: []string{"api.example.org"}, NotBefore: 1, NotAfter: fsm.Now() + hour}})
-	w := watch{c: p.leading(), advised: map[string]advice{}}
+	w := watch{c: p.leading(), advised: map[string]renewalAdvice{}}
 	w.ask(t.Context())
 	first := asked.Load()
 	w.ask(t.Context())

@@ -14,16 +14,16 @@ import (
 	"kontiki/fsm"
 )
 
-// authority is the ACME client for one order.
-type authority struct {
+// acmeClient is the ACME client for one order.
+type acmeClient struct {
 	*acme.Client
 	transport *http.Transport
 	wait      atomic.Int64 // Retry-After of the latest error response, as a time.Duration
 	down      atomic.Bool  // the latest request got no response, or a 5xx
 }
 
-// authorityOf returns a client for the CA in the settings.
-func authorityOf(s fsm.Settings) (*authority, error) {
+// newACMEClient returns a client for the CA in the settings.
+func newACMEClient(s fsm.Settings) (*acmeClient, error) {
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool() // no system roots: trust only acme_ca
@@ -31,14 +31,14 @@ func authorityOf(s fsm.Settings) (*authority, error) {
 	if s.ACMECA != "" && !roots.AppendCertsFromPEM([]byte(s.ACMECA)) {
 		return nil, errors.New("acme_ca contains no valid certificate")
 	}
-	a := &authority{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
+	a := &acmeClient{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
 		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}}
 	a.Client = &acme.Client{Directory: directoryOf(s), UserAgent: "kontiki", HTTPClient: &http.Client{Transport: a, Timeout: 30 * time.Second}}
 	return a, nil
 }
 
 // RoundTrip implements http.RoundTripper. It records Retry-After, which acme.Client does not expose.
-func (a *authority) RoundTrip(r *http.Request) (*http.Response, error) {
+func (a *acmeClient) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := a.transport.RoundTrip(r)
 	a.down.Store(err != nil || resp.StatusCode >= 500)
 	if err == nil && resp.StatusCode >= 400 {
@@ -51,7 +51,7 @@ func (a *authority) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-func (a *authority) close() { a.transport.CloseIdleConnections() }
+func (a *acmeClient) close() { a.transport.CloseIdleConnections() }
 
 // retryAfter parses a Retry-After header, in seconds or as a date. It returns 0 if there is none.
 func retryAfter(value string, now time.Time) time.Duration {

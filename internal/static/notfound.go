@@ -19,7 +19,7 @@ const (
 )
 
 // failed responds with "not found" if err means that the file does not exist, and otherwise returns err.
-func (a *answer) failed(err error, names ...string) error {
+func (a *responder) failed(err error, names ...string) error {
 	if absent(err) {
 		return a.notFound(names...)
 	}
@@ -29,7 +29,7 @@ func (a *answer) failed(err error, names ...string) error {
 // notFound responds to a request for a missing file: with index.html for a single-page application, or else with the
 // site's 404 page, if any. If the file is missing only because the release was removed or damaged on this node, it
 // returns fs.ErrNotExist instead.
-func (a *answer) notFound(names ...string) error {
+func (a *responder) notFound(names ...string) error {
 	for _, page := range a.substitutes() {
 		f, info, err := a.open(page)
 		if err != nil {
@@ -65,12 +65,12 @@ func (a *answer) notFound(names ...string) error {
 
 // vanished reports whether the files are missing only on this node. It is checked last, so that it also catches a
 // removal during the earlier lookups.
-func (a *answer) vanished(names []string) bool {
+func (a *responder) vanished(names []string) bool {
 	return !a.root.named() || a.pinned && slices.ContainsFunc(names, a.root.lacks)
 }
 
 // substitutes returns the fallback pages for a missing file, in order of preference.
-func (a *answer) substitutes() (pages []string) {
+func (a *responder) substitutes() (pages []string) {
 	if a.application() {
 		pages = append(pages, indexFile)
 	}
@@ -82,6 +82,6 @@ func (a *answer) substitutes() (pages []string) {
 }
 
 // application reports whether the path is a route of a single-page application.
-func (a *answer) application() bool {
+func (a *responder) application() bool {
 	return a.pinned && a.r.Header.Get(SPAHeader) != "" && path.Ext(path.Clean(a.r.URL.Path)) == ""
 }

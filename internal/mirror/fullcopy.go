@@ -114,7 +114,7 @@ func (s *session) records(state *fsm.State, after uint64) (records []record, fro
 // replace makes non-empty tables match the state, chunk by chunk.
 func (s *session) replace(ctx context.Context, c *changes) (total int, err error) {
 	for _, t := range tables {
-		last, err := s.bury(ctx, c, t)
+		last, err := s.markDeleted(ctx, c, t)
 		if err != nil {
 			return total, err
 		}

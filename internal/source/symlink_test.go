@@ -60,7 +60,7 @@ func TestLinksAreFollowedAlikeInArchivesAndRepositories(t *testing.T) {
 func TestAPathOverNothingLeadsToNothing(t *testing.T) {
 	for _, to := range []string{"none/../f", "f/../f", "f/", "f/."} {
 		_, err := Build(t.Context(), asFile(t, tarOf(t, item{name: "index.html", body: "x"}, item{name: "f", body: "f"}, linkItem("l", to))), Tar, DefaultLimits, "")
-		if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), errLinkToNothing.Error()) {
+		if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), errDanglingLink.Error()) {
 			t.Errorf("%s: %v", to, err)
 		}
 	}

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// mostHops is the maximum length of a chain of symbolic links, as in the kernel.
-const mostHops = 40
+// maxLinkHops is the maximum length of a chain of symbolic links, as in the kernel.
+const maxLinkHops = 40
 
 // Reasons why a symbolic link cannot be resolved within its tree.
 var (
-	errLinkToNothing = errors.New("it is a symbolic link to a path that does not exist")
-	errLinkLeadsOut  = errors.New("it is a symbolic link to a path outside the archive")
-	errLinkCircle    = errors.New("its path has too many symbolic links, or a link loop")
+	errDanglingLink = errors.New("it is a symbolic link to a path that does not exist")
+	errLinkEscapes  = errors.New("it is a symbolic link to a path outside the archive")
+	errLinkLoop     = errors.New("its path has too many symbolic links, or a link loop")
 )
 
 // place is a file, folder or symbolic link in an in-memory tree.
@@ -31,11 +31,11 @@ type place[P any] interface {
 func follow[P place[P]](at P, path string, hops *int) (P, error) {
 	var none P
 	if strings.HasPrefix(path, "/") {
-		return none, errLinkLeadsOut
+		return none, errLinkEscapes
 	}
 	for part := range strings.SplitSeq(path, "/") {
 		if !at.folder() {
-			return none, errLinkToNothing
+			return none, errDanglingLink
 		}
 		if part == "" || part == "." {
 			continue
@@ -43,18 +43,18 @@ func follow[P place[P]](at P, path string, hops *int) (P, error) {
 		if part == ".." {
 			above, there := at.up()
 			if !there {
-				return none, errLinkLeadsOut
+				return none, errLinkEscapes
 			}
 			at = above
 			continue
 		}
 		next, there := at.down(part)
 		if !there {
-			return none, errLinkToNothing
+			return none, errDanglingLink
 		}
 		if target := next.target(); target != "" {
-			if *hops++; *hops > mostHops {
-				return next, errLinkCircle
+			if *hops++; *hops > maxLinkHops {
+				return next, errLinkLoop
 			}
 			to, err := follow(at, target, hops)
 			if err != nil {

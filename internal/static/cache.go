@@ -20,7 +20,7 @@ type memory struct {
 	order list.List // of *document, most recently used first
 }
 
-// find returns a file's cached document, or nil. The caller must pass it to giveBack.
+// find returns a file's cached document, or nil. The caller must pass it to unref.
 func (m *memory) find(root *openRoot, name string) *document {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,8 +77,8 @@ func (m *memory) shrink(d *document, n int64) {
 	d.cost -= n
 }
 
-// giveBack releases a reference to a document.
-func (m *memory) giveBack(d *document) {
+// unref releases a reference to a document.
+func (m *memory) unref(d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if d.users--; d.users == 0 && d.element == nil {

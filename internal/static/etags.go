@@ -15,8 +15,8 @@ import (
 // the same on every node, and across releases for unchanged files.
 const marksDir = "marks"
 
-// markSize is the number of SHA-256 hex digits in an ETag.
-const markSize = 24
+// etagSize is the number of SHA-256 hex digits in an ETag.
+const etagSize = 24
 
 func marksFile(project, deployment string) string {
 	return filepath.Join(project, marksDir, deployment)
@@ -26,7 +26,7 @@ func marksFile(project, deployment string) string {
 func (s *Sites) writeMarks(want release) {
 	var text bytes.Buffer
 	for _, f := range want.manifest.Files {
-		text.WriteString(f.SHA256[:markSize])
+		text.WriteString(f.SHA256[:etagSize])
 		if f.Time != 0 {
 			fmt.Fprintf(&text, ",%d", f.Time)
 		}

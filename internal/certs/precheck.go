@@ -15,12 +15,12 @@ import (
 	"kontiki/fsm"
 )
 
-const lookLimit = 10 * time.Second // timeout for resolving a host
+const lookupTimeout = 10 * time.Second // timeout for resolving a host
 
 // misled is a precheck failure: DNS shows that an order for the host cannot succeed yet.
-type misled struct{ message, hint string }
+type precheckError struct{ message, hint string }
 
-func (m *misled) Error() string { return m.message }
+func (m *precheckError) Error() string { return m.message }
 
 // mayOrder checks, before the CA is contacted, that it would reach the cluster under the certificate's name.
 func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) error {
@@ -36,7 +36,7 @@ func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) error {
 		return nil
 	}
 	if status, err := c.cfg.Ask(ctx, of.Project, checkPath(d, of.Name)); err == nil && status >= 400 && status < 500 {
-		return &misled{fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), "no action needed if the customer has left"}
+		return &precheckError{fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), "no action needed if the customer has left"}
 	}
 	return nil
 }
@@ -47,13 +47,13 @@ func (c *Certs) look(ctx context.Context, s *fsm.State, host string, ours func()
 	if strings.HasPrefix(host, "*.") {
 		return nil // wildcards are validated through DNS
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	settings := s.Settings()
 	found, err := lookup(ctx, settings.Resolver, host)
 	var failed *net.DNSError
 	if errors.As(err, &failed) && failed.IsNotFound {
-		return &misled{host + " does not exist in DNS, or has no address", "create an A or AAAA record for it that points to " + leadTo(s)}
+		return &precheckError{host + " does not exist in DNS, or has no address", "create an A or AAAA record for it that points to " + expectedTarget(s)}
 	}
 	if err != nil || len(settings.PublicAddresses) == 0 {
 		return nil // the CA may resolve it, and an unknown load balancer may front the cluster
@@ -62,8 +62,8 @@ func (c *Certs) look(ctx context.Context, s *fsm.State, host string, ours func()
 	if err != nil || slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(known, a) }) {
 		return nil
 	}
-	return &misled{leadsElsewhere(host, found),
-		"change its DNS record to point to " + leadTo(s)}
+	return &precheckError{wrongAddressMessage(host, found),
+		"change its DNS record to point to " + expectedTarget(s)}
 }
 
 // elsewhere returns a message if host resolves to none of the cluster's known addresses, and otherwise "". Without
@@ -73,7 +73,7 @@ func (c *Certs) elsewhere(ctx context.Context, host string) string {
 		return "" // wildcards are validated through DNS
 	}
 	s := c.cfg.State()
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	found, err := lookup(ctx, s.Settings().Resolver, host)
 	if err != nil {
@@ -83,15 +83,15 @@ func (c *Certs) elsewhere(ctx context.Context, host string) string {
 	if err != nil || slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(ours, a) }) {
 		return ""
 	}
-	return leadsElsewhere(host, found)
+	return wrongAddressMessage(host, found)
 }
 
-func leadsElsewhere(host string, found []netip.Addr) string {
+func wrongAddressMessage(host string, found []netip.Addr) string {
 	return fmt.Sprintf("%s resolves to %s, which is not one of this cluster's nodes or public_addresses", host, join(found))
 }
 
-// leadTo describes where a host should point, for hints.
-func leadTo(s *fsm.State) string {
+// expectedTarget describes where a host should point, for hints.
+func expectedTarget(s *fsm.State) string {
 	if public := s.Settings().PublicAddresses; len(public) > 0 {
 		return strings.Join(public[:min(len(public), 5)], " or ")
 	}
@@ -143,7 +143,7 @@ func hostsOf(n *fsm.Node) []string {
 // absent returns an error if one of the host's addresses belongs to a node that is not ready. The CA may have tried
 // that node.
 func (c *Certs) absent(ctx context.Context, s *fsm.State, host string) error {
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	found, err := lookup(ctx, s.Settings().Resolver, host)
 	if err != nil {
@@ -151,7 +151,7 @@ func (c *Certs) absent(ctx context.Context, s *fsm.State, host string) error {
 	}
 	for n := range s.Nodes() {
 		if n.State != fsm.NodeReady && slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(hostsOf(n), a.String()) }) {
-			return &misled{fmt.Sprintf("%s also resolves to node %s, which is %s", host, n.ID, n.State), "start the node"}
+			return &precheckError{fmt.Sprintf("%s also resolves to node %s, which is %s", host, n.ID, n.State), "start the node"}
 		}
 	}
 	return nil

@@ -7,9 +7,9 @@ import (
 	"kontiki/errs"
 )
 
-// elsewhere maps the marker files of other tools to an explanation and a hint, for trees that cannot be deployed. The
+// otherTools maps the marker files of other tools to an explanation and a hint, for trees that cannot be deployed. The
 // first match wins.
-var elsewhere = []struct {
+var otherTools = []struct {
 	files      []string
 	what, next string
 }{
@@ -29,7 +29,7 @@ var elsewhere = []struct {
 
 // nothing returns the error for a tree that has nothing to deploy.
 func (s Survey) nothing() error {
-	for _, known := range elsewhere {
+	for _, known := range otherTools {
 		for _, name := range known.files {
 			if !s.has(path.Join(s.Root, name)) {
 				continue
