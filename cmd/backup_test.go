@@ -48,7 +48,7 @@ func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("others can read the file: %v, %v", info, err)
 	}
-	if _, said := l.run(ExitUsage, "backup", "verify", file, "--passphrase-file", wrong); !strings.Contains(said, "another passphrase") {
+	if _, said := l.run(ExitUsage, "backup", "verify", file, "--passphrase-file", wrong); !strings.Contains(said, "different passphrase") {
 		t.Errorf("with another passphrase it says %q", said)
 	}
 
@@ -131,7 +131,7 @@ func TestTheClusterMakesItsOwnBackups(t *testing.T) {
 	to := filepath.Join(dir, "share")
 	l.has("settings set backup_to="+to+" backup_every=24h backup_at=02:30 backup_keep=1 backup_recipients="+public, "backup_recipients", to)
 	refused("mkdir -p "+to, "backup", "now")
-	l.has("status", "backup", "none yet", "there is no folder")
+	l.has("status", "backup", "none yet", "does not exist")
 	if err := os.Mkdir(to, 0o700); err != nil {
 		t.Fatal(err)
 	}
