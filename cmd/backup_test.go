@@ -146,7 +146,7 @@ func TestTheClusterMakesItsOwnBackups(t *testing.T) {
 	if len(files) != 1 {
 		t.Fatalf("there is %v", files)
 	}
-	l.has("backup verify "+files[0]+" --identity-file "+key, "whole", "dev")
+	l.has("backup verify "+files[0]+" --identity-file "+key, "complete", "dev")
 	l.has("backup forget --all --yes")
 	if _, err := os.Stat(files[0]); err != nil {
 		t.Errorf("what is forgotten is removed: %v", err)

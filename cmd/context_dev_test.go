@@ -44,7 +44,7 @@ func TestCommandsFindADevNode(t *testing.T) {
 			}
 		}
 	}
-	notThatOne := "and not https://127.0.0.1:1 of " + stored
+	notThatOne := "instead of https://127.0.0.1:1 from " + stored
 	want(ExitOK, env, "status", first.Cluster, "using the --dev node at https://"+first.API, notThatOne)
 	if code, out, said := (cmdline{args: []string{"context"}, env: env, job: true}).run(t); code != ExitOK || !strings.Contains(out, "https://127.0.0.1:1") || said != "" {
 		t.Errorf("a job goes elsewhere than before, exit code %d:\n%s%s", code, out, said)

@@ -98,7 +98,7 @@ func TestADeploymentNamesTheDomainsOfItsProject(t *testing.T) {
 			if err := a.succeeded(t.Context(), c, end, time.Second); err != nil {
 				t.Fatal(err)
 			}
-			_, hosts, _ := strings.Cut(said.String(), " s\n")
+			_, hosts, _ := strings.Cut(said.String(), " replicas)\n")
 			if !strings.HasSuffix(hosts, row.want) || (hosts == "") != (row.want == "") || strings.Count(out.String(), "http://") != 1 {
 				t.Errorf("it prints %sand says:\n%s", out.String(), said.String())
 			}

@@ -10,7 +10,7 @@ import (
 func TestReconcile(t *testing.T) {
 	k := &fakeCluster{t: t, pass: api.Pass{Took: 34, Reports: map[string]inventory.Report{"n1": {}}, Silent: map[string]string{"n2": "no answer"},
 		Commands: []api.PlannedCommand{{Kind: "repair.order", What: "place hello on n1", Reason: "the container has ended"}}}}
-	k.run(ExitOK, "reconcile --dry-run", "asked 1 node in 34ms", "! node n2", "no answer", "place hello on n1", "the container has ended", "no repairs were scheduled")
+	k.run(ExitOK, "reconcile --dry-run", "checked 1 node in 34ms", "! node n2", "no answer", "place hello on n1", "the container has ended", "no repairs were scheduled")
 	k.run(ExitOK, "reconcile", "repairs scheduled\n  next: kontiki repairs")
 	k.wantAsked("POST /api/monitoring/reconcile/trigger?dry_run=true", "POST /api/monitoring/reconcile/trigger")
 	k.run(ExitOK, "reconcile --json", `"what":"place hello on n1"`)
