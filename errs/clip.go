@@ -6,10 +6,10 @@ import (
 	"unicode/utf8"
 )
 
-// Clip shortens what a user sent for a message: to 80 bytes, with "…" for the rest.
+// Clip truncates user input to 80 bytes for use in a message, and appends "…" if it was longer.
 func Clip(s string) string { return ClipTo(s, 80) }
 
-// ClipTo cuts a text that has more bytes than that where a character ends, and puts "…" for the rest.
+// ClipTo truncates s to at most the given number of bytes, at a character boundary, and appends "…" if it was longer.
 func ClipTo(s string, most int) string {
 	if len(s) <= most {
 		return s
@@ -17,7 +17,7 @@ func ClipTo(s string, most int) string {
 	return strings.ToValidUTF8(s[:most], "") + "…"
 }
 
-// Line makes what other programs say fit for a message and for the log: one line that can be printed, below 1,000 bytes.
+// Line converts another program's output into one printable line of less than 1,000 bytes, for messages and logs.
 func Line(s string) string {
 	words := strings.FieldsFunc(s, func(r rune) bool { return r == ' ' || r == utf8.RuneError || !unicode.IsPrint(r) })
 	return ClipTo(strings.Join(words, " "), 900)

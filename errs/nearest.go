@@ -2,8 +2,8 @@ package errs
 
 import "strings"
 
-// Nearest gives the known name that a typing error may have meant, for a hint: at most a third of its letters away,
-// whatever the case; "" when there is none.
+// Nearest returns the known name that is closest to a misspelled one, for a "did you mean" hint. It ignores case and
+// allows one edit per three bytes of the known name, and at least one. It returns "" if no name is that close.
 func Nearest(name string, known []string) string {
 	if len(name) > 64 {
 		return ""
@@ -18,7 +18,7 @@ func Nearest(name string, known []string) string {
 	return best
 }
 
-// distance is the number of bytes to insert, remove or replace to make b of a.
+// distance returns the Levenshtein distance between a and b, in bytes.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

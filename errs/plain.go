@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Plain gives an error's message for people. Of a server that was not reached it leaves out which address was asked, and how that failed.
+// Plain returns an error's message for display. For a failed HTTP request it omits the trailing URL and transport
+// error.
 func Plain(err error) string {
 	message := From(err).Message
 	var unreached *url.Error

@@ -7,12 +7,12 @@ import (
 	"kontiki/errs"
 )
 
-// A node that has done its step may go on to the phase that follows and account for both in one report, so that they take
-// one log entry. A phase is entered all the same only when every participant of the one before it has reported: what a
-// target did ahead is kept with its step, and goes with it when the target is taken off the deployment.
+// A node that has finished its step may continue with the next phase and report both at once, which saves a log entry.
+// A deployment still enters a phase only when every participant of the previous phase has reported. Work that a target
+// did ahead is recorded on its step, and is discarded if the target is taken off the deployment.
 
-// checkThen refuses accounts of work done ahead by which a node would say more than it can know: they are of its first
-// attempts at the phases that follow without a gap, in the same role, and done. A failure is reported in its own phase.
+// checkThen validates reports of work done ahead. They must be successful first attempts at the directly following
+// phases, in the same role. A failure must be reported in its own phase.
 func (b StepReport) checkThen(d *Deployment, level Level) error {
 	for r := b; r.Then != nil; r = *r.Then {
 		n := *r.Then
@@ -35,8 +35,8 @@ func (b StepReport) checkThen(d *Deployment, level Level) error {
 	return nil
 }
 
-// through is the last phase that a target's report accounts for, "" for its own only. The builder is alone in its phases,
-// so nothing of its reports waits.
+// through returns the last phase that a target's report covers, or "" if it covers only its own. The builder is the
+// only participant in its phases, so its reports never have to wait.
 func (b StepReport) through(d *Deployment) Phase {
 	if b.Then == nil || d.RoleIn(b.Phase) != RoleTarget {
 		return ""
@@ -48,7 +48,7 @@ func (b StepReport) through(d *Deployment) Phase {
 	return r.Phase
 }
 
-// then takes over what the builder did ahead, when the phase has come.
+// then applies the work that the builder did ahead, once the deployment has reached that phase.
 func (t *tx) then(d *Deployment, b StepReport) {
 	if b.Then == nil || d.Status != StatusRunning || d.Phase != b.Then.Phase {
 		return
@@ -60,7 +60,7 @@ func (t *tx) then(d *Deployment, b StepReport) {
 	}
 }
 
-// step makes a participant's step in the phase that is entered: done already when it was done ahead.
+// step creates a participant's step for the phase being entered. The step is already done if the node worked ahead.
 func (t *tx) step(d *Deployment, phase Phase, node string) (s Step, ahead bool) {
 	s = Step{Phase: phase, Node: node, Attempt: 1, State: StepPending, StartedAt: t.now, Term: t.term}
 	all := t.level().Phases()
@@ -76,7 +76,7 @@ func (t *tx) step(d *Deployment, phase Phase, node string) (s Step, ahead bool) 
 	return s, true
 }
 
-// checked notes that a target which came in late serves: what it serves was checked.
+// checked records an instance for a target that joined late, once it has passed the health check.
 func (t *tx) checked(d *Deployment, phase Phase, node string) {
 	if phase == PhaseHealthCheck && !d.Serves(node) {
 		d.Instances = t.instance(d, Instance{Node: node})

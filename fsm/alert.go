@@ -5,24 +5,25 @@ import (
 	"slices"
 )
 
-// Alert is something that somebody should look at, from when it began to when it was over. The leader raises it, so that it is the same on
-// every node and outlives that leader.
+// Alert is a problem that needs attention, from when it fires until it is resolved. The leader commits it, so it is the
+// same on every node and survives a leader change.
 type Alert struct {
 	ID       string `json:"id"`
 	Severity string `json:"severity"` // SeverityInfo, SeverityWarning or SeverityCritical
 	Kind     string `json:"kind"`
 	Object   string `json:"object,omitempty"`
-	Project  string `json:"project,omitempty"` // that it is about; "" for the cluster
+	Project  string `json:"project,omitempty"` // the affected project; "" for the cluster
 	Message  string `json:"message"`
 	Hint     string `json:"hint,omitempty"`
 	BeganAt  Time   `json:"began_at"`
-	EndedAt  Time   `json:"ended_at,omitzero"` // 0 while it lasts
-	// Told is the highest severity that channels were told of, "" for none: they are told of its end then, and of nothing less in between.
+	EndedAt  Time   `json:"ended_at,omitzero"` // 0 while it is firing
+	// Told is the highest severity that channels were notified of, or "" for none. They are notified again when the
+	// alert is resolved, but not when its severity drops.
 	Told string `json:"told,omitempty"`
 	Indexes
 }
 
-// The severities. What is for information only is never told.
+// The severities. Channels are never notified of SeverityInfo.
 const (
 	SeverityInfo     = "info"
 	SeverityWarning  = "warning"
@@ -31,7 +32,7 @@ const (
 
 var severities = []string{SeverityInfo, SeverityWarning, SeverityCritical}
 
-// Silence keeps alerts of a kind about an object from being told, for a while.
+// Silence suppresses notifications for alerts of one kind and object until a given time.
 type Silence struct {
 	Kind   string `json:"kind"`
 	Object string `json:"object,omitempty"` // "" for every object
@@ -44,23 +45,23 @@ type Silence struct {
 
 func silenceID(kind, object string) string { return kind + "/" + object }
 
-// Covers reports whether the silence is about the alert.
+// Covers reports whether the silence matches the alert.
 func (x *Silence) Covers(a *Alert) bool {
 	return x.Kind == a.Kind && (x.Object == "" || x.Object == a.Object)
 }
 
-// Alert finds an alert by ID; nil when there is none.
+// Alert returns the alert with the given ID, or nil.
 func (s *State) Alert(id string) *Alert { return get[Alert](s, tableAlerts, byID, id) }
 
-// Alerts visits all alerts that are remembered, those that began first before the others.
+// Alerts iterates over all retained alerts, oldest first.
 func (s *State) Alerts() func(yield func(*Alert) bool) { return all[Alert](s, tableAlerts) }
 
-// OpenAlerts visits the alerts that last, by kind and object.
+// OpenAlerts iterates over the firing alerts, by kind and object.
 func (s *State) OpenAlerts() func(yield func(*Alert) bool) {
 	return walk[Alert](s.txn.Get(tableAlerts, byHeld+"_prefix", []byte(nil)))
 }
 
-// OpenAlert finds the alert of a kind about an object that lasts; nil when there is none.
+// OpenAlert returns the firing alert with the given kind and object, or nil.
 func (s *State) OpenAlert(kind, object string) *Alert {
 	for a := range walk[Alert](s.txn.Get(tableAlerts, byHeld, key(kind, object))) {
 		return a
@@ -68,7 +69,7 @@ func (s *State) OpenAlert(kind, object string) *Alert {
 	return nil
 }
 
-// openKey finds the alerts that last.
+// openKey is the index key of firing alerts.
 func openKey(a *Alert) []byte {
 	if a.EndedAt != 0 {
 		return nil
@@ -76,10 +77,10 @@ func openKey(a *Alert) []byte {
 	return key(a.Kind, a.Object)
 }
 
-// Silences visits the silences by kind and object, those that are over too.
+// Silences iterates over all silences, including expired ones, by kind and object.
 func (s *State) Silences() func(yield func(*Silence) bool) { return all[Silence](s, tableSilences) }
 
-// SilenceOf gives what keeps an alert from being told at a time; nil when nothing does.
+// SilenceOf returns the silence that applies to an alert at the given time, or nil.
 func (s *State) SilenceOf(a *Alert, now Time) *Silence {
 	for x := range s.Silences() {
 		if x.Until > now && x.Covers(a) {
@@ -89,29 +90,31 @@ func (s *State) SilenceOf(a *Alert, now Time) *Silence {
 	return nil
 }
 
-// AlertRules say when something becomes an alert. What is 0 is as DefaultAlertRules has it.
+// AlertRules holds the alert thresholds. Zero fields take their values from DefaultAlertRules.
 type AlertRules struct {
-	// A disk is low when both less than DiskLow per cent and less than DiskLowBytes are free, and nearly full likewise.
+	// A disk is low when its free space is below both DiskLow percent and DiskLowBytes. DiskFull and DiskFullBytes
+	// define nearly full in the same way.
 	DiskLow        int    `json:"disk_low,omitempty"`
 	DiskLowBytes   int64  `json:"disk_low_bytes,omitempty"`
 	DiskFull       int    `json:"disk_full,omitempty"`
 	DiskFullBytes  int64  `json:"disk_full_bytes,omitempty"`
-	Behind         int    `json:"behind,omitempty"`          // log entries
-	SlowWrite      Millis `json:"slow_write,omitempty"`      // of a write to a node's log
+	Behind         int    `json:"behind,omitempty"`          // replication lag, in log entries
+	SlowWrite      Millis `json:"slow_write,omitempty"`      // duration of a write to a node's Raft log
 	Restarts       int    `json:"restarts,omitempty"`        // of one container within RestartsWithin
 	RestartsWithin Millis `json:"restarts_within,omitempty"` // see Restarts
-	LongDrain      Millis `json:"long_drain,omitempty"`      // of a node
-	RepairAttempts int    `json:"repair_attempts,omitempty"` // that failed, of one repair
-	// Hold is how long something has to last before it is an alert of the state, which channels are told of, and to be gone before that is over.
+	LongDrain      Millis `json:"long_drain,omitempty"`      // duration of a node's drain
+	RepairAttempts int    `json:"repair_attempts,omitempty"` // failed attempts at one repair
+	// Hold is how long a condition must last before its alert is committed and channels are notified, and how long it
+	// must be absent before the alert is resolved.
 	Hold Millis `json:"hold,omitempty"`
 }
 
-// DefaultAlertRules are those of a fresh cluster.
+// DefaultAlertRules returns the thresholds of a new cluster.
 func DefaultAlertRules() AlertRules {
 	return AlertRules{DiskLow: 10, DiskLowBytes: 10 << 30, DiskFull: 3, DiskFullBytes: 1 << 30, Behind: 1000, SlowWrite: 300, Restarts: 5, RestartsWithin: 600_000, LongDrain: 600_000, RepairAttempts: 5, Hold: 30_000}
 }
 
-// AlertRules are those in force: the defaults below Level6, where there is no setting for them.
+// AlertRules returns the effective thresholds. Below Level6 they cannot be configured and are the defaults.
 func (s *State) AlertRules() AlertRules { return s.Settings().Alerts.complete() }
 
 func (r AlertRules) complete() AlertRules {
@@ -159,5 +162,5 @@ func (r AlertRules) validate(bad func(field, hint string) error) error {
 	return nil
 }
 
-// worse reports whether a severity is above another one.
+// worse reports whether severity a is higher than b.
 func worse(a, b string) bool { return slices.Index(severities, a) > slices.Index(severities, b) }

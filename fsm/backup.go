@@ -5,59 +5,59 @@ import (
 	"time"
 )
 
-// Backup is one that the cluster makes by itself: a file at the place that the settings named.
+// Backup is a backup file that the cluster creates itself, at the configured destination.
 type Backup struct {
 	ID   string `json:"id"`
-	Name string `json:"name"` // of the file
+	Name string `json:"name"` // file name
 	To   string `json:"to"`   // as in the setting backup_to
-	// Service is the URL of the S3 service that it goes to; "" for a folder.
+	// Service is the URL of the destination's S3 service; "" for a directory.
 	Service string `json:"service,omitempty"`
-	// Left are names of files that a node may have left, or may still write, that was given up while it was at work.
+	// Left lists files that may have been left behind, or may still be written, by nodes whose attempts were abandoned.
 	Left []string `json:"left,omitempty"`
-	// At is when it was decided, by the clock of the leader that did.
+	// At is when the backup was scheduled, by the clock of the leader at the time.
 	At    Time        `json:"at"`
-	Asked string      `json:"asked,omitempty"` // who asked for it; "" for the schedule
+	Asked string      `json:"asked,omitempty"` // who requested it; "" for a scheduled backup
 	State BackupState `json:"state"`
-	Node  string      `json:"node,omitempty"` // that makes, has made or removes it
-	// Attempt counts the nodes' orders for this backup, so that only the latest one counts.
+	Node  string      `json:"node,omitempty"` // the node that creates, created or removes it
+	// Attempt numbers the orders to nodes for this backup. Only reports for the latest one are accepted.
 	Attempt uint64 `json:"attempt"`
-	Size    int64  `json:"size"`             // bytes; of one that is being made, those written so far
+	Size    int64  `json:"size"`             // bytes; while it is running, those written so far
 	Digest  string `json:"digest,omitempty"` // of the file
 	DoneAt  Time   `json:"done_at,omitzero"`
-	Missing int    `json:"missing,omitzero"` // blobs and volumes' data that no node could give
-	Lacks   string `json:"lacks,omitempty"`  // says which, and why
-	// Failures counts the attempts that failed in a row; Message and Hint are of the last one, at FailedAt.
+	Missing int    `json:"missing,omitzero"` // number of blobs and volumes that no node could provide
+	Lacks   string `json:"lacks,omitempty"`  // which ones are missing, and why
+	// Failures counts consecutive failed attempts. FailedAt, Message and Hint describe the last one.
 	Failures int    `json:"failures,omitzero"`
 	FailedAt Time   `json:"failed_at,omitzero"`
 	Message  string `json:"message,omitempty"`
 	Hint     string `json:"hint,omitempty"`
-	// Former marks one of the cluster that this one was restored from, or recovered of. It is never removed.
+	// Former marks a backup of the cluster that this one was restored or recovered from. It is never removed.
 	Former bool `json:"former,omitzero"`
 	Indexes
 }
 
-// BackupState is how far a backup is.
+// BackupState is the status of a backup.
 type BackupState string
 
 // The states of a backup.
 const (
-	BackupWaiting  BackupState = "waiting"  // for a node that makes it
-	BackupRunning  BackupState = "running"  // a node makes it
-	BackupFailed   BackupState = "failed"   // the last attempt did; another one follows
-	BackupWhole    BackupState = "whole"    // the file is there, and was read back
-	BackupRemoving BackupState = "removing" // a node removes the file
+	BackupWaiting  BackupState = "waiting"  // waiting to be assigned to a node
+	BackupRunning  BackupState = "running"  // a node is creating it
+	BackupFailed   BackupState = "failed"   // the last attempt failed; it will be retried
+	BackupWhole    BackupState = "whole"    // complete, and verified by reading it back
+	BackupRemoving BackupState = "removing" // a node is removing the file
 )
 
-// Made reports whether the file is there.
+// Made reports whether the backup file is complete and has not been removed yet.
 func (b *Backup) Made() bool { return b.State == BackupWhole || b.State == BackupRemoving }
 
-// Backup finds a backup by its ID; nil when there is none.
+// Backup returns the backup with the given ID, or nil.
 func (s *State) Backup(id string) *Backup { return get[Backup](s, tableBackups, byID, id) }
 
-// Backups visits the backups, the oldest first.
+// Backups iterates over the backups, oldest first.
 func (s *State) Backups() func(yield func(*Backup) bool) { return all[Backup](s, tableBackups) }
 
-// OpenBackup gives the one backup that is not whole yet, nil when there is none.
+// OpenBackup returns the unfinished backup, or nil. There is at most one.
 func (s *State) OpenBackup() *Backup {
 	for b := range s.Backups() {
 		if !b.Made() {
@@ -67,13 +67,13 @@ func (s *State) OpenBackup() *Backup {
 	return nil
 }
 
-// BackupHere reports whether a backup is this cluster's, and at the place where the settings have backups go now.
+// BackupHere reports whether a backup belongs to this cluster and is at the currently configured destination.
 func (s *State) BackupHere(b *Backup) bool {
 	settings := s.Settings().BackupSettings
 	return !b.Former && b.To == settings.BackupTo && b.Service == s.backupService(settings)
 }
 
-// backupService gives the URL of the S3 service that settings have backups go to, "" for a folder.
+// backupService returns the URL of the S3 service in the settings, or "" if the destination is a directory.
 func (s *State) backupService(of BackupSettings) string {
 	if BucketOf(of.BackupTo) == "" {
 		return ""
@@ -87,7 +87,7 @@ func (s *State) backupService(of BackupSettings) string {
 	return ""
 }
 
-// LastBackup gives the newest whole backup at the place that the settings name; nil when there is none.
+// LastBackup returns the newest finished backup at the configured destination, or nil.
 func (s *State) LastBackup() *Backup { return s.lastBackup(true) }
 
 // LastCompleteBackup is like LastBackup but skips backups that lack requested content.
@@ -103,14 +103,14 @@ func (s *State) lastBackup(incomplete bool) *Backup {
 	return last
 }
 
-// skewed is how far the clocks of nodes may be apart before a time that lies ahead is taken for wrong.
+// skewed is the tolerated clock skew between nodes. A timestamp further in the future is treated as wrong.
 const skewed = Time(5 * 60 * 1000)
 
-// sunday is when weeks begin in the grid of backup_at: the first one after 1970.
+// sunday is the first Sunday of 1970, the origin of the schedule for backup_at.
 const sunday = Time(3 * 24 * 60 * 60 * 1000)
 
-// NextBackup gives when the next backup is to begin by the schedule, 0 without one. now is that of the node that asks: when the clock of
-// another one was wrong, the next backup is not put off for long.
+// NextBackup returns when the next scheduled backup starts, or 0 without a schedule. now is the caller's time; it keeps
+// another node's wrong clock from postponing the backup for long.
 func (s *State) NextBackup(now Time) Time {
 	settings, c := s.Settings(), s.Cluster()
 	if settings.BackupEvery == 0 || c == nil {
@@ -132,7 +132,7 @@ func (s *State) NextBackup(now Time) Time {
 	}
 	hour, err := time.Parse("15:04", settings.BackupAt)
 	if err != nil {
-		return at // it is checked before it is committed
+		return at // the value is validated before it is committed
 	}
 	first := sunday + Time(hour.Hour()*60+hour.Minute())*60_000
 	return first + ((at-first)/every+1)*every

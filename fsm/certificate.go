@@ -5,21 +5,22 @@ import (
 	"strings"
 )
 
-// Certificate is what hosts are served with over TLS, and how far the order for the next one is. Its key is sealed for the scope
-// "certificate/<name>".
+// Certificate is a TLS certificate for the ingress, with the status of the order for its replacement. Its key is
+// encrypted with the scope "certificate/<name>".
 type Certificate struct {
-	Name string `json:"name"` // the host that it was ordered or set for, or *.<domain>
-	// Own is true for a certificate that a user gave: nothing is ordered for its hosts.
+	Name string `json:"name"` // the host that it was ordered or uploaded for, or *.<domain>
+	// Own marks a certificate that a user uploaded. No certificate is ordered for its hosts.
 	Own bool `json:"own,omitempty"`
 	// ClusterWide and Projects are the scope of an uploaded certificate, recorded from Level8 on: it is served for any host that it is
 	// valid for, or only for the hosts of these projects.
 	ClusterWide bool     `json:"cluster_wide,omitempty"`
 	Projects    []string `json:"projects,omitempty"`
-	// Project is the one that has vouched for a host which nobody configured; the host leads to it. "" for all others.
+	// Project is the project that approved this host through on-demand TLS; the host routes to it. It is "" for
+	// configured hosts.
 	Project   string           `json:"project,omitempty"`
-	Chain     []byte           `json:"-" cbor:"chain,omitempty"` // PEM, the leaf first; empty before the first was issued
+	Chain     []byte           `json:"-" cbor:"chain,omitempty"` // PEM, leaf first; empty until the first certificate is issued
 	Key       Sealed           `json:"-" cbor:"key,omitzero"`
-	Hosts     []string         `json:"hosts,omitempty"` // that the leaf is good for, *.<domain> too
+	Hosts     []string         `json:"hosts,omitempty"` // the names that the leaf is valid for, including wildcards
 	Issuer    string           `json:"issuer,omitempty"`
 	NotBefore Time             `json:"not_before,omitzero"`
 	NotAfter  Time             `json:"not_after,omitzero"`
@@ -29,40 +30,40 @@ type Certificate struct {
 	Indexes
 }
 
-// CertificateOrder is the latest attempt at getting a certificate from its authority.
+// CertificateOrder is the latest attempt to obtain a certificate from the ACME CA.
 type CertificateOrder struct {
 	Attempt    uint64      `json:"attempt,omitempty"` // counts all orders of the certificate
-	Node       string      `json:"node,omitempty"`    // that places it; "" when none is under way
-	At         Time        `json:"at,omitzero"`       // when that node was given it, or when it failed
+	Node       string      `json:"node,omitempty"`    // the node that places the order; "" if none is in progress
+	At         Time        `json:"at,omitzero"`       // when the order was assigned, or when it failed
 	Challenges []Challenge `json:"-" cbor:"challenges,omitempty"`
-	Failures   int         `json:"failures,omitempty"` // in a row
-	Refusals   int         `json:"refusals,omitempty"` // of those, the ones that were the authority's answer
+	Failures   int         `json:"failures,omitempty"` // consecutive failures
+	Refusals   int         `json:"refusals,omitempty"` // how many of those were rejections by the CA
 	Message    string      `json:"message,omitempty"`  // why the last one failed, in one sentence
 	Hint       string      `json:"hint,omitempty"`     // what to do about it
-	Retry      Time        `json:"retry,omitzero"`     // no other attempt before then
+	Retry      Time        `json:"retry,omitzero"`     // earliest time of the next attempt
 }
 
-// Challenge is what the authority asks for to see that the host is the cluster's. Every node answers it.
+// Challenge is an ACME challenge, which proves to the CA that the cluster controls a host. Every node responds to it.
 type Challenge struct {
 	Token            string `json:"token"`
 	KeyAuthorization string `json:"key_authorization"`
 }
 
-// ACMEAccount is the cluster's account at the authority that certificates are ordered from. Its key is sealed for the scope "acme".
+// ACMEAccount is the cluster's account at the ACME CA. Its key is encrypted with the scope "acme".
 type ACMEAccount struct {
 	Directory string `json:"directory"`
 	Email     string `json:"email"`
-	URL       string `json:"url"` // of the account, given by the authority
+	URL       string `json:"url"` // account URL, assigned by the CA
 	Key       Sealed `json:"key"`
 }
 
-// ACMEPause says for how long the authority takes no orders.
+// ACMEPause is a period in which the CA accepts no orders.
 type ACMEPause struct {
 	At  Time   `json:"at"`
 	For Millis `json:"for"`
 }
 
-// Until gives the end of the pause, by the clock of the node that was told of it; 0 when there is none.
+// Until returns the end of the pause, by the clock of the node that reported it, or 0 if p is nil.
 func (p *ACMEPause) Until() Time {
 	if p == nil {
 		return 0
@@ -73,17 +74,17 @@ func (p *ACMEPause) Until() Time {
 // Issued reports whether there is a certificate to serve.
 func (c *Certificate) Issued() bool { return len(c.Chain) > 0 }
 
-// Certificate finds a certificate by its name; nil when there is none.
+// Certificate returns the certificate with the given name, or nil.
 func (s *State) Certificate(name string) *Certificate {
 	return get[Certificate](s, tableCertificates, byID, name)
 }
 
-// Certificates visits the certificates by name.
+// Certificates iterates over the certificates by name.
 func (s *State) Certificates() func(yield func(*Certificate) bool) {
 	return all[Certificate](s, tableCertificates)
 }
 
-// CertificateFor finds the certificate to serve a host with at that time; nil when none is good for it.
+// CertificateFor returns the best certificate for a host at the given time, or nil if none covers it.
 func (s *State) CertificateFor(host string, now Time) *Certificate {
 	var best *Certificate
 	for c := range s.CertificatesFor(host) {
@@ -116,8 +117,8 @@ func (c *Certificate) names(host string) bool {
 	return c.Name == host || slices.Contains(c.Hosts, host)
 }
 
-// CertificatesFor visits the certificates that may be served for a host, including expired ones. One that names both the host and
-// *.<domain> is visited twice.
+// CertificatesFor iterates over the certificates that may be served for a host, including expired ones. One that names
+// both the host and *.<domain> is yielded twice.
 func (s *State) CertificatesFor(host string) func(yield func(*Certificate) bool) {
 	return func(yield func(*Certificate) bool) {
 		names := []string{host}
@@ -134,7 +135,8 @@ func (s *State) CertificatesFor(host string) func(yield func(*Certificate) bool)
 	}
 }
 
-// HasOwnCertificate reports whether a user gave a certificate that is good for a host, ended or not: nothing is ordered for it.
+// HasOwnCertificate reports whether an uploaded certificate covers a host, even an expired one. No certificate is
+// ordered for such a host.
 func (s *State) HasOwnCertificate(host string) bool {
 	for c := range s.CertificatesFor(host) {
 		if c.Own && s.use(c, host) == useAlways {
@@ -144,7 +146,7 @@ func (s *State) HasOwnCertificate(host string) bool {
 	return false
 }
 
-// ProjectOfHost finds the project that a host leads to as one of its domains, or of its customers'; nil when there is none.
+// ProjectOfHost returns the project that has host as a custom domain or as an on-demand TLS host, or nil.
 func (s *State) ProjectOfHost(host string) *Project {
 	if p := s.ProjectByDomain(host); p != nil {
 		return p
@@ -155,7 +157,7 @@ func (s *State) ProjectOfHost(host string) *Project {
 	return nil
 }
 
-// CertificateOrders visits the certificates whose order is under way at a node, by name.
+// CertificateOrders iterates over the certificates that a node is currently ordering, by name.
 func (s *State) CertificateOrders(node string) func(yield func(*Certificate) bool) {
 	return walk[Certificate](s.txn.Get(tableCertificates, byNode+"_prefix", key(node)))
 }
@@ -178,15 +180,15 @@ func hostKeys(c *Certificate) [][]byte {
 	return keys
 }
 
-// WantedCertificate is a name that the cluster is to have a certificate for.
+// WantedCertificate is a name for which the cluster needs a certificate.
 type WantedCertificate struct {
 	Name    string // a host, or *.<base domain>
-	Project string // whose host it is, "" for the cluster's own
+	Project string // the project that owns the host; "" for the cluster's own hosts
 }
 
-// WantedCertificates visits the names that certificates are ordered for, each once, whether or not there is one: the domains of
-// projects that are served over HTTPS and those of their customers, the hosts below the base domain, and the API's own. Without an
-// account's address nothing is ordered for any of them.
+// WantedCertificates iterates over the names that need a certificate, each once, whether or not they have one: the
+// custom domains and on-demand TLS hosts of projects that use HTTPS, the hosts under the base domain, and the API
+// domain. Nothing is ordered for them until acme_email is set.
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }
@@ -213,7 +215,7 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 			}
 		}
 		for c := range s.Certificates() {
-			if !c.Own && s.FormerBase(c.Name) != "" && s.ProjectByDomain(c.Name) == nil && !yield(WantedCertificate{Name: c.Name}) { // it leads to the present one
+			if !c.Own && s.FormerBase(c.Name) != "" && s.ProjectByDomain(c.Name) == nil && !yield(WantedCertificate{Name: c.Name}) { // it redirects to the current base domain
 				return
 			}
 			if c.Project != "" && s.ProjectByDomain(c.Name) == nil && s.overHTTPS(s.Project(c.Project)) && served(c.Name) && !yield(WantedCertificate{c.Name, c.Project}) {
@@ -223,19 +225,21 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	}
 }
 
-// CertifiableHost reports whether authorities give certificates for a host: they do not for addresses and for this machine's own names.
+// CertifiableHost reports whether a CA would issue a certificate for a host. That excludes IP addresses and localhost
+// names.
 func CertifiableHost(host string) bool {
 	last := host[strings.LastIndexByte(host, '.')+1:]
 	return last != "localhost" && strings.Trim(last, "0123456789") != ""
 }
 
-// overHTTPS reports whether a project has a version that is to be served over HTTPS.
+// overHTTPS reports whether a project has a live deployment with HTTPS enabled.
 func (s *State) overHTTPS(p *Project) bool {
 	d := s.ActiveOf(p)
 	return d != nil && d.Spec.Edge.HTTPS != HTTPSOff
 }
 
-// Challenge finds what a host answers to the authority that asks for a token; false when no order asks for it.
+// Challenge returns the response to the ACME challenge for a host and token. ok is false if no order has that
+// challenge.
 func (s *State) Challenge(host, token string) (keyAuthorization string, ok bool) {
 	c := s.Certificate(host)
 	if c == nil {

@@ -8,65 +8,65 @@ import (
 	"kontiki/errs"
 )
 
-// ChannelKind is how a channel reaches people.
+// ChannelKind is the delivery method of a notification channel.
 type ChannelKind string
 
 // The kinds of channels.
 const (
-	ChannelWebhook ChannelKind = "webhook" // an HTTP request, signed
+	ChannelWebhook ChannelKind = "webhook" // a signed HTTP request
 	ChannelEmail   ChannelKind = "email"
-	ChannelChat    ChannelKind = "chat" // a chat or push service, by its URL
+	ChannelChat    ChannelKind = "chat" // a chat or push service, identified by its URL
 )
 
-// The events that a channel may want.
+// The event types that a channel can subscribe to.
 const (
-	EventsAlerts   = "alerts"   // alerts that begin, get worse or are over
-	EventsDeployed = "deployed" // versions that serve now; if one keeps failing after that, this is told too
+	EventsAlerts   = "alerts"   // alerts that fire, escalate or are resolved
+	EventsDeployed = "deployed" // deployments that go live, and their failures afterwards
 	EventsFailed   = "failed"   // deployments that failed
 )
 
-// ChannelEvents are all of them.
+// ChannelEvents lists all event types.
 var ChannelEvents = []string{EventsAlerts, EventsDeployed, EventsFailed}
 
-// Channel is where messages go when something happens.
+// Channel is a destination for notifications.
 type Channel struct {
 	Name    string      `json:"name"`
-	Project string      `json:"project,omitempty"` // only what happens to it; "" for the cluster with all its projects
+	Project string      `json:"project,omitempty"` // limits the channel to one project; "" for the cluster and all projects
 	Kind    ChannelKind `json:"kind"`
-	// Secrets has the URL of a webhook or chat service as "url", and the key that webhooks are signed with as "key". Their scope is
-	// "channel/<name>".
+	// Secrets holds the URL of a webhook or chat service as "url", and the webhook signing key as "key". They are
+	// encrypted with the scope "channel/<name>".
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
-	Host    string            `json:"host,omitempty"` // of that URL, for people to tell it by
-	To      []string          `json:"to,omitempty"`   // addresses of e-mail
-	Events  []string          `json:"events"`         // of ChannelEvents
-	// Delivery is how it went.
+	Host    string            `json:"host,omitempty"` // the host of that URL, for display
+	To      []string          `json:"to,omitempty"`   // email addresses
+	Events  []string          `json:"events"`         // a subset of ChannelEvents
+	// Delivery is the delivery status.
 	Delivery  Delivery `json:"delivery,omitzero"`
 	CreatedAt Time     `json:"created_at"`
 	UpdatedAt Time     `json:"updated_at"`
 	Indexes
 }
 
-// Delivery is how messages to a channel went.
+// Delivery is a channel's delivery status.
 type Delivery struct {
-	LastAt   Time   `json:"last_at,omitzero"`  // that one was delivered
-	Failures int    `json:"failures,omitzero"` // since then
+	LastAt   Time   `json:"last_at,omitzero"`  // last successful delivery
+	Failures int    `json:"failures,omitzero"` // failures since LastAt
 	FailedAt Time   `json:"failed_at,omitzero"`
 	Error    string `json:"error,omitempty"`
 	RetryAt  Time   `json:"retry_at,omitzero"`
-	Dropped  int    `json:"dropped,omitzero"` // messages that were never delivered, because too many waited
+	Dropped  int    `json:"dropped,omitzero"` // notifications dropped because the queue was full
 }
 
-// The events that notices are of.
+// The event types of notices.
 const (
 	NoticeAlert    = "alert"
 	NoticeWorse    = "alert_worse"
 	NoticeOver     = "alert_over"
 	NoticeDeployed = "deployed"
 	NoticeFailed   = "deployment_failed"
-	NoticeReverted = "rolled_back" // a version that was deployed has failed since, and the cluster goes back to the one before
+	NoticeReverted = "rolled_back" // a live deployment failed, and the cluster is rolling back to the previous one
 )
 
-// Notice is one event on its way to one channel. It is there until the leader has reported that it was delivered.
+// Notice is a pending notification for one channel. It is kept until the leader reports that it was delivered.
 type Notice struct {
 	ID       string `json:"id"` // sorts by channel, then by time
 	Channel  string `json:"channel"`
@@ -76,11 +76,11 @@ type Notice struct {
 	Project  string `json:"project,omitempty"`
 	Message  string `json:"message"`
 	Hint     string `json:"hint,omitempty"`
-	// Of alerts.
+	// Set for alerts.
 	Kind   string `json:"kind,omitempty"`
 	Object string `json:"object,omitempty"`
 	Began  Time   `json:"began_at,omitzero"`
-	// Of deployments.
+	// Set for deployments.
 	Deployment string `json:"deployment,omitempty"`
 	Number     uint64 `json:"number,omitempty"`
 	Label      string `json:"label,omitempty"`
@@ -89,25 +89,25 @@ type Notice struct {
 	Indexes
 }
 
-// Channel finds a channel by name; nil when there is none.
+// Channel returns the channel with the given name, or nil.
 func (s *State) Channel(name string) *Channel { return get[Channel](s, tableChannels, byID, name) }
 
-// Channels visits the channels by name.
+// Channels iterates over the channels by name.
 func (s *State) Channels() func(yield func(*Channel) bool) { return all[Channel](s, tableChannels) }
 
-// Notices visits what waits for a channel, the oldest first.
+// Notices iterates over a channel's pending notifications, oldest first.
 func (s *State) Notices(channel string) func(yield func(*Notice) bool) {
 	return walk[Notice](s.txn.Get(tableNotices, byID+"_prefix", []byte(channel+"/")))
 }
 
-// afterDeployed are the alerts that a channel hears of which wants to know what was deployed: a version that keeps failing is not
-// what it was told to be.
+// afterDeployed lists the alerts that subscribers to EventsDeployed also receive, so that they learn when a deployment
+// reported as successful keeps failing.
 var afterDeployed = []string{"project_unhealthy", "project_degraded", "restart_loop"}
 
-// AlertChannelFailing is the kind of the alert about a channel that delivers nothing.
+// AlertChannelFailing is the kind of the alert for a channel whose deliveries fail.
 const AlertChannelFailing = "channel_failing"
 
-// wants reports whether the channel is to be told of the event. Of its own failure the others are told.
+// wants reports whether the channel should receive the notice. A channel is not notified of its own failure.
 func (c *Channel) wants(n Notice) bool {
 	if c.Project != "" && c.Project != n.Project || n.Kind == AlertChannelFailing && n.Object == c.Name {
 		return false
@@ -123,10 +123,10 @@ func (c *Channel) wants(n Notice) bool {
 	return slices.Contains(c.Events, EventsAlerts) || slices.Contains(c.Events, EventsDeployed) && slices.Contains(afterDeployed, n.Kind)
 }
 
-// mostNotices is how many wait for one channel.
+// mostNotices is the maximum number of pending notifications per channel.
 const mostNotices = 1000
 
-// tell leaves a notice for every channel that wants it.
+// tell queues a notice for every channel that subscribes to it.
 func (t *tx) tell(n Notice) {
 	if t.level() < Level6 {
 		return
@@ -138,7 +138,7 @@ func (t *tx) tell(n Notice) {
 	}
 }
 
-// leave puts a notice to what waits for a channel.
+// leave adds a notice to a channel's queue.
 func (t *tx) leave(c *Channel, n Notice) {
 	t.notices++
 	n.ID, n.Channel, n.At = fmt.Sprintf("%s/%016x-%04x", c.Name, t.index, t.notices), c.Name, t.now
@@ -151,7 +151,8 @@ func (t *tx) leave(c *Channel, n Notice) {
 	}
 }
 
-// tellOpen tells a channel of the alerts that last, unless it was told of them as it was before: it is told of their end too.
+// tellOpen notifies a new or changed channel of the firing alerts that it has not received yet, because it will be
+// notified when they are resolved.
 func (t *tx) tellOpen(c, before *Channel) {
 	for _, a := range collect(t.state().OpenAlerts()) {
 		if n := a.notice(NoticeAlert); a.Told != "" && c.wants(n) && (before == nil || !before.wants(n)) {
@@ -168,7 +169,7 @@ func noticeOf(d *Deployment, event string) Notice {
 	return Notice{Event: event, Project: d.Project, Deployment: d.ID, Number: d.Number, Label: d.Source.Label, Actor: d.Actor, Preview: d.Preview}
 }
 
-// tellDeployment tells how a deployment has ended.
+// tellDeployment notifies channels of a deployment's result.
 func (t *tx) tellDeployment(d *Deployment, event string) {
 	n := noticeOf(d, event)
 	if f := d.Failure; f != nil {
@@ -184,10 +185,10 @@ func (t *tx) tellDeployment(d *Deployment, event string) {
 	t.tell(n)
 }
 
-// tellReverted tells that the active version has failed since it was deployed, and why.
+// tellReverted notifies channels that the live deployment has failed and is being rolled back, and why.
 func (t *tx) tellReverted(d *Deployment, reason string) {
 	n := noticeOf(d, NoticeReverted)
-	if _, why, cut := strings.Cut(reason, ": "); cut { // before it stands what is queued
+	if _, why, cut := strings.Cut(reason, ": "); cut { // drop the prefix, which describes the queued rollback
 		reason = why
 	}
 	n.Severity, n.Message, n.Hint = SeverityWarning, reason, "the version before is brought back; see why this one fails: kontiki logs "+d.ID

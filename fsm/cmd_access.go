@@ -6,17 +6,19 @@ import (
 	"kontiki/errs"
 )
 
-// AccessRefused notes in the audit that somebody asked for a change whose role he does not have. It changes nothing else.
+// AccessRefused records in the audit log that a change was denied because the caller lacks the required role. It
+// changes nothing else.
 type AccessRefused struct {
-	Route   string `cbor:"route"`             // method and path, as api.Rules has them
-	Project string `cbor:"project,omitempty"` // that it was about, "" for the cluster
-	Role    string `cbor:"role"`              // that it takes
+	Route   string `cbor:"route"`             // method and path, as in api.Rules
+	Project string `cbor:"project,omitempty"` // the affected project; "" for the cluster
+	Role    string `cbor:"role"`              // the required role
 }
 
 // Kind implements Body.
 func (AccessRefused) Kind() Kind { return "access.refused" }
 
-// BackupMade notes in the audit that somebody is given a backup, which has the keys to everything. It changes nothing else.
+// BackupMade records in the audit log that a backup, which contains all of the cluster's keys, was downloaded. It
+// changes nothing else.
 type BackupMade struct {
 	StateOnly bool `cbor:"state_only,omitempty"`
 }
@@ -33,7 +35,8 @@ func applyAccessRefused(_ *tx, _ Command, b AccessRefused) (any, error) {
 	return nil, errs.New(errs.Forbidden, "%s takes the role %s", clip(b.Route), clip(b.Role))
 }
 
-// projectOf gives the project that an audit record is about, by what its kind of command names; "" for one about the cluster.
+// projectOf returns the project that an audit record belongs to, based on the command's kind and object, or "" for the
+// cluster.
 func (t *tx) projectOf(kind Kind, object string) string {
 	what, _, _ := strings.Cut(string(kind), ".")
 	switch {

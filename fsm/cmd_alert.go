@@ -8,12 +8,13 @@ import (
 	"kontiki/errs"
 )
 
-// AlertsNote is the leader's word on what has begun, has changed or is over.
+// AlertsNote is the leader's report of alerts that have fired, changed or been resolved.
 type AlertsNote struct {
 	Alerts []AlertNote `cbor:"alerts"`
 }
 
-// AlertNote is an alert as it is now. One of an ID that is not known begins, unless one of its kind and object lasts already.
+// AlertNote is the current state of an alert. An unknown ID creates an alert, unless one with the same kind and object
+// is already firing.
 type AlertNote struct {
 	ID       string `cbor:"id"`
 	Severity string `cbor:"severity,omitempty"`
@@ -22,15 +23,15 @@ type AlertNote struct {
 	Project  string `cbor:"project,omitempty"`
 	Message  string `cbor:"message,omitempty"`
 	Hint     string `cbor:"hint,omitempty"`
-	Over     bool   `cbor:"over,omitempty"` // only ID counts then
+	Over     bool   `cbor:"over,omitempty"` // the alert is resolved; all fields but ID are ignored
 }
 
 // Kind implements Body.
 func (AlertsNote) Kind() Kind { return "alerts.note" }
 
-// AlertSilence keeps alerts from being told until a time, or has them told again (Until 0).
+// AlertSilence silences alerts until the given time. An Until of 0 removes the silence.
 type AlertSilence struct {
-	Alert  string `cbor:"alert"` // its kind
+	Alert  string `cbor:"alert"` // the alert kind
 	Object string `cbor:"object,omitempty"`
 	Until  Time   `cbor:"until,omitempty"`
 	Reason string `cbor:"reason,omitempty"`
@@ -40,11 +41,11 @@ type AlertSilence struct {
 func (AlertSilence) Kind() Kind { return "alert.silence" }
 
 const (
-	keepAlerts  = 1000 // that are over
+	keepAlerts  = 1000 // number of resolved alerts to retain
 	maxSilences = 1000
 )
 
-// MaxAlertText is how many bytes an alert keeps of its message and of its hint, by errs.ClipTo.
+// MaxAlertText is the length in bytes to which an alert's message and hint are truncated by errs.ClipTo.
 const MaxAlertText = 2000
 
 func init() {
@@ -67,7 +68,7 @@ func applyAlertsNote(t *tx, _ Command, b AlertsNote) (any, error) {
 			a.EndedAt, ended = t.now, true
 			if a.Told != "" {
 				over := a.notice(NoticeOver)
-				over.Hint = "" // there is nothing to do
+				over.Hint = "" // a resolved alert needs no action
 				t.tell(over)
 			}
 			put(t, tableAlerts, &a, &a.Indexes)
@@ -82,7 +83,7 @@ func applyAlertsNote(t *tx, _ Command, b AlertsNote) (any, error) {
 	return nil, nil
 }
 
-// noteAlert begins an alert or changes it, and tells of it what was not told.
+// noteAlert creates or updates an alert, and notifies channels if it is new to them or has escalated.
 func (t *tx) noteAlert(old *Alert, n AlertNote) {
 	a := Alert{ID: n.ID, Kind: n.Kind, Object: n.Object, Project: n.Project, BeganAt: t.now}
 	if old != nil {
@@ -102,7 +103,7 @@ func (t *tx) noteAlert(old *Alert, n AlertNote) {
 	put(t, tableAlerts, &a, &a.Indexes)
 }
 
-// pruneAlerts forgets the oldest of those that are over.
+// pruneAlerts removes the oldest resolved alerts.
 func (t *tx) pruneAlerts() {
 	var over []*Alert
 	for a := range t.state().Alerts() {

@@ -7,9 +7,9 @@ import (
 	"kontiki/errs"
 )
 
-// AuthorityAdd gives the cluster a new certificate authority beside the one that it has. Every node trusts both from then on.
+// AuthorityAdd adds a new CA to the cluster. Every node then trusts both the new CA and the current one.
 type AuthorityAdd struct {
-	After       string `cbor:"after"` // fingerprint of the one that it follows
+	After       string `cbor:"after"` // fingerprint of its predecessor
 	Fingerprint string `cbor:"fingerprint"`
 	Cert        []byte `cbor:"cert"`
 	Key         Sealed `cbor:"key"`
@@ -19,7 +19,7 @@ type AuthorityAdd struct {
 // Kind implements Body.
 func (AuthorityAdd) Kind() Kind { return "authority.add" }
 
-// AuthorityAlone has the nodes trust only the newest authority, which was to be used at once.
+// AuthorityAlone makes the nodes trust only the newest CA, which must have been added with AtOnce.
 type AuthorityAlone struct {
 	Fingerprint string `cbor:"fingerprint"`
 }
@@ -27,7 +27,7 @@ type AuthorityAlone struct {
 // Kind implements Body.
 func (AuthorityAlone) Kind() Kind { return "authority.alone" }
 
-// NodeCertified is a node's account of its certificate, given when it has another one.
+// NodeCertified is a node's report of its certificate, sent whenever the certificate changes.
 type NodeCertified struct {
 	ID          string          `cbor:"id"`
 	Certificate NodeCertificate `cbor:"certificate"`

@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// BackupAsk asks for a backup now. Its answer is the backup: the one that is not whole yet, when there is such a one.
+// BackupAsk requests a backup now. Its result is the Backup, which is the unfinished one if there already is one.
 type BackupAsk struct {
 	ID string `cbor:"id"`
 	At Time   `cbor:"at"`
@@ -17,11 +17,11 @@ type BackupAsk struct {
 // Kind implements Body.
 func (BackupAsk) Kind() Kind { return "backup.ask" }
 
-// BackupOrder has a node make a backup, or remove one: the leader's decision. Attempt is one more than the attempts there were, so
-// that two leaders do not order at once.
+// BackupOrder is the leader's order to a node to create or remove a backup. Attempt must be one more than the backup's
+// last attempt, so that two leaders cannot both issue an order.
 type BackupOrder struct {
 	ID      string `cbor:"id"`
-	At      Time   `cbor:"at,omitempty"` // of a new one, by the leader's clock
+	At      Time   `cbor:"at,omitempty"` // for a new backup, by the leader's clock
 	Node    string `cbor:"node"`
 	Attempt uint64 `cbor:"attempt"`
 	Remove  bool   `cbor:"remove,omitempty"`
@@ -30,7 +30,7 @@ type BackupOrder struct {
 // Kind implements Body.
 func (BackupOrder) Kind() Kind { return "backup.order" }
 
-// BackupProgress says that a node is still at work.
+// BackupProgress is a heartbeat from the node that is working on a backup.
 type BackupProgress struct {
 	ID      string `cbor:"id"`
 	Attempt uint64 `cbor:"attempt"`
@@ -40,7 +40,7 @@ type BackupProgress struct {
 // Kind implements Body.
 func (BackupProgress) Kind() Kind { return "backup.progress" }
 
-// BackupReport ends an order: the file is there and whole, or gone when it was to be removed, or Message says why not.
+// BackupReport completes an order: the file was created or removed, or Message says why it failed.
 type BackupReport struct {
 	ID      string `cbor:"id"`
 	Attempt uint64 `cbor:"attempt"`
@@ -56,8 +56,8 @@ type BackupReport struct {
 // Kind implements Body.
 func (BackupReport) Kind() Kind { return "backup.report" }
 
-// BackupDisown is for a cluster that was restored, or recovered on one node: the backups that it knows are those of another one, which may still
-// run.
+// BackupDisown marks all known backups as belonging to another cluster, which may still be running. It is used after a
+// restore or a single-node recovery.
 type BackupDisown struct{}
 
 // Kind implements Body.
@@ -71,7 +71,7 @@ func init() {
 	registerAt(Level7, false, applyBackupDisown, func(BackupDisown) string { return "" })
 }
 
-// newBackup gives a backup to the place that the settings name.
+// newBackup returns a new backup with the configured destination.
 func (t *tx) newBackup(id string, at Time) (*Backup, error) {
 	s := t.state().Settings()
 	switch {
@@ -95,10 +95,11 @@ func (b *Backup) fileName(suffix string) string {
 	return "kontiki-" + b.At.Std().UTC().Format("20060102T150405Z") + "-" + strings.ToLower(b.ID[len(b.ID)-8:]) + suffix + ".age"
 }
 
-// mostLeft is how many files of nodes that were given up a backup remembers.
+// mostLeft is the maximum number of files from abandoned attempts that a backup tracks.
 const mostLeft = 20
 
-// rename gives a backup's file another name, because the node that was given up may still write, finish or remove the one of before.
+// rename changes a backup's file name, because the node of an abandoned attempt may still write, finish or remove the
+// old file.
 func (b *Backup) rename() {
 	b.Left = append(slices.Clone(b.Left), b.Name)
 	b.Left = b.Left[max(0, len(b.Left)-mostLeft):]
@@ -109,7 +110,7 @@ func applyBackupAsk(t *tx, cmd Command, b BackupAsk) (any, error) {
 	next := &Backup{}
 	if open := t.state().OpenBackup(); open != nil {
 		*next = *open
-		if next.State == BackupFailed { // it need not wait for its next attempt
+		if next.State == BackupFailed { // retry now instead of waiting for the backoff
 			next.State = BackupWaiting
 		}
 	} else {
@@ -120,14 +121,14 @@ func applyBackupAsk(t *tx, cmd Command, b BackupAsk) (any, error) {
 		next = made
 	}
 	next.Asked = clip(cmd.Actor)
-	if next.State != BackupRunning { // that one is on its way to where the settings said when it began
+	if next.State != BackupRunning { // a running backup keeps the destination that it started with
 		t.place(next)
 	}
 	put(t, tableBackups, next, &next.Indexes)
 	return next, nil
 }
 
-// place has a backup that is not being made go where the settings say now.
+// place updates a backup that is not running to the currently configured destination.
 func (t *tx) place(b *Backup) {
 	if s := t.state().Settings().BackupSettings; s.BackupTo != "" {
 		b.To, b.Service = s.BackupTo, t.state().backupService(s)
@@ -171,7 +172,7 @@ func applyBackupOrder(t *tx, _ Command, b BackupOrder) (any, error) {
 	return nil, nil
 }
 
-// orderedBackup gives a copy of the backup that a node is at work on by that attempt.
+// orderedBackup returns a copy of a backup, if a node is working on the given attempt.
 func (t *tx) orderedBackup(id string, attempt uint64) (*Backup, error) {
 	old := t.state().Backup(id)
 	if old == nil {
@@ -224,7 +225,7 @@ func applyBackupReport(t *tx, _ Command, b BackupReport) (any, error) {
 func applyBackupDisown(t *tx, _ Command, _ BackupDisown) (any, error) {
 	for _, b := range collect(t.state().Backups()) {
 		if !b.Made() {
-			erase(t, tableBackups, b) // the file that is restored may be this very one
+			erase(t, tableBackups, b) // this may be the very file that is being restored
 			continue
 		}
 		next := *b
@@ -239,7 +240,7 @@ func applyBackupDisown(t *tx, _ Command, _ BackupDisown) (any, error) {
 	return nil, nil
 }
 
-// BackupForget has the cluster know no more of a backup. Its file stays where it is, if it is there.
+// BackupForget removes a backup from the state without deleting its file.
 type BackupForget struct {
 	ID string `cbor:"id"`
 }

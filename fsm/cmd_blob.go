@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// BlobHeld says that a node holds, or no longer holds, a blob.
+// BlobHeld reports that a node holds, or no longer holds, a blob.
 type BlobHeld struct {
 	Digest string `cbor:"digest"`
 	Size   int64  `cbor:"size"`
@@ -34,7 +34,7 @@ func applyBlobHeld(t *tx, _ Command, b BlobHeld) (any, error) {
 	return nil, nil
 }
 
-// holds records that the nodes have the blob; a size of 0 leaves the known size.
+// holds records that the nodes have the blob. A size of 0 keeps the recorded size.
 func (t *tx) holds(digest string, size int64, nodes ...string) {
 	c := Blob{Digest: digest, Size: size, CreatedAt: t.now}
 	if b := t.state().Blob(digest); b != nil {
@@ -54,7 +54,7 @@ func (t *tx) holds(digest string, size int64, nodes ...string) {
 	}
 }
 
-// lost records that the node has the blob no more; a blob that nobody has is forgotten.
+// lost records that the node no longer has the blob. A blob that no node has is removed from the state.
 func (t *tx) lost(digest, node string) {
 	b := t.state().Blob(digest)
 	if b == nil || !slices.Contains(b.Nodes, node) {

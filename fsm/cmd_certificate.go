@@ -8,8 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// CertificateOrdered has a node order the certificate of that name: the leader's decision. Attempt is one more than the attempts
-// there were, so that two leaders do not order at once.
+// CertificateOrdered is the leader's assignment of a certificate order to a node. Attempt must be one more than the
+// certificate's last attempt, so that two leaders cannot both assign one.
 type CertificateOrdered struct {
 	Name    string `cbor:"name"`
 	Node    string `cbor:"node"`
@@ -19,7 +19,7 @@ type CertificateOrdered struct {
 // Kind implements Body.
 func (CertificateOrdered) Kind() Kind { return "certificate.order" }
 
-// CertificateChallenge has every node answer the authority's challenges for the order at hand.
+// CertificateChallenge publishes the ACME challenges of the current order, so that every node can respond to them.
 type CertificateChallenge struct {
 	Name       string      `cbor:"name"`
 	Attempt    uint64      `cbor:"attempt"`
@@ -29,7 +29,7 @@ type CertificateChallenge struct {
 // Kind implements Body.
 func (CertificateChallenge) Kind() Kind { return "certificate.challenge" }
 
-// Issued is a certificate with its key, as the authority or a user gave it.
+// Issued is a certificate with its key, as issued by the CA or uploaded by a user.
 type Issued struct {
 	Chain     []byte   `cbor:"chain"` // PEM, the leaf first
 	Key       Sealed   `cbor:"key"`
@@ -39,16 +39,17 @@ type Issued struct {
 	NotAfter  Time     `cbor:"not_after"`
 }
 
-// CertificateReport ends an order: with the certificate, or with why there is none.
+// CertificateReport completes an order, with either the certificate or the reason for the failure.
 type CertificateReport struct {
 	Name    string  `cbor:"name"`
 	Attempt uint64  `cbor:"attempt"`
 	Issued  *Issued `cbor:"issued,omitempty"`
 	Message string  `cbor:"message,omitempty"`
 	Hint    string  `cbor:"hint,omitempty"`
-	// Refused says that it was the authority's answer.
+	// Refused means that the CA rejected the order.
 	Refused bool `cbor:"refused,omitempty"`
-	// RetryAfter is how long no other attempt is made for this certificate, PauseAll for how long the authority takes no orders at all.
+	// RetryAfter is the delay before the next attempt for this certificate. PauseAll is how long the CA accepts no
+	// orders at all.
 	RetryAfter Millis `cbor:"retry_after,omitempty"`
 	PauseAll   Millis `cbor:"pause_all,omitempty"`
 }
@@ -56,7 +57,7 @@ type CertificateReport struct {
 // Kind implements Body.
 func (CertificateReport) Kind() Kind { return "certificate.report" }
 
-// CertificateSet stores a user's own certificate, in place of whatever there is under that name.
+// CertificateSet stores an uploaded certificate, replacing any certificate with that name.
 type CertificateSet struct {
 	Name   string `cbor:"name"`
 	Issued Issued `cbor:"issued"`
@@ -68,7 +69,7 @@ type CertificateSet struct {
 // Kind implements Body.
 func (CertificateSet) Kind() Kind { return "certificate.set" }
 
-// CertificateRemove removes a certificate. The next one is ordered if its host is still one of a project's.
+// CertificateRemove removes a certificate. A new one is ordered if a project still uses its host.
 type CertificateRemove struct {
 	Name string `cbor:"name"`
 }
@@ -76,8 +77,8 @@ type CertificateRemove struct {
 // Kind implements Body.
 func (CertificateRemove) Kind() Kind { return "certificate.remove" }
 
-// CertificateVouch notes that a project knows a host, which nobody configured, as a customer's: the host leads there from now on,
-// and gets a certificate.
+// CertificateVouch records that a project approved an unconfigured host through on-demand TLS. The host then routes to
+// the project and gets a certificate.
 type CertificateVouch struct {
 	Host    string `cbor:"host"`
 	Project string `cbor:"project"`
@@ -86,7 +87,8 @@ type CertificateVouch struct {
 // Kind implements Body.
 func (CertificateVouch) Kind() Kind { return "certificate.vouch" }
 
-// ACMEAccountSet stores the cluster's account at an authority. It is refused when there is one there already.
+// ACMEAccountSet stores the cluster's account at an ACME CA. It is rejected if the cluster already has an account at
+// that CA.
 type ACMEAccountSet struct {
 	Account ACMEAccount `cbor:"account"`
 }
@@ -94,8 +96,8 @@ type ACMEAccountSet struct {
 // Kind implements Body.
 func (ACMEAccountSet) Kind() Kind { return "acme.account" }
 
-// The bounds of certificates. A customer's host counts as one. Whoever knows a project that takes any host can add to those, which has to
-// leave room for the others.
+// Limits on certificates. Each on-demand TLS host counts as one. Anyone can add such hosts to a project that approves
+// every host, so their limit leaves room for configured domains.
 const (
 	MaxCertificates = 10_000
 	maxCustomers    = MaxCertificates - 1000
@@ -116,7 +118,7 @@ func init() {
 	registerAt(Level5, true, applyACMEAccountSet, func(b ACMEAccountSet) string { return b.Account.Directory })
 }
 
-// CheckCertificateName refuses what is neither a host nor *.<domain>.
+// CheckCertificateName returns an error unless name is a host name or *.<domain>.
 func CheckCertificateName(name string) error {
 	if CheckDomain(strings.TrimPrefix(name, "*.")) == nil {
 		return nil
@@ -147,7 +149,7 @@ func (i Issued) into(c *Certificate) {
 	c.Chain, c.Key, c.Hosts, c.Issuer, c.NotBefore, c.NotAfter = i.Chain, i.Key, i.Hosts, i.Issuer, i.NotBefore, i.NotAfter
 }
 
-// certificate gives a copy of the certificate of that name, a new one when there is none.
+// certificate returns a copy of the named certificate, or a new one if it does not exist.
 func (t *tx) certificate(name string) (*Certificate, error) {
 	if err := CheckCertificateName(name); err != nil {
 		return nil, err
@@ -180,7 +182,7 @@ func applyCertificateOrdered(t *tx, _ Command, b CertificateOrdered) (any, error
 	return nil, nil
 }
 
-// ordered gives a copy of the certificate whose order is at that attempt.
+// ordered returns a copy of a certificate, if the given attempt is its current order.
 func (t *tx) ordered(name string, attempt uint64) (*Certificate, error) {
 	old := t.state().Certificate(name)
 	if old == nil {
@@ -272,7 +274,8 @@ func applyCertificateRemove(t *tx, _ Command, b CertificateRemove) (any, error) 
 		drop(t, tableCertificates, c.Name, c)
 		return nil, nil
 	}
-	// A node is still at work on the order. Its number stays, so that the next one is not taken for it.
+	// A node is still working on the order. Keep the attempt number, so that its report is not mistaken for that of the
+	// next order.
 	next := &Certificate{Name: c.Name, Order: CertificateOrder{Attempt: c.Order.Attempt}, CreatedAt: t.now, UpdatedAt: t.now, Indexes: c.Indexes}
 	put(t, tableCertificates, next, &next.Indexes)
 	return nil, nil
@@ -311,7 +314,7 @@ func applyCertificateVouch(t *tx, _ Command, b CertificateVouch) (any, error) {
 	return nil, nil
 }
 
-// customers counts the hosts that projects have vouched for.
+// customers returns the number of on-demand TLS hosts.
 func (t *tx) customers() int {
 	n := 0
 	for c := range t.state().Certificates() {
@@ -322,8 +325,8 @@ func (t *tx) customers() int {
 	return n
 }
 
-// releaseCustomers has the hosts of a project's customers lead nowhere. Whoever makes a project of that name is not to get them. Their
-// certificates go as all do that nothing wants.
+// releaseCustomers detaches a project's on-demand TLS hosts, so that a later project with the same name does not
+// inherit them. Their certificates are removed later, like all unused ones.
 func (t *tx) releaseCustomers(project string) {
 	for _, c := range collect(t.state().Certificates()) {
 		if c.Project == project {

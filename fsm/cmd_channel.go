@@ -8,9 +8,10 @@ import (
 	"kontiki/errs"
 )
 
-// ChannelSet makes a channel, or replaces the one of that name. What waits for it stays.
+// ChannelSet creates or replaces a channel. Its pending notifications are kept.
 type ChannelSet struct {
-	// From is the CreateIndex of the one that is replaced, 0 for none: whoever may change that one may not change another of its name.
+	// From is the CreateIndex of the channel being replaced, or 0 for a new one. It ensures that the channel changed is
+	// the one that the caller was authorized for, not another with the same name.
 	From    uint64            `cbor:"from,omitempty"`
 	Name    string            `cbor:"name"`
 	Project string            `cbor:"project,omitempty"`
@@ -24,7 +25,7 @@ type ChannelSet struct {
 // Kind implements Body.
 func (ChannelSet) Kind() Kind { return "channel.set" }
 
-// ChannelDelete removes a channel with all that waits for it.
+// ChannelDelete removes a channel and its pending notifications.
 type ChannelDelete struct {
 	Name string `cbor:"name"`
 }
@@ -32,11 +33,12 @@ type ChannelDelete struct {
 // Kind implements Body.
 func (ChannelDelete) Kind() Kind { return "channel.delete" }
 
-// ChannelReport is the leader's word on how a message went: everything up to a notice was delivered, or nothing was.
+// ChannelReport is the leader's report of a delivery attempt: either all notices up to UpTo were delivered, or none
+// was.
 type ChannelReport struct {
 	Name    string `cbor:"name"`
 	UpTo    string `cbor:"up_to,omitempty"` // ID of the last notice that was delivered
-	Error   string `cbor:"error,omitempty"` // why it was not
+	Error   string `cbor:"error,omitempty"` // why the delivery failed
 	RetryAt Time   `cbor:"retry_at,omitempty"`
 }
 

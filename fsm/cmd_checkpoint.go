@@ -1,6 +1,7 @@
 package fsm
 
-// Checkpoint changes nothing; every node remembers the state at its index, so that their hashes can be compared.
+// Checkpoint makes every node retain the state at its index, so that their state hashes can be compared. It changes
+// nothing.
 type Checkpoint struct{}
 
 // Kind implements Body.

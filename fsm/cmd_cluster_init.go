@@ -2,13 +2,14 @@ package fsm
 
 import "kontiki/errs"
 
-// ClusterInit makes the cluster: the first command of every log.
+// ClusterInit creates the cluster. It is the first command in every log.
 type ClusterInit struct {
 	ID       string   `cbor:"id"`
 	Settings Settings `cbor:"settings"`
 	Node     Node     `cbor:"node"`
-	Token    Token    `cbor:"token"` // the first admin's
-	// SecretKey is the ID of the key that values are sealed with, which the node has made; "" before there was any.
+	Token    Token    `cbor:"token"` // the initial admin token
+	// SecretKey is the ID of the encryption key for secrets, which the node generated. It is "" in logs that predate
+	// encryption keys.
 	SecretKey string `cbor:"secret_key,omitempty"`
 }
 

@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-// CredentialSet stores a credential, or replaces the one of that name.
+// CredentialSet creates or replaces a credential.
 type CredentialSet struct {
 	Name       string         `cbor:"name"`
 	Type       CredentialKind `cbor:"type"`
@@ -17,13 +17,13 @@ type CredentialSet struct {
 	Username   string         `cbor:"username,omitempty"`
 	Secret     Sealed         `cbor:"secret"`
 	KnownHosts string         `cbor:"known_hosts,omitempty"`
-	Projects   []string       `cbor:"projects,omitempty" level:"7"` // that may use it; none means those of before, or all
+	Projects   []string       `cbor:"projects,omitempty" level:"7"` // projects that may use it; empty keeps the current list, or allows all for a new credential
 }
 
 // Kind implements Body.
 func (CredentialSet) Kind() Kind { return "credential.set" }
 
-// CredentialDelete removes a credential. It is refused while a webhook names it.
+// CredentialDelete removes a credential. It is rejected while a webhook uses the credential.
 type CredentialDelete struct {
 	Name string `cbor:"name"`
 }
@@ -31,12 +31,12 @@ type CredentialDelete struct {
 // Kind implements Body.
 func (CredentialDelete) Kind() Kind { return "credential.delete" }
 
-// ofSources reports whether what is deployed names such credentials. The others are named by the cluster's settings.
+// ofSources reports whether deployments refer to this kind of credential. The other kinds are used by cluster settings.
 func (k CredentialKind) ofSources() bool {
 	return k == CredentialRegistry || k == CredentialGit || k == CredentialSSH
 }
 
-// maxCredentials bounds how many the log carries, maxKnownHosts is in bytes.
+// Limits on credentials. maxKnownHosts is in bytes.
 const (
 	maxCredentialProjects = 100
 	maxCredentials        = 1000
@@ -102,7 +102,7 @@ func checkCredentialProjects(kind CredentialKind, projects []string) error {
 	return nil
 }
 
-// validServer takes a host or an IP address, with or without a port.
+// validServer reports whether s is a host name or IP address with an optional port.
 func validServer(s string) bool {
 	host := s
 	if h, port, err := net.SplitHostPort(s); err == nil {
@@ -135,7 +135,7 @@ func applyCredentialSet(t *tx, _ Command, b CredentialSet) (any, error) {
 	if old := t.state().Credential(b.Name); old != nil {
 		c.CreatedAt, c.Indexes = old.CreatedAt, old.Indexes
 		if len(c.Projects) == 0 && c.Kind.ofSources() {
-			c.Projects = old.Projects // a new secret opens it to nobody else
+			c.Projects = old.Projects // replacing the secret must not widen access
 		}
 	} else if count(t.state().Credentials()) >= maxCredentials {
 		return nil, errs.New(errs.Conflict, "there are %d credentials already", maxCredentials).WithHint("delete those that nothing uses")

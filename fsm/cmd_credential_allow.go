@@ -1,9 +1,9 @@
 package fsm
 
-// CredentialAllow says which projects may use a credential.
+// CredentialAllow sets which projects may use a credential.
 type CredentialAllow struct {
 	Name     string   `cbor:"name"`
-	Projects []string `cbor:"projects,omitempty"` // none means all
+	Projects []string `cbor:"projects,omitempty"` // empty means all
 }
 
 // Kind implements Body.

@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// maxQueued is how many deployments of one project, and queuedInAll how many of the cluster, may wait.
+// maxQueued limits the queued deployments per project, and queuedInAll those of the whole cluster.
 const (
 	maxQueued   = 100
 	queuedInAll = 10_000
@@ -16,18 +16,18 @@ const (
 
 var digestForm = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// ValidDigest reports whether s is sha256: and 64 hex digits.
+// ValidDigest reports whether s is "sha256:" followed by 64 hex digits.
 func ValidDigest(s string) bool { return digestForm.MatchString(s) }
 
-// DeploymentCreate queues a deployment: of an upload, which is stored already, a git repository or an image.
+// DeploymentCreate queues a deployment of a stored upload, a git repository or an image.
 type DeploymentCreate struct {
-	ID      string   `cbor:"id"` // ULID, given by the proposer
+	ID      string   `cbor:"id"` // ULID, chosen by the proposer
 	Project string   `cbor:"project"`
-	Create  bool     `cbor:"create,omitempty"` // make the project if it is not there
+	Create  bool     `cbor:"create,omitempty"` // create the project if it does not exist
 	Source  Source   `cbor:"source"`
-	Spec    Spec     `cbor:"spec"`  // its env goes over the project's
-	Nodes   []string `cbor:"nodes"` // those that hold an upload
-	// What follows is as in Origin.
+	Spec    Spec     `cbor:"spec"`  // its variables override the project's
+	Nodes   []string `cbor:"nodes"` // the nodes that hold the upload
+	// See Origin for the following fields.
 	Preview     bool   `cbor:"preview,omitempty"`
 	Environment string `cbor:"environment,omitempty"`
 	Requested   []byte `cbor:"requested,omitempty"`
@@ -42,7 +42,7 @@ func (DeploymentCreate) Kind() Kind { return "deployment.create" }
 // Needs implements Demanding.
 func (b DeploymentCreate) Needs() Level { return levelOfEnv(b.Spec.Env) }
 
-// DeploymentCreated is the answer to DeploymentCreate.
+// DeploymentCreated is the result of DeploymentCreate.
 type DeploymentCreated struct {
 	ID     string `cbor:"id"`
 	Number uint64 `cbor:"number"`
@@ -52,7 +52,7 @@ func init() {
 	register(true, applyDeploymentCreate, func(b DeploymentCreate) string { return b.Project })
 }
 
-// maxRequested bounds the JSON of what was asked for, in bytes.
+// maxRequested is the size limit of Requested, in bytes.
 const maxRequested = 64 << 10
 
 func (b DeploymentCreate) check(s *State) error {
@@ -79,7 +79,7 @@ func (b DeploymentCreate) check(s *State) error {
 	return b.Spec.validateAt(s.Level())
 }
 
-// checkNewID refuses what cannot be the ID of a deployment to be made.
+// checkNewID returns an error if id is not a ULID or is already in use.
 func checkNewID(s *State, id string) error {
 	if !ValidID(id) {
 		return errs.New(errs.BadCommand, "a deployment's ID is a ULID, not %q", clip(id))
@@ -94,7 +94,7 @@ func applyDeploymentCreate(t *tx, cmd Command, b DeploymentCreate) (any, error) 
 	return t.createDeployment(cmd, b, "queued")
 }
 
-// createDeployment queues a deployment; what begins its timeline.
+// createDeployment queues a deployment. what is the first event in its timeline.
 func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any, error) {
 	s := t.state()
 	if err := b.check(s); err != nil {
@@ -131,8 +131,8 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 	return DeploymentCreated{ID: d.ID, Number: d.Number}, nil
 }
 
-// enqueue gives the deployment its number and its place in the queue of its project, which is there. A newer one takes
-// the place of those that wait, but previews are no versions of one thing: they neither give way nor make others.
+// enqueue numbers the deployment and adds it to the queue of its project, which must exist. A newer deployment replaces
+// those still queued. Previews are independent of each other, so they neither replace nor are replaced.
 func (t *tx) enqueue(d *Deployment, actor, what string, older []*Deployment) {
 	p := *t.state().Project(d.Project)
 	d.Number = p.NextNumber
@@ -149,7 +149,7 @@ func (t *tx) enqueue(d *Deployment, actor, what string, older []*Deployment) {
 	t.pruneDeployments(p.Name)
 }
 
-// room gives the project's deployments that wait already, and refuses one more when they, or all, are too many.
+// room returns the project's queued deployments, or an error if the project's or the cluster's queue is full.
 func (t *tx) room(project string) ([]*Deployment, error) {
 	total := 0
 	var own []*Deployment
@@ -166,7 +166,7 @@ func (t *tx) room(project string) ([]*Deployment, error) {
 	return own, nil
 }
 
-// supersedeQueued cancels the older deployments of the project that still wait; the newer one has their place.
+// supersedeQueued cancels the project's older queued deployments. The newer one takes their position in the queue.
 func (t *tx) supersedeQueued(older []*Deployment, newer *Deployment) {
 	for _, q := range older {
 		if q.Preview {

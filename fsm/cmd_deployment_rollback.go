@@ -7,21 +7,21 @@ import (
 	"kontiki/errs"
 )
 
-// DeploymentRollback queues a deployment that has the artifact and the spec of an earlier one of the same project. Its
-// answer is a DeploymentCreated.
+// DeploymentRollback queues a deployment with the artifact and spec of an earlier deployment of the same project. Its
+// result is a DeploymentCreated.
 type DeploymentRollback struct {
-	ID        string `cbor:"id"` // ULID of the new deployment, given by the proposer
+	ID        string `cbor:"id"` // ULID of the new deployment, chosen by the proposer
 	Project   string `cbor:"project"`
-	Target    string `cbor:"target,omitempty"` // ID; "" for the one that was active before the active one
+	Target    string `cbor:"target,omitempty"` // deployment ID; "" for the previously live one
 	Automatic bool   `cbor:"automatic,omitempty"`
 	Reason    string `cbor:"reason,omitempty"` // for the timeline
-	// From is the deployment that failed. The rollback is refused when another one is active by now. "" is for any.
+	// From is the deployment that failed. If it is set, the rollback is rejected when a different deployment is live.
 	From string `cbor:"from,omitempty"`
-	// Missing is the deployment whose image nobody can give any more, as the proposer has found, and Because says what was
-	// tried: a rollback that would go back to that one is refused. "" for none.
+	// Missing, if set, is a deployment whose image the proposer found to be unavailable, and Because says what was
+	// tried. A rollback to that deployment is rejected.
 	Missing string `cbor:"missing,omitempty"`
 	Because string `cbor:"because,omitempty"`
-	// Variables has the active deployment run again with the project's variables as they are now; Target is "" then.
+	// Variables redeploys the live deployment with the project's current variables. Target must then be "".
 	Variables bool `cbor:"variables,omitempty" level:"6"`
 }
 
@@ -75,13 +75,13 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	return DeploymentCreated{ID: d.ID, Number: d.Number}, nil
 }
 
-// ImageGone is the refusal of a rollback to an image that nobody can give any more.
+// ImageGone returns the error for a rollback to an image that is no longer available.
 func ImageGone(target *Deployment, because string) error {
 	return errs.New(errs.Conflict, "what deployment %d was made of cannot be had any more: %s", target.Number, because).WithField("deployment").
 		WithHint("bring back a node or the registry that has the image, or choose another version: kontiki deployments --project %s", target.Project)
 }
 
-// busy reports whether a deployment of the project is queued or running that may become its active one.
+// busy reports whether the project has a queued or running deployment that is not a preview.
 func (s *State) busy(project string) bool {
 	for _, status := range []Status{StatusQueued, StatusRunning} {
 		for d := range s.DeploymentsIn(status) {
@@ -93,8 +93,8 @@ func (s *State) busy(project string) bool {
 	return false
 }
 
-// RollbackTo finds what to roll back to, the RollbackTarget when nothing is named, or says why not: of code NotFound or
-// Conflict.
+// RollbackTo returns the deployment with the given ID if the project can roll back to it, or RollbackTarget if id is
+// "". Otherwise it returns a NotFound or Conflict error.
 func (s *State) RollbackTo(p *Project, id string) (*Deployment, error) {
 	if id == "" {
 		if d := s.RollbackTarget(p); d != nil {
@@ -124,8 +124,8 @@ func (s *State) RollbackTo(p *Project, id string) (*Deployment, error) {
 	return d, nil
 }
 
-// RollbackTarget is what the project is rolled back to when nothing is named: of those that were active before the
-// active one, the last that is still kept; nil when there is none.
+// RollbackTarget returns the default target of a rollback: the most recent previously live deployment that is still
+// retained. It returns nil if there is none.
 func (s *State) RollbackTarget(p *Project) *Deployment {
 	fit := func(d *Deployment) bool { return d.Status == StatusSuperseded && s.runnable(d) }
 	active := s.ActiveOf(p)
@@ -136,7 +136,7 @@ func (s *State) RollbackTarget(p *Project) *Deployment {
 		if fit(d) {
 			return d
 		}
-		active = d // numbers go down, so this ends
+		active = d // deployment numbers decrease, so the loop terminates
 	}
 	for d := range s.DeploymentsOf(p.Name, 0) {
 		if fit(d) {
@@ -146,8 +146,8 @@ func (s *State) RollbackTarget(p *Project) *Deployment {
 	return nil
 }
 
-// runnable reports whether a deployment that worked can be run again: retention has not taken it, and what a static
-// site is made of is known to be somewhere.
+// runnable reports whether a successful deployment can be run again: its artifact has not been garbage collected and,
+// for a static site, some node holds its content.
 func (s *State) runnable(d *Deployment) bool {
 	a := d.Artifact
 	if d.Collected || a == nil {
@@ -159,8 +159,8 @@ func (s *State) runnable(d *Deployment) bool {
 	return s.Blob(a.Content) != nil && s.Blob(a.Manifest) != nil
 }
 
-// RollbackInto gives the queued or running rollback that needs what the deployment was made of, nil when there is none:
-// as long as there is one, retention takes nothing of it.
+// RollbackInto returns the queued or running rollback that needs the deployment's artifact, or nil. The artifact is not
+// garbage collected while there is one.
 func (s *State) RollbackInto(id string) *Deployment {
 	for _, status := range []Status{StatusRunning, StatusQueued} {
 		for d := range s.DeploymentsIn(status) {
@@ -172,7 +172,7 @@ func (s *State) RollbackInto(id string) *Deployment {
 	return nil
 }
 
-// DeploymentCollect says that retention takes a deployment's artifact: nodes are ordered to remove what they have of it.
+// DeploymentCollect garbage collects a deployment's artifact and orders nodes to remove their copies.
 type DeploymentCollect struct {
 	ID     string `cbor:"id"`
 	Reason string `cbor:"reason"`
@@ -201,7 +201,7 @@ func applyDeploymentCollect(t *tx, _ Command, b DeploymentCollect) (any, error) 
 	return nil, nil
 }
 
-// collectable says why retention must not take the deployment, nil when it may.
+// collectable returns nil if the deployment may be garbage collected, and otherwise the reason.
 func (d *Deployment) collectable(s *State) error {
 	switch {
 	case d.Collected:
@@ -215,8 +215,9 @@ func (d *Deployment) collectable(s *State) error {
 	return nil
 }
 
-// havingOf are the nodes that may have something of the deployment: those that worked on it or serve it, and of an image
-// every one with an engine, for a node that took its place later is remembered nowhere once its container has retired.
+// havingOf returns the nodes that may have data of the deployment: those that worked on it or serve it. For an image it
+// includes every node with a Docker engine, because a node that received a replica later is not recorded once its
+// container has been retired.
 func (t *tx) havingOf(d *Deployment) []string {
 	var nodes []string
 	for _, x := range d.Steps {
@@ -235,21 +236,21 @@ func (t *tx) havingOf(d *Deployment) []string {
 	return nodes
 }
 
-// orderCleanups orders those of the nodes that are members to remove what they have of the deployment.
+// orderCleanups orders each of the nodes that is still a member to remove its data of the deployment.
 func (t *tx) orderCleanups(d *Deployment, nodes []string, reason string) {
 	for _, n := range nodes {
 		t.orderOnce(&Repair{Kind: RepairCleanup, Node: n, Project: d.Project, Deployment: d.ID, Reason: reason})
 	}
 }
 
-// orderOnce orders a repair unless the node is no member or has the same order open.
+// orderOnce orders a repair, unless the node is not a member or already has the same repair pending.
 func (t *tx) orderOnce(r *Repair) {
 	if t.state().Node(r.Node) != nil && !slices.ContainsFunc(collect(t.state().PendingRepairs(r.Node)), r.same) {
 		t.order(r)
 	}
 }
 
-// same reports whether two repairs ask for the same of one node.
+// same reports whether two repairs request the same work from the same node.
 func (r *Repair) same(o *Repair) bool {
 	return r.Node == o.Node && r.Kind == o.Kind && r.Project == o.Project && r.Deployment == o.Deployment &&
 		r.Digest == o.Digest && r.Object == o.Object

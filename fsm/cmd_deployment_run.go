@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// DeploymentStart takes a deployment out of the queue: the leader has chosen who does it.
+// DeploymentStart starts a queued deployment on the nodes that the leader has chosen.
 type DeploymentStart struct {
 	ID      string   `cbor:"id"`
 	Builder string   `cbor:"builder"`
@@ -16,7 +16,7 @@ type DeploymentStart struct {
 // Kind implements Body.
 func (DeploymentStart) Kind() Kind { return "deployment.start" }
 
-// DeploymentAssign changes who works on a running deployment. It is refused in another phase than the leader saw.
+// DeploymentAssign changes the nodes of a running deployment. It is rejected if the deployment is no longer in Phase.
 type DeploymentAssign struct {
 	ID      string   `cbor:"id"`
 	Phase   Phase    `cbor:"phase"`
@@ -28,22 +28,21 @@ type DeploymentAssign struct {
 // Kind implements Body.
 func (DeploymentAssign) Kind() Kind { return "deployment.assign" }
 
-// DeploymentRetry orders another attempt of a step that failed or is stuck. It is refused after another attempt than the leader
-// saw.
+// DeploymentRetry retries a failed or stuck step. It is rejected if Attempt is no longer the step's current attempt.
 type DeploymentRetry struct {
 	ID      string `cbor:"id"`
 	Phase   Phase  `cbor:"phase"`
 	Node    string `cbor:"node"`
 	Attempt int    `cbor:"attempt"`
 	Reason  string `cbor:"reason"`
-	// Code is Stuck for a step that was found without progress or heartbeat.
+	// Code is Stuck if the step showed no progress or heartbeat.
 	Code errs.Code `cbor:"code,omitempty"`
 }
 
 // Kind implements Body.
 func (DeploymentRetry) Kind() Kind { return "deployment.retry" }
 
-// DeploymentFail ends a running or queued deployment that cannot work. It is refused in another phase than the leader saw.
+// DeploymentFail fails a running or queued deployment. It is rejected if the deployment is no longer in Phase.
 type DeploymentFail struct {
 	ID      string  `cbor:"id"`
 	Phase   Phase   `cbor:"phase"`
@@ -53,7 +52,7 @@ type DeploymentFail struct {
 // Kind implements Body.
 func (DeploymentFail) Kind() Kind { return "deployment.fail" }
 
-// DeploymentCancel ends a deployment because a user says so.
+// DeploymentCancel cancels a deployment at a user's request.
 type DeploymentCancel struct {
 	ID string `cbor:"id"`
 }
@@ -69,7 +68,7 @@ func init() {
 	register(true, applyDeploymentCancel, func(b DeploymentCancel) string { return b.ID })
 }
 
-// running gives a copy of a running deployment, and refuses one that is not in the phase.
+// running returns a copy of a deployment, or an error unless it is running and in the given phase.
 func (t *tx) running(id string, phase Phase) (*Deployment, error) {
 	d := t.state().Deployment(id)
 	if d == nil {
@@ -81,7 +80,7 @@ func (t *tx) running(id string, phase Phase) (*Deployment, error) {
 	return d.clone(), nil
 }
 
-// crew checks who is to work and gives the targets sorted.
+// crew validates the builder and the targets, and returns the targets sorted.
 func (t *tx) crew(builder string, targets []string) ([]string, error) {
 	s := t.state()
 	var sorted []string
@@ -119,7 +118,7 @@ func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
 	}
 	c := d.clone()
 	c.Status, c.StartedAt, c.StartedIndex, c.Builder, c.Targets = StatusRunning, t.now, t.index, b.Builder, targets
-	if err := t.fixTargets(c); err != nil { // of a rollback, whose artifact is known from the beginning
+	if err := t.fixTargets(c); err != nil { // a rollback's artifact is known from the start
 		t.giveUp(c, "", err)
 	} else {
 		t.enter(c, t.level().Next(PhaseQueued))
@@ -203,7 +202,7 @@ func applyDeploymentFail(t *tx, _ Command, b DeploymentFail) (any, error) {
 	return nil, nil
 }
 
-// found counts how often the deployment was found stuck.
+// found increments the deployment's stuck count if code is Stuck.
 func (d *Deployment) found(code errs.Code) {
 	if code == errs.Stuck {
 		d.Stuck++

@@ -6,7 +6,7 @@ type FenceLift struct{}
 // Kind implements Body.
 func (FenceLift) Kind() Kind { return "fence.lift" }
 
-// FenceForget records in the audit log that an operator stopped the watching of a node that a recovery removed.
+// FenceForget records in the audit log that an operator stopped monitoring a node that a recovery removed.
 type FenceForget struct {
 	Node string `cbor:"node"`
 }

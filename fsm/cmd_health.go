@@ -6,16 +6,16 @@ import (
 	"kontiki/errs"
 )
 
-// HealthStatus is the health of what serves.
+// HealthStatus is the health of a project or replica.
 type HealthStatus string
 
 // The health statuses.
 const (
 	HealthHealthy   HealthStatus = "healthy"
-	HealthDegraded  HealthStatus = "degraded"  // it serves, but not as it should: fewer replicas, or one that keeps failing
-	HealthUnhealthy HealthStatus = "unhealthy" // it does not serve
+	HealthDegraded  HealthStatus = "degraded"  // serving, but with too few replicas or one in a crash loop
+	HealthUnhealthy HealthStatus = "unhealthy" // not serving
 	HealthStarting  HealthStatus = "starting"
-	HealthUnknown   HealthStatus = "unknown" // nobody has been able to look
+	HealthUnknown   HealthStatus = "unknown" // could not be checked
 )
 
 // Condition is a health status with its reason.
@@ -30,8 +30,8 @@ type Condition struct {
 	Well HealthStatus `json:"-" cbor:"-"`
 }
 
-// HealthNote is the health status of a live deployment and its instances. The leader commits it when it changes. The status of
-// a preview does not become that of the project, which is that of the active deployment.
+// HealthNote updates the health of a live deployment and its instances. The leader commits it on every change. A
+// project's health is that of its active deployment; previews do not affect it.
 type HealthNote struct {
 	Deployment string         `cbor:"deployment"`
 	Status     HealthStatus   `cbor:"well"`
@@ -67,7 +67,7 @@ func (w HealthStatus) known() bool {
 	return slices.Contains([]HealthStatus{HealthHealthy, HealthDegraded, HealthUnhealthy, HealthStarting, HealthUnknown}, w)
 }
 
-// maxReason bounds the reason of a health status, in bytes.
+// maxReason is the size limit of a health reason, in bytes.
 const maxReason = 1000
 
 func checkHealth(w HealthStatus, reason string) error {
@@ -126,7 +126,7 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 	return nil, nil
 }
 
-// become gives the next condition. Since changes with the status, not with the reason.
+// become returns the updated condition. Since changes only when the status does.
 func (c Condition) become(w HealthStatus, reason string, now Time) Condition {
 	if c.Status != w {
 		c.Since = now

@@ -8,7 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// ProjectHook sets the project's webhook, or removes it (nil). Which deliveries have been seen is kept.
+// ProjectHook sets the project's webhook, or removes it if Hook is nil. Replacing a webhook keeps its record of seen
+// deliveries.
 type ProjectHook struct {
 	Project string `cbor:"project"`
 	Hook    *Hook  `cbor:"hook,omitempty"`
@@ -17,10 +18,10 @@ type ProjectHook struct {
 // Kind implements Body.
 func (ProjectHook) Kind() Kind { return "project.hook" }
 
-// HookPush queues a deployment for a push that the git server tells of, unless the delivery has been seen or the
-// project's newest deployment from git is of that commit already. Its answer is a HookPushed.
+// HookPush queues a deployment for a push event from the git server, unless the delivery is a duplicate or the
+// project's newest git deployment already has that commit. Its result is a HookPushed.
 type HookPush struct {
-	ID       string `cbor:"id"` // ULID of the deployment, given by the proposer
+	ID       string `cbor:"id"` // ULID of the deployment, chosen by the proposer
 	Project  string `cbor:"project"`
 	Delivery string `cbor:"delivery"`
 	Ref      string `cbor:"ref"`    // branch that was pushed
@@ -34,9 +35,9 @@ type HookPush struct {
 // Kind implements Body.
 func (HookPush) Kind() Kind { return "hook.push" }
 
-// HookPushed is the answer to HookPush.
+// HookPushed is the result of HookPush.
 type HookPushed struct {
-	ID      string `cbor:"id,omitempty"` // of the deployment, "" when there is none
+	ID      string `cbor:"id,omitempty"` // deployment ID; "" if none was queued
 	Ignored string `cbor:"ignored,omitempty"`
 }
 
@@ -122,7 +123,7 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 	create := DeploymentCreate{ID: b.ID, Project: b.Project, Spec: DefaultSpec(),
 		Source:      Source{Type: SourceGit, Git: &g, Label: clip(b.Ref)},
 		Environment: p.Hook.Environment,
-		Requested:   []byte("{}"), // nothing is asked for beyond what the tree's project file says
+		Requested:   []byte("{}"), // no overrides of the repository's project file
 	}
 	if b.Spec != nil && b.SetBy != nil {
 		create.Spec, create.Inherits, create.SetBy = *b.Spec, b.Inherits, *b.SetBy
@@ -145,8 +146,7 @@ func (h Hook) wants(branch string) bool {
 	})
 }
 
-// newestOfGit finds the project's newest deployment from git that was, is or may become its active one; nil when there
-// is none.
+// newestOfGit returns the project's newest git deployment that was, is or may become live, or nil.
 func (s *State) newestOfGit(project string) *Deployment {
 	for d := range s.DeploymentsOf(project, 0) {
 		if d.Source.Git != nil && !d.Preview && d.Status != StatusFailed && d.Status != StatusCancelled {
@@ -156,8 +156,8 @@ func (s *State) newestOfGit(project string) *Deployment {
 	return nil
 }
 
-// LastPush gives the deployment of a commit when that is the newest that the project was to have from git, nil when something
-// newer has come: a delivery that is sent again must not take its place.
+// LastPush returns the project's newest git deployment if it is of the given commit, and otherwise nil. A redelivered
+// push must not replace a newer deployment.
 func (s *State) LastPush(project, commit string) *Deployment {
 	for d := range s.DeploymentsOf(project, 0) {
 		if d.Source.Git == nil || d.Preview {
@@ -171,13 +171,13 @@ func (s *State) LastPush(project, commit string) *Deployment {
 	return nil
 }
 
-// failedPush reports whether that deployment has come to nothing: then the delivery can be sent again.
+// failedPush reports whether the commit's deployment failed or was cancelled, in which case a redelivery is accepted.
 func (s *State) failedPush(project, commit string) bool {
 	d := s.LastPush(project, commit)
 	return d != nil && d.Status.InVain()
 }
 
-// seen notes a delivery of the project's webhook.
+// seen records a delivery ID of the project's webhook.
 func (t *tx) seen(project, delivery string) {
 	p := *t.state().Project(project)
 	h := *p.Hook

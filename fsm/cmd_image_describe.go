@@ -2,10 +2,10 @@ package fsm
 
 import "kontiki/errs"
 
-// ImageDescribe says what an image declares whose deployments were made below Level4, when nobody asked. The one that serves is bound to
-// the node with its data from then on.
+// ImageDescribe records the VOLUME paths of an image that was deployed below Level4, when they were not recorded. From
+// then on the live deployment is pinned to the node that has its data.
 type ImageDescribe struct {
-	ID       string   `cbor:"id"` // of the image
+	ID       string   `cbor:"id"` // image ID
 	Declares Declares `cbor:"declares"`
 }
 
@@ -44,7 +44,7 @@ func applyImageDescribe(t *tx, _ Command, b ImageDescribe) (any, error) {
 	return nil, nil
 }
 
-// Undescribed reports whether it is still to be told what the deployment's image declares.
+// Undescribed reports whether the VOLUME paths of the deployment's image still need to be recorded.
 func (d *Deployment) Undescribed() bool {
 	_, known := d.declared()
 	return !known && d.Artifact != nil && d.Artifact.Image != nil && !d.GivenUp()

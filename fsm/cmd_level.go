@@ -6,8 +6,8 @@ import (
 	"kontiki/errs"
 )
 
-// ClusterLevel raises the cluster's level. It is proposed once every member follows the new level; a node that does not
-// halts here, before anything that it would misread. It never goes back.
+// ClusterLevel raises the cluster's level, which can never be lowered. It is proposed once every member supports the
+// new level. A node that does not support it halts at this entry, before it could misread a later one.
 type ClusterLevel struct {
 	Level Level `cbor:"level"`
 }
@@ -19,7 +19,7 @@ func init() {
 	register(true, applyClusterLevel, func(b ClusterLevel) string { return "level" })
 }
 
-// tooNew says that the cluster has gone on without this version.
+// tooNew returns the error for a cluster level that this version does not support.
 func tooNew(level Level) error {
 	return errs.New(errs.UnknownCommand, "the cluster is at level %d, and this version follows up to level %d", level, LevelNewest).
 		WithHint("update this node's kontiki")
@@ -47,8 +47,8 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	return nil, nil
 }
 
-// bringPhases prepares the state for the phases that the cluster's level has and the one before had not: they get their default
-// deadlines, and what nodes did ahead is done again in its own phase, because it was done without them.
+// bringPhases prepares the state for the phases that the new level adds. They get their default deadlines. Work that
+// nodes did ahead is repeated in its own phase, because it skipped the new phases.
 func (t *tx) bringPhases(c *Cluster, before Level) {
 	if len(c.Level.Phases()) == len(before.Phases()) {
 		return

@@ -2,15 +2,15 @@ package fsm
 
 import "unicode/utf8"
 
-// Maintenance is what a project's hosts answer while the project is worked on: 503, except to those who have the pass in a cookie.
+// Maintenance is a project's maintenance mode. Its hosts respond with 503, except to clients with the bypass cookie.
 type Maintenance struct {
-	Page       []byte `json:"-" cbor:"page,omitempty"` // HTML; empty for a plain one
-	Pass       []byte `json:"-" cbor:"pass"`           // SHA-256 of what the cookie has
-	RetryAfter Millis `json:"retry_after,omitempty"`   // what users are told; 0 for five minutes
+	Page       []byte `json:"-" cbor:"page,omitempty"` // HTML; empty for the default page
+	Pass       []byte `json:"-" cbor:"pass"`           // SHA-256 of the bypass cookie's value
+	RetryAfter Millis `json:"retry_after,omitempty"`   // the Retry-After header; 0 for five minutes
 	Since      Time   `json:"since"`
 }
 
-// ProjectMaintenance begins a project's maintenance, or ends it (nil), on all nodes at once.
+// ProjectMaintenance enables a project's maintenance mode on all nodes, or disables it if Maintenance is nil.
 type ProjectMaintenance struct {
 	Project     string       `cbor:"project"`
 	Maintenance *Maintenance `cbor:"maintenance,omitempty"`

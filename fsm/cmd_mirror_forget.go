@@ -1,6 +1,6 @@
 package fsm
 
-// MirrorForget says that there is no mirror any more: nothing waits for it from now on.
+// MirrorForget records that the mirror is gone, so that history is no longer retained for it.
 type MirrorForget struct{}
 
 // Kind implements Body.
@@ -16,7 +16,7 @@ func applyMirrorForget(t *tx, _ Command, _ MirrorForget) (any, error) {
 		return nil, notFound("mirror", "postgres")
 	}
 	if err := t.txn.Delete(tableMirror, m); err != nil {
-		panic(err) // run turns it into an error result, on every node alike
+		panic(err) // run converts the panic into the same error result on every node
 	}
 	t.view.fresh.put(tableMirror, m, true)
 	return nil, nil

@@ -2,11 +2,13 @@ package fsm
 
 import "kontiki/errs"
 
-// MirrorReport says how far the mirror in Postgres has come; from the first one on history waits for it. It is the leader's,
-// fenced by its term. Every node has to know it: what it lets go is part of the state.
+// MirrorReport records the progress of the PostgreSQL mirror. From the first report on, history is retained until it is
+// mirrored. The leader proposes it, fenced by its term. It is replicated because it determines what every node prunes
+// from the state.
 type MirrorReport struct {
 	Applied uint64 `cbor:"applied"` // everything up to this log index is in the mirror
-	// Reset says that the mirror has less than was reported before: its database was emptied, or restored from a backup.
+	// Reset means that the mirror is behind its last report, because its database was emptied or restored from a
+	// backup.
 	Reset bool `cbor:"reset,omitempty"`
 }
 
@@ -21,14 +23,14 @@ func applyMirrorReport(t *tx, _ Command, b MirrorReport) (any, error) {
 	if b.Applied >= t.index {
 		return nil, errs.New(errs.BadCommand, "entry %d says that entry %d is mirrored", t.index, b.Applied)
 	}
-	c := Mirrored{Freed: t.index} // nothing waited before there was a mirror
+	c := Mirrored{Freed: t.index} // nothing was retained before there was a mirror
 	if m := t.state().Mirror(); m != nil {
 		c = *m
 	}
 	if b.Applied < c.Applied && !b.Reset {
 		return nil, errs.New(errs.StaleReport, "the mirror is at log index %d already, not at %d", c.Applied, b.Applied)
 	}
-	c.Applied, c.At, c.Freed = b.Applied, t.now, max(c.Freed, c.Applied, b.Applied) // a state of before Freed has it by Applied
+	c.Applied, c.At, c.Freed = b.Applied, t.now, max(c.Freed, c.Applied, b.Applied) // states that predate Freed have the value in Applied
 	put(t, tableMirror, &c, &c.Indexes)
 	return nil, nil
 }

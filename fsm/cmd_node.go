@@ -2,9 +2,9 @@ package fsm
 
 import "kontiki/errs"
 
-// NodeJoin admits a node with a join token, which it uses up. The same node with the same token may ask again, also from
-// another empty data directory: its first answer may have been lost. That ends with its first contact: from then on it
-// may hold or have voted for what the cluster goes by, and under its ID only the same data comes back.
+// NodeJoin admits a node and consumes its join token. The same node may retry with the same token, even from a new
+// empty data directory, because the first response may have been lost. That ends at its first contact: it may then hold
+// entries or have cast votes that the cluster relies on, so its ID may only return with the same data.
 type NodeJoin struct {
 	TokenID string `cbor:"token_id"`
 	Node    Node   `cbor:"node"`
@@ -13,7 +13,7 @@ type NodeJoin struct {
 // Kind implements Body.
 func (NodeJoin) Kind() Kind { return "node.join" }
 
-// NodeUpdate is a node's own account of itself, given at each start.
+// NodeUpdate is a node's description of itself, sent at each start.
 type NodeUpdate struct {
 	ID          string `cbor:"id"`
 	APIAddr     string `cbor:"api_addr"`
@@ -21,13 +21,13 @@ type NodeUpdate struct {
 	Engine      string `cbor:"engine"`
 	Version     string `cbor:"version"`
 	Incarnation string `cbor:"incarnation"`
-	Platform    string `cbor:"platform,omitempty" level:"4"` // of its engine; see Node
+	Platform    string `cbor:"platform,omitempty" level:"4"` // the platform of its Docker engine; see Node
 }
 
 // Kind implements Body.
 func (NodeUpdate) Kind() Kind { return "node.update" }
 
-// NodeStatus is a node's state by its contact with the leader, or says that a draining node serves nothing any more.
+// NodeStatus updates a node's state based on its contact with the leader, or reports that its drain is complete.
 type NodeStatus struct {
 	ID     string    `cbor:"id"`
 	State  NodeState `cbor:"state"`
@@ -101,7 +101,7 @@ func applyNodeUpdate(t *tx, _ Command, b NodeUpdate) (any, error) {
 	}
 	c := *n
 	c.APIAddr, c.IngressAddr, c.Engine, c.Version, c.Incarnation = b.APIAddr, b.IngressAddr, b.Engine, b.Version, b.Incarnation
-	if b.Platform != "" { // it is told once the engine has told it
+	if b.Platform != "" { // empty until the engine has reported it
 		c.Platform = b.Platform
 	}
 	put(t, tableNodes, &c, &c.Indexes)
@@ -109,7 +109,7 @@ func applyNodeUpdate(t *tx, _ Command, b NodeUpdate) (any, error) {
 	return nil, nil
 }
 
-// settle ends the join token that a node came by: the node has been in contact.
+// settle permanently invalidates the join token that a node used, once the node has made contact.
 func (t *tx) settle(node string) {
 	for _, tok := range collect(all[JoinToken](t.state(), tableJoinTokens)) {
 		if tok.UsedBy == node && !tok.Settled {
@@ -143,7 +143,7 @@ func applyNodeStatus(t *tx, _ Command, b NodeStatus) (any, error) {
 	return nil, nil
 }
 
-// drained ends a drain, which says nothing of the node's contact.
+// drained completes a drain. It does not change the node's State.
 func (t *tx) drained(n *Node) error {
 	if n.Drain != NodeDraining {
 		return errs.New(errs.StaleReport, "node %q is not draining", n.ID)
@@ -154,7 +154,7 @@ func (t *tx) drained(n *Node) error {
 	return nil
 }
 
-// collect gives all that seq visits; what a transaction changes must not be iterated at the same time.
+// collect returns the items of seq as a slice. A table must not be modified while it is being iterated.
 func collect[T any](seq func(yield func(*T) bool)) []*T {
 	var out []*T
 	for o := range seq {

@@ -2,8 +2,8 @@ package fsm
 
 import "kontiki/errs"
 
-// NodeDrain has a node serve nothing: its replicas move first, then stop. Undrain gives it work again. What is so already
-// changes nothing.
+// NodeDrain drains a node: its replicas are placed elsewhere first and then stopped. Undrain resumes scheduling on it.
+// The command is idempotent.
 type NodeDrain struct {
 	ID      string `cbor:"id"`
 	Undrain bool   `cbor:"undrain,omitempty"`
@@ -37,7 +37,7 @@ func applyNodeDrain(t *tx, _ Command, b NodeDrain) (any, error) {
 	return nil, nil
 }
 
-// othersWork reports whether a node besides the named one takes work.
+// othersWork reports whether any node other than the given one is schedulable.
 func (s *State) othersWork(but string) bool {
 	for n := range s.Nodes() {
 		if n.ID != but && n.TakesWork() {

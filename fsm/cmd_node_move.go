@@ -6,9 +6,9 @@ import (
 	"kontiki/errs"
 )
 
-// NodeMove says where the other nodes reach a node from now on. A node proposes it of itself when it runs at another address than the
-// state has, and has been reached there. The address may still be that of another node that has moved too: each end of a connection
-// shows who it is, so that nobody is taken for somebody else meanwhile.
+// NodeMove changes a node's cluster address. The node proposes it when it runs at a different address than the recorded
+// one and has been reached there. The address may still be recorded for another node that has also moved. That is safe,
+// because both ends of every connection authenticate.
 type NodeMove struct {
 	ID          string `cbor:"id"`
 	Incarnation string `cbor:"incarnation"`

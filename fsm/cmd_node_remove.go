@@ -2,9 +2,9 @@ package fsm
 
 import "kontiki/errs"
 
-// NodeRemove takes a node out of the cluster for good, in two steps: the node gets no new work and goes on serving until
-// the leader has placed elsewhere what only it serves, and commits NodeLeft. A node that is away or lost goes at once. A
-// second NodeRemove changes nothing.
+// NodeRemove permanently removes a node, in two steps. The node first gets no new work but keeps serving. Once the
+// leader has moved the replicas that only this node has, it commits NodeLeft. A node that is away or lost is removed
+// immediately. The command is idempotent.
 type NodeRemove struct {
 	ID string `cbor:"id"`
 }
@@ -12,7 +12,7 @@ type NodeRemove struct {
 // Kind implements Body.
 func (NodeRemove) Kind() Kind { return "node.remove" }
 
-// NodeLeft ends a removal: the leader has found that the cluster can do without a node that is leaving.
+// NodeLeft completes a removal, once the leader has found that the leaving node is no longer needed.
 type NodeLeft struct {
 	ID string `cbor:"id"`
 }
@@ -53,7 +53,7 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 	return nil, nil
 }
 
-// CheckLast refuses the removal of the only node that is not leaving.
+// CheckLast rejects the removal of the last node that is not leaving.
 func (s *State) CheckLast(id string) error {
 	staying := 0
 	for other := range s.Nodes() {
@@ -79,7 +79,7 @@ func applyNodeLeft(t *tx, _ Command, b NodeLeft) (any, error) {
 	return nil, nil
 }
 
-// left takes the node out of the state; only its ID is remembered.
+// left removes the node from the state and keeps only its ID.
 func (t *tx) left(n *Node) {
 	drop(t, tableNodes, n.ID, n)
 	gone := &RemovedNode{ID: n.ID, At: t.now}
@@ -92,7 +92,7 @@ func (t *tx) left(n *Node) {
 	t.forgetNode(n.ID)
 }
 
-// forgetNode takes the node out of everything that says it holds something.
+// forgetNode removes the node from all records of the data and replicas that it holds.
 func (t *tx) forgetNode(id string) {
 	s := t.state()
 	for _, b := range collect(s.Blobs()) {

@@ -17,8 +17,8 @@ type ProjectCreate struct {
 // Kind implements Body.
 func (ProjectCreate) Kind() Kind { return "project.create" }
 
-// ProjectUpdate changes what the user may set of a project: nil leaves a part as it is. Metadata is merged, an empty
-// value removes its key.
+// ProjectUpdate changes a project's domains and metadata. Nil fields are left unchanged. Metadata is merged, and an
+// empty value removes its key.
 type ProjectUpdate struct {
 	Name     string            `cbor:"name"`
 	Domains  *[]string         `cbor:"domains,omitempty"`
@@ -28,7 +28,7 @@ type ProjectUpdate struct {
 // Kind implements Body.
 func (ProjectUpdate) Kind() Kind { return "project.update" }
 
-// ProjectDelete removes a project with all its deployments; nodes are ordered to remove what they have of it.
+// ProjectDelete deletes a project with all of its deployments, and orders nodes to remove its data.
 type ProjectDelete struct {
 	Name string `cbor:"name"`
 }
@@ -65,8 +65,8 @@ func (t *tx) createProject(b ProjectCreate) error {
 	return nil
 }
 
-// domains gives the sorted set of a project's own domains, none of which may be another's or lie below the base
-// domain, where projects are reached by name.
+// domains validates a project's custom domains and returns them sorted and deduplicated. A domain must not belong to
+// another project or be under the base domain, which is reserved for default hosts.
 func (t *tx) domains(project string, in []string) ([]string, error) {
 	s := t.state()
 	out := slices.Clone(in)
@@ -84,7 +84,7 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 			return nil, errs.New(errs.Invalid, "%s lies below the base domain %s", d, base).WithField("domains").
 				WithHint("projects are reached there by their names already")
 		}
-		if d == s.Settings().APIDomain { // which there is from Level5 on
+		if d == s.Settings().APIDomain { // api_domain exists from Level5 on
 			return nil, errs.New(errs.Exists, "%s is where the cluster serves its API", d).WithField("domains").WithHint("give another domain, or change the setting api_domain first")
 		}
 		if other := s.ProjectByDomain(d); other != nil && other.Name != project {
@@ -99,8 +99,9 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 	return out, nil
 }
 
-// domainTaken says that a domain is another project's. Since there are roles for single projects it does not say which one's: whoever asks
-// for the domain, or reads it in a deployment's events, may not be somebody who sees that project.
+// domainTaken returns the error for a domain that belongs to another project. From Level6 on, which adds per-project
+// roles, it does not name that project: the requester, or a reader of the deployment's events, may not be allowed to
+// see it.
 func (t *tx) domainTaken(domain, owner string) error {
 	if t.level() < Level6 {
 		return errs.New(errs.Exists, "%s is a domain of project %q", domain, owner).WithField("domains").WithHint("take it from that project first")
@@ -131,7 +132,7 @@ func applyProjectUpdate(t *tx, _ Command, b ProjectUpdate) (any, error) {
 	return nil, nil
 }
 
-// merge gives base with the changes made; an empty value removes its key. Neither argument is changed.
+// merge returns base with the changes applied; an empty value removes its key. It does not modify its arguments.
 func merge(base, changes map[string]string) map[string]string {
 	if len(changes) == 0 {
 		return base

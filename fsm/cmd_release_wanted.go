@@ -6,12 +6,13 @@ import (
 	"kontiki/errs"
 )
 
-// mostOnDemand is how many replaced releases of one project run on demand at a time: whoever can reach an ingress may ask.
+// mostOnDemand limits how many superseded deployments of a project run on demand at once, because anyone who can reach
+// the ingress can start one.
 const mostOnDemand = 2
 
-// ReleaseWanted says that there are requests for the own host of a replaced release: it runs on demand from then on, with one
-// container. A site runs on demand when all nodes that had it are lost or gone; once another node has it, it stays there. A
-// second ReleaseWanted only renews WantedAt.
+// ReleaseWanted reports requests for a superseded deployment's own host, and starts it on demand with one container. A
+// static site runs on demand only if all nodes that had it are lost or removed; once it is placed on another node, it
+// stays there. Repeating the command only refreshes WantedAt.
 type ReleaseWanted struct {
 	ID string `cbor:"id"`
 }
@@ -19,8 +20,8 @@ type ReleaseWanted struct {
 // Kind implements Body.
 func (ReleaseWanted) Kind() Kind { return "release.wanted" }
 
-// ReleaseUnwanted stops a release on demand after a time without requests. It is refused when WantedAt was renewed since the
-// leader decided.
+// ReleaseUnwanted stops an idle on-demand deployment. It is rejected if WantedAt has been refreshed since the leader's
+// decision.
 type ReleaseUnwanted struct {
 	ID       string `cbor:"id"`
 	WantedAt Time   `cbor:"wanted_at"`
@@ -44,7 +45,7 @@ func applyReleaseWanted(t *tx, _ Command, b ReleaseWanted) (any, error) {
 		return nil, err
 	}
 	c := d.clone()
-	if !d.OnDemand() && d.IsImage() { // what it ended with is on nodes out of contact, which are to stop it
+	if !d.OnDemand() && d.IsImage() { // its old containers are on unreachable nodes, which must stop them
 		c.Instances = nil
 	}
 	c.WantedAt = t.now
@@ -64,8 +65,8 @@ func applyReleaseUnwanted(t *tx, _ Command, b ReleaseUnwanted) (any, error) {
 	return nil, nil
 }
 
-// stopOnDemand stops a release on demand: its containers get no requests from this entry on, drain and stop. The release stays
-// superseded, with its history. A site stays on its nodes.
+// stopOnDemand stops an on-demand deployment. From this entry on its containers get no requests, and they drain and
+// stop. The deployment stays superseded and keeps its history. A static site stays on its nodes.
 func (t *tx) stopOnDemand(d *Deployment, reason string) {
 	c := d.clone()
 	c.WantedAt = 0
@@ -80,7 +81,7 @@ func (t *tx) stopOnDemand(d *Deployment, reason string) {
 	}
 }
 
-// stopOnDemandFor stops the releases on demand that share volumes with an exclusive deployment.
+// stopOnDemandFor stops the on-demand deployments that share volumes with an exclusive deployment.
 func (t *tx) stopOnDemandFor(d *Deployment) {
 	for _, w := range collect(t.state().DeploymentsOf(d.Project, 0)) {
 		if w.OnDemand() && w.IsImage() && d.Spec.SharesVolume(w.Spec) {
@@ -89,9 +90,9 @@ func (t *tx) stopOnDemandFor(d *Deployment) {
 	}
 }
 
-// CheckOnDemand says why a release cannot run on demand, nil when it can or does. The code is StaleReport while its last
-// containers drain on nodes in contact, and Unavailable while mostOnDemand others of the project run. Those are not stopped for
-// it: requests for one release after the other would start and stop them all the time.
+// CheckOnDemand returns nil if a deployment can run on demand or already does. The error code is StaleReport while its
+// last containers are draining on reachable nodes, and Unavailable while the project already runs mostOnDemand others.
+// Those are not stopped to make room, because alternating requests would then restart them constantly.
 func (s *State) CheckOnDemand(d *Deployment) error {
 	switch {
 	case d.Status != StatusSuperseded || !d.IsImage() && !d.OnDemand() && !s.Stranded(d):
@@ -115,8 +116,8 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 	return nil
 }
 
-// StartsOnDemand reports whether requests for its own host start a replaced release: an image, whose containers stopped when it
-// was replaced, or a site that no node has any more.
+// StartsOnDemand reports whether a request for its own host starts a superseded deployment: an image, whose containers
+// stopped when it was replaced, or a static site that no node has any more.
 func (s *State) StartsOnDemand(d *Deployment) bool {
 	return d.Status == StatusSuperseded && !d.Collected && (d.IsImage() || d.OnDemand() || s.Stranded(d))
 }
@@ -129,7 +130,7 @@ func (s *State) Stranded(d *Deployment) bool {
 	})
 }
 
-// onDemandOf counts the releases of a project that run on demand.
+// onDemandOf returns the number of a project's deployments that run on demand.
 func (s *State) onDemandOf(project string) (n int) {
 	for d := range s.DeploymentsOf(project, 0) {
 		if d.OnDemand() {
@@ -139,7 +140,8 @@ func (s *State) onDemandOf(project string) (n int) {
 	return n
 }
 
-// rival finds a deployment of the project that has a volume of this one for itself, or is about to; nil when there is none.
+// rival returns another deployment of the project that has, or is about to get, exclusive use of one of d's volumes, or
+// nil.
 func (s *State) rival(d *Deployment) *Deployment {
 	if len(d.Spec.Container.Volumes) == 0 {
 		return nil

@@ -2,8 +2,8 @@ package fsm
 
 import "kontiki/errs"
 
-// RemovalsConfirm is an operator's word that so many removals, the number that is held back, are right. It is good for
-// that many, once: each order uses one up.
+// RemovalsConfirm is an operator's approval of the removals held back for a node. Count must match the number held.
+// Each removal order consumes one approval.
 type RemovalsConfirm struct {
 	Node  string `cbor:"node"`
 	Count int    `cbor:"count"`
@@ -31,7 +31,7 @@ func applyRemovalsConfirm(t *tx, _ Command, b RemovalsConfirm) (any, error) {
 	return nil, nil
 }
 
-// spendRemoval uses up one confirmed removal, or refuses: the confirmation was for no more.
+// spendRemoval consumes one approved removal, or returns an error if none is left.
 func (t *tx) spendRemoval(node string) error {
 	n := t.state().Node(node)
 	if n.Removals.Allowed == 0 {

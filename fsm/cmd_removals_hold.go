@@ -2,15 +2,15 @@ package fsm
 
 import "kontiki/errs"
 
-// HeldRemovals is what the leader would have a node remove and does not, until an operator confirms it.
+// HeldRemovals counts the removals on a node that the leader holds back until an operator confirms them.
 type HeldRemovals struct {
-	Held    int  `json:"held"`              // objects that the state knows no reason for; 0 when nothing is held back
-	Of      int  `json:"of"`                // objects the node has: blobs, instances and zombies
-	Since   Time `json:"since,omitzero"`    // the leader has been holding them back
-	Allowed int  `json:"allowed,omitempty"` // of them an operator has confirmed and the leader has not ordered yet
+	Held    int  `json:"held"`              // objects that the state does not account for; 0 if nothing is held
+	Of      int  `json:"of"`                // total objects on the node: blobs, instances and orphans
+	Since   Time `json:"since,omitzero"`    // when the leader began holding them back
+	Allowed int  `json:"allowed,omitempty"` // removals that are confirmed but not ordered yet
 }
 
-// RemovalsHold is the leader's account of what it holds back for a node. A count of 0 says that nothing is any more.
+// RemovalsHold is the leader's report of the removals that it holds back for a node. A Count of 0 clears the hold.
 type RemovalsHold struct {
 	Node  string `cbor:"node"`
 	Count int    `cbor:"count"`

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// RepairOrder tells one node to do something outside a deployment's phases.
+// RepairOrder orders one node to perform a repair, outside of a deployment's phases.
 type RepairOrder struct {
 	Repair     RepairKind `cbor:"kind"`
 	Node       string     `cbor:"node"`
@@ -25,15 +25,15 @@ type RepairOrder struct {
 // Kind implements Body.
 func (RepairOrder) Kind() Kind { return "repair.order" }
 
-// RepairReport is a node's account of a repair.
+// RepairReport is a node's report of a repair's result.
 type RepairReport struct {
 	ID       string   `cbor:"id"`
 	Node     string   `cbor:"node"`
 	Attempt  int      `cbor:"attempt"`
 	Failed   bool     `cbor:"failed,omitempty"`
 	Message  string   `cbor:"message,omitempty"`
-	Instance Instance `cbor:"instance,omitzero"` // of a placed release
-	Digests  []string `cbor:"digests,omitempty"` // of blobs the node now holds
+	Instance Instance `cbor:"instance,omitzero"` // the instance that was placed
+	Digests  []string `cbor:"digests,omitempty"` // blobs that the node now holds
 }
 
 // Kind implements Body.
@@ -44,10 +44,10 @@ func init() {
 	register(false, applyRepairReport, func(b RepairReport) string { return b.ID })
 }
 
-// keepRepairs is how many finished repairs are kept for people to look at.
+// keepRepairs is the number of finished repairs kept as history.
 const keepRepairs = 1000
 
-// check refuses an order that no node could carry out; what it names becomes paths on the node's disk.
+// check validates an order. Its names become paths on the node's disk.
 func (b RepairOrder) check() error {
 	if b.named() && b.objectFits() {
 		return nil
@@ -70,14 +70,14 @@ func (b RepairOrder) named() bool {
 	return false
 }
 
-// What a repair's Object says besides the zombie that RepairRemove removes: which part of what the node serves a RepairPlace
-// is for, "" when nothing of it is there yet, and what is particular about it.
+// Values of Repair.Object, other than the orphan that RepairRemove removes. For RepairPlace they name the part to
+// repair; "" means that nothing is placed yet. ObjectDeep and ObjectDamaged modify how a repair is performed.
 const (
 	ObjectRelease   = "release"
 	ObjectCurrent   = "current"
 	ObjectWebroot   = "webroot"
 	ObjectContainer = "container" // or the embedded server
-	ObjectDeep      = "deep"      // the release, to be compared with its manifest byte by byte
+	ObjectDeep      = "deep"      // the release, compared with its manifest byte by byte
 	ObjectDamaged   = "damaged"
 )
 
@@ -132,8 +132,8 @@ func applyRepairOrder(t *tx, _ Command, b RepairOrder) (any, error) {
 	return nil, nil
 }
 
-// release ends, with the order to remove or stop it there, that the node serves what is live: from this entry on nobody is
-// led there. It is refused unless another node that takes work serves it.
+// release removes a node's instance of a live deployment when it is ordered to clean up or retire it, so that no
+// request is routed there from this entry on. It is rejected unless another schedulable node serves the deployment.
 func (t *tx) release(b RepairOrder) error {
 	if b.Repair != RepairCleanup && b.Repair != RepairRetire {
 		return nil
@@ -155,7 +155,7 @@ func (t *tx) release(b RepairOrder) error {
 	return nil
 }
 
-// order commits a repair; its ID comes from the log, so every node gives the same one.
+// order stores a new repair. Its ID is derived from the log index, so it is the same on every node.
 func (t *tx) order(r *Repair) {
 	t.orders++
 	r.ID = fmt.Sprintf("r%d-%d", t.index, t.orders)
@@ -198,7 +198,7 @@ func applyRepairReport(t *tx, _ Command, b RepairReport) (any, error) {
 	c := *r
 	c.Message = b.Message
 	if b.Failed {
-		c.Attempt++ // the node tries again, with back-off, until the order is withdrawn
+		c.Attempt++ // the node retries with backoff until the order is withdrawn
 		put(t, tableRepairs, &c, &c.Indexes)
 		return nil, nil
 	}
@@ -215,19 +215,20 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 	}
 	switch r.Kind {
 	case RepairPlace, RepairRestart:
-		// Without an instance nothing was placed: the deployment had been replaced meanwhile.
+		// No instance means that nothing was placed, because the deployment was replaced in the meantime.
 		if d := t.state().Deployment(r.Deployment); d != nil && b.Instance.Node != "" {
 			t.placed(d, r.Node, b.Instance)
 		}
 	case RepairRetire:
-		// Its containers are gone. When it runs on demand by now, it is placed again. What is active was not retired.
+		// Its containers are gone. If it now runs on demand, it will be placed again. An active deployment was not
+		// retired.
 		if d := t.state().Deployment(r.Deployment); d != nil && d.Status == StatusSuperseded && d.Serves(r.Node) {
 			c := d.clone()
 			c.Instances = withoutInstance(c.Instances, r.Node)
 			put(t, tableDeployments, c, &c.Indexes)
 		}
 	case RepairCleanup:
-		// An active deployment changes in any case: it may be placed here again now, and the leader looks at what changes.
+		// Always touch an active deployment: it may now be placed here again, and the leader reacts only to changes.
 		if d := t.state().Deployment(r.Deployment); d != nil && (d.Serves(r.Node) || d.Status == StatusActive) {
 			c := d.clone()
 			c.Instances = withoutInstance(c.Instances, r.Node)
@@ -237,29 +238,29 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 			t.pruneDeployments(r.Project)
 		}
 	case RepairDropBlob:
-		if !slices.Contains(b.Digests, r.Digest) { // otherwise something needs it again, and the node has kept it
+		if !slices.Contains(b.Digests, r.Digest) { // otherwise the blob is needed again, and the node kept it
 			t.lost(r.Digest, r.Node)
 		}
 	}
 }
 
-// placed makes a node serve a deployment that it was ordered to. When that has been replaced meanwhile, the report may be
-// that of a process that was killed, late, while the one after it has found nothing to place and has cleaned up: so the
-// node is not taken for one that serves, and has to make sure that nothing is left.
+// placed records that a node serves a deployment that it was ordered to place. If the deployment has been replaced
+// since, this may be a late report from a killed process whose successor has already cleaned up. The node is then not
+// recorded as serving it, and is ordered to remove any leftovers.
 func (t *tx) placed(d *Deployment, node string, i Instance) {
 	if !d.Live() && !d.Serves(node) {
 		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: "it was placed too late: the deployment is " + string(d.Status)}
 		if d.Status == StatusSuperseded && d.IsImage() && !d.Collected {
-			late.Kind = RepairRetire // its image is kept
+			late.Kind = RepairRetire // keeps the image
 		}
 		t.orderOnce(late)
 		return
 	}
 	c := d.clone()
-	i.Node = node // nobody speaks for another node
+	i.Node = node // a node can report only on itself
 	c.Instances = t.instance(c, i)
 	if !d.IsImage() {
-		c.WantedAt = 0 // a replaced site costs nothing but its room, and stays
+		c.WantedAt = 0 // a superseded static site costs only disk space, so it stays
 	}
 	put(t, tableDeployments, c, &c.Indexes)
 	t.recordVolumes(c, node)

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// ProjectEnv changes the environment of the project's deployments to come.
+// ProjectEnv changes the project's variables, which apply to future deployments.
 type ProjectEnv struct {
 	Project string            `cbor:"project"`
 	Set     map[string]Sealed `cbor:"set,omitempty"`
@@ -20,26 +20,26 @@ type ProjectEnv struct {
 // Kind implements Body.
 func (ProjectEnv) Kind() Kind { return "project.env" }
 
-// SecretKey makes a key, which the proposer has given to a majority of the nodes, the one to seal with from now on.
+// SecretKey sets the key that encrypts new secrets. The proposer has already distributed it to a majority of the nodes.
 type SecretKey struct {
-	Key string `cbor:"key"` // its ID
+	Key string `cbor:"key"` // key ID
 }
 
 // Kind implements Body.
 func (SecretKey) Kind() Kind { return "secret.key" }
 
-// SecretReseal replaces sealed values of one object by the same values under the present key. A value that is no longer
-// the one it was made from, by its old box, is left as it is.
+// SecretReseal replaces one object's encrypted values with the same values encrypted under the current key. A value
+// whose ciphertext no longer matches Old is left unchanged.
 type SecretReseal struct {
-	// Object is project:<name>, deployment:<id>, credential:<name>, hook:<project>, certificate:<name>, channel:<name> or, for the account at the
-	// certificate authority that others trust, acme:, or authority:<fingerprint> for one of the cluster's own.
+	// Object is one of project:<name>, deployment:<id>, credential:<name>, hook:<project>, certificate:<name>,
+	// channel:<name>, acme: for the ACME account, or authority:<fingerprint> for a cluster CA.
 	Object string   `cbor:"object"`
 	Values []Reseal `cbor:"values"`
 }
 
 // Reseal is one value of SecretReseal.
 type Reseal struct {
-	Name string `cbor:"name,omitempty"` // of the environment variable; "" for the object's only secret
+	Name string `cbor:"name,omitempty"` // variable name; "" for the object's only secret
 	Old  Sealed `cbor:"old"`
 	New  Sealed `cbor:"new"`
 }
@@ -58,7 +58,7 @@ func init() {
 
 var keyForm = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
-// CheckKeyID refuses what cannot be the ID of a key that values are sealed with; it becomes a file's name.
+// CheckKeyID validates the ID of an encryption key, which is used as a file name.
 func CheckKeyID(id string) error {
 	if keyForm.MatchString(id) {
 		return nil
@@ -66,18 +66,18 @@ func CheckKeyID(id string) error {
 	return errs.New(errs.BadCommand, "%q cannot be the ID of a key", clip(id))
 }
 
-// EnvChange says who changed a variable last.
+// EnvChange records the last change to a variable.
 type EnvChange struct {
 	By      string `json:"by"`
 	At      Time   `json:"at"`
-	Index   uint64 `json:"index"` // of the log
+	Index   uint64 `json:"index"` // log index
 	Removed bool   `json:"removed,omitempty"`
 }
 
-// keepRemovedEnv is for how long it is known who removed a variable.
+// keepRemovedEnv is how long the record of a variable's removal is kept.
 const keepRemovedEnv = Time(30 * 24 * 60 * 60 * 1000)
 
-// envChanged gives who changed the project's variables last, with a change.
+// envChanged returns the project's EnvChanged map, updated for a change.
 func (t *tx) envChanged(p *Project, b ProjectEnv, by string) map[string]EnvChange {
 	out := map[string]EnvChange{}
 	for name, c := range p.EnvChanged {
@@ -125,7 +125,7 @@ func applyProjectEnv(t *tx, cmd Command, b ProjectEnv) (any, error) {
 	return nil, nil
 }
 
-// envOver gives a map of its own with base's values under those of top; nil when there are none.
+// envOver returns a new map with the values of base, overridden by those of top, or nil if both are empty.
 func envOver(base, top map[string]Sealed) map[string]Sealed {
 	if len(base)+len(top) == 0 {
 		return nil
@@ -153,7 +153,8 @@ func applySecretKey(t *tx, _ Command, b SecretKey) (any, error) {
 	return nil, nil
 }
 
-// sealedSince has the levels at which objects with sealed values have come, by what SecretReseal calls them; the others were always there.
+// sealedSince maps the object types of SecretReseal to the level that introduced them. The other types exist at every
+// level.
 var sealedSince = map[string]Level{"certificate": Level5, "acme": Level5, "channel": Level6, "authority": Level7}
 
 func (b SecretReseal) check(s *State) error {
@@ -179,7 +180,7 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 	}
 	table, name, _ := strings.Cut(b.Object, ":")
 	if t.level() < sealedSince[table] {
-		table = "" // as earlier versions have it
+		table = "" // behave like earlier versions
 	}
 	switch table {
 	case "project":
@@ -239,7 +240,7 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 	return nil, notFound("object", b.Object)
 }
 
-// resealAuthority replaces the key of an authority, and reports whether there is one.
+// resealAuthority replaces a CA's encrypted key, and reports whether the CA exists.
 func (b SecretReseal) resealAuthority(t *tx, fingerprint string) bool {
 	next := *t.state().Cluster()
 	i := slices.IndexFunc(next.Authorities, func(a Authority) bool { return a.Fingerprint == fingerprint })
@@ -253,7 +254,8 @@ func (b SecretReseal) resealAuthority(t *tx, fingerprint string) bool {
 	return true
 }
 
-// resealHTTPS replaces the key of a certificate or of the account that orders them, and reports whether there is one.
+// resealHTTPS replaces the encrypted key of a certificate or of the ACME account, and reports whether that object
+// exists.
 func (b SecretReseal) resealHTTPS(t *tx, table, name string) bool {
 	s := t.state()
 	if table == "certificate" {
@@ -277,7 +279,7 @@ func (b SecretReseal) resealHTTPS(t *tx, table, name string) bool {
 	return true
 }
 
-// env gives the environment with the values that are still the old ones replaced, and whether there are any.
+// env returns the variables with every value that still matches Old replaced, and reports whether any was.
 func (b SecretReseal) env(env map[string]Sealed) (map[string]Sealed, bool) {
 	out, changed := maps.Clone(env), false
 	for _, v := range b.Values {
@@ -288,7 +290,7 @@ func (b SecretReseal) env(env map[string]Sealed) (map[string]Sealed, bool) {
 	return out, changed
 }
 
-// only replaces an object's only secret when it is still the old one.
+// only replaces an object's single secret if it still matches Old.
 func (b SecretReseal) only(now *Sealed) bool {
 	for _, v := range b.Values {
 		if v.Name == "" && now.equal(v.Old) {

@@ -6,23 +6,23 @@ import "kontiki/errs"
 // that was used to sign in instead of a password. The session then has that token's rights.
 type SessionBegin struct {
 	Token Token `cbor:"token"` // with User, ExpiresAt and Address
-	// Password is the hash that was checked: one that was replaced meanwhile lets nobody in.
+	// Password is the hash that was verified. The sign-in is rejected if the password has changed since.
 	Password string `cbor:"password"`
 }
 
 // Kind implements Body.
 func (SessionBegin) Kind() Kind { return "session.begin" }
 
-// SessionEnd signs a person out: of one session, or of all.
+// SessionEnd ends one session, or all sessions of a user.
 type SessionEnd struct {
 	ID   string `cbor:"id,omitempty"`
-	User string `cbor:"user,omitempty"` // without an ID: all of this person's
+	User string `cbor:"user,omitempty"` // if ID is empty, all of this user's sessions end
 }
 
 // Kind implements Body.
 func (SessionEnd) Kind() Kind { return "session.end" }
 
-// TokensUsed says when tokens were last used, as a node has seen it.
+// TokensUsed records when a node last saw tokens being used.
 type TokensUsed struct {
 	Uses []TokenUse `cbor:"uses"`
 }
@@ -37,9 +37,9 @@ type TokenUse struct {
 func (TokensUsed) Kind() Kind { return "tokens.used" }
 
 const (
-	// TokenUseStep is how much later a token has to be used again for that to be committed.
+	// TokenUseStep is the minimum interval between recorded uses of a token.
 	TokenUseStep = Time(10 * 60 * 1000)
-	// SessionSpan is for how long somebody stays signed in.
+	// SessionSpan is the lifetime of a session.
 	SessionSpan = Time(7 * 24 * 60 * 60 * 1000)
 	maxSessions = 50 // per user or API token; the oldest is ended
 )
@@ -118,7 +118,7 @@ func applySessionEnd(t *tx, _ Command, b SessionEnd) (any, error) {
 	return nil, nil
 }
 
-// endSessions ends those sessions that over says it of.
+// endSessions ends the sessions for which over returns true.
 func (t *tx) endSessions(over func(*Token) bool) {
 	for _, s := range collect(t.state().Tokens()) {
 		if s.Session && over(s) {

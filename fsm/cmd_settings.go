@@ -6,11 +6,10 @@ import (
 	"kontiki/errs"
 )
 
-// SettingsPut replaces the cluster's settings by ones that were made from those of a certain index; it is refused as a
-// conflict when others are in force by now, so that no change that was acknowledged in between is lost. Its answer is
-// the settings that are in force with it.
+// SettingsPut replaces the cluster's settings with a modified copy of those at index From. It fails with a conflict if
+// they have changed since, so that no acknowledged change is lost. Its result is the new effective settings.
 type SettingsPut struct {
-	From     uint64   `cbor:"from"` // ModifyIndex of the cluster object they were made from
+	From     uint64   `cbor:"from"` // ModifyIndex of the cluster object that the settings were read from
 	Settings Settings `cbor:"settings"`
 }
 
@@ -19,7 +18,7 @@ func (SettingsPut) Kind() Kind { return "settings.put" }
 
 func init() { register(true, applySettingsPut, func(SettingsPut) string { return "settings" }) }
 
-// Validate refuses settings that a leader could not work with at the level. The error is of code Invalid and names the field.
+// Validate checks the settings for a cluster at the given level. It returns an Invalid error that names the field.
 func (s Settings) Validate(level Level) error {
 	bad := func(field, hint string) error {
 		return errs.New(errs.Invalid, "setting %s is not acceptable", field).WithField(field).WithHint("%s", hint)
@@ -46,7 +45,7 @@ func (s Settings) Validate(level Level) error {
 	}
 	const tooLong = "give at most 720h"
 	switch {
-	case s.NodeLost > Longest: // and so is node_away
+	case s.NodeLost > Longest: // this also bounds node_away
 		return bad("node_lost", tooLong)
 	case s.Stuck > Longest:
 		return bad("stuck", tooLong)
@@ -86,7 +85,7 @@ func (s Settings) validatePasses(bad func(field, hint string) error) error {
 	return nil
 }
 
-// validatePhases checks durations by phase.
+// validatePhases validates a map of durations by phase.
 func validatePhases(field string, of map[Phase]Millis, level Level, bad func(field, hint string) error) error {
 	known := 0
 	for _, p := range level.Phases() {
@@ -104,7 +103,7 @@ func validatePhases(field string, of map[Phase]Millis, level Level, bad func(fie
 	return nil
 }
 
-// StuckAfter is for how long a deployment may show neither progress nor heartbeat in the phase.
+// StuckAfter returns how long a deployment may go without progress or a heartbeat in the phase.
 func (s Settings) StuckAfter(p Phase) Millis {
 	if m, ok := s.StuckPhases[p]; ok {
 		return m
@@ -112,8 +111,8 @@ func (s Settings) StuckAfter(p Phase) Millis {
 	return s.Stuck
 }
 
-// complete gives settings of a version that did not have all of them the defaults of those it did not have. A limit of
-// 0 is no setting: it says that they come from there.
+// complete fills in defaults for settings that the version which stored them did not have. It detects those by a zero
+// limit, which is never a valid value.
 func (s Settings) complete() Settings {
 	if s.Sources.Limit == 0 {
 		d := DefaultSettings()
@@ -157,7 +156,7 @@ func applySettingsPut(t *tx, _ Command, b SettingsPut) (any, error) {
 		c.FormerBases = formerBases(old, b.Settings.BaseDomain, t.now)
 	}
 	if now := b.Settings; now.ACMEDirectory != old.Settings.ACMEDirectory || now.ACMEEmail != old.Settings.ACMEEmail || now.ACMECredential != old.Settings.ACMECredential {
-		c.ACMEPause = nil // it was for somebody else, or by another authority
+		c.ACMEPause = nil // the pause applied to a different account or CA
 	}
 	was, now := old.Settings.BackupSettings, b.Settings.BackupSettings
 	c.reschedule(was, now, t.state().backupService(was) != t.state().backupService(now), t.now)

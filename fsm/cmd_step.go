@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// StepKey names one attempt of one node's work in one phase; reports are accepted for the attempt at hand only.
+// StepKey identifies one attempt at one node's work in one phase. Reports are accepted only for the current attempt.
 type StepKey struct {
 	Deployment string `cbor:"deployment"`
 	Phase      Phase  `cbor:"phase"`
@@ -14,19 +14,19 @@ type StepKey struct {
 	Node       string `cbor:"node"`
 }
 
-// StepReport is a node's account of a step that it has done, or could not do.
+// StepReport is a node's report that a step succeeded or failed.
 type StepReport struct {
 	StepKey
 	Message  string            `cbor:"message,omitempty"`
 	Metadata map[string]string `cbor:"metadata,omitempty"`         // merged into the deployment's phase metadata
-	Failure  *Failure          `cbor:"failure,omitempty"`          // nil when the step is done
-	Artifact *Artifact         `cbor:"artifact,omitempty"`         // what the builder made
-	Instance *Instance         `cbor:"instance,omitempty"`         // what a target has ready
-	Held     []Held            `cbor:"held,omitempty"`             // blobs stored in the course of the step
-	Resolved *Resolved         `cbor:"resolved,omitempty"`         // what pulling_source found the source to be
-	Spec     *Spec             `cbor:"spec,omitempty"`             // with the tree's project file, from building; env is added to the deployment's
+	Failure  *Failure          `cbor:"failure,omitempty"`          // nil on success
+	Artifact *Artifact         `cbor:"artifact,omitempty"`         // what the builder produced
+	Instance *Instance         `cbor:"instance,omitempty"`         // the instance that a target has prepared
+	Held     []Held            `cbor:"held,omitempty"`             // blobs stored during the step
+	Resolved *Resolved         `cbor:"resolved,omitempty"`         // what pulling_source resolved the source to
+	Spec     *Spec             `cbor:"spec,omitempty"`             // from building, with the source's project file applied; Env is added to the deployment's
 	SetBy    SetBy             `cbor:"set_by,omitempty" level:"8"` // where the settings in Spec came from
-	Then     *StepReport       `cbor:"then,omitempty"`             // the same node's account of the phase that follows, done ahead
+	Then     *StepReport       `cbor:"then,omitempty"`             // the same node's report for the next phase, if it worked ahead
 }
 
 // Held is a blob and the nodes that are known to have it.
@@ -39,7 +39,7 @@ type Held struct {
 // Kind implements Body.
 func (StepReport) Kind() Kind { return "step.report" }
 
-// StepProgress is a heartbeat of a long step, with how far it has come inside the phase.
+// StepProgress is a heartbeat from a long step, with its progress within the phase.
 type StepProgress struct {
 	StepKey
 	Percent  int               `cbor:"percent"` // 0 to 100 of the phase
@@ -54,7 +54,7 @@ func init() {
 	register(false, applyStepProgress, func(b StepProgress) string { return b.Deployment })
 }
 
-// pending finds the step at hand that the key names, in a copy of its deployment.
+// pending returns a copy of the key's deployment and the current step in it.
 func (t *tx) pending(k StepKey) (*Deployment, *Step, error) {
 	d, err := t.running(k.Deployment, k.Phase)
 	if err != nil {
@@ -67,7 +67,7 @@ func (t *tx) pending(k StepKey) (*Deployment, *Step, error) {
 	return d, s, nil
 }
 
-// describe merges into the phase metadata, whose limits hold for the whole.
+// describe merges changes into the phase metadata. The size limits apply to the merged result.
 func (d *Deployment) describe(changes map[string]string) error {
 	merged := merge(d.PhaseMetadata, changes)
 	if err := CheckMetadata(merged); err != nil {
@@ -77,8 +77,8 @@ func (d *Deployment) describe(changes map[string]string) error {
 	return nil
 }
 
-// check refuses a report that says what its reporter cannot know: what the source is and what is made of it comes from
-// the builder, instances from a target, and all of it only with work that is done.
+// check rejects data that the reporter cannot know. Only the builder reports the resolved source and the artifact, only
+// a target reports an instance, and both only on success.
 func (b StepReport) check(d *Deployment) error {
 	for _, h := range b.Held {
 		if !ValidDigest(h.Digest) || h.Size < 0 {
@@ -126,7 +126,7 @@ func applyStepReport(t *tx, _ Command, b StepReport) (any, error) {
 	return nil, nil
 }
 
-// reported brings the deployment on by a report that is in order.
+// reported applies a valid report and advances the deployment.
 func (t *tx) reported(d *Deployment, s *Step, b StepReport) {
 	s.FinishedAt, s.Term, s.Message, s.Failure, s.State = t.now, t.term, b.Message, b.Failure, StepDone
 	d.PhaseUpdatedAt = t.now

@@ -2,11 +2,11 @@ package fsm
 
 import "kontiki/errs"
 
-// TimingSteps is how many steps of timings the Raft group has. Package cluster knows how long each is.
+// TimingSteps is the number of Raft timeout tiers. Package cluster defines their durations.
 const TimingSteps = 3
 
-// ClusterTiming chooses the step of timings that the Raft group lives by: 0 is the quickest, later ones are for nodes that
-// answer late. The leader proposes it by what it measures.
+// ClusterTiming selects the cluster's Raft timeout tier. Tier 0 is the fastest; higher tiers suit nodes that respond
+// slowly. The leader proposes it based on measured response times.
 type ClusterTiming struct {
 	Step int `cbor:"step"`
 }
@@ -34,7 +34,7 @@ func applyClusterTiming(t *tx, _ Command, b ClusterTiming) (any, error) {
 	return nil, nil
 }
 
-// Timing gives the step of timings in force.
+// Timing returns the current timeout tier.
 func (f *FSM) Timing() int {
 	if c := f.State().Cluster(); c != nil {
 		return c.Timing

@@ -15,7 +15,7 @@ type TokenCreate struct {
 // Kind implements Body.
 func (TokenCreate) Kind() Kind { return "token.create" }
 
-// TokenRevoke ends an API token for good.
+// TokenRevoke permanently revokes an API token.
 type TokenRevoke struct {
 	ID string `cbor:"id"`
 }
@@ -66,7 +66,8 @@ func applyTokenCreate(t *tx, _ Command, b TokenCreate) (any, error) {
 	return nil, nil
 }
 
-// holdsName reports whether no other token of the same owner can have this one's name. One that has ended leaves it to its successor.
+// holdsName reports whether the token reserves its name among the owner's tokens. The name of a revoked or expired
+// token can be reused.
 func (t *Token) holdsName(owner string, now Time) bool {
 	return t.User == owner && t.RevokedAt == 0 && !t.Session && (t.ExpiresAt == 0 || t.ExpiresAt > now)
 }
@@ -90,7 +91,7 @@ func applyTokenRevoke(t *tx, _ Command, b TokenRevoke) (any, error) {
 	return nil, nil
 }
 
-// revoke ends a token, and those that were made with it: nobody keeps for longer what he was given by it.
+// revoke revokes a token and the tokens created with it, so that no access outlives the token that granted it.
 func (t *tx) revoke(tok *Token) {
 	c := *tok
 	c.RevokedAt = t.now
@@ -105,10 +106,11 @@ func (t *tx) revoke(tok *Token) {
 	}
 }
 
-// keepEndedToken is for how long a token that has ended can be looked at.
+// keepEndedToken is how long a revoked or expired token stays listed.
 const keepEndedToken = Time(90 * 24 * 60 * 60 * 1000)
 
-// forgetTokens removes those that ended long ago by the log's time: who makes one for each build would fill the state with them.
+// forgetTokens removes tokens that were revoked or expired long ago, by log time. Otherwise creating a token per build
+// would fill the state.
 func (t *tx) forgetTokens() {
 	for _, old := range collect(t.state().Tokens()) {
 		if ended := cmp.Or(old.RevokedAt, old.ExpiresAt); ended != 0 && ended+keepEndedToken < t.state().LogTime {
@@ -117,7 +119,7 @@ func (t *tx) forgetTokens() {
 	}
 }
 
-// tokenBesides reports whether another token is good.
+// tokenBesides reports whether there is another token that is not revoked.
 func (t *tx) tokenBesides(id string) bool {
 	for other := range t.state().Tokens() {
 		if other.RevokedAt == 0 && other.ID != id {
@@ -127,10 +129,11 @@ func (t *tx) tokenBesides(id string) bool {
 	return false
 }
 
-// maxActions is how many actions a token may be good for.
+// maxActions is the maximum number of actions that a token can be limited to.
 const maxActions = 20
 
-// checkLimits refuses a token that is neither without limits nor has some, and puts its grants in order.
+// checkLimits checks that a token is either an admin token without limits or a limited token, and normalizes its
+// grants.
 func (t *tx) checkLimits(tok *Token) (err error) {
 	tok.Session, tok.LastUsedAt = false, 0
 	limited := len(tok.Grants) > 0 || len(tok.Actions) > 0 || tok.User != "" || tok.ExpiresAt != 0 || tok.Maker != ""
@@ -162,8 +165,9 @@ func (t *tx) checkLimits(tok *Token) (err error) {
 	return err
 }
 
-// keepJoinToken is for how long an expired join token stays, from Level2 on: the clock of who makes the next one may be ahead of
-// that of who made this one, which is good then; and who shows it later can be told that it has expired.
+// keepJoinToken is how long an expired join token is kept, from Level2 on. The node that creates the next token may
+// have a fast clock, so this one may in fact still be valid. It also lets a late user be told that the token has
+// expired.
 const keepJoinToken = Time(24 * 60 * 60 * 1000)
 
 func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {

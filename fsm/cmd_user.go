@@ -6,13 +6,14 @@ import (
 	"kontiki/errs"
 )
 
-// UserPut adds a person, or changes what one may do.
+// UserPut creates a user or changes a user's roles.
 type UserPut struct {
 	Name   string  `cbor:"name"`
-	Grants []Grant `cbor:"grants,omitempty"` // none leaves them as they are
-	New    bool    `cbor:"new,omitempty"`    // refuse it when there is one of that name
-	Had    []Grant `cbor:"had,omitempty"`    // refuse it when the person has other roles than these, which were looked at
-	// Invite is the SHA-256 of the secret in a one-time link; nil for none. The password stays good until another one is set with it.
+	Grants []Grant `cbor:"grants,omitempty"` // empty leaves them unchanged
+	New    bool    `cbor:"new,omitempty"`    // fail if the user already exists
+	Had    []Grant `cbor:"had,omitempty"`    // fail if the user's roles differ from these, which the authorization check saw
+	// Invite is the SHA-256 of the secret in a one-time link, or nil. The current password stays valid until the link
+	// is used to set a new one.
 	Invite      []byte `cbor:"invite,omitempty"`
 	InviteUntil Time   `cbor:"invite_until,omitempty"`
 }
@@ -20,19 +21,19 @@ type UserPut struct {
 // Kind implements Body.
 func (UserPut) Kind() Kind { return "user.put" }
 
-// UserPassword sets a person's password and ends all sessions of that person: with the secret of a one-time link, which is no good
-// after it, or in place of the password that was checked before.
+// UserPassword sets a user's password and ends all of the user's sessions. It is authorized either by a one-time link,
+// which it consumes, or by the verified current password.
 type UserPassword struct {
 	Name     string `cbor:"name"`
 	Invite   []byte `cbor:"invite,omitempty"`   // SHA-256 of the link's secret
-	Replaces string `cbor:"replaces,omitempty"` // the hash that was checked
+	Replaces string `cbor:"replaces,omitempty"` // the hash that was verified
 	Password string `cbor:"password"`           // the new hash
 }
 
 // Kind implements Body.
 func (UserPassword) Kind() Kind { return "user.password" }
 
-// UserRemove removes a person with all tokens and sessions.
+// UserRemove removes a user with all of their tokens and sessions.
 type UserRemove struct {
 	Name string  `cbor:"name"`
 	Had  []Grant `cbor:"had,omitempty"` // as in UserPut
@@ -132,7 +133,8 @@ func applyUserRemove(t *tx, _ Command, b UserRemove) (any, error) {
 	return nil, nil
 }
 
-// had reports whether these are the person's roles, on which somebody's right to the change was found; none ask for nothing.
+// had reports whether the user still has the grants that the authorization check was based on. An empty list always
+// matches.
 func (u *User) had(grants []Grant) bool {
 	return len(grants) == 0 || slices.EqualFunc(grants, u.Grants, sameGrant)
 }
@@ -141,10 +143,10 @@ func rolesChanged(name string) error {
 	return errs.New(errs.Conflict, "the roles of %s were changed meanwhile", name).WithHint("look at them, and try again: kontiki user list")
 }
 
-// admin reports whether the person can sign in and give others their roles for the whole cluster.
+// admin reports whether the user can sign in and has the admin role for the whole cluster.
 func (u *User) admin() bool { return u.Password != "" && roleIn(u.Grants, "") == Admin }
 
-// adminBesides reports whether somebody is left who may do everything, without a token and a person.
+// adminBesides reports whether there is a cluster admin other than the given token and user.
 func (t *tx) adminBesides(token, user string) bool {
 	for other := range t.state().Tokens() {
 		if other.Role == TokenAdmin && other.RevokedAt == 0 && other.ID != token {

@@ -7,20 +7,20 @@ import (
 	"kontiki/errs"
 )
 
-// KeptVolumes are the data of a project's volumes on one node of a cluster that was restored. They wait on a node until the project's containers
-// run somewhere again.
+// KeptVolumes is the backed-up volume data that a project had on one node. After a restore, a node holds it until the
+// project's containers run again.
 type KeptVolumes struct {
 	Digest string   `json:"digest" cbor:"digest"`
 	Size   int64    `json:"size" cbor:"size"` // bytes
 	Names  []string `json:"names" cbor:"names"`
-	From   string   `json:"from" cbor:"from"`                     // the node that had them
-	Holder string   `json:"holder" cbor:"holder"`                 // the node that keeps them
-	Node   string   `json:"node,omitempty" cbor:"node,omitempty"` // that puts them back
-	Done   bool     `json:"done,omitempty" cbor:"done,omitempty"` // it has
+	From   string   `json:"from" cbor:"from"`                     // the node that originally had the data
+	Holder string   `json:"holder" cbor:"holder"`                 // the node that holds the data now
+	Node   string   `json:"node,omitempty" cbor:"node,omitempty"` // the node that restores the data into volumes
+	Done   bool     `json:"done,omitempty" cbor:"done,omitempty"` // the data has been restored
 }
 
-// VolumesKeep notes that data wait to be put back: the first thing that a restored cluster commits about a project. Without any data it gives up
-// those that wait.
+// VolumesKeep records volume data that is waiting to be restored. It is the first command that a restored cluster
+// commits for a project. An empty Kept discards the waiting data.
 type VolumesKeep struct {
 	Project string        `cbor:"project"`
 	Kept    []KeptVolumes `cbor:"kept"`
@@ -50,19 +50,19 @@ func CheckVolumeName(name string) error {
 	return CheckName("volume", name)
 }
 
-// VolumesClaim asks for the data that a node is to put back before it starts the project's first container. Its answer is a KeptVolumes, without a
-// digest when there are none for it. Each node gets data of its own.
+// VolumesClaim claims the data that a node must restore before it starts the project's first container. Each node gets
+// a different set. The result is a KeptVolumes, with an empty digest if there is no data for the node.
 type VolumesClaim struct {
 	Project string `cbor:"project"`
 	Node    string `cbor:"node"`
-	// Fresh says that the node has no volumes of the project yet. One that has some gets only what it has claimed before.
+	// Fresh means that the node has no volumes of the project yet. Otherwise it gets only data that it claimed earlier.
 	Fresh bool `cbor:"fresh,omitempty"`
 }
 
 // Kind implements Body.
 func (VolumesClaim) Kind() Kind { return "volumes.claim" }
 
-// VolumesBack reports that a node has put data back.
+// VolumesBack reports that a node has restored its claimed data.
 type VolumesBack struct {
 	Project string `cbor:"project"`
 	Node    string `cbor:"node"`
@@ -77,10 +77,10 @@ func init() {
 	registerAt(Level7, true, applyVolumesBack, func(b VolumesBack) string { return b.Project })
 }
 
-// mostKept is how many nodes' data a project can get back.
+// mostKept is the maximum number of data sets, one per node, that a project can restore.
 const mostKept = 1000
 
-// withKept gives a copy of a project whose kept data can be changed.
+// withKept returns a copy of a project whose Kept field may be modified.
 func (t *tx) withKept(name string) (*Project, error) {
 	old := t.state().Project(name)
 	if old == nil {
@@ -146,16 +146,16 @@ func applyVolumesBack(t *tx, _ Command, b VolumesBack) (any, error) {
 	return nil, nil
 }
 
-// waits reports whether the data have not been put back yet.
+// waits reports whether the data has not been restored yet.
 func (k KeptVolumes) waits() bool { return !k.Done }
 
-// KeptData are data of a project's volumes that wait on a node to be put back.
+// KeptData is a project's volume data that is waiting on a node to be restored.
 type KeptData struct {
 	Project string `json:"project"`
 	KeptVolumes
 }
 
-// KeptOn gives the data that wait on a node, by project.
+// KeptOn returns the data that is waiting on a node, ordered by project.
 func (s *State) KeptOn(node string) (out []KeptData) {
 	for p := range s.Projects("") {
 		for _, k := range p.Kept {
@@ -167,7 +167,8 @@ func (s *State) KeptOn(node string) (out []KeptData) {
 	return out
 }
 
-// CheckKept refuses the removal of a node on which data wait. Those of a lost one are lost.
+// CheckKept rejects the removal of a node that holds waiting data. A lost node may be removed, because its data is
+// already gone.
 func (s *State) CheckKept(node string) error {
 	kept := s.KeptOn(node)
 	if n := s.Node(node); len(kept) == 0 || n == nil || n.State == NodeLost {
@@ -176,13 +177,13 @@ func (s *State) CheckKept(node string) error {
 	return RefuseKept(node, kept)
 }
 
-// RefuseKept says why a node on which data wait is not removed.
+// RefuseKept returns the error for removing a node that holds waiting data.
 func RefuseKept(node string, kept []KeptData) error {
 	return errs.New(errs.Conflict, "node %q keeps the data that the volumes of project %q had before the cluster was restored", node, kept[0].Project).
 		WithHint("they are put back when a node with an engine runs the project; to give them up: kontiki peers remove %s --discard-kept-volumes", node)
 }
 
-// PutsBack reports whether the node that is to put the data back is at work on the project.
+// PutsBack reports whether the node that should restore the data is currently working on the project.
 func (s *State) PutsBack(k KeptData) bool {
 	for d := range s.DeploymentsIn(StatusRunning) {
 		if d.Project == k.Project && slices.Contains(d.Targets, k.Node) {
@@ -197,7 +198,8 @@ func (s *State) PutsBack(k KeptData) bool {
 	return false
 }
 
-// loseVolumes forgets the data that waited on a node which is gone: from Level8 on their volumes stay missing.
+// loseVolumes discards the data that was waiting on a removed node. From Level8 on, the volumes remain marked as
+// missing.
 func (t *tx) loseVolumes(node string) {
 	for _, old := range collect(t.state().Projects("")) {
 		left := slices.DeleteFunc(slices.Clone(old.Kept), func(k KeptVolumes) bool { return k.waits() && k.Holder == node })

@@ -13,50 +13,51 @@ type Kind string
 
 // Command is one proposed change of the replicated state.
 type Command struct {
-	// ID makes the command idempotent: the state machine remembers its result and answers a second command of the
-	// same ID with it. At most 128 bytes; the client's Idempotency-Key (scoped to its token) or a fresh ULID.
+	// ID makes the command idempotent: the state machine stores its result and returns it for any later command with
+	// the same ID. It is the client's Idempotency-Key (scoped to its token) or a new ULID, at most 128 bytes long.
 	ID string `cbor:"1,keyasint"`
 	// Kind selects the body's type.
 	Kind Kind `cbor:"2,keyasint"`
-	// Time is when the proposer made the command, Unix milliseconds of its own clock.
+	// Time is when the proposer created the command, by its own clock.
 	Time Time `cbor:"3,keyasint"`
-	// Actor is who asked: a token's name, or "node:<id>" for a node's own reports and decisions.
+	// Actor is the requester: a user or token name, or "node:<id>" for a node's own reports and decisions.
 	Actor string `cbor:"4,keyasint,omitempty"`
-	// Body is the CBOR form of the kind's struct.
+	// Body is the CBOR encoding of the kind's struct.
 	Body []byte `cbor:"5,keyasint"`
-	// Request is a digest of the user's request; the same ID with another digest is refused as IdempotencyReuse.
+	// Request is a digest of the user's request. Reusing an ID with a different digest fails with IdempotencyReuse.
 	Request []byte `cbor:"6,keyasint,omitempty"`
-	// Optional lets a version that does not know Kind skip the command; otherwise such a node stops.
+	// Optional lets a version that does not know Kind skip the command. Otherwise such a node halts.
 	Optional bool `cbor:"7,keyasint,omitempty"`
-	// Term fences a leader's decision: when it is not 0 the command takes effect only in an entry of that Raft term, so
-	// what a deposed leader decided is refused whichever way it gets into the log.
+	// Term fences a leader's decision. If it is not 0, the command takes effect only in an entry of that Raft term, so
+	// a deposed leader's decision is rejected however it reaches the log.
 	Term uint64 `cbor:"8,keyasint,omitempty"`
-	// Caller is how a user's command came, for the audit. It is sent from Level6 on.
+	// Caller describes the origin of a user's command, for the audit log. It is sent from Level6 on.
 	Caller *Caller `cbor:"9,keyasint,omitempty"`
 
-	// Needs is the lowest level at which the command can be proposed, 0 for any; NewCommand says it. It is not sent.
+	// Needs is the lowest level at which the command can be proposed, or 0 for any. NewCommand sets it. It is not
+	// encoded.
 	Needs Level `cbor:"-"`
 }
 
-// Result is what applying a command gave, the same on every node.
+// Result is the outcome of applying a command. It is the same on every node.
 type Result struct {
-	// Index is the log index at which the command took effect, for a replay that of the first time.
+	// Index is the log index at which the command was applied. For a duplicate it is the index of the original.
 	Index uint64 `cbor:"1,keyasint"`
-	// Err is why the command was refused, nil when it took effect.
+	// Err is why the command was rejected, or nil if it took effect.
 	Err *errs.Error `cbor:"2,keyasint,omitempty"`
-	// Body is the CBOR form of the kind's answer, may be empty.
+	// Body is the CBOR encoding of the kind's result value. It may be empty.
 	Body []byte `cbor:"3,keyasint,omitempty"`
-	// Replayed is set when a command of the same ID had been applied before.
+	// Replayed is set if a command with the same ID had already been applied.
 	Replayed bool `cbor:"4,keyasint,omitempty"`
 }
 
-// Decode reads the result's answer into out.
+// Decode decodes the result's Body into out.
 func (r Result) Decode(out any) error { return decode(r.Body, out) }
 
 var encMode, decMode = codecModes()
 
-// codecModes gives CBOR in core deterministic form (one value has one encoding, which the state hash needs) and a
-// decoder that refuses what could make it work without bound.
+// codecModes returns a deterministic CBOR encoder, because the state hash requires one encoding per value, and a
+// decoder with limits on its input.
 func codecModes() (cbor.EncMode, cbor.DecMode) {
 	enc, err := cbor.CoreDetEncOptions().EncMode()
 	if err != nil {
@@ -72,20 +73,20 @@ func codecModes() (cbor.EncMode, cbor.DecMode) {
 	return enc, dec
 }
 
-// Encode gives the command's bytes. It cannot fail: every field is of a type CBOR has.
+// Encode returns the command's CBOR encoding. It cannot fail, because CBOR supports all of the field types.
 func (c Command) Encode() []byte { return encode(c) }
 
-// DecodeCommand reads what Encode gave; the error is of code BadCommand.
+// DecodeCommand decodes the output of Encode. It returns a BadCommand error for invalid input.
 func DecodeCommand(b []byte) (Command, error) {
 	var c Command
 	err := decode(b, &c)
 	return c, err
 }
 
-// EncodeResults and DecodeResults carry results between nodes.
+// EncodeResults encodes results for transfer between nodes.
 func EncodeResults(r []Result) []byte { return encode(r) }
 
-// DecodeResults reads what EncodeResults gave.
+// DecodeResults decodes the output of EncodeResults.
 func DecodeResults(b []byte) ([]Result, error) {
 	var r []Result
 	err := decode(b, &r)
@@ -95,7 +96,7 @@ func DecodeResults(b []byte) ([]Result, error) {
 func encode(v any) []byte {
 	b, err := encMode.Marshal(v)
 	if err != nil {
-		panic(err) // only structs of this package get here, and CBOR has all their types
+		panic(err) // only this package's structs are encoded, and CBOR supports all of their types
 	}
 	return b
 }
@@ -104,7 +105,7 @@ func decode(b []byte, out any) error {
 	if err := decMode.Unmarshal(b, out); err != nil {
 		var wrong *cbor.UnmarshalTypeError
 		if errors.As(err, &wrong) && wrong.GoType == "fsm.HealthStatus" {
-			wrong.GoType = "fsm.Well" // as commit 112726b calls the type: at Level1 the text is part of the state
+			wrong.GoType = "fsm.Well" // the type's name in commit 112726b: at Level1 the error text is part of the state
 		}
 		return errs.New(errs.BadCommand, "decode: %w", err)
 	}

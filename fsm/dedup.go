@@ -7,12 +7,14 @@ import (
 	"kontiki/errs"
 )
 
-// How long results are remembered. A command with a Request came with a client's key and is kept for a day, or until
-// 262,144 younger ones came, whichever is sooner; all others only have to outlive the retries of the node that proposed
-// them. The day is one of the log's time: that of the commands, made to never go back and to go on by no more than
-// logStep an entry, so that one command of a clock that is far ahead ends no day. A clock that stays ahead brings it
-// there in the end and makes the keys of that time short-lived, not those that come after: results are stamped with the
-// log's time, whatever their proposers' clocks say.
+// Retention of command results. The result of a command with a Request, which came with a client's Idempotency-Key, is
+// kept for a day or until 262,144 newer ones exist, whichever comes first. Other results only have to outlive the
+// retries of the proposing node.
+//
+// The day is measured in log time: the commands' timestamps, adjusted to never go back and to advance by at most
+// logStep per entry. One command from a clock that is far ahead therefore expires nothing. A clock that stays ahead
+// eventually moves log time forward, which shortens the life of existing keys but not of later ones, because results
+// are stamped with log time rather than the proposer's clock.
 const (
 	keepClientMillis = 24 * 60 * 60 * 1000
 	logStep          = 10 * 60 * 1000
@@ -22,20 +24,20 @@ const (
 
 type dedupKey [16]byte
 
-// remembered is the result of a command that was applied.
+// remembered is the stored result of an applied command.
 type remembered struct {
 	Key     dedupKey    `cbor:"1,keyasint"`
 	Request []byte      `cbor:"2,keyasint,omitempty"`
-	Time    Time        `cbor:"3,keyasint"` // the log's
+	Time    Time        `cbor:"3,keyasint"` // log time
 	Index   uint64      `cbor:"4,keyasint"`
 	Err     *errs.Error `cbor:"5,keyasint,omitempty"`
 	Body    []byte      `cbor:"6,keyasint,omitempty"`
-	// Refusal takes the place of Err from Level2 on.
+	// Refusal replaces Err from Level2 on.
 	Refusal *refusal `cbor:"7,keyasint,omitempty"`
 }
 
-// refusal is why a command was refused, by code and arguments: a later version may word it otherwise, and has the same state.
-// The words are kept beside it, and are no part of a state's hash.
+// refusal records why a command was rejected, by code and arguments, so that a later version can reword the message and
+// still have the same state. The message is kept in Words, which is excluded from the state hash.
 type refusal struct {
 	Code      errs.Code   `cbor:"1,keyasint"`
 	Field     string      `cbor:"2,keyasint,omitempty"`
@@ -43,7 +45,7 @@ type refusal struct {
 	Words     *errs.Error `cbor:"4,keyasint,omitempty"`
 }
 
-// refused gives the record with the reason in the form of the level; err may be nil.
+// refused returns the record with err stored in the format of the level. err may be nil.
 func (r remembered) refused(err *errs.Error, level Level) remembered {
 	if err == nil || level < Level2 {
 		r.Err = err
@@ -53,7 +55,7 @@ func (r remembered) refused(err *errs.Error, level Level) remembered {
 	return r
 }
 
-// hashed gives the record as a state's hash takes it.
+// hashed returns the record in the form used for the state hash.
 func (r *remembered) hashed() *remembered {
 	if r.Refusal == nil {
 		return r
@@ -64,7 +66,7 @@ func (r *remembered) hashed() *remembered {
 	return &c
 }
 
-// err gives why the command was refused, nil when it was not.
+// err returns why the command was rejected, or nil.
 func (r *remembered) err() *errs.Error {
 	if r.Refusal != nil {
 		return r.Refusal.Words
@@ -72,9 +74,10 @@ func (r *remembered) err() *errs.Error {
 	return r.Err
 }
 
-// memory remembers results by command ID, in two rings so that the nodes' many commands do not push out the clients'.
+// memory stores results by command ID. It uses two rings, so that the many commands from nodes do not evict those from
+// clients.
 type memory struct {
-	seen   map[dedupKey]uint64 // sequence number in its ring; the lowest bit says which
+	seen   map[dedupKey]uint64 // sequence number in its ring; the lowest bit selects the ring
 	client ring[remembered]
 	node   ring[remembered]
 }
@@ -86,7 +89,8 @@ func keyOf(id string) dedupKey {
 	return dedupKey(sum[:16])
 }
 
-// recall gives the result remembered under the key of the command's ID, if any. The same ID with another request is an error result.
+// recall returns the stored result for the command's ID, if any. If the ID was used for a different request, the result
+// is an error.
 func (m *memory) recall(k dedupKey, cmd Command) (Result, bool) {
 	at, ok := m.seen[k]
 	if !ok {
@@ -102,7 +106,7 @@ func (m *memory) recall(k dedupKey, cmd Command) (Result, bool) {
 	return r.answer(cmd), true
 }
 
-// answer is what a command of the same ID gets.
+// answer returns the result for a later command with the same ID.
 func (r *remembered) answer(cmd Command) Result {
 	if !bytes.Equal(r.Request, cmd.Request) {
 		return Result{Index: r.Index, Err: errs.New(errs.IdempotencyReuse, "this Idempotency-Key was used for another request").
@@ -111,7 +115,7 @@ func (r *remembered) answer(cmd Command) Result {
 	return Result{Index: r.Index, Err: r.err(), Body: r.Body, Replayed: true}
 }
 
-// advance gives the log's time after an entry whose latest command has the time given.
+// advance returns the log time after an entry whose newest command has the given timestamp.
 func (t Time) advance(latest Time) Time {
 	if t == 0 {
 		return latest
@@ -127,7 +131,7 @@ func (m *memory) remember(r remembered) {
 	m.seen[r.Key] = m.node.append(r) << 1
 }
 
-// forget drops what need not be remembered any longer at time now.
+// forget drops the results that have expired at the given time.
 func (m *memory) forget(now Time) {
 	gone := func(r *remembered) { delete(m.seen, r.Key) }
 	m.client.trim(func(newest *remembered, left int) bool {

@@ -9,11 +9,11 @@ import (
 	"kontiki/errs"
 )
 
-// Deployment is one attempt to bring a version of a project into service.
+// Deployment is one attempt to deploy a version of a project.
 type Deployment struct {
 	ID      string `json:"id"`      // ULID
 	Project string `json:"project"` // name of the project
-	Number  uint64 `json:"number"`  // counts the project's deployments from 1
+	Number  uint64 `json:"number"`  // sequence number within the project, from 1
 	Source  Source `json:"source"`
 	Spec    Spec   `json:"spec"`
 	Origin
@@ -23,18 +23,18 @@ type Deployment struct {
 	Indexes
 }
 
-// Origin is how the deployment came to be, and what it is to become.
+// Origin describes how a deployment was created and what it is for.
 type Origin struct {
-	// RollbackOf is the deployment whose artifact and spec this one has: it is neither pulled nor built.
+	// RollbackOf is the deployment whose artifact and spec this one reuses. Nothing is pulled or built.
 	RollbackOf string `json:"rollback_of,omitempty"`
 	// Automatic is set on a rollback that the leader ordered.
 	Automatic bool `json:"automatic,omitempty"`
-	// Preview deployments never become the project's active one; they serve under their own host only.
+	// Preview deployments never become the project's active deployment. They are served only at their own host.
 	Preview bool `json:"preview,omitempty"`
-	// Environment chooses the overlay of the project file in the source's tree.
+	// Environment selects the overlay in the source's project file.
 	Environment string `json:"environment,omitempty"`
-	// Requested is the JSON of the api.Spec that was asked for, without env: it goes over what the tree's project file
-	// says. Empty when Spec was complete from the beginning and no project file is to be read.
+	// Requested is the JSON of the requested api.Spec, without variables. It overrides the source's project file. It is
+	// empty if Spec was complete from the start and no project file should be read.
 	Requested []byte `json:"-" cbor:"requested"`
 	// Inherits is the ID of the deployment whose settings this one started from instead of the defaults; from Level8 on.
 	Inherits string `json:"inherits,omitempty"`
@@ -44,31 +44,33 @@ type Origin struct {
 	ClusterWide bool `json:"-" cbor:"cluster_wide,omitempty" level:"8"`
 	// Replaced is the deployment that was active before this one.
 	Replaced string `json:"replaced,omitempty"`
-	// EnvIndex is the log index as of which it has the project's variables, when that is not its own CreateIndex; from Level6 on.
+	// EnvIndex is the log index at which it took the project's variables, if that differs from its CreateIndex; from
+	// Level6 on.
 	EnvIndex uint64 `json:"env_index,omitempty"`
-	// Collected says that retention has taken the artifact: the deployment can be looked at and not be run again.
+	// Collected means that the artifact was garbage collected. The deployment remains in the history but cannot be run
+	// again.
 	Collected bool `json:"collected,omitempty"`
 }
 
-// Progress is where the deployment is.
+// Progress is a deployment's current status and phase.
 type Progress struct {
 	Status         Status            `json:"status"`
 	Phase          Phase             `json:"phase"`
-	PhaseProgress  int               `json:"phase_progress"`           // per cent, 0 to 100
+	PhaseProgress  int               `json:"phase_progress"`           // percent, 0 to 100
 	PhaseMetadata  map[string]string `json:"phase_metadata,omitempty"` // merged, never replaced
 	PhaseUpdatedAt Time              `json:"phase_updated_at"`         // last phase change, report or heartbeat
-	Attempt        int               `json:"attempt"`                  // tries of the present phase, from 1
+	Attempt        int               `json:"attempt"`                  // attempt number in the current phase, from 1
 	Failure        *Failure          `json:"failure,omitempty"`
-	Stuck          int               `json:"stuck,omitempty"` // how often it was found without progress or heartbeat
+	Stuck          int               `json:"stuck,omitempty"` // how many times it was found stuck, without progress or a heartbeat
 }
 
-// Placement is who works on the deployment and what came of it.
+// Placement lists the nodes that work on a deployment, and what they produced.
 type Placement struct {
 	Builder   string     `json:"builder,omitempty"` // node ID
 	Targets   []string   `json:"targets,omitempty"` // node IDs, sorted
 	Artifact  *Artifact  `json:"artifact,omitempty"`
 	Instances []Instance `json:"instances,omitempty"` // sorted by node
-	// WantedAt is the last request for the own host of a replaced release; see OnDemand.
+	// WantedAt is the time of the last request for a superseded deployment's own host; see OnDemand.
 	WantedAt Time `json:"wanted_at,omitzero"`
 }
 
@@ -80,17 +82,19 @@ type History struct {
 	CreatedAt  Time    `json:"created_at"`
 	StartedAt  Time    `json:"started_at,omitzero"`
 	FinishedAt Time    `json:"finished_at,omitzero"`
-	// QueuedIndex is the log index since which those wait that it replaced in the queue, 0 when it replaced none.
+	// QueuedIndex is the queue position, as a log index, that it inherited from the deployments it replaced; 0 if it
+	// replaced none.
 	QueuedIndex uint64 `json:"queued_index,omitempty"`
 	// StartedIndex is the log index at which it left the queue.
 	StartedIndex uint64 `json:"started_index,omitempty"`
 }
 
-// Waits gives the log index since which the deployment waits, or did: it has the place of those that it replaced in the queue.
+// Waits returns the log index since which the deployment has been, or was, queued. It inherits the position of the
+// deployments that it replaced in the queue.
 func (d *Deployment) Waits() uint64 { return cmp.Or(d.QueuedIndex, d.CreateIndex) }
 
-// Began gives the log index at which it left the queue, 0 when it never did. Of those that did before that was kept, it is when
-// they were made.
+// Began returns the log index at which the deployment left the queue, or 0 if it never did. For deployments that
+// predate StartedIndex it returns CreateIndex.
 func (d *Deployment) Began() uint64 {
 	if d.StartedAt == 0 {
 		return 0
@@ -98,24 +102,25 @@ func (d *Deployment) Began() uint64 {
 	return cmp.Or(d.StartedIndex, d.CreateIndex)
 }
 
-// Indexes are the log indexes at which an object was made and last changed.
+// Indexes holds the log indexes at which an object was created and last modified.
 type Indexes struct {
 	CreateIndex uint64 `json:"create_index"`
 	ModifyIndex uint64 `json:"modify_index"`
 }
 
-// Instance is a release ready to serve on a node.
+// Instance is a replica: a deployment that is ready to serve on one node.
 type Instance struct {
 	Node     string `json:"node"`
-	Endpoint string `json:"endpoint,omitempty"` // for people: how the node itself reaches it
+	Endpoint string `json:"endpoint,omitempty"` // the address at which the node itself reaches it, for display
 	// Container is the ID of the application's container, "" for a static site.
 	Container string `json:"container,omitempty"`
-	// PlacedAt is since when the node serves it.
+	// PlacedAt is when the node began serving it.
 	PlacedAt Time `json:"placed_at,omitzero"`
-	// PlacedIndex is the log index since which it does: it tells two placings of one deployment on one node apart.
+	// PlacedIndex is the log index of that placement. It distinguishes repeated placements of a deployment on the same
+	// node.
 	PlacedIndex uint64 `json:"placed_index,omitempty"`
 	Condition
-	Restarts int `json:"restarts,omitempty"` // of its container since it was placed, including re-creations
+	Restarts int `json:"restarts,omitempty"` // container restarts since placement, including re-creations
 	// Run is the last start that Restarts includes. The next leader continues the count from it.
 	Run ContainerRun `json:"-" cbor:"run,omitzero" level:"8"`
 }
@@ -129,7 +134,7 @@ const (
 	StepDone      StepState = "done"
 	StepFailed    StepState = "failed"    // this attempt failed; the leader decides what follows
 	StepSkipped   StepState = "skipped"   // the phase has no work
-	StepAbandoned StepState = "abandoned" // the work was given to another node
+	StepAbandoned StepState = "abandoned" // the work was reassigned to another node
 )
 
 // Step is one node's work in one phase.
@@ -143,7 +148,7 @@ type Step struct {
 	Term       uint64    `json:"term"` // the Raft term in which it was ordered, then in which its report was committed
 	Message    string    `json:"message,omitempty"`
 	Failure    *Failure  `json:"failure,omitempty"`
-	// Through is the phase up to which the node reported its work done ahead, along with this step.
+	// Through is the last phase that the node reported as done ahead, together with this step.
 	Through Phase `json:"through,omitempty"`
 }
 
@@ -157,7 +162,7 @@ type Failure struct {
 	Causes    []string  `json:"causes,omitempty"` // outermost first
 	Stack     string    `json:"stack,omitempty"`
 	LogTail   []string  `json:"log_tail,omitempty"` // the last lines of the step's log
-	Transient bool      `json:"transient"`          // trying again may help
+	Transient bool      `json:"transient"`          // a retry may succeed
 }
 
 // Event is one line of the timeline.
@@ -172,17 +177,18 @@ type Event struct {
 	Message  string `json:"message"`
 }
 
-// Replicas is on how many nodes a release runs. In JSON a number, "all" or "auto".
+// Replicas is the number of nodes that a deployment runs on. In JSON it is a number, "all" or "auto".
 type Replicas int
 
 const (
-	// ReplicasAll puts one on every node, also on those that join later.
+	// ReplicasAll runs one replica on every node, including nodes that join later.
 	ReplicasAll Replicas = -1
-	// ReplicasAuto is every node for a static site and one for a container; building decides.
+	// ReplicasAuto means every node for a static site and one node for a container. It is resolved once the artifact is
+	// known.
 	ReplicasAuto Replicas = 0
 )
 
-// MarshalJSON writes a number, "all" or "auto".
+// MarshalJSON encodes r as a number, "all" or "auto".
 func (r Replicas) MarshalJSON() ([]byte, error) {
 	switch r {
 	case ReplicasAll:
@@ -193,7 +199,7 @@ func (r Replicas) MarshalJSON() ([]byte, error) {
 	return json.Marshal(int(r))
 }
 
-// UnmarshalJSON reads what MarshalJSON wrote.
+// UnmarshalJSON decodes a number, "all" or "auto".
 func (r *Replicas) UnmarshalJSON(b []byte) error {
 	switch string(b) {
 	case `"all"`:
@@ -211,7 +217,7 @@ func (r *Replicas) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// ParseReplicas reads "all" or a number from 1 to 1000.
+// ParseReplicas parses "all" or a number from 1 to 1000.
 func ParseReplicas(s string) (Replicas, error) {
 	if s == "all" {
 		return ReplicasAll, nil
@@ -224,7 +230,7 @@ func ParseReplicas(s string) (Replicas, error) {
 	return Replicas(n), nil
 }
 
-// Step finds the newest step of a node in a phase, or nil.
+// Step returns the newest step of a node in a phase, or nil.
 func (d *Deployment) Step(phase Phase, node string) *Step {
 	for i := len(d.Steps) - 1; i >= 0; i-- {
 		if d.Steps[i].Phase == phase && d.Steps[i].Node == node {
@@ -234,12 +240,12 @@ func (d *Deployment) Step(phase Phase, node string) *Step {
 	return nil
 }
 
-// Serves reports whether the node has the release ready.
+// Serves reports whether the node has an instance of the deployment.
 func (d *Deployment) Serves(node string) bool {
 	return slices.ContainsFunc(d.Instances, func(i Instance) bool { return i.Node == node })
 }
 
-// nodes gives those that serve the deployment, sorted.
+// nodes returns the nodes that serve the deployment, sorted.
 func (d *Deployment) nodes() []string {
 	nodes := make([]string, len(d.Instances))
 	for i, x := range d.Instances {
@@ -249,15 +255,16 @@ func (d *Deployment) nodes() []string {
 	return nodes
 }
 
-// Listens reports whether there is anything for its users to reach: a site, or an application that has a port.
+// Listens reports whether the deployment accepts requests: it is a static site, or an application with a port.
 func (d *Deployment) Listens() bool {
 	return !d.IsImage() || slices.ContainsFunc(d.Instances, func(i Instance) bool { return i.Endpoint != "" })
 }
 
-// GivenUp reports whether the deployment serves nobody any more, nor may again: nothing is left to be kept of it but its history.
+// GivenUp reports whether the deployment can never serve again, because it failed, was cancelled or was garbage
+// collected. Only its history needs to be kept.
 func (d *Deployment) GivenUp() bool { return d.Collected || d.Status.InVain() }
 
-// Blobs gives the digests of what the deployment is made from and served from; none when it is given up.
+// Blobs returns the digests of the deployment's source and artifact, or nil if GivenUp is true.
 func (d *Deployment) Blobs() []string {
 	switch {
 	case d.GivenUp():
@@ -268,23 +275,25 @@ func (d *Deployment) Blobs() []string {
 	return []string{d.Source.Digest, d.Artifact.Content, d.Artifact.Manifest}
 }
 
-// Live reports whether the deployment is to serve until something changes: it is the active one, a preview that is kept, or a
-// release on demand.
+// Live reports whether the deployment should currently be serving: it is the active deployment, a retained preview, or
+// running on demand.
 func (d *Deployment) Live() bool {
 	return d.Status == StatusActive || d.Status == StatusPreview && !d.Collected || d.OnDemand()
 }
 
-// OnDemand reports whether a replaced release runs again because of requests for its own host: an image, or a site whose nodes
-// are lost. It never serves the project's hosts.
+// OnDemand reports whether a superseded deployment is running again because of requests for its own host. That applies
+// to an image, or to a static site whose nodes are lost. It never serves the project's hosts.
 func (d *Deployment) OnDemand() bool {
 	return d.Status == StatusSuperseded && d.WantedAt != 0 && !d.Collected
 }
 
-// OwnHostOnly reports whether the deployment serves its own host and never the project's: a preview or a release on demand.
+// OwnHostOnly reports whether the deployment serves only its own host and never the project's: it is a preview or runs
+// on demand.
 func (d *Deployment) OwnHostOnly() bool { return d.Preview || d.OnDemand() }
 
-// Routable reports whether the deployment's own host name leads to it: from updating_routes on, while it runs or after it
-// worked. What is live is routable on its way to its first node too, which has to find that it answers.
+// Routable reports whether requests for the deployment's own host are routed to it. That is so from updating_routes on,
+// while it is running or after it succeeded. A live deployment is routable even before it has an instance, so that its
+// first node can check that it responds.
 func (d *Deployment) Routable() bool {
 	switch d.Status {
 	case StatusRunning:
@@ -295,7 +304,7 @@ func (d *Deployment) Routable() bool {
 	return false
 }
 
-// clone gives a copy whose slices and maps may be changed.
+// clone returns a copy whose slices and maps may be modified.
 func (d *Deployment) clone() *Deployment {
 	c := *d
 	c.Targets = slices.Clone(d.Targets)

@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// checkOwnHosts refuses settings by which a host of the cluster's own would take that of a project.
+// checkOwnHosts rejects settings that would give the cluster a host that belongs to a project.
 func (s *State) checkOwnHosts(now, old Settings) error {
 	if now.APIDomain != "" && now.APIDomain != old.APIDomain {
 		if p := s.ProjectOfHost(now.APIDomain); p != nil {

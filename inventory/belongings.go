@@ -2,21 +2,21 @@ package inventory
 
 import "slices"
 
-// Belongings is what a node has on an engine that would stay there without the node.
+// Belongings lists the resources that a node owns on a Docker engine. They remain there if the node goes away.
 type Belongings struct {
 	Containers []Belonging `json:"containers"`
-	Volumes    []Belonging `json:"volumes"` // with what is in them
+	Volumes    []Belonging `json:"volumes"` // including their data
 }
 
 // Belonging is one container or volume.
 type Belonging struct {
-	ID      string `json:"id"` // the engine's
+	ID      string `json:"id"` // assigned by the engine
 	Name    string `json:"name"`
 	Project string `json:"project"`
-	Created string `json:"created,omitempty"` // as the engine writes it
+	Created string `json:"created,omitempty"` // in the engine's format
 }
 
-// Without gives what is not among the others: what one engine has and another one has not.
+// Without returns the resources in b that are not in others.
 func (b Belongings) Without(others Belongings) Belongings {
 	return Belongings{Containers: without(b.Containers, others.Containers), Volumes: without(b.Volumes, others.Volumes)}
 }

@@ -2,34 +2,34 @@ package inventory
 
 import "time"
 
-// ContainerState is a container of ours as a node's engine has it: of an application, or of a project's server, which has
-// no deployment. It is what the node goes by, and does not leave it.
+// ContainerState describes a Kontiki container on a node's Docker engine: an application container, or a project's
+// static file server, which has no deployment. It is used only locally and is not sent to other nodes.
 type ContainerState struct {
 	Project    string
 	Deployment string
 	Container  string // ID
 	Name       string
-	State      string // the engine's: created, running, paused, restarting, removing, exited or dead
-	Running    bool   // neither paused nor about to be started again
-	Unhealthy  bool   // by the engine's own health check
-	Starting   bool   // by the same: it has not passed yet
-	Copied     bool   // it is paused for a moment, while its volumes are copied
-	CutOff     bool   // it runs and should publish a port, and has none: it was taken from its network
-	Restarts   int    // by the engine
+	State      string // as the engine reports it: created, running, paused, restarting, removing, exited or dead
+	Running    bool   // and neither paused nor restarting
+	Unhealthy  bool   // the engine's health check is failing
+	Starting   bool   // the engine's health check has not passed yet
+	Copied     bool   // briefly paused while its volumes are copied
+	CutOff     bool   // running but disconnected from its network, so its port is not published
+	Restarts   int    // the engine's restart count
 	Started    time.Time
 	Image      string // ID
-	Config     string // digest of what it was made from
-	Reason     string // why it does not run
-	LastExit   string // how it last exited, also when it runs again; "" when no exit is known
-	Endpoint   string // URL for this node, "" when it publishes no port or was cut off from its network
+	Config     string // digest of the configuration that it was created with
+	Reason     string // why it is not running
+	LastExit   string // how it last exited, even if it is running again; "" if no exit is known
+	Endpoint   string // URL at which this node reaches it; "" if it publishes no port or is disconnected
 }
 
-// ContainerOrder is what a container was ordered to be, as far as it can be told by looking at one; what is empty is not
-// known.
+// ContainerOrder is the desired state of a container, limited to what inspecting it can verify. Empty fields are
+// unknown.
 type ContainerOrder struct {
 	Name   string
 	Config string // as in ContainerState
-	Image  string // ID; "" for a server, whose configuration names it
-	// Listens says that an application has a port for its users.
+	Image  string // ID; "" for a static file server, whose configuration names the image
+	// Listens reports whether the application has a port for incoming requests.
 	Listens bool
 }

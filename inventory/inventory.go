@@ -1,28 +1,28 @@
-// Package inventory has the shapes of what a node says it really has, for the leader to compare with the committed state, and
-// of what its engine has, for the node to say it from.
-// It is an account, not state: nothing of it is replicated, and what it does not mention is not known.
+// Package inventory defines the reports of what actually exists on a node, which the leader compares with the committed
+// state, and the descriptions of Docker resources that a node builds them from. Reports are observations and are not
+// replicated. Anything that a report does not mention is unknown.
 //
-// It holds plain data only: values may be shared as long as nobody changes them.
+// The types are plain data: values may be shared as long as they are not modified.
 package inventory
 
 import "kontiki/fsm"
 
-// Query is what a node is asked for.
+// Query selects what a node reports on.
 type Query struct {
-	Projects []string `json:"projects,omitempty"` // none means all
+	Projects []string `json:"projects,omitempty"` // empty means all
 	Deep     bool     `json:"deep,omitempty"`     // compare releases with their manifests byte by byte, and blobs with their digests
 }
 
-// Report is one node's account, of some projects or of all.
+// Report is one node's inventory, for some projects or for all.
 type Report struct {
-	Projects []string  `json:"projects,omitempty"` // that were looked at; none means all
+	Projects []string  `json:"projects,omitempty"` // the projects inspected; empty means all
 	Holdings []Holding `json:"holdings"`
 	Zombies  []Zombie  `json:"strays,omitempty"`
 	Disk     Disk      `json:"disk"`
-	Engine   string    `json:"engine,omitempty"` // why the Docker engine cannot be used; "" when it can, or there is none
+	Engine   string    `json:"engine,omitempty"` // why the Docker engine is unusable; "" if it works or the node has none
 	Deep     bool      `json:"deep,omitempty"`   // releases were compared with their manifests byte by byte, and blobs with their digests
 	Damaged  []string  `json:"damaged,omitempty"`
-	// Unserved is where the node should serve users, and another process has the port.
+	// Unserved lists the ingress addresses that the node cannot listen on because another process has the port.
 	Unserved []Unserved `json:"unserved,omitempty"`
 
 	// Strays is a copy of Zombies in decoded values. It is never encoded.
@@ -31,38 +31,38 @@ type Report struct {
 	Strays []Stray `json:"-"`
 }
 
-// Unserved is an address at which a node serves no users.
+// Unserved is an ingress address that a node is not listening on.
 type Unserved struct {
 	Scheme  string `json:"scheme"`  // http or https
-	Address string `json:"address"` // host:port, as the node is configured
+	Address string `json:"address"` // host:port, as configured
 }
 
-// Holding is what a node has of a project whose active deployment it is to serve. Of a container Release, Current and
-// Webroot are true.
+// Holding describes what a node has of a project whose live deployment it should serve. For a container deployment,
+// Release, Current and Webroot are always true.
 type Holding struct {
 	Project    string     `json:"project"`
-	Deployment string     `json:"deployment"` // the one that was active when the node looked
-	Release    bool       `json:"release"`    // its directory is there, and as its manifest says
-	Current    bool       `json:"current"`    // the project's current link names it
-	Webroot    bool       `json:"webroot"`    // the project's webroot link is right
+	Deployment string     `json:"deployment"` // the live deployment at the time of the inspection
+	Release    bool       `json:"release"`    // the release directory exists and matches its manifest
+	Current    bool       `json:"current"`    // the project's current link points to the release
+	Webroot    bool       `json:"webroot"`    // the project's webroot link is correct
 	Server     bool       `json:"server"`     // the project's server, or its container, is healthy or starting
 	Container  *Container `json:"container,omitempty"`
 }
 
-// Container is the container of a Holding, of an application or of a project's server.
+// Container is the container of a Holding: an application, or a project's static file server.
 type Container struct {
 	ID       string           `json:"id"`
 	Name     string           `json:"name"`
-	State    string           `json:"state"` // the engine's: created, running, paused, restarting, removing, exited or dead; missing
+	State    string           `json:"state"` // missing, or as the engine reports it: created, running, paused, restarting, removing, exited or dead
 	Health   fsm.HealthStatus `json:"judged"`
-	Restarts int              `json:"restarts"` // by the engine
+	Restarts int              `json:"restarts"` // the engine's restart count
 	Image    string           `json:"image"`    // ID
-	AsSpec   bool             `json:"as_spec"`  // image, configuration and name are those that were ordered
+	AsSpec   bool             `json:"as_spec"`  // image, configuration and name match the desired state
 	Reason   string           `json:"reason,omitempty"`
 	Ports    []string         `json:"ports,omitempty"`
-	// StartedAt is its last start, by the engine's clock.
+	// StartedAt is when it last started, by the engine's clock.
 	StartedAt fsm.Time `json:"started_at,omitzero"`
-	// LastExit describes how it last exited, also when it runs again.
+	// LastExit describes how it last exited, even if it is running again.
 	LastExit string `json:"last_exit,omitempty"`
 
 	// Judged is a copy of Health in decoded values. It is never encoded.
@@ -71,36 +71,36 @@ type Container struct {
 	Judged fsm.HealthStatus `json:"-"`
 }
 
-// ZombieKind is what a zombie is.
+// ZombieKind is the type of an orphaned resource.
 type ZombieKind string
 
-// The kinds of zombies.
+// The kinds of orphaned resources.
 const (
-	ZombieContainer ZombieKind = "container" // of an application that is not to run here, or that has another container
-	ZombieServer    ZombieKind = "server"    // of a project the node serves nothing of
-	ZombieRelease   ZombieKind = "release"   // directory of a deployment the state does not know here
-	ZombieBuild     ZombieKind = "build"     // container or image a build has left
-	ZombieImage     ZombieKind = "image"     // ours, of a deployment the state does not know any more
+	ZombieContainer ZombieKind = "container" // an application container that should not run here, or is a duplicate
+	ZombieServer    ZombieKind = "server"    // the server of a project that the node does not serve
+	ZombieRelease   ZombieKind = "release"   // the directory of a deployment that is not placed on this node
+	ZombieBuild     ZombieKind = "build"     // a container or image left behind by a build
+	ZombieImage     ZombieKind = "image"     // a Kontiki image whose deployment is no longer in the state
 )
 
-// Zombie is something with Kontiki's labels that has no place in the committed state.
+// Zombie is an orphan: a resource that Kontiki created but that the committed state does not account for.
 type Zombie struct {
 	Kind       ZombieKind `json:"kind"`
 	ID         string     `json:"id"` // container or image ID, or the deployment of a release
 	Project    string     `json:"project,omitempty"`
 	Deployment string     `json:"deployment,omitempty"`
-	Also       []string   `json:"also,omitempty"` // what else the cluster may know an image by; see fsm.ImageRef
+	Also       []string   `json:"also,omitempty"` // other names that the cluster may know an image by; see fsm.ImageRef
 }
 
-// Disk is the room where the node's data is, in bytes.
+// Disk is the free and total space of the file system with the node's data, in bytes.
 type Disk struct {
 	Free  int64 `json:"free"`
 	Total int64 `json:"total"`
 }
 
-// Hint is a node's word to its leader that something changed there.
+// Hint notifies the leader that something changed on a node.
 type Hint struct {
 	Node    string `json:"node"`
 	Project string `json:"project,omitempty"` // "" for the node as a whole
-	What    string `json:"what"`              // for the log
+	What    string `json:"what"`              // a description, for logging
 }
