@@ -21,18 +21,18 @@ func TestMirrorStatus(t *testing.T) {
 		Verified:      &api.MirrorVerified{Passes: 2, Rows: 500, At: now, MirrorVerification: api.MirrorVerification{Differing: 1}},
 		Reported:      &fsm.Mirrored{Applied: 800, Overflow: 7, OverflowIndex: 830}}}
 	code, out, _ := cmdline{args: []string{"mirror", "status"}, env: k.env()}.run(t)
-	want := `state        connecting
-written by   n1
-index        812
-behind       30 entries, 2.0 s
-rows         4000 in 99 transactions, 13 a second
-history      complete from index 12 on
-verified     2 passes, 500 rows in the last one, 0s ago
-found        corrected 0 missing, 1 differing, 0 foreign rows; 0 history rows were altered and cannot be restored
-last error   0s ago, write to database db at h:5432: it does not answer (unavailable)
-             hint: look after it
-retained     history after index 800
-lost         7 parts of history, the last at index 830: the backlog overflowed
+	want := `state       connecting
+written by  n1
+index       812
+behind      30 entries, 2.0 s
+rows        4000 in 99 transactions, 13 a second
+history     complete from index 12
+verified    2 passes, 500 rows in the last one, 0s ago
+found       corrected 0 missing, 1 differing, 0 foreign rows; 0 history rows were altered and cannot be restored
+last error  0s ago, write to database db at h:5432: it does not answer (unavailable)
+            hint: look after it
+retained    history after index 800
+lost        7 parts of history, the last at index 830: the backlog overflowed
 `
 	if diff := cmp.Diff(want, out); diff != "" || code != ExitOK {
 		t.Errorf("exit code %d: %s", code, diff)
