@@ -39,7 +39,7 @@ func (f alertFilter) matches(a *fsm.Alert) bool {
 
 // alertSortKey returns the key by which alerts are sorted in descending order: open alerts first, each group newest
 // first.
-func placeOfAlert(a *fsm.Alert) string {
+func alertSortKey(a *fsm.Alert) string {
 	if a.EndedAt == 0 {
 		return fmt.Sprintf("1 %020d %s", a.BeganAt, a.ID)
 	}
@@ -68,7 +68,7 @@ func (s *server) listAlerts(c *call) error {
 			all = append(all, a)
 		}
 	}
-	slices.SortFunc(all, func(a, b *fsm.Alert) int { return cmp.Compare(placeOfAlert(b), placeOfAlert(a)) })
+	slices.SortFunc(all, func(a, b *fsm.Alert) int { return cmp.Compare(alertSortKey(b), alertSortKey(a)) })
 	now := max(fsm.Now(), state.LogTime)
 	p := &page[api.AlertItem]{listing: l}
 	for _, a := range all {
@@ -76,7 +76,7 @@ func (s *server) listAlerts(c *call) error {
 		if a.EndedAt == 0 {
 			item.Silence = state.SilenceOf(a, now)
 		}
-		if at := placeOfAlert(a); (l.after == "" || at < l.after) && !p.add(item, at) {
+		if at := alertSortKey(a); (l.after == "" || at < l.after) && !p.add(item, at) {
 			break
 		}
 	}
@@ -126,7 +126,7 @@ func (s *server) maySilence(c *call, kind, object string) error {
 	case !c.sees("") && object != "" && state.Node(object) == nil: // report another project's alert as not found
 		return errs.New(errs.NotFound, "alert %s for %q not found", kind, errs.Clip(object)).WithHint("list the alerts with: kontiki alerts")
 	}
-	return refusal(c.rights.Role(""), c.route.rule.Role, inWords(""))
+	return requireRole(c.rights.Role(""), c.route.rule.Role, scopeName(""))
 }
 
 func (s *server) putSilence(c *call) error {
@@ -164,7 +164,7 @@ func (s *server) deleteSilence(c *call) error {
 }
 
 // addAlertTimes adds the recorded start time and the end of any silence to each current alert.
-func sinceWhen(state *fsm.State, alerts []api.Alert) {
+func addAlertTimes(state *fsm.State, alerts []api.Alert) {
 	for i := range alerts {
 		a := &alerts[i]
 		if open := state.OpenAlert(a.Kind, a.Object); open != nil {

@@ -159,7 +159,7 @@ func auditTable(w http.ResponseWriter) func(*fsm.Audit) error {
 
 // csvFormula matches text that a spreadsheet would evaluate as a formula. Some spreadsheets also start a new cell after
 // a semicolon, tab or line break, regardless of quoting.
-var calculated = regexp.MustCompile(`((?:^|[;\t\r\n]) *)([=+\-@\x{ff1d}\x{ff0b}\x{ff0d}\x{ff20}])`)
+var csvFormula = regexp.MustCompile(`((?:^|[;\t\r\n]) *)([=+\-@\x{ff1d}\x{ff0b}\x{ff0d}\x{ff20}])`)
 
 // cell escapes text so that spreadsheets do not evaluate it as a formula.
-func cell(text string) string { return calculated.ReplaceAllString(text, "$1'$2") }
+func cell(text string) string { return csvFormula.ReplaceAllString(text, "$1'$2") }

@@ -45,7 +45,7 @@ func (s *server) authorise(c *call) error {
 		c.token = s.findToken(c.state, c.hash[:])
 	}
 	if c.token == nil {
-		if err := s.lookAgain(c); err != nil {
+		if err := s.retryTokenLookup(c); err != nil {
 			return s.wrongToken(c, err)
 		}
 	}
@@ -71,13 +71,13 @@ func (s *server) findToken(state *fsm.State, hash []byte) *fsm.Token {
 	if t := state.TokenByHash(hash); t != nil {
 		return t
 	}
-	return s.people.local.find(hash)
+	return s.signInState.local.find(hash)
 }
 
 // retryTokenLookup catches up with the leader and looks for the token again. The token may just have been created
 // through another node, or this node may be starting or partitioned, so a local miss does not prove that the token is
 // invalid.
-func (s *server) lookAgain(c *call) error {
+func (s *server) retryTokenLookup(c *call) error {
 	ready := s.Node.Ready()
 	if ready == nil && s.Renew != nil {
 		ready = s.Renew(c.Request.Context())
@@ -99,7 +99,7 @@ func unauthorised(why string) error {
 }
 
 // stillAuthorised reports whether the token of a long-running request is still valid and permitted.
-func (s *server) stillGood(c *call) bool {
+func (s *server) stillAuthorised(c *call) bool {
 	state := s.Replica.State()
 	t := s.findToken(state, c.hash[:])
 	if t == nil {

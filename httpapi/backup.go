@@ -37,7 +37,7 @@ func (s *server) makeBackup(c *call) error {
 		h.Set(api.HeaderLacks, errs.Line(without))
 	}
 	c.Writer.WriteHeader(http.StatusOK)
-	if err := write(patient{c}); err != nil {
+	if err := write(deadlineWriter{c}); err != nil {
 		s.Logger.Warn("backup was interrupted", "error", err, "actor", c.actor(), "request_id", c.id)
 		panic(http.ErrAbortHandler)
 	}
@@ -50,11 +50,11 @@ func (s *server) makeBackup(c *call) error {
 const backupWrite = time.Minute
 
 // deadlineWriter extends the write deadline before each write, so a download lasts as long as the client keeps reading.
-type patient struct{ c *call }
+type deadlineWriter struct{ c *call }
 
-var _ io.Writer = patient{}
+var _ io.Writer = deadlineWriter{}
 
-func (p patient) Write(b []byte) (int, error) {
+func (p deadlineWriter) Write(b []byte) (int, error) {
 	p.c.extend(time.Time{}, time.Now().Add(backupWrite))
 	return p.c.Writer.Write(b)
 }

@@ -30,7 +30,7 @@ func (s *server) mayCertificate(c *call, name string) error {
 	if c.rights.Role(c.about) == "" {
 		return noHost(name)
 	}
-	if err := refusal(c.rights.Role(c.about), c.route.rule.Role, inWords(c.about)); err != nil {
+	if err := requireRole(c.rights.Role(c.about), c.route.rule.Role, scopeName(c.about)); err != nil {
 		return err
 	}
 	stored := state.Certificate(name)

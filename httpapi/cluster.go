@@ -37,7 +37,7 @@ func (s *server) clusterStatus(c *call) (api.ClusterStatus, error) {
 	if err != nil {
 		return api.ClusterStatus{}, err
 	}
-	seen, err := s.lookAround(c.Request.Context(), state)
+	seen, err := s.clusterView(c.Request.Context(), state)
 	seen.Group.Stale = s.outdated()
 	if l := seen.Leader; l != nil && l.Leader == seen.Group.Leader {
 		seen.Group.LeaderSince = l.Since

@@ -210,7 +210,7 @@ func New(d Deps) http.Handler {
 	if d.Metrics == nil {
 		d.Metrics = monitor.NewNodeMetrics()
 	}
-	s := &server{Deps: d, origin: http.NewCrossOriginProtection(), boot: newBootID(), nodeID: []string{d.Node.ID()}, people: newPeople(d.Fingerprint)}
+	s := &server{Deps: d, origin: http.NewCrossOriginProtection(), boot: newBootID(), nodeID: []string{d.Node.ID()}, signInState: newSignInState(d.Fingerprint)}
 	s.exporter = s.newExporter()
 	return deadline.Handler(s.engine())
 }

@@ -24,14 +24,14 @@ const (
 )
 
 // mirrorOutage records that the mirror recently failed to respond.
-type silence struct {
+type mirrorOutage struct {
 	mu     sync.Mutex
 	until  time.Time
 	reason string
 }
 
 // lasts returns the reason for the outage, or "" if there is none.
-func (x *silence) lasts() string {
+func (x *mirrorOutage) lasts() string {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if time.Now().Before(x.until) {
@@ -40,7 +40,7 @@ func (x *silence) lasts() string {
 	return ""
 }
 
-func (x *silence) begin(reason string) {
+func (x *mirrorOutage) begin(reason string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.until, x.reason = time.Now().Add(silentMirror), reason
@@ -73,7 +73,7 @@ func (s *server) listDeployments(c *call) error {
 	if f.project != "" && state.Project(f.project) == nil && len(p.items) == 0 {
 		switch {
 		case history != nil && !history.Available:
-			return unasked("project", f.project, history.Reason)
+			return mirrorUnreachable("project", f.project, history.Reason)
 		case history == nil || l.after == "" && !p.more:
 			return notFound("project", f.project)
 		}
@@ -157,7 +157,7 @@ func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept p
 		}
 		return past, &api.History{Reason: "no mirror is configured on this node, so older deployments cannot be shown"}
 	}
-	if reason := s.silence.lasts(); reason != "" {
+	if reason := s.mirrorOutage.lasts(); reason != "" {
 		return past, &api.History{Reason: reason}
 	}
 	ctx, cancel := context.WithTimeout(c.Request.Context(), askMirror)
@@ -166,7 +166,7 @@ func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept p
 	if err != nil {
 		reason := errs.From(err).Message
 		if c.Request.Context().Err() == nil { // otherwise the client disconnected, and the mirror may be fine
-			s.silence.begin(reason)
+			s.mirrorOutage.begin(reason)
 		}
 		return past, &api.History{Reason: reason}
 	}
@@ -260,7 +260,7 @@ func (s *server) pastDeployment(c *call, id string) (*fsm.Deployment, error) {
 	defer cancel()
 	rows, err := s.Mirror.Past(ctx, PastQuery{ID: id, Limit: 1})
 	if err != nil {
-		return nil, unasked("deployment", id, errs.From(err).Message)
+		return nil, mirrorUnreachable("deployment", id, errs.From(err).Message)
 	}
 	if len(rows) == 0 {
 		return nil, notFound("deployment", id)
@@ -271,7 +271,7 @@ func (s *server) pastDeployment(c *call, id string) (*fsm.Deployment, error) {
 
 // mirrorUnreachable returns the error for an object that is not in the state when the mirror, which may have it, cannot
 // be queried.
-func unasked(kind, id, reason string) *errs.Error {
+func mirrorUnreachable(kind, id, reason string) *errs.Error {
 	return errs.New(errs.Unavailable, "%s %q is not in the cluster, and the mirror, which may still have it, is unreachable: %s", kind, errs.Clip(id), reason).
 		WithHint("retry when the PostgreSQL server is reachable; check it with: kontiki mirror status")
 }

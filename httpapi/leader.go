@@ -34,7 +34,7 @@ func (s *server) leaderStatus(ctx context.Context) (*api.LeaderStatus, string) {
 
 // clusterView queries the nodes and the leader concurrently, so that their timeouts do not add up in an unhealthy
 // cluster. It fails only if this node cannot report its own status.
-func (s *server) lookAround(ctx context.Context, state *fsm.State) (monitor.View, error) {
+func (s *server) clusterView(ctx context.Context, state *fsm.State) (monitor.View, error) {
 	out := monitor.View{State: state, Now: fsm.Now()}
 	if s.Raft != nil {
 		out.Changes = s.Raft().Changes

@@ -30,7 +30,7 @@ func (s *server) logLevel(c *call) error {
 			WithHint("use a duration of at most 168h, or omit it to keep the level until the node restarts")
 	}
 	node := c.Param("id")
-	if state := s.Replica.State(); state.Node(node) == nil && (!s.knowsMore(c, state.Index) || s.Replica.State().Node(node) == nil) {
+	if state := s.Replica.State(); state.Node(node) == nil && (!s.refreshState(c, state.Index) || s.Replica.State().Node(node) == nil) {
 		return notFound("node", node)
 	}
 	now, err := s.SetLogLevel(c.Request.Context(), node, in)

@@ -25,7 +25,7 @@ func (s *server) monitoringHealth(c *call) error {
 		return err
 	}
 	ctx := c.Request.Context()
-	seen, err := s.lookAround(ctx, state)
+	seen, err := s.clusterView(ctx, state)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (s *server) monitoringHealth(c *call) error {
 	if seen.Leader != nil {
 		out.Pass = &seen.Leader.Pass
 	}
-	sinceWhen(state, out.Alerts)
+	addAlertTimes(state, out.Alerts)
 	out = c.healthFor(out)
 	out.Status = monitor.Worst(out.Alerts)
 	if strict && out.Status == api.HealthCritical {

@@ -194,7 +194,7 @@ func (s *server) followLogs(c *call, r *logReader) error {
 		}
 		if beat := time.Since(quiet) >= s.Heartbeat; len(part.lines) > 0 || beat {
 			quiet = time.Now()
-			if !s.stillGood(c) {
+			if !s.stillAuthorised(c) {
 				return nil
 			}
 			if err == nil && beat {

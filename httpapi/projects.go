@@ -76,7 +76,7 @@ func (s *server) createProject(c *call) error {
 		return err
 	}
 	c.about = in.Name
-	if err := refusal(c.rights.Role(in.Name), c.route.rule.Role, inWords(in.Name)); err != nil {
+	if err := requireRole(c.rights.Role(in.Name), c.route.rule.Role, scopeName(in.Name)); err != nil {
 		return err
 	}
 	if err := fsm.CheckMetadata(in.Metadata); err != nil {

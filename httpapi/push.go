@@ -106,7 +106,7 @@ func (s *server) push(c *call) error {
 	d := headersOf(c.Request.Header, raw)
 	before := s.Replica.State().Index
 	hook, err := s.verify(c, project, d)
-	if errs.CodeOf(err) == errs.Unauthorized && s.knowsMore(c, before) {
+	if errs.CodeOf(err) == errs.Unauthorized && s.refreshState(c, before) {
 		hook, err = s.verify(c, project, d)
 	}
 	if err != nil {

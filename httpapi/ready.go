@@ -60,7 +60,7 @@ func (s *server) outdated() fsm.Millis {
 // refreshState catches up with the leader and reports whether the state is now newer than the index than. Call it
 // before reporting "not found", because the object may just have been created through another node. Without a leader it
 // returns false at once.
-func (s *server) knowsMore(c *call, than uint64) bool {
+func (s *server) refreshState(c *call, than uint64) bool {
 	return s.Renew != nil && s.Renew(c.Request.Context()) == nil && s.Replica.State().Index > than
 }
 
@@ -72,7 +72,7 @@ func (s *server) serveRoute(c *call) error {
 	}
 	err := c.route.serve(s, c)
 	reads := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
-	if errs.CodeOf(err) != errs.NotFound || !reads || c.state == nil || c.Writer.Written() || !s.knowsMore(c, c.state.Index) {
+	if errs.CodeOf(err) != errs.NotFound || !reads || c.state == nil || c.Writer.Written() || !s.refreshState(c, c.state.Index) {
 		return err
 	}
 	c.state = s.Replica.State()

@@ -26,9 +26,9 @@ func (s *server) allowed(c *call) error {
 		}
 		return c.mayIn(project)
 	case api.OfAny:
-		return refusal(c.rights.RoleAnywhere(), rule.Role, "the cluster or a project")
+		return requireRole(c.rights.RoleAnywhere(), rule.Role, "the cluster or a project")
 	}
-	return refusal(c.rights.Role(""), rule.Role, inWords(""))
+	return requireRole(c.rights.Role(""), rule.Role, scopeName(""))
 }
 
 // mayIn returns an error if the caller lacks the route's role on the project. A project that the caller may not see is
@@ -39,7 +39,7 @@ func (c *call) mayIn(project string) error {
 	if has == "" {
 		return notFound("project", project)
 	}
-	return refusal(has, c.route.rule.Role, inWords(project))
+	return requireRole(has, c.route.rule.Role, scopeName(project))
 }
 
 // sees reports whether the caller may view the project. "" means the cluster, which includes all projects.
@@ -74,7 +74,7 @@ func (s *server) findDeployment(c *call, id string) (*fsm.Deployment, error) {
 	if err := s.waitForMinIndex(c); err != nil {
 		return nil, err
 	}
-	s.knowsMore(c, c.state.Index)
+	s.refreshState(c, c.state.Index)
 	c.state = s.Replica.State()
 	if d := c.state.Deployment(id); d != nil {
 		return d, nil
@@ -83,7 +83,7 @@ func (s *server) findDeployment(c *call, id string) (*fsm.Deployment, error) {
 }
 
 // scopeName returns "the cluster" or "project <name>", for use in messages.
-func inWords(project string) string {
+func scopeName(project string) string {
 	if project == "" {
 		return "the cluster"
 	}
@@ -92,7 +92,7 @@ func inWords(project string) string {
 
 // requireRole returns nil if the role has covers the role needed, and otherwise an error that names the required role
 // and its scope.
-func refusal(has, needed fsm.UserRole, of string) error {
+func requireRole(has, needed fsm.UserRole, of string) error {
 	if has.Covers(needed) && has != "" || needed == "" {
 		return nil
 	}

@@ -21,19 +21,19 @@ import (
 // server implements the API. Its own state is mostly caches and counters.
 type server struct {
 	Deps
-	origin     *http.CrossOriginProtection
-	nodeID     []string      // preallocated header value
-	boot       string        // prefix of generated request IDs
-	requests   atomic.Uint64 // counter for generated request IDs
-	streams    atomic.Int64  // open streams
-	uploads    atomic.Int64  // uploads in progress
-	deliveries atomic.Int64  // webhook deliveries being read
-	large      atomic.Int64  // those deliveries that exceed largeDelivery
-	bodies     bodyCache
-	document   []byte // the OpenAPI document
-	exporter   *monitor.Exporter
-	silence    silence
-	people     people
+	origin       *http.CrossOriginProtection
+	nodeID       []string      // preallocated header value
+	boot         string        // prefix of generated request IDs
+	requests     atomic.Uint64 // counter for generated request IDs
+	streams      atomic.Int64  // open streams
+	uploads      atomic.Int64  // uploads in progress
+	deliveries   atomic.Int64  // webhook deliveries being read
+	large        atomic.Int64  // those deliveries that exceed largeDelivery
+	bodies       bodyCache
+	document     []byte // the OpenAPI document
+	exporter     *monitor.Exporter
+	mirrorOutage mirrorOutage
+	signInState  signInState
 }
 
 func newBootID() string {

@@ -36,7 +36,7 @@ func (s *server) endSessions(c *call) error {
 	end := fsm.SessionEnd{ID: id, User: c.token.User}
 	switch {
 	case id == api.ThisSession && c.session != nil:
-		if end.ID = c.session.ID; s.people.local.end(func(t *fsm.Token) bool { return t.ID == end.ID }) {
+		if end.ID = c.session.ID; s.signInState.local.end(func(t *fsm.Token) bool { return t.ID == end.ID }) {
 			return c.empty()
 		}
 	case c.rights.User == nil || id == api.ThisSession:
@@ -44,7 +44,7 @@ func (s *server) endSessions(c *call) error {
 	case one && id == "":
 		return errs.New(errs.Invalid, "the ID is empty").WithField("id").WithHint("omit it to sign out all sessions")
 	case id == "":
-		s.people.local.end(func(t *fsm.Token) bool { return t.User == end.User })
+		s.signInState.local.end(func(t *fsm.Token) bool { return t.User == end.User })
 	}
 	if _, err := s.propose(c, end, nil); err != nil {
 		return err

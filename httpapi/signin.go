@@ -16,7 +16,7 @@ import (
 )
 
 // signInState holds this node's rate limits, password checker and local sessions.
-type people struct {
+type signInState struct {
 	guard     *auth.Guard
 	passwords *auth.Checker
 	digest    func([]byte) []byte // keyed digest; every node has the same key
@@ -24,7 +24,7 @@ type people struct {
 	local     localSessions
 }
 
-func newPeople(digest func([]byte) []byte) people {
+func newSignInState(digest func([]byte) []byte) signInState {
 	if digest == nil {
 		var own [32]byte
 		_, _ = rand.Read(own[:]) // never fails
@@ -34,7 +34,7 @@ func newPeople(digest func([]byte) []byte) people {
 			return m.Sum(nil)
 		}
 	}
-	return people{guard: auth.NewGuard(), passwords: auth.NewChecker(), digest: digest}
+	return signInState{guard: auth.NewGuard(), passwords: auth.NewChecker(), digest: digest}
 }
 
 // from returns the client's address.
@@ -48,7 +48,7 @@ func (s *server) wrongToken(c *call, refused error) error {
 	if errs.CodeOf(refused) != errs.Unauthorized {
 		return refused // the token could not be checked
 	}
-	if err := s.people.guard.WrongToken(s.client(c)); err != nil {
+	if err := s.signInState.guard.WrongToken(s.client(c)); err != nil {
 		return err
 	}
 	return refused
@@ -80,8 +80,8 @@ func (s *server) signIn(c *call) error {
 		return err
 	}
 	out := api.SignedIn{Name: in.Name, Secret: secret, ExpiresAt: begin.Token.ExpiresAt, Browser: in.Browser}
-	if auth.Marked(s.people.digest, in.Name, in.Browser) == "" {
-		out.Browser = auth.Mark(s.people.digest, in.Name)
+	if auth.Marked(s.signInState.digest, in.Name, in.Browser) == "" {
+		out.Browser = auth.Mark(s.signInState.digest, in.Name)
 	}
 	return c.reply(http.StatusCreated, out)
 }
@@ -110,29 +110,29 @@ func (s *server) newest(c *call) (*fsm.State, error) {
 func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string, error) {
 	client := s.client(c)
 	attempt := auth.Attempt{Client: client, Account: in.Name, Known: s.known(state, in, client)}
-	if err := s.people.guard.Begin(attempt); err != nil {
+	if err := s.signInState.guard.Begin(attempt); err != nil {
 		return "", err
 	}
 	hash := ""
 	if u := state.User(in.Name); u != nil {
 		hash = u.Password
 	}
-	right, err := s.people.passwords.Check(c.Request.Context(), client, hash, in.Password)
+	right, err := s.signInState.passwords.Check(c.Request.Context(), client, hash, in.Password)
 	if err != nil { // the attempt still counts, or cancelling requests would bypass the rate limit
 		return "", err
 	}
 	if !right {
-		s.tellFailure(c, state, in.Name)
+		s.auditFailedSignIn(c, state, in.Name)
 		return "", errs.New(errs.Unauthorized, "incorrect username or password").WithHint("try again, or ask an administrator for a new link: kontiki user invite")
 	}
-	s.people.guard.Right(attempt)
+	s.signInState.guard.Right(attempt)
 	return hash, nil
 }
 
 // known returns the browser's marker, or else the client's address, if the user has signed in from there before.
 // Otherwise it returns "".
 func (s *server) known(state *fsm.State, in api.SignIn, client string) string {
-	if own := auth.Marked(s.people.digest, in.Name, in.Browser); own != "" {
+	if own := auth.Marked(s.signInState.digest, in.Name, in.Browser); own != "" {
 		return own
 	}
 	for t := range state.Tokens() {
@@ -169,7 +169,7 @@ func (s *server) setPassword(c *call) error {
 	} else if set.Replaces, err = s.checkPassword(c, state, api.SignIn{Name: in.Name, Password: in.Old}); err != nil {
 		return err
 	}
-	if set.Password, err = s.people.passwords.Hash(c.Request.Context(), s.client(c), in.Password); err != nil {
+	if set.Password, err = s.signInState.passwords.Hash(c.Request.Context(), s.client(c), in.Password); err != nil {
 		return err
 	}
 	if _, err := s.commit(c, s.commandOf(c, set, in.Name)); err != nil {
@@ -214,8 +214,8 @@ func (f *failures) first(name string) bool {
 
 // auditFailedSignIn records a failed sign-in by proposing a command that Apply rejects. An unknown username takes as
 // long, but is not recorded, because users sometimes type their password in that field.
-func (s *server) tellFailure(c *call, state *fsm.State, name string) {
-	if state.Level() < fsm.Level6 || !s.people.failed.first(errs.Clip(name)) {
+func (s *server) auditFailedSignIn(c *call, state *fsm.State, name string) {
+	if state.Level() < fsm.Level6 || !s.signInState.failed.first(errs.Clip(name)) {
 		return
 	}
 	if state.User(name) == nil {

@@ -119,7 +119,7 @@ func (s *server) secrets() (Secrets, error) {
 	return s.Secrets, nil
 }
 
-// unsupported returns the error for a feature that this node is not configured with.
+// notHere returns the error for a feature that this node is not configured with.
 func notHere(what string) error {
 	return errs.New(errs.Unavailable, "this node has no %s", what).WithHint("use another node")
 }

@@ -13,7 +13,7 @@ func (s *server) stats(c *call) error {
 		return err
 	}
 	out := monitor.Count(state, c.sees)
-	seen, err := s.lookAround(c.Request.Context(), state)
+	seen, err := s.clusterView(c.Request.Context(), state)
 	if err != nil {
 		return err
 	}

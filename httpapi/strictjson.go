@@ -15,7 +15,7 @@ import (
 // checkValues rejects input that encoding/json would silently alter: duplicate keys and unpaired surrogates. doc must
 // be valid JSON in UTF-8.
 func checkValues(doc []byte) error {
-	if at := halfCharacter(doc); at >= 0 {
+	if at := loneSurrogate(doc); at >= 0 {
 		return errs.New(errs.InvalidJSON, `the body contains an unpaired surrogate (%s) at offset %d`, doc[at:at+6], at).
 			WithHint(`write the character itself, or both halves, as in \ud83d\ude00`)
 	}
@@ -94,7 +94,7 @@ func within(path, name string) string {
 }
 
 // loneSurrogate returns the offset of the first escape that is an unpaired surrogate, or -1. doc must be valid JSON.
-func halfCharacter(doc []byte) int {
+func loneSurrogate(doc []byte) int {
 	for at := 0; at < len(doc); at++ {
 		if doc[at] != '\\' {
 			continue

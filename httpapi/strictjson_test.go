@@ -34,7 +34,7 @@ func TestWhatADecoderWouldChangeIsRefused(t *testing.T) {
 		`{"a":"\ud800"}`: 6, `{"a":"x\uDFFFy"}`: 7, `{"\ud83d":1}`: 2, `["\ud83d\ud83d\ude00"]`: 2, `["\ud83d\\ude00"]`: 2, `["\ude00\ud83d"]`: 2,
 		`["\ud83d\ude00 \\ud800 \u0041\n\"\uFFFD"]`: -1, `["\\\\\ud800"]`: 6, `[]`: -1,
 	} {
-		if got := halfCharacter([]byte(doc)); got != at {
+		if got := loneSurrogate([]byte(doc)); got != at {
 			t.Errorf("%s: at %d, want %d", doc, got, at)
 		}
 		if _, err := singleDocument([]byte(doc)); (errs.CodeOf(err) == errs.InvalidJSON) != (at >= 0) {

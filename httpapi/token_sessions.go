@@ -30,7 +30,7 @@ func (s *server) signInWithToken(c *call) error {
 		// The secret is a new one, because the failed proposal may still be committed.
 		secret, session = s.newTokenSession(c)
 		session.Session, session.CreatedAt = true, fsm.Now()
-		s.people.local.add(&session)
+		s.signInState.local.add(&session)
 		s.Logger.Info("session started on this node only", "actor", c.actor(), "reason", err)
 	} else if err != nil {
 		return err

@@ -29,7 +29,7 @@ func (s *server) upgrade(c *call) error {
 }
 
 // upgradeAttempts is how many times the nodes are queried before one counts as unreachable for an upgrade.
-const mostLooks = 3
+const upgradeAttempts = 3
 
 // finishUpgrade raises the cluster's level now. If there is nothing to raise it responds with the current status,
 // because the leader or an earlier attempt of this request may already have done it.
@@ -53,7 +53,7 @@ func (s *server) finishUpgrade(c *call) error {
 }
 
 func (s *server) upgrading(c *call) (up api.Upgrade, err error) {
-	for range mostLooks {
+	for range upgradeAttempts {
 		status, err := s.clusterStatus(c)
 		if up = status.Upgrade; err != nil || len(up.Lacking(api.LacksContact)) == 0 {
 			return up, err

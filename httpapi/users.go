@@ -47,7 +47,7 @@ func partOf(grants []fsm.Grant, in func(project string) bool) (part []fsm.Grant)
 }
 
 // mergeGrants merges the grants into at most one cluster grant and one project grant per role.
-func united(grants []fsm.Grant) (out []fsm.Grant) {
+func mergeGrants(grants []fsm.Grant) (out []fsm.Grant) {
 	for _, role := range fsm.UserRoles {
 		var projects []string
 		for _, g := range grants {
@@ -92,7 +92,7 @@ func (s *server) user(c *call) (*fsm.User, error) {
 // managedUser returns the user named in the path. It fails if the user has roles that the caller does not administer,
 // because a new link, for example, would let the caller sign in as that user. It returns nil if the user does not
 // exist, because the request may be a retry.
-func (s *server) person(c *call) (*fsm.User, error) {
+func (s *server) managedUser(c *call) (*fsm.User, error) {
 	u, err := s.user(c)
 	switch {
 	case err != nil:
@@ -147,11 +147,11 @@ func (s *server) addUser(c *call) error {
 	if err := c.checkNewUser(s.Replica.State(), in.Name); err != nil {
 		return err
 	}
-	return s.invite(c, http.StatusCreated, fsm.UserPut{Name: in.Name, New: true, Grants: united(in.Grants)})
+	return s.invite(c, http.StatusCreated, fsm.UserPut{Name: in.Name, New: true, Grants: mergeGrants(in.Grants)})
 }
 
 func (s *server) inviteUser(c *call) error {
-	u, err := s.person(c)
+	u, err := s.managedUser(c)
 	if err != nil {
 		return err
 	}
@@ -178,13 +178,13 @@ func (s *server) invite(c *call, status int, put fsm.UserPut) error {
 		return goneSince("user", put.Name)
 	}
 	// Browsers do not send the fragment, so no server or proxy can log the key.
-	link := s.pages(c, state) + "/invite#" + url.Values{"name": {u.Name}, "key": {secret}}.Encode()
+	link := s.dashboardURL(c, state) + "/invite#" + url.Values{"name": {u.Name}, "key": {secret}}.Encode()
 	return c.reply(status, api.Invited{User: *u, Link: link})
 }
 
 // dashboardURL returns the URL at which others can reach the dashboard. It prefers api_domain, then the request's host
 // unless that is a loopback address or a project's host, then this node's API address.
-func (s *server) pages(c *call, state *fsm.State) string {
+func (s *server) dashboardURL(c *call, state *fsm.State) string {
 	settings, host := state.Settings(), c.Request.Host
 	if settings.APIDomain != "" {
 		if settings.HTTPSPort != 0 && settings.HTTPSPort != 443 {
@@ -192,11 +192,11 @@ func (s *server) pages(c *call, state *fsm.State) string {
 		}
 		return "https://" + settings.APIDomain
 	}
-	if !onlyHere(host) && projectAt(state, host) == "" {
+	if !isLocalHost(host) && projectAt(state, host) == "" {
 		return "https://" + host
 	}
 	for n := range state.Nodes() {
-		if n.ID == s.Node.ID() && n.APIAddr != "" && !onlyHere(n.APIAddr) {
+		if n.ID == s.Node.ID() && n.APIAddr != "" && !isLocalHost(n.APIAddr) {
 			return "https://" + n.APIAddr
 		}
 	}
@@ -207,7 +207,7 @@ func (s *server) pages(c *call, state *fsm.State) string {
 }
 
 // isLocalHost reports whether host is empty, or a loopback or unspecified address.
-func onlyHere(host string) bool {
+func isLocalHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -235,7 +235,7 @@ func (s *server) setUser(c *call) error {
 			return err
 		}
 	}
-	if _, err := s.propose(c, fsm.UserPut{Name: u.Name, Grants: united(append(others, in.Grants...)), Had: u.Grants}, c.doc); err != nil {
+	if _, err := s.propose(c, fsm.UserPut{Name: u.Name, Grants: mergeGrants(append(others, in.Grants...)), Had: u.Grants}, c.doc); err != nil {
 		return err
 	}
 	made := s.Replica.State().User(u.Name)
@@ -248,7 +248,7 @@ func (s *server) setUser(c *call) error {
 }
 
 func (s *server) signOutUser(c *call) error {
-	if _, err := s.person(c); err != nil {
+	if _, err := s.managedUser(c); err != nil {
 		return err
 	}
 	if _, err := s.propose(c, fsm.SessionEnd{User: c.Param("name")}, nil); err != nil {
@@ -258,7 +258,7 @@ func (s *server) signOutUser(c *call) error {
 }
 
 func (s *server) removeUser(c *call) error {
-	u, err := s.person(c)
+	u, err := s.managedUser(c)
 	if err != nil {
 		return err
 	}

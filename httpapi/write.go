@@ -124,7 +124,7 @@ func (s *server) fingerprint(c *call, content any) ([]byte, error) {
 func (s *server) keyed(c *call, purpose string, content []byte) []byte {
 	_, own, _ := strings.Cut(c.Request.Header.Get("Authorization"), " ")
 	if c.session != nil && c.session != c.token { // the sessions of a token share its idempotency keys, so they share this key too
-		own = hex.EncodeToString(s.people.digest(append([]byte("token\x00"), c.token.Hash...)))
+		own = hex.EncodeToString(s.signInState.digest(append([]byte("token\x00"), c.token.Hash...)))
 	}
 	mac := hmac.New(sha256.New, []byte(strings.TrimSpace(own)))
 	_, _ = mac.Write(append([]byte("kontiki "+purpose+"\x00"), content...)) // never fails

@@ -31,7 +31,7 @@ func (n *Node) raiseAlerts(ctx context.Context, term uint64) {
 		if n.fsm.State().Level() < fsm.Level6 {
 			continue
 		}
-		seen, leads := n.lookAround(ctx)
+		seen, leads := n.leaderView(ctx)
 		if !leads {
 			continue // leadership has just started or has ended
 		}
@@ -41,13 +41,13 @@ func (n *Node) raiseAlerts(ctx context.Context, term uint64) {
 	}
 }
 
-// lookAround returns the leader's view of the cluster. leads is false if this node is not the leader.
-func (n *Node) lookAround(ctx context.Context) (seen monitor.View, leads bool) {
+// leaderView returns the leader's view of the cluster. leads is false if this node is not the leader.
+func (n *Node) leaderView(ctx context.Context) (seen monitor.View, leads bool) {
 	loop := n.loop.Load()
 	if loop == nil {
 		return seen, false
 	}
-	seen.Group = n.stand(ctx, alertsAsk)
+	seen.Group = n.clusterStatus(ctx, alertsAsk)
 	status := n.leaderStatus(loop)
 	seen.State, seen.Leader, seen.Stuck, seen.Changes, seen.Now = n.fsm.State(), &status, n.stuck(loop), n.cluster.Stats().LeaderChanges, fsm.Now()
 	monitor.Describe(seen.State, seen.Group.Peers, seen.Leader)

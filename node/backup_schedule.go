@@ -61,7 +61,7 @@ func (n *Node) makeBackup(ctx context.Context, b *fsm.Backup, alive func(size in
 		return schedule.Made{}, err
 	}
 	file, err := to.Put(ctx, b.Name, p.size(), func(w io.Writer) error {
-		if err := p.write(&telling{w: w, tell: alive}); err != nil {
+		if err := p.write(&progressWriter{w: w, tell: alive}); err != nil {
 			return err
 		}
 		return final()
@@ -109,14 +109,14 @@ func (n *Node) removeLeft(ctx context.Context, at store.Store, b *fsm.Backup) er
 	return nil
 }
 
-// telling is a writer that reports the number of bytes written so far.
-type telling struct {
+// progressWriter is a writer that reports the number of bytes written so far.
+type progressWriter struct {
 	w    io.Writer
 	n    int64
 	tell func(int64)
 }
 
-func (t *telling) Write(b []byte) (int, error) {
+func (t *progressWriter) Write(b []byte) (int, error) {
 	n, err := t.w.Write(b)
 	t.n += int64(n)
 	t.tell(t.n)

@@ -120,7 +120,7 @@ func (n *Node) holdKept(ctx context.Context, k fsm.KeptVolumes, held *blob.Hold,
 		return err
 	}
 	defer r.Close()
-	_, err = held.PutExpect(ctx, k.Digest, k.Size, &lively{r, alive})
+	_, err = held.PutExpect(ctx, k.Digest, k.Size, &progressReader{r, alive})
 	return err
 }
 
@@ -157,7 +157,7 @@ func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *b
 	} else if err != nil {
 		return err
 	}
-	ref, err := held.Put(ctx, io.MultiReader(strings.NewReader(string(first)), &lively{r, alive}), 0)
+	ref, err := held.Put(ctx, io.MultiReader(strings.NewReader(string(first)), &progressReader{r, alive}), 0)
 	if err != nil {
 		return err
 	}
@@ -165,13 +165,13 @@ func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *b
 	return nil
 }
 
-// lively is a reader that calls alive on every read.
-type lively struct {
+// progressReader is a reader that calls alive on every read.
+type progressReader struct {
 	r     io.Reader
 	alive func()
 }
 
-func (l *lively) Read(b []byte) (int, error) {
+func (l *progressReader) Read(b []byte) (int, error) {
 	l.alive()
 	return l.r.Read(b)
 }
@@ -209,7 +209,7 @@ func (n *Node) serveVolumes(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Trailer", headerVolumes)
-	names, err := n.containers.ReadVolumes(r.Context(), r.PathValue("project"), hurried{w, http.NewResponseController(w)})
+	names, err := n.containers.ReadVolumes(r.Context(), r.PathValue("project"), deadlineWriter{w, http.NewResponseController(w)})
 	if err != nil {
 		n.cfg.Logger.Warn("failed to read volume data", "project", r.PathValue("project"), "error", err)
 		panic(http.ErrAbortHandler) // a clean end would make the data look complete
@@ -217,13 +217,13 @@ func (n *Node) serveVolumes(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerVolumes, strings.Join(names, " "))
 }
 
-// hurried extends the write deadline before each write, so that a stalled reader times out.
-type hurried struct {
+// deadlineWriter extends the write deadline before each write, so that a stalled reader times out.
+type deadlineWriter struct {
 	w http.ResponseWriter
 	c *http.ResponseController
 }
 
-func (h hurried) Write(b []byte) (int, error) {
+func (h deadlineWriter) Write(b []byte) (int, error) {
 	_ = h.c.SetWriteDeadline(time.Now().Add(volumesWrite)) // fails only if the connection does not support deadlines
 	return h.w.Write(b)
 }

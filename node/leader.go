@@ -22,7 +22,7 @@ var _ httpapi.Monitor = viaLeader{}
 // apiOperations returns the API's dependencies for cluster administration.
 func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 	return httpapi.Operations{Monitor: viaLeader{n}, SetLogLevel: n.setLogLevel, Usage: n.usageOf, Elsewhere: elsewhere, Backup: n.Backup, Authority: n.authorities, ReplaceAuthority: n.ReplaceAuthority, CheckRecipients: checkRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
-		VolumeData: n.kept, Belongings: n.belongingsOf, CleanupLine: CleanupLine,
+		VolumeData: n.kept, Belongings: n.ownedResourcesOf, CleanupLine: CleanupLine,
 		Ingress: func() monitor.IngressStats { return monitor.IngressStats(in.Stats()) }, Raft: func() monitor.RaftStats {
 			_, _, term := n.cluster.Leader()
 			stats := n.cluster.Stats()

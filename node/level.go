@@ -100,7 +100,7 @@ func (n *Node) raiseLevel(ctx context.Context, term uint64) {
 }
 
 func (n *Node) raiseOnce(ctx context.Context, term uint64) error {
-	up := n.stand(ctx, late).Upgrade
+	up := n.clusterStatus(ctx, late).Upgrade
 	if up.Next == 0 || up.In > 0 {
 		return nil
 	}

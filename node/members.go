@@ -123,11 +123,11 @@ func (n *Node) justRemoved(r *http.Request) bool {
 
 // Status returns the Raft status of all nodes. A node that does not respond within half a second counts as unreachable.
 func (n *Node) Status(ctx context.Context) (api.ClusterStatus, error) {
-	return n.stand(ctx, 500*time.Millisecond), nil
+	return n.clusterStatus(ctx, 500*time.Millisecond), nil
 }
 
-// stand is Status with a custom timeout.
-func (n *Node) stand(ctx context.Context, within time.Duration) api.ClusterStatus {
+// clusterStatus is Status with a custom timeout.
+func (n *Node) clusterStatus(ctx context.Context, within time.Duration) api.ClusterStatus {
 	leader, _, term := n.cluster.Leader()
 	s := n.fsm.State()
 	out := api.ClusterStatus{ID: n.identity.ClusterID, Node: n.identity.NodeID, Leader: leader, Term: term, Applied: n.fsm.Applied(),
@@ -241,7 +241,7 @@ func (n *Node) answerHash(r *http.Request) (string, error) {
 	if err != nil {
 		return "", errs.New(errs.Invalid, "%q is not a log index", r.PathValue("index"))
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), shortly)
+	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
 	defer cancel()
 	return n.fsm.HashAt(ctx, index)
 }

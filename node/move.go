@@ -34,33 +34,33 @@ import (
 // changes. Connections are dialled to the current address instead. Each node also saves the addresses to disk, because
 // when all nodes start at once, none can load the state before it has found the others.
 
-// sightings holds candidate peer addresses in addition to those in the state. A wrong one costs only a failed
+// peerAddresses holds candidate peer addresses in addition to those in the state. A wrong one costs only a failed
 // connection, because both ends authenticate.
-type sightings struct {
+type peerAddresses struct {
 	mu sync.Mutex
 	at map[string][]string // by node, the newest first
 }
 
-// mostSightings is the number of addresses kept per node.
-const mostSightings = 3
+// maxPeerAddresses is the number of addresses kept per node.
+const maxPeerAddresses = 3
 
-func (s *sightings) note(node, addr string) {
+func (s *peerAddresses) note(node, addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.at == nil {
 		s.at = map[string][]string{}
 	}
 	others := slices.DeleteFunc(slices.Clone(s.at[node]), func(a string) bool { return a == addr })
-	s.at[node] = append([]string{addr}, others[:min(len(others), mostSightings-1)]...)
+	s.at[node] = append([]string{addr}, others[:min(len(others), maxPeerAddresses-1)]...)
 }
 
-func (s *sightings) of(node string) []string {
+func (s *peerAddresses) of(node string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.at[node]
 }
 
-func (s *sightings) all() map[string][]string {
+func (s *peerAddresses) all() map[string][]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.at)
@@ -69,8 +69,8 @@ func (s *sightings) all() map[string][]string {
 // peersFile stores the last known addresses of the other nodes.
 const peersFile = "peers.json"
 
-// loadSightings loads the addresses from peersFile and Config.Peers.
-func (n *Node) loadSightings() error {
+// loadPeerAddresses loads the addresses from peersFile and Config.Peers.
+func (n *Node) loadPeerAddresses() error {
 	text, err := os.ReadFile(n.cfg.path(peersFile))
 	if err == nil {
 		if err = json.Unmarshal(text, &n.wrote); err != nil { // the file is rewritten later
@@ -81,7 +81,7 @@ func (n *Node) loadSightings() error {
 	}
 	for _, places := range []map[string]string{n.wrote, n.cfg.Peers} {
 		for id, addr := range places {
-			n.sightings.note(id, addr)
+			n.peerAddresses.note(id, addr)
 		}
 	}
 	return nil
@@ -132,7 +132,7 @@ func (n *Node) placesOf(node string) (addrs []string) {
 			}
 		}
 	}
-	for _, addr := range n.sightings.of(node) {
+	for _, addr := range n.peerAddresses.of(node) {
 		add(addr)
 	}
 	return addrs
@@ -141,7 +141,7 @@ func (n *Node) placesOf(node string) (addrs []string) {
 // whereabouts returns the addresses to dial in addition to the one in Raft's configuration. It must not call into Raft,
 // because Raft itself dials connections.
 func (n *Node) whereabouts(node string) []string {
-	addrs := n.sightings.of(node)
+	addrs := n.peerAddresses.of(node)
 	if known := n.fsm.State().Node(node); known != nil {
 		return append([]string{known.ClusterAddr}, addrs...)
 	}
@@ -154,10 +154,10 @@ func (n *Node) settled() bool {
 	return known != nil && known.ClusterAddr == n.port.Addr()
 }
 
-// mind announces this node's address while it has moved or has no leader. It stops the node if another process runs as
+// watchMembership announces this node's address while it has moved or has no leader. It stops the node if another process runs as
 // the same node, or if the node was removed. A removed node may never receive the entry that removes it, and would
 // otherwise see only that there is no leader.
-func (n *Node) mind(ctx context.Context, fatal context.CancelCauseFunc) {
+func (n *Node) watchMembership(ctx context.Context, fatal context.CancelCauseFunc) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	told := ""
@@ -178,7 +178,7 @@ func (n *Node) mind(ctx context.Context, fatal context.CancelCauseFunc) {
 			tell(errors.Join(n.rememberAddresses(), n.rememberPeers()))
 			continue
 		}
-		err := n.doubled(ctx)
+		err := n.checkDuplicate(ctx)
 		reached := false
 		if err == nil {
 			reached, err = n.report(ctx)
@@ -195,8 +195,8 @@ func (n *Node) mind(ctx context.Context, fatal context.CancelCauseFunc) {
 	}
 }
 
-// bearing is a node's announcement of its address.
-type bearing struct {
+// announcement is a node's announcement of its address.
+type announcement struct {
 	Addr    string `json:"addr"`
 	Process string `json:"process"` // distinguishes processes that run as the same node
 }
@@ -213,12 +213,12 @@ func (n *Node) report(ctx context.Context) (reached bool, err error) {
 	}
 	members := slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return m.ID == n.ID() || n.fence.SplitFrom(m.ID) })
 	answers := make([]answer, len(members))
-	me := bearing{Addr: n.port.Addr(), Process: n.cluster.Status().Process}
+	me := announcement{Addr: n.port.Addr(), Process: n.cluster.Status().Process}
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
 			a := &answers[i]
-			a.err = n.peers().Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Method: http.MethodPost, Path: pathWhereabouts, In: me, Within: 2 * shortly}, &a.places)
+			a.err = n.peers().Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Method: http.MethodPost, Path: pathWhereabouts, In: me, Within: 2 * peerTimeout}, &a.places)
 			if refusesCertificate(a.err) {
 				a.err = errs.New(errs.Unauthorized, "node %q rejects this node's certificate: %w", m.ID, a.err).
 					WithHint("if the cluster replaced its CA while this node was down, run `kontiki peers remove %s` on another node, and join again under a new ID", n.ID())
@@ -271,7 +271,7 @@ func (n *Node) learn(places map[string][]string) {
 		known := n.placesOf(id)
 		for _, addr := range addrs {
 			if id != n.ID() && !slices.Contains(known, addr) {
-				n.sightings.note(id, addr)
+				n.peerAddresses.note(id, addr)
 			}
 		}
 	}
@@ -279,7 +279,7 @@ func (n *Node) learn(places map[string][]string) {
 
 // takeWhereabouts handles an address announcement and returns the addresses of all nodes. It probes the announced and
 // all known addresses of the node, and returns an error if the node is unreachable or is running twice.
-func (n *Node) takeWhereabouts(r *http.Request, in bearing) (map[string][]string, error) {
+func (n *Node) takeWhereabouts(r *http.Request, in announcement) (map[string][]string, error) {
 	id := pki.NodeID(*r.TLS)
 	if host, _, err := net.SplitHostPort(in.Addr); err != nil || host == "" || len(in.Addr) > 300 {
 		return nil, errs.New(errs.Invalid, "%q is not the address of a node", errs.Clip(in.Addr)).WithField("addr")
@@ -288,7 +288,7 @@ func (n *Node) takeWhereabouts(r *http.Request, in bearing) (map[string][]string
 	found := n.lookAt(r.Context(), id, append(slices.Clone(known), in.Addr))
 	for addr, process := range found {
 		if process != in.Process {
-			return nil, twice(id, addr)
+			return nil, duplicateNodeError(id, addr)
 		}
 	}
 	if found[in.Addr] == "" {
@@ -297,7 +297,7 @@ func (n *Node) takeWhereabouts(r *http.Request, in bearing) (map[string][]string
 	}
 	if !slices.Contains(known, in.Addr) {
 		n.cfg.Logger.Info("a node has moved", "peer", id, "addr", in.Addr, "from", known)
-		n.sightings.note(id, in.Addr)
+		n.peerAddresses.note(id, in.Addr)
 	}
 	out := map[string][]string{}
 	for _, m := range n.cluster.Members() {
@@ -316,7 +316,7 @@ func (n *Node) lookAt(ctx context.Context, id string, addrs []string) map[string
 	for _, addr := range addrs {
 		wg.Go(func() {
 			var s cluster.Status
-			err := exactly.Ask(ctx, cluster.PeerURL(id, addr, ""), peer.Call{Path: "/cluster/status", Within: shortly}, &s)
+			err := exactly.Ask(ctx, cluster.PeerURL(id, addr, ""), peer.Call{Path: "/cluster/status", Within: peerTimeout}, &s)
 			if err != nil || s.NodeID != id {
 				return
 			}
@@ -329,14 +329,14 @@ func (n *Node) lookAt(ctx context.Context, id string, addrs []string) map[string
 	return found
 }
 
-// doubled returns errs.IdentityMismatch if another process responds as this node at one of its other known addresses.
-func (n *Node) doubled(ctx context.Context) error {
+// checkDuplicate returns errs.IdentityMismatch if another process responds as this node at one of its other known addresses.
+func (n *Node) checkDuplicate(ctx context.Context) error {
 	places := append(n.placesOf(n.ID()), n.identity.clusterAddr())
 	places = slices.DeleteFunc(places, func(addr string) bool { return addr == n.port.Addr() })
 	found := n.lookAt(ctx, n.ID(), places)
 	for _, addr := range slices.Sorted(maps.Keys(found)) {
 		if found[addr] != n.cluster.Status().Process {
-			return twice(n.ID(), addr)
+			return duplicateNodeError(n.ID(), addr)
 		}
 	}
 	return nil

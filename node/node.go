@@ -37,57 +37,57 @@ import (
 
 // Node is one running node.
 type Node struct {
-	cfg        Config
-	identity   Identity // as it was at the start
-	noted      noted
-	sightings  sightings
-	wrote      map[string]string // last content of peersFile
-	trusted    atomic.Pointer[pki.Bundle]
-	gaveUp     atomic.Bool // a CA has been retired since startup
-	fsm        *fsm.FSM
-	port       *cluster.Port
-	cluster    *cluster.Cluster
-	blobs      *blobs
-	containers engine.Engine // nil if the node serves only static sites
-	keys       *secret.Keyring
-	secrets    *secret.Sealer
-	certs      *certs.Certs
-	mirror     *mirroring // nil if no mirror is configured
-	notify     *notify.Notifier
-	fence      *fence.Service
-	backups    *schedule.Schedule
-	kept       *keptStore // volume data that is waiting to be restored
-	logs       *logs.Logs
-	agent      *agent.Agent
-	local      *static.Sites
-	hints      *hints
-	loop       atomic.Pointer[reconcile.Loop] // while this node leads
-	metrics    *monitor.NodeMetrics
-	level      logLevel
-	usage      *usage.Meter
-	led        atomic.Int64 // when this node became leader, in Unix milliseconds
-	servers    []server
-	ingress    *http.Server // serves once this node has caught up
-	traffic    *ingress.Ingress
-	ledger     *httpapi.Ledger
-	engine     string
-	stopping   atomic.Bool
-	renewal    renewal
-	began      time.Time
-	letIn      atomic.Bool   // the node accepts user traffic
-	caughtUp   chan struct{} // closed when what was committed before this start is applied here
-	pace       pace          // measured once the node serves traffic
-	ready      readiness
-	states     states // while this node leads
+	cfg           Config
+	identity      Identity // as it was at the start
+	noted         noted
+	peerAddresses peerAddresses
+	wrote         map[string]string // last content of peersFile
+	trusted       atomic.Pointer[pki.Bundle]
+	gaveUp        atomic.Bool // a CA has been retired since startup
+	fsm           *fsm.FSM
+	port          *cluster.Port
+	cluster       *cluster.Cluster
+	blobs         *blobs
+	containers    engine.Engine // nil if the node serves only static sites
+	keys          *secret.Keyring
+	secrets       *secret.Sealer
+	certs         *certs.Certs
+	mirror        *mirroring // nil if no mirror is configured
+	notify        *notify.Notifier
+	fence         *fence.Service
+	backups       *schedule.Schedule
+	kept          *keptStore // volume data that is waiting to be restored
+	logs          *logs.Logs
+	agent         *agent.Agent
+	local         *static.Sites
+	hints         *hints
+	loop          atomic.Pointer[reconcile.Loop] // while this node leads
+	metrics       *monitor.NodeMetrics
+	level         logLevel
+	usage         *usage.Meter
+	led           atomic.Int64 // when this node became leader, in Unix milliseconds
+	servers       []server
+	ingress       *http.Server // serves once this node has caught up
+	traffic       *ingress.Ingress
+	ledger        *httpapi.Ledger
+	engine        string
+	stopping      atomic.Bool
+	readBarrier   readBarrier
+	began         time.Time
+	letIn         atomic.Bool   // the node accepts user traffic
+	caughtUp      chan struct{} // closed when what was committed before this start is applied here
+	pace          pace          // measured once the node serves traffic
+	ready         readiness
+	states        states // while this node leads
 
-	anew         chan struct{} // closed when the leader tells this node to resync
-	beginAnew    func()
-	astray       atomic.Int64 // time after began until which this node counts as diverged
-	tokens       tokenAges
-	fingerprints []byte // HMAC key for request fingerprints
-	clocks       clocks
+	anew          chan struct{} // closed when the leader tells this node to resync
+	startResync   func()
+	divergedUntil atomic.Int64 // time after began until which this node counts as diverged
+	tokens        tokenAges
+	fingerprints  []byte // HMAC key for request fingerprints
+	clocks        clocks
 
-	entrances
+	ingressListeners
 	secured
 	closers []func() // in the order of opening
 }
@@ -114,8 +114,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, identity: identity, fsm: fsm.New(), began: time.Now(),
 		caughtUp: make(chan struct{}), anew: make(chan struct{})}
 	n.noted.Identity = identity
-	n.beginAnew = sync.OnceFunc(func() { close(n.anew) })
-	n.hints, n.metrics, n.level.of, n.renewal.ask = newHints(n), monitor.NewNodeMetrics(), cfg.LogLevel, n.catchUp
+	n.startResync = sync.OnceFunc(func() { close(n.anew) })
+	n.hints, n.metrics, n.level.of, n.readBarrier.ask = newHints(n), monitor.NewNodeMetrics(), cfg.LogLevel, n.catchUp
 	if err := n.open(ctx); err != nil {
 		n.close()
 		return nil, err
@@ -179,7 +179,7 @@ func (n *Node) output() logs.Engine {
 }
 
 func (n *Node) openCluster(ctx context.Context) error {
-	if err := n.loadSightings(); err != nil {
+	if err := n.loadPeerAddresses(); err != nil {
 		return err
 	}
 	for _, needed := range []string{"tls", "raft"} {
@@ -218,7 +218,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	if err := alone(n.identity, bundle); err != nil {
 		return err
 	}
-	if err := n.missed(ctx, bundle); err != nil {
+	if err := n.checkDuplicateAtPeers(ctx, bundle); err != nil {
 		return err
 	}
 	n.port, err = cluster.NewPort(cluster.PortConfig{Bind: n.cfg.ClusterAddr, Advertise: n.cfg.advertised(n.cfg.ClusterAddr), Bundle: bundle,
@@ -285,10 +285,10 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.Handle("GET /kept/", http.StripPrefix("/kept", n.kept))
 	mux.HandleFunc("GET /images/obtainable", peer.Serve(n.answerObtainable))
 	mux.HandleFunc("GET /hash/{index}", peer.Serve(n.answerHash))
-	mux.HandleFunc("POST /anew", led(n, n.takeAnew))
-	mux.HandleFunc("POST /astray", led(n, n.takeAstray))
+	mux.HandleFunc("POST /anew", led(n, n.handleResync))
+	mux.HandleFunc("POST /astray", led(n, n.handleDiverged))
 	mux.HandleFunc("GET /inventory", peer.Serve(n.answerInventory))
-	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (held, error) { return n.belongings(r.Context()) }))
+	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (held, error) { return n.ownedResources(r.Context()) }))
 	mux.HandleFunc("GET /usage", peer.Serve(n.answerUsage))
 	mux.HandleFunc("GET /standing", peer.Serve(n.answerStanding))
 	mux.HandleFunc("POST /hint", peer.Take(1<<20, n.takeHints))
@@ -363,7 +363,7 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.introduce(run, cancel) })
 	wg.Go(func() { n.tellPlatform(run) })
 	wg.Go(func() { n.watch(run, cancel) })
-	wg.Go(func() { n.mind(run, cancel) })
+	wg.Go(func() { n.watchMembership(run, cancel) })
 	wg.Go(func() { n.keepReady(run) })
 	wg.Go(func() { n.keepCertified(run) })
 	wg.Go(func() { n.usage.Run(run) })
@@ -373,17 +373,17 @@ func (n *Node) Run(ctx context.Context) error {
 
 	select {
 	case <-ctx.Done():
-		n.letUsersGo(run)
+		n.drainTraffic(run)
 		cancel(nil)
 	case <-n.anew:
-		n.letUsersGo(run)
+		n.drainTraffic(run)
 		cancel(ErrAnew)
 	case <-run.Done():
 	}
 	n.stop()
 	wg.Wait()
 	if n.removed(context.Cause(run)) {
-		n.vacate(ctx)
+		n.removeOwnContainers(ctx)
 	}
 	n.close()
 	if ctx.Err() != nil {

@@ -77,7 +77,7 @@ func (n *Node) leaving() error {
 	if self := n.fsm.State().Node(n.ID()); self != nil && self.State == fsm.NodeLeaving {
 		return errs.New(errs.Unavailable, "node %q is being removed", n.ID())
 	}
-	return n.isAstray()
+	return n.checkDiverged()
 }
 
 // lag returns an error if the node is not keeping up with the committed log.

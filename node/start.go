@@ -40,7 +40,7 @@ func (n *Node) introduce(ctx context.Context, fatal context.CancelCauseFunc) {
 			n.rememberStart(fatal)
 			return
 		}
-		if err := n.turnedAway(ctx); err != nil {
+		if err := n.checkRemoved(ctx); err != nil {
 			fatal(err)
 			return
 		}
@@ -57,9 +57,9 @@ func (n *Node) account() fsm.NodeUpdate {
 		Engine: n.engine, Version: Version, Incarnation: n.identity.Incarnation}
 }
 
-// turnedAway asks the known members whether this node was removed. No leader contacts a removed node, and its own log
+// checkRemoved asks the known members whether this node was removed. No leader contacts a removed node, and its own log
 // may end before its removal.
-func (n *Node) turnedAway(ctx context.Context) error {
+func (n *Node) checkRemoved(ctx context.Context) error {
 	for _, m := range n.cluster.Members() {
 		if m.ID == n.ID() || n.fence.SplitFrom(m.ID) {
 			continue
@@ -89,7 +89,7 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 	if !n.awaitState(ctx, n.cluster.ReadIndex) {
 		return
 	}
-	if err := n.letUsersIn(ctx, &wg, fatal); err != nil {
+	if err := n.startIngress(ctx, &wg, fatal); err != nil {
 		fatal(err)
 		return
 	}
@@ -102,7 +102,7 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 	if err := n.remember(func(id *Identity) { id.Served = true }); err != nil {
 		n.cfg.Logger.Warn("failed to record in the data directory that this node has served traffic", "error", err)
 	}
-	wg.Go(func() { n.keepPace(ctx) })
+	wg.Go(func() { n.trackLag(ctx) })
 	select {
 	case <-n.caughtUp:
 	case <-ctx.Done():

@@ -10,9 +10,9 @@ import (
 // streams is how long endless responses, such as event and log streams, may continue during shutdown.
 const streams = 3 * time.Second
 
-// letUsersGo marks the node as not ready and keeps serving normally until load balancers have moved its traffic, for at
+// drainTraffic marks the node as not ready and keeps serving normally until load balancers have moved its traffic, for at
 // most half of StopWithin.
-func (n *Node) letUsersGo(ctx context.Context) {
+func (n *Node) drainTraffic(ctx context.Context) {
 	n.stopping.Store(true)
 	if len(n.cluster.Members()) < 2 {
 		return

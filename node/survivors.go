@@ -35,7 +35,7 @@ func (v visitor) survivors(ctx context.Context, s *fsm.State) ([]Survivor, error
 			err := v.ask(ctx, cluster.Member{ID: n.ID, Addr: n.ClusterAddr}, "/cluster/status", &a.said)
 			switch {
 			case err == nil && n.ID == v.id.NodeID:
-				a.err = twice(n.ID, n.ClusterAddr)
+				a.err = duplicateNodeError(n.ID, n.ClusterAddr)
 			case err != nil:
 				a.err = v.disowned(n.ID, err)
 			}

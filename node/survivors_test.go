@@ -69,7 +69,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 	}
 	start(t, cfg)
 	await(t, "the node that still runs to be turned away", func() error {
-		if err := all[1].turnedAway(t.Context()); errs.CodeOf(err) != errs.RemovedPeer {
+		if err := all[1].checkRemoved(t.Context()); errs.CodeOf(err) != errs.RemovedPeer {
 			return fmt.Errorf("it is told %w", err)
 		} else if all[1].removed(err) {
 			t.Errorf("the recovery makes it remove its containers: %v", err)

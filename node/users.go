@@ -27,23 +27,23 @@ type secured struct {
 	endAPI      context.CancelFunc
 }
 
-// entrances holds the ingress listeners.
-type entrances struct {
-	plain, overTLS entrance
+// ingressListeners holds the ingress listeners.
+type ingressListeners struct {
+	plain, overTLS ingressListener
 	// checks is a loopback address for health checks, used if another process held the HTTP port at startup; otherwise
 	// nil.
 	checks *reservation
 }
 
-// entrance is an HTTP or HTTPS ingress address.
-type entrance struct {
+// ingressListener is an HTTP or HTTPS ingress address.
+type ingressListener struct {
 	scheme string
 	want   string                      // configured host:port
 	held   atomic.Pointer[reservation] // nil while another process holds the address
 }
 
 // addr returns the bound address, or "" while another process holds it.
-func (e *entrance) addr() string {
+func (e *ingressListener) addr() string {
 	if r := e.held.Load(); r != nil {
 		return r.addr.String()
 	}
@@ -58,7 +58,7 @@ func (n *Node) bind() error {
 	n.overTLS.scheme, n.overTLS.want = "https", n.cfg.tlsAddr()
 	err := n.hold(&n.plain)
 	if errors.Is(err, unix.EADDRINUSE) && n.identity.Served {
-		n.sayTaken(&n.plain, err)
+		n.reportPortInUse(&n.plain, err)
 		if n.checks, err = reserve("127.0.0.1:0"); err == nil {
 			n.onClose(n.checks.close)
 		}
@@ -72,7 +72,7 @@ func (n *Node) bind() error {
 	n.onClose(func() { _ = n.apiListener.Close() }) // a server that ran has closed it already
 	switch err := n.hold(&n.overTLS); {
 	case errors.Is(err, unix.EADDRINUSE):
-		n.sayTaken(&n.overTLS, err)
+		n.reportPortInUse(&n.overTLS, err)
 	case err != nil:
 		return taken("ingress_tls_addr", n.overTLS.want, err)
 	}
@@ -80,7 +80,7 @@ func (n *Node) bind() error {
 }
 
 // hold reserves a listener's address. It fails with EADDRINUSE if another process holds it.
-func (n *Node) hold(e *entrance) error {
+func (n *Node) hold(e *ingressListener) error {
 	r, err := reserve(e.want)
 	if err == nil {
 		e.held.Store(r)
@@ -89,15 +89,15 @@ func (n *Node) hold(e *entrance) error {
 	return err
 }
 
-// sayTaken logs, and tells the leader, that an ingress address is in use by another process.
-func (n *Node) sayTaken(e *entrance, err error) {
+// reportPortInUse logs, and tells the leader, that an ingress address is in use by another process.
+func (n *Node) reportPortInUse(e *ingressListener, err error) {
 	n.cfg.Logger.Warn("ingress port is in use by another process; this node cannot serve traffic on it until it is free", "address", e.want, "scheme", e.scheme, "error", err)
 	n.hints.tell("", "another process is using the port for "+e.scheme)
 }
 
 // unserved returns the ingress addresses that other processes hold.
 func (n *Node) unserved() (out []inventory.Unserved) {
-	for _, e := range []*entrance{&n.plain, &n.overTLS} {
+	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
 		if e.addr() == "" {
 			out = append(out, inventory.Unserved{Scheme: e.scheme, Address: e.want})
 		}
@@ -121,9 +121,9 @@ func (n *Node) tlsPort() int {
 	return number
 }
 
-// letUsersIn starts the HTTP and HTTPS ingress servers. If another process holds an address, that server starts once it
+// startIngress starts the HTTP and HTTPS ingress servers. If another process holds an address, that server starts once it
 // is free.
-func (n *Node) letUsersIn(ctx context.Context, wg *sync.WaitGroup, fatal context.CancelCauseFunc) error {
+func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal context.CancelCauseFunc) error {
 	if n.checks != nil {
 		l, err := n.checks.listen()
 		if err != nil {
@@ -131,7 +131,7 @@ func (n *Node) letUsersIn(ctx context.Context, wg *sync.WaitGroup, fatal context
 		}
 		wg.Go(func() { server{name: "ingress", http: n.ingress, listener: ingress.Listener(l, nil)}.run(fatal) })
 	}
-	for _, e := range []*entrance{&n.plain, &n.overTLS} {
+	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
 		known := e.addr() == ""
 		s, err := n.enter(e)
 		switch {
@@ -141,7 +141,7 @@ func (n *Node) letUsersIn(ctx context.Context, wg *sync.WaitGroup, fatal context
 		case !errors.Is(err, unix.EADDRINUSE) || e == &n.plain && n.checks == nil:
 			return err
 		case !known: // two nodes that start at once can both have bound it
-			n.sayTaken(e, err)
+			n.reportPortInUse(e, err)
 		}
 		wg.Go(func() {
 			if s, free := n.enterLater(ctx, e); free {
@@ -153,7 +153,7 @@ func (n *Node) letUsersIn(ctx context.Context, wg *sync.WaitGroup, fatal context
 }
 
 // enter starts listening on an ingress address. It fails with EADDRINUSE if another process holds it.
-func (n *Node) enter(e *entrance) (s server, err error) {
+func (n *Node) enter(e *ingressListener) (s server, err error) {
 	r := e.held.Load()
 	if r == nil {
 		if r, err = reserve(e.want); err != nil {
@@ -174,7 +174,7 @@ func (n *Node) enter(e *entrance) (s server, err error) {
 }
 
 // enterLater waits until the address is free and starts listening. It returns false if ctx is cancelled first.
-func (n *Node) enterLater(ctx context.Context, e *entrance) (server, bool) {
+func (n *Node) enterLater(ctx context.Context, e *ingressListener) (server, bool) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {

@@ -34,24 +34,24 @@ func alone(id Identity, keys *pki.Bundle) error {
 		return nil // nothing listens there, or an unrelated process that binding will detect
 	}
 	_ = conn.Close() // nothing was sent
-	return twice(id.NodeID, id.clusterAddr())
+	return duplicateNodeError(id.NodeID, id.clusterAddr())
 }
 
 // dialPeers is the dial timeout at startup, so that a machine that is down does not delay this node.
 const dialPeers = time.Second
 
-// missed checks, before Raft starts, that the other nodes do not reach another process as this node: a copy of the data
+// checkDuplicateAtPeers checks, before Raft starts, that the other nodes do not reach another process as this node: a copy of the data
 // may have moved since this node last ran. Each peer probes the addresses that it knows, and responds with
 // errs.IdentityMismatch if it finds one. Slow peers are skipped, because the check is repeated while the node runs.
-func (n *Node) missed(ctx context.Context, keys *pki.Bundle) error {
-	ctx, cancel := context.WithTimeout(ctx, shortly)
+func (n *Node) checkDuplicateAtPeers(ctx context.Context, keys *pki.Bundle) error {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	client := cluster.Visitor(keys, dialPeers)
 	defer client.CloseIdleConnections()
-	me := bearing{Addr: n.cfg.advertised(n.cfg.ClusterAddr), Process: rand.Text()} // matches no real process
+	me := announcement{Addr: n.cfg.advertised(n.cfg.ClusterAddr), Process: rand.Text()} // matches no real process
 	answers := make(chan error)
 	asked := 0
-	for id, addrs := range n.sightings.all() {
+	for id, addrs := range n.peerAddresses.all() {
 		if id == n.ID() {
 			continue
 		}
@@ -72,7 +72,7 @@ func (n *Node) missed(ctx context.Context, keys *pki.Bundle) error {
 	return double
 }
 
-func twice(node, addr string) error {
+func duplicateNodeError(node, addr string) error {
 	return errs.New(errs.IdentityMismatch, "another process runs as node %q and answers at %s: a node must not run twice", node, addr).
 		WithHint("do not start a copy of its data directory; to add this machine, use an empty data directory and a new ID: kontiki join")
 }

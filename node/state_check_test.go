@@ -99,8 +99,8 @@ func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
 		}
 		return nil
 	})
-	if err := n3.order(t.Context(), "n1", "/astray", time.Minute); err == nil || n1.isAstray() != nil {
-		t.Errorf("a node that does not lead has another one serve nobody: %v, %v", err, n1.isAstray())
+	if err := n3.order(t.Context(), "n1", "/astray", time.Minute); err == nil || n1.checkDiverged() != nil {
+		t.Errorf("a node that does not lead has another one serve nobody: %v, %v", err, n1.checkDiverged())
 	}
 	from := uint64(0)
 	for range 3 {
@@ -156,8 +156,8 @@ func makeLead(t *testing.T, to *started, nodes ...*started) {
 
 // goAstray gives a node an entry that no other one has.
 func goAstray(n *Node) {
-	astray := fsm.NewCommand(fsm.ProjectCreate{Name: "astray"}, "test")
-	n.fsm.Apply(n.fsm.Applied(), 1, fsm.EncodeEntry([][]byte{astray.Encode()}))
+	divergedUntil := fsm.NewCommand(fsm.ProjectCreate{Name: "astray"}, "test")
+	n.fsm.Apply(n.fsm.Applied(), 1, fsm.EncodeEntry([][]byte{divergedUntil.Encode()}))
 }
 
 // again runs a node, and once more when it has to begin anew, as the server command does.

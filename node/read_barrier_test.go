@@ -15,7 +15,7 @@ func TestRenewalSharesItsQuestions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
 		answer := make(chan error)
-		r := &renewal{ask: func(context.Context) error { asked.Add(1); return <-answer }}
+		r := &readBarrier{ask: func(context.Context) error { asked.Add(1); return <-answer }}
 		first := make(chan error, 1)
 		go func() { first <- r.renew(t.Context()) }()
 		synctest.Wait()
@@ -44,7 +44,7 @@ func TestRenewalSharesItsQuestions(t *testing.T) {
 func TestRenewalPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
-		r := &renewal{ask: func(context.Context) error { asked++; return nil }}
+		r := &readBarrier{ask: func(context.Context) error { asked++; return nil }}
 		began := time.Now()
 		for time.Since(began) < time.Minute {
 			if err := r.renew(t.Context()); err != nil {
@@ -60,7 +60,7 @@ func TestRenewalPauses(t *testing.T) {
 // One that gives up leaves the others their answer, and a leader that does not answer is waited for for a limited time only.
 func TestRenewalIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &renewal{ask: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }}
+		r := &readBarrier{ask: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }}
 		gone, leave := context.WithCancel(t.Context())
 		left := make(chan error, 1)
 		go func() { left <- r.renew(gone) }()

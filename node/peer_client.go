@@ -10,8 +10,8 @@ import (
 	"kontiki/internal/peer"
 )
 
-// shortly is the timeout for a peer request that needs no real work.
-const shortly = 2 * time.Second
+// peerTimeout is the timeout for a peer request that needs no real work.
+const peerTimeout = 2 * time.Second
 
 // peers returns the client for other nodes. Their responses are also used to measure clock skew.
 func (n *Node) peers() peer.Client {
@@ -29,7 +29,7 @@ func (n *Node) askPeer(ctx context.Context, id string, q peer.Call, out any) err
 
 // askStatus requests the Raft status from a member's address.
 func (n *Node) askStatus(ctx context.Context, m cluster.Member) (out cluster.Status, err error) {
-	return out, n.peers().Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: "/cluster/status", Within: shortly}, &out)
+	return out, n.peers().Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: "/cluster/status", Within: peerTimeout}, &out)
 }
 
 // led wraps a handler so that only this node's leader may call it.

@@ -13,10 +13,10 @@ const (
 	renewLimit = time.Second           // timeout for one request, including catching up
 )
 
-// renewal is a read barrier for requests that found nothing locally, because the object may just have been created
+// readBarrier is a read barrier for requests that found nothing locally, because the object may just have been created
 // through another node. Any client can trigger it at any rate, so concurrent callers share one rate-limited request to
 // the leader.
-type renewal struct {
+type readBarrier struct {
 	ask func(ctx context.Context) error
 
 	mu   sync.Mutex
@@ -33,7 +33,7 @@ type round struct {
 
 // renew returns once everything committed before the call has been applied locally. It fails if the commit index cannot
 // be obtained.
-func (r *renewal) renew(ctx context.Context) error {
+func (r *readBarrier) renew(ctx context.Context) error {
 	r.mu.Lock()
 	if r.next == nil {
 		r.next = &round{done: make(chan struct{})}
@@ -54,7 +54,7 @@ func (r *renewal) renew(ctx context.Context) error {
 
 // run sends rounds while callers are waiting. A caller that arrives during a round waits for the next one, because the
 // current response may predate its call.
-func (r *renewal) run() {
+func (r *readBarrier) run() {
 	for {
 		time.Sleep(time.Until(r.last.Add(renewPause)))
 		r.mu.Lock()
@@ -83,5 +83,5 @@ func (n *Node) Renew(ctx context.Context) error {
 	if leader, _, _ := n.cluster.Leader(); leader == "" {
 		return errs.New(errs.NoLeader, "node %q does not know a leader", n.ID())
 	}
-	return n.renewal.renew(ctx)
+	return n.readBarrier.renew(ctx)
 }

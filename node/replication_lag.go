@@ -32,15 +32,15 @@ type goal struct {
 	since time.Time
 }
 
-// keepPace measures replication lag until ctx is cancelled. An unreachable leader alone does not mark this node as
+// trackLag measures replication lag until ctx is cancelled. An unreachable leader alone does not mark this node as
 // lagging.
-func (n *Node) keepPace(ctx context.Context) {
+func (n *Node) trackLag(ctx context.Context) {
 	tick := time.NewTicker(askPace)
 	defer tick.Stop()
 	whole, next := time.Now(), (*goal)(nil)
 	for {
 		asked := time.Now()
-		index, err := n.howFar(ctx)
+		index, err := n.leaderCommitIndex(ctx)
 		switch {
 		case err == nil:
 			n.pace.committed.Store(index)
@@ -67,9 +67,9 @@ func (n *Node) keepPace(ctx context.Context) {
 	}
 }
 
-// howFar asks the leader for the commit index. If that fails, it checks whether another node leads: neither a leader
+// leaderCommitIndex asks the leader for the commit index. If that fails, it checks whether another node leads: neither a leader
 // with a hung disk nor a partitioned follower learns of a new leader.
-func (n *Node) howFar(ctx context.Context) (uint64, error) {
+func (n *Node) leaderCommitIndex(ctx context.Context) (uint64, error) {
 	patience := late
 	if n.cluster.Stats().DiskStalled {
 		patience = askPace

@@ -150,13 +150,13 @@ func (n *Node) leadAuthorities(ctx context.Context, term uint64) {
 		case <-ctx.Done():
 			return
 		}
-		if err := n.succeed(ctx, term); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
+		if err := n.rotateCA(ctx, term); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
 			n.cfg.Logger.Warn("failed to rotate the cluster CA", "term", term, "error", err)
 		}
 	}
 }
 
-func (n *Node) succeed(ctx context.Context, term uint64) error {
+func (n *Node) rotateCA(ctx context.Context, term uint64) error {
 	s := n.fsm.State()
 	last, latest := s.Authority(), n.bundle().Latest()
 	switch {
@@ -170,7 +170,7 @@ func (n *Node) succeed(ctx context.Context, term uint64) error {
 				return nil
 			}
 		}
-		return n.giveUpOthers(ctx, last.Fingerprint, term)
+		return n.retireOtherCAs(ctx, last.Fingerprint, term)
 	case latest.Due():
 		return n.addAuthority(ctx, false, fsm.NodeActor(n.ID()), term)
 	}
@@ -195,8 +195,8 @@ func (n *Node) addAuthority(ctx context.Context, atOnce bool, actor string, term
 	return cmp.Or(n.commitAuthority(ctx, body, actor, term), fault.Point("authority.add.after"))
 }
 
-// giveUpOthers makes the nodes trust only the CA with the given fingerprint.
-func (n *Node) giveUpOthers(ctx context.Context, but string, term uint64) error {
+// retireOtherCAs makes the nodes trust only the CA with the given fingerprint.
+func (n *Node) retireOtherCAs(ctx context.Context, but string, term uint64) error {
 	if err := fault.Point("authority.alone.before"); err != nil {
 		return err
 	}

@@ -168,10 +168,10 @@ func outlast(ctx context.Context, by time.Duration) (context.Context, context.Ca
 	return longer, cancel
 }
 
-// vacate removes a removed node's containers from its engines. They no longer receive traffic, and no other node would
+// removeOwnContainers removes a removed node's containers from its engines. They no longer receive traffic, and no other node would
 // remove them. A container may take its stop grace period, up to an hour; each call to an unresponsive engine has its
 // own timeout.
-func (n *Node) vacate(told context.Context) {
+func (n *Node) removeOwnContainers(told context.Context) {
 	ctx, cancel := outlast(told, vacateLimit)
 	defer cancel()
 	known, err := n.cfg.loadEngines()
@@ -203,8 +203,8 @@ type held struct {
 	inventory.Belongings
 }
 
-// belongings returns the containers and volumes that this node owns.
-func (n *Node) belongings(ctx context.Context) (out held, err error) {
+// ownedResources returns the containers and volumes that this node owns.
+func (n *Node) ownedResources(ctx context.Context) (out held, err error) {
 	if n.containers == nil {
 		return out, nil
 	}
@@ -213,14 +213,14 @@ func (n *Node) belongings(ctx context.Context) (out held, err error) {
 	return out, err
 }
 
-// belongingsOf returns the engine address and the owned containers and volumes of any node.
-func (n *Node) belongingsOf(ctx context.Context, id string) (string, inventory.Belongings, error) {
+// ownedResourcesOf returns the engine address and the owned containers and volumes of any node.
+func (n *Node) ownedResourcesOf(ctx context.Context, id string) (string, inventory.Belongings, error) {
 	var out held
 	var err error
 	if id == n.ID() {
-		out, err = n.belongings(ctx)
+		out, err = n.ownedResources(ctx)
 	} else {
-		err = n.askPeer(ctx, id, peer.Call{Path: "/belongings", Within: shortly}, &out)
+		err = n.askPeer(ctx, id, peer.Call{Path: "/belongings", Within: peerTimeout}, &out)
 	}
 	return out.Engine, out.Belongings, err
 }

@@ -3,7 +3,7 @@ package httpapi
 import "net/http"
 
 // userRoutes returns the routes for users, sessions and the caller's identity.
-func (s *server) peopleRoutes() []route {
+func (s *server) userRoutes() []route {
 	get, post, patch, del := http.MethodGet, http.MethodPost, http.MethodPatch, http.MethodDelete
 	return []route{
 		{method: get, path: "/api/me", serve: (*server).me, about: "Returns the caller's identity and roles."},

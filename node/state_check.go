@@ -33,8 +33,8 @@ const (
 	// sameAgain is how long after a resync a node that diverges again is not resynced, because something else is wrong
 	// with it.
 	sameAgain = time.Hour
-	// astrayFor is how long such a node stops serving after the leader's notice, which is repeated at each comparison.
-	astrayFor = 2 * time.Minute
+	// divergedFor is how long such a node stops serving after the leader's notice, which is repeated at each comparison.
+	divergedFor = 2 * time.Minute
 )
 
 // states holds the leader's results of the state comparison.
@@ -157,7 +157,7 @@ func (n *Node) compareStates(ctx context.Context) {
 		if n.fsm.Level() >= fsm.Level2 && len(now.differ) > 0 {
 			wait = min(wait, compareAgain)
 			if slices.Equal(now.differ, last.differ) { // resync only after seeing the same difference twice
-				n.mendStates(ctx, h, now)
+				n.resyncDiverged(ctx, h, now)
 			}
 		}
 		last = now
@@ -219,8 +219,8 @@ func (n *Node) note(h api.Hashes, v verdict) {
 	})
 }
 
-// mendStates resyncs the first diverged node. A diverged leader transfers leadership to a correct node instead.
-func (n *Node) mendStates(ctx context.Context, h api.Hashes, v verdict) {
+// resyncDiverged resyncs the first diverged node. A diverged leader transfers leadership to a correct node instead.
+func (n *Node) resyncDiverged(ctx context.Context, h api.Hashes, v verdict) {
 	if slices.Contains(v.differ, n.ID()) {
 		for _, id := range n.voting() {
 			if h.Hashes[id] == v.right {
@@ -297,27 +297,27 @@ func (n *Node) ordered(r *http.Request) error {
 	return errs.New(errs.NotLeader, "node %q is not the leader, and must not replace the state of node %q", asker, n.ID())
 }
 
-// takeAstray handles the leader's notice that this node has diverged again after a resync.
-func (n *Node) takeAstray(w http.ResponseWriter, _ *http.Request) {
-	n.astray.Store(int64(time.Since(n.began) + astrayFor))
+// handleDiverged handles the leader's notice that this node has diverged again after a resync.
+func (n *Node) handleDiverged(w http.ResponseWriter, _ *http.Request) {
+	n.divergedUntil.Store(int64(time.Since(n.began) + divergedFor))
 	peer.Answer(w, true)
 }
 
-// isAstray returns an error while the node must not serve because its state has diverged.
-func (n *Node) isAstray() error {
-	if int64(time.Since(n.began)) >= n.astray.Load() {
+// checkDiverged returns an error while the node must not serve because its state has diverged.
+func (n *Node) checkDiverged() error {
+	if int64(time.Since(n.began)) >= n.divergedUntil.Load() {
 		return nil
 	}
 	return errs.New(errs.Unavailable, "the state of node %q differs from that of the other nodes", n.ID()).WithHint("check its disk and its memory")
 }
 
-// takeAnew handles the leader's command to resync from a snapshot.
-func (n *Node) takeAnew(w http.ResponseWriter, r *http.Request) {
+// handleResync handles the leader's command to resync from a snapshot.
+func (n *Node) handleResync(w http.ResponseWriter, r *http.Request) {
 	if err := n.cluster.BeginAnew(); err != nil {
 		peer.Refuse(w, err)
 		return
 	}
 	n.cfg.Logger.Error("this node's state differs from that of the other nodes, and is replaced by theirs", "leader", pki.NodeID(*r.TLS))
 	peer.Answer(w, true)
-	n.beginAnew()
+	n.startResync()
 }

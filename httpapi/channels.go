@@ -153,7 +153,7 @@ func (c *call) channelSet(name string, in api.ChannelSet, old *fsm.Channel) (fsm
 	if cmd.Project != "" {
 		return cmd, c.mayIn(cmd.Project)
 	}
-	return cmd, refusal(c.rights.Role(""), fsm.Operator, inWords(""))
+	return cmd, requireRole(c.rights.Role(""), fsm.Operator, scopeName(""))
 }
 
 // sealChannel adds the encrypted URL to the command, and a signing key if a webhook needs one. It returns the key for
