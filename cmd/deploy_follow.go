@@ -256,6 +256,8 @@ func stillServing(ctx context.Context, c *client.Client, project string) string 
 		return ""
 	case p.Active == "":
 		return "; project " + project + " has no live deployment yet"
+	case p.Health.Status == fsm.HealthUnhealthy || p.Health.Status == fsm.HealthUnknown:
+		return "; the previous deployment is still live, but its health is " + string(p.Health.Status)
 	}
 	return "; the previous deployment is still live"
 }

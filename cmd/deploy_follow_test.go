@@ -209,16 +209,20 @@ func TestHintsOfTheAPIAreForTheCommandLine(t *testing.T) {
 
 // After a failed first deployment nothing serves, and it is not said that something does.
 func TestAFailedFirstDeploymentSaysThatNothingServes(t *testing.T) {
-	for active, want := range map[string]string{"": "project shop has no live deployment yet", "D1": "the previous deployment is still live"} {
+	for fields, want := range map[string]string{
+		`"active":""`: "project shop has no live deployment yet",
+		`"active":"D1","health":{"well":"healthy"}`:   "the previous deployment is still live",
+		`"active":"D1","health":{"well":"unhealthy"}`: "the previous deployment is still live, but its health is unhealthy",
+	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, `{"name":"shop","active":%q}`, active)
+			fmt.Fprintf(w, `{"name":"shop",%s}`, fields)
 		}))
 		c, err := client.New(client.Config{Addresses: []string{server.URL}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := stillServing(t.Context(), c, "shop"); got != "; "+want {
-			t.Errorf("with active %q it says %q", active, got)
+			t.Errorf("with %s it says %q", fields, got)
 		}
 		c.Close()
 		server.Close()
