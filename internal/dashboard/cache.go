@@ -75,7 +75,7 @@ func (r *rounds[T]) run(v *visit, mine *round[T], read func(*apiClient) (T, erro
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.last[v.ask.cacheKey()] == mine {
-			delete(r.last, v.ask.token)
+			delete(r.last, v.ask.cacheKey())
 		}
 		close(mine.done)
 	}()
