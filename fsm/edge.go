@@ -8,71 +8,71 @@ import (
 	"time"
 )
 
-// Edge is what the ingress does with requests before a version gets them, and with the version's answers.
+// Edge configures how the ingress handles a deployment's requests and responses.
 type Edge struct {
 	HTTPS     HTTPSMode    `json:"https,omitempty"`     // "" for HTTPSOn
-	HSTS      Millis       `json:"hsts,omitempty"`      // how long browsers are to use HTTPS only; 0 for saying nothing
-	Redirects []Redirect   `json:"redirects,omitempty"` // the first that matches counts
-	Headers   []HeaderRule `json:"headers,omitempty"`   // all that match, in their order
-	SPA       bool         `json:"spa,omitempty"`       // a site answers unknown paths without a file extension with its index.html
-	NotFound  string       `json:"not_found,omitempty"` // path of the site's page for what is not there; "" for /404.html
+	HSTS      Millis       `json:"hsts,omitempty"`      // Strict-Transport-Security max-age; 0 omits the header
+	Redirects []Redirect   `json:"redirects,omitempty"` // the first match applies
+	Headers   []HeaderRule `json:"headers,omitempty"`   // all matches apply, in order
+	SPA       bool         `json:"spa,omitempty"`       // serve index.html for unknown paths without a file extension
+	NotFound  string       `json:"not_found,omitempty"` // path of the site's 404 page; "" for /404.html
 	Access    Access       `json:"access,omitzero"`
 	Limits    EdgeLimits   `json:"limits,omitzero"`
-	Protocol  Protocol     `json:"protocol,omitempty"` // of the container; "" for HTTP/1.1
-	// DomainCheck is a path of the project that is asked whether a host that nobody configured is one of its customers'.
+	Protocol  Protocol     `json:"protocol,omitempty"` // the container's protocol; "" for HTTP/1.1
+	// DomainCheck is the project's path that is asked to approve an unconfigured host for on-demand TLS.
 	DomainCheck string `json:"domain_check,omitempty"`
 }
 
-// HTTPSMode says what becomes of requests over plain HTTP, and whether certificates are ordered.
+// HTTPSMode sets how plain HTTP requests are handled and whether certificates are ordered.
 type HTTPSMode string
 
-// The modes.
+// The HTTPS modes.
 const (
-	HTTPSOn   HTTPSMode = "on"   // redirected as soon as there is a certificate
-	HTTPSOff  HTTPSMode = "off"  // answered; no certificate is ordered
-	HTTPSOnly HTTPSMode = "only" // never answered with content
+	HTTPSOn   HTTPSMode = "on"   // redirect to HTTPS once there is a certificate
+	HTTPSOff  HTTPSMode = "off"  // serve over HTTP; order no certificate
+	HTTPSOnly HTTPSMode = "only" // never serve content over HTTP
 )
 
-// Protocol is what a container speaks.
+// Protocol is the protocol that a container serves.
 type Protocol string
 
 // The protocols.
 const (
 	ProtocolHTTP1 Protocol = "http1"
-	ProtocolH2C   Protocol = "h2c" // HTTP/2 without TLS, as gRPC servers speak it
+	ProtocolH2C   Protocol = "h2c" // HTTP/2 without TLS, as used by gRPC servers
 )
 
-// Redirect leads requests elsewhere. From is a path, a host, or a host with a path; a path may end in /* and To may then have
-// :splat for what the star stood for.
+// Redirect is a redirect rule. From is a path, a host, or a host with a path. The path may end in /*, and :splat in To
+// then stands for the text that the * matched.
 type Redirect struct {
 	From   string `json:"from"`
 	To     string `json:"to"`
 	Status int    `json:"status,omitempty"` // 301, 302, 303, 307 or 308; 0 for 308
 }
 
-// HeaderRule sets headers of the answers for paths. An empty value removes the header.
+// HeaderRule sets response headers for matching paths. An empty value removes the header.
 type HeaderRule struct {
 	Path string            `json:"path"` // may end in *
 	Set  map[string]string `json:"set"`
 }
 
-// Access says who may use a version: whoever has one of the passwords, or comes from one of the networks. Without either
-// everybody may.
+// Access restricts a deployment to clients that have one of the passwords or come from one of the networks. If both are
+// empty, the deployment is public.
 type Access struct {
 	Users    map[string]string `json:"users,omitempty"` // bcrypt hashes of passwords, by user name
 	Networks []string          `json:"networks,omitempty"`
 }
 
-// Restricted reports whether not everybody may use it.
+// Restricted reports whether any access restriction is set.
 func (a Access) Restricted() bool { return len(a.Users)+len(a.Networks) > 0 }
 
-// EdgeLimits bound one request.
+// EdgeLimits holds per-request limits.
 type EdgeLimits struct {
-	Body int64  `json:"body,omitempty"` // bytes of a request's body; 0 for any number
-	Time Millis `json:"time,omitempty"` // from a request's beginning to the end of its answer; 0 for any
+	Body int64  `json:"body,omitempty"` // request body size in bytes; 0 for unlimited
+	Time Millis `json:"time,omitempty"` // from the start of the request to the end of the response; 0 for unlimited
 }
 
-// Effective gives the mode with its default.
+// Effective returns the mode, or HTTPSOn if it is empty.
 func (m HTTPSMode) Effective() HTTPSMode {
 	if m == "" {
 		return HTTPSOn
@@ -80,7 +80,7 @@ func (m HTTPSMode) Effective() HTTPSMode {
 	return m
 }
 
-// The bounds of an Edge, which keep a log entry small.
+// Limits on an Edge, which keep log entries small.
 const (
 	maxRedirects   = 1000
 	maxHeaderRules = 100
@@ -153,7 +153,7 @@ func (e Edge) checkRedirects() error {
 	return e.checkCircles()
 }
 
-// namesSplat reports whether a target has :splat, and not as the beginning of a longer name.
+// namesSplat reports whether a target contains :splat, other than as the prefix of a longer name.
 func namesSplat(to string) bool {
 	for {
 		_, rest, found := strings.Cut(to, ":splat")
@@ -167,11 +167,11 @@ func namesSplat(to string) bool {
 	}
 }
 
-// checkCircles refuses redirects between exact paths that lead back to where they began, which no browser gets out of. A redirect from
-// a path to itself is none: it is not followed.
+// checkCircles rejects redirect loops between exact paths. A redirect from a path to itself is not a loop, because it
+// is ignored.
 func (e Edge) checkCircles() error {
-	next := map[string]string{} // by path without a slash at its end, which makes no difference to a request
-	var before []string         // what the sources above that end in * begin with
+	next := map[string]string{} // keyed by path without a trailing slash, which matching ignores
+	var before []string         // prefixes of the earlier wildcard sources
 	for _, r := range e.Redirects {
 		if !strings.HasPrefix(r.From, "/") {
 			continue
@@ -188,7 +188,7 @@ func (e Edge) checkCircles() error {
 			next[from] = strings.TrimSuffix(to, "/")
 		}
 	}
-	seen := map[string]int{} // in which round a path was come by
+	seen := map[string]int{} // the round in which each path was visited
 	for i, r := range e.Redirects {
 		at := strings.TrimSuffix(r.From, "/")
 		for to, leads := next[at]; leads && seen[at] == 0; to, leads = next[at] {
@@ -203,8 +203,8 @@ func (e Edge) checkCircles() error {
 	return nil
 }
 
-// leadsSomewhere refuses targets whose host a request could choose, too. It parses by itself: all nodes have to decide alike, whichever
-// Go they were built with.
+// leadsSomewhere reports whether a redirect target is valid. It also rejects targets whose host the request could
+// control. It does its own parsing, because all nodes must agree regardless of their Go version.
 func leadsSomewhere(to string) bool {
 	if strings.HasPrefix(to, "/") {
 		return !strings.HasPrefix(to, "//") && !strings.HasPrefix(to, `/\`)
@@ -257,7 +257,7 @@ func (e Edge) checkHeaders() error {
 	return nil
 }
 
-// CheckHeader refuses what cannot be set in answers: headers of the connection or of Kontiki, and what is no header.
+// CheckHeader rejects invalid response headers and those reserved for the connection or for Kontiki.
 func CheckHeader(name, value string) error {
 	if headerName(name) && len(value) <= maxHeaderValue && Printable(value) {
 		return nil
@@ -266,7 +266,7 @@ func CheckHeader(name, value string) error {
 		WithHint("use letters, digits and dashes in names, no control characters in values, and leave out headers of the connection")
 }
 
-// ownHeaders are those that belong to the connection, or to Kontiki.
+// ownHeaders lists the headers reserved for the connection or for Kontiki.
 var ownHeaders = []string{"connection", "content-length", "date", "keep-alive", "trailer", "transfer-encoding", "upgrade"}
 
 func headerName(s string) bool {
@@ -301,7 +301,7 @@ func (a Access) validate() error {
 	return nil
 }
 
-// bcryptHash reports whether s has the form of such a hash, of a cost that a node can bear.
+// bcryptHash reports whether s looks like a bcrypt hash with a cost that a node can afford.
 func bcryptHash(s string) bool {
 	if len(s) != 60 || s[0] != '$' || s[1] != '2' || !strings.ContainsRune("aby", rune(s[2])) || s[3] != '$' || s[6] != '$' {
 		return false

@@ -24,11 +24,11 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// EncodeEntry frames encoded commands in the first format, which every version reads: that of calls between nodes, and of
+// EncodeEntry frames encoded commands in the first format, which every version reads. It is used between nodes, and for
 // the log at Level1.
 func EncodeEntry(commands [][]byte) []byte { return Level1.EncodeEntry(commands) }
 
-// EncodeEntry frames encoded commands as one log entry of a cluster at the level.
+// EncodeEntry frames encoded commands as one log entry, in the format of level l.
 func (l Level) EncodeEntry(commands [][]byte) []byte {
 	size := entryHeader + binary.MaxVarintLen64
 	for _, c := range commands {
@@ -45,7 +45,7 @@ func (l Level) EncodeEntry(commands [][]byte) []byte {
 	return b
 }
 
-// DecodeEntry gives the encoded commands of an entry, which alias it, or a BadCommand error.
+// DecodeEntry returns the encoded commands of an entry, or a BadCommand error. The commands alias entry.
 func DecodeEntry(entry []byte) ([][]byte, error) {
 	if err := CheckEntry(entry); err != nil {
 		return nil, err
@@ -71,7 +71,8 @@ func DecodeEntry(entry []byte) ([][]byte, error) {
 	return commands, nil
 }
 
-// CheckEntry verifies an entry's header and checksum; the error is of code BadCommand.
+// CheckEntry verifies an entry's header and checksum. It returns BadCommand for a damaged entry and UnknownCommand for
+// an unsupported format.
 func CheckEntry(entry []byte) error {
 	if len(entry) < entryHeader || entry[0] != entryMagic {
 		return errs.New(errs.BadCommand, "log entry of %d bytes is not one of Kontiki's", len(entry))

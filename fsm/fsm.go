@@ -14,21 +14,21 @@ import (
 
 // FSM is the replicated state machine of one node.
 type FSM struct {
-	seen    atomic.Pointer[published] // for those who look without the lock
+	seen    atomic.Pointer[published] // for lock-free readers
 	changed atomic.Pointer[chan struct{}]
 
-	mu          sync.Mutex // guards what follows; held while an entry is applied
+	mu          sync.Mutex // guards the following fields; held while an entry is applied
 	db          *memdb.MemDB
-	now         Time // the log's time, as advance gives it: only retention goes by it
+	now         Time // log time (see advance); used only for retention
 	memory      memory
 	audit       ring[Audit]
 	checkpoints map[uint64]*Snapshot
 	halted      error
 	tombstones  tally
-	timelines   tally // what of them is there only because it waits for the mirror
+	timelines   tally // timeline events that are retained only for the mirror
 }
 
-// published is what there is when exactly the entries up to index have been applied.
+// published is the state after exactly the entries up to index have been applied.
 type published struct {
 	index   uint64
 	logTime Time
@@ -36,7 +36,7 @@ type published struct {
 	db      *memdb.MemDB
 }
 
-// New makes an empty state machine.
+// New returns an empty state machine.
 func New() *FSM {
 	f := &FSM{memory: newMemory(), checkpoints: map[uint64]*Snapshot{}, db: newDB()}
 	ch := make(chan struct{})
@@ -53,20 +53,20 @@ func newDB() *memdb.MemDB {
 	return db
 }
 
-// State gives a view of what is committed here.
+// State returns a view of the state that this node has applied.
 func (f *FSM) State() *State {
 	p := f.seen.Load()
 	return &State{Index: p.index, LogTime: p.logTime, stones: p.stones, txn: p.db.Txn(false)}
 }
 
-// Applied is the index of the last entry applied.
+// Applied returns the index of the last applied entry.
 func (f *FSM) Applied() uint64 { return f.seen.Load().index }
 
-// Changed gives a channel that is closed when the next entry has been applied. Take it before the State that is
-// looked at, and nothing is missed.
+// Changed returns a channel that is closed when the next entry is applied. To avoid missing a change, call it before
+// State.
 func (f *FSM) Changed() <-chan struct{} { return *f.changed.Load() }
 
-// Wait returns when the entry at index has been applied, or with the context's error.
+// Wait blocks until the entry at index has been applied, or returns the context's error.
 func (f *FSM) Wait(ctx context.Context, index uint64) error {
 	for {
 		changed := f.Changed()
@@ -81,30 +81,30 @@ func (f *FSM) Wait(ctx context.Context, index uint64) error {
 	}
 }
 
-// Halted is why this version cannot go on applying the log, or nil: it met a required command that it does not know. From
-// then on the state stays as it was before that entry, and no snapshot of it can be written: Raft would drop from the log
-// what a later version has yet to apply.
+// Halted returns why this version cannot continue applying the log, such as a required command that it does not know,
+// or nil. Once halted, the state stays as it was before that entry and cannot be snapshotted, because Raft would then
+// discard entries that a later version still has to apply.
 func (f *FSM) Halted() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.halted
 }
 
-// Apply applies one log entry and gives a result for each of its commands, or a single error result for an entry that
-// cannot be read. When it has halted it applies nothing and gives nil: what came of the entry only other nodes know. It
-// never panics.
+// Apply applies one log entry and returns one result per command, or a single error result if the entry cannot be
+// decoded. Once halted, it applies nothing and returns nil, since only other nodes know the results. It never panics.
 func (f *FSM) Apply(index, term uint64, entry []byte) []Result {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	results := f.applyLocked(index, term, entry)
 	if f.halted != nil {
-		index = f.Applied() // the same once more, for those who wait for a change
+		index = f.Applied() // republish the same state to wake those waiting for a change
 	}
 	f.publish(index)
 	return results
 }
 
-// publish shows what there is, under the lock: a mirror depends on a State that has its index's objects and no later ones.
+// publish makes the current state visible to readers. The caller holds f.mu, because the mirror relies on a State
+// containing exactly the objects of its index.
 func (f *FSM) publish(index uint64) {
 	f.seen.Store(&published{index: index, logTime: f.now, stones: f.tombstones.number, db: f.db.Snapshot()})
 	next := make(chan struct{})
@@ -117,7 +117,7 @@ func (f *FSM) applyLocked(index, term uint64, entry []byte) []Result {
 	}
 	encoded, err := DecodeEntry(entry)
 	if errs.CodeOf(err) == errs.UnknownCommand {
-		f.halted = err // of a format that nodes of a later version do apply
+		f.halted = err // a newer format, which nodes with a later version do apply
 		return nil
 	}
 	if err != nil {
@@ -137,37 +137,37 @@ func (f *FSM) applyLocked(index, term uint64, entry []byte) []Result {
 			return results
 		}
 		t.txn.Abort()
-		poison[bad] = err // a command that panics is left out, on every node alike, and the rest is applied again
+		poison[bad] = err // skip the command that panicked, as every node does, and reapply the rest
 	}
 }
 
-// begin begins the application of an entry.
+// begin starts the transaction for an entry.
 func (f *FSM) begin(index, term uint64) *tx {
 	txn := f.db.Txn(true)
 	view := &State{Index: index, LogTime: f.now, txn: txn, before: f.db.Txn(false), fresh: overlay{}}
 	return &tx{f: f, txn: txn, view: view, index: index, term: term, fresh: map[dedupKey]int{}}
 }
 
-// tx is the application of one entry.
+// tx is the transaction that applies one entry.
 type tx struct {
 	f     *FSM
 	txn   *memdb.Txn
 	view  *State
 	index uint64
 	term  uint64
-	now   Time // of the command at hand
+	now   Time // timestamp of the current command
 
 	records []remembered
-	fresh   map[dedupKey]int // records of this entry
+	fresh   map[dedupKey]int // results recorded by this entry
 	audits  []Audit
 	latest  Time
-	marks   bool // a checkpoint was asked for
+	marks   bool // a checkpoint was requested
 	orders  int  // repairs ordered by this entry
-	notices int  // left by it
+	notices int  // notices queued by this entry
 	history
 }
 
-// run applies the commands but for the poisonous ones; when one panics it says which.
+// run applies the commands, except those in poison. If one panics, run returns its position in bad.
 func (t *tx) run(encoded [][]byte, poison map[int]error) (results []Result, bad int, err error) {
 	at := 0
 	defer func() {
@@ -213,7 +213,7 @@ func (t *tx) one(b []byte) Result {
 	if body != nil {
 		r.Body = encode(body)
 	}
-	if errs.CodeOf(err) != errs.TooMany { // the user is told to try the same again later
+	if errs.CodeOf(err) != errs.TooMany { // not remembered, because the user is told to retry later
 		t.note(k, cmd, r)
 	}
 	if h.audited {
@@ -222,14 +222,14 @@ func (t *tx) one(b []byte) Result {
 	return r
 }
 
-// audit gives the record of a command.
+// audit returns the audit record for a command.
 func (t *tx) audit(cmd Command, object string, refused errs.Code) Audit {
 	a := Audit{Index: t.index, At: cmd.Time, Actor: cmd.Actor, Action: cmd.Kind, Object: clip(object), Refused: string(refused)}
 	if t.level() < Level6 {
 		return a
 	}
 	if cmd.Kind == (AlertSilence{}).Kind() && t.level() >= Level7 {
-		a.Object = strings.TrimSuffix(a.Object, "/") // of every object
+		a.Object = strings.TrimSuffix(a.Object, "/") // a silence for every object
 	}
 	a.Project = t.projectOf(cmd.Kind, object)
 	if c := cmd.Caller; c != nil {
@@ -250,7 +250,7 @@ func (t *tx) note(k dedupKey, cmd Command, r Result) {
 	t.records = append(t.records, remembered{Key: k, Request: cmd.Request, Index: r.Index, Body: r.Body}.refused(r.Err, t.level()))
 }
 
-// unknown answers a command of a kind that is not known here; a required one halts this node.
+// unknown returns the result for a command of an unknown kind. It halts this node unless the command is optional.
 func (t *tx) unknown(cmd Command) Result {
 	err := errs.New(errs.UnknownCommand, "log entry %d has a command %q that this version does not know", t.index, clip(string(cmd.Kind))).
 		WithHint("update this node's kontiki")
@@ -275,17 +275,17 @@ func (t *tx) commit() {
 	}
 }
 
-// state is the view of the entry so far.
+// state returns the state with this entry's changes so far.
 func (t *tx) state() *State { return t.view }
 
-// put stores an object; ix are its own indexes.
+// put stores an object. ix points to the object's own Indexes.
 func put[T any](t *tx, tbl string, o *T, ix *Indexes) {
 	if ix.CreateIndex == 0 {
 		ix.CreateIndex = t.index
 	}
 	ix.ModifyIndex = t.index
 	if err := t.txn.Insert(tbl, o); err != nil {
-		panic(err) // run turns it into an error result, on every node alike
+		panic(err) // run converts the panic into the same error result on every node
 	}
 	t.view.fresh.put(tbl, o, false)
 }
@@ -293,7 +293,7 @@ func put[T any](t *tx, tbl string, o *T, ix *Indexes) {
 // drop removes an object and leaves a tombstone.
 func drop[T any](t *tx, tbl, name string, o *T) {
 	if err := t.txn.Delete(tbl, o); err != nil {
-		panic(err) // run turns it into an error result, on every node alike
+		panic(err) // run converts the panic into the same error result on every node
 	}
 	t.view.fresh.put(tbl, o, true)
 	stone := &Tombstone{Table: tbl, Key: name, Last: t.unmirrored(tbl, o)}
@@ -301,15 +301,15 @@ func drop[T any](t *tx, tbl, name string, o *T) {
 	put(t, tableTombstones, stone, &stone.Indexes)
 }
 
-// erase removes an object without a tombstone: nothing follows what becomes of those.
+// erase removes an object without a tombstone. It is for objects that the mirror does not track.
 func erase[T any](t *tx, tbl string, o *T) {
 	if err := t.txn.Delete(tbl, o); err != nil {
-		panic(err) // run turns it into an error result, on every node alike
+		panic(err) // run converts the panic into the same error result on every node
 	}
 	t.view.fresh.put(tbl, o, true)
 }
 
-// Audit gives the newest n audit records, newest first.
+// Audit returns the newest n audit records, newest first.
 func (f *FSM) Audit(n int) []Audit {
 	f.mu.Lock()
 	v := f.audit.view()

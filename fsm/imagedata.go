@@ -11,25 +11,26 @@ import (
 	"kontiki/errs"
 )
 
-// ImageVolumes says what becomes of what a container has written at the VOLUMEs of its image when another one takes its place.
+// ImageVolumes sets what happens to the data at an image's VOLUME paths when a container is replaced.
 type ImageVolumes string
 
-// What can be said of it. Without a word it is kept where one replica runs, and fresh for several and for previews.
+// The values of ImageVolumes. By default the data is kept for a single replica, and is fresh for several replicas and
+// for previews.
 const (
-	ImageVolumesKeep  ImageVolumes = "keep"  // as in a volume of the project
-	ImageVolumesFresh ImageVolumes = "fresh" // each container begins with what the image has there
+	ImageVolumesKeep  ImageVolumes = "keep"  // kept in a volume of the project
+	ImageVolumesFresh ImageVolumes = "fresh" // each container starts with the image's contents
 )
 
-// Declares is what an image says of its containers' data.
+// Declares holds what an image declares about its containers' data.
 type Declares struct {
-	Volumes []string `json:"volumes,omitempty"` // paths of its VOLUMEs, sorted
+	Volumes []string `json:"volumes,omitempty"` // its VOLUME paths, sorted
 }
 
-// maxDeclared is how many VOLUMEs of an image the log takes.
+// maxDeclared is the maximum number of VOLUME paths recorded per image.
 const maxDeclared = 256
 
-// Declared gives what the state is told of an image with these VOLUMEs. A path at which no volume can be mounted is left to the
-// engine.
+// Declared returns the record for an image with the given VOLUME paths. Paths at which Kontiki cannot mount a volume
+// are left to the Docker engine.
 func Declared(volumes []string) *Declares {
 	var out []string
 	for _, p := range volumes {
@@ -56,12 +57,12 @@ func (d *Declares) check() error {
 	return nil
 }
 
-// imageVolume begins the names of volumes for the VOLUMEs of images. Users' own names have no dot.
+// imageVolume is the name prefix of volumes for an image's VOLUME paths. User-chosen names cannot contain a dot.
 const imageVolume = "image."
 
 var plainPath = regexp.MustCompile(`^(/[a-z0-9]+)+$`)
 
-// imageVolumeAt gives the volume for a path. It has the same name in every version, and another path has another one.
+// imageVolumeAt returns the volume for a path. Its name is stable across deployments and unique to the path.
 func imageVolumeAt(at string) Volume {
 	words := strings.FieldsFunc(strings.ToLower(at), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
 	name := imageVolume + strings.Join(words, "-")
@@ -72,22 +73,22 @@ func imageVolumeAt(at string) Volume {
 	return Volume{Name: name, Path: at}
 }
 
-// OfImage reports whether the volume is there for a VOLUME of the image, and not for a word of the project's.
+// OfImage reports whether the volume was generated for a VOLUME of the image, rather than declared by the project.
 func (v Volume) OfImage() bool { return strings.HasPrefix(v.Name, imageVolume) }
 
-// ImageData gives those of its volumes that are there for VOLUMEs of the image.
+// ImageData returns the volumes that were generated for the image's VOLUME paths.
 func (c Container) ImageData() []Volume {
 	return slices.DeleteFunc(slices.Clone(c.Volumes), func(v Volume) bool { return !v.OfImage() })
 }
 
-// KeepsImageData reports whether what containers write at the VOLUMEs of their image outlives them, should there be any.
+// KeepsImageData reports whether data at the image's VOLUME paths, if it has any, outlives the containers.
 func (d *Deployment) KeepsImageData() bool {
 	one := d.Spec.Replicas == 1 || d.Spec.Replicas == ReplicasAuto
 	return one && !d.Preview && d.Spec.Container.ImageVolumes != ImageVolumesFresh
 }
 
-// WithImageData gives the deployment as it is with volumes for the paths that its image declares, where it keeps them, in place of
-// those that it has for that. A path that has a volume of the project's own or is kept in memory needs none.
+// WithImageData returns a copy of the deployment with its generated volumes replaced by volumes for the declared paths,
+// if it keeps image data. Paths that already have a project volume or a tmpfs are skipped.
 func (d *Deployment) WithImageData(declared []string) *Deployment {
 	c := d.clone()
 	volumes := slices.DeleteFunc(slices.Clone(d.Spec.Container.Volumes), Volume.OfImage)
@@ -105,7 +106,8 @@ func (d *Deployment) WithImageData(declared []string) *Deployment {
 	return c
 }
 
-// declared gives the VOLUMEs of the deployment's image; known is false for one that was learnt below Level4 and not described since.
+// declared returns the VOLUME paths of the deployment's image. known is false if the image was recorded below Level4
+// and has not been described since.
 func (d *Deployment) declared() (volumes []string, known bool) {
 	if d.Artifact == nil || d.Artifact.Image == nil || d.Artifact.Image.Declares == nil {
 		return nil, false
@@ -113,8 +115,8 @@ func (d *Deployment) declared() (volumes []string, known bool) {
 	return d.Artifact.Image.Declares.Volumes, true
 }
 
-// Keeping gives the deployment as it would be run from now on, with volumes for the data that its image is known to declare, beside
-// those that it has for that.
+// Keeping returns the deployment as it would be run now: with volumes for all of its image's known VOLUME paths, in
+// addition to the generated volumes that it already has.
 func (d *Deployment) Keeping() *Deployment {
 	declared, known := d.declared()
 	if !known {
@@ -123,9 +125,9 @@ func (d *Deployment) Keeping() *Deployment {
 	return d.WithImageData(append(pathsOf(d.Spec.Container.ImageData()), declared...))
 }
 
-// keepImageData gives a deployment whose image is known the volumes for what that declares. An active one from before Level4 of which
-// nobody has said yet what its image declares is taken for one that declares the same: what is in its container outlives that, also
-// where the new one does not keep it.
+// keepImageData adds volumes for the VOLUME paths of a deployment's image. If the active deployment predates Level4 and
+// its image has not been described, it is assumed to declare the same paths. Its data then outlives its container, even
+// if the new deployment does not keep it.
 func (t *tx) keepImageData(d *Deployment) {
 	active := t.state().ActiveOf(t.state().Project(d.Project))
 	paths, known := d.declared()

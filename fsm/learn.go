@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// checkResolved refuses what pulling_source cannot have found the source to be.
+// checkResolved validates the resolved source in a pulling_source report.
 func (b StepReport) checkResolved(d *Deployment) error {
 	r := b.Resolved
 	if r == nil {
@@ -30,7 +30,7 @@ func (b StepReport) checkResolved(d *Deployment) error {
 	return nil
 }
 
-// checkArtifact refuses an artifact that no target could make its release of, or that its phase does not give.
+// checkArtifact rejects an artifact that targets could not deploy, or that is reported in the wrong phase.
 func (b StepReport) checkArtifact(d *Deployment) error {
 	ofImage := d.Source.Type == SourceImage
 	from := PhaseBuilding
@@ -49,7 +49,7 @@ func (b StepReport) checkArtifact(d *Deployment) error {
 		return errs.New(errs.BadCommand, "an artifact of %d bytes and %d files", a.Bytes, a.Files)
 	case a.Kind == ArtifactImage:
 		return a.checkImage()
-	case a.Kind != ArtifactStatic && a.Kind != "" || ofImage || a.Image != nil: // "" is what versions before images say
+	case a.Kind != ArtifactStatic && a.Kind != "" || ofImage || a.Image != nil: // versions that predate images leave Kind empty
 		return errs.New(errs.BadCommand, "an artifact of the kind %q is not made of a source of the type %s", clip(string(a.Kind)), d.Source.Type)
 	case !ValidDigest(a.Content) || !ValidDigest(a.Manifest):
 		return errs.New(errs.BadCommand, "an artifact needs the digests of its content and its manifest")
@@ -74,8 +74,8 @@ func (a *Artifact) checkImage() error {
 	return nil
 }
 
-// learn takes over what the builder has found out. What it found may be such that the deployment cannot go on; the error
-// is for its user.
+// learn records the builder's results. It returns an error, meant for the user, if they prevent the deployment from
+// continuing.
 func (t *tx) learn(d *Deployment, b StepReport) *errs.Error {
 	if b.Resolved != nil {
 		d.resolve(*b.Resolved)
@@ -94,7 +94,8 @@ func (t *tx) learn(d *Deployment, b StepReport) *errs.Error {
 	return t.fixTargets(d)
 }
 
-// learnSpec takes over the spec with the tree's project file. The deployment's own environment goes over the file's.
+// learnSpec records the spec that includes the source's project file. The deployment's own variables override the
+// file's.
 func (t *tx) learnSpec(d *Deployment, spec Spec, setBy SetBy) error {
 	spec = spec.sorted()
 	spec.Env, setBy = d.MergeFileEnv(spec.Env, setBy)
@@ -114,7 +115,7 @@ func (t *tx) learnSpec(d *Deployment, spec Spec, setBy SetBy) error {
 	return nil
 }
 
-// resolve records what the source was found to be. What it points to may be shared with other views of the state.
+// resolve records the resolved source. It copies what Source points to, which other views of the state may share.
 func (d *Deployment) resolve(r Resolved) {
 	switch d.Source.Type {
 	case SourceGit:
@@ -128,7 +129,7 @@ func (d *Deployment) resolve(r Resolved) {
 	}
 }
 
-// fixTargets decides, once the artifact is known, on how many nodes and on which of its targets the deployment is to run.
+// fixTargets decides the deployment's replica count and final targets, once its artifact is known.
 func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if d.Artifact == nil {
 		return nil
@@ -149,7 +150,7 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 		return nil
 	}
 	fit, unfit := s.withEngine(d)
-	if s.Parted(d, fit...) { // who chose the targets did not know of its volumes; the leader waits for their nodes, or gives up
+	if s.Parted(d, fit...) { // the targets were chosen before the volumes were known; the leader waits for their nodes or fails the deployment
 		have := s.VolumeNodes(d)
 		fit = slices.DeleteFunc(slices.Clone(have), func(id string) bool { return !d.Artifact.Image.RunsOn(s.Node(id).Platform) })
 		if len(fit) == 0 {
@@ -173,9 +174,10 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 	return nil
 }
 
-// withEngine gives the nodes that can run the deployment's containers, best first: those that have its volumes, those that serve the
-// project now, its builder, then by ID. They are its targets that have an engine and, where those are too few, others: who chose the
-// targets may not have known that it would take one. What is unfit are the targets without an engine.
+// withEngine returns the nodes that can run the deployment's containers, best first: those that have its volumes, those
+// that serve the project now, its builder, then by ID. fit holds the targets that have a Docker engine, plus other
+// nodes if those are too few, since the targets may have been chosen before an engine was known to be needed. unfit
+// holds the targets that cannot run it.
 func (s *State) withEngine(d *Deployment) (fit, unfit []string) {
 	for _, id := range d.Targets {
 		if n := s.Node(id); n == nil || !n.Runs(d) {

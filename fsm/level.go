@@ -8,38 +8,39 @@ import (
 	"kontiki/errs"
 )
 
-// Level says what a cluster's log may hold and what its entries mean. The state has one, which the command cluster.level
-// raises once every member follows it; an entry means what the level in the state at its index says, whatever version
-// applies it. docs/OPERATIONS-GUIDE.md has the table of levels, docs/DEVELOPMENT-WORKFLOW.md how to add one.
+// Level is a cluster's feature level, which determines what the log may contain and what its entries mean. It is part
+// of the state, and the cluster.level command raises it once every member supports the new level. An entry is
+// interpreted at the level in effect at its index, whichever version applies it. docs/OPERATIONS-GUIDE.md lists the
+// levels, and docs/DEVELOPMENT-WORKFLOW.md explains how to add one.
 //
-// What a level adds is marked where it is: a new kind of command by registerAt, a new field of a command's body by the tag
-// `level:"n"`, other behaviour of Apply by asking the state's Level. Below that level such a kind is as unknown as it is to
-// the earlier version, such a field is dropped as the earlier version drops it, and Command.Needs has neither proposed.
+// Each addition is marked where it is defined: a new command with registerAt, a new field of a command's body with the
+// tag `level:"2"`, and other changes to Apply by checking the state's Level. Below its level, such a command is unknown
+// and such a field is dropped, exactly as in the earlier version. Command.Needs prevents either from being proposed.
 type Level int
 
 // The levels.
 const (
-	// Level1 is that of commit 112726b, which knows nothing of levels.
+	// Level1 is the level of commit 112726b, which predates levels.
 	Level1 Level = 1
-	// Level2 brings levels: the second format of entries and snapshots, and errors that are remembered by code and arguments.
+	// Level2 adds levels, the second format of entries and snapshots, and errors that are stored by code and arguments.
 	Level2 Level = 2
-	// Level3 brings what projects, builds and engines are told beyond Level2.
+	// Level3 adds more settings for projects, builds and containers.
 	Level3 Level = 3
-	// Level4 brings what images and engines are known by, and the data of their volumes.
+	// Level4 adds image identities, engine platforms, and the data in images' volumes.
 	Level4 Level = 4
-	// Level5 brings HTTPS: certificates, and what the ingress does with a version's requests.
+	// Level5 adds HTTPS: certificates, and ingress rules for a deployment's requests.
 	Level5 Level = 5
-	// Level6 brings people with roles, limited tokens, alerts that are remembered, and channels that tell of them.
+	// Level6 adds users with roles, limited tokens, alert history and notification channels.
 	Level6 Level = 6
-	// Level7 brings backups that the cluster makes by itself, and what it takes to move nodes and to renew the cluster's authority.
+	// Level7 adds automatic backups, node address changes and rotation of the cluster's CA.
 	Level7 Level = 7
 	// Level8 adds recorded volumes, per-project ownership of images and certificates, sessions for tokens, and fencing after a recovery.
 	Level8 Level = 8
-	// LevelNewest is the highest that this version follows.
+	// LevelNewest is the highest level that this version supports.
 	LevelNewest = Level8
 )
 
-// Format gives the number of the form in which entries and snapshots are written at the level.
+// Format returns the version of the entry and snapshot format at the level.
 func (l Level) Format() int {
 	if l < Level2 {
 		return 1
@@ -47,7 +48,7 @@ func (l Level) Format() int {
 	return 2
 }
 
-// Level gives the level in force: Level1 until a command has raised it.
+// Level returns the cluster's current level, which is Level1 until a command raises it.
 func (s *State) Level() Level {
 	if c := s.Cluster(); c != nil {
 		return max(c.Level, Level1)
@@ -55,14 +56,14 @@ func (s *State) Level() Level {
 	return Level1
 }
 
-// Level gives the level in force.
+// Level returns the cluster's current level.
 func (f *FSM) Level() Level { return f.State().Level() }
 
-// level gives the level that the command at hand is applied at.
+// level returns the level at which the current command is applied.
 func (t *tx) level() Level { return t.state().Level() }
 
-// UpgradePending is the error for what takes a higher level than the cluster's. waiting are the nodes that still run an
-// earlier version; there are none when only the step to the new level is left.
+// UpgradePending returns the error for an operation that requires a higher level than the cluster's. waiting lists the
+// nodes that still run an older version; it is empty if only raising the level remains.
 func UpgradePending(needs, has Level, waiting []string) *errs.Error {
 	err := errs.New(errs.UpgradePending, "this takes level %d, and the cluster is at level %d", needs, has)
 	if len(waiting) == 0 {
@@ -86,14 +87,15 @@ func join(names []string) string {
 	return text
 }
 
-// Demanding is a command's body that may hold what no field of its own tells, such as a value that was refused before a level.
+// Demanding is implemented by command bodies whose required level cannot be derived from field tags, such as a value
+// that older levels reject.
 type Demanding interface {
-	// Needs gives the lowest level at which the body is taken, 0 for any.
+	// Needs returns the lowest level that accepts the body, or 0 for any.
 	Needs() Level
 }
 
-// needs gives the lowest level at which a command with the body can be proposed: that of its kind, or of a field that is set.
-// It is 0 when every level will do.
+// needs returns the lowest level at which the body can be proposed, based on its kind and the fields that are set, or 0
+// for any.
 func needs(body Body) Level {
 	level := handlers[body.Kind()].level
 	if b, is := body.(Demanding); is {
@@ -110,8 +112,8 @@ func needs(body Body) Level {
 	return level
 }
 
-// Needs gives the lowest level at which the log takes the spec, 0 for any. A node that has read one in a source's tree asks before it
-// reports it.
+// Needs returns the lowest level that accepts the spec, or 0 for any. A node checks it before reporting a spec that it
+// read from a project file.
 func (s Spec) Needs() Level {
 	level := levelOfEnv(s.Env)
 	visit(reflect.ValueOf(s), func(field reflect.Value, of Level) {
@@ -122,8 +124,8 @@ func (s Spec) Needs() Level {
 	return level
 }
 
-// dropLater clears the fields of a command's body that a level does not have yet, as a version of that level drops what it
-// does not know. body points to it.
+// dropLater clears the fields that do not exist at the level, just as a version of that level ignores unknown fields.
+// body is a pointer to a command's body.
 func dropLater(body any, level Level) {
 	visit(reflect.ValueOf(body).Elem(), func(field reflect.Value, of Level) {
 		if of > level {
@@ -132,8 +134,8 @@ func dropLater(body any, level Level) {
 	})
 }
 
-// visit calls f for every field below v that is tagged with a level. Values of maps are visited as copies, which are put back
-// when v can be changed.
+// visit calls f for every field in v, at any depth, that has a level tag. Map values are visited as copies, which are
+// stored back if v is settable.
 func visit(v reflect.Value, f func(field reflect.Value, of Level)) {
 	if !tagged(v.Type()) {
 		return
@@ -166,7 +168,7 @@ func visit(v reflect.Value, f func(field reflect.Value, of Level)) {
 	}
 }
 
-// levelOf gives the level in a field's tag, 0 without one.
+// levelOf returns the level in a field's tag, or 0 if it has none.
 func levelOf(field reflect.StructField) Level {
 	tag := field.Tag.Get("level")
 	if tag == "" {
@@ -174,7 +176,7 @@ func levelOf(field reflect.StructField) Level {
 	}
 	n, err := strconv.Atoi(tag)
 	if err != nil || Level(n) <= Level1 || Level(n) > LevelNewest {
-		panic("fsm: " + field.Name + " has no level that there is: " + tag) // every kind is looked at by a test
+		panic("fsm: " + field.Name + " has no level that there is: " + tag) // a test covers every kind
 	}
 	return Level(n)
 }

@@ -6,22 +6,22 @@ import (
 	"kontiki/errs"
 )
 
-// While there is a mirror, history waits for it: what is to be forgotten is kept until the mirror has it, up to these
-// bounds. What is beyond them is dropped, oldest first, and counted: a database that is away for long costs history in the
-// end, and never the nodes' memory.
+// While a mirror exists, history that would be pruned is retained until it has been mirrored, up to these limits.
+// Beyond them the oldest history is dropped and counted, so a long database outage loses history instead of exhausting
+// the nodes' memory.
 const (
-	waitTimes = 10       // so many times more events, audit records and tombstones are kept than without a mirror
-	waitBytes = 64 << 20 // of the removed objects that tombstones hold, in CBOR, and as much of events
-	trimMost  = 1000     // tombstones that one entry forgets, besides as many as it makes, and that it empties
+	waitTimes = 10       // factor by which more events, audit records and tombstones are kept than without a mirror
+	waitBytes = 64 << 20 // for the removed objects in tombstones, as CBOR, and again for events
+	trimMost  = 1000     // tombstones that one entry may empty, and may prune beyond the number that it creates
 )
 
-// Mirrored is how far the mirror in Postgres has come. It exists from when the first leader has a mirror until an operator
-// has it forgotten.
+// Mirrored is the progress of the PostgreSQL mirror. It exists from a leader's first mirror report until an operator
+// forgets the mirror.
 type Mirrored struct {
 	Applied uint64 `json:"applied"` // everything up to this log index is in the mirror
 	At      Time   `json:"at"`      // when that was reported
-	// Freed is the log index up to which nothing waits any more. It stays when Applied falls: a mirror that was set back does not
-	// get everything after its own index again.
+	// Freed is the log index up to which no history is retained for the mirror. It does not decrease with Applied, so a
+	// mirror that was reset may not get all of its history back.
 	Freed uint64 `json:"freed_index"`
 	// Overflow counts what was dropped before it was mirrored: events, audit records and the last state of removed objects.
 	Overflow      uint64 `json:"overflow"`
@@ -29,16 +29,16 @@ type Mirrored struct {
 	Indexes
 }
 
-// Mirror gives how far the mirror has come; nil when there is none.
+// Mirror returns the mirror's progress, or nil if there is no mirror.
 func (s *State) Mirror() *Mirrored { return get[Mirrored](s, tableMirror, byID, "mirror") }
 
-// TombstonesSince visits the tombstones of the entries after index, in their order.
+// TombstonesSince iterates over the tombstones of the entries after index, in log order.
 func (s *State) TombstonesSince(index uint64) func(yield func(*Tombstone) bool) {
 	return walk[Tombstone](s.txn.LowerBound(tableTombstones, byID, ordered(nil, index+1)))
 }
 
-// TombstonesFrom is the index after which no tombstone has been forgotten: a mirror that is behind it has to compare
-// everything.
+// TombstonesFrom returns the index after which no tombstone has been pruned. A mirror that is behind it must do a full
+// comparison.
 func (s *State) TombstonesFrom() uint64 {
 	if s.stones < keepTombstones {
 		return 0 // trimming always leaves that many
@@ -49,8 +49,8 @@ func (s *State) TombstonesFrom() uint64 {
 	return 0
 }
 
-// MayLack reports whether a deployment of the given ID or a later one, which was made after the entry at index, may have been
-// there and is no more.
+// MayLack reports whether a deployment with the given ID or a later one, created after the entry at index, may have
+// been removed from the state.
 func (s *State) MayLack(id string, index uint64) bool {
 	if s.TombstonesFrom() > index {
 		return true
@@ -63,8 +63,8 @@ func (s *State) MayLack(id string, index uint64) bool {
 	return false
 }
 
-// Removed gives what the object was last, nil when it is mirrored or was dropped unmirrored. The result is a *Project, a
-// *Deployment, a *Node or a *Repair.
+// Removed returns the last state of the removed object: a *Project, *Deployment, *Node or *Repair. It returns nil if
+// that state has been mirrored or was dropped.
 func (t *Tombstone) Removed() (any, error) {
 	if len(t.Last) == 0 {
 		return nil, nil
@@ -79,7 +79,7 @@ func (t *Tombstone) Removed() (any, error) {
 	return nil, errs.New(errs.Internal, "a tombstone is of a table %q that is none", clip(t.Table))
 }
 
-// AuditSince gives the audit records of the entries after index, oldest first.
+// AuditSince returns the audit records of the entries after index, oldest first.
 func (f *FSM) AuditSince(index uint64) []Audit {
 	f.mu.Lock()
 	v := f.audit.view()
@@ -92,7 +92,7 @@ func (f *FSM) AuditSince(index uint64) []Audit {
 	return out
 }
 
-// AuditFrom is the index after which no audit record has been forgotten.
+// AuditFrom returns the index after which no audit record has been pruned.
 func (f *FSM) AuditFrom() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -102,19 +102,19 @@ func (f *FSM) AuditFrom() uint64 {
 	return f.audit.at(f.audit.first).Index
 }
 
-// tally counts the tombstones and the bytes of what they hold along, or the events, for counting them each time would take
-// long. It is what the table holds, so every node comes to the same.
+// tally is a running count of tombstones or events and their size, because recounting for each entry would be slow. It
+// is derived from the tables, so it is the same on every node.
 type tally struct{ number, bytes int }
 
 func (y *tally) add(number, bytes int) { y.number, y.bytes = y.number+number, y.bytes+bytes }
 
-// history is what an entry does to what waits for the mirror.
+// history tracks an entry's changes to the history retained for the mirror.
 type history struct {
 	stones   map[[2]string]int // bytes that this entry's tombstones hold, by table and key
-	overflow uint64            // what was dropped unmirrored
+	overflow uint64            // items dropped before they were mirrored
 }
 
-// bury notes a tombstone of this entry.
+// bury records a tombstone created by this entry.
 func (h *history) bury(stone *Tombstone) {
 	if h.stones == nil {
 		h.stones = map[[2]string]int{}
@@ -122,8 +122,8 @@ func (h *history) bury(stone *Tombstone) {
 	h.stones[[2]string{stone.Table, stone.Key}] = len(stone.Last)
 }
 
-// unmirrored gives the form of an object that is about to be removed and whose last state the mirror does not have, empty
-// for all others.
+// unmirrored returns the encoding of an object that is about to be removed, if the mirror lacks its last state, and
+// otherwise nothing.
 func (t *tx) unmirrored(tbl string, o any) []byte {
 	var ix Indexes
 	switch o := o.(type) {
@@ -136,7 +136,7 @@ func (t *tx) unmirrored(tbl string, o any) []byte {
 	case *Repair:
 		ix = o.Indexes
 	default:
-		return nil // mirrors have no such rows
+		return nil // this type is not mirrored
 	}
 	if m := t.state().Mirror(); m == nil || ix.ModifyIndex <= m.Applied {
 		return nil
@@ -144,11 +144,11 @@ func (t *tx) unmirrored(tbl string, o any) []byte {
 	return encode(o)
 }
 
-// waits reports whether the mirror lacks what the entry at index did.
+// waits reports whether the entry at index has yet to be mirrored.
 func (m *Mirrored) waits(index uint64) bool { return m != nil && index > m.Applied }
 
-// trimHistory forgets the oldest tombstones, events and audit records beyond those that are kept, and counts what the mirror
-// has missed by that. What has waited goes in portions, so that no entry is slow when a mirror is back after long.
+// trimHistory prunes the oldest tombstones, events and audit records beyond the limits, and counts those that the
+// mirror missed. A backlog is pruned in batches, so that no entry is slow when the mirror returns after a long outage.
 func (t *tx) trimHistory() {
 	m := t.state().Mirror()
 	t.trimTombstones(m)
@@ -176,7 +176,7 @@ func (t *tx) trimTombstones(m *Mirrored) {
 	for _, stone := range t.oldestHolding(m) {
 		c := *stone
 		c.Last = nil
-		if err := t.txn.Insert(tableTombstones, &c); err != nil { // not put: the index says when the object was removed
+		if err := t.txn.Insert(tableTombstones, &c); err != nil { // not put: the index must remain that of the removal
 			panic(err) // the object is in the table
 		}
 		count.add(0, -len(stone.Last))
@@ -184,7 +184,7 @@ func (t *tx) trimTombstones(m *Mirrored) {
 	}
 }
 
-// oldestStones gives the tombstones to forget.
+// oldestStones returns the tombstones to prune.
 func (t *tx) oldestStones(m *Mirrored) (oldest []*Tombstone) {
 	excess := t.f.tombstones.number - keepTombstones
 	if excess <= 0 {
@@ -201,8 +201,8 @@ func (t *tx) oldestStones(m *Mirrored) (oldest []*Tombstone) {
 	return oldest
 }
 
-// oldestHolding gives the tombstones that are to hold nothing any more: a portion of those that the mirror has, and as many
-// as hold too much.
+// oldestHolding returns the tombstones whose saved objects should be dropped: a batch of those already mirrored, and
+// enough others to stay within the size limit.
 func (t *tx) oldestHolding(m *Mirrored) (oldest []*Tombstone) {
 	over := t.f.tombstones.bytes - waitBytes
 	if t.f.tombstones.bytes == 0 {
@@ -218,7 +218,7 @@ func (t *tx) oldestHolding(m *Mirrored) (oldest []*Tombstone) {
 	return oldest
 }
 
-// missed counts what the mirror will not get.
+// missed counts a tombstone whose saved object the mirror will never receive.
 func (t *tx) missed(m *Mirrored, stone *Tombstone) {
 	if len(stone.Last) > 0 && m.waits(stone.ModifyIndex) {
 		t.overflow++

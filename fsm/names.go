@@ -14,11 +14,11 @@ import (
 
 var nameForm = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// NewID gives a fresh ULID: sortable by time, unique. Only proposers call it, Apply never does.
+// NewID returns a new ULID, which is unique and sorts by time. Only proposers may call it, never Apply.
 func NewID() string { return ulid.MustNew(ulid.Now(), entropy).String() }
 
-// entropy is the system's own, so that nodes which start at the same moment do not give the same IDs; within a millisecond IDs
-// grow.
+// entropy uses crypto/rand, so that nodes that start at the same moment do not generate the same IDs. IDs increase
+// within a millisecond.
 var entropy = &ulid.LockedMonotonicReader{MonotonicReader: ulid.Monotonic(rand.Reader, 0)}
 
 // ValidID reports whether s is a ULID.
@@ -27,8 +27,9 @@ func ValidID(s string) bool {
 	return err == nil
 }
 
-// CheckName refuses what cannot name a project or node: lower-case letters, digits and inner dashes, 1 to 63, no "--"
-// (that separates a deployment from its project in host names). what says what is named.
+// CheckName validates the name of a project, node or similar object: 1 to 63 lower-case letters, digits and inner
+// dashes, without "--", which separates a deployment from its project in host names. what is the object type, for the
+// error.
 func CheckName(what, name string) error {
 	if nameForm.MatchString(name) && !strings.Contains(name, "--") {
 		return nil
@@ -37,9 +38,9 @@ func CheckName(what, name string) error {
 		WithHint("use 1 to 63 lower-case letters, digits and single dashes, beginning and ending with a letter or digit")
 }
 
-const maxDomain = 253 // bytes, as the DNS has it
+const maxDomain = 253 // bytes; the DNS limit
 
-// CheckDomain refuses what is no host name of at least two labels.
+// CheckDomain returns an error unless domain is a host name with at least two labels.
 func CheckDomain(domain string) error {
 	labels := strings.Split(domain, ".")
 	bad := len(domain) > maxDomain || len(labels) < 2
@@ -53,13 +54,14 @@ func CheckDomain(domain string) error {
 		WithHint("give a lower-case host name such as www.example.org")
 }
 
-// CheckMetadata refuses metadata over 64 pairs, keys over 63 bytes, values over 1024 and control characters.
+// CheckMetadata rejects more than 64 pairs, empty keys, keys over 63 bytes, values over 1024 bytes, and control
+// characters.
 func CheckMetadata(m map[string]string) error {
 	if len(m) > 64 {
 		return errs.New(errs.Invalid, "metadata has %d pairs", len(m)).WithField("metadata").WithHint("keep it to 64")
 	}
 	found, bad := false, ""
-	for k, v := range m { // the least of several bad ones is named: every node has to give the same answer
+	for k, v := range m { // report the smallest invalid key, so that every node returns the same error
 		if (!found || k < bad) && (k == "" || len(k) > 63 || len(v) > 1024 || !Printable(k) || !Printable(v)) {
 			found, bad = true, k
 		}
@@ -77,7 +79,7 @@ func Printable(s string) bool {
 	for plain < len(s) && s[plain] >= ' ' && s[plain] <= '~' {
 		plain++
 	}
-	if s = s[plain:]; !utf8.ValidString(s) { // most text ends here: the state machine checks every value it takes in
+	if s = s[plain:]; !utf8.ValidString(s) { // a fast path for ASCII, because the state machine checks every value
 		return false
 	}
 	for _, r := range s {

@@ -2,25 +2,26 @@ package fsm
 
 import "slices"
 
-// Project is one site or service, known by its name.
+// Project is one site or service, identified by its name.
 type Project struct {
 	Name       string            `json:"name"`
-	Domains    []string          `json:"domains,omitempty"`  // further hosts, sorted
-	Metadata   map[string]string `json:"metadata,omitempty"` // the user's own
-	Env        map[string]Sealed `json:"env,omitempty"`      // for every deployment made from now on
+	Domains    []string          `json:"domains,omitempty"`  // custom domains, sorted
+	Metadata   map[string]string `json:"metadata,omitempty"` // user-defined
+	Env        map[string]Sealed `json:"env,omitempty"`      // variables for all future deployments
 	Hook       *Hook             `json:"hook,omitempty"`
 	Health     Condition         `json:"health,omitzero"`  // of the active deployment
-	Active     string            `json:"active,omitempty"` // ID of the deployment that serves
+	Active     string            `json:"active,omitempty"` // ID of the live deployment
 	NextNumber uint64            `json:"next_number"`
-	// EnvChanged says who changed the variables last, and when, by name; from Level6 on. Names that were removed since are in it for a while.
+	// EnvChanged records the last change to each variable, by name; from Level6 on. Removed variables stay in it for a
+	// while.
 	EnvChanged map[string]EnvChange `json:"env_changed,omitempty"`
-	// Maintenance is nil while users are served.
+	// Maintenance is nil unless the project is in maintenance mode.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	// Volumes are the recorded volumes, sorted by name and node; from Level8 on. Use State.Volumes to read them.
 	Volumes []VolumeRecord `json:"volumes,omitempty"`
 	// VolumeChange is the ID of the refused deployment whose volume paths an operator has accepted.
 	VolumeChange string `json:"volume_change,omitempty"`
-	// Kept are data of its volumes that wait to be put back, after the cluster was restored from a backup.
+	// Kept is the volume data from a backup that is waiting to be restored.
 	Kept      []KeptVolumes `json:"kept_volumes,omitempty"`
 	CreatedAt Time          `json:"created_at"`
 	UpdatedAt Time          `json:"updated_at"`
@@ -31,9 +32,9 @@ type Project struct {
 type Hook struct {
 	Secret   Sealed   `json:"secret"`
 	Git      Git      `json:"git"`
-	Branches []string `json:"branches,omitempty"` // path patterns; none means the repository's own branch only
+	Branches []string `json:"branches,omitempty"` // path patterns; empty means only the configured branch
 	Seen     []string `json:"seen,omitempty"`     // the newest delivery IDs, oldest first
-	// Environment chooses the overlay of the project file in the tree that is pushed.
+	// Environment selects the overlay in the pushed project file.
 	Environment string `json:"environment,omitempty"`
 }
 
@@ -45,73 +46,76 @@ const (
 	CredentialRegistry CredentialKind = "registry" // user name and password of an image registry
 	CredentialGit      CredentialKind = "git"      // user name and password or token of a git server, over https
 	CredentialSSH      CredentialKind = "ssh"      // a deploy key, with the host keys to expect
-	// CredentialACME is for external account binding at a certificate authority: the key's ID as user name, its HMAC key as secret.
+	// CredentialACME is an external account binding for an ACME CA. The user name is the key ID and the secret is the
+	// HMAC key.
 	CredentialACME CredentialKind = "acme"
-	// CredentialRFC2136 is a TSIG key of a DNS server that takes updates: its name as user name, the key in base64 as secret.
+	// CredentialRFC2136 is a TSIG key for dynamic DNS updates. The user name is the key name and the secret is the
+	// base64-encoded key.
 	CredentialRFC2136 CredentialKind = "rfc2136"
-	// CredentialSMTP is user name and password at a server that takes mail.
+	// CredentialSMTP is the user name and password for an SMTP server.
 	CredentialSMTP CredentialKind = "smtp"
-	// CredentialS3 is a key of an S3-compatible store: the access key as user name, the secret key as secret.
+	// CredentialS3 is a key for an S3-compatible store. The user name is the access key and the secret is the secret
+	// key.
 	CredentialS3 CredentialKind = "s3"
 )
 
-// Credential is what Kontiki shows to a registry or a git server.
+// Credential authenticates Kontiki to an external server, such as a registry or a git server.
 type Credential struct {
 	Name       string         `json:"name"`
 	Kind       CredentialKind `json:"kind"`
-	Server     string         `json:"server"` // host, or host:port: shown to no other
+	Server     string         `json:"server"` // host or host:port; the credential is sent to no other
 	Username   string         `json:"username,omitempty"`
 	Secret     Sealed         `json:"secret"`
-	KnownHosts string         `json:"known_hosts,omitempty"` // of ssh, in the form of OpenSSH's file
-	Projects   []string       `json:"projects,omitempty"`    // that may use it, by name; none means all
+	KnownHosts string         `json:"known_hosts,omitempty"` // for SSH, in OpenSSH's known_hosts format
+	Projects   []string       `json:"projects,omitempty"`    // names of the projects that may use it; empty means all
 	CreatedAt  Time           `json:"created_at"`
 	UpdatedAt  Time           `json:"updated_at"`
 	Indexes
 }
 
-// Cluster is what the whole group has in common.
+// Cluster holds the cluster-wide state.
 type Cluster struct {
 	ID        string   `json:"id"`
-	SecretKey string   `json:"secret_key,omitempty"` // ID of the key that values are sealed with now
-	Level     Level    `json:"level,omitzero"`       // 0 until the first command that raised it: see State.Level
-	Timing    int      `json:"timing,omitzero"`      // the step of timings that the Raft group lives by: ClusterTiming
+	SecretKey string   `json:"secret_key,omitempty"` // ID of the current encryption key for secrets
+	Level     Level    `json:"level,omitzero"`       // 0 until it is first raised; use State.Level
+	Timing    int      `json:"timing,omitzero"`      // the Raft timeout tier; see ClusterTiming
 	CreatedAt Time     `json:"created_at"`
 	Settings  Settings `json:"settings"`
-	// ACME is the account that certificates are ordered with; nil before the first order.
+	// ACME is the account used to order certificates; nil before the first order.
 	ACME *ACMEAccount `json:"acme,omitempty"`
-	// ACMEPause is nil until the authority has first wanted to be left alone, or was away.
+	// ACMEPause is nil until the CA has first rate-limited the cluster or been unavailable.
 	ACMEPause *ACMEPause `json:"acme_pause,omitempty"`
-	// FormerBases are base domains of before, the newest first.
+	// FormerBases lists previous base domains, newest first.
 	FormerBases []FormerBase `json:"former_bases,omitempty"`
-	// Backups is the schedule that backups are made by, or were.
+	// Backups is the current or most recent backup schedule.
 	Backups BackupSchedule `json:"backups,omitzero"`
-	// Authorities are those that have followed the first one, the newest last.
+	// Authorities lists the successors of the original CA, newest last.
 	Authorities []Authority `json:"authorities,omitempty"`
 	Indexes
 }
 
-// Settings steer the leader's decisions. They are part of the state, so that every leader decides alike.
+// Settings control the leader's decisions. They are replicated, so that every leader decides the same way.
 type Settings struct {
 	BaseDomain   string           `json:"base_domain"`
-	NodeLost     Millis           `json:"node_lost"`     // without contact, or an engine that works, for this long a node's replicas are placed elsewhere
-	NodeAway     Millis           `json:"node_away"`     // without contact for this long a running deployment goes on without a node
-	Stuck        Millis           `json:"stuck"`         // without heartbeat or progress for this long a deployment is stuck
-	MaxAttempts  int              `json:"max_attempts"`  // tries of a step before the deployment fails
-	RetryBackoff Millis           `json:"retry_backoff"` // before the second try; doubles each time
-	Builds       int              `json:"builds"`        // deployments one node builds at a time
+	NodeLost     Millis           `json:"node_lost"`     // a node's replicas move after this long without contact or a working engine
+	NodeAway     Millis           `json:"node_away"`     // a running deployment continues without a node after this long without contact
+	Stuck        Millis           `json:"stuck"`         // a deployment is stuck after this long without a heartbeat or progress
+	MaxAttempts  int              `json:"max_attempts"`  // attempts at a step before the deployment fails
+	RetryBackoff Millis           `json:"retry_backoff"` // delay before the first retry; doubles each time
+	Builds       int              `json:"builds"`        // concurrent builds per node
 	Queue        string           `json:"queue"`         // "latest": a newer queued deployment replaces older ones; "all": each runs
-	Keep         int              `json:"keep"`          // releases that worked which are kept per project
+	Keep         int              `json:"keep"`          // successful deployments retained per project
 	Deadlines    map[Phase]Millis `json:"deadlines"`     // per phase
 	Sources      SourceRules      `json:"sources"`
-	FullPass     Millis           `json:"full_pass"`    // how often the leader asks every node what it has
-	DeepPass     Millis           `json:"deep_pass"`    // how often releases and blobs are compared byte by byte
-	StuckPhases  map[Phase]Millis `json:"stuck_phases"` // in place of Stuck, for single phases
-	// KeepLogs is for how long the logs of deployments that failed or were cancelled are kept, and what containers wrote that are
-	// gone, by the log's own time; 0 for as long as the deployment is known.
+	FullPass     Millis           `json:"full_pass"`    // interval between full inventories of every node
+	DeepPass     Millis           `json:"deep_pass"`    // interval between byte-by-byte checks of releases and blobs
+	StuckPhases  map[Phase]Millis `json:"stuck_phases"` // overrides Stuck for individual phases
+	// KeepLogs is how long, in log time, the logs of failed or cancelled deployments and of removed containers are
+	// kept. 0 keeps them as long as the deployment is in the state.
 	KeepLogs Millis `json:"keep_logs"`
-	// WantedIdle is how long a release on demand runs after the last request for it.
+	// WantedIdle is how long an on-demand deployment keeps running after its last request.
 	WantedIdle Millis `json:"wanted_idle"`
-	// OnDemand is "on" when requests for their own hosts start replaced releases, otherwise "off".
+	// OnDemand is "on" if a request for a superseded deployment's own host starts it, and otherwise "off".
 	OnDemand string `json:"on_demand"`
 	HTTPSSettings
 	Alerts AlertRules `json:"alerts,omitzero" level:"6"`
@@ -119,14 +123,14 @@ type Settings struct {
 	BackupSettings
 }
 
-// SourceRules bound what deployments may be made from.
+// SourceRules restrict the sources of deployments.
 type SourceRules struct {
-	Local   bool  `json:"local"`   // git repositories on the builder's own disk
-	Private bool  `json:"private"` // git servers at loopback, private and link-local addresses
-	Limit   int64 `json:"limit"`   // bytes of a clone
+	Local   bool  `json:"local"`   // allow git repositories on the builder's own disk
+	Private bool  `json:"private"` // allow git servers at loopback, private and link-local addresses
+	Limit   int64 `json:"limit"`   // maximum size of a clone, in bytes
 }
 
-// DefaultSettings are those of a fresh cluster.
+// DefaultSettings returns the settings of a new cluster.
 func DefaultSettings() Settings {
 	return Settings{BaseDomain: "kontiki.localhost", NodeLost: 30_000, NodeAway: 3_000, Stuck: 300_000, MaxAttempts: 5,
 		RetryBackoff: 500, Builds: 16, Queue: "latest", Keep: 5, KeepLogs: 7 * 24 * 3_600_000,
@@ -134,19 +138,19 @@ func DefaultSettings() Settings {
 		Deadlines: deadlines(0, Level1)}
 }
 
-// NodeState is what the leader holds of a node.
+// NodeState is a node's status, as determined by the leader.
 type NodeState string
 
 // The node states.
 const (
 	NodeReady NodeState = "ready"
-	NodeAway  NodeState = "away" // out of contact for a moment: gets no new work
-	NodeLost  NodeState = "lost" // out of contact for long: its replicas are placed elsewhere
-	// NodeLeaving is removed as soon as nothing is served by it alone: until then it serves, and gets no new work.
+	NodeAway  NodeState = "away" // briefly unreachable: gets no new work
+	NodeLost  NodeState = "lost" // unreachable for a long time: its replicas are placed elsewhere
+	// NodeLeaving is being removed. It keeps serving, but gets no new work, until no deployment depends on it alone.
 	NodeLeaving NodeState = "leaving"
-	// What follows is in Drain: contact comes and goes meanwhile.
+	// The following states are stored in Node.Drain, independently of the node's reachability.
 
-	// NodeDraining is asked to serve nothing: its replicas are placed elsewhere first, then stop here.
+	// NodeDraining is being drained: its replicas are placed elsewhere first and then stopped.
 	NodeDraining NodeState = "draining"
 	NodeDrained  NodeState = "drained" // it serves nothing and gets no work until it is undrained
 )
@@ -155,30 +159,31 @@ const (
 type Node struct {
 	ID          string       `json:"id"`
 	ClusterAddr string       `json:"cluster_addr"` // host:port for Raft and the other nodes
-	APIAddr     string       `json:"api_addr"`     // host:port for users
-	IngressAddr string       `json:"ingress_addr"` // host:port for the users of what is deployed
+	APIAddr     string       `json:"api_addr"`     // host:port of the API
+	IngressAddr string       `json:"ingress_addr"` // host:port of the ingress
 	Engine      string       `json:"engine,omitempty"`
-	Platform    string       `json:"platform,omitempty" level:"4"` // what its Docker engine runs, such as linux/arm64; "" when that is not known
+	Platform    string       `json:"platform,omitempty" level:"4"` // its Docker engine's platform, such as linux/arm64; "" if unknown
 	Version     string       `json:"version,omitempty"`
 	Incarnation string       `json:"incarnation,omitempty"` // changes with the data directory
 	State       NodeState    `json:"state"`
-	Reason      string       `json:"reason,omitempty"` // why State is what it is
+	Reason      string       `json:"reason,omitempty"` // the reason for State
 	StateAt     Time         `json:"state_at"`
 	JoinedAt    Time         `json:"joined_at"`
 	Removals    HeldRemovals `json:"removals,omitzero"`
-	// Drain is NodeDraining or NodeDrained from when the node is to serve nothing, whatever State says of its contact.
+	// Drain is NodeDraining or NodeDrained once a drain has been requested, regardless of State.
 	Drain NodeState `json:"drain,omitempty"`
-	// DrainAt is when that was ordered; 0 without a drain, and for one that an earlier version has committed.
+	// DrainAt is when the drain was requested. It is 0 if there is none, or if an earlier version committed it.
 	DrainAt Time `json:"drain_at,omitzero"`
-	// Certificate is the node's own, by which the others know it; zero until it has told.
+	// Certificate describes the certificate that the node authenticates with. It is zero until the node has reported
+	// it.
 	Certificate NodeCertificate `json:"certificate,omitzero" level:"7"`
 	Indexes
 }
 
-// TakesWork reports whether the node is in contact and may be given something to do.
+// TakesWork reports whether the node is schedulable: it is ready and is not draining or drained.
 func (n *Node) TakesWork() bool { return n.State == NodeReady && n.Drain == "" }
 
-// Shown is the one word for people: that it is drained, unless it is not even in contact, or leaves.
+// Shown returns the state to display: the drain state of a ready node that has one, and otherwise State.
 func (n *Node) Shown() NodeState {
 	if n.State == NodeReady && n.Drain != "" {
 		return n.Drain
@@ -186,7 +191,8 @@ func (n *Node) Shown() NodeState {
 	return n.State
 }
 
-// What a node's Engine is once it has started: EngineDocker runs containers, EngineEmbedded static sites only.
+// The values of Node.Engine once the node has started. EngineDocker runs containers; EngineEmbedded serves only static
+// sites.
 const (
 	EngineDocker   = "docker"
 	EngineEmbedded = "embedded"
@@ -195,19 +201,20 @@ const (
 // HasDocker reports whether the node runs containers.
 func (n *Node) HasDocker() bool { return n.Engine == EngineDocker }
 
-// Runs reports whether the node can run the deployment: containers take an engine, and an image for its platform.
+// Runs reports whether the node can run the deployment. Containers require a Docker engine and an image for its
+// platform.
 func (n *Node) Runs(d *Deployment) bool {
 	return !d.IsImage() || n.HasDocker() && (d.Artifact == nil || d.Artifact.Image == nil || d.Artifact.Image.RunsOn(n.Platform))
 }
 
-// RemovedNode keeps the ID of a node that is gone for good: it is never accepted again.
+// RemovedNode records the ID of a permanently removed node. That ID is never accepted again.
 type RemovedNode struct {
 	ID string `json:"id"`
 	At Time   `json:"at"`
 	Indexes
 }
 
-// Token lets somebody use the API. The secret itself is stored nowhere.
+// Token grants access to the API. Only a hash of its secret is stored.
 type Token struct {
 	ID        string `json:"id"`
 	Name      string `json:"name"`
@@ -216,22 +223,22 @@ type Token struct {
 	CreatedAt Time   `json:"created_at"`
 	RevokedAt Time   `json:"revoked_at,omitzero"`
 
-	// What a limited token may do: see RightsOf.
+	// The permissions of a limited token; see RightsOf.
 	Grants  []Grant  `json:"grants,omitempty" level:"6"`
-	Actions []string `json:"actions,omitempty" level:"6"` // it is good for these only; none for all that its role may do
-	User    string   `json:"user,omitempty" level:"6"`    // whose it is: it may do no more than that person may now
-	// Maker is the ID of the limited token that it was made with, with which it ends; "" for one that was made by somebody who was not
-	// limited by a token.
+	Actions []string `json:"actions,omitempty" level:"6"` // the only actions allowed; empty allows all that its role does
+	User    string   `json:"user,omitempty" level:"6"`    // its owner, whose current roles also limit it
+	// Maker is the ID of the limited token that created this one; revoking that token revokes this one. It is "" if the
+	// creator was not limited by a token.
 	Maker     string `json:"maker,omitempty" level:"6"`
-	Session   bool   `json:"session,omitempty" level:"6"` // it was made by signing in at a dashboard
-	Address   string `json:"address,omitempty" level:"6"` // from which that was done
+	Session   bool   `json:"session,omitempty" level:"6"` // created by signing in to the dashboard
+	Address   string `json:"address,omitempty" level:"6"` // client address of that sign-in
 	ExpiresAt Time   `json:"expires_at,omitzero" level:"6"`
 	// LastUsedAt is when it was last used, to within TokenUseStep.
 	LastUsedAt Time `json:"last_used_at,omitzero" level:"6"`
 	Indexes
 }
 
-// The roles that a token has in the log. Commit 112726b takes the first for one without limits, and refuses every other.
+// The values of Token.Role. Commit 112726b treats TokenAdmin as unlimited and rejects every other value.
 const (
 	TokenAdmin   = "admin"
 	TokenLimited = "limited"
@@ -242,7 +249,7 @@ type JoinToken struct {
 	ID        string `json:"id"` // hex of the secret's SHA-256
 	ExpiresAt Time   `json:"expires_at"`
 	UsedBy    string `json:"used_by,omitempty"` // node ID
-	Settled   bool   `json:"settled,omitempty"` // that node has been in contact: the token is good for nothing any more
+	Settled   bool   `json:"settled,omitempty"` // that node has made contact, so the token cannot be used again
 	CreatedAt Time   `json:"created_at"`
 	Indexes
 }
@@ -253,7 +260,7 @@ type Blob struct {
 	Size      int64    `json:"size"`  // bytes
 	Nodes     []string `json:"nodes"` // sorted
 	CreatedAt Time     `json:"created_at"`
-	Retired   bool     `json:"retired,omitempty"` // a deployment that referred to it was forgotten
+	Retired   bool     `json:"retired,omitempty"` // a deployment that referenced it has been pruned
 	Indexes
 }
 
@@ -268,12 +275,12 @@ const (
 	RepairFetchBlob RepairKind = "fetch_blob" // hold a copy of a blob
 	RepairDropBlob  RepairKind = "drop_blob"  // remove a blob that nothing references
 	RepairRestart   RepairKind = "restart"    // replace an unhealthy container or server
-	RepairRemove    RepairKind = "remove"     // remove a zombie, which Object names as kind:id
-	RepairRetire    RepairKind = "retire"     // drain and stop the containers of a deployment that was replaced; its image stays
+	RepairRemove    RepairKind = "remove"     // remove an orphan, which Object names as kind:id
+	RepairRetire    RepairKind = "retire"     // drain and stop a superseded deployment's containers; keep its image
 )
 
-// Repair is an order to one node outside a deployment's phases. It is committed before anything is done, and reported
-// after.
+// Repair is an order to one node, outside of a deployment's phases. It is committed before the node acts, and the node
+// then reports the result.
 type Repair struct {
 	ID         string     `json:"id"`
 	Kind       RepairKind `json:"kind"`
@@ -281,8 +288,8 @@ type Repair struct {
 	Project    string     `json:"project,omitempty"`
 	Deployment string     `json:"deployment,omitempty"`
 	Digest     string     `json:"digest,omitempty"`
-	// Object is kind:id of what RepairRemove removes, the part that a RepairPlace is for, ObjectDamaged for a RepairFetchBlob
-	// that replaces a copy whose digest is another.
+	// Object depends on Kind. For RepairRemove it is the kind:id to remove, and for RepairPlace the part to repair. For
+	// RepairFetchBlob it is ObjectDamaged if a corrupt copy is being replaced.
 	Object  string    `json:"object,omitempty"`
 	Reason  string    `json:"reason"`
 	State   StepState `json:"state"` // pending, done or failed
@@ -291,50 +298,50 @@ type Repair struct {
 	Indexes
 }
 
-// Outcome is how and when a repair went.
+// Outcome holds a repair's timestamps and result message.
 type Outcome struct {
 	OrderedAt  Time   `json:"ordered_at"`
 	FinishedAt Time   `json:"finished_at,omitzero"`
 	Message    string `json:"message,omitempty"`
 }
 
-// Audit is one user-made change.
+// Audit is an audit log record of one change made by a user.
 type Audit struct {
 	Index   uint64 `json:"index"`
 	At      Time   `json:"at"`
 	Actor   string `json:"actor"`
 	Action  Kind   `json:"action"`
 	Object  string `json:"object,omitempty"`
-	Refused string `json:"refused,omitempty"` // the error's code when nothing changed
-	// Project is the one that the change was about, "" for the cluster; known from Level6 on.
+	Refused string `json:"refused,omitempty"` // the error code, if the change was rejected
+	// Project is the affected project, or "" for the cluster; from Level6 on.
 	Project string `json:"project,omitempty"`
 	Caller
 }
 
-// Caller says how somebody's change came to the cluster. It is known from Level6 on.
+// Caller describes the origin of a change; from Level6 on.
 type Caller struct {
-	Token   string `json:"token,omitempty"`   // name of the token that was shown; of a person's sessions "session"
+	Token   string `json:"token,omitempty"`   // name of the token used, or "session" for a user's session
 	Via     string `json:"via,omitempty"`     // ViaPage or ViaWebhook, "" for the API
-	Address string `json:"address,omitempty"` // of who asked
+	Address string `json:"address,omitempty"` // client address
 	Request string `json:"request,omitempty"` // ID of the request
 }
 
-// Other ways than the API.
+// The values of Caller.Via for changes that did not come through the API.
 const (
 	ViaPage    = "page"
 	ViaWebhook = "webhook"
 )
 
-// Tombstone says that an object was removed, so that a mirror can follow.
+// Tombstone records the removal of an object, so that the mirror can apply it.
 type Tombstone struct {
 	Table string `json:"table"`
 	Key   string `json:"key"`
-	// Last is the CBOR form of the object as it was last, until the mirror has that; empty when it has it already.
+	// Last is the CBOR encoding of the object's last state. It is empty once the mirror has that state.
 	Last []byte `json:"-" cbor:"last,omitempty"`
 	Indexes
 }
 
-// with gives the sorted set with s in it; without gives it without s. Neither changes its argument.
+// with returns the sorted set with s added, and without returns it with s removed. Neither modifies its argument.
 func with(set []string, s string) []string {
 	i, found := slices.BinarySearch(set, s)
 	if found {
@@ -347,7 +354,8 @@ func without(set []string, s string) []string {
 	return slices.DeleteFunc(slices.Clone(set), func(x string) bool { return x == s })
 }
 
-// Majority is how many of n nodes must hold a blob before it counts as stored: more than half, and all of fewer than 3.
+// Majority returns how many of n nodes must hold a blob before it counts as stored: more than half, or all if n is less
+// than 3.
 func Majority(n int) int {
 	if n < 3 {
 		return n

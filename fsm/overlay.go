@@ -1,19 +1,19 @@
 package fsm
 
-// overlay holds the objects that an entry has put so far, nil for those it dropped. Looking an object up in the
-// transaction itself would make the next change copy the tree's whole path again, because memdb hands out a clone.
+// overlay holds the objects that an entry has written so far, with nil for those it removed. Reading them from the
+// transaction instead would make memdb clone the tree, so that the next write copies the whole path again.
 type overlay map[objectKey]any
 
 type objectKey struct{ table, id string }
 
-// object gives what the entry made of an object, and whether it touched it at all.
+// object returns the entry's version of an object, and whether the entry changed it.
 func (o overlay) object(tbl string, id any) (any, bool) {
 	name, _ := id.(string)
 	raw, ok := o[objectKey{tbl, name}]
 	return raw, ok
 }
 
-// put notes an object, or that it is gone. Tombstones are never looked up.
+// put records an object or its removal. Tombstones are never looked up, so they are skipped.
 func (o overlay) put(tbl string, object any, gone bool) {
 	id, ok := idOf(object)
 	if gone {
@@ -24,7 +24,7 @@ func (o overlay) put(tbl string, object any, gone bool) {
 	}
 }
 
-// idOf gives the name that an object is looked up by, false when it never is.
+// idOf returns an object's lookup key, or false for types that are never looked up.
 func idOf(o any) (string, bool) {
 	switch o := o.(type) {
 	case *Cluster:

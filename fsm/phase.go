@@ -2,7 +2,7 @@ package fsm
 
 import "slices"
 
-// Phase is where a deployment is on its way.
+// Phase is a stage of a deployment.
 type Phase string
 
 // The phases.
@@ -18,8 +18,8 @@ const (
 	PhaseFailed           Phase = "failed"
 )
 
-// phases is the table of all phases, in order. A new one is a row at its place, with a level that no release has yet: below
-// that a cluster goes on without it. The percentages of the others stay.
+// phases lists all phases in order. To add one, insert a row with a level that is not released yet; clusters below that
+// level skip it. Do not change the percentages of the others.
 var phases = []phaseRow{
 	{PhaseQueued, Level1, 0, RoleNone, 0},
 	{PhasePullingSource, Level1, 10, RoleBuilder, 600_000},
@@ -37,13 +37,13 @@ type phaseRow struct {
 	since    Level
 	progress int    // the percentage at which it begins
 	role     Role   // who works in it; Deployment.RoleIn says which deployments skip it
-	deadline Millis // by the default settings, 0 for none
+	deadline Millis // default deadline; 0 for none
 }
 
-// Phases lists those of the newest level in order.
+// Phases lists the phases of the newest level, in order.
 var Phases = LevelNewest.Phases()
 
-// Phases gives the phases that deployments have at the level, in order.
+// Phases returns the deployment phases at the level, in order.
 func (l Level) Phases() []Phase {
 	out := make([]Phase, 0, len(phases))
 	for _, row := range phases {
@@ -54,7 +54,8 @@ func (l Level) Phases() []Phase {
 	return out
 }
 
-// Next gives the phase that follows at the level; PhaseFailed and what is no phase there have none.
+// Next returns the phase after p at the level. It returns "" for the last phase, for PhaseFailed and for unknown
+// phases.
 func (l Level) Next(p Phase) Phase {
 	all := l.Phases()
 	if i := slices.Index(all, p); i >= 0 && i < len(all)-1 {
@@ -63,7 +64,7 @@ func (l Level) Next(p Phase) Phase {
 	return ""
 }
 
-// row gives what the table says of the phase.
+// row returns the phase's row in the phases table.
 func (p Phase) row() phaseRow {
 	if i := p.Order(); i >= 0 {
 		return phases[i]
@@ -71,15 +72,15 @@ func (p Phase) row() phaseRow {
 	return phaseRow{role: RoleNone}
 }
 
-// Progress is the percentage at which a phase begins.
+// Progress returns the percentage at which the phase begins.
 func (p Phase) Progress() int { return p.row().progress }
 
-// Order is the phase's place among those of all levels, -1 for a name that is no phase.
+// Order returns the phase's position among the phases of all levels, or -1 for an unknown phase.
 func (p Phase) Order() int {
 	return slices.IndexFunc(phases, func(row phaseRow) bool { return row.Phase == p })
 }
 
-// deadlines gives those that phases which came after one level and are there at another have by default.
+// deadlines returns the default deadlines of the phases added after one level, up to and including another.
 func deadlines(after, at Level) map[Phase]Millis {
 	out := map[Phase]Millis{}
 	for _, row := range phases {
@@ -97,25 +98,25 @@ type Role string
 const (
 	RoleNone    Role = "none"    // nobody: the phase is recorded as skipped
 	RoleBuilder Role = "builder" // the one node that prepares the artifact
-	RoleTarget  Role = "target"  // every node that will serve the release
+	RoleTarget  Role = "target"  // every node that will serve the deployment
 )
 
-// Status is a deployment's state for people, beside its phase.
+// Status is a deployment's overall state. Phase gives the detail.
 type Status string
 
-// The statuses; all but queued, running and active are final, and active ends only as superseded.
+// The statuses. All but queued, running and active are final, and active can only become superseded.
 const (
 	StatusQueued     Status = "queued"
 	StatusRunning    Status = "running"
 	StatusActive     Status = "active"
-	StatusSuperseded Status = "superseded" // it worked, a newer one replaced it
-	StatusPreview    Status = "preview"    // it works under its own host only, and never was the project's active one
-	StatusFailed     Status = "failed"     // it never worked
-	StatusCancelled  Status = "cancelled"  // somebody, or a newer deployment in the queue, stopped it
+	StatusSuperseded Status = "superseded" // it was live, and a newer deployment replaced it
+	StatusPreview    Status = "preview"    // served only at its own host; never the project's active deployment
+	StatusFailed     Status = "failed"     // it never went live
+	StatusCancelled  Status = "cancelled"  // cancelled by a user, or replaced in the queue by a newer deployment
 )
 
-// Terminal reports whether the deployment has come to its end; an active one has, though it may still be superseded.
+// Terminal reports whether the deployment has finished. That includes active, although it may still be superseded.
 func (s Status) Terminal() bool { return s != StatusQueued && s != StatusRunning }
 
-// InVain reports whether the deployment has come to nothing: it failed or was cancelled.
+// InVain reports whether the deployment failed or was cancelled.
 func (s Status) InVain() bool { return s == StatusFailed || s == StatusCancelled }

@@ -1,19 +1,19 @@
 package fsm
 
-// KeepDeployments is how many of a project are kept, besides those that are at work or serve somewhere.
+// KeepDeployments is the number of deployments kept per project, in addition to those in progress or still serving.
 const KeepDeployments = 100
 
-// How much else of the past is kept. All of it would grow without bound: in memory, in every snapshot and on its way to
-// every node that joins.
+// Limits on other history. Without them it would grow without bound in memory, in snapshots and in the transfer to each
+// new node.
 const (
-	keepTombstones = 10_000 // for mirrors, which compare everything when they are further behind
+	keepTombstones = 10_000 // a mirror that is further behind does a full comparison
 	keepAudit      = 10_000 // audit records
-	pruneAtOnce    = 8      // deployments, so that no entry is slow; each new one makes room for several
-	pruneLook      = 64     // deployments that are looked at for those, besides the releases that are kept
+	pruneAtOnce    = 8      // deployments pruned per entry: few enough to be fast, but more than are added
+	pruneLook      = 64     // deployments examined per entry, not counting retained ones
 )
 
-// pruneDeployments forgets a project's oldest deployments that came to an end and of which no node has anything left,
-// beyond the newest KeepDeployments of its numbers. It is called when a deployment is added and when a node has cleaned up.
+// pruneDeployments removes finished deployments that are older than the project's newest KeepDeployments and have no
+// data left on any node. It is called when a deployment is added and when a node has cleaned up.
 func (t *tx) pruneDeployments(project string) {
 	s := t.state()
 	p := s.Project(project)
@@ -45,7 +45,7 @@ func (t *tx) pruneDeployments(project string) {
 // over reports whether nothing is left of the deployment but its history.
 func (d *Deployment) over() bool { return d.GivenUp() && len(d.Instances) == 0 }
 
-// awaited gives the deployments that nodes have orders for: it is by them that a node knows what to remove.
+// awaited returns the deployments that have pending repairs. Nodes need those records to know what to remove.
 func (t *tx) awaited() map[string]bool {
 	needed := map[string]bool{}
 	for n := range t.state().Nodes() {
@@ -56,7 +56,7 @@ func (t *tx) awaited() map[string]bool {
 	return needed
 }
 
-// oldestOf visits a project's deployments from the lowest number up.
+// oldestOf iterates over a project's deployments, lowest number first.
 func (s *State) oldestOf(project string) func(yield func(*Deployment) bool) {
 	return walk[Deployment](s.txn.Get(tableDeployments, byProject+"_prefix", key(project)))
 }

@@ -8,34 +8,35 @@ import (
 
 // Body is the content of a command: one struct per kind.
 type Body interface {
-	// Kind is the command's kind.
+	// Kind returns the command's kind.
 	Kind() Kind
 }
 
-// NewCommand makes a command with a fresh ID and the local clock's time. actor is who asks.
+// NewCommand returns a command with a new ID and the current local time. actor is the requester.
 func NewCommand(body Body, actor string) Command {
 	return Command{ID: NewID(), Kind: body.Kind(), Time: Now(), Actor: actor, Body: encode(withoutDeprecated(body)), Needs: needs(body)}
 }
 
-// NodeActor is the actor of what a node reports or decides by itself.
+// NodeActor returns the actor name for a node's own reports and decisions.
 func NodeActor(node string) string { return "node:" + node }
 
 // handler applies the commands of one kind.
 type handler struct {
 	apply   func(t *tx, cmd Command) (answer any, object string, err error)
 	audited bool
-	level   Level // from which on the kind is known
+	level   Level // the level that introduced the kind
 }
 
 var handlers = map[Kind]handler{}
 
-// register makes a kind known that every version has. apply checks everything before it changes anything; it returns the answer (nil for
-// none) or why the command is refused. object names what an audited command is about.
+// register registers a kind of command that every version supports. apply must validate everything before it changes
+// anything; it returns the result (nil for none) or why the command is rejected. object names the subject of an audited
+// command.
 func register[T Body](audited bool, apply func(t *tx, cmd Command, b T) (any, error), object func(b T) string) {
 	registerAt(Level1, audited, apply, object)
 }
 
-// registerAt is register for a kind that there is from a level on.
+// registerAt is like register for a kind that was introduced at the given level.
 func registerAt[T Body](level Level, audited bool, apply func(t *tx, cmd Command, b T) (any, error), object func(b T) string) {
 	var zero T
 	handlers[zero.Kind()] = handler{level: level, audited: audited, apply: func(t *tx, cmd Command) (any, string, error) {
@@ -59,10 +60,10 @@ func Kinds() []Kind {
 	return kinds
 }
 
-// lists are the commands that show what there is.
+// lists maps object types to the CLI commands that list them.
 var lists = map[string]string{"project": "projects", "deployment": "deployments", "node": "peers", "token": "token list", "credential": "credential list", "user": "user list", "channel": "channel list", "backup": "backup list"}
 
-// NotFound makes the error for an object that is not there: what it would be, such as a node, and its name or ID.
+// NotFound returns the error for a missing object. what is its type, such as "node", and name is its name or ID.
 func NotFound(what, name string) *errs.Error {
 	err := errs.New(errs.NotFound, "there is no %s %q", what, clip(name))
 	if list := lists[what]; list != "" {

@@ -1,7 +1,7 @@
 package fsm
 
-// disown notes of the blobs of a deployment that is forgotten that the state has known them: dropping them is ordinary
-// work, and no sign of a state that has lost its memory.
+// disown marks the blobs of a pruned deployment as retired. Removing them is then routine garbage collection, and not a
+// sign that the state has lost data.
 func (t *tx) disown(d *Deployment) {
 	for _, digest := range d.digests() {
 		if b := t.state().Blob(digest); b != nil && !b.Retired {
@@ -20,8 +20,8 @@ func (d *Deployment) digests() []string {
 	return all
 }
 
-// Remembered gives the digests of which the state knows why they were stored: a deployment refers to them, whatever
-// became of it, or did until it was forgotten.
+// Remembered returns the digests that the state can account for: a deployment of any status references them, or did
+// until it was pruned.
 func (s *State) Remembered() map[string]bool {
 	known := map[string]bool{}
 	for d := range s.Deployments("") {

@@ -2,12 +2,12 @@ package fsm
 
 const ringChunk = 256
 
-// ring is an append-only sequence that forgets its oldest items, a chunk at a time. A view taken of it stays as it
-// was: later appends write only to places the view does not reach.
+// ring is an append-only sequence that drops its oldest items one chunk at a time. Views are immutable, because later
+// appends write only beyond a view's end.
 type ring[T any] struct {
 	chunks []*[ringChunk]T
 	first  uint64 // sequence number of the oldest item
-	next   uint64 // sequence number of the item to come
+	next   uint64 // sequence number of the next item
 }
 
 func (r *ring[T]) append(item T) uint64 {
@@ -30,7 +30,7 @@ func (r *ring[T]) at(seq uint64) *T {
 	return &r.chunks[at/ringChunk][at%ringChunk]
 }
 
-// trim forgets whole chunks from the oldest on while old says that their newest item may go; gone gets every item.
+// trim drops the oldest chunks while old returns true for their newest item. It calls gone for each dropped item.
 func (r *ring[T]) trim(old func(newest *T, left int) bool, gone func(*T)) {
 	for r.len() > ringChunk {
 		c := r.chunks[0]
@@ -47,14 +47,14 @@ func (r *ring[T]) trim(old func(newest *T, left int) bool, gone func(*T)) {
 	}
 }
 
-// view gives a copy that later changes of r do not reach.
+// view returns a copy that is unaffected by later changes to r.
 func (r *ring[T]) view() ring[T] {
 	v := *r
 	v.chunks = append([]*[ringChunk]T(nil), r.chunks...)
 	return v
 }
 
-// each visits the items, oldest first, until fn returns false.
+// each calls fn for each item, oldest first, until fn returns false.
 func (r *ring[T]) each(fn func(*T) bool) {
 	for seq := r.first; seq < r.next; seq++ {
 		if !fn(r.at(seq)) {

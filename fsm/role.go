@@ -6,18 +6,18 @@ import (
 	"kontiki/errs"
 )
 
-// UserRole is what somebody may do. Each role includes those before it.
+// UserRole is a set of permissions. Each role includes the lower ones.
 type UserRole string
 
 // The roles, the lowest first.
 const (
-	Viewer   UserRole = "viewer"   // sees states and logs
+	Viewer   UserRole = "viewer"   // reads status and logs
 	Deployer UserRole = "deployer" // deploys, rolls back, sets variables
-	Operator UserRole = "operator" // works on nodes, settings, alerts and what all projects share
-	Admin    UserRole = "admin"    // gives others their roles
+	Operator UserRole = "operator" // manages nodes, settings, alerts and shared resources
+	Admin    UserRole = "admin"    // assigns roles
 )
 
-// UserRoles are all roles, the lowest first.
+// UserRoles lists all roles, lowest first.
 var UserRoles = []UserRole{Viewer, Deployer, Operator, Admin}
 
 // Covers reports whether the role includes another one. The empty role includes none.
@@ -25,15 +25,15 @@ func (r UserRole) Covers(needed UserRole) bool {
 	return slices.Index(UserRoles, r) >= max(slices.Index(UserRoles, needed), 0)
 }
 
-// Grant gives a role for the cluster, or for some projects only.
+// Grant assigns a role for the whole cluster or for specific projects.
 type Grant struct {
 	Role     UserRole `json:"role"`
-	Projects []string `json:"projects,omitempty"` // sorted; none for the cluster with all its projects
+	Projects []string `json:"projects,omitempty"` // sorted; empty for the cluster and all projects
 }
 
 func sameGrant(a, b Grant) bool { return a.Role == b.Role && slices.Equal(a.Projects, b.Projects) }
 
-// roleIn gives the highest role that the grants have for a project, or for the cluster with "".
+// roleIn returns the highest role that the grants give for a project, or for the cluster if project is "".
 func roleIn(grants []Grant, project string) (highest UserRole) {
 	for _, g := range grants {
 		if len(g.Projects) == 0 || project != "" && slices.Contains(g.Projects, project) {
@@ -62,7 +62,8 @@ const (
 	maxGrantProjects = 200
 )
 
-// CheckGrants gives the grants as they are kept, each with its projects in order. A project need not be there yet: who has it may make it.
+// CheckGrants validates the grants and returns them with their projects sorted. A project does not have to exist yet;
+// the grantee may create it.
 func CheckGrants(grants []Grant) ([]Grant, error) {
 	if len(grants) == 0 || len(grants) > maxGrants {
 		return nil, invalid("grants", "there are %d roles", len(grants)).WithHint("give 1 to %d", maxGrants)
@@ -87,11 +88,11 @@ func CheckGrants(grants []Grant) ([]Grant, error) {
 	return out, nil
 }
 
-// Rights are what somebody may do who shows a token.
+// Rights are the permissions of a token's holder.
 type Rights struct {
 	Token *Token
-	User  *User // nil for a token that is nobody's own
-	// limits each have to allow something: the token's own, and those of the person whose it is.
+	User  *User // nil if the token belongs to no user
+	// limits holds the token's grants and its owner's. An operation must be allowed by each.
 	limits [][]Grant
 }
 
@@ -103,7 +104,7 @@ func (r Rights) Name() string {
 	return r.Token.Name
 }
 
-// Role gives the highest role for a project, or for the cluster with ""; "" when there is none.
+// Role returns the highest role for a project, or for the cluster if project is "". It returns "" if there is none.
 func (r Rights) Role(project string) UserRole {
 	role := Admin
 	for _, grants := range r.limits {
@@ -112,8 +113,8 @@ func (r Rights) Role(project string) UserRole {
 	return role
 }
 
-// RoleAnywhere gives the highest role for the cluster or for any project: what a list may be asked for with, which then has only what the
-// caller may see.
+// RoleAnywhere returns the highest role for the cluster or any project. It authorizes list requests, whose results are
+// then filtered to what the caller may see.
 func (r Rights) RoleAnywhere() UserRole {
 	role := r.Role("")
 	for _, p := range r.Projects() {
@@ -122,7 +123,8 @@ func (r Rights) RoleAnywhere() UserRole {
 	return role
 }
 
-// Projects gives the projects that are named in grants, sorted. Whether the caller sees one of them, and others besides, Role says.
+// Projects returns the projects named in the grants, sorted. Use Role to check access: the caller may lack access to
+// one of these, or have access to others.
 func (r Rights) Projects() []string {
 	var out []string
 	for _, grants := range r.limits {
@@ -135,12 +137,12 @@ func (r Rights) Projects() []string {
 	return out
 }
 
-// May reports whether the token is good for an action; every one is when it names none.
+// May reports whether the token allows an action. A token without a list of actions allows all.
 func (r Rights) May(action string) bool {
 	return len(r.Token.Actions) == 0 || slices.Contains(r.Token.Actions, action)
 }
 
-// Covers reports whether somebody who may do this may give others the grants: nobody gives more than he has.
+// Covers reports whether the holder has at least the given grants. Nobody may grant more than they have.
 func (r Rights) Covers(grants []Grant) bool {
 	for _, g := range grants {
 		if len(g.Projects) == 0 && !r.Role("").Covers(g.Role) {
@@ -155,8 +157,9 @@ func (r Rights) Covers(grants []Grant) bool {
 	return true
 }
 
-// RightsOf says what the holder of a token may do at a time, by the clock of who asks. The error is of code Unauthorized, or Forbidden for a
-// token of a later version. A session that was started with an API token has the Rights of that token.
+// RightsOf returns the permissions of a token's holder at the given time, by the caller's clock. The error code is
+// Unauthorized, or Forbidden for a token from a later version. A session that was started with an API token has the
+// Rights of that token.
 func (s *State) RightsOf(t *Token, now Time) (Rights, error) {
 	refused := func(format string, args ...any) (Rights, error) {
 		return Rights{}, errs.New(errs.Unauthorized, format, args...)

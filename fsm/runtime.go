@@ -6,24 +6,24 @@ import (
 	"strings"
 )
 
-// Runtime is how a container's process is run, beyond what its image says. The names are Compose's.
+// Runtime overrides how a container's process is run. The names follow Docker Compose.
 type Runtime struct {
-	Entrypoint []string          `json:"entrypoint,omitempty"` // in place of the image's
-	User       string            `json:"user,omitempty"`       // name or number, with :group if wanted
-	Init       bool              `json:"init,omitempty"`       // a small first process passes signals on and reaps what has ended
-	ReadOnly   bool              `json:"read_only,omitempty"`  // the container's own files; volumes and tmpfs stay writable
-	Tmpfs      []string          `json:"tmpfs,omitempty"`      // paths with files in memory
+	Entrypoint []string          `json:"entrypoint,omitempty"` // overrides the image's
+	User       string            `json:"user,omitempty"`       // name or UID, with an optional :group
+	Init       bool              `json:"init,omitempty"`       // run an init process that forwards signals and reaps children
+	ReadOnly   bool              `json:"read_only,omitempty"`  // read-only root file system; volumes and tmpfs stay writable
+	Tmpfs      []string          `json:"tmpfs,omitempty"`      // paths to mount as tmpfs
 	ShmSize    int64             `json:"shm_size,omitempty"`   // bytes of /dev/shm
 	Ulimits    map[string]Ulimit `json:"ulimits,omitempty"`    // by name, such as nofile
 }
 
-// Ulimit bounds what one process may use.
+// Ulimit is a per-process resource limit.
 type Ulimit struct {
 	Soft int64 `json:"soft"`
 	Hard int64 `json:"hard"`
 }
 
-// Limits that a container may have of its own; those on memory and processes are resources.
+// ulimitNames lists the ulimits that a container may set. Container-wide memory and process limits are in Resources.
 var ulimitNames = map[string]bool{"core": true, "cpu": true, "data": true, "fsize": true, "locks": true, "memlock": true, "msgqueue": true,
 	"nice": true, "nofile": true, "nproc": true, "rss": true, "rtprio": true, "rttime": true, "sigpending": true, "stack": true}
 

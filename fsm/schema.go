@@ -44,7 +44,7 @@ const (
 	byHost    = "host"
 )
 
-// key makes the bytes of a string index; the terminator keeps "ab" from being a prefix match of "a".
+// key builds the key of a string index. Each part is terminated, so that a prefix search for "a" does not match "ab".
 func key(parts ...string) []byte {
 	size := len(parts)
 	for _, p := range parts {
@@ -60,13 +60,13 @@ func key(parts ...string) []byte {
 
 func ordered(prefix []byte, n uint64) []byte { return binary.BigEndian.AppendUint64(prefix, n) }
 
-// anyKey reads the keys that are asked for, in every index alike.
+// anyKey converts query arguments into keys, for all indexes.
 type anyKey struct{}
 
-// FromArgs takes a ready key, or a string to make one of.
+// FromArgs accepts an encoded key, or a string to encode.
 func (anyKey) FromArgs(args ...any) ([]byte, error) { return keyFromArgs(args) }
 
-// PrefixFromArgs takes the first bytes of a key.
+// PrefixFromArgs accepts a key prefix.
 func (anyKey) PrefixFromArgs(args ...any) ([]byte, error) { return keyFromArgs(args) }
 
 // index is a memdb index over objects of type *T, without reflection; a nil key leaves the object out.
@@ -80,7 +80,7 @@ func (x index[T]) FromObject(raw any) (bool, []byte, error) {
 	return k != nil, k, nil
 }
 
-// multiIndex gives an object any number of keys.
+// multiIndex is an index with any number of keys per object.
 type multiIndex[T any] struct {
 	anyKey
 	keys func(*T) [][]byte
@@ -167,7 +167,7 @@ func domainKeys(p *Project) [][]byte {
 	return keys
 }
 
-// onDemand is the status under which the index has superseded deployments that run on demand.
+// onDemand is the status under which superseded deployments that run on demand are indexed.
 const onDemand = "wanted"
 
 // statusKey orders deployments of one status by age, for queues. Superseded deployments that do not run on demand, failed,
@@ -188,7 +188,7 @@ func statusKey(d *Deployment) []byte {
 	return nil
 }
 
-// pendingKey finds the open repairs of a node.
+// pendingKey indexes pending repairs by node.
 func pendingKey(r *Repair) []byte {
 	if r.State != StepPending {
 		return nil
@@ -198,7 +198,7 @@ func pendingKey(r *Repair) []byte {
 
 func modifyKey(d *Deployment) []byte { return append(ordered(nil, d.ModifyIndex), d.ID...) }
 
-// longKey finds the deployments whose timelines wait for the mirror, those that were changed longest ago first.
+// longKey indexes the deployments whose timelines are retained for the mirror, least recently modified first.
 func longKey(d *Deployment) []byte {
 	if d.excess() == nil {
 		return nil
@@ -210,7 +210,7 @@ func stoneKey(t *Tombstone) []byte {
 	return append(ordered(nil, t.ModifyIndex), key(t.Table, t.Key)...)
 }
 
-// heldKey finds the tombstones that hold what was removed, the oldest first.
+// heldKey indexes the tombstones that still hold the removed object, oldest first.
 func heldKey(t *Tombstone) []byte {
 	if len(t.Last) == 0 {
 		return nil

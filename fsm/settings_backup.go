@@ -9,24 +9,24 @@ import (
 	"kontiki/errs"
 )
 
-// BackupSettings say when the cluster makes backups by itself, where they go and who can open them.
+// BackupSettings configure automatic backups: their schedule, destination and encryption.
 type BackupSettings struct {
 	BackupEvery Millis `json:"backup_every,omitempty" level:"7"` // 0 for no schedule
-	BackupAt    string `json:"backup_at,omitempty" level:"7"`    // hh:mm in UTC that one of them begins at; "" for any time
-	BackupKeep  int    `json:"backup_keep,omitempty" level:"7"`  // the newest, 0 for DefaultBackupKeep
-	// BackupTo is a folder on the nodes, or s3://<bucket>/<prefix>.
+	BackupAt    string `json:"backup_at,omitempty" level:"7"`    // hh:mm in UTC that the schedule is aligned to; "" for any time
+	BackupKeep  int    `json:"backup_keep,omitempty" level:"7"`  // number of backups to keep; 0 for DefaultBackupKeep
+	// BackupTo is a directory on the nodes, or s3://<bucket>/<prefix>.
 	BackupTo string `json:"backup_to,omitempty" level:"7"`
-	// BackupEndpoint is the URL of the S3 service, when that is not https at the credential's server.
+	// BackupEndpoint is the URL of the S3 service. The default is the credential's server, over HTTPS.
 	BackupEndpoint string `json:"backup_endpoint,omitempty" level:"7"`
-	// BackupCredential names the credential, of the kind s3, for that service.
+	// BackupCredential is the name of the s3 credential for that service.
 	BackupCredential string `json:"backup_credential,omitempty" level:"7"`
-	// BackupRecipients are public keys of age: each of their private keys opens the backups.
+	// BackupRecipients are age public keys. Any of the matching private keys decrypts the backups.
 	BackupRecipients []string `json:"backup_recipients,omitempty" level:"7"`
-	// BackupVolumes has the data of volumes in backups too.
+	// BackupVolumes includes volume data in backups.
 	BackupVolumes bool `json:"backup_volumes,omitempty" level:"7"`
 }
 
-// DefaultBackupKeep is how many backups are kept unless the settings say otherwise.
+// DefaultBackupKeep is the default number of backups to keep.
 const DefaultBackupKeep = 7
 
 const (
@@ -89,7 +89,7 @@ func backupPlace(s string) bool {
 	return bucketForm.MatchString(name) && !unclean(strings.TrimSuffix(prefix, "/"))
 }
 
-// unclean reports whether a path has parts that lead nowhere or elsewhere.
+// unclean reports whether a path has empty, "." or ".." elements.
 func unclean(path string) bool {
 	return path != "" && slices.ContainsFunc(strings.Split(strings.TrimSuffix(path, "/"), "/"), func(part string) bool { return part == "" || part == "." || part == ".." })
 }
@@ -103,7 +103,7 @@ func endpoint(s string) bool {
 	return false
 }
 
-// BucketOf gives the bucket of a place for backups, "" for a folder.
+// BucketOf returns the bucket of a backup destination, or "" for a directory.
 func BucketOf(place string) string {
 	rest, ok := strings.CutPrefix(place, s3Scheme)
 	if !ok {
@@ -113,7 +113,7 @@ func BucketOf(place string) string {
 	return bucket
 }
 
-// KeepsBackups is how many backups are kept.
+// KeepsBackups returns the number of backups to keep.
 func (s BackupSettings) KeepsBackups() int {
 	if s.BackupKeep == 0 {
 		return DefaultBackupKeep
@@ -121,14 +121,15 @@ func (s BackupSettings) KeepsBackups() int {
 	return s.BackupKeep
 }
 
-// BackupSchedule is what the cluster remembers of its schedule for backups. It outlives the setting, so that one which was removed by
-// mistake is noticed.
+// BackupSchedule records the cluster's backup schedule. It outlives the setting, so that a schedule removed by mistake
+// is noticed.
 type BackupSchedule struct {
 	Every Millis `json:"every,omitzero"`
-	Since Time   `json:"since,omitzero"` // that backups are made so often, and go where they go now
+	Since Time   `json:"since,omitzero"` // when the current interval and destination were set
 }
 
-// reschedule notes that the settings have another schedule, or another place; moved says that the place is at another service.
+// reschedule records a change of schedule or destination. moved means that the destination is on a different S3
+// service.
 func (c *Cluster) reschedule(old, now BackupSettings, moved bool, at Time) {
 	if now.BackupEvery == old.BackupEvery && now.BackupTo == old.BackupTo && !moved {
 		return
@@ -136,7 +137,7 @@ func (c *Cluster) reschedule(old, now BackupSettings, moved bool, at Time) {
 	switch {
 	case now.BackupEvery != 0:
 		c.Backups = BackupSchedule{Every: now.BackupEvery, Since: at}
-	case now.BackupTo == "": // nobody wants any more
+	case now.BackupTo == "": // backups were turned off deliberately
 		c.Backups = BackupSchedule{}
 	}
 }

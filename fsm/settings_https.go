@@ -7,22 +7,25 @@ import (
 	"strings"
 )
 
-// HTTPSSettings say where certificates come from and how users reach the cluster. Without ACMEEmail none is ordered, and no request is
-// redirected to HTTPS but for hosts with a certificate of their own.
+// HTTPSSettings configure certificates and the cluster's public addresses. Without ACMEEmail no certificate is ordered,
+// and only hosts with an uploaded certificate are redirected to HTTPS.
 type HTTPSSettings struct {
-	ACMEEmail      string `json:"acme_email,omitempty" level:"5"`      // the authority writes there
-	ACMEDirectory  string `json:"acme_directory,omitempty" level:"5"`  // URL of the authority's directory; "" for Let's Encrypt
-	ACMECA         string `json:"acme_ca,omitempty" level:"5"`         // PEM: whom to trust as that server, besides the system's authorities
+	ACMEEmail      string `json:"acme_email,omitempty" level:"5"`      // contact address for the CA
+	ACMEDirectory  string `json:"acme_directory,omitempty" level:"5"`  // ACME directory URL; "" for Let's Encrypt
+	ACMECA         string `json:"acme_ca,omitempty" level:"5"`         // PEM roots to trust for that server, in addition to the system's
 	ACMECredential string `json:"acme_credential,omitempty" level:"5"` // name of the credential for external account binding
-	// DNSCredential names the credential for the DNS server of the base domain, which makes *.<base domain> one certificate.
+	// DNSCredential is the name of the credential for the base domain's DNS server. It enables one wildcard certificate
+	// for *.<base domain>.
 	DNSCredential string `json:"dns_credential,omitempty" level:"5"`
-	// Resolver is a DNS server, host:port, that nodes ask about domains; "" for the one that each machine uses.
+	// Resolver is the host:port of the DNS server used to check domains; "" for each machine's own resolver.
 	Resolver string `json:"resolver,omitempty" level:"5"`
-	// PublicAddresses are where users reach the cluster, when that is not at its nodes' own addresses: IP addresses or host names.
+	// PublicAddresses are the IP addresses or host names at which users reach the cluster, if they differ from the
+	// nodes' own.
 	PublicAddresses []string `json:"public_addresses,omitempty" level:"5"`
-	// APIDomain is a host under which the ingress serves the cluster's API, webhooks and pages.
+	// APIDomain is a host at which the ingress serves the cluster's API, webhooks and dashboard.
 	APIDomain string `json:"api_domain,omitempty" level:"5"`
-	// HTTPSPort is the port that users are redirected to; 0 for 443, or the node's own when they came to a port of its own.
+	// HTTPSPort is the port in redirects to HTTPS. 0 means 443, or the node's own HTTPS port if the request came
+	// directly to the node's port.
 	HTTPSPort int `json:"https_port,omitempty" level:"5"`
 }
 
@@ -59,19 +62,19 @@ func hostPort(s string) bool {
 	return err == nil && host != "" && port != "" && validServer(s)
 }
 
-// FormerBase is a base domain that the cluster had: its hosts lead to those of the present one for a while.
+// FormerBase is a previous base domain. Its hosts redirect to the current one for a while.
 type FormerBase struct {
 	Domain string `json:"domain"`
 	Until  Time   `json:"until"`
 }
 
-// keepBase is for how long, by the log's own time.
+// keepBase is how long, in log time, a former base domain redirects. mostBases is how many are kept.
 const (
 	keepBase  = Time(30 * 24 * 60 * 60 * 1000)
 	mostBases = 5
 )
 
-// formerBases gives the former base domains once there is a new one.
+// formerBases returns the list of former base domains after a change of base domain.
 func formerBases(c *Cluster, now string, at Time) []FormerBase {
 	out := []FormerBase{{Domain: c.Settings.BaseDomain, Until: at + keepBase}}
 	for _, f := range c.FormerBases {
@@ -82,7 +85,7 @@ func formerBases(c *Cluster, now string, at Time) []FormerBase {
 	return out
 }
 
-// FormerBase gives the former base domain that a host lies below, by the log's own time; "" when there is none.
+// FormerBase returns the former base domain that a host is under, or "" if there is none or it has expired by log time.
 func (s *State) FormerBase(host string) string {
 	c := s.Cluster()
 	if c == nil {

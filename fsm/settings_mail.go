@@ -2,11 +2,11 @@ package fsm
 
 import "strings"
 
-// MailSettings say how e-mail is sent. Without MailServer none is.
+// MailSettings configure outgoing email. No email is sent without MailServer.
 type MailSettings struct {
-	MailServer string `json:"mail_server,omitempty" level:"6"` // host:port that takes mail; port 465 for TLS from the beginning, else STARTTLS
-	MailFrom   string `json:"mail_from,omitempty" level:"6"`   // address that mail is from
-	// MailCredential names the credential, of the kind smtp, to show there; "" for none.
+	MailServer string `json:"mail_server,omitempty" level:"6"` // host:port of the SMTP server; implicit TLS on port 465, otherwise STARTTLS
+	MailFrom   string `json:"mail_from,omitempty" level:"6"`   // sender address
+	// MailCredential is the name of the smtp credential for that server; "" for none.
 	MailCredential string `json:"mail_credential,omitempty" level:"6"`
 }
 
@@ -24,7 +24,7 @@ func (s MailSettings) validate(bad func(field, hint string) error) error {
 	return nil
 }
 
-// mailAddress reports whether s is an e-mail address, without a name.
+// mailAddress reports whether s is an email address without a display name.
 func mailAddress(s string) bool {
 	name, domain, is := strings.Cut(s, "@")
 	return is && name != "" && len(s) <= 254 && Printable(s) && !strings.ContainsAny(s, " ,;<>") && CheckDomain(strings.ToLower(domain)) == nil

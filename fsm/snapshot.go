@@ -17,14 +17,15 @@ import (
 	"kontiki/errs"
 )
 
-// A snapshot is a stream of records, each: kind byte | length, 4 bytes big endian | CBOR. It begins with a head record
-// and ends with the SHA-256 of all before it. Records come in a fixed order, so equal states give equal bytes but for
-// the head and the words of refusals, and the state hash is taken over the same stream without them.
+// A snapshot is a stream of records, each of the form: kind byte | length, 4 bytes big endian | CBOR. It begins with a
+// head record and ends with the SHA-256 of everything before it. Records have a fixed order, so equal states produce
+// equal bytes, except for the head and the wording of stored errors. The state hash covers the same stream without
+// those two.
 const (
 	recordHead  = 'h'
 	recordAudit = 'a'
-	recordNode  = 'n' // remembered results of nodes' commands
-	recordKey   = 'k' // remembered results under clients' keys
+	recordNode  = 'n' // stored results of nodes' commands
+	recordKey   = 'k' // stored results of commands with an Idempotency-Key
 	recordEnd   = 'e'
 	recordMost  = 16 << 20
 )
@@ -35,7 +36,7 @@ type snapshotHead struct {
 	Now     Time   `cbor:"3,keyasint"`
 }
 
-// tables gives every table its record byte and type; the order is the stream's.
+// tables lists each table's record byte and type, in stream order.
 var tables = []struct {
 	record byte
 	name   string
@@ -62,26 +63,25 @@ var tables = []struct {
 	{'S', tableTombstones, func() any { return new(Tombstone) }},
 }
 
-// Snapshot is the whole state at one index. Taking it costs nothing to speak of; WriteTo may run while entries are
-// applied.
+// Snapshot is the complete state at one index. Taking one is cheap, and WriteTo may run concurrently with Apply.
 type Snapshot struct {
 	head   snapshotHead
 	txn    *memdb.Txn
 	client ring[remembered]
 	node   ring[remembered]
 	audit  ring[Audit]
-	halted error  // of the state machine, when it was taken
-	hash   string // of a checkpoint that was asked for it, and has nothing else any more
+	halted error  // why the state machine had halted, if it had
+	hash   string // cached hash of a checkpoint; the other fields are then empty
 }
 
-// Snapshot gives the state as it is now. That of a machine that has halted cannot be written.
+// Snapshot returns the current state. If the state machine has halted, writing the snapshot fails.
 func (f *FSM) Snapshot() io.WriterTo {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.snapshot(f.Applied())
 }
 
-// State gives a view of what the snapshot has.
+// State returns a view of the snapshot's state.
 func (s *Snapshot) State() *State {
 	return &State{Index: s.head.Applied, LogTime: s.head.Now, txn: s.txn}
 }
@@ -116,7 +116,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return out.n, nil
 }
 
-// body writes all but the head; form is what is written of a remembered result.
+// body writes everything but the head. form converts each stored result before it is written.
 func (s *Snapshot) body(out *recorder, form func(*remembered) *remembered) {
 	for _, t := range tables {
 		it, err := s.txn.Get(t.name, byID+"_prefix", []byte(nil))
@@ -132,7 +132,7 @@ func (s *Snapshot) body(out *recorder, form func(*remembered) *remembered) {
 	s.audit.each(func(a *Audit) bool { out.record(recordAudit, a); return out.err == nil })
 }
 
-// Hash gives the hex SHA-256 of the state, equal on two nodes exactly when their states are.
+// Hash returns the hex SHA-256 of the state. Two nodes have the same hash exactly when their states are equal.
 func (s *Snapshot) Hash() string {
 	if s.hash != "" {
 		return s.hash
@@ -140,7 +140,7 @@ func (s *Snapshot) Hash() string {
 	sum := sha256.New()
 	out := &recorder{w: bufio.NewWriterSize(sum, 64<<10)}
 	s.body(out, (*remembered).hashed)
-	_ = out.w.Flush() // a hash takes all there is
+	_ = out.w.Flush() // writing to a hash cannot fail
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
@@ -165,8 +165,8 @@ func (r *recorder) raw(kind byte, b []byte) {
 	r.n += int64(len(head) + len(b))
 }
 
-// Restore replaces the state with a snapshot's. When the stream is cut short or altered the state stays as it was and
-// the error is of code StateCorrupt.
+// Restore replaces the state with a snapshot. If the stream is truncated or corrupt, it leaves the state unchanged and
+// returns a StateCorrupt error.
 func (f *FSM) Restore(r io.Reader) error {
 	in := &restorer{r: bufio.NewReaderSize(r, 64<<10), sum: sha256.New(), txn: nil, memory: newMemory()}
 	db := newDB()
@@ -174,7 +174,7 @@ func (f *FSM) Restore(r io.Reader) error {
 	if err := in.run(); err != nil {
 		in.txn.Abort()
 		if errs.CodeOf(err) == errs.UnknownCommand {
-			return err // of a later version: nothing is damaged
+			return err // written by a later version, not corrupt
 		}
 		return errs.New(errs.StateCorrupt, "restore snapshot: %w", err)
 	}
@@ -302,7 +302,7 @@ func (in *restorer) object(kind byte, b []byte) error {
 	return fmt.Errorf("a record of kind %q is not known to this version", kind)
 }
 
-// mark keeps the state at index so that its hash can be asked for; the last few are kept.
+// mark retains the state at index for HashAt. Only the last few checkpoints are kept.
 func (f *FSM) mark(index uint64) {
 	f.checkpoints[index] = f.snapshot(index)
 	oldest := index
@@ -314,8 +314,8 @@ func (f *FSM) mark(index uint64) {
 	}
 }
 
-// HashAt gives the hash of the state as it was when the checkpoint command at index had been applied, waiting for
-// that; NotFound when it is no checkpoint or one too old to be remembered.
+// HashAt waits until the checkpoint command at index has been applied and returns the hash of the state at that point.
+// It returns NotFound if index is not a checkpoint or is no longer retained.
 func (f *FSM) HashAt(ctx context.Context, index uint64) (string, error) {
 	if err := f.Wait(ctx, index); err != nil {
 		return "", err
@@ -330,7 +330,7 @@ func (f *FSM) HashAt(ctx context.Context, index uint64) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.checkpoints[index] == s {
-		f.checkpoints[index] = &Snapshot{hash: hash} // objects that were changed since are kept for it no longer
+		f.checkpoints[index] = &Snapshot{hash: hash} // release the old objects that the checkpoint retained
 	}
 	return hash, nil
 }

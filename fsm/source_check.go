@@ -16,8 +16,8 @@ var commitForm = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 // ValidCommit reports whether s is a full commit ID in lower-case hex.
 func ValidCommit(s string) bool { return commitForm.MatchString(s) }
 
-// CheckSource refuses a source that nothing could be deployed from, and a credential that is not there or is for another
-// server or for other projects. What only a node can find out, such as whether a server may be reached, the node checks.
+// CheckSource rejects an invalid source, and a credential that does not exist or is for another server or other
+// projects. Checks that only a node can make, such as whether a server may be contacted, are left to the node.
 func (s *State) CheckSource(project string, src Source) error {
 	if len(src.Label) > 200 || !Printable(src.Label) {
 		return invalid("source", "the label is not acceptable").WithHint("give at most 200 bytes without control characters")
@@ -61,7 +61,7 @@ func (s *State) checkGit(project string, g Git) error {
 	return s.checkCredential(project, "git.credential", g.Credential, server)
 }
 
-// refAllowed goes by what git itself allows in names; a leading dash would be an option.
+// refAllowed follows git's rules for ref names. A leading dash would be parsed as an option.
 func refAllowed(ref string) bool {
 	if ref == "" {
 		return true
@@ -70,7 +70,7 @@ func refAllowed(ref string) bool {
 		!strings.Contains(ref, "..") && !strings.Contains(ref, "@{") && !strings.HasSuffix(ref, ".lock") && !strings.HasSuffix(ref, "/")
 }
 
-// server is where a source comes from, and what is shown to it; kind is "" for none at all.
+// server is a source's host and the kind of credential that it takes. kind is "" if there is no server.
 type server struct {
 	kind       CredentialKind
 	host, port string
@@ -79,7 +79,7 @@ type server struct {
 // scpForm is the short form of an ssh address, git@host:path.
 var scpForm = regexp.MustCompile(`^(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?([A-Za-z0-9][A-Za-z0-9.-]*):([^/:@-][^:@]*|/[^:@-][^:@]*)$`)
 
-// gitServer reads the server out of a repository's URL. No error repeats the URL: it may have a password in it.
+// gitServer parses the server from a repository URL. Errors never include the URL, because it may contain a password.
 func gitServer(raw string) (server, error) {
 	bad := func(what string) error {
 		return invalid("git.url", "the repository's URL %s", what).
@@ -162,7 +162,8 @@ func (s *State) checkImage(project string, i Image) error {
 	return s.checkCredential(project, "image.credential", i.Credential, at)
 }
 
-// CheckBuild refuses a build whose credential is not there, is none for registries or is for other projects. To which one it is shown its server says.
+// CheckBuild rejects a build whose credential does not exist, is of the wrong kind or is for other projects. A registry
+// credential is sent only to the server that it names.
 func (s *State) CheckBuild(project string, b Build) error {
 	if b.SSH != "" {
 		switch c := s.Credential(b.SSH); {
@@ -207,7 +208,8 @@ func noCredential(field, name string) error {
 	return errs.New(errs.NotFound, "there is no credential %q", clip(name)).WithField(field).WithHint("store it first with: kontiki credential set")
 }
 
-// checkCredential refuses a credential that is not there, is not for the server, which is shown to no other, or not for the project.
+// checkCredential rejects a credential that does not exist, is for a different server or is not allowed for the
+// project.
 func (s *State) checkCredential(project, field, name string, at server) error {
 	if name == "" {
 		return nil
@@ -230,7 +232,7 @@ func (s *State) checkCredential(project, field, name string, at server) error {
 	return nil
 }
 
-// servesFor reports whether the credential is for the server; without a port it is for the usual one.
+// servesFor reports whether the credential is for the server. A credential without a port is for the default port.
 func (c *Credential) servesFor(at server) bool {
 	host, port, err := net.SplitHostPort(c.Server)
 	if err != nil {

@@ -6,57 +6,56 @@ import (
 	"time"
 )
 
-// Spec is how a version is to be run.
+// Spec describes how a deployment is run.
 type Spec struct {
 	Replicas Replicas          `json:"replicas"`
 	Health   Health            `json:"health"`
 	Env      map[string]Sealed `json:"env,omitempty"`
-	// Domains become the project's own with the switch; nil leaves the project's as they are.
+	// Domains become the project's custom domains when the deployment goes live; nil leaves them unchanged.
 	Domains        []string  `json:"domains,omitempty"`
 	Container      Container `json:"container,omitzero"`
 	Build          Build     `json:"build,omitzero"`
-	RollbackWindow Millis    `json:"rollback_window,omitempty"` // after the switch; 0 for no automatic rollback
+	RollbackWindow Millis    `json:"rollback_window,omitempty"` // measured from going live; 0 disables automatic rollback
 	Edge           Edge      `json:"edge,omitzero" level:"5"`
 }
 
-// Sealed is a value that only nodes can read: encrypted with the key of that ID, which every node holds. In JSON the
-// value itself does not appear.
+// Sealed is a value encrypted with the key named by Key, which every node holds. The value is omitted from JSON.
 type Sealed struct {
 	Key string `json:"key"`
 	Box []byte `json:"-" cbor:"box"`
 }
 
-// Container is how an application's container is made. It is meaningless for static sites.
+// Container configures an application's container. It is ignored for static sites.
 type Container struct {
-	Port      int       `json:"port,omitempty"`    // the application listens on, TCP; 0 for the one the image exposes, if any
-	Command   []string  `json:"command,omitempty"` // in place of the image's
+	Port      int       `json:"port,omitempty"`    // the application's TCP port; 0 for the one that the image exposes, if any
+	Command   []string  `json:"command,omitempty"` // overrides the image's
 	Resources Resources `json:"resources,omitzero"`
-	Volumes   []Volume  `json:"volumes,omitempty"` // by path
-	StopGrace Millis    `json:"stop_grace"`        // between being told to stop and being killed
-	// Overlap lets old and new container run at the same time though they share volumes.
+	Volumes   []Volume  `json:"volumes,omitempty"` // sorted by path
+	StopGrace Millis    `json:"stop_grace"`        // time between the stop signal and SIGKILL
+	// Overlap lets the old and new containers run at the same time even though they share volumes.
 	Overlap bool `json:"overlap,omitempty"`
-	// Drain is for how long a container that was replaced may finish the requests it has, where old and new may run at the same
-	// time; 0 for the usual time.
+	// Drain is how long a replaced container may finish its requests in flight, if old and new may run at the same
+	// time; 0 for the default.
 	Drain Millis `json:"drain,omitempty" level:"3"`
-	// ResponseTimeout is how long the application may take to begin an answer; 0 for the usual time.
+	// ResponseTimeout is how long the application may take to start a response; 0 for the default.
 	ResponseTimeout Millis  `json:"response_timeout,omitempty" level:"3"`
 	Runtime         Runtime `json:"runtime,omitzero" level:"3"`
-	// ImageVolumes is "" where nothing is said of them.
+	// ImageVolumes is "" for the default behavior.
 	ImageVolumes ImageVolumes `json:"image_volumes,omitempty" level:"4"`
 }
 
-// The usual times for a container's requests.
+// Default timeouts for a container's requests.
 const (
 	usualDrain           = 5 * time.Minute
 	usualResponseTimeout = 10 * time.Minute
 )
 
-// AnswersWithin is how long the application may take to begin an answer.
+// AnswersWithin returns how long the application may take to start a response.
 func (c Container) AnswersWithin() time.Duration {
 	return cmp.Or(c.ResponseTimeout.Std(), usualResponseTimeout)
 }
 
-// DrainsFor is for how long a container that was replaced may finish the requests it has before it is told to stop.
+// DrainsFor returns how long a replaced container may finish its requests in flight before it is stopped.
 func (s Spec) DrainsFor() time.Duration {
 	if s.Exclusive() {
 		return 0
@@ -78,23 +77,23 @@ type Volume struct {
 	ReadOnly bool   `json:"read_only,omitempty"`
 }
 
-// Build is how an image or a site is made of a source's tree.
+// Build configures how an image or a site is built from the source.
 type Build struct {
 	Dockerfile string            `json:"dockerfile,omitempty"` // path in the tree; "" for Dockerfile
 	Target     string            `json:"target,omitempty"`     // stage to build
 	Args       map[string]string `json:"args,omitempty"`
 	NoCache    bool              `json:"no_cache,omitempty"`
-	Credential string            `json:"credential,omitempty"` // stored one that is shown to the registry of base images
+	Credential string            `json:"credential,omitempty"` // name of the stored credential for the registry of base images
 	Output     string            `json:"output,omitempty"`     // directory of the tree that is the static site
-	// SSH is a stored credential, a key that steps may use by RUN --mount=type=ssh.
+	// SSH is the name of a stored key that build steps may use with RUN --mount=type=ssh.
 	SSH string `json:"ssh,omitempty" level:"3"`
 }
 
 // HealthType is how the health of a container is checked.
 type HealthType string
 
-// The health checks. With none named it is the image's own if it has one, else HTTP when a path is given, else TCP when
-// there is a port, else that the container has run for a few seconds.
+// The health check types. The default is the image's own check if it has one, then HTTP if a path is set, then TCP if
+// there is a port. Otherwise the container only has to keep running for a few seconds.
 const (
 	HealthHTTP    HealthType = "http"
 	HealthTCP     HealthType = "tcp"
@@ -102,20 +101,20 @@ const (
 	HealthDocker  HealthType = "docker" // the image's own
 )
 
-// Health is how the health of a release is checked.
+// Health configures a deployment's health check.
 type Health struct {
 	Type        HealthType `json:"type,omitempty"`
-	Path        string     `json:"path,omitempty"` // HTTP path that must answer below 400; "" means "/"
+	Path        string     `json:"path,omitempty"` // HTTP path that must return a status below 400; "" means "/"
 	Command     []string   `json:"command,omitempty"`
 	Interval    Millis     `json:"interval"`
 	Timeout     Millis     `json:"timeout"`
 	Retries     int        `json:"retries"`
-	StartPeriod Millis     `json:"start_period"` // in which a failing check of a container does not count
-	// Host is the host that an HTTP check asks for; "" for the project's own.
+	StartPeriod Millis     `json:"start_period"` // startup time in which failed checks do not count
+	// Host is the Host header of an HTTP check; "" for the project's own host.
 	Host string `json:"host,omitempty" level:"3"`
 }
 
-// HTTPPath gives the path of an HTTP check.
+// HTTPPath returns the path of an HTTP check.
 func (h Health) HTTPPath() string {
 	if h.Path == "" {
 		return "/"
@@ -123,7 +122,7 @@ func (h Health) HTTPPath() string {
 	return h.Path
 }
 
-// Exclusive reports whether old and new container must not run at the same time.
+// Exclusive reports whether the old and new containers must not run at the same time.
 func (s Spec) Exclusive() bool { return len(s.Container.Volumes) > 0 && !s.Container.Overlap }
 
 // SharesVolume reports whether the two have a volume in common.
@@ -133,7 +132,7 @@ func (s Spec) SharesVolume(o Spec) bool {
 	})
 }
 
-// DefaultSpec is the spec of a project that says nothing of its own.
+// DefaultSpec returns the spec of a project that configures nothing.
 func DefaultSpec() Spec {
 	return Spec{Replicas: ReplicasAuto, Container: Container{StopGrace: 10_000},
 		Health: Health{Interval: 30_000, Timeout: 10_000, Retries: 3, StartPeriod: 40_000}}

@@ -11,12 +11,12 @@ import (
 	"kontiki/errs"
 )
 
-// The bounds of a spec. Those of the environment keep a log entry far below what Raft likes.
+// Limits on a spec. Those on variables keep a log entry well below Raft's recommended size.
 const (
 	maxEnv         = 256
 	maxEnvBox      = 64 << 10  // bytes of one sealed value
 	maxEnvBoxes    = 256 << 10 // bytes of all of them
-	maxCommand     = 64 << 10  // bytes of all words
+	maxCommand     = 64 << 10  // total bytes of all arguments
 	maxVolumes     = 64
 	maxPath        = 1024
 	minMemory      = 6 << 20 // the engine's own lower bound
@@ -29,13 +29,13 @@ const (
 	maxRollbackFor = Millis(24 * 60 * 60 * 1000)
 )
 
-// Names of variables as shells have them, and from Level3 on as programs have them too, such as discovery.type.
+// Valid variable names: shell names and, from Level3 on, also names with dots, such as discovery.type.
 var (
 	shellName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,254}$`)
 	envName   = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.]{0,254}$`)
 )
 
-// CheckEnvName refuses what cannot name an environment variable; field says where it stands.
+// CheckEnvName validates the name of an environment variable. field is the input field to name in the error.
 func CheckEnvName(field, name string) error { return LevelNewest.checkEnvName(field, name) }
 
 func (l Level) checkEnvName(field, name string) error {
@@ -49,7 +49,7 @@ func (l Level) checkEnvName(field, name string) error {
 		WithHint("use letters, digits, underscores and dots, beginning with a letter or an underscore, at most 255")
 }
 
-// checkShellName refuses what cannot name a build argument.
+// checkShellName validates the name of a build argument.
 func checkShellName(field, name string) error {
 	if shellName.MatchString(name) {
 		return nil
@@ -58,7 +58,7 @@ func checkShellName(field, name string) error {
 		WithHint("use letters, digits and underscores, not beginning with a digit, at most 255")
 }
 
-// levelOfEnv gives the level at which a command can have the variables.
+// levelOfEnv returns the lowest level that accepts the variables' names, or 0 for any.
 func levelOfEnv(env map[string]Sealed) Level {
 	for name := range env {
 		if !shellName.MatchString(name) {
@@ -72,10 +72,10 @@ func invalid(field, format string, args ...any) *errs.Error {
 	return errs.New(errs.Invalid, format, args...).WithField(field)
 }
 
-// Validate refuses specs that make no sense; the error is of code Invalid and names the field as users write it.
+// Validate checks the spec. It returns an Invalid error that names the field as users write it.
 func (s Spec) Validate() error { return s.validateAt(LevelNewest) }
 
-// validateAt is Validate as a level has it.
+// validateAt is like Validate, with the rules of the given level.
 func (s Spec) validateAt(level Level) error {
 	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.Edge.validate,
 		func() error { return checkEnv(s.Env, level) }, func() error { return checkDomains(s.Domains) }, func() error { return s.Container.checkMemory(level) }} {
@@ -116,7 +116,7 @@ func (h Health) validate() error {
 	return h.validateType()
 }
 
-// validateType refuses what would silently not be checked.
+// validateType rejects unknown check types, and settings that the type would silently ignore.
 func (h Health) validateType() error {
 	switch h.Type {
 	case "", HealthHTTP, HealthTCP, HealthCommand, HealthDocker:
@@ -134,7 +134,7 @@ func (h Health) validateType() error {
 	return checkCommand("health.command", h.Command)
 }
 
-// checkCommand refuses words that no process can be started with.
+// checkCommand rejects arguments that a process cannot be started with.
 func checkCommand(field string, words []string) error {
 	size := 0
 	for _, w := range words {
@@ -180,7 +180,7 @@ func (c Container) validate() error {
 	return checkCommand("command", c.Command)
 }
 
-// checkMemory refuses a volume whose path is kept in memory as well, which an engine takes without a word and keeps nothing.
+// checkMemory rejects a path that is both a volume and a tmpfs. Docker would accept that silently and persist nothing.
 func (c Container) checkMemory(level Level) error {
 	for _, v := range c.Volumes {
 		if level >= Level4 && slices.Contains(c.Runtime.Tmpfs, v.Path) {
@@ -276,7 +276,7 @@ func (b Build) validate() error {
 	return nil
 }
 
-// checkEnv refuses an environment that no container could have, or that is too large for the log.
+// checkEnv rejects variables that are invalid for a container or too large for the log.
 func checkEnv(env map[string]Sealed, level Level) error {
 	if len(env) > maxEnv {
 		return invalid("env", "%d environment variables are too many", len(env)).WithHint("keep it to %d", maxEnv)
@@ -297,7 +297,7 @@ func checkEnv(env map[string]Sealed, level Level) error {
 	return nil
 }
 
-// check refuses a value that is not sealed or too large; name says whose it is.
+// check rejects a value that is not encrypted or is too large. name identifies it in the error.
 func (v Sealed) check(field, name string) error {
 	switch {
 	case CheckKeyID(v.Key) != nil || len(v.Box) == 0:
@@ -320,7 +320,7 @@ func checkDomains(domains []string) error {
 	return nil
 }
 
-// checkPreview refuses a preview that would have to stop the active version for as long as it is there.
+// checkPreview rejects a preview that could not run alongside the live deployment.
 func (s Spec) checkPreview(preview bool) error {
 	if preview && s.Exclusive() {
 		return invalid("overlap", "a preview shares the project's volumes with the version that serves, and the two must not overlap").
@@ -329,7 +329,7 @@ func (s Spec) checkPreview(preview bool) error {
 	return nil
 }
 
-// sorted gives the spec with volumes and domains in the order they are kept in: equal specs are equal in every byte.
+// sorted returns the spec with volumes and domains in canonical order, so that equal specs encode to equal bytes.
 func (s Spec) sorted() Spec {
 	s.Container.Volumes = slices.Clone(s.Container.Volumes)
 	slices.SortFunc(s.Container.Volumes, func(a, b Volume) int { return strings.Compare(a.Path, b.Path) })
@@ -339,7 +339,7 @@ func (s Spec) sorted() Spec {
 	return s
 }
 
-// sortedKeys orders what is checked of a map: every node has to name the same bad one.
+// sortedKeys returns a map's keys in order, so that every node reports the same invalid one first.
 func sortedKeys[T any](m map[string]T) []string {
 	keys := make([]string, 0, len(m))
 	for k := range m {

@@ -6,15 +6,16 @@ import (
 	"github.com/hashicorp/go-memdb"
 )
 
-// State is a consistent, unchanging view of everything committed up to Index, and of nothing after it.
+// State is a consistent, immutable view of exactly the entries up to Index.
 type State struct {
 	Index uint64 // the last entry applied
-	// LogTime is the log's own time then: that of its commands, made to never go back. What is kept for a while is kept by it.
+	// LogTime is the log time at Index: the commands' timestamps, adjusted to never go back. Retention periods are
+	// measured in it.
 	LogTime Time
 	stones  int // tombstones in the table
 	txn     *memdb.Txn
 
-	// Inside Apply only: the state before the entry and what the entry has put since.
+	// Set only inside Apply: the state before the entry, and the entry's writes so far.
 	before *memdb.Txn
 	fresh  overlay
 }
@@ -53,10 +54,10 @@ func all[T any](s *State, tbl string) func(yield func(*T) bool) {
 	return walk[T](s.txn.Get(tbl, byID+"_prefix", []byte(nil)))
 }
 
-// Cluster gives the cluster object, nil before the first command.
+// Cluster returns the cluster object, or nil before the first command.
 func (s *State) Cluster() *Cluster { return get[Cluster](s, tableCluster, byID, "cluster") }
 
-// Settings gives the settings in force, the defaults before the first command.
+// Settings returns the effective settings, or the defaults before the first command.
 func (s *State) Settings() Settings {
 	c := s.Cluster()
 	if c == nil {
@@ -69,15 +70,15 @@ func (s *State) Settings() Settings {
 	return settings
 }
 
-// Project finds a project by name; nil when there is none.
+// Project returns the project with the given name, or nil.
 func (s *State) Project(name string) *Project { return get[Project](s, tableProjects, byID, name) }
 
-// ProjectByDomain finds the project one of whose own domains this is; nil when there is none.
+// ProjectByDomain returns the project that has the given custom domain, or nil.
 func (s *State) ProjectByDomain(domain string) *Project {
 	return get[Project](s, tableProjects, byDomain, domain)
 }
 
-// Projects visits all projects by name, from the first one after the given name on ("" for all).
+// Projects iterates over the projects by name, starting after the given name ("" for all).
 func (s *State) Projects(after string) func(yield func(*Project) bool) {
 	from := []byte(nil)
 	if after != "" {
@@ -86,12 +87,12 @@ func (s *State) Projects(after string) func(yield func(*Project) bool) {
 	return walk[Project](s.txn.LowerBound(tableProjects, byID, from))
 }
 
-// Deployment finds a deployment by ID; nil when there is none.
+// Deployment returns the deployment with the given ID, or nil.
 func (s *State) Deployment(id string) *Deployment {
 	return get[Deployment](s, tableDeployments, byID, id)
 }
 
-// ActiveOf finds the project's active deployment; nil when there is none.
+// ActiveOf returns the project's active deployment, or nil.
 func (s *State) ActiveOf(p *Project) *Deployment {
 	if p == nil || p.Active == "" {
 		return nil
@@ -99,7 +100,7 @@ func (s *State) ActiveOf(p *Project) *Deployment {
 	return s.Deployment(p.Active)
 }
 
-// Deployments visits all deployments from the newest ID down, beginning below the given ID ("" for all).
+// Deployments iterates over the deployments, newest ID first, starting below the given ID ("" for all).
 func (s *State) Deployments(before string) func(yield func(*Deployment) bool) {
 	if before == "" {
 		before = strings.Repeat("\xff", 27)
@@ -114,7 +115,7 @@ func (s *State) Deployments(before string) func(yield func(*Deployment) bool) {
 	}
 }
 
-// DeploymentsOf visits a project's deployments from the highest number down, beginning below the given number (0 for
+// DeploymentsOf iterates over a project's deployments, highest number first, starting below the given number (0 for
 // all).
 func (s *State) DeploymentsOf(project string, before uint64) func(yield func(*Deployment) bool) {
 	seq := walk[Deployment](s.txn.ReverseLowerBound(tableDeployments, byProject, ordered(key(project), before-1)))
@@ -127,17 +128,19 @@ func (s *State) DeploymentsOf(project string, before uint64) func(yield func(*De
 	}
 }
 
-// DeploymentsIn visits the queued, running or active deployments, or the previews that are kept, oldest first.
+// DeploymentsIn iterates over the deployments with a status, oldest first. It supports queued, running, active and
+// preview, and omits collected previews.
 func (s *State) DeploymentsIn(status Status) func(yield func(*Deployment) bool) {
 	return walk[Deployment](s.txn.Get(tableDeployments, byStatus+"_prefix", key(string(status))))
 }
 
-// OnDemand visits the replaced releases that run on demand, oldest first.
+// OnDemand iterates over the superseded deployments that run on demand, oldest first.
 func (s *State) OnDemand() func(yield func(*Deployment) bool) {
 	return walk[Deployment](s.txn.Get(tableDeployments, byStatus+"_prefix", key(onDemand)))
 }
 
-// OwnHostOnly visits what serves its own host only: the previews that are kept, then the releases on demand.
+// OwnHostOnly iterates over the deployments that serve only their own host: retained previews, then on-demand
+// deployments.
 func (s *State) OwnHostOnly() func(yield func(*Deployment) bool) {
 	return func(yield func(*Deployment) bool) {
 		for d := range s.DeploymentsIn(StatusPreview) {
@@ -153,70 +156,70 @@ func (s *State) OwnHostOnly() func(yield func(*Deployment) bool) {
 	}
 }
 
-// DeploymentsSince visits the deployments changed after the index, in the order of their last change.
+// DeploymentsSince iterates over the deployments modified after index, in order of modification.
 func (s *State) DeploymentsSince(index uint64) func(yield func(*Deployment) bool) {
 	return walk[Deployment](s.txn.LowerBound(tableDeployments, byModify, ordered(nil, index+1)))
 }
 
-// Node finds a node by ID; nil when there is none.
+// Node returns the node with the given ID, or nil.
 func (s *State) Node(id string) *Node { return get[Node](s, tableNodes, byID, id) }
 
-// Nodes visits the nodes by ID.
+// Nodes iterates over the nodes by ID.
 func (s *State) Nodes() func(yield func(*Node) bool) { return all[Node](s, tableNodes) }
 
 // Removed reports whether a node of that ID was removed.
 func (s *State) Removed(id string) bool { return get[RemovedNode](s, tableRemoved, byID, id) != nil }
 
-// RemovedNodes visits the nodes that were removed, by ID.
+// RemovedNodes iterates over the removed nodes by ID.
 func (s *State) RemovedNodes() func(yield func(*RemovedNode) bool) {
 	return all[RemovedNode](s, tableRemoved)
 }
 
-// TokenByHash finds an API token by the SHA-256 of its secret; nil when there is none.
+// TokenByHash returns the API token whose secret has the given SHA-256, or nil.
 func (s *State) TokenByHash(hash []byte) *Token {
 	if len(hash) == 0 {
-		return nil // memdb takes no key for any key
+		return nil // memdb treats an empty key as matching everything
 	}
 	return get[Token](s, tableTokens, byHash, hash)
 }
 
-// Token finds an API token by ID; nil when there is none.
+// Token returns the API token with the given ID, or nil.
 func (s *State) Token(id string) *Token { return get[Token](s, tableTokens, byID, id) }
 
-// Tokens visits the API tokens by ID.
+// Tokens iterates over the API tokens by ID.
 func (s *State) Tokens() func(yield func(*Token) bool) { return all[Token](s, tableTokens) }
 
-// Blob finds what is known of a digest; nil when nothing is.
+// Blob returns the record of the blob with the given digest, or nil.
 func (s *State) Blob(digest string) *Blob { return get[Blob](s, tableBlobs, byID, digest) }
 
-// Blobs visits the known blobs by digest.
+// Blobs iterates over the known blobs by digest.
 func (s *State) Blobs() func(yield func(*Blob) bool) { return all[Blob](s, tableBlobs) }
 
-// Repair finds a repair by ID; nil when there is none.
+// Repair returns the repair with the given ID, or nil.
 func (s *State) Repair(id string) *Repair { return get[Repair](s, tableRepairs, byID, id) }
 
-// Repairs visits all repairs by ID.
+// Repairs iterates over all repairs by ID.
 func (s *State) Repairs() func(yield func(*Repair) bool) { return all[Repair](s, tableRepairs) }
 
-// PendingRepairs visits a node's open repairs, oldest first.
+// PendingRepairs iterates over a node's pending repairs, oldest first.
 func (s *State) PendingRepairs(node string) func(yield func(*Repair) bool) {
 	return walk[Repair](s.txn.Get(tableRepairs, byNode+"_prefix", key(node)))
 }
 
-// JoinToken finds a join token by its ID; nil when there is none.
+// JoinToken returns the join token with the given ID, or nil.
 func (s *State) JoinToken(id string) *JoinToken { return get[JoinToken](s, tableJoinTokens, byID, id) }
 
-// JoinTokens visits the join tokens, used and expired ones too.
+// JoinTokens iterates over the join tokens, including used and expired ones.
 func (s *State) JoinTokens() func(yield func(*JoinToken) bool) {
 	return all[JoinToken](s, tableJoinTokens)
 }
 
-// Credential finds a credential by name; nil when there is none.
+// Credential returns the credential with the given name, or nil.
 func (s *State) Credential(name string) *Credential {
 	return get[Credential](s, tableCredentials, byID, name)
 }
 
-// Credentials visits the credentials by name.
+// Credentials iterates over the credentials by name.
 func (s *State) Credentials() func(yield func(*Credential) bool) {
 	return all[Credential](s, tableCredentials)
 }

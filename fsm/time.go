@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// Time is an instant in Unix milliseconds, stamped by whoever proposed the command. It is for people and for
-// durations on one machine's clock; nothing is decided by comparing the times of two machines, but for the expiry of a join
-// token that is older than the process of the node that admits with it, and for when the next backup is due. In JSON it is RFC 3339 in UTC, the zero Time is null.
+// Time is an instant in Unix milliseconds, taken from the clock of the node that proposed the command. It is for
+// display and for durations on one machine's clock. Times from different machines are compared only to decide when the
+// next backup is due, and whether a join token that predates the admitting node's process has expired. In JSON it is
+// RFC 3339 in UTC, and the zero Time is null.
 type Time int64
 
-// Now is the local clock's Time; only proposers call it, Apply never does.
+// Now returns the local clock's Time. Only proposers may call it, never Apply.
 func Now() Time { return Time(time.Now().UnixMilli()) }
 
-// Std gives the time as a time.Time in UTC.
+// Std returns t as a time.Time in UTC.
 func (t Time) Std() time.Time { return time.UnixMilli(int64(t)).UTC() }
 
 // MarshalJSON writes RFC 3339 with milliseconds.
@@ -25,7 +26,7 @@ func (t Time) MarshalJSON() ([]byte, error) {
 	return []byte(t.Std().Format(`"2006-01-02T15:04:05.000Z07:00"`)), nil
 }
 
-// UnmarshalJSON reads what MarshalJSON wrote.
+// UnmarshalJSON parses an RFC 3339 string or null.
 func (t *Time) UnmarshalJSON(b []byte) error {
 	if string(b) == "null" {
 		*t = 0
@@ -42,11 +43,11 @@ func (t *Time) UnmarshalJSON(b []byte) error {
 // Millis is a duration in milliseconds; in JSON a Go duration string such as "30s".
 type Millis int64
 
-// Longest is the longest duration a setting or a spec may have, 30 days: nobody means more, and sums of such durations
-// are far from overflowing.
+// Longest is the maximum duration in a setting or spec: 30 days. That is enough in practice, and sums of such durations
+// cannot overflow.
 const Longest = Millis(30 * 24 * 60 * 60 * 1000)
 
-// Std gives the duration as a time.Duration.
+// Std returns m as a time.Duration.
 func (m Millis) Std() time.Duration { return time.Duration(m) * time.Millisecond }
 
 // MarshalJSON writes a Go duration string.

@@ -5,13 +5,13 @@ import "slices"
 // maxEvents bounds a deployment's timeline: the first events and the newest are kept.
 const maxEvents = 200
 
-// eventBytes is what an event takes in memory besides its text.
+// eventBytes is the estimated memory size of an event, excluding its text.
 const eventBytes = 100
 
-// WholeTimeline reports whether Events has everything that happened. Of a longer timeline the middle is forgotten.
+// WholeTimeline reports whether Events is complete. The middle of a long timeline is dropped.
 func (d *Deployment) WholeTimeline() bool { return len(d.Events) < maxEvents }
 
-// excess is the middle of a timeline that would be shorter if nothing of it waited for the mirror.
+// excess returns the middle of a timeline: the events that are retained only for the mirror.
 func (d *Deployment) excess() []Event {
 	if d == nil || len(d.Events) <= maxEvents {
 		return nil
@@ -19,14 +19,15 @@ func (d *Deployment) excess() []Event {
 	return d.Events[maxEvents/2 : len(d.Events)-maxEvents/2]
 }
 
-// count counts events, n times each.
+// count adds each event to the tally n times.
 func (y *tally) count(events []Event, n int) {
 	for i := range events {
 		y.add(n, n*(eventBytes+len(events[i].Node)+len(events[i].Message)))
 	}
 }
 
-// cut makes room for an event in the middle of a full timeline; those that the mirror does not have yet stay if they can.
+// cut drops events from the middle of a full timeline to make room for a new one. It keeps unmirrored events if the
+// limits allow.
 func (t *tx) cut(events []Event) []Event {
 	const at = maxEvents / 2
 	excess := len(events) - maxEvents + 1
@@ -42,8 +43,8 @@ func (t *tx) cut(events []Event) []Event {
 	return slices.Delete(slices.Clone(events), at, at+n)
 }
 
-// trimTimelines takes the middle from long timelines: a portion of those that the mirror has, which nothing may ever be added
-// to again, and as many as are too much in all, those that were changed longest ago first.
+// trimTimelines drops the middle of long timelines, least recently modified first. It trims a batch of those already
+// mirrored, which may never get another event, and enough others to stay within the total size limit.
 func (t *tx) trimTimelines(m *Mirrored) {
 	t.countExcess()
 	for _, d := range t.oldestLong(m) {
@@ -56,13 +57,13 @@ func (t *tx) trimTimelines(m *Mirrored) {
 		}
 		c := *d
 		c.Events = slices.Concat(d.Events[:maxEvents/2], d.Events[len(d.Events)-maxEvents/2:])
-		if err := t.txn.Insert(tableDeployments, &c); err != nil { // not put: nothing has happened to the deployment
+		if err := t.txn.Insert(tableDeployments, &c); err != nil { // not put: the deployment itself has not changed
 			panic(err) // the object is in the table
 		}
 	}
 }
 
-// countExcess counts along what the entry has done to long timelines.
+// countExcess updates the tally with this entry's changes to long timelines.
 func (t *tx) countExcess() {
 	before, had := &State{txn: t.view.before}, t.f.timelines.number > 0
 	for k, o := range t.view.fresh {
@@ -77,7 +78,7 @@ func (t *tx) countExcess() {
 	}
 }
 
-// oldestLong gives the deployments whose timelines are to be made shorter.
+// oldestLong returns the deployments whose timelines should be trimmed.
 func (t *tx) oldestLong(m *Mirrored) (oldest []*Deployment) {
 	if t.f.timelines.number == 0 {
 		return nil

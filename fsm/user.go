@@ -2,28 +2,29 @@ package fsm
 
 import "strings"
 
-// User is a person who signs in at the dashboard, and whose tokens may do what that person may.
+// User is an account that signs in to the dashboard. Its tokens are limited to its roles.
 type User struct {
 	Name   string  `json:"name"`
 	Grants []Grant `json:"grants"`
-	// Password is the hash of the password, in the form that whoever checks it has given it; "" until the first one is set.
+	// Password is the password hash, in a format that this package does not interpret; "" until a password is set.
 	Password string `json:"-" cbor:"password,omitempty"`
-	// Invite is the SHA-256 of the secret in the one-time link with which a password is set; nil without one.
+	// Invite is the SHA-256 of the secret in the one-time link for setting a password, or nil.
 	Invite      []byte `json:"-" cbor:"invite,omitempty"`
 	InviteUntil Time   `json:"invite_until,omitzero"`
 	CreatedAt   Time   `json:"created_at"`
 	PasswordAt  Time   `json:"password_at,omitzero"`
-	SignedInAt  Time   `json:"signed_in_at,omitzero"` // last
+	SignedInAt  Time   `json:"signed_in_at,omitzero"` // last sign-in
 	Indexes
 }
 
-// User finds a person by name; nil when there is none.
+// User returns the user with the given name, or nil.
 func (s *State) User(name string) *User { return get[User](s, tableUsers, byID, name) }
 
-// Users visits the people by name.
+// Users iterates over the users by name.
 func (s *State) Users() func(yield func(*User) bool) { return all[User](s, tableUsers) }
 
-// UserByInvite finds whom a one-time link is for, by the SHA-256 of its secret; nil when it is no good any more.
+// UserByInvite returns the user whose one-time link has a secret with the given SHA-256, or nil if the link is invalid
+// or expired.
 func (s *State) UserByInvite(hash []byte, now Time) *User {
 	for u := range s.Users() {
 		if u.invited(hash, now) {
@@ -42,8 +43,8 @@ const (
 	maxPeople   = 10_000
 )
 
-// CheckUserName refuses what cannot name a person: 1 to 64 bytes of any script, without spaces and what has a meaning in paths, lists or
-// the audit.
+// CheckUserName validates a user name: 1 to 64 bytes in any script, without spaces or characters that have a meaning in
+// paths, lists or the audit log.
 func CheckUserName(name string) error {
 	if name != "" && len(name) <= maxUserName && Printable(name) && !strings.ContainsAny(name, " /\\?#%:,;=<>\"'`&|") && strings.Trim(name, ".-_@+") != "" &&
 		!strings.ContainsAny(name[:1], ".-+@_") && strings.TrimSpace(name) == name {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// envSince gives the log index from which on changes of its project's variables are not in a deployment; 0 when nobody knows any more. Times
-// would not do: they are of the clocks of whichever nodes took the changes.
+// envSince returns the log index from which changes to the project's variables are missing from the deployment, or 0 if
+// that is no longer known. Timestamps would not work, because they come from different nodes' clocks.
 func (s *State) envSince(d *Deployment) uint64 {
 	for d.EnvIndex == 0 && d.RollbackOf != "" {
 		if d = s.Deployment(d.RollbackOf); d == nil {
@@ -17,12 +17,13 @@ func (s *State) envSince(d *Deployment) uint64 {
 	return d.EnvSince()
 }
 
-// EnvSince gives the log index as of which the deployment has its project's variables.
+// EnvSince returns the log index at which the deployment took its project's variables.
 func (d *Deployment) EnvSince() uint64 { return cmp.Or(d.EnvIndex, d.CreateIndex) }
 
-// PendingEnv gives the names of the project's variables that a deployment does not have as they are now, sorted. Variables that a
-// deployment brings itself go before the project's, so only a change since then counts, or a name that is missing. A change in the entry that
-// made the deployment may have come after it, and counts. Sealed values are not compared: after a rotation equal ones differ.
+// PendingEnv returns the sorted names of the project's variables that are out of date in a deployment. A deployment's
+// own variables override the project's, so only missing names and later changes count. A change in the entry that
+// created the deployment also counts, because it may have been applied after it. Encrypted values are not compared,
+// because equal values differ after a key rotation.
 func (s *State) PendingEnv(p *Project, d *Deployment) []string {
 	var out []string
 	since := s.envSince(d)

@@ -36,8 +36,8 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 	return nil, nil
 }
 
-// RefusedVolumeChange returns the newest failed deployment, later than the active one, whose volume paths lose sight of the active
-// deployment's data, or nil.
+// RefusedVolumeChange returns the newest failed deployment, later than the active one, whose volume paths would hide
+// the active deployment's data, or nil.
 func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	active := s.ActiveOf(p)
 	for d := range s.DeploymentsOf(p.Name, 0) {
@@ -68,9 +68,10 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 			"`kontiki volume accept-change %s`, deploy again and import it. The old volume is kept, and a rollback returns to it", active.Number, p.Name)
 }
 
-// VolumeChange describes how next would lose sight of data that live keeps in a volume, naming the paths; it returns "" if it would not.
-// It only reports what follows from the VOLUME paths of their images. What a project requests explicitly is not reported: removing or
-// renaming a declared volume, tmpfs, image_volumes: fresh, several replicas and previews.
+// VolumeChange describes how next would stop seeing data that live keeps in a volume, naming the paths; it returns ""
+// if it would not. It only reports what follows from the VOLUME paths of their images. What a project requests
+// explicitly is not reported: removing or renaming a declared volume, tmpfs, image_volumes: fresh, several replicas and
+// previews.
 func VolumeChange(live, next *Deployment) string {
 	nextPaths, known := next.declared()
 	if !known || !live.IsImage() || !next.KeepsImageData() {

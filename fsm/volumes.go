@@ -5,9 +5,9 @@ import "slices"
 // HasVolumes reports whether the deployment's containers keep data on their nodes.
 func (d *Deployment) HasVolumes() bool { return d.IsImage() && len(d.Spec.Container.Volumes) > 0 }
 
-// VolumeNodes gives the members that have the data the deployment is to go on with, sorted; none when it begins with empty
-// volumes. They are those of the project's last version that worked and had a volume in common with it. A node that is leaving
-// gives them up. If history names no node, they are the nodes on which its volumes are recorded.
+// VolumeNodes returns the sorted members that have the deployment's volume data, or none if it starts with empty
+// volumes. These are the nodes of the project's last successful deployment that shared a volume with it, excluding
+// nodes that are leaving. If history names no node, they are the nodes on which its volumes are recorded.
 func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if len(d.Spec.Container.Volumes) == 0 || d.Artifact != nil && !d.IsImage() {
 		return nil
@@ -21,12 +21,12 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 // lastNodes returns the members that ran the project's last working deployment with one of d's volumes, sorted.
 func (s *State) lastNodes(d *Deployment) (nodes []string) {
 	for last := range s.DeploymentsOf(d.Project, 0) {
-		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // a preview
+		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // the rollback target may be a preview
 		if !worked || !last.HasVolumes() || !last.Spec.SharesVolume(d.Spec) {
 			continue
 		}
 		for n := range s.Nodes() {
-			// A container that was replaced has retired: where it ran is told by its targets only.
+			// A superseded deployment's containers have been retired, so only its targets show where it ran.
 			had := last.Serves(n.ID) || last.Status == StatusSuperseded && slices.Contains(last.Targets, n.ID)
 			if had {
 				nodes = append(nodes, n.ID)
@@ -37,14 +37,15 @@ func (s *State) lastNodes(d *Deployment) (nodes []string) {
 	return nil
 }
 
-// Parted reports whether the deployment would begin with empty volumes on these nodes, though others have its data.
+// Parted reports whether the deployment would start with empty volumes on these nodes, although other nodes have its
+// data.
 func (s *State) Parted(d *Deployment, nodes ...string) bool {
 	have := s.VolumeNodes(d)
 	return len(have) > 0 && !slices.ContainsFunc(nodes, func(n string) bool { return slices.Contains(have, n) })
 }
 
-// VolumesOn gives the names of a project's volumes that have data on a node, sorted: those that its next version may go on with, and those
-// that wait there since the cluster was restored.
+// VolumesOn returns the sorted names of a project's volumes that have data on a node: those that its next deployment
+// may reuse, and those waiting there to be restored.
 func (s *State) VolumesOn(node string, p *Project) (names []string) {
 	looked := map[string]bool{}
 	for d := range s.DeploymentsOf(p.Name, 0) {

@@ -17,8 +17,8 @@ func (t *tx) event(d *Deployment, node, message string) {
 	d.Events = append(slices.Clip(d.Events), e)
 }
 
-// enter brings the deployment into a phase: it orders the phase's steps, and goes on at once through phases without
-// work and those whose work was done ahead.
+// enter moves the deployment into a phase and creates its steps. It passes straight through phases that have no work or
+// whose work was done ahead.
 func (t *tx) enter(d *Deployment, phase Phase) {
 	d.Phase, d.PhaseProgress, d.PhaseUpdatedAt, d.Attempt = phase, phase.Progress(), t.now, 1
 	if phase == PhaseActive {
@@ -45,8 +45,8 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 	}
 }
 
-// makeWay withdraws orders to place the project's active deployment where one that must not run beside it is about to
-// stop it, and lets nobody want what has its volumes.
+// makeWay prepares for an exclusive deployment, which is about to stop the active one. It withdraws orders to place the
+// active deployment on its targets, and stops on-demand deployments that share its volumes.
 func (t *tx) makeWay(d *Deployment) {
 	if !d.IsImage() || !d.Spec.Exclusive() {
 		return
@@ -64,7 +64,7 @@ func (t *tx) makeWay(d *Deployment) {
 	}
 }
 
-// participants are the nodes that work in a phase.
+// participants returns the nodes that work in a phase.
 func (t *tx) participants(d *Deployment, phase Phase) []string {
 	switch d.RoleIn(phase) {
 	case RoleBuilder:
@@ -75,7 +75,7 @@ func (t *tx) participants(d *Deployment, phase Phase) []string {
 	return nil
 }
 
-// advance moves the deployment on when every participant of its phase has reported done.
+// advance moves the deployment to the next phase once every participant has reported success.
 func (t *tx) advance(d *Deployment) {
 	for i := range d.Steps {
 		if s := &d.Steps[i]; s.Phase == d.Phase && (s.State == StepPending || s.State == StepFailed) {
@@ -85,7 +85,7 @@ func (t *tx) advance(d *Deployment) {
 	t.enter(d, t.level().Next(d.Phase))
 }
 
-// activate is the switch: the project's route leads to this deployment from this log entry on, on every node.
+// activate makes the deployment live. From this log entry on, every node routes the project's requests to it.
 func (t *tx) activate(d *Deployment) {
 	d.FinishedAt = t.now
 	for i := range d.Instances { // each has just passed its health check
@@ -102,7 +102,7 @@ func (t *tx) activate(d *Deployment) {
 	if old := t.state().Deployment(p.Active); old != nil && old.ID != d.ID {
 		c := old.clone()
 		t.finish(c, StatusSuperseded, "replaced by deployment "+d.ID)
-		if c.HasVolumes() && len(c.Instances) > 0 { // it may have been moved, and VolumeNodes goes by its targets from now on
+		if c.HasVolumes() && len(c.Instances) > 0 { // it may have moved, and VolumeNodes relies on its targets from now on
 			c.Targets = c.nodes()
 		}
 		put(t, tableDeployments, c, &c.Indexes)
@@ -113,7 +113,7 @@ func (t *tx) activate(d *Deployment) {
 			}
 		}
 	}
-	if t.level() >= Level4 { // its image may have been learnt below that
+	if t.level() >= Level4 { // its image may have been recorded below that level
 		d.Spec = d.Keeping().Spec
 	}
 	t.replacePreviews(d)
@@ -128,8 +128,8 @@ func (t *tx) activate(d *Deployment) {
 	t.clearLeftOut(d)
 }
 
-// replacePreviews collects the previews that were stopped for a deployment which has their volumes for itself: for as long as
-// it serves they cannot run. One that it is a rollback to keeps what it was made of, and serves no more.
+// replacePreviews garbage collects the previews that were stopped for an exclusive deployment, because they cannot run
+// while it is live. A preview that is being promoted keeps its artifact, but stops serving.
 func (t *tx) replacePreviews(d *Deployment) {
 	for _, p := range t.stoppedPreviews(d, d.Targets) {
 		c := p.clone()
@@ -146,7 +146,7 @@ func (t *tx) replacePreviews(d *Deployment) {
 	}
 }
 
-// stoppedPreviews gives the project's previews that serve on one of the nodes, where the deployment cannot run beside them.
+// stoppedPreviews returns the project's previews on the given nodes that cannot run alongside the deployment.
 func (t *tx) stoppedPreviews(d *Deployment, nodes []string) (out []*Deployment) {
 	if !d.IsImage() || !d.Spec.Exclusive() {
 		return nil
@@ -179,8 +179,8 @@ func (t *tx) retireOn(node string, d *Deployment) {
 	t.orderOnce(&Repair{Kind: RepairRetire, Node: node, Project: d.Project, Deployment: d.ID, Reason: "the deployment was replaced"})
 }
 
-// clearLeftOut orders the nodes that were targets for a while, and are none at the end, to remove what they have: nobody
-// would remember it later. A node that is to serve the release after all is ordered to place it when that is done.
+// clearLeftOut orders cleanup on nodes that were targets but were later unassigned, because nothing would record them
+// afterwards. If such a node should serve the deployment after all, it is ordered to place it after the cleanup.
 func (t *tx) clearLeftOut(d *Deployment) {
 	var nodes []string
 	for i := range d.Steps {
@@ -192,7 +192,7 @@ func (t *tx) clearLeftOut(d *Deployment) {
 	t.orderCleanups(d, nodes, "it was left out of the deployment")
 }
 
-// finish gives the deployment a final status. One that worked keeps its phase, active; the others end in failed.
+// finish sets a final status. A superseded deployment keeps the phase active; all others end in the phase failed.
 func (t *tx) finish(d *Deployment, status Status, message string) {
 	d.Status, d.FinishedAt, d.PhaseUpdatedAt = status, t.now, t.now
 	if status != StatusSuperseded {
@@ -201,7 +201,7 @@ func (t *tx) finish(d *Deployment, status Status, message string) {
 	t.event(d, "", message)
 }
 
-// abort ends a deployment that has not worked and orders every node that had a part in it to remove what it made.
+// abort ends an unsuccessful deployment and orders every node that took part to clean up.
 func (t *tx) abort(d *Deployment, status Status, message string) {
 	var nodes []string
 	for i := range d.Steps {
@@ -222,8 +222,8 @@ func (t *tx) abort(d *Deployment, status Status, message string) {
 	t.bringBack(d)
 }
 
-// bringBack orders the project's active deployment, and the previews with the same volumes, to be placed again where one that
-// has come to nothing may have stopped their containers: they must not run at the same time.
+// bringBack restarts the active deployment, and previews with the same volumes, on nodes where an aborted exclusive
+// deployment may have stopped their containers.
 func (t *tx) bringBack(d *Deployment) {
 	if !d.IsImage() || !d.Spec.Exclusive() {
 		return
@@ -248,13 +248,14 @@ func (t *tx) bringBack(d *Deployment) {
 	}
 }
 
-// giveUp ends a deployment that cannot go on, for a reason that Apply itself has found.
+// giveUp fails a deployment because of an error that Apply itself found.
 func (t *tx) giveUp(d *Deployment, node string, err *errs.Error) {
 	d.Failure = &Failure{Phase: d.Phase, Node: node, Code: err.Code, Message: err.Message, Hint: err.Hint}
 	t.abort(d, StatusFailed, "failed in "+string(d.Phase)+": "+err.Message)
 }
 
-// instance gives the deployment's instances with the one a node reports. How it is, is for the leader to say.
+// instance returns the deployment's instances, updated with one that a node reported. The reported health is ignored,
+// because only the leader sets it.
 func (t *tx) instance(d *Deployment, i Instance) []Instance {
 	i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts, i.Run = t.now, t.index, Condition{}, 0, ContainerRun{}
 	for _, old := range d.Instances {

@@ -1,15 +1,15 @@
 package fsmtest
 
-// Markup is what a page takes for elements, unless it is written as text.
+// Markup is HTML that a browser would execute unless it is escaped.
 const Markup = `"><script>alert(1)</script><img src=x onerror=alert(2)>`
 
-// Mentions has mentions, links, markup, the ends of code and of lines, and a turn of direction.
+// Mentions contains chat mentions, links, markup, code and line terminators, and a bidirectional override.
 const Mentions = "@everyone @all @room <!channel> <users/all> <@U123> [a](https://evil.example.org) <https://evil.example.org|b> evil.example.org **x** _y_ `z` ```\n<b>c</b> \u202etxt.exe"
 
-// Effects are parts of Mentions that no chat service may get as they are.
+// Effects lists the parts of Mentions that must not reach a chat service unescaped.
 var Effects = []string{"@everyone", "@all", "@room", "<!channel>", "<users/all>", "<@U123>", "://evil", ".example.org|", "evil.example.org", "`z`", "```", "<b>c", "\u202e"}
 
-// Hostile is what users may write wherever text is free. Each of them has to stay text wherever it is shown.
+// Hostile lists injection attempts for free-text fields. Each must be displayed as plain text everywhere.
 var Hostile = []string{
 	Markup, Mentions,
 	`</bdi></li></ul></textarea></title><style>*{display:none}</style><a href="javascript:alert(3)" onclick=alert(4)>x</a>`,

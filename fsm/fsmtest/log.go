@@ -1,5 +1,5 @@
-// Package fsmtest is a cluster's log for tests: the real state machine behind a Propose that answers as
-// cluster.Cluster's does. CheckPropose holds both to that.
+// Package fsmtest provides an in-memory cluster log for tests: the real state machine behind a Propose that behaves
+// like cluster.Cluster's. CheckPropose tests both against the same contract.
 package fsmtest
 
 import (
@@ -14,25 +14,25 @@ import (
 	"kontiki/fsm"
 )
 
-// Secret is that of the token admin, which every cluster begins with.
+// Secret is the secret of the initial admin token in every test cluster.
 const Secret = "s3cret-of-the-first-admin"
 
-// Log is the log of a cluster and a state machine that has all of it: every entry is committed and applied at once. Its
-// methods may be called by any number of goroutines.
+// Log is a cluster's log together with its state machine. Every entry is committed and applied immediately. It is safe
+// for concurrent use.
 type Log struct {
 	*fsm.FSM
 
 	mu            sync.Mutex
 	term          uint64
 	entries       [][]byte
-	terms         []uint64 // of the entries
+	terms         []uint64 // the term of each entry
 	before, after func(fsm.Command) error
 }
 
-// Empty gives a log without entries in term 1.
+// Empty returns an empty log in term 1.
 func Empty() *Log { return &Log{FSM: fsm.New(), term: 1} }
 
-// New begins a cluster of the nodes in term 1, the first of which makes it.
+// New returns the log of a cluster with the given nodes, in term 1. The first node initializes the cluster.
 func New(t testing.TB, settings fsm.Settings, nodes ...fsm.Node) *Log {
 	t.Helper()
 	l := Empty()
@@ -40,7 +40,7 @@ func New(t testing.TB, settings fsm.Settings, nodes ...fsm.Node) *Log {
 	return l
 }
 
-// Form gives the commands that make a cluster of the nodes.
+// Form returns the commands that create a cluster with the given nodes.
 func Form(settings fsm.Settings, nodes ...fsm.Node) []fsm.Body {
 	hash := sha256.Sum256([]byte(Secret))
 	bodies := []fsm.Body{fsm.ClusterInit{ID: "c1", Settings: settings, Node: nodes[0], Token: fsm.Token{ID: "t1", Name: "admin", Role: "admin", Hash: hash[:]}}}
@@ -52,7 +52,7 @@ func Form(settings fsm.Settings, nodes ...fsm.Node) []fsm.Body {
 	return bodies
 }
 
-// Append applies an entry of the commands.
+// Append applies the commands as one entry.
 func (l *Log) Append(cmds ...fsm.Command) []fsm.Result {
 	encoded := make([][]byte, len(cmds))
 	for i, c := range cmds {
@@ -65,10 +65,10 @@ func (l *Log) Append(cmds ...fsm.Command) []fsm.Result {
 	return l.Apply(uint64(len(l.entries)), l.term, entry)
 }
 
-// Try applies a command and gives its refusal.
+// Try applies a command and returns its error.
 func (l *Log) Try(b fsm.Body) error { return refusal(l.Append(fsm.NewCommand(b, "test"))[0]) }
 
-// Must applies commands that have to take effect, each in an entry of its own.
+// Must applies each command in its own entry, and fails the test if one is rejected.
 func (l *Log) Must(t testing.TB, bodies ...fsm.Body) {
 	t.Helper()
 	for _, b := range bodies {
@@ -85,7 +85,7 @@ func refusal(r fsm.Result) error {
 	return r.Err
 }
 
-// Propose answers as cluster.Cluster.Propose does.
+// Propose behaves like cluster.Cluster.Propose.
 func (l *Log) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	l.mu.Lock()
 	before, after := l.before, l.after
@@ -110,29 +110,29 @@ func (l *Log) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) 
 	return r, refusal(r)
 }
 
-// Interrupt has Propose fail with what before gives, for a command that is not sent then, or with what after gives, for one
-// whose answer is lost. Either may be nil.
+// Interrupt injects errors into Propose. An error from before simulates a command that is never sent, and one from
+// after a lost response. Either function may be nil.
 func (l *Log) Interrupt(before, after func(fsm.Command) error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.before, l.after = before, after
 }
 
-// Lead begins a term.
+// Lead sets the term of subsequent entries.
 func (l *Log) Lead(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.term = term
 }
 
-// Entries gives the entries so far, the first of which has the index 1.
+// Entries returns the entries so far. The first has log index 1.
 func (l *Log) Entries() [][]byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clip(l.entries)
 }
 
-// Until gives a log of its own with the entries up to an index.
+// Until returns a separate log with the entries up to index.
 func (l *Log) Until(index uint64) *Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()

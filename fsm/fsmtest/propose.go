@@ -9,7 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// CheckPropose fails the test unless propose, over the real state machine, answers as cluster.Cluster.Propose says.
+// CheckPropose fails the test unless propose, backed by the real state machine, follows the contract of
+// cluster.Cluster.Propose.
 func CheckPropose(t *testing.T, propose func(context.Context, fsm.Command) (fsm.Result, error)) {
 	t.Helper()
 	name := strings.ToLower(fsm.NewID())
@@ -19,7 +20,7 @@ func CheckPropose(t *testing.T, propose func(context.Context, fsm.Command) (fsm.
 	}{{"takes effect", ""}, {"is refused", errs.Exists}} {
 		cmd := fsm.NewCommand(fsm.ProjectCreate{Name: name}, "test")
 		first, err := propose(t.Context(), cmd)
-		if errs.CodeOf(err) != row.code || errs.CodeOf(refusal(first)) != row.code || first.Index == 0 { // it may be replayed: an answer that is lost between nodes is asked for again
+		if errs.CodeOf(err) != row.code || errs.CodeOf(refusal(first)) != row.code || first.Index == 0 { // it may be marked as replayed, because a lost response between nodes causes a retry
 			t.Errorf("what %s: %+v, %v", row.says, first, err)
 		}
 		again, err := propose(t.Context(), cmd)
