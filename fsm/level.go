@@ -14,7 +14,7 @@ import (
 // levels, and docs/DEVELOPMENT-WORKFLOW.md explains how to add one.
 //
 // Each addition is marked where it is defined: a new command with registerAt, a new field of a command's body with the
-// tag `level:"2"`, and other changes to Apply by checking the state's Level. Below its level, such a command is unknown
+// tag `level:"n"`, and other changes to Apply by checking the state's Level. Below its level, such a command is unknown
 // and such a field is dropped, exactly as in the earlier version. Command.Needs prevents either from being proposed.
 type Level int
 
