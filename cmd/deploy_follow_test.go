@@ -193,6 +193,7 @@ func TestFailedContainersTellTheirLastLines(t *testing.T) {
 // The command line names no Idempotency-Key: whoever runs a command cannot give one.
 func TestHintsOfTheAPIAreForTheCommandLine(t *testing.T) {
 	for hint, want := range map[string]string{
+		"retry with the same Idempotency-Key, or use another node":             "run the command again, or use another node",
 		"ask another node, or retry under the same Idempotency-Key":            "ask another node, or run the command again",
 		"read them again and repeat the change, under a fresh Idempotency-Key": "run the command again",
 		"see the nodes: kontiki peers; retry under the same Idempotency-Key":   "see the nodes: kontiki peers; run the command again",

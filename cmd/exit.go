@@ -124,7 +124,9 @@ func withoutKeys(code errs.Code, hint string) string {
 	if code == errs.Timeout {
 		return nextSteps[code]
 	}
-	hint = strings.NewReplacer("retry under the same "+api.HeaderKey, again, "try again under the same "+api.HeaderKey, again).Replace(hint)
+	for _, advice := range []string{"retry with", "retry under", "try again under"} { // the wording differs between versions
+		hint = strings.ReplaceAll(hint, advice+" the same "+api.HeaderKey, again)
+	}
 	if strings.Contains(hint, api.HeaderKey) {
 		return again
 	}
