@@ -1,4 +1,4 @@
-// Package kontiki_test checks the shape of the whole tree: who may import whom.
+// Package kontiki_test checks the import rules of the whole module.
 package kontiki_test
 
 import (
@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// arrows says which of our packages each package may import. Only cmd imports node.
+// arrows lists the module's packages that each package may import. Only cmd imports node.
 var arrows = map[string][]string{
 	"errs":                               {},
 	"internal/base/fault":                {},
@@ -59,7 +59,7 @@ var arrows = map[string][]string{
 	"internal/monitor":                   {"api", "errs", "fsm", "inventory", "internal/base/backoff"},
 	"internal/monitor/notify":            {"errs", "internal/base/fault", "fsm", "internal/base/backoff", "internal/secret", "internal/source"},
 	"httpapi":                            {"api", "internal/config", "internal/base/deadline", "errs", "internal/base/fault", "fsm", "inventory", "internal/monitor", "internal/auth", "internal/base/backoff", "internal/plantext", "internal/reconcile"},
-	"internal/plantext":                  {"api", "fsm"}, // config reads the files of variables that are pasted
+	"internal/plantext":                  {"api", "fsm"}, // config parses pasted environment files
 	"internal/dashboard":                 {"api", "internal/config", "internal/base/deadline", "errs", "fsm", "internal/auth", "internal/plantext", "internal/source"},
 	"client":                             {"api", "errs", "internal/base/fault", "fsm", "internal/base/backoff"},
 	"node":                               {"internal/agent", "api", "internal/blob", "internal/backup", "internal/backup/schedule", "internal/backup/store", "client", "cluster", "internal/config", "internal/base/deadline", "internal/fence", "internal/certs", "internal/engine", "internal/base/disk", "internal/engine/docker", "internal/ingress/rules", "errs", "internal/base/fault", "fsm", "httpapi", "internal/ingress", "internal/base/lock", "internal/logs", "internal/mirror", "internal/monitor", "internal/monitor/notify", "internal/dashboard", "internal/peer", "pki", "internal/plantext", "internal/reconcile", "internal/secret", "internal/source", "internal/static", "inventory", "internal/monitor/usage", "internal/volume"},
@@ -86,8 +86,8 @@ var arrows = map[string][]string{
 	"systemtest/testdata/programs/95c9a5f": {"api", "client", "errs", "fsm", "inventory"},
 }
 
-// importers names the one package that may import a library, by the beginning of the library's path. An empty name
-// means any package, "test" any test.
+// importers maps a library's import path prefix to the only package that may import it. An empty value allows any
+// package, and "test" allows any test.
 var importers = map[string]string{
 	"github.com/hashicorp/raft":           "cluster",
 	"github.com/hashicorp/raft-boltdb":    "cluster",
@@ -125,14 +125,14 @@ var importers = map[string]string{
 	"github.com/minio/minio-go":           "internal/backup/store",
 	"github.com/johannesboyne/gofakes3":   "test",
 	"github.com/libdns":                   "internal/certs",
-	"github.com/miekg/dns":                "", // its server is part of tests
+	"github.com/miekg/dns":                "", // only tests use its server
 	"github.com/pires/go-proxyproto":      "internal/ingress",
 	"github.com/nicholas-fedor/shoutrrr":  "internal/monitor/notify",
 	"github.com/standard-webhooks":        "internal/monitor/notify",
 	"github.com/wneessen/go-mail":         "internal/monitor/notify",
 	"golang.org/x/term":                   "cmd",
 	"github.com/klauspost/compress":       "internal/source",
-	"github.com/klauspost/compress/gzip":  "", // source reads and packs archives, static compresses what it sends
+	"github.com/klauspost/compress/gzip":  "", // source reads and writes archives; static compresses responses
 	"github.com/klauspost/compress/zstd":  "",
 	"github.com/andybalholm/brotli":       "internal/static",
 	"github.com/ulikunitz/xz":             "internal/source",
@@ -152,7 +152,7 @@ var importers = map[string]string{
 	"golang.org/x/tools/go/packages":      "test",
 	"pgregory.net/rapid":                  "test",
 
-	// what reads a Dockerfile, whatever engine builds it
+	// Dockerfile parsing is shared by all engines.
 	"github.com/moby/buildkit/frontend/dockerfile/parser":       "internal/engine",
 	"github.com/moby/buildkit/frontend/dockerfile/instructions": "internal/engine",
 }
@@ -190,7 +190,7 @@ func TestEveryImportFollowsTheArrows(t *testing.T) {
 
 func checkLibrary(t *testing.T, f sourceFile, library string) {
 	t.Helper()
-	longest := "" // a library may have another importer than the organisation's others
+	longest := "" // the longest matching prefix wins
 	for prefix := range importers {
 		if (library == prefix || strings.HasPrefix(library, prefix+"/")) && len(prefix) > len(longest) {
 			longest = prefix
@@ -200,7 +200,7 @@ func checkLibrary(t *testing.T, f sourceFile, library string) {
 	switch {
 	case longest == "":
 		t.Errorf("%s imports %s, which has no importer in the table: every library has exactly one", f.name, library)
-	case !f.test && importer != "" && importer != f.dir: // a test may compare with any library that is there
+	case !f.test && importer != "" && importer != f.dir: // tests may use any listed library
 		t.Errorf("%s imports %s, which is for package %s", f.name, library, importer)
 	}
 }
@@ -240,7 +240,8 @@ func parseTree(t *testing.T) []sourceFile {
 	return files
 }
 
-// testOnlyPackages gives the folders that have test files only: the system tests, which may import anything of ours.
+// testOnlyPackages returns the directories that contain only test files. These are system tests, which may import any
+// package of the module.
 func testOnlyPackages(files []sourceFile) map[string]bool {
 	only := map[string]bool{}
 	for _, f := range files {

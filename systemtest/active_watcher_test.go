@@ -14,8 +14,8 @@ import (
 	"kontiki/fsm"
 )
 
-// watcher asks every node all the time which deployments of a project are active. On every node, at any log index, it must be
-// exactly one.
+// watcher continuously polls every node for a project's active deployments. There must be exactly one on every node at
+// every log index.
 type watcher struct {
 	quit chan struct{}
 	wg   sync.WaitGroup
@@ -49,14 +49,14 @@ func watch(t *testing.T, c *cluster, project string, since uint64) *watcher {
 func (w *watcher) look(c *cluster, n *node, project string, since uint64) {
 	a, err := c.once(n, http.MethodGet, "/api/deployments?status=active&project="+project, "", "")
 	if err != nil || a.status == http.StatusServiceUnavailable {
-		return // it does not run, or is not ready
+		return // the node is down or not ready
 	}
 	var page api.Page[fsm.Deployment]
 	index, indexErr := strconv.ParseUint(a.header.Get(api.HeaderIndex), 10, 64)
 	wrong := ""
 	switch {
 	case indexErr == nil && index < since:
-		return // it still replays its log
+		return // the node is still replaying its log
 	case a.status != http.StatusOK || indexErr != nil || json.Unmarshal(a.body, &page) != nil:
 		wrong = fmt.Sprintf("node %s answers %d %.200s", n.name, a.status, a.body)
 	case len(page.Items) != 1:
@@ -70,7 +70,7 @@ func (w *watcher) look(c *cluster, n *node, project string, since uint64) {
 	}
 }
 
-// check fails the test for everything that was wrong since the last check. It waits for at least one answer.
+// check reports every violation since the last check. It waits for at least one response.
 func (w *watcher) check(t testing.TB) {
 	t.Helper()
 	await(t, "somebody looks at what is active", 20*time.Second, func() error {

@@ -16,20 +16,20 @@ import (
 	"kontiki/fsm"
 )
 
-// script is a user's program that calls the API through a balancer. It writes a number into its project, reads it back through
-// any node, and reads other objects.
+// script simulates an API client behind a load balancer. It writes a number to its project, reads it back through any
+// node, and reads other objects.
 type script struct {
 	balancer *node
 	token    string
 	project  string
 	client   *http.Client
-	tries    atomic.Int32 // of a request whose connection breaks
+	tries    atomic.Int32 // attempts per request when the connection fails
 	quit     chan struct{}
 	wg       sync.WaitGroup
 
 	mu       sync.Mutex
 	written  int    // the last number that was accepted
-	index    string // of the log, as the last answer says it
+	index    string // log index from the last response
 	requests int
 	failures []string
 }
@@ -89,7 +89,8 @@ func (s *script) write(n int) error {
 	return err
 }
 
-// readBack checks that a node has the last write. The request says which log index the node must have applied.
+// readBack checks that a node returns the last write. The request specifies the log index that the node must have
+// applied.
 func (s *script) readBack() error {
 	body, err := s.ask(http.MethodGet, "/api/projects/"+s.project, "")
 	if err != nil {
@@ -105,7 +106,7 @@ func (s *script) readBack() error {
 	return nil
 }
 
-// ask sends one request, repeated under the same key when a connection breaks. The answer must be 200.
+// ask sends a request and expects status 200. If the connection fails, it retries with the same idempotency key.
 func (s *script) ask(method, path, body string) ([]byte, error) {
 	began, key := time.Now(), rand.Text()
 	var res *http.Response
@@ -155,7 +156,7 @@ func (s *script) note(err error) {
 	}
 }
 
-// check fails the test for every request of the script that has failed since the last check, and gives how many there were.
+// check reports every request that has failed since the last check, and returns a request count.
 func (s *script) check(t *testing.T) int {
 	t.Helper()
 	s.mu.Lock()

@@ -40,7 +40,7 @@ func (r *repository) git(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// commit writes the files, commits them and gives the commit's SHA.
+// commit writes and commits the files, and returns the commit's SHA.
 func (r *repository) commit(files map[string]string) string {
 	r.t.Helper()
 	for name, text := range files {

@@ -14,7 +14,7 @@ import (
 	"kontiki/fsm"
 )
 
-// deliver sends a push event to a node as GitHub does, signed with the secret, and gives the answer.
+// deliver sends a signed GitHub push event to a node and returns the response.
 func deliver(t *testing.T, n *node, project, secret, body string) (status int, answer api.HookAnswer) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.api+"/hooks/"+project, strings.NewReader(body))
@@ -41,8 +41,8 @@ func deliver(t *testing.T, n *node, project, secret, body string) (status int, a
 	return res.StatusCode, answer
 }
 
-// A webhook deploys the pushed commit with the webhook's environment of the project file. An event that comes twice, through
-// different nodes, makes one deployment.
+// A webhook deploys the pushed commit, using the project file environment configured for the webhook. An event
+// delivered twice, through different nodes, creates one deployment.
 func TestAPushIsDeployed(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{settings: map[string]any{"sources": map[string]any{"local": true}}})

@@ -11,7 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A push keeps the access rules of an earlier request and a domain added by hand, and reports the domain that its file drops.
+// A push keeps previously set access rules and a manually added domain, and reports the domain that its project file
+// removes.
 func TestAPushChangesOnlyWhatItsProjectFileNames(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{settings: map[string]any{"sources": map[string]any{"local": true}}})

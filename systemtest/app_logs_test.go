@@ -56,7 +56,8 @@ func (f *followed) awaitLine(t *testing.T, node, line string) {
 	})
 }
 
-// say has the application write a line, asked through a node, and gives the line. Each attempt writes another one.
+// say makes the application log a line, by a request through the node, and returns the line. Each attempt logs a
+// different line.
 func say(t *testing.T, n *node, what string) (line string) {
 	t.Helper()
 	await(t, n.name+" to write a line", 30*time.Second, func() error {
@@ -67,8 +68,8 @@ func say(t *testing.T, n *node, what string) (line string) {
 	return line
 }
 
-// hears waits until a new line of the node's own container was received, and gives the last line of all. It asks repeatedly:
-// a node whose container has just started passes requests to other nodes for a while.
+// hears waits for a new log line from the node's own container and returns the last line received. It retries, because
+// a node whose container has just started briefly forwards requests to other nodes.
 func (f *followed) hears(t *testing.T, n *node, what string) (last api.LogLine) {
 	t.Helper()
 	var said []string
@@ -85,8 +86,8 @@ func (f *followed) hears(t *testing.T, n *node, what string) (last api.LogLine) 
 	return last
 }
 
-// A client follows the logs of a project's containers on all nodes through one node, and through another one when that is
-// killed. It receives each line once. The killed node's lines come when it is back.
+// A client follows a project's logs from all nodes through one node, and fails over when that node is killed. It
+// receives each line once. The killed node's lines arrive after it restarts.
 func TestLogsOfAllNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine})
@@ -124,7 +125,7 @@ func TestLogsOfAllNodes(t *testing.T) {
 	c.since(t, d, last)
 }
 
-// since reads the logs of a deployment from a line on and checks that earlier lines are left out.
+// since reads a deployment's logs starting at the given line and checks that earlier lines are omitted.
 func (c *cluster) since(t *testing.T, d fsm.Deployment, first api.LogLine) {
 	t.Helper()
 	from := first.At.Std().Format(time.RFC3339Nano)

@@ -22,9 +22,8 @@ import (
 	"kontiki/testdata/canary"
 )
 
-// Secrets are found in containers and nowhere else: not on the nodes' disks, in snapshots, logs, answers or failures, in the
-// mirror's database, or in the arguments of a process. That holds when the key was rotated, and when a container printed a
-// secret before it crashed.
+// Secrets appear only in containers: not on disk, in snapshots, logs, responses, errors, the mirror database or process
+// arguments. This also holds after a key rotation, and when a container prints a secret before crashing.
 func TestSecretsAreFoundNowhere(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Start(t, postgrestest.Options{Settings: []string{"log_statement=all"}})
@@ -63,7 +62,7 @@ func TestSecretsAreFoundNowhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	again, err := all.Rollback(t.Context(), "shop", d.ID)
-	if errs.CodeOf(err) != errs.Conflict { // it is active still
+	if errs.CodeOf(err) != errs.Conflict { // it is still active
 		t.Fatalf("%+v, %v", again, err)
 	}
 	await(t, "the line is in the logs, masked", 20*time.Second, func() error {
@@ -95,7 +94,7 @@ func TestSecretsAreFoundNowhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	mirrored := c.mirrored(t, db, now.Commit)
-	for _, want := range []string{d.ID, failed.ID, "it is ***", "OF_DEPLOYMENT"} { // so the mirror has what could hold secrets
+	for _, want := range []string{d.ID, failed.ID, "it is ***", "OF_DEPLOYMENT"} { // confirms that the rows that could contain secrets were mirrored
 		if !strings.Contains(string(mirrored), want) {
 			t.Errorf("the mirror does not have %s", want)
 		}
@@ -127,7 +126,7 @@ func TestSecretsAreFoundNowhere(t *testing.T) {
 	arguments.check(t)
 }
 
-// mirrored waits until the mirror has a log entry, and gives all rows of all its tables and views as text.
+// mirrored waits until the mirror reaches the log index, and returns all rows of its tables and views as text.
 func (c *cluster) mirrored(t *testing.T, db *postgrestest.Database, index uint64) []byte {
 	t.Helper()
 	all := c.client(t)
@@ -149,7 +148,7 @@ func (c *cluster) mirrored(t *testing.T, db *postgrestest.Database, index uint64
 	return out.Bytes()
 }
 
-// snapshot gives the snapshot that the stopped node would write after a log entry. The deployment must be in it.
+// snapshot returns the snapshot that the stopped node would write at the log index. It must contain the deployment.
 func (n *node) snapshot(t *testing.T, index uint64, deployment string) []byte {
 	t.Helper()
 	f := fsm.New()
@@ -163,7 +162,7 @@ func (n *node) snapshot(t *testing.T, index uint64, deployment string) []byte {
 	return out.Bytes()
 }
 
-// argumentsWatcher searches the arguments of all processes of this machine for values, all the time.
+// argumentsWatcher continuously searches the arguments of all local processes for the given values.
 type argumentsWatcher struct {
 	values []string
 	quit   chan struct{}
@@ -192,14 +191,14 @@ func watchArguments(t *testing.T, values []string) *argumentsWatcher {
 }
 
 func (w *argumentsWatcher) look() {
-	files, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is right
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.looks++
 	for _, f := range files {
 		b, err := os.ReadFile(f)
 		if err != nil {
-			continue // the process has ended
+			continue // the process has exited
 		}
 		for _, found := range canary.In(f, b, w.values...) {
 			w.found[found] = true

@@ -13,8 +13,8 @@ import (
 	"kontiki/fsm"
 )
 
-// Two versions of a service with a volume never run at the same time. The volume keeps its files, and the old version comes
-// back when the new one does not work.
+// Two deployments of a service with a volume never run at the same time. The volume keeps its files, and the old
+// deployment is restored if the new one fails.
 func TestAVolumeHasOneVersionAtATime(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: machine[:1], settings: map[string]any{"max_attempts": 1}})
@@ -46,16 +46,16 @@ func TestAVolumeHasOneVersionAtATime(t *testing.T) {
 	}
 }
 
-// A version that turns unhealthy within its rollback window is rolled back automatically: when its containers exit repeatedly,
-// and when one of them answers 500.
+// A deployment that becomes unhealthy within its rollback window is rolled back automatically, both on a crash loop and
+// when one container returns 500.
 func TestAutomaticRollback(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine})
 	name := appImage(t, "one")
 	t.Run("ends", func(t *testing.T) {
 		c.rollsBack(t, "shop", name, func() {
-			for _, n := range c.nodes { // again each time, as the engine restarts it
-				_, _ = get(n, host("shop"), "/exit?code=1") // it ends before it answers, or is not there
+			for _, n := range c.nodes { // repeated, because the engine restarts the container
+				_, _ = get(n, host("shop"), "/exit?code=1") // fails: the container exits before responding, or is down
 			}
 		})
 	})
@@ -71,7 +71,7 @@ func TestAutomaticRollback(t *testing.T) {
 	})
 }
 
-// rollsBack deploys two versions and calls harm, which makes the second one unhealthy, until the first one is back.
+// rollsBack deploys twice, then calls harm to make the second deployment unhealthy until the first is live again.
 func (c *cluster) rollsBack(t *testing.T, project, image string, harm func()) {
 	spec := func(version string) api.Spec {
 		return api.Spec{Replicas: ptr(fsm.Replicas(2)), Health: quick(), Env: map[string]string{"VERSION": version}, RollbackWindow: ptr(fsm.Millis(120_000))}
@@ -96,7 +96,7 @@ func (c *cluster) rollsBack(t *testing.T, project, image string, harm func()) {
 	c.wrote(t, bad, "serving on 8080") // the logs say why it was rolled back
 }
 
-// wrote waits until the logs of a deployment have the line. Its containers may be gone.
+// wrote waits until a deployment's logs contain the line. Its containers may already be removed.
 func (c *cluster) wrote(t *testing.T, d fsm.Deployment, line string) {
 	t.Helper()
 	await(t, "the lines of deployment "+d.ID, 10*time.Second, func() error {

@@ -19,7 +19,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// onDocker gives a node a Docker engine. At the end of the test everything of the cluster is removed from it.
+// onDocker configures a node to use a Docker engine. The cluster's objects are removed from the engine when the test
+// ends.
 func (c *cluster) onDocker(t *testing.T, n *node, host string) {
 	t.Helper()
 	if host == "" {
@@ -37,11 +38,11 @@ func (c *cluster) onDocker(t *testing.T, n *node, host string) {
 	})
 }
 
-// machine is three nodes on the machine's engine.
+// machine configures three nodes that share the default Docker engine.
 var machine = []string{"", "", ""}
 
-// appImage loads an image of the test application into engines and gives its name. The application answers with the version,
-// or with VERSION of its environment.
+// appImage loads an image of the test application into the engines and returns its name. The application responds with
+// the version, or with the VERSION environment variable.
 func appImage(t testing.TB, version string, hosts ...string) string {
 	t.Helper()
 	name := "kontiki-systemtest/app-" + strings.ToLower(rand.Text()[:8]) + ":" + version
@@ -70,7 +71,7 @@ func (c *cluster) source(t *testing.T, project string, in api.Deploy) fsm.Deploy
 	return d
 }
 
-// ends waits until a deployment has ended, and fails the test unless it has the status.
+// ends waits for a deployment to finish and fails the test unless it has the given status.
 func (c *cluster) ends(t *testing.T, d fsm.Deployment, status fsm.Status) fsm.Deployment {
 	t.Helper()
 	all := c.client(t)
@@ -83,7 +84,7 @@ func (c *cluster) ends(t *testing.T, d fsm.Deployment, status fsm.Status) fsm.De
 	return end
 }
 
-// get gives the answer of a node's ingress. Any status but 200 is an error.
+// get returns the response body from a node's ingress. Any status other than 200 is an error.
 func get(n *node, host, path string) (string, error) {
 	req, err := http.NewRequest(http.MethodGet, "http://"+n.ingress+path, nil)
 	if err != nil {
@@ -102,7 +103,7 @@ func get(n *node, host, path string) (string, error) {
 	return string(b), err
 }
 
-// serves waits until every node's ingress gives the wanted answer.
+// serves waits until every node's ingress returns the expected body.
 func (c *cluster) serves(t *testing.T, host, path, want string) {
 	t.Helper()
 	for _, n := range c.nodes {
@@ -116,7 +117,7 @@ func (c *cluster) serves(t *testing.T, host, path, want string) {
 	}
 }
 
-// containers gives the names of the cluster's application containers with the labels.
+// containers returns the names of the cluster's application containers that have the labels.
 func (c *cluster) containers(t testing.TB, labels ...string) []string {
 	t.Helper()
 	return dockertest.Containers(t, "", append(labels, "kontiki.cluster="+c.id, "kontiki.role=app")...)
@@ -143,8 +144,8 @@ func quick() *api.HealthSpec {
 
 func everywhere() *fsm.Replicas { return ptr(fsm.ReplicasAll) }
 
-// An image that no registry has is deployed, replaced under load, rolled back, previewed and cancelled. No request fails, and
-// only the containers that serve are left each time.
+// A local-only image is deployed, replaced under load, rolled back, previewed and cancelled. No request fails, and each
+// step leaves only the serving containers.
 func TestImageDeployments(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine})
@@ -159,7 +160,7 @@ func TestImageDeployments(t *testing.T) {
 	c.serves(t, host("shop"), "/", "v1")
 
 	t.Run("replaced under load", func(t *testing.T) {
-		users := probe(t, c, "shop", 40, 100*time.Millisecond) // 400 a second, where the machine can send them
+		users := probe(t, c, "shop", 40, 100*time.Millisecond) // up to 400 requests per second
 		users.asks(1)                                          // no node dies, so no connection may break
 		users.allow("v1", "v2")
 		slow := make(chan error, 1)
@@ -240,7 +241,7 @@ func TestImageDeployments(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// whereItHangs helps to find out why a request does not end. It gives the application's last log lines and the connections with
+// whereItHangs returns diagnostics for a hanging request: the application's last log lines and the connections with
 // unread data.
 func (c *cluster) whereItHangs(deployment string) string {
 	var out strings.Builder
@@ -252,7 +253,8 @@ func (c *cluster) whereItHangs(deployment string) string {
 	return out.String()
 }
 
-// slowly makes a request that takes three seconds. It closes begun when the answer begins, and fails unless all of it comes.
+// slowly sends a request that takes three seconds. It closes begun when the response starts, and fails if the response
+// is incomplete.
 func slowly(ctx context.Context, n *node, host string, begun chan<- struct{}) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.ingress+"/stream?ms=3000", nil)
 	if err != nil {
@@ -279,7 +281,8 @@ func slowly(ctx context.Context, n *node, host string, begun chan<- struct{}) er
 	return err
 }
 
-// An image that only one node's engine has is copied to another one's, and serves there when the first node is gone.
+// An image that exists on only one node's engine is copied to another engine, which keeps serving it after the first
+// node is gone.
 func TestAnImageGoesFromEngineToEngine(t *testing.T) {
 	t.Parallel()
 	one, two := dockertest.Start(t), dockertest.Start(t)
@@ -300,7 +303,7 @@ func TestAnImageGoesFromEngineToEngine(t *testing.T) {
 
 	from, to := c.nodes[1], c.nodes[0]
 	from.kill(t)
-	two.Stop() // and its container, which the other node could reach
+	two.Stop() // also stops its container, which the other node could otherwise reach
 	for range 20 {
 		if got, err := get(to, host("shop"), "/"); err != nil || got != "one" {
 			t.Fatalf("the node that is left answers %q, %v", got, err)
@@ -312,7 +315,7 @@ func TestAnImageGoesFromEngineToEngine(t *testing.T) {
 	c.serves(t, host("shop"), "/", "one")
 }
 
-// dockerfile gives the archive of a folder with a Dockerfile. The application in it answers with the version.
+// dockerfile returns an archive of a directory with a Dockerfile. Its application responds with the version.
 func dockerfile(t testing.TB, version string, steps ...string) []byte {
 	t.Helper()
 	program, err := os.ReadFile(dockertest.App(t))

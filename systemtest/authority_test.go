@@ -14,11 +14,12 @@ import (
 	"kontiki/pki"
 )
 
-// certificateLife is how long all certificates last in this test. A new authority is made after two thirds of it, and used after nine tenths.
+// certificateLife is the lifetime of all certificates in this test. A new CA is created after two thirds of it and
+// activated after nine tenths.
 const certificateLife = time.Minute
 
-// Certificates last for a minute, and the cluster goes on when its authority ends: users get every page, a client that knows the first
-// authority's fingerprint gets every answer, and a node that was down when the next one was made has it.
+// The cluster keeps working when its CA expires after one minute. No user request fails, a client that pins the first
+// CA's fingerprint keeps working, and a node that was down when the new CA was created receives it.
 func TestAClusterOutlivesItsAuthority(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{env: func(*node) []string {
@@ -67,7 +68,8 @@ func TestAClusterOutlivesItsAuthority(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// askByFingerprint asks nodes over HTTPS until the function that it gives is called, which says how often. Each answer has to come.
+// askByFingerprint sends HTTPS requests to the nodes until stop is called, which returns the request count. Every
+// request must succeed.
 func askByFingerprint(t *testing.T, nodes []*node, token, fingerprint string) (stop func() int64) {
 	t.Helper()
 	cfg := client.Config{Token: token, TLS: pki.PinnedTLS(fingerprint, errs.New(errs.IdentityMismatch, "it is another cluster"))}

@@ -14,8 +14,9 @@ import (
 	"kontiki/fsm"
 )
 
-// The cluster makes a backup by itself, with the data of a volume, though the node that writes it is killed. A new cluster is made of that on a
-// node without an engine. When one with an engine joins, the data are there before the container starts, though that node is killed too.
+// A scheduled backup includes volume data, even if the node writing it is killed. The backup is restored on a node
+// without a Docker engine. When a node with an engine joins, the data is restored before the container starts, even if
+// that node is killed too.
 func TestTheClustersOwnBackupBringsVolumesBack(t *testing.T) {
 	t.Parallel()
 	const written, before, after = "backup.file.written", "restore.volumes.before", "restore.volumes.after"
@@ -57,7 +58,7 @@ func TestTheClustersOwnBackupBringsVolumesBack(t *testing.T) {
 	if files, err := os.ReadDir(to); err != nil || len(files) != 1 || made.Missing > 0 {
 		t.Errorf("there is %v, and %+v: %v", files, made, err)
 	}
-	c.serves(t, host("shop"), "/read?path=/data/file", "kept") // it goes on
+	c.serves(t, host("shop"), "/read?path=/data/file", "kept") // the application keeps running
 	first.stop(t)
 
 	t.Run("given up", func(t *testing.T) {
@@ -103,7 +104,7 @@ func TestTheClustersOwnBackupBringsVolumesBack(t *testing.T) {
 	})
 }
 
-// restored makes a cluster of a backup, on a node without an engine.
+// restored restores a backup as a new cluster on a node without a Docker engine.
 func (c *cluster) restored(t *testing.T, backup, key string) (*cluster, *node) {
 	t.Helper()
 	next := &cluster{id: c.id, token: c.token}

@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// balancedUsers are users behind a load balancer like HAProxy with `option httpchk`, `retries` and `option redispatch`. It sends
-// them to nodes whose /readyz answers 200, and to the next node when a connection fails. With no node left it answers 503.
+// balancedUsers simulates users behind a load balancer such as HAProxy with `option httpchk`, `retries` and `option
+// redispatch`. Requests go to nodes whose /readyz returns 200, and to the next node if a connection fails. If no node
+// is ready, the result is 503.
 type balancedUsers struct {
 	nodes []*node
 	quit  chan struct{}
@@ -25,7 +26,7 @@ type balancedUsers struct {
 	failures []string
 }
 
-// startBalancedUsers starts users who never stop asking for a project's page. Each answer must be the wanted one.
+// startBalancedUsers starts users that continuously request a project's page. Every response must equal want.
 func startBalancedUsers(t *testing.T, c *cluster, project, want string, users int) *balancedUsers {
 	t.Helper()
 	u := &balancedUsers{nodes: c.nodes, quit: make(chan struct{}), up: map[*node]bool{}}
@@ -65,11 +66,11 @@ func (u *balancedUsers) repeat(pause time.Duration, f func()) {
 	}
 }
 
-// check asks one node whether it is ready. The node keeps its state until it has answered.
+// check probes one node's readiness. The node keeps its previous state until it responds.
 func (u *balancedUsers) check(n *node) {
 	res, err := noKeepAlive.Get("http://" + n.api + "/readyz")
 	if err == nil {
-		_ = res.Body.Close() // the status says it
+		_ = res.Body.Close() // only the status matters
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -87,8 +88,7 @@ func (u *balancedUsers) ready() (up []*node) {
 	return up
 }
 
-// ask sends a request to the ready nodes, one after the other while connections break. When all break it tries again twice, as
-// load balancers do before they give up.
+// ask tries the ready nodes in order until a connection succeeds. If all fail, it retries twice, as load balancers do.
 func (u *balancedUsers) ask(turn int, host, want string) {
 	failure, again := "", true
 	for round := 0; again && round < 3; round++ {
@@ -107,7 +107,7 @@ func (u *balancedUsers) ask(turn int, host, want string) {
 	}
 }
 
-// round asks each ready node once. again says that every connection broke.
+// round tries each ready node once. again reports whether every connection failed.
 func (u *balancedUsers) round(turn int, host, want string) (failure string, again bool) {
 	failure = "503: no node is ready"
 	up := u.ready()
@@ -125,15 +125,15 @@ func (u *balancedUsers) round(turn int, host, want string) (failure string, agai
 	return failure, len(up) > 0
 }
 
-// broken reports whether a node was not there, or ended before it answered. When a connection ends while the request is written,
-// net/http gives an error that it does not export.
+// broken reports whether a node was unreachable or closed the connection before responding. It matches text because
+// net/http returns an unexported error when a connection closes while the request is being written.
 func broken(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		strings.HasSuffix(err.Error(), "http: server closed idle connection")
 }
 
-// stop ends the users and fails the test when a request has failed.
+// stop stops the users and fails the test if any request failed.
 func (u *balancedUsers) stop(t *testing.T) {
 	t.Helper()
 	select {

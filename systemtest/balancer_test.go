@@ -15,32 +15,32 @@ import (
 	"time"
 )
 
-// balancer is a load balancer like HAProxy with `option httpchk GET /readyz`. It checks every node over a new connection each
-// time, and sends requests to the ready ones in turn. It tries the next node only when a connection is refused: it never repeats
-// a request that was sent.
+// balancer is a load balancer like HAProxy with `option httpchk GET /readyz`. It uses a new connection for each health
+// check and sends requests round-robin to the ready nodes. It tries the next node only if a connection is refused, and
+// never resends a request.
 type balancer struct {
 	servers []*balanced
-	every   time.Duration // between two checks of a node
+	every   time.Duration // health check interval
 	fall    int           // failed checks in a row after which a node is down
 	rise    int           // successful checks in a row after which it is up
 	turn    atomic.Uint64
-	api     *node // whose API address is the balancer's
-	users   *node // whose ingress address is the balancer's
+	api     *node // stand-in node with the balancer's API address
+	users   *node // stand-in node with the balancer's ingress address
 
 	mu     sync.Mutex
-	breaks []string // requests that were sent and not answered
+	breaks []string // requests that were sent but got no response
 }
 
 var errBroken = errors.New("the connection broke")
 
-// broken records that a node took a request and has not answered it.
+// broken records that a node accepted a request but did not respond.
 func (b *balancer) broken(n *node, req *http.Request, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.breaks = append(b.breaks, fmt.Sprintf("%s: node %s breaks %s %s %s: %v", time.Now().Format("15:04:05.000"), n.name, req.Method, req.Host, req.URL.Path, err))
 }
 
-// said gives what broken has recorded since the last call.
+// said returns what broken has recorded since the last call.
 func (b *balancer) said() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,7 +76,7 @@ func balance(t *testing.T, c *cluster) *balancer {
 	return b
 }
 
-// check keeps asking a node whether it is ready.
+// check polls a node's readiness.
 func (b *balancer) check(ctx context.Context, s *balanced) {
 	tick := time.NewTicker(b.every)
 	defer tick.Stop()
@@ -111,7 +111,7 @@ func (s *balanced) ready(ctx context.Context) bool {
 	return res.Body.Close() == nil && res.StatusCode == http.StatusOK
 }
 
-// listen starts a server that forwards to one port of the nodes, and gives its address.
+// listen starts a proxy to one port of the nodes and returns its address.
 func (b *balancer) listen(t *testing.T, port func(*node) string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -133,7 +133,7 @@ func (b *balancer) listen(t *testing.T, port func(*node) string) string {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	t.Cleanup(func() {
-		_ = server.Close() // Serve says how it ended
+		_ = server.Close() // Serve returns any error
 		if err := <-served; !errors.Is(err, http.ErrServerClosed) {
 			t.Errorf("the balancer: %v", err)
 		}

@@ -19,7 +19,7 @@ import (
 	"kontiki/api"
 )
 
-// resident gives the memory that a node's process has, in MB.
+// resident returns the resident memory of a node's process, in MB.
 func (n *node) resident(t *testing.T) int {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
@@ -34,7 +34,7 @@ func (n *node) resident(t *testing.T) int {
 	return kb / 1000
 }
 
-// stored gives what a node's files take on the disk, in MB.
+// stored returns the disk usage of a node's files, in MB.
 func (n *node) stored(t *testing.T) int64 {
 	t.Helper()
 	var blocks int64
@@ -43,7 +43,7 @@ func (n *node) stored(t *testing.T) int64 {
 			return err
 		}
 		info, err := d.Info()
-		if errors.Is(err, fs.ErrNotExist) { // the node goes on
+		if errors.Is(err, fs.ErrNotExist) { // the running node removed the file
 			return nil
 		}
 		if err == nil {
@@ -57,7 +57,7 @@ func (n *node) stored(t *testing.T) int64 {
 	return blocks * 512 / 1_000_000
 }
 
-// failover kills the leader and gives the time until another node acknowledges a write.
+// failover kills the leader and returns the time until another node acknowledges a write.
 func (c *cluster) failover(t *testing.T, name string) time.Duration {
 	t.Helper()
 	leader := c.leader(t)
@@ -74,8 +74,8 @@ func (c *cluster) failover(t *testing.T, name string) time.Duration {
 	return took
 }
 
-// TestBenchCapacity shows what a cluster of three nodes carries with a thousand sites (KONTIKI_LOAD=n for n). All three, their clients, users and database
-// share this machine.
+// TestBenchCapacity measures a three-node cluster with 1000 sites (set KONTIKI_LOAD to change the number). The nodes,
+// clients, users and database all share this machine.
 func TestBenchCapacity(t *testing.T) {
 	l := startLoaded(t, 1000, options{})
 	l.deploy = deploySite(t)

@@ -27,21 +27,21 @@ import (
 )
 
 const (
-	benchProxy = "KONTIKI_BENCH_PROXY" // makes a process a bare reverse proxy: the URL of its backend
-	benchFiles = "KONTIKI_BENCH_FILES" // makes a process a bare file server: its directory
-	benchPage  = "KONTIKI_BENCH_PAGE"  // makes a process a server of one page from memory: the page's file
-	benchPin   = "KONTIKI_BENCH_PIN"   // with benchProxy: the header Kontiki-Release of its requests
-	benchChain = "KONTIKI_BENCH_CHAIN" // the file of the certificate with which it serves over TLS
-	benchKey   = "KONTIKI_BENCH_KEY"   // with benchChain: the file of its key
+	benchProxy = "KONTIKI_BENCH_PROXY" // run as a bare reverse proxy for this backend URL
+	benchFiles = "KONTIKI_BENCH_FILES" // run as a bare file server for this directory
+	benchPage  = "KONTIKI_BENCH_PAGE"  // serve this file from memory
+	benchPin   = "KONTIKI_BENCH_PIN"   // with benchProxy: the Kontiki-Release header to send
+	benchChain = "KONTIKI_BENCH_CHAIN" // serve TLS with this certificate file
+	benchKey   = "KONTIKI_BENCH_KEY"   // with benchChain: the key file
 
 	ingressClients = 32
-	ingressRounds  = 10 // of each server, in turn, so that other load slows both alike
+	ingressRounds  = 10 // per server, interleaved so that background load affects both equally
 	ingressRound   = time.Second
 	ingressTarget  = 0.9 // of the bare server's rate
-	webRounds      = 7   // of each server that wrk asks, where nothing else is said
+	webRounds      = 7   // default number of wrk rounds per server
 )
 
-// With one of these variables this binary is a bare server and runs no test.
+// If one of these variables is set, the binary runs as a bare server instead of running tests.
 func init() {
 	var handler http.Handler
 	switch {
@@ -58,7 +58,7 @@ func init() {
 	if err == nil {
 		fmt.Println(l.Addr())
 		if chain := os.Getenv(benchChain); chain != "" {
-			s := http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)} // wrk ends in the middle of handshakes
+			s := http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)} // wrk disconnects during handshakes
 			err = s.ServeTLS(l, chain, os.Getenv(benchKey))
 		} else {
 			err = http.Serve(l, handler)
@@ -73,7 +73,7 @@ func init() {
 func bareProxy(to, pin string) http.Handler {
 	target, err := url.Parse(to)
 	if err != nil {
-		panic(err) // the test made it
+		panic(err) // the test supplies the URL
 	}
 	return &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -87,7 +87,7 @@ func bareProxy(to, pin string) http.Handler {
 	}
 }
 
-// bareProcess starts a bare server and gives its address and process ID.
+// bareProcess starts a bare server and returns its address and process ID.
 func bareProcess(t *testing.T, env ...string) (address string, pid int) {
 	t.Helper()
 	self, err := os.Executable()
@@ -102,7 +102,7 @@ func bareProcess(t *testing.T, env ...string) (address string, pid int) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Process.Kill() // it may have exited
 		_ = cmd.Wait()
 	})
 	address, err = bufio.NewReader(out).ReadString('\n')
@@ -115,16 +115,16 @@ func bareProcess(t *testing.T, env ...string) (address string, pid int) {
 // server is one of two servers that are compared.
 type server struct {
 	address, host string
-	pids          []int // of the processes whose work is counted
+	pids          []int // processes whose CPU time is counted
 	rounds        []float64
-	slowest       times // of each round the p99
+	slowest       times // p99 of each round
 	latency       times
-	answers       int   // that wrk had, which tells no latencies one by one
-	halves        times // of each of its rounds the p50
+	answers       int   // responses counted by wrk, which reports no individual latencies
+	halves        times // p50 of each wrk round
 	cpu           time.Duration
 }
 
-// round measures for one round. Each client has a connection and sends its next request as soon as it has an answer.
+// round runs one round of measurement. Each client has one connection and sends requests back to back.
 func (s *server) round(t *testing.T, want string) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -147,7 +147,7 @@ func (s *server) round(t *testing.T, want string) {
 	s.cpu += s.used(t) - before
 }
 
-// client sends requests until the time is over and gives how long each answer took. It needs little processor time itself.
+// client sends requests until the deadline and returns their latencies. It uses little CPU itself.
 func (s *server) client(until time.Time, want string) (took times, err error) {
 	conn, err := net.Dial("tcp", s.address)
 	if err != nil {
@@ -174,7 +174,7 @@ func (s *server) client(until time.Time, want string) (took times, err error) {
 	return took, nil
 }
 
-// used gives the processor time of the processes.
+// used returns the total CPU time of the processes.
 func (s *server) used(t *testing.T) (sum time.Duration) {
 	t.Helper()
 	for _, pid := range s.pids {
@@ -183,7 +183,7 @@ func (s *server) used(t *testing.T) (sum time.Duration) {
 	return sum
 }
 
-// rate and p99 are those of the median round. A p99 over all rounds would show the one second in which the machine was busy.
+// rate and p99 use the median round. A p99 over all rounds would be dominated by a single busy second on the machine.
 func (s *server) rate() float64 {
 	slices.Sort(s.rounds)
 	return s.rounds[len(s.rounds)/2]
@@ -191,7 +191,7 @@ func (s *server) rate() float64 {
 
 func (s *server) p99() time.Duration { return quantile(s.slowest, 0.5) }
 
-// quantile rounds less than times.p does.
+// quantile is like times.p, with finer rounding.
 func quantile(of times, share float64) time.Duration {
 	sorted := slices.Sorted(slices.Values(of))
 	return sorted[int(share*float64(len(sorted)-1))].Round(10 * time.Microsecond)
@@ -206,7 +206,7 @@ func compare(t *testing.T, what, want string, ours, bare *server) {
 	t.Helper()
 	for i := range ingressRounds + 1 {
 		for _, s := range []*server{ours, bare} {
-			if s.round(t, want); i == 0 { // the first is for connections and caches
+			if s.round(t, want); i == 0 { // the first round warms up connections and caches
 				s.rounds, s.slowest, s.latency, s.cpu = nil, nil, nil, 0
 			}
 		}

@@ -34,7 +34,7 @@ func TestBenchMirrorLag(t *testing.T) {
 		for ctx.Err() == nil {
 			s, err := leader.Mirror(ctx)
 			if err != nil {
-				continue // the end, or the leader is too busy: the next look counts
+				continue // the run is over or the leader is busy; use the next sample
 			}
 			if before.State == "" {
 				before = s

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// cpuTime gives the processor time that a process has used.
+// cpuTime returns the CPU time that a process has used.
 func cpuTime(t testing.TB, pid int) time.Duration {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -34,7 +34,7 @@ func cpuTime(t testing.TB, pid int) time.Duration {
 func TestBenchIdleLeader(t *testing.T) {
 	c := startCluster(t, 3, options{})
 	pid := c.leader(t).cmd.Process.Pid
-	time.Sleep(5 * time.Second) // what a start brings along
+	time.Sleep(5 * time.Second) // let startup work finish
 	before, began := cpuTime(t, pid), time.Now()
 	time.Sleep(20 * time.Second)
 	share := 100 * float64(cpuTime(t, pid)-before) / float64(time.Since(began))
@@ -56,7 +56,7 @@ func busy(t *testing.T, processes int) {
 		}
 		t.Cleanup(func() {
 			_ = cmd.Process.Kill()
-			_ = cmd.Wait() // killed, as it should be
+			_ = cmd.Wait() // an error is expected after the kill
 		})
 	}
 }
@@ -70,7 +70,7 @@ func TestBenchStarved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	runtime.LockOSThread() // the busy processes end with the thread that started them
+	runtime.LockOSThread() // the busy processes exit with the thread that started them
 	c := startCluster(t, 3, options{})
 	before, err := c.client(t).Status(t.Context())
 	if err != nil {

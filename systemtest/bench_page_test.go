@@ -22,13 +22,13 @@ import (
 	"kontiki/fsm"
 )
 
-// part gives the part of sorted times below which so many of them are.
+// part sorts the durations and returns the given quantile.
 func part(took []time.Duration, share float64) time.Duration {
 	slices.Sort(took)
 	return took[min(len(took)-1, int(share*float64(len(took))))]
 }
 
-// fillProjects makes projects, each with a version that serves.
+// fillProjects creates projects, each with a live deployment.
 func fillProjects(t *testing.T, c *cluster, projects int) {
 	t.Helper()
 	const workers = 16
@@ -57,7 +57,7 @@ func TestBenchFirstPage(t *testing.T) {
 	fillProjects(t, c, projects)
 	p := newPerson(t, c.leader(t).api)
 	p.signIn(c.token)
-	// Milliseconds from the request to the answer's first byte, to the styles' last one, and to the first paint.
+	// Milliseconds from the request to the first response byte, to the end of the stylesheet, and to the first paint.
 	const paint = "performance.getEntriesByName('first-contentful-paint')[0]"
 	const load = "performance.getEntriesByType('navigation')[0]"
 	const styles = "performance.getEntriesByType('resource').find(r => r.name.includes('/style.css'))"
@@ -65,7 +65,7 @@ func TestBenchFirstPage(t *testing.T) {
 	var first, again [3][]time.Duration
 	size := 0
 	for i := range 2 * rounds {
-		if i%2 == 0 { // something has changed, and the browser has nothing yet
+		if i%2 == 0 { // changed state and a cold browser cache
 			if _, err := chromedp.Call(p.tab, network.ClearBrowserCache, cdp.Empty{}); err != nil {
 				t.Fatal(err)
 			}
@@ -98,7 +98,7 @@ func TestBenchFirstPage(t *testing.T) {
 	}
 }
 
-// openPage does for a page what its script does: it follows the stream and asks for the page when that has changed.
+// openPage simulates the dashboard's script: it follows the event stream and reloads the page on each change.
 func openPage(t *testing.T, n *node, token string, wg *sync.WaitGroup) {
 	cookie := signedIn(t, n, token)
 	page := func() string {
@@ -172,14 +172,14 @@ func TestBenchOpenPages(t *testing.T) {
 		return all
 	}
 	share := func() float64 {
-		time.Sleep(5 * time.Second) // what came before may have an end
+		time.Sleep(5 * time.Second) // let earlier work finish
 		before, began := used(), time.Now()
 		time.Sleep(long)
 		return 100 * float64(used()-before) / float64(time.Since(began))
 	}
 	idle := share()
 	var wg sync.WaitGroup
-	t.Run("pages", func(t *testing.T) { // whose end closes them
+	t.Run("pages", func(t *testing.T) { // the pages close when this subtest ends
 		for i := range pages {
 			openPage(t, c.nodes[i%len(c.nodes)], c.token, &wg)
 		}
@@ -193,7 +193,7 @@ func TestBenchOpenPages(t *testing.T) {
 	wg.Wait()
 }
 
-// phasesSeen has the page note when it first showed each phase of each version.
+// phasesSeen is a script that records when the page first shows each phase of each deployment.
 const phasesSeen = `(() => {
 	const order = ['queued', 'pulling source', 'building', 'copying files', 'creating symlinks', 'updating routes', 'health check', 'active']
 	const seen = window.seen = {}

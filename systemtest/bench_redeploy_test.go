@@ -27,9 +27,9 @@ import (
 )
 
 const (
-	redeploys  = 25                   // of each kind, in turn, so that other load slows all alike
-	warmUps    = 2                    // of them, which do not count
-	benchPause = 5 * time.Millisecond // between two requests that look for the new version
+	redeploys  = 25                   // per kind, interleaved so that background load affects all equally
+	warmUps    = 2                    // initial redeploys that are not counted
+	benchPause = 5 * time.Millisecond // interval for polling the new version
 )
 
 // direct deploys to an engine without Kontiki.
@@ -54,7 +54,7 @@ func newDirect(t *testing.T, host, image string) *direct {
 	return &direct{Client: cl, t: t, image: image}
 }
 
-// answered asks the address until the version answers.
+// answered polls the address until it responds with the version.
 func answered(t *testing.T, address, host, version string) {
 	t.Helper()
 	c := benchClient()
@@ -78,7 +78,7 @@ func page(c *http.Client, address, host string) (string, error) {
 	return body, err
 }
 
-// redeploy starts a container as docker run does, and gives how long it takes until it answers. It then removes the previous
+// redeploy starts a container as docker run does and returns the time until it responds. It then removes the previous
 // container.
 func (d *direct) redeploy(version string) time.Duration {
 	d.t.Helper()
@@ -113,8 +113,8 @@ func (d *direct) remove(id string) {
 	}
 }
 
-// redeploy deploys the image to a cluster of one node. It gives how long it takes until a client that follows the deployment
-// sees it active, and until the ingress answers with it. It returns when the previous version is gone.
+// redeploy deploys the image to a single-node cluster. It returns the time until a following client sees the deployment
+// active, and the time until the ingress serves it. It waits for the previous deployment to be removed.
 func (c *cluster) redeploy(t *testing.T, image, version string) (active, answer time.Duration) {
 	t.Helper()
 	before := ""
@@ -145,10 +145,10 @@ func (c *cluster) redeploy(t *testing.T, image, version string) (active, answer 
 	return active, answer
 }
 
-// engineOf gives the host of the node's engine.
+// engineOf returns the host of the node's Docker engine.
 func engineOf(n *node) string { return n.engine[len(n.engine)-1] }
 
-// times collects what was measured.
+// times is a list of measurements.
 type times []time.Duration
 
 func (s *times) add(d time.Duration, counts bool) {
@@ -157,7 +157,7 @@ func (s *times) add(d time.Duration, counts bool) {
 	}
 }
 
-// inTurn has all kinds redeploy each version. Another kind begins each time.
+// inTurn redeploys each version with every kind, rotating which kind goes first.
 func inTurn(kinds ...func(version string, counts bool)) {
 	for i := range redeploys + warmUps {
 		for k := range kinds {
@@ -224,7 +224,7 @@ type service struct {
 	id string
 }
 
-// startSwarm makes the engine a Swarm until the test ends, and starts the service with its first version.
+// startSwarm puts the engine in Swarm mode until the test ends, and starts the first version of the service.
 func startSwarm(t *testing.T, host, image string) *service {
 	t.Helper()
 	s := &service{direct: newDirect(t, host, image)}
@@ -234,7 +234,7 @@ func startSwarm(t *testing.T, host, image string) *service {
 	}
 	t.Cleanup(func() {
 		ctx := context.Background()
-		_ = s.ServiceRemove(ctx, s.id) // it may not have come to be
+		_ = s.ServiceRemove(ctx, s.id) // it may not exist
 		if err := s.SwarmLeave(ctx, true); err != nil {
 			t.Error(err)
 		}
@@ -252,8 +252,8 @@ func startSwarm(t *testing.T, host, image string) *service {
 	return s
 }
 
-// spec is what docker service create --publish mode=host,target=8080 --update-order start-first makes. In host mode a port leads
-// to one task, while the routing mesh would also answer from the old one.
+// spec returns the equivalent of docker service create --publish mode=host,target=8080 --update-order start-first. In
+// host mode a port maps to one task, whereas the routing mesh would also route to the old task.
 func (s *service) spec(version string) swarm.ServiceSpec {
 	return swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop"},
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: s.image, Env: []string{"VERSION=" + version}},
@@ -262,8 +262,8 @@ func (s *service) spec(version string) swarm.ServiceSpec {
 		EndpointSpec: &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 8080, Protocol: swarm.PortConfigProtocolTCP, PublishMode: swarm.PortConfigPublishModeHost}}}}
 }
 
-// started sends the address of the version's container as soon as the engine has started it. It reads the engine's events: the
-// Swarm knows later, and polling would slow the engine down.
+// started sends the address of the version's container as soon as it starts. It uses engine events, because Swarm
+// reports the start later and polling would slow the engine down.
 func (s *service) started(ctx context.Context, version string) <-chan string {
 	told, failed := s.Events(ctx, events.ListOptions{Filters: filters.NewArgs(filters.Arg("type", "container"), filters.Arg("event", "start"))})
 	address := make(chan string, 1)
@@ -287,7 +287,7 @@ func (s *service) started(ctx context.Context, version string) <-chan string {
 	return address
 }
 
-// answers waits until the version answers at the address.
+// answers waits until the address responds with the version.
 func (s *service) answers(ctx context.Context, address <-chan string, version string) {
 	s.t.Helper()
 	select {
@@ -298,7 +298,8 @@ func (s *service) answers(ctx context.Context, address <-chan string, version st
 	}
 }
 
-// redeploy updates the service and gives how long it takes until the new version answers. It returns when the update is complete.
+// redeploy updates the service and returns the time until the new version responds. It waits for the update to
+// complete.
 func (s *service) redeploy(version string) time.Duration {
 	s.t.Helper()
 	now, _, err := s.ServiceInspectWithRaw(s.t.Context(), s.id, swarm.ServiceInspectOptions{})

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	proxyTarget = 1.0              // of the rate of nginx as proxy
-	relayTarget = time.Millisecond // more than the node that has the release takes
+	proxyTarget = 1.0              // relative to the rate of an nginx proxy
+	relayTarget = time.Millisecond // added latency compared with the node that has the release
 
 	proxyTakes = "httputil.ReverseProxy and http.Transport, which copy the headers twice and hand each request through three goroutines"
 )

@@ -14,9 +14,9 @@ import (
 
 const (
 	pageSize        = 10 << 10
-	pageRounds      = 9   // of each server, in turn
+	pageRounds      = 9   // per server, interleaved
 	staticTarget    = 0.9 // of the rate at which net/http sends the page from memory
-	handshakeTarget = 0.9 // of nginx's
+	handshakeTarget = 0.9 // relative to nginx's rate
 
 	pageTakes      = "the kernel's calls, then the ten headers, for which net/http's map grows and is copied"
 	handshakeTakes = "Go's X25519, a quarter of the work, and what net/http and crypto/tls set up for each connection"
@@ -37,7 +37,7 @@ func TestBenchStatic(t *testing.T) {
 		target float64
 	}{
 		{"as it is", ask{path: "/large.txt"}, staticTarget},
-		{"with gzip", ask{path: "/large.txt", headers: []string{"Accept-Encoding: gzip"}}, 0}, // which the bare server does not have
+		{"with gzip", ask{path: "/large.txt", headers: []string{"Accept-Encoding: gzip"}}, 0}, // the bare server does not compress
 	} {
 		ours := &server{address: c.nodes[0].ingress, host: host("site"), pids: []int{c.nodes[0].cmd.Process.Pid}}
 		plain, theirs := &server{address: bare, host: "x", pids: []int{pid}}, &server{address: nginx, host: "x", pids: workers}

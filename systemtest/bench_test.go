@@ -30,7 +30,7 @@ import (
 // benchFor is how long a rate is measured.
 const benchFor = 8 * time.Second
 
-// rate has n workers call work for benchFor and gives the calls per second.
+// rate runs work in n workers for benchFor and returns the calls per second.
 func rate(t *testing.T, n int, work func(worker, i int) error) float64 {
 	t.Helper()
 	var done atomic.Int64
@@ -140,7 +140,7 @@ func (g *bareGroup) reply(p *bareProc) (r bareReply) {
 	return r
 }
 
-// leaderURL has the leader serve HTTP and gives its address.
+// leaderURL makes the leader serve HTTP and returns its address.
 func (g *bareGroup) leaderURL() string {
 	g.t.Helper()
 	var leader string
@@ -160,7 +160,7 @@ func benchClient() *http.Client {
 	return &http.Client{Transport: &http.Transport{MaxIdleConns: 256, MaxIdleConnsPerHost: 128}}
 }
 
-// send makes a request and reads the answer, which must be a success.
+// send sends a request and reads the response, which must be successful.
 func send(c *http.Client, method, url, token string, body []byte) error {
 	req, err := http.NewRequest(method, url, bytes.NewReader(body))
 	if err != nil {
@@ -274,7 +274,7 @@ func deployToEnd(t *testing.T, c *client.Client, project, version string) (strin
 	return d.ID, err
 }
 
-// logIndex gives the index of the last log entry that is committed.
+// logIndex returns the index of the last committed log entry.
 func logIndex(t *testing.T, c *client.Client) uint64 {
 	t.Helper()
 	s, err := c.Status(t.Context())
@@ -284,7 +284,7 @@ func logIndex(t *testing.T, c *client.Client) uint64 {
 	return s.Commit
 }
 
-// entriesEach gives the log entries per deployment since the index.
+// entriesEach returns the number of log entries per deployment since the index.
 func entriesEach(t *testing.T, c *client.Client, since uint64, deployments int) string {
 	t.Helper()
 	return fmt.Sprintf("%.1f", float64(logIndex(t, c)-since)/float64(deployments))

@@ -24,7 +24,7 @@ import (
 func barePage(file string) http.Handler {
 	page, err := os.ReadFile(file)
 	if err != nil {
-		panic(err) // the test made it
+		panic(err) // the test created the file
 	}
 	length := strconv.Itoa(len(page))
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -48,8 +48,8 @@ func certificateFor(t *testing.T, host string) pair {
 	return p
 }
 
-// startNginx serves by the lines of an http block, in which ADDRESS stands for its own, and gives that with its processes. Files are
-// compressed for whoever accepts it.
+// startNginx starts nginx with the given http block, in which ADDRESS is replaced by the listen address. It returns
+// that address and the process IDs. Files are compressed for clients that accept it.
 func startNginx(t *testing.T, lines string) (address string, pids []int) {
 	t.Helper()
 	program := os.Getenv("KONTIKI_NGINX")
@@ -79,7 +79,7 @@ http {
 }
 `, dir, strings.ReplaceAll(lines, "ADDRESS", address))
 	if os.Getuid() == 0 {
-		text = "user root;\n" + text // whose folder nobody else may read
+		text = "user root;\n" + text // only root can read the test directory
 	}
 	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ http {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // on which it ends its workers
+		_ = cmd.Process.Signal(syscall.SIGTERM) // SIGTERM also stops the workers
 		_ = cmd.Wait()
 	})
 	await(t, "nginx listens", 30*time.Second, func() error {
@@ -105,7 +105,7 @@ http {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%[1]d/task/%[1]d/children", cmd.Process.Pid))
 		pids = nil
 		for _, word := range strings.Fields(string(text)) {
-			pid, _ := strconv.Atoi(word) // the kernel wrote it
+			pid, _ := strconv.Atoi(word) // the kernel's output is valid
 			pids = append(pids, pid)
 		}
 		if err == nil && len(pids) == 0 {
@@ -116,17 +116,17 @@ http {
 	return address, pids
 }
 
-// ask is what wrk asks a server for.
+// ask describes the request that wrk sends.
 type ask struct {
 	path    string
 	headers []string
 	secure  bool   // over TLS
-	openssl string // more of its configuration
+	openssl string // extra OpenSSL configuration
 	clients int    // connections; 0 for ingressClients
 }
 
-// asBrowsers is a configuration for OpenSSL, with the key exchanges that browsers and servers prefer. A machine's own may say otherwise, and
-// what wrk offers decides what a handshake costs.
+// asBrowsers is an OpenSSL configuration with the key exchanges that browsers and servers prefer. The system
+// configuration may differ, and what wrk offers determines the cost of a handshake.
 const asBrowsers = `openssl_conf = all
 [all]
 ssl_conf = ssl
@@ -136,12 +136,12 @@ system_default = usual
 Groups = X25519:P-256
 `
 
-// withoutSessions has wrk make a whole handshake for each connection. Over TLS 1.3 it resumes the session of the one before.
+// withoutSessions forces a full handshake for each connection. With TLS 1.3, wrk would resume the previous session.
 const withoutSessions = `MaxProtocol = TLSv1.2
 Options = -SessionTicket
 `
 
-// opensslEnv gives the environment of a program that uses OpenSSL, with more lines of its configuration.
+// opensslEnv returns the environment for a program that uses OpenSSL, with extra configuration lines.
 func opensslEnv(t *testing.T, more string) []string {
 	t.Helper()
 	conf := filepath.Join(t.TempDir(), "openssl.cnf")
@@ -151,10 +151,10 @@ func opensslEnv(t *testing.T, more string) []string {
 	return append(os.Environ(), "OPENSSL_CONF="+conf)
 }
 
-// loopbackOnly has wrk connect to loopback whatever host it asks for, so that servers are told that host in the handshake.
+// loopbackOnly makes wrk connect to loopback for any host, while still sending that host name in the handshake.
 const loopbackOnly = `wrk.resolve = function(_, service) wrk.addrs = wrk.lookup("127.0.0.1", service) end`
 
-// wrk asks the server for a page for a second.
+// wrk runs wrk against the server for one second.
 func (s *server) wrk(t *testing.T, a ask) {
 	t.Helper()
 	url := "http://" + s.address + a.path
@@ -200,19 +200,20 @@ func wordAfter(text, mark string) string {
 	return strings.Fields(after + " ?")[0]
 }
 
-// takeTurns has wrk ask all servers in turn, so that what else the machine does meets all of them.
+// takeTurns runs wrk against the servers in turn, so that background load affects all of them equally.
 func takeTurns(t *testing.T, a ask, rounds int, all ...*server) {
 	t.Helper()
 	for i := range rounds + 1 {
 		for _, s := range all {
-			if s.wrk(t, a); i == 0 { // the first is for connections and caches
+			if s.wrk(t, a); i == 0 { // the first round warms up connections and caches
 				s.rounds, s.halves, s.answers, s.cpu = nil, nil, 0, 0
 			}
 		}
 	}
 }
 
-// atLeast fails the test when the server answers less than that share of what the other one does, and says what takes the time.
+// atLeast fails the test if the server's rate is below the given share of the other's. takes names the bottleneck for
+// the failure message.
 func (s *server) atLeast(t *testing.T, what string, share float64, other *server, takes string) {
 	t.Helper()
 	if least := share * other.rate(); s.rate() < least {
@@ -220,15 +221,15 @@ func (s *server) atLeast(t *testing.T, what string, share float64, other *server
 	}
 }
 
-// p50 is that of the median round.
+// p50 returns the p50 of the median round.
 func (s *server) p50() time.Duration { return quantile(s.halves, 0.5) }
 
-// eachAnswer is the processor time of one answer, which shows more than the rate where the machine does other things too.
+// eachAnswer returns the CPU time per response, which is more reliable than the rate on a busy machine.
 func (s *server) eachAnswer() time.Duration {
 	return (s.cpu / time.Duration(max(s.answers, 1))).Round(100 * time.Nanosecond)
 }
 
-// perSecond and shareOf are columns.
+// perSecond and shareOf format table columns.
 func perSecond(s *server) string { return fmt.Sprintf("%.0f", s.rate()) }
 
 func shareOf(s, to *server) string { return fmt.Sprintf("%.2fx", s.rate()/to.rate()) }

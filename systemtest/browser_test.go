@@ -15,7 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// chromium is the one browser of all tests. It ends with the process at the latest.
+// chromium is the browser shared by all tests. It exits with the test process at the latest.
 var chromium = sync.OnceValues(func() (context.Context, error) {
 	path := os.Getenv("KONTIKI_CHROMIUM")
 	if path == "" {
@@ -33,17 +33,17 @@ var chromium = sync.OnceValues(func() (context.Context, error) {
 	return ctx, nil
 })
 
-// person is somebody before a window of the browser, with a profile of their own. What the page does not let them do fails the test.
+// person is a simulated user with a browser window and a separate profile. Any action that fails also fails the test.
 type person struct {
 	t    testing.TB
 	tab  context.Context
 	site string // URL without a path
 
 	mu    sync.Mutex
-	wrong []string // errors in the browser's console: scripts that fail, and what was refused or is not there
+	wrong []string // browser console errors: script failures and blocked or missing resources
 }
 
-// newPerson gives somebody a window of 1280 by 800 pixels.
+// newPerson opens a window of 1280 by 800 pixels.
 func newPerson(t testing.TB, addr string) *person {
 	t.Helper()
 	browser, err := chromium()
@@ -71,7 +71,7 @@ func newPerson(t testing.TB, addr string) *person {
 	return p
 }
 
-// complaints gives the errors in the console since the last call.
+// complaints returns the console errors since the last call.
 func (p *person) complaints() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,7 +80,7 @@ func (p *person) complaints() []string {
 	return said
 }
 
-// patience is how long a page may take on a machine that does nothing else.
+// patience is the page timeout on an idle machine.
 const patience = 20 * time.Second
 
 func (p *person) does(what string, steps ...chromedp.Action[chromedp.Void]) {
@@ -100,12 +100,12 @@ func (p *person) open(path string) {
 func (p *person) signIn(token string) {
 	p.t.Helper()
 	p.open("/")
-	asks[bool](p, "document.querySelectorAll('details').forEach(d => { d.open = true }) === undefined") // the token may be behind other ways
+	asks[bool](p, "document.querySelectorAll('details').forEach(d => { d.open = true }) === undefined") // the token field may be in a collapsed section
 	p.fill("API token", token+"\r")
 	p.sees("Sign out")
 }
 
-// named finds what can be used by the name that a screen reader says: of a label, or what is written on it.
+// named finds a visible control by its accessible name: its label or its text.
 const named = `((name, kinds) => [...document.querySelectorAll(kinds)].filter(e => e.checkVisibility()).find(e =>
 	[e.getAttribute('aria-label'), ...[...e.labels || []].map(l => l.textContent), e.textContent].some(n => n?.replace(/\s+/g, ' ').trim() === name)))(%s, %s)`
 
@@ -113,11 +113,11 @@ func byName(name, kinds string) chromedp.JSPath {
 	return chromedp.JSPath(fmt.Sprintf(named, quoted(name), quoted(kinds)))
 }
 
-// quoted gives a text as JavaScript writes it.
+// quoted returns text as a JavaScript string literal.
 func quoted(text string) string {
 	b, err := json.Marshal(text)
 	if err != nil {
-		panic(err) // no text is refused
+		panic(err) // marshaling a string cannot fail
 	}
 	return string(b)
 }
@@ -138,7 +138,7 @@ func (p *person) fill(field, text string) {
 	p.does("fill "+field, chromedp.SendKeys(byName(field, "input,textarea,select"), text))
 }
 
-// drop drops a file or a folder of this machine on what has a text in it, with the events of a drag from a file manager.
+// drop simulates dragging a local file or directory from a file manager onto the element with the given text.
 func (p *person) drop(path, on string) {
 	p.t.Helper()
 	at := asks[[2]float64](p, fmt.Sprintf(`(r => [r.x + r.width / 2, r.y + r.height / 2])(%s.getBoundingClientRect())`, fmt.Sprintf(named, quoted(on), quoted("b"))))
@@ -150,13 +150,13 @@ func (p *person) drop(path, on string) {
 	}
 }
 
-// keys presses keys, wherever the focus is.
+// keys sends key presses to the focused element.
 func (p *person) keys(keys string) {
 	p.t.Helper()
 	p.does("press the keys "+keys, chromedp.KeyEvent(keys))
 }
 
-// sees waits until the page has the text where people see it.
+// sees waits until the text is visible on the page.
 func (p *person) sees(text string) {
 	p.t.Helper()
 	p.finds("see "+text, "document.body.innerText.includes("+quoted(text)+")")
@@ -178,7 +178,7 @@ func (p *person) finds(what, expression string) {
 	}
 }
 
-// asks gives what a JavaScript expression is.
+// asks evaluates a JavaScript expression and returns the result.
 func asks[T any](p *person, expression string) T {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.tab, slack*patience)
@@ -190,7 +190,7 @@ func asks[T any](p *person, expression string) T {
 	return out
 }
 
-// text is what the page says, for the messages of tests that fail.
+// text returns the page's URL and text, for failure messages.
 func (p *person) text() string {
 	ctx, cancel := context.WithTimeout(p.tab, patience)
 	defer cancel()

@@ -12,8 +12,8 @@ import (
 	"kontiki/testdata/canary"
 )
 
-// A folder gives the same image as with docker build: with current Dockerfile syntax on any engine, with links, empty folders,
-// times and modes, with secrets for build steps, and without what .dockerignore names.
+// Building a directory produces the same image as docker build. This covers current Dockerfile syntax on any engine,
+// links, empty directories, times, modes, build secrets and .dockerignore.
 func TestAFolderIsBuiltAsDockerBuildsIt(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: machine})

@@ -26,7 +26,7 @@ import (
 type stall struct {
 	mu     sync.Mutex
 	asking int
-	last   time.Time // a request came or was given up
+	last   time.Time // when a request last arrived or was abandoned
 }
 
 func (s *stall) hold(ctx context.Context) {
@@ -50,7 +50,7 @@ func (s *stall) asked() error {
 	return nil
 }
 
-// over waits until all requests are given up, and gives when the last one was.
+// over waits until all requests are abandoned and returns the time of the last one.
 func (s *stall) over(t *testing.T) time.Time {
 	t.Helper()
 	await(t, "whoever asked to give up", 10*time.Second, func() error {
@@ -64,14 +64,14 @@ func (s *stall) over(t *testing.T) time.Time {
 	return s.last
 }
 
-// half passes half of each image that is loaded to the engine, and then stalls.
+// half forwards half of each image load to the engine and then stalls.
 func (s *stall) half(w http.ResponseWriter, req *http.Request, pass http.Handler) bool {
 	if !strings.HasSuffix(req.URL.Path, "/images/load") {
 		return false
 	}
 	all, err := io.ReadAll(req.Body)
 	if err != nil {
-		return false // the engine is told the same
+		return false // the engine gets the same error
 	}
 	req.Body = io.NopCloser(io.MultiReader(bytes.NewReader(all[:len(all)/2]), never{s, req.Context()}))
 	pass.ServeHTTP(w, req)
@@ -120,18 +120,18 @@ type cancelCase struct {
 	name  string
 	phase fsm.Phase
 	start func(t *testing.T) fsm.Deployment
-	under func(d fsm.Deployment) error // nil once the work is under way
+	under func(d fsm.Deployment) error // returns nil once the work has started
 	stall *stall                       // what the work waits for; nil when it waits in a container
 }
 
-// cancelCluster is a cluster of two nodes with engines of their own, and one active version.
+// cancelCluster is a two-node cluster with separate engines and one active deployment.
 type cancelCluster struct {
 	*cluster
 	recorders []*dockertest.Recorder
 	hosts     []string // the engines behind them
 	registry  *dockertest.Registry
-	before    string // image of the active version
-	image     string // on the first engine alone
+	before    string // image of the active deployment
+	image     string // exists only on the first engine
 }
 
 func startCancelCluster(t *testing.T) *cancelCluster {
@@ -182,7 +182,7 @@ func (c *cancelCluster) cases(t *testing.T) []cancelCase {
 	}
 }
 
-// says reports whether the deployment's log has the line.
+// says returns an error unless the deployment's log contains the line.
 func (c *cancelCluster) says(t *testing.T, d fsm.Deployment, line string) error {
 	logs, err := c.client(t).Logs(t.Context(), d.ID)
 	if err == nil && !slices.ContainsFunc(logs.Lines, func(l api.LogLine) bool { return strings.Contains(l.Line, line) }) {
@@ -191,7 +191,7 @@ func (c *cancelCluster) says(t *testing.T, d fsm.Deployment, line string) error 
 	return err
 }
 
-// has gives all objects of the engines and the nodes' clones of repositories.
+// has returns all engine objects and the nodes' repository clones.
 func (c *cancelCluster) has(t *testing.T) map[string]bool {
 	t.Helper()
 	all := map[string]bool{}
@@ -219,8 +219,8 @@ func (c *cancelCluster) has(t *testing.T) map[string]bool {
 	return all
 }
 
-// cleaned waits until every node has removed what it had of the cancelled deployment. It gives the times of the cancel and of
-// the last removal, as the log has them.
+// cleaned waits until every node has cleaned up the cancelled deployment. It returns the logged times of the
+// cancellation and of the last removal.
 func (c *cancelCluster) cleaned(t *testing.T, d fsm.Deployment) (cancelled, cleaned time.Time) {
 	t.Helper()
 	for _, e := range d.Events {
@@ -250,7 +250,7 @@ func (c *cancelCluster) cleaned(t *testing.T, d fsm.Deployment) (cancelled, clea
 	return cancelled, cleaned
 }
 
-// cancel cancels the deployment during the work and gives how long it took until the work had ended and nothing was left of it.
+// cancel cancels the deployment during the work and returns the time until the work has stopped and been cleaned up.
 func (c *cancelCluster) cancel(t *testing.T, x cancelCase) time.Duration {
 	t.Helper()
 	before := c.has(t)
@@ -275,7 +275,7 @@ func (c *cancelCluster) cancel(t *testing.T, x cancelCase) time.Duration {
 		t.Fatalf("no step of %s was abandoned: %+v", x.phase, d.Steps)
 	}
 	cancelled, ended := c.cleaned(t, d)
-	after := c.has(t) // at once, so that nothing is removed later than the log says
+	after := c.has(t) // check immediately, to catch removals later than the logged time
 	maps.DeleteFunc(after, func(what string, _ bool) bool { return before[what] })
 	for what := range after {
 		t.Errorf("left: %s", what)
@@ -289,7 +289,7 @@ func (c *cancelCluster) cancel(t *testing.T, x cancelCase) time.Duration {
 	return ended.Sub(cancelled)
 }
 
-// removal gives how long the engines take at the moment to remove a running container each, without Kontiki.
+// removal returns how long the engines currently take to remove one running container each, without Kontiki.
 func (c *cancelCluster) removal(t *testing.T) time.Duration {
 	t.Helper()
 	for _, h := range c.hosts {
@@ -302,10 +302,10 @@ func (c *cancelCluster) removal(t *testing.T) time.Duration {
 	return time.Since(began)
 }
 
-// A cancel ends all work of a deployment within a second, and nothing of it is left. The second begins when the log has the
-// cancel. It ends when every node has removed what it had, and engines, registries and servers have seen the client hang up.
-// On a busy machine one try of three must be that quick, beside the time that the engines need to remove a container.
-// Only make faults checks the second; make test, which runs many tests at once, logs it.
+// Cancelling a deployment stops and cleans up all its work within one second. The time runs from when the cancellation
+// is logged until every node has cleaned up and all engines, registries and servers have seen the client disconnect. On
+// a busy machine, one of three attempts must meet the limit, excluding the time engines need to remove a container.
+// Only make faults enforces the limit; make test, which runs many tests in parallel, logs the time.
 func TestACancelEndsWorkWithinASecond(t *testing.T) {
 	t.Parallel()
 	c := startCancelCluster(t)

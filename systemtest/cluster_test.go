@@ -23,25 +23,25 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// cluster is a running cluster and the way to talk to it.
+// cluster is a running test cluster and its credentials.
 type cluster struct {
 	nodes []*node // n1, n2, …
 	id    string
 	token string
-	trust *tls.Config // what nodes on machines of their own are asked with; nil for plain HTTP
+	trust *tls.Config // TLS configuration for nodes on separate machines; nil for plain HTTP
 }
 
-// options change how a cluster is made. The zero value is the usual cluster.
+// options configures a test cluster. The zero value selects the defaults.
 type options struct {
-	binary   string                 // "" for the one that is tested
-	env      func(n *node) []string // for the node's processes, from init or join on
-	settings map[string]any         // changed from the defaults
-	large    int                    // bytes of a large page that a testbed's sites have; 0 for none
-	network  *lan                   // on which each node has a machine of its own; nil for this one
+	binary   string                 // "" for the binary under test
+	env      func(n *node) []string // environment for the node's processes, including init and join
+	settings map[string]any         // overrides of the default settings
+	large    int                    // size in bytes of a large page in testbed sites; 0 for none
+	network  *lan                   // gives each node a separate machine; nil to run locally
 	engines  []string               // host of each node's Docker engine, "" for the machine's; none for embedded nodes
 }
 
-// startCluster makes a cluster of n nodes and waits until all are ready.
+// startCluster starts a cluster of n nodes and waits until all are ready.
 func startCluster(t *testing.T, n int, o options) *cluster {
 	t.Helper()
 	c := &cluster{}
@@ -87,7 +87,7 @@ func startCluster(t *testing.T, n int, o options) *cluster {
 	return c
 }
 
-// addNode makes a node with its directory and ports. The node has not joined yet.
+// addNode creates a node's directory and allocates its ports. The node has not joined yet.
 func (c *cluster) addNode(t *testing.T, dir, name string) *node {
 	t.Helper()
 	m := &node{name: name, dir: dir, ports: freePorts(t)}
@@ -126,7 +126,7 @@ func (c *cluster) end(t *testing.T) {
 	}
 }
 
-// client makes a client that asks the nodes in the given order. Without any it asks all, those first that run now.
+// client returns a client that tries the nodes in the given order. By default it tries all nodes, running ones first.
 func (c *cluster) client(t testing.TB, nodes ...*node) *client.Client {
 	t.Helper()
 	return c.clientWith(t, client.Config{}, nodes...)
@@ -150,7 +150,7 @@ func (c *cluster) clientWith(t testing.TB, cfg client.Config, nodes ...*node) *c
 	return made
 }
 
-// url gives where a node's API is.
+// url returns the base URL of a node's API.
 func (c *cluster) url(n *node) string {
 	if c.trust != nil {
 		return "https://" + n.api
@@ -158,7 +158,7 @@ func (c *cluster) url(n *node) string {
 	return "http://" + n.api
 }
 
-// absence orders nodes: running, ended, paused.
+// absence returns a sort key for nodes: running, then exited, then paused.
 func (n *node) absence() int {
 	switch {
 	case !n.alive():
@@ -182,7 +182,7 @@ func (c *cluster) awaitReady(t testing.TB, nodes ...*node) {
 	}
 }
 
-// awaitState waits until the leader says that a node is in the state.
+// awaitState waits until the leader reports the node in the given state.
 func (c *cluster) awaitState(t testing.TB, n *node, state fsm.NodeState) {
 	t.Helper()
 	others := c.client(t, c.others(n)...)
@@ -200,7 +200,7 @@ func (c *cluster) awaitState(t testing.TB, n *node, state fsm.NodeState) {
 	})
 }
 
-// awaitMembers waits until every node votes and is in state ready.
+// awaitMembers waits until every node is a voter and is ready.
 func (c *cluster) awaitMembers(t testing.TB) {
 	t.Helper()
 	all := c.client(t)
@@ -225,10 +225,10 @@ func settledPeers(s api.ClusterStatus, want int) error {
 	return nil
 }
 
-// leader waits until the running nodes agree on a leader, and gives it.
+// leader waits until the running nodes agree on a leader, and returns it.
 func (c *cluster) leader(t testing.TB) *node { t.Helper(); return c.leaderAmong(t, c.nodes) }
 
-// leaderAmong is leader for nodes that the others cannot reach.
+// leaderAmong is like leader, but for a subset of nodes, such as one side of a partition.
 func (c *cluster) leaderAmong(t testing.TB, nodes []*node) *node {
 	t.Helper()
 	var found *node
@@ -266,7 +266,7 @@ func (c *cluster) node(name string) *node {
 	return nil
 }
 
-// others gives all nodes but some.
+// others returns all nodes except the given ones.
 func (c *cluster) others(without ...*node) []*node {
 	var out []*node
 	for _, n := range c.nodes {
@@ -277,7 +277,7 @@ func (c *cluster) others(without ...*node) []*node {
 	return out
 }
 
-// depose makes sure that a node does not lead. It kills and restarts the node while it does.
+// depose kills and restarts a node until it is no longer the leader.
 func (c *cluster) depose(t testing.TB, n *node) {
 	t.Helper()
 	for c.leader(t) == n {
@@ -285,7 +285,7 @@ func (c *cluster) depose(t testing.TB, n *node) {
 		c.leader(t)
 		n.start(t)
 		c.awaitReady(t, n)
-		c.awaitState(t, n, fsm.NodeReady) // it was away when its start took long, and then gets no work
+		c.awaitState(t, n, fsm.NodeReady) // a slow start marks the node away, and it would get no work
 	}
 }
 
@@ -308,7 +308,7 @@ func (c *cluster) awaitEqual(t testing.TB) {
 	})
 }
 
-// follow waits until a deployment's stream of events ends, and gives the deployment.
+// follow waits until a deployment's event stream ends, and returns the deployment.
 func follow(t testing.TB, c *client.Client, id string, within time.Duration) fsm.Deployment {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), slack*within)
@@ -363,7 +363,7 @@ func (c *cluster) send(through *http.Client, n *node, method, path string, heade
 	return a, nil
 }
 
-// browser gives a client that makes a new connection for each request.
+// browser returns a client that opens a new connection for each request.
 func (c *cluster) browser() *http.Client {
 	if c.trust == nil {
 		return noKeepAlive
@@ -371,15 +371,15 @@ func (c *cluster) browser() *http.Client {
 	return &http.Client{Timeout: noKeepAlive.Timeout, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: c.trust}}
 }
 
-// answer is the answer to a request.
+// answer is an HTTP response.
 type answer struct {
 	status int
 	header http.Header
 	body   []byte
-	code   errs.Code // of an error
+	code   errs.Code // error code, if any
 }
 
-// host gives the host name of a project.
+// host returns a project's host name.
 func host(project string) string { return project + "." + fsm.DefaultSettings().BaseDomain }
 
 // noKeepAlive makes a new connection for each request.

@@ -53,7 +53,7 @@ func readDocument(t *testing.T, b []byte) *document {
 	return d
 }
 
-// plain gives a schema without references, with its types sorted.
+// plain returns a schema with references resolved, and its sorted types.
 func (d *document) plain(s *schema) (schema, []string) {
 	if s == nil {
 		return schema{}, nil
@@ -81,7 +81,7 @@ func (d *document) plain(s *schema) (schema, []string) {
 	return out, slices.Compact(types)
 }
 
-// comparison finds what one document has and a later one lacks.
+// comparison finds what an OpenAPI document has that a later one lacks.
 type comparison struct {
 	was, is *document
 	seen    map[string]bool
@@ -139,12 +139,13 @@ func (c *comparison) operation(name string, was, is operation) {
 	}
 }
 
-// schema compares two schemas. What requests could contain they still can, and answers have the fields and types that they had.
+// schema compares two schemas. Requests that were valid must stay valid, and responses must keep their fields and
+// types.
 func (c *comparison) schema(at string, before, now *schema, taken bool) {
 	if before == nil {
 		return
 	}
-	if before.Ref != "" && now != nil { // they repeat, and refer to themselves
+	if before.Ref != "" && now != nil { // references repeat and can be recursive
 		key := fmt.Sprint(before.Ref, now.Ref, taken)
 		if c.seen[key] {
 			return

@@ -21,8 +21,8 @@ var (
 	keyLine     = regexp.MustCompile(`^( *)([a-z_]+): <(.+)>$`)
 )
 
-// commands gives a line for each command and flag in the help, for each documented exit code, and for some commands the exit
-// code that they end with.
+// commands returns a line for each command and flag in the help, for each documented exit code, and for the actual exit
+// codes of some commands.
 func (n *queriedNode) commands(t *testing.T) []string {
 	t.Helper()
 	lines := n.help(t)
@@ -51,7 +51,7 @@ func (n *queriedNode) commands(t *testing.T) []string {
 	return lines
 }
 
-// help gives the lines of a command and its subcommands.
+// help returns the lines for a command and its subcommands.
 func (n *queriedNode) help(t *testing.T, path ...string) []string {
 	t.Helper()
 	name := cmp.Or(strings.Join(path, " "), "kontiki")
@@ -96,7 +96,7 @@ func (n *queriedNode) help(t *testing.T, path ...string) []string {
 	return lines
 }
 
-// keys gives a line for each key of the project file with its type, as in `config docs`.
+// keys returns a line for each project file key and its type, from `config docs`.
 func (n *queriedNode) keys(t *testing.T) []string {
 	t.Helper()
 	var lines, above []string
@@ -111,7 +111,7 @@ func (n *queriedNode) keys(t *testing.T) []string {
 	return lines
 }
 
-// projectFile gives what the node's version reads in the released version's example of a project file.
+// projectFile returns how the node's binary parses the released version's example project file.
 func (n *node) projectFile(t *testing.T, v released.Version) []byte {
 	t.Helper()
 	dir := t.TempDir()
@@ -124,7 +124,7 @@ func (n *node) projectFile(t *testing.T, v released.Version) []byte {
 	if err := json.Unmarshal(n.run(t, "config", "check", "--json", dir), &read); err != nil {
 		t.Fatal(err)
 	}
-	delete(read, "file") // where it is
+	delete(read, "file") // the path varies
 	b, err := json.MarshalIndent(read, "", "  ")
 	if err != nil {
 		t.Fatal(err)

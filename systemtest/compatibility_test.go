@@ -73,7 +73,7 @@ func TestFilesOfTheReleasedVersionAreRead(t *testing.T) {
 			for _, difference := range lacks(was, is, "kontiki.yaml") {
 				t.Error(difference)
 			}
-			// Flags replace what the example file says of addresses and folders.
+			// Flags override the addresses and directories in the example file.
 			example, err := filepath.Abs(releasedFile(v, "kontiki.example.yaml"))
 			if err != nil {
 				t.Fatal(err)
@@ -83,7 +83,7 @@ func TestFilesOfTheReleasedVersionAreRead(t *testing.T) {
 	}
 }
 
-// missing gives an error with the lines of the table that are of one of the kinds and are not there.
+// missing returns an error that lists the table's lines of the given kinds that are absent from there.
 func missing(table, there []string, kinds ...string) error {
 	var lacking []string
 	of := 0
@@ -105,7 +105,7 @@ func missing(table, there []string, kinds ...string) error {
 	return nil
 }
 
-// widened reports whether a key of the project file still takes all types that it took, and perhaps more.
+// widened reports whether a project file key still accepts at least the types it used to.
 func widened(was, is string) bool {
 	old, now := strings.Fields(was), strings.Fields(is)
 	if old[0] != "key" || now[0] != "key" || old[1] != now[1] {
@@ -119,7 +119,7 @@ func widened(was, is string) bool {
 	return true
 }
 
-// queriedNode is a node with a site that had requests, so that it has all metrics, and the way to query it.
+// queriedNode is a node with a site that has received requests, so that it exports all metrics.
 type queriedNode struct {
 	*node
 	*cluster
@@ -148,7 +148,7 @@ func (n *queriedNode) answered(t *testing.T, path string) []byte {
 
 var metricLine = regexp.MustCompile(`^(kontiki_[a-z0-9_]+)(?:\{(.*)\})? `)
 
-// metrics gives a line for each metric with its type, and one for each of its labels.
+// metrics returns a line for each metric and its type, and one for each of its labels.
 func (n *queriedNode) metrics(t *testing.T) []string {
 	t.Helper()
 	var lines []string
@@ -167,7 +167,7 @@ func (n *queriedNode) metrics(t *testing.T) []string {
 	return lines
 }
 
-// defaults gives a line for each setting of a new cluster.
+// defaults returns a line for each setting of a new cluster.
 func (n *queriedNode) defaults(t *testing.T) []string {
 	t.Helper()
 	var settings map[string]any

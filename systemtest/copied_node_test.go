@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-// copyOf gives a node with a copy of another node's data and its own ports. The other node must not run.
+// copyOf returns a node with a copy of n's data and its own ports. n must be stopped.
 func (n *node) copyOf(t *testing.T) *node {
 	t.Helper()
 	m := &node{name: n.name, dir: filepath.Join(filepath.Dir(n.dir), n.name+"-copy"), ports: freePorts(t)}
@@ -19,8 +19,8 @@ func (n *node) copyOf(t *testing.T) *node {
 	return m
 }
 
-// While a node runs, no second process starts with its data or with a copy of them, on any ports. A copy that is started while the node
-// does not run is the node, at a new address: what it was copied from ends when it is started again. No write is lost.
+// While a node runs, a second process cannot start with its data or a copy of it, on any ports. A copy started while
+// the node is down takes over its identity at the new address, and the original exits when restarted. No write is lost.
 func TestTwoNodesWithOneID(t *testing.T) {
 	c := startCluster(t, 3, options{})
 	n := c.others(c.leader(t))[0]
@@ -32,7 +32,7 @@ func TestTwoNodesWithOneID(t *testing.T) {
 	says := []string{string(errs.IdentityMismatch), "another process runs as node", n.cluster, "kontiki join"}
 	elsewhere := append([]string{"server", "--json", "--data", twin.data()}, twin.engine...)
 	wantText(t, twin.refused(t, 1, elsewhere...), says...)
-	wantText(t, twin.refused(t, 1, twin.serverArgs()...), says...) // where the node itself listens
+	wantText(t, twin.refused(t, 1, twin.serverArgs()...), says...) // on the node's own addresses
 	wantText(t, n.refused(t, 1, n.serverArgs()...), says...)
 	if !n.alive() {
 		t.Error("the node has ended for its copy")

@@ -16,21 +16,22 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// damagedCluster has an application with two replicas, and a site. Both have users who never stop asking while it is damaged.
+// damagedCluster runs an application with two replicas and a site. Both receive continuous requests while the cluster
+// is damaged.
 type damagedCluster struct {
 	*cluster
 	shop, blog fsm.Deployment
-	outside    string          // a folder of somebody else
+	outside    string          // a directory that Kontiki does not own
 	known      map[string]bool // repairs that were seen, by ID
 	done       []doneDamage
 }
 
-// damage is something that is done by hand to a node that serves the application.
+// damage is a manual change that breaks a node serving the application.
 type damage struct {
 	name   string
 	do     func(t *testing.T, c *damagedCluster, n *node)
 	part   string // object of the repair; "" where none is needed, as after a restart
-	blog   bool   // it is done to the site
+	blog   bool   // targets the site
 	sample bool   // also done in a short run
 }
 
@@ -40,7 +41,7 @@ type doneDamage struct {
 	node, repair string
 }
 
-// damages are done one after the other.
+// damages are applied in order.
 var damages = []damage{
 	{name: "container killed", do: toContainer(dockertest.Kill), part: fsm.ObjectContainer, sample: true},
 	{name: "current deleted", do: onDisk(func(s sitePaths) error { return os.Remove(s.current) }), part: fsm.ObjectCurrent, blog: true, sample: true},
@@ -71,10 +72,10 @@ var damages = []damage{
 	}},
 }
 
-// sitePaths is where a node has the site.
+// sitePaths holds the site's paths on a node.
 type sitePaths struct{ current, webroot, release, outside string }
 
-// lead makes a link lead elsewhere, atomically.
+// lead atomically points a symlink at a new target.
 func (s sitePaths) lead(link, target string) error {
 	temp := filepath.Join(filepath.Dir(link), ".by-hand")
 	if err := os.Symlink(target, temp); err != nil {
@@ -132,7 +133,7 @@ func restart(t *testing.T, c *damagedCluster, n *node) {
 	c.awaitReady(t, n)
 }
 
-// container gives the one container of the application that a node has.
+// container returns the application's only container on a node.
 func (c *damagedCluster) container(t testing.TB, n *node) string {
 	t.Helper()
 	return c.one(t, n.engineHost, "kontiki.node="+n.name, "kontiki.deployment="+c.shop.ID)
@@ -182,7 +183,7 @@ func (c *damagedCluster) try(t *testing.T, x damage, n *node) {
 	t.Logf("%s on node %s: repaired after %s", x.name, n.name, time.Since(began).Round(time.Millisecond))
 }
 
-// repairOf gives the ID of the new repair that has mended the damage.
+// repairOf returns the ID of the new repair that fixed the damage.
 func (c *damagedCluster) repairOf(t testing.TB, x damage, n *node, began time.Time) (string, error) {
 	all, err := c.allRepairs(t)
 	if err != nil {
@@ -203,13 +204,13 @@ func (c *damagedCluster) repairOf(t testing.TB, x damage, n *node, began time.Ti
 	return "", fmt.Errorf("of %d repairs none is that", len(all))
 }
 
-// repairedBy reports whether a repair mends the damage. A deep pass may find an altered release first.
+// repairedBy reports whether a repair fixes the damage. A deep pass may find an altered release first.
 func (x damage) repairedBy(r fsm.Repair) bool {
 	return r.Kind == fsm.RepairRestart && x.part == fsm.ObjectContainer ||
 		r.Kind == fsm.RepairPlace && (r.Object == x.part || r.Object == fsm.ObjectDeep && x.part == fsm.ObjectRelease)
 }
 
-// intact reports whether a node has the containers and files that it should have.
+// intact returns an error unless a node has the expected containers and files.
 func (c *damagedCluster) intact(t testing.TB, n *node) error {
 	found := dockertest.Everything(t, n.engineHost).Containers
 	want := map[string]bool{"static ": true}
@@ -240,9 +241,9 @@ func (c *damagedCluster) intact(t testing.TB, n *node) error {
 	return err
 }
 
-// TestDamageByHandIsRepaired damages nodes by hand in every way that damages lists, each when the one before is repaired. No request
-// fails, but for the site's while its pages are deleted. The list of repairs says of each damage where it was, what was mended
-// and why. With KONTIKI_FAULTS=all each node has an engine of its own, and there are two rounds.
+// TestDamageByHandIsRepaired applies each entry of damages and waits for its repair. No request fails, except for the
+// site while its pages are deleted. The repair list records the location, object and reason for each. With
+// KONTIKI_FAULTS=all, each node has its own engine and there are two rounds.
 func TestDamageByHandIsRepaired(t *testing.T) {
 	var engines []*dockertest.Daemon
 	rounds := 1
@@ -263,7 +264,7 @@ func TestDamageByHandIsRepaired(t *testing.T) {
 				continue
 			}
 			n := c.node(c.shop.Instances[(round+i)%2].Node) // the other one in the second round: repeated repairs of one replica are delayed
-			if x.part == fsm.ObjectRelease {                // deleted pages answer 404 until they are back
+			if x.part == fsm.ObjectRelease {                // deleted pages return 404 until they are restored
 				users[1].rest(t)
 			}
 			if !t.Run(x.name, func(t *testing.T) { c.try(t, x, n) }) {

@@ -12,12 +12,12 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// change changes a deployment. The zero value changes nothing.
+// change holds overrides for a test deployment. The zero value changes nothing.
 type change struct {
-	project   string // instead of the workload's
+	project   string // overrides the workload's project
 	unhealthy bool   // its health check never passes
 	preview   bool
-	volumes   []fsm.Volume // which make it exclusive
+	volumes   []fsm.Volume // volumes make the deployment exclusive
 }
 
 func (b *testbed) projectOf(c change) string {
@@ -27,8 +27,8 @@ func (b *testbed) projectOf(c change) string {
 	return b.project
 }
 
-// spec gives what deployments of containers have in common. There is a replica on every node, so that the others serve users
-// when one is dead.
+// spec returns the common spec for container deployments. Every node has a replica, so that users are still served when
+// a node is down.
 func (c change) spec(version string) api.Spec {
 	s := api.Spec{Replicas: everywhere(), Health: quick(), StopGrace: ptr(fsm.Millis(2000)), Env: map[string]string{"VERSION": version}, Volumes: c.volumes}
 	if c.volumes != nil {
@@ -40,7 +40,7 @@ func (c change) spec(version string) api.Spec {
 	return s
 }
 
-// site gives what deployments of sites have in common.
+// site returns the common spec for site deployments.
 func (c change) site() api.Spec {
 	if !c.unhealthy {
 		return api.Spec{}

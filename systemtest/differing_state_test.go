@@ -18,7 +18,7 @@ func (c *cluster) awaitAlert(t *testing.T, severity, kind, object string) {
 	await(t, kind+" of "+object, 40*time.Second, func() error { return c.alerts(t, severity, kind, object) })
 }
 
-// alerts gives an error unless there is an alert of a kind about an object.
+// alerts returns an error unless there is an alert of the given kind for the object.
 func (c *cluster) alerts(t *testing.T, severity, kind, object string) error {
 	h, err := c.client(t).MonitoringHealth(t.Context())
 	if err != nil {
@@ -32,8 +32,8 @@ func (c *cluster) alerts(t *testing.T, severity, kind, object string) error {
 	return fmt.Errorf("the alerts are %+v", h.Alerts)
 }
 
-// The leader compares the nodes' states and raises a critical alert for a node that has missed an entry. That node gets the
-// others' state and then its vote back. Its old data are kept, and no write is lost.
+// The leader compares node states and raises a critical alert for a node that missed an entry. That node resyncs from
+// the others and becomes a voter again. Its old data is kept, and no write is lost.
 func TestANodeWithAnotherStateIsGivenTheirs(t *testing.T) {
 	t.Parallel()
 	const point = "cluster.apply.before"
@@ -68,8 +68,8 @@ func TestANodeWithAnotherStateIsGivenTheirs(t *testing.T) {
 	})
 }
 
-// A node's data are replaced by an older copy while another node was away. These two are a majority without the latest
-// acknowledged writes. They elect no leader until the third node, which has the writes, is back.
+// A node's data is replaced by an older copy while another node is down. Those two form a quorum that lacks the latest
+// acknowledged writes. They must not elect a leader until the third node, which has the writes, is back.
 func TestAnOlderCopyOfANodesDataLosesNothing(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
@@ -103,11 +103,11 @@ func TestAnOlderCopyOfANodesDataLosesNothing(t *testing.T) {
 		}
 		return nil
 	})
-	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); { // a busy machine looks less often, which fails no test
+	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); { // a busy machine polls less often, which is harmless
 		if s, err := c.client(t, away).Status(t.Context()); err == nil && s.Leader != "" {
 			t.Fatalf("%s leads without the writes", s.Leader)
 		}
-		time.Sleep(50 * time.Millisecond) // between two looks
+		time.Sleep(50 * time.Millisecond) // poll interval
 	}
 	leader.start(t)
 	c.awaitReady(t, c.nodes...)

@@ -21,12 +21,12 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// disturbance is what an engine does wrong with the calls of one deployment, and what the deployment must show of it.
+// disturbance is an engine fault injected into one deployment's calls, and its expected effect on the deployment.
 type disturbance struct {
 	name string
 	how  func(fired *atomic.Int32, over <-chan struct{}) dockertest.Disturbance
-	code errs.Code     // why the node's first attempt fails; "" when it succeeds all the same
-	took time.Duration // how long the node's step takes at least
+	code errs.Code     // error code of the node's first attempt; "" if it succeeds anyway
+	took time.Duration // minimum duration of the node's step
 }
 
 var disturbances = []disturbance{
@@ -44,7 +44,7 @@ var disturbances = []disturbance{
 	{name: "is slow", took: 5 * slowness, how: func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Disturbance {
 		return func(http.ResponseWriter, *http.Request, http.Handler) bool {
 			fired.Add(1)
-			time.Sleep(slowness) // that is the disturbance
+			time.Sleep(slowness) // the injected delay
 			return false
 		}
 	}},
@@ -64,7 +64,7 @@ var disturbances = []disturbance{
 
 const slowness = 700 * time.Millisecond
 
-// lost has the engine carry out two calls whose replies are lost.
+// lost lets the engine execute two calls but drops their responses.
 func lost(path string) func(*atomic.Int32, <-chan struct{}) dockertest.Disturbance {
 	return func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Disturbance {
 		return func(_ http.ResponseWriter, req *http.Request, pass http.Handler) bool {
@@ -78,8 +78,8 @@ func lost(path string) func(*atomic.Int32, <-chan struct{}) dockertest.Disturban
 	}
 }
 
-// onlyOf disturbs only the calls that a node makes for one deployment: those about its image, which no other deployment has, and
-// about the project's containers that are not of the other deployments. The node's inventory is not disturbed.
+// onlyOf limits a disturbance to one deployment's calls: those for its unique image, and those for the project's
+// containers that do not belong to other deployments. The node's inventory is not affected.
 func onlyOf(r *dockertest.Recorder, project, image string, others map[string]bool, d dockertest.Disturbance) dockertest.Disturbance {
 	return func(w http.ResponseWriter, req *http.Request, pass http.Handler) bool {
 		labels := r.About(req)
@@ -90,7 +90,7 @@ func onlyOf(r *dockertest.Recorder, project, image string, others map[string]boo
 	}
 }
 
-// ownImage gives an image that only this version in this test has.
+// ownImage returns an image that is unique to this version and this test.
 func (c *cluster) ownImage(version string) dockertest.Image {
 	return dockertest.Image{Tag: "kontiki-systemtest/own-" + strings.ToLower(c.id[len(c.id)-8:]) + ":" + strings.ReplaceAll(version, " ", "-"),
 		Env: []string{"VERSION=" + version}, Ports: []string{"8080/tcp"}, Files: map[string][]byte{"own": []byte(c.id)}}
@@ -100,7 +100,7 @@ func (c *cluster) ownImage(version string) dockertest.Image {
 func (d disturbance) shows(t *testing.T, all *client.Client, id string, victim *node) {
 	t.Helper()
 	if d.code == "" {
-		return // check sees it when the deployment has ended
+		return // check verifies it after the deployment finishes
 	}
 	await(t, "the first attempt to fail with "+string(d.code), 60*time.Second, func() error {
 		now, err := all.Deployment(t.Context(), id)
@@ -118,7 +118,7 @@ func (d disturbance) shows(t *testing.T, all *client.Client, id string, victim *
 	})
 }
 
-// check gives an error unless the deployment's step on the node went as the disturbance says.
+// check returns an error unless the deployment's step on the node had the expected outcome.
 func (d disturbance) check(end fsm.Deployment, victim *node, fired int32) error {
 	s := end.Step(fsm.PhaseCopyingFiles, victim.name)
 	if s == nil {
@@ -134,8 +134,8 @@ func (d disturbance) check(end fsm.Deployment, victim *node, fired int32) error 
 	return nil
 }
 
-// A node's engine is disturbed while a version is replaced there. The old version serves all the time, and another project is
-// replaced on other nodes. When the engine works again the new version has one container on each node.
+// A node's engine misbehaves during a redeploy. The old deployment keeps serving, and another project is redeployed on
+// other nodes. Once the engine recovers, the new deployment has one container on each node.
 func TestAnEngineThatIsDisturbed(t *testing.T) {
 	recorders := map[string]*dockertest.Recorder{}
 	var o options
@@ -151,7 +151,7 @@ func TestAnEngineThatIsDisturbed(t *testing.T) {
 	}
 	before := c.ends(t, c.image(t, "shop", plain, spec("before", fsm.ReplicasAll)), fsm.StatusActive)
 	other := c.ends(t, c.image(t, "other", plain, spec("before", 1)), fsm.StatusActive)
-	victim := c.others(c.nodes[0], c.node(other.Instances[0].Node))[0] // not the first node, which takes the requests and so builds
+	victim := c.others(c.nodes[0], c.node(other.Instances[0].Node))[0] // not the first node, which receives the requests and builds
 	users, others := probe(t, c, "shop", 2, 20*time.Millisecond), probe(t, c, "other", 1, 20*time.Millisecond)
 	users.allow("before")
 	others.allow("before")
@@ -192,8 +192,7 @@ func TestAnEngineThatIsDisturbed(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// An engine is stopped while a container is deployed there, and comes back. That costs the deployment none of its attempts, of which
-// it has one.
+// An engine is restarted during a deployment. The outage does not use up the deployment's only attempt.
 func TestADeploymentSurvivesTheEnginesRestart(t *testing.T) {
 	t.Parallel()
 	e := dockertest.Start(t)

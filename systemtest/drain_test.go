@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// kontiki runs a command against a node, as an operator does, and gives what it prints.
+// kontiki runs a CLI command against a node and returns its output.
 func (c *cluster) kontiki(t *testing.T, through *node, args ...string) string {
 	t.Helper()
 	out, err := through.command(t, append(args, "--server", "http://"+through.api, "--token", c.token)...).CombinedOutput()
@@ -22,7 +22,8 @@ func (c *cluster) kontiki(t *testing.T, through *node, args ...string) string {
 	return string(out)
 }
 
-// firstCall gives when an engine got the first call since a time that has the path's suffix and is about a deployment's container.
+// firstCall returns the time of the first engine call after since that has the path suffix and targets one of the
+// deployment's containers.
 func firstCall(r *dockertest.Recorder, suffix, deployment string, since time.Time) (time.Time, error) {
 	for _, call := range r.Calls() {
 		if call.Method == http.MethodPost && strings.HasSuffix(call.Path, suffix) && call.Labels["kontiki.deployment"] == deployment && call.At.After(since) {
@@ -32,8 +33,8 @@ func firstCall(r *dockertest.Recorder, suffix, deployment string, since time.Tim
 	return time.Time{}, fmt.Errorf("nobody has called %s for deployment %s", suffix, deployment)
 }
 
-// A drained node has an application's only replica, one replica of another application, and a site. What moves serves elsewhere
-// before it stops here, and no request fails. When the node is undrained it serves again.
+// The drained node has one application's only replica, a replica of another application, and a site. Each serves from
+// another node before it stops here, and no request fails. After undrain, the node serves again.
 func TestADrainedNodeServesNothing(t *testing.T) {
 	recorders := map[string]*dockertest.Recorder{}
 	var o options

@@ -62,7 +62,7 @@ var covered = map[string]string{
 	"upgrade.":          "internal/upgrade.TestAWholeBinaryAtEachMoment",
 }
 
-// coveredBy gives the test that covered names for a point, "" for none.
+// coveredBy returns the test that covered lists for a point, or "".
 func coveredBy(point string) string {
 	for prefix, test := range covered {
 		if strings.HasPrefix(point, prefix) {
@@ -111,8 +111,8 @@ func TestEveryFaultPointIsReachedOrCovered(t *testing.T) {
 	t.Logf("%d points, scenarios reach %d of them", len(all), len(reached))
 }
 
-// incidental are prefixes of points that a node may reach in any scenario: of the log, of other nodes' requests, of checks
-// after a start and of retention.
+// incidental lists prefixes of points that a node may reach in any scenario: the Raft log, requests from other nodes,
+// startup checks and retention.
 var incidental = []string{"cluster.", "artifact.fetch.", "artifact.put.", "agent.report.", "agent.repair.", "agent.switch.",
 	"agent.creating_symlinks.", "agent.app.", "artifact.remove.", "docker.untag.", "docker.remove.", "logs.output.", "static.remove."}
 
@@ -153,7 +153,7 @@ func (b *testbed) tryWithoutFault(t *testing.T, s scenario) {
 	s.steps(t, b, fault{executor: executor, via: b.nodes[0], arm: fresh, inject: func() {}, restart: func() {}})
 	b.check(t)
 	if strings.HasPrefix(s.points[0], "artifact.remove.") {
-		executor.awaitMark(t, points[0], "reached") // a blob is dropped some time after nothing refers to it
+		executor.awaitMark(t, points[0], "reached") // an unreferenced blob is removed after a delay
 	}
 	reached := executor.reached(t)
 	for _, n := range b.nodes {
@@ -173,7 +173,8 @@ func (b *testbed) tryWithoutFault(t *testing.T, s scenario) {
 	}
 }
 
-// sourceTree gives the syntax of the module's Go files, by path from its root: those of tests or the others.
+// sourceTree parses either the module's test files or its other Go files, and returns them by path from the module
+// root.
 func sourceTree(tests bool) (map[string]*ast.File, error) {
 	files := map[string]*ast.File{}
 	root := os.DirFS("..")
@@ -197,7 +198,8 @@ func sourceTree(tests bool) (map[string]*ast.File, error) {
 	return files, err
 }
 
-// allPoints gives the names of all fault points in the source code, sorted. It fails the test for a name that is no literal.
+// allPoints returns the sorted names of all fault points in the source code. It fails the test if a name is not a
+// string literal.
 func allPoints(t testing.TB) []string {
 	t.Helper()
 	names, err := pointNames()
@@ -207,7 +209,7 @@ func allPoints(t testing.TB) []string {
 	return names
 }
 
-// pointNames reads the source code once, as every case asks.
+// pointNames parses the source code only once, because every case needs the result.
 var pointNames = sync.OnceValues(func() (names []string, err error) {
 	files, err := sourceTree(false)
 	if err != nil {
@@ -244,7 +246,7 @@ var pointNames = sync.OnceValues(func() (names []string, err error) {
 	return names, err
 })
 
-// testLiterals gives the string literals of each test in the module, by package.Function.
+// testLiterals returns the string literals of each test in the module, keyed by package.Function.
 func testLiterals(t testing.TB) map[string][]string {
 	t.Helper()
 	files, err := sourceTree(true)
@@ -259,7 +261,7 @@ func testLiterals(t testing.TB) map[string][]string {
 				continue
 			}
 			key := path.Dir(name) + "." + f.Name.Name
-			found[key] = nil // also of a test without any
+			found[key] = nil // include tests without literals
 			ast.Inspect(f, func(n ast.Node) bool {
 				if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
 					found[key] = append(found[key], strings.Trim(lit.Value, "\"`"))

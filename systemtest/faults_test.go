@@ -12,17 +12,17 @@ import (
 	"kontiki/fsm"
 )
 
-// fault is something that goes wrong in the middle of a scenario: a node dies at a fault point, or while another one is there.
+// fault is a failure injected into a scenario: a node is killed at a fault point, or while another node is held at one.
 type fault struct {
-	executor *node  // which reaches the fault point
-	via      *node  // which takes the requests for deployments, and builds them
+	executor *node  // reaches the fault point
+	via      *node  // receives and builds the deployments
 	arm      func() // makes the executor act at the point when it reaches it next
 	inject   func() // waits until the executor is at the point, then kills
 	restart  func() // starts the killed nodes again
 	late     bool   // restart only when the deployment has ended
 }
 
-// during injects the fault during a deployment, restarts the killed nodes and gives the deployment as it ended.
+// during injects the fault during a deployment, restarts the killed nodes and returns the finished deployment.
 func (f fault) during(t *testing.T, p *pendingDeployment) fsm.Deployment {
 	t.Helper()
 	f.inject()
@@ -35,15 +35,15 @@ func (f fault) during(t *testing.T, p *pendingDeployment) fsm.Deployment {
 	return d
 }
 
-// A process reads the actions at its fault points when it starts. It acts at a point unless the point has a file "fired", and
-// then writes that file. A node therefore starts with an action and a file for every point. To arm a point is to remove its
-// file, which works while the node runs.
+// A process reads its fault point actions at startup. It runs a point's action unless the point's "fired" file exists,
+// and then creates that file. Each node therefore starts with an action and a file for every point. Removing the file
+// arms the point, which works while the node is running.
 
 func (n *node) faultFile(point, kind string) string {
 	return filepath.Join(n.dir, "faults", point+"."+kind)
 }
 
-// faultEnv gives the environment of a node that acts at the points when they are armed; actions has the action by point.
+// faultEnv returns the environment that makes a node run the given actions, keyed by fault point, once they are armed.
 func (n *node) faultEnv(t testing.TB, actions map[string]string) []string {
 	t.Helper()
 	var spec []string
@@ -81,7 +81,7 @@ func (n *node) awaitMark(t testing.TB, point, kind string) {
 	})
 }
 
-// reached gives the points that the node has reached since the last forget.
+// reached returns the points that the node has reached since the last call to forget.
 func (n *node) reached(t testing.TB) map[string]bool {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(n.dir, "faults"))
@@ -97,7 +97,7 @@ func (n *node) reached(t testing.TB) map[string]bool {
 	return found
 }
 
-// forget makes reached begin anew. The node must not run.
+// forget clears the record of reached points. The node must be stopped.
 func (n *node) forget(t testing.TB) {
 	t.Helper()
 	for point := range n.reached(t) {

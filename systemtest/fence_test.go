@@ -113,7 +113,7 @@ func TestOldNodesAreFencedAfterARecovery(t *testing.T) {
 
 	old.kontiki(t, n2, "fence", "lift", "--yes")
 	for _, n := range old.nodes {
-		recovered.awaitCritical(t, n1, api.AlertFormerNode, n.name, "lifted") // so the order was repeated
+		recovered.awaitCritical(t, n1, api.AlertFormerNode, n.name, "lifted") // shows that the fence request was repeated
 		old.wantWrite(t, n, "lifted-"+n.name, "")
 	}
 	recovered.kontiki(t, n1, "fence", "forget", "n2")

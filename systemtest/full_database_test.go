@@ -16,8 +16,8 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// TestADatabaseOnAFullDisk fills the disk of the mirror's database. Users notice nothing, and the mirror says why it is behind. It
-// catches up when there is room.
+// TestADatabaseOnAFullDisk fills the disk of the mirror's database. Users are not affected, and the mirror reports why
+// it lags. It catches up once space is available.
 func TestADatabaseOnAFullDisk(t *testing.T) {
 	server := postgrestest.Start(t, postgrestest.Options{})
 	dir := filepath.Join(server.Dir(), "small")

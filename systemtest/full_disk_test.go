@@ -20,15 +20,15 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// disk is a file system in memory whose size can change while it is used.
+// disk is an in-memory file system that can be resized while in use.
 type disk struct{ dir string }
 
 const (
-	roomy = 4 << 30  // bytes of a disk that is not full; only its files take memory
+	roomy = 4 << 30  // size in bytes when not full; only actual files use memory
 	spare = 32 << 20 // bytes that a node leaves free, as in package disk
 )
 
-// newDisk mounts a disk at a folder, which it makes. It is unmounted at the end of the test, after a call of ended.
+// newDisk creates a directory and mounts a disk on it. When the test ends, it calls ended and unmounts the disk.
 func newDisk(t *testing.T, dir string, ended func()) disk {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -59,10 +59,10 @@ func (d disk) resize(size int64) error {
 	return unix.Mount("tmpfs", d.dir, "tmpfs", unix.MS_REMOUNT, fmt.Sprintf("size=%d", size))
 }
 
-// leaveFree makes the disk so small that at most that many bytes are free.
+// leaveFree shrinks the disk until at most the given number of bytes are free.
 func (d disk) leaveFree(t *testing.T, most int64) {
 	t.Helper()
-	await(t, "the disk to be full", 20*time.Second, func() error { // fails when somebody writes meanwhile
+	await(t, "the disk to be full", 20*time.Second, func() error { // a concurrent write makes an attempt fail
 		_, used := d.stat(t)
 		return d.resize(max(used+most, 4096))
 	})
@@ -80,10 +80,11 @@ func (d disk) makeRoom(t *testing.T) {
 	}
 }
 
-// ballast is how many bytes a version has.
+// ballast is the size of a deployment, in bytes.
 const ballast = 8 << 20
 
-// startOnDisks starts a cluster whose nodes each have their data on a disk, and hold at the point when it is armed.
+// startOnDisks starts a cluster with a separate disk for each node's data. Nodes pause at the fault point when it is
+// armed.
 func startOnDisks(t *testing.T, point string) (*cluster, map[*node]disk) {
 	t.Helper()
 	disks := map[*node]disk{}
@@ -94,7 +95,8 @@ func startOnDisks(t *testing.T, point string) (*cluster, map[*node]disk) {
 	return c, disks
 }
 
-// failsFull waits until a deployment has failed on the node for want of room, and makes sure that it says how much it needs.
+// failsFull waits for a deployment to fail on the node because the disk is full, and checks that the error states the
+// space required.
 func (c *cluster) failsFull(t *testing.T, d fsm.Deployment, n *node, need int64) {
 	t.Helper()
 	f := c.ends(t, d, fsm.StatusFailed).Failure
@@ -107,7 +109,7 @@ func (c *cluster) failsFull(t *testing.T, d fsm.Deployment, n *node, need int64)
 	t.Logf("%s: %s", f.Code, f.Message)
 }
 
-// remains gives all that a node has of a site's releases, and of blobs that are not whole.
+// remains returns a site's release directories and any partial blobs on a node.
 func (n *node) remains(t *testing.T, project string) (out []string) {
 	t.Helper()
 	for _, dir := range []string{n.data("static", project, "releases"), n.data("blobs", "tmp")} {
@@ -122,7 +124,7 @@ func (n *node) remains(t *testing.T, project string) (out []string) {
 	return out
 }
 
-// awaitRoom waits until the leader knows that there is room on a node again: it gives nothing to one that has none.
+// awaitRoom waits until the leader knows that a node has free space again. The leader assigns nothing to a full node.
 func (c *cluster) awaitRoom(t *testing.T, n *node) {
 	t.Helper()
 	await(t, "the leader to know of the room", 30*time.Second, func() error {
@@ -134,13 +136,13 @@ func (c *cluster) awaitRoom(t *testing.T, n *node) {
 	})
 }
 
-// While a node prepares a version its disk gets full, so that the archive of it does not fit, or its files do not: the version
-// fails, saying how much it needs, the old one serves all the time, nothing of the new one is left in part, and when there is
-// room the next version comes.
+// A node's disk fills up during a deployment, so that either the archive or its files do not fit. The deployment fails
+// and reports the space required, the old one keeps serving, and no partial files remain. Once space is available, the
+// next deployment succeeds.
 func TestADiskThatIsFullUnderReleasesAndBlobs(t *testing.T) {
 	const point = "agent.copying_files.before"
 	c, disks := startOnDisks(t, point)
-	victim := c.nodes[2] // the first one takes the uploads
+	victim := c.nodes[2] // the first node receives the uploads
 	c.ends(t, c.upload(t, "blog", site(t, "first"), api.Deploy{}), fsm.StatusActive)
 	c.serves(t, host("blog"), "/", "first")
 	users := probe(t, c, "blog", 2, 20*time.Millisecond)
@@ -191,8 +193,8 @@ func TestADiskThatIsFullUnderReleasesAndBlobs(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// The disk of a node's engine gets full before it is given an image: the version fails, the old one serves, nothing of the new
-// one stays, and when there is room the next version comes.
+// An engine's disk fills up before an image is loaded. The deployment fails and leaves nothing behind, and the old one
+// keeps serving. Once space is available, the next deployment succeeds.
 func TestAnEngineWhoseDiskIsFull(t *testing.T) {
 	const point = "docker.load.before"
 	data := newDisk(t, filepath.Join(runDir(t), "engine"), func() {})
@@ -238,8 +240,8 @@ func TestAnEngineWhoseDiskIsFull(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// The disk under the leader's log is full to the last byte: it ends, saying which file it could not write, the others go on, and
-// nothing that was acknowledged is lost. With room it is back.
+// The disk with the leader's log is completely full. The leader exits and names the file it could not write, the other
+// nodes continue, and no acknowledged write is lost. The node recovers once space is available.
 func TestARaftLogOnAFullDisk(t *testing.T) {
 	c, disks := startOnDisks(t, "agent.copying_files.before")
 	c.ends(t, c.upload(t, "blog", site(t, "kept"), api.Deploy{}), fsm.StatusActive)
@@ -250,7 +252,7 @@ func TestARaftLogOnAFullDisk(t *testing.T) {
 	disks[victim].leaveFree(t, 0)
 	all := c.clientWith(t, client.Config{Patience: slack * 30 * time.Second})
 	var acknowledged []string
-	for i := 0; i < 5000 && victim.alive(); i++ { // what is free within the file is used up first
+	for i := 0; i < 5000 && victim.alive(); i++ { // free pages within the file are used first
 		name := fmt.Sprintf("p-%d", i)
 		if _, err := all.CreateProject(t.Context(), api.ProjectCreate{Name: name}); err == nil {
 			acknowledged = append(acknowledged, name)

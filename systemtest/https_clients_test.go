@@ -11,8 +11,8 @@ import (
 	"kontiki/internal/certs/acmetest"
 )
 
-// agree has programs that people use ask for a host's page at an address. They know the authority's root only: the chain has to lead there.
-// Chromium is one of them in the full run.
+// agree requests a host's page at an address with common HTTPS clients, including Chromium in a full run. They trust
+// only the CA's root, so the chain must be complete.
 func agree(t *testing.T, addr, host string, ca *acmetest.Authority) {
 	t.Helper()
 	roots, err := ca.Authority.Roots()

@@ -21,8 +21,9 @@ import (
 	"kontiki/internal/certs/acmetest"
 )
 
-// The node that orders the certificate is killed before the authority validates. The others get it, and serve the domain; so does that node
-// when it is back. Then the host of a customer is served, whom the project knows and nobody configured.
+// The node that orders a certificate is killed before the CA validates the domain. The other nodes obtain the
+// certificate and serve the domain, as does the killed node after a restart. Then an on-demand certificate is issued
+// for a customer host that the project approves but nobody configured.
 func TestADomainGetsItsCertificateThoughTheNodeThatOrdersItDies(t *testing.T) {
 	dns, plain, secure, faults := acmetest.StartDNS(t), acmetest.Port(t), acmetest.Port(t), t.TempDir()
 	ca := acmetest.Start(t, acmetest.Options{DNS: dns.Addr, HTTPPort: plain, TLSPort: secure})
@@ -90,7 +91,7 @@ func TestADomainGetsItsCertificateThoughTheNodeThatOrdersItDies(t *testing.T) {
 	agree(t, fmt.Sprintf("%s:%d", ip(first), secure), "shop.example.net", ca)
 
 	lead(c.nodes...)
-	check, cl := "/pages/page-1.html", c.client(t) // which is there, whatever host it is asked about
+	check, cl := "/pages/page-1.html", c.client(t) // this page exists for every host
 	d, err := cl.DeployUpload(t.Context(), client.Upload{Project: "shop", Archive: bytes.NewReader(site(t, "hello")), Deploy: api.Deploy{Spec: api.Spec{Edge: &api.EdgeSpec{DomainCheck: &check}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +102,7 @@ func TestADomainGetsItsCertificateThoughTheNodeThatOrdersItDies(t *testing.T) {
 	served("customer.example.com", c.nodes...)
 }
 
-// overTLS gets a host's page at an address, which has to say hello, over a connection of its own.
+// overTLS requests a host's page at an address over a new connection. The page must contain "hello".
 func overTLS(addr, host string, roots *x509.CertPool, sessions tls.ClientSessionCache) (*tls.ConnectionState, error) {
 	transport := &http.Transport{ForceAttemptHTTP2: true, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots, ClientSessionCache: sessions},
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {

@@ -11,7 +11,7 @@ import (
 	"kontiki/errs"
 )
 
-// refused runs a command for a node that must end by itself with the exit code, and gives its output.
+// refused runs a node command that must exit by itself with the given code, and returns its output.
 func (n *node) refused(t *testing.T, code int, args ...string) string {
 	t.Helper()
 	cmd := n.command(t, args...)
@@ -20,9 +20,9 @@ func (n *node) refused(t *testing.T, code int, args ...string) string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	limit := time.AfterFunc(slack*20*time.Second, func() { _ = cmd.Process.Kill() }) // it may have ended meanwhile
+	limit := time.AfterFunc(slack*20*time.Second, func() { _ = cmd.Process.Kill() }) // it may have exited already
 	defer limit.Stop()
-	_ = cmd.Wait() // the exit code says it
+	_ = cmd.Wait() // the exit code is checked instead
 	if got := cmd.ProcessState.ExitCode(); got != code {
 		t.Errorf("kontiki %s ends with %s, should be exit code %d:\n%s", strings.Join(args, " "), cmd.ProcessState, code, out.String())
 	}
@@ -120,7 +120,7 @@ func TestADamagedLogIsRefused(t *testing.T) {
 		"truncated": func() []byte { return whole[:len(whole)/2] },
 		"emptied":   func() []byte { return nil },
 		"flipped": func() []byte {
-			// One bit in every copy of a stored text, as some copies are on unused pages.
+			// Corrupt every copy of a stored string, because some copies are on unused pages.
 			return bytes.ReplaceAll(whole, []byte(n.cluster), []byte("9"+n.cluster[1:]))
 		},
 	}
@@ -151,7 +151,7 @@ func TestADamagedLogIsRefused(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// An init that is killed leaves no node that starts. The next init says how to remove what is left.
+// A killed init leaves a node that cannot start. The next init explains how to remove the leftovers.
 func TestAnInitThatIsCutOff(t *testing.T) {
 	t.Parallel()
 	for _, point := range []string{"pki.save.before", "pki.save.after", "secret.save.before", "secret.save.after"} {

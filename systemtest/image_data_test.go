@@ -13,9 +13,9 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// A container of the released version writes data at a VOLUME of its image. The data outlive the update to this version, the
-// replacement of an unhealthy container, the next version unless that asks for fresh volumes, a version that fails, and a
-// rollback. They are deleted with the project.
+// A container deployed by the released version writes data to an image VOLUME. The data survives the upgrade, the
+// replacement of an unhealthy container, a redeploy (unless it requests fresh volumes), a failed deployment and a
+// rollback. It is deleted with the project.
 func TestTheDataOfAnImageOutliveItsContainers(t *testing.T) {
 	t.Parallel()
 	old := released.First.Binary(t)
@@ -44,7 +44,7 @@ func TestTheDataOfAnImageOutliveItsContainers(t *testing.T) {
 	if _, err := get(n, host("store"), "/sicken"); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "another container takes its place", time.Minute, func() error { // this one answers 500 until its end
+	await(t, "another container takes its place", time.Minute, func() error { // this container now always returns 500
 		got, err := get(n, host("store"), "/")
 		if err == nil && got != "v1" {
 			err = errors.New(got)

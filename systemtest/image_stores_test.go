@@ -12,8 +12,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// Engines that keep images in different stores run the same image, whether one of them had it or built it. The only replica on a
-// lost node starts on another one. A deleted project leaves no image on any engine.
+// Engines with different image stores run the same image, whether it was loaded or built on one of them. The only
+// replica of a lost node is restarted on another node. Deleting a project removes its images from every engine.
 func TestEnginesWithDifferentStores(t *testing.T) {
 	t.Parallel()
 	newest, installed := dockertest.StartOf(t, dockertest.Forky, true), dockertest.Start(t)

@@ -10,7 +10,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// An image without a port does not replace a version that users reach. A worker that fails as it starts never becomes active.
+// An image without a port does not replace a deployment that serves users. A worker that fails at startup never becomes
+// active.
 func TestImagesWithoutPort(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: machine[:1], settings: map[string]any{"max_attempts": 1}})

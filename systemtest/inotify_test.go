@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// watches gives an error unless the node's process watches a directory by inotify.
+// watches returns an error unless the node's process has an inotify watch on the directory.
 func (n *node) watches(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {

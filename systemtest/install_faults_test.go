@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// A second machine joins with the token alone: the first one is found at its address.
+// A second machine joins with only the token, which contains the first machine's address.
 func TestPackagedNodesMakeACluster(t *testing.T) {
 	t.Parallel()
 	one, two := installed(t, "n1"), installed(t, "n2")
@@ -26,7 +26,8 @@ func TestPackagedNodesMakeACluster(t *testing.T) {
 	has(t, one.Run(t, "kontiki peers"), two.Address+":7400")
 }
 
-// A package whose binary does not serve leaves the earlier binary in service, and says so until another one is installed.
+// If a package's binary fails to serve, the previous binary stays in service. This is reported until another package is
+// installed.
 func TestAPackageThatDoesNotServeGivesWay(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
@@ -48,7 +49,8 @@ func TestAPackageThatDoesNotServeGivesWay(t *testing.T) {
 	awaitReady(t, m)
 }
 
-// The script that the Vagrantfile runs makes a cluster of clean machines, with Docker, which the service's user may use.
+// The Vagrantfile's provisioning script creates a cluster on clean machines, and gives the service user access to
+// Docker.
 func TestProvisionedMachinesMakeACluster(t *testing.T) {
 	t.Parallel()
 	deb, err := debianPackage()
@@ -67,13 +69,13 @@ func TestProvisionedMachinesMakeACluster(t *testing.T) {
 	}
 	one := provisioned("n1", "", "")
 	two := provisioned("n2", one.Run(t, "kontiki token join 2>/dev/null"), "https://"+one.Address+":7400")
-	two.Run(t, "sh /vagrant/packaging/provision "+two.Address) // once more
+	two.Run(t, "sh /vagrant/packaging/provision "+two.Address) // running it again must work
 	has(t, one.Run(t, `mkdir app; cp /usr/bin/kontiki app; cd app; echo ahoy > index.html
 printf '%s\n' 'FROM scratch' 'COPY . /' 'USER 65534' 'EXPOSE 8080' 'ENTRYPOINT ["/kontiki", "serve", "--root", "/", "--listen", ":8080"]' > Dockerfile
 kontiki deploy . --project app; kontiki peers; curl -fsH 'Host: app.kontiki.localhost' http://127.0.0.1:7480/`), "ahoy", two.Address+":7400")
 }
 
-// emulated is a program that runs one for arm64 on any processor.
+// emulated returns a wrapper that runs an arm64 program on any CPU.
 func emulated(t *testing.T, program string) string {
 	t.Helper()
 	emulator := os.Getenv("KONTIKI_EMULATOR")
@@ -87,8 +89,8 @@ func emulated(t *testing.T, program string) string {
 	return path
 }
 
-// From a git URL it is one line to a binary that needs nothing else. Two builds give the same bytes. The package for arm64 takes a new user
-// as far as the README says.
+// One command builds a self-contained binary from a Git URL, and the build is reproducible. The README's steps work
+// with the arm64 package.
 func TestInstalledFromItsSource(t *testing.T) {
 	t.Parallel()
 	dir := runDir(t)

@@ -14,7 +14,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// debianPackage makes the Debian package of this machine's architecture with the binary that is tested, once per run, and gives its path.
+// debianPackage builds the Debian package of the binary under test for this architecture, once per run, and returns its
+// path.
 var debianPackage = sync.OnceValues(func() (string, error) {
 	kontiki, err := binary()
 	if err != nil {
@@ -41,7 +42,7 @@ var debianPackage = sync.OnceValues(func() (string, error) {
 	return filepath.Join(out, "kontiki_1.0.0_"+name+".deb"), nil
 })
 
-// The same binary gives the same packages at any time and in any folder.
+// The same binary produces identical packages at any time and in any directory.
 func TestPackagesAreReproducible(t *testing.T) {
 	t.Parallel()
 	kontiki, err := binary()
@@ -77,7 +78,7 @@ func TestPackagesAreReproducible(t *testing.T) {
 	}
 }
 
-// installed is a machine with a user, who may call sudo, and the package.
+// installed returns a machine with the package installed and a user with sudo rights.
 func installed(t testing.TB, name string) *dockertest.Machine {
 	t.Helper()
 	deb, err := debianPackage()
@@ -90,7 +91,7 @@ func installed(t testing.TB, name string) *dockertest.Machine {
 	return m
 }
 
-// nextVersion makes the machine's package one of a later version, with another binary that does the same.
+// nextVersion repacks the machine's package as a later version, with a different but equivalent binary.
 func nextVersion(t testing.TB, m *dockertest.Machine) {
 	t.Helper()
 	m.Run(t, `dpkg-deb -R kontiki.deb next; echo >> next/usr/bin/kontiki; sed -i 's/^Version: .*/Version: 1.0.1/' next/DEBIAN/control
@@ -103,7 +104,7 @@ func awaitReady(t testing.TB, m *dockertest.Machine) {
 	m.Run(t, "timeout 300 sh -c 'until curl -fs http://127.0.0.1:7400/readyz; do sleep 0.1; done'")
 }
 
-// has fails the test for each text that is not in what was printed.
+// has fails the test for each text that is missing from the output.
 func has(t testing.TB, out string, texts ...string) {
 	t.Helper()
 	for _, want := range texts {
@@ -113,8 +114,8 @@ func has(t testing.TB, out string, texts ...string) {
 	}
 }
 
-// startsNothing makes sure that who starts the package's unit before there is a node is told so, and that the unit does not stay a failed one:
-// not after the package's installation, not after that start, and not when the machine starts.
+// startsNothing checks that starting the systemd unit before a node is initialized explains the problem. The unit must
+// not stay in the failed state after installation, after that start, or after a reboot.
 func startsNothing(t testing.TB, m *dockertest.Machine) {
 	t.Helper()
 	const calm = `timeout 60 sh -c 'until [ "$(systemctl show -P ActiveState kontiki)" = inactive ]; do sleep 0.1; done'
@@ -134,8 +135,8 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 	m.Run(t, calm)
 }
 
-// The README's three commands are the whole installation of the package. An upgrade restarts the node, removing the package keeps its
-// data, and purging it says what it leaves.
+// The README's three commands fully install the package. An upgrade restarts the node, removing the package keeps its
+// data, and purging it reports what is left.
 func TestPackageOnACleanDebian(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")

@@ -8,8 +8,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// What the package has installed does its main job in an empty folder, for an ordinary user. Its node moves by its configuration file: as
-// root it would write what the service cannot read.
+// The installed binary works for an ordinary user in an empty directory. The packaged node is moved by editing its
+// configuration file, because a command run as root would write files that the service cannot read.
 func TestThePackagesNodeMoves(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
@@ -36,7 +36,7 @@ su - admin -c 'timeout 300 bash try'`)
 timeout 300 sh -c 'until curl -fs http://127.0.0.1:7410/readyz; do sleep 0.1; done'`)
 }
 
-// The guide's lines make the tarball a node that starts with the machine.
+// The guide's commands install the tarball as a node that starts at boot.
 func TestTheTarballsUnit(t *testing.T) {
 	t.Parallel()
 	deb, err := debianPackage()

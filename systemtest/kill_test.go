@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-// fastNodeAway are settings with which the leader soon notices that a node is gone.
+// fastNodeAway holds settings that make the leader detect a missing node quickly.
 var fastNodeAway = map[string]any{"node_away": "1s", "keep": 2}
 
 // onLeader reports whether the leader reaches the point.
@@ -33,7 +33,7 @@ func (c faultCase) String() string {
 	return c.name + "/" + c.point + "/" + when
 }
 
-// casesOf gives the cases of a scenario: in a full run all of them, else those of the sample.
+// casesOf returns a scenario's cases: all of them in a full run, otherwise those in the sample.
 func casesOf(t *testing.T, s scenario, sample []string) (cases []faultCase) {
 	for _, point := range s.reaches(allPoints(t)) {
 		if fullRun() || slices.Contains(sample, point) {
@@ -46,12 +46,13 @@ func casesOf(t *testing.T, s scenario, sample []string) (cases []faultCase) {
 	return cases
 }
 
-// injector makes the fault of a case.
+// injector creates the fault for a case.
 type injector func(t *testing.T, b *testbed, executor *node, point string) fault
 
-// TestKillAtEveryFaultPoint runs every scenario twice for each fault point that it reaches. Once the executor dies there, and
-// once the leader dies while the executor is there. Users ask all the time, and afterwards the cluster must be as if nothing
-// had happened. Without KONTIKI_FAULTS=all a sample runs, in which no leader dies while containers are made.
+// TestKillAtEveryFaultPoint runs every scenario twice for each fault point it reaches: once killing the executor at the
+// point, and once killing the leader while the executor is held there. Users send requests throughout, and the cluster
+// must recover completely. Without KONTIKI_FAULTS=all only a sample runs, which does not kill the leader during
+// container creation.
 func TestKillAtEveryFaultPoint(t *testing.T) {
 	var tried, parts atomic.Int64
 	t.Cleanup(func() {
@@ -85,7 +86,7 @@ func TestKillAtEveryFaultPoint(t *testing.T) {
 	}
 }
 
-// tryAll runs the cases of a scenario and gives how many there are.
+// tryAll runs the cases of a scenario and returns their number.
 func (b *testbed) tryAll(t *testing.T, s scenario, inject injector, sample []string) (tried int64) {
 	t.Helper()
 	if s.prepare != nil {
@@ -109,13 +110,13 @@ func (b *testbed) tryAll(t *testing.T, s scenario, inject injector, sample []str
 	return tried
 }
 
-// executorOf gives the node that reaches the scenario's points: the builder, another node, or the one with the only replica.
-// It makes sure that this node does not lead.
+// executorOf returns the node that reaches the scenario's points: the builder, another node, or the node with the only
+// replica. It ensures that this node is not the leader.
 func (b *testbed) executorOf(t *testing.T, s scenario) *node {
 	t.Helper()
 	builder := b.nodes[0]
 	if s.alone {
-		b.users.rest(t) // the only replica may be on the leader, which is killed to have another one lead
+		b.users.rest(t) // the only replica may be on the leader, which is killed to force an election
 		d, err := b.client(t).Deployment(t.Context(), b.active[b.project])
 		if err != nil {
 			t.Fatal(err)
@@ -148,7 +149,7 @@ func killLeader(t *testing.T, b *testbed, executor *node, point string) fault {
 	return f
 }
 
-// killOrHold gives what a node does at a point when the leader is to die.
+// killOrHold returns a node's action at a point in cases that kill the leader.
 func killOrHold(point string) string {
 	if diesItself(point) {
 		return "kill"
@@ -162,7 +163,7 @@ func newKillableTestbed(t *testing.T) *testbed {
 	return newTestbedOf(t, testbedKinds[0], func(string) string { return "kill" })
 }
 
-// killAt gives the fault in which a node dies at a point.
+// killAt returns a fault that kills a node at a point.
 func killAt(t *testing.T, victim *node, point string) fault {
 	return fault{executor: victim,
 		arm:     func() { victim.arm(t, point) },
@@ -176,7 +177,7 @@ func diesItself(point string) bool {
 	return onLeader(point) || strings.HasPrefix(point, "cluster.store.")
 }
 
-// killWhileAt gives the fault in which the leader dies while the executor is held at a point.
+// killWhileAt returns a fault that kills the leader while the executor is held at a point.
 func killWhileAt(t *testing.T, executor, leader *node, point string) fault {
 	return fault{executor: executor,
 		arm:     func() { executor.arm(t, point) },
@@ -229,13 +230,13 @@ func TestKillTheLeaderWhileANodeJoins(t *testing.T) {
 	}
 }
 
-// All nodes die in the middle of a deployment. The deployment goes on when they are back.
+// All nodes are killed during a deployment. The deployment resumes when they restart.
 func TestKillAllNodesAtOnce(t *testing.T) {
 	t.Parallel()
 	b := newKillableTestbed(t)
 	for _, point := range []string{"agent.building.after", "agent.copying_files.before", "agent.health_check.before", "static.current.flip"} {
 		t.Run(point, func(t *testing.T) {
-			b.users.rest(t) // no node will be there to answer
+			b.users.rest(t) // no node will be up to respond
 			executor := b.nodes[0]
 			f := killAt(t, executor, point)
 			version := b.next()

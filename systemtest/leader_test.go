@@ -16,9 +16,9 @@ import (
 // writer creates one project after the other through one node, without retries.
 type writer struct {
 	through  *node
-	accepted []string        // names of projects whose creation was answered with 201
-	unknown  []string        // of those that may exist or not, by the answer
-	refused  map[string]bool // of those that must not exist
+	accepted []string        // projects whose creation returned 201
+	unknown  []string        // projects whose creation had an unknown outcome
+	refused  map[string]bool // projects that must not exist
 	slowest  time.Duration
 }
 
@@ -29,7 +29,7 @@ type writers struct {
 	done sync.WaitGroup
 }
 
-// write starts writers, so many for each of the nodes.
+// write starts the given number of writers for each node.
 func (c *cluster) write(t *testing.T, each int, nodes ...*node) *writers {
 	t.Helper()
 	ws := &writers{quit: make(chan struct{})}
@@ -76,7 +76,7 @@ func (w *writer) create(c *cluster, name string) {
 	}
 }
 
-// sum gives how many writes ended how, and the longest that one took.
+// sum returns the number of writes by outcome, and the duration of the slowest.
 func (ws *writers) sum() (accepted, unknown, refused int, slowest time.Duration) {
 	for _, w := range ws.all {
 		accepted, unknown, refused = accepted+len(w.accepted), unknown+len(w.unknown), refused+len(w.refused)
@@ -130,7 +130,7 @@ func (ws *writers) check(t *testing.T, c *cluster) {
 	}
 }
 
-// latest gives a log index that is not before any acknowledged write.
+// latest returns a log index that includes every acknowledged write.
 func (c *cluster) latest(t *testing.T) uint64 {
 	t.Helper()
 	h, err := c.client(t).Hashes(t.Context())
@@ -140,7 +140,7 @@ func (c *cluster) latest(t *testing.T) uint64 {
 	return h.Index
 }
 
-// awaitProgress waits until so many more log entries are committed.
+// awaitProgress waits until the given number of additional log entries are committed.
 func (c *cluster) awaitProgress(t *testing.T, more uint64) {
 	t.Helper()
 	all := c.client(t)
@@ -203,7 +203,8 @@ func TestAKilledLeaderLosesNoWrite(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// While the leader is paused another node takes over. When the old leader goes on, nothing that it had decided is done.
+// Another node takes over while the leader is paused. When the old leader resumes, none of its pending decisions take
+// effect.
 func TestAPausedLeaderDoesNothingOfItsOldTerm(t *testing.T) {
 	t.Parallel()
 	const point = "reconcile.commit.before"
