@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-// reportsOf gives how many reports of steps were applied until the stage's first deployment ended.
+// reportsOf returns a counter of the step reports that are applied until the stage's first deployment ends.
 func reportsOf(s *stage) *atomic.Int32 {
 	n := new(atomic.Int32)
 	s.f.Interrupt(nil, func(cmd fsm.Command) error {
@@ -24,7 +24,7 @@ func reportsOf(s *stage) *atomic.Int32 {
 	return n
 }
 
-// A static deployment of an upload takes three reports of its one node, and each phase its log, its step and its line.
+// Deploying an uploaded site on one node takes three reports. Each phase still has its own log, step and message.
 func TestAStaticDeploymentTakesThreeReports(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		n := reportsOf(s)
@@ -45,7 +45,8 @@ func TestAStaticDeploymentTakesThreeReports(t *testing.T) {
 	})
 }
 
-// What fails ahead is tried again in its own phase, as its first attempt, and the log says why it comes twice.
+// Work that fails when run ahead of its phase runs again in that phase, as the first attempt. The log explains the
+// repetition.
 func TestWhatFailsAheadIsDoneInItsPhase(t *testing.T) {
 	for call, phase := range map[string]fsm.Phase{"Sites.Manifest": fsm.PhaseBuilding, "Sites.EnsureWebroot": fsm.PhaseCreatingSymlinks,
 		"Prober.Probe": fsm.PhaseHealthCheck} {
@@ -67,7 +68,7 @@ func TestWhatFailsAheadIsDoneInItsPhase(t *testing.T) {
 	}
 }
 
-// A panic ahead is none of the phase that was done.
+// A panic in work that runs ahead does not fail the phase that has just completed.
 func TestPanicAhead(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(func(_ context.Context, call string) error {
@@ -83,7 +84,8 @@ func TestPanicAhead(t *testing.T) {
 	})
 }
 
-// Users see a phase end before a long one begins: what takes long is given up ahead, and large uploads are not begun.
+// Users see a phase end before a long one begins: work that runs ahead is abandoned if it is slow, and is not started
+// for large uploads.
 func TestLongWorkIsNotDoneAhead(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Sites.Manifest"))
@@ -103,7 +105,7 @@ func TestLongWorkIsNotDoneAhead(t *testing.T) {
 	}
 }
 
-// A node that stops while it works ahead says nothing, and finds the same step after its start.
+// A node that stops while working ahead reports nothing, and resumes at the same step after a restart.
 func TestStopWhileWorkingAhead(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Sites.EnsureWebroot"))
@@ -120,7 +122,7 @@ func TestStopWhileWorkingAhead(t *testing.T) {
 	})
 }
 
-// The other targets are waited for: n1 has its links and its check done ahead, and n2 takes its time.
+// The deployment waits for all targets: n1 creates its links and runs its health check ahead, while n2 is slow.
 func TestAheadWaitsForTheOtherTargets(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue(1, "blog")
@@ -137,7 +139,7 @@ func TestAheadWaitsForTheOtherTargets(t *testing.T) {
 	})
 }
 
-// A build takes its time: that the source is there is told before.
+// Builds are slow, so the node reports that it has the source before it starts to build.
 func TestABuildIsNotDoneAhead(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.found = Found{Kind: fsm.ArtifactImage} })

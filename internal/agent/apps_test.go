@@ -15,7 +15,7 @@ import (
 
 const nginx = "docker.io/library/nginx:1.27"
 
-// appSpec is a spec that leaves little to wait for.
+// appSpec returns a container spec for tests, with the adjustments applied.
 func appSpec(adjust ...func(*fsm.Spec)) fsm.Spec {
 	spec := fsm.DefaultSpec()
 	spec.Container.Port = 8080
@@ -44,7 +44,7 @@ func ofGit() fsm.Source {
 	return fsm.Source{Type: fsm.SourceGit, Git: &fsm.Git{URL: "https://git.example.org/shop.git", Ref: "main"}}
 }
 
-// version n of an application in the registry, or for local on this node's engine only.
+// version puts version n of an application in the registry or, if local is set, only in this node's engine.
 func (s *stage) version(n int, local bool) (reference string, ref fsm.ImageRef) {
 	reference = fmt.Sprintf("docker.io/library/shop:%d", n)
 	ref = fsm.ImageRef{ID: digestOf([]byte(reference)), Bytes: 1000}
@@ -120,7 +120,8 @@ func TestGitDeployment(t *testing.T) {
 	})
 }
 
-// A build's output and its context are those of the tree; the image is stored for the other nodes.
+// The build context comes from the source tree, the build output is logged, and the image is stored for the other
+// nodes.
 func TestDockerfileDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		spec := appSpec(func(s *fsm.Spec) { s.Build.Target = "release"; s.Container.Port = 9000 })
@@ -167,7 +168,7 @@ func TestOutputDirectoryOfASite(t *testing.T) {
 	})
 }
 
-// No more images are built at a time than the node may; those that wait show that they live.
+// Concurrent builds stay within the node's limit, and queued builds send heartbeats.
 func TestBuildsAreLimited(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		end := make(chan struct{})
@@ -198,7 +199,7 @@ func TestBuildsAreLimited(t *testing.T) {
 	})
 }
 
-// The old container serves until the switch and ends after it, with the time its spec gives it; its image stays.
+// The old container serves until the switch and then stops with its spec's grace period. Its image is kept.
 func TestOldContainerIsRetired(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1, func(s *fsm.Spec) { s.Container.StopGrace = 7000 })
@@ -225,8 +226,8 @@ func TestOldContainerIsRetired(t *testing.T) {
 	})
 }
 
-// Containers with the same volumes never run at the same time: the old one is stopped first, and comes back when the new
-// one does not work, wherever the node died between.
+// Containers that share volumes never run at the same time. The old one stops first and is restarted if the new one
+// fails, even if the node crashes in between.
 func TestExclusiveContainers(t *testing.T) {
 	for _, died := range []string{"", "Containers.StopContainer", "Containers.EnsureContainer", "Containers.CheckContainer"} {
 		t.Run("died in "+died, func(t *testing.T) {
@@ -247,7 +248,7 @@ func TestExclusiveContainers(t *testing.T) {
 				s.wantRunning(2)
 				s.wantLog(2, fsm.PhaseCopyingFiles, "stopping the container of deployment "+id(1)+" first")
 				if died == "" {
-					s.wantInventory() // what is stopped for another is not missing
+					s.wantInventory() // a container stopped for its successor is not reported missing
 				}
 				pass(2 * time.Minute)
 				f := s.failed(2, errs.Unhealthy)
@@ -273,7 +274,7 @@ func sick(c *appContainer, deployment string) error {
 	return nil
 }
 
-// A preview never stops what serves, so it cannot have its volumes.
+// A preview never stops the live deployment, so it cannot use the same volumes.
 func TestPreview(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1, withVolume)
@@ -282,7 +283,7 @@ func TestPreview(t *testing.T) {
 			s.must(fsm.DeploymentCreate{ID: id(n), Project: "shop", Preview: true, Spec: appSpec(adjust...), Source: ofImage(reference)})
 			s.must(fsm.DeploymentStart{ID: id(n), Builder: "n1", Targets: []string{"n1"}})
 		}
-		spec := appSpec(withVolume) // as the tree's project file says, which nobody knows at the door
+		spec := appSpec(withVolume) // set by the project file, which is not known when the request arrives
 		s.disk.set(func() { s.disk.found = Found{Kind: fsm.ArtifactImage, Spec: &spec} })
 		s.must(fsm.DeploymentCreate{ID: id(2), Project: "shop", Preview: true, Spec: appSpec(), Source: ofGit(), Requested: []byte("{}")})
 		s.must(fsm.DeploymentStart{ID: id(2), Builder: "n1", Targets: []string{"n1"}})
@@ -299,7 +300,7 @@ func TestPreview(t *testing.T) {
 		s.stop()
 		s.disk.set(func() { clear(s.disk.containers) }) // the machine was rebooted
 		s.start()
-		pass(time.Second) // who finds the project's lock taken for a moment looks again a little later
+		pass(time.Second) // a job that finds the project locked retries shortly after
 		s.wantRunning(1, 3)
 		s.must(fsm.DeploymentCollect{ID: id(3), Reason: "it is old"})
 		pass(time.Second)
@@ -307,7 +308,8 @@ func TestPreview(t *testing.T) {
 	})
 }
 
-// A project may come to be of another kind: its links, its server and its containers each end with the last that needs them.
+// A project can switch between site and container. Its links, server and containers are each removed with the last
+// deployment that needs them.
 func TestProjectChangesItsKind(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "shop")
@@ -330,7 +332,7 @@ func TestProjectChangesItsKind(t *testing.T) {
 	})
 }
 
-// Without an engine a node says so, and cleans up what it may have begun all the same.
+// A node without an engine reports that as an error, and still cleans up any partial work.
 func TestNodeWithoutAnEngine(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.stop()
@@ -349,7 +351,7 @@ func TestNodeWithoutAnEngine(t *testing.T) {
 	})
 }
 
-// A node that was started without the engine it had is not kept busy with what it cannot run any more.
+// A node that is restarted without its engine does not keep retrying deployments that it can no longer run.
 func TestNodeThatHasLostItsEngine(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)

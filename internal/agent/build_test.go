@@ -12,8 +12,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A build shows the credential that its spec names, which the tree's project file may do, to the registry of its base images;
-// its secret is in no log. One that is not for registries is shown to nobody.
+// A build sends the credential named in its spec (or the project file) to the registry of its base images, and never
+// logs the secret. A credential of another type is not sent anywhere.
 func TestABuildShowsItsCredential(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		for name, kind := range map[string]fsm.CredentialKind{"base": fsm.CredentialRegistry, "forge": fsm.CredentialGit} {
@@ -53,7 +53,7 @@ func TestABuildShowsItsCredential(t *testing.T) {
 	})
 }
 
-// A credential that was taken from the project meanwhile is not used for it.
+// A credential is not used if the project has lost access to it in the meantime.
 func TestACredentialThatIsForOthersNowIsNotUsed(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
@@ -71,7 +71,7 @@ func TestACredentialThatIsForOthersNowIsNotUsed(t *testing.T) {
 	})
 }
 
-// Nodes of both versions make the same of a tree with symbolic links.
+// During a rolling upgrade, old and new nodes treat a tree with symbolic links the same way.
 func TestATreeWithLinksWaitsForTheUpgrade(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() {
@@ -94,8 +94,8 @@ func TestATreeWithLinksWaitsForTheUpgrade(t *testing.T) {
 	})
 }
 
-// A site's manifest has the files' times once every node follows the level that has them, and is made knowing that of the version
-// that serves.
+// A site's manifest includes file times once the cluster reaches the level that supports them. The times are derived
+// using the live deployment's manifest.
 func TestAManifestHasTimesFromItsLevelOn(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		seen := Manifest{Encoded: []byte("plain"), Dated: func(before *os.File, made time.Time) []byte {
@@ -122,7 +122,8 @@ func TestAManifestHasTimesFromItsLevelOn(t *testing.T) {
 	})
 }
 
-// Rules that a site brings count for versions that are built from their level on: those before are served as they were.
+// A site's rules apply only to deployments built at or above the level that supports them. Older ones are served as
+// before.
 func TestASitesRulesCountFromTheirLevelOn(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.found.Site = &Manifest{Encoded: []byte("manifest"), Rules: true} })
@@ -138,7 +139,7 @@ func TestASitesRulesCountFromTheirLevelOn(t *testing.T) {
 	})
 }
 
-// What one doubts about a source is in the step's log, and goes with the deployment for who follows it.
+// Warnings about a source appear in the step's log and are stored with the deployment, where clients can read them.
 func TestWarningsGoWithTheDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.found.Warnings = []string{"one", strings.Repeat("ü", 2000)} })

@@ -13,7 +13,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Cancelling ends whatever is under way within a second, and removes what it has made; the old version serves on.
+// Cancelling stops any running work within a second and removes what it created. The previous deployment stays live.
 func TestCancelEndsWorkOnImages(t *testing.T) {
 	for _, call := range []string{"Sources.Clone", "Sources.Inspect", "Sources.Context", "Images.Build", "Images.Save", "Images.Pull", "Peers.FetchImage",
 		"Images.Has", "Images.Load", "Secrets.Env", "Containers.EnsureContainer", "Containers.CheckContainer", "Prober.Probe"} {
@@ -63,7 +63,7 @@ func TestCancelEndsWorkOnImages(t *testing.T) {
 	}
 }
 
-// An image that was pulled when its deployment was cancelled, and of which nobody has been told, goes with the deployment.
+// An image that was pulled but not yet reported when its deployment was cancelled is removed with the deployment.
 func TestAnImageThatIsPulledWhenItsDeploymentEndsIsRemoved(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		reference, ref := s.version(1, false)
@@ -92,8 +92,7 @@ func TestAnImageThatIsPulledWhenItsDeploymentEndsIsRemoved(t *testing.T) {
 	})
 }
 
-// Nothing that is said of a deployment has a value of its environment or of its credential: not its logs, not its failure,
-// not the orders that fail.
+// A deployment's variable values and credential never appear in its logs, its failure or its failed repairs.
 func TestSecretsAreMasked(t *testing.T) {
 	leak := func(what string) error {
 		return errs.New(errs.GitFailed, "%s: denied for hunter2 and hunter2-deploy", what).WithHint("hunter2 is wrong")
@@ -149,7 +148,7 @@ func TestRepairsMaskSecrets(t *testing.T) {
 	})
 }
 
-// Where nobody says how to mask, a text that could hold a secret is left out.
+// If no mask function is configured, text that could contain a secret is omitted.
 func TestNoMaskShowsNothing(t *testing.T) {
 	a := New(Config{})
 	l := &stepLog{}
@@ -159,7 +158,7 @@ func TestNoMaskShowsNothing(t *testing.T) {
 	}
 }
 
-// Blobs of saved images are kept for everything that may still be run from them, and only for that.
+// The blob of a saved image is kept only while a deployment may still run from it.
 func TestBlobsOfImagesStay(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		reference, _ := s.version(1, true)
@@ -180,8 +179,8 @@ func TestBlobsOfImagesStay(t *testing.T) {
 	})
 }
 
-// A container that was started for an active deployment while that was replaced does not stay: its order to be retired
-// may have been carried out before there was anything to retire.
+// A container that is started while its deployment is being replaced is removed, because the retire order may have run
+// before the container existed.
 func TestPlacedAndReplaced(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -205,7 +204,7 @@ func TestPlacedAndReplaced(t *testing.T) {
 	})
 }
 
-// queueElsewhere makes version n active on n2 only, with n2's part played by the test.
+// queueElsewhere makes version n live on n2 only. The test simulates n2.
 func (s *stage) queueElsewhere(n int) {
 	s.t.Helper()
 	reference, ref := s.version(n, false)
@@ -224,7 +223,7 @@ func (s *stage) queueElsewhere(n int) {
 	s.want(n, fsm.StatusActive)
 }
 
-// What a step writes is bounded, line by line and as a whole.
+// Both the line length and the total size of a step's log are limited.
 func TestLogsAreBounded(t *testing.T) {
 	var b strings.Builder
 	l := &stepLog{w: writer{&b}}

@@ -10,7 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A failed redeploy takes nothing from what serves; a failed first one leaves nothing, server included.
+// A failed redeploy does not affect the live deployment. A failed first deployment leaves nothing behind, not even the
+// server.
 func TestFailedDeploymentsCleanUp(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Prober.Probe"))
@@ -28,7 +29,7 @@ func TestFailedDeploymentsCleanUp(t *testing.T) {
 	})
 }
 
-// The server stays while the node is ordered to place another release of the project.
+// The server is kept while the node has an order to place another release of the project.
 func TestCleanupKeepsTheServerOfWhatIsToCome(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -41,8 +42,8 @@ func TestCleanupKeepsTheServerOfWhatIsToCome(t *testing.T) {
 	})
 }
 
-// Regression: two orders to place what had been replaced by then left the project's server to each other, when the report of the
-// one that was done first was late.
+// Two orders to place deployments that have since been replaced leave no server behind, even if the report of the first
+// is delayed.
 func TestPlacesOfWhatIsReplacedLeaveNoServer(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Prober.Probe"))
@@ -80,7 +81,8 @@ func TestForget(t *testing.T) {
 	})
 }
 
-// A project of the same name made since keeps its releases, and what is left of the old one goes once current can.
+// A new project with the same name keeps its releases. The old project's last release is removed once the current link
+// no longer points to it.
 func TestForgetKeepsTheNewProject(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -103,8 +105,8 @@ func TestForgetKeepsTheNewProject(t *testing.T) {
 	})
 }
 
-// Regression: a project's server goes when the node has nothing more to serve, though a deployment that runs elsewhere is
-// under way; what the node itself prepares keeps it.
+// A project's server is removed when the node has nothing left to serve, even if a deployment is in progress on another
+// node. A deployment in progress on this node keeps it.
 func TestServerGoesWhenNothingIsServed(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Prober.Probe"))
@@ -131,8 +133,8 @@ func TestServerGoesWhenNothingIsServed(t *testing.T) {
 	})
 }
 
-// Regression: a node that no longer serves the project's active release gets rid of the others all the same, the one that
-// current names included, and of the server when two are cleaned up at a time.
+// A node that no longer serves the project's live release still removes the others, including the target of the current
+// link. It also removes the server when two cleanups run concurrently.
 func TestCleanupWhereTheActiveOneIsElsewhere(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -153,7 +155,7 @@ func TestCleanupWhereTheActiveOneIsElsewhere(t *testing.T) {
 	})
 }
 
-// Regression: what current names on a node whose only other release is a preview could not be removed until the preview went.
+// The target of the current link can be removed while the node's only other release is a preview.
 func TestCleanupBesideAPreview(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")

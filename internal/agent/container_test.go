@@ -7,8 +7,8 @@ import (
 	"kontiki/fsm"
 )
 
-// An image that has lost its EXPOSE does not take the place of a version that users reach, and nothing is stopped for it. One that
-// never had a port may have none again, and a version that worked is gone back to as it was.
+// An image that has lost its EXPOSE does not replace a deployment that users can reach, and nothing is stopped for it.
+// A project that never had a port can deploy without one again, and a rollback restores a working deployment unchanged.
 func TestAVersionWithoutPort(t *testing.T) {
 	deaf := func(s *stage, numbers ...int) {
 		s.disk.set(func() {

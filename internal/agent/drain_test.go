@@ -7,7 +7,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A request that takes longer than stop_grace is finished by the container that has it, though another version serves by then.
+// A request that takes longer than stop_grace completes on its container, even though another deployment is live by
+// then.
 func TestAContainerThatWasReplacedFinishesItsRequests(t *testing.T) {
 	for _, c := range []struct {
 		name      string

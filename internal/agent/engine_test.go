@@ -16,42 +16,42 @@ import (
 	"kontiki/inventory"
 )
 
-// engine is the part of a fake disk that has images and containers, and the places they come from. It is guarded by the
-// disk's lock.
+// engine is the part of the fake disk that holds images and containers and simulates their sources. The disk's lock
+// guards it.
 type engine struct {
 	images     map[string]bool             // IDs the engine has
 	tags       map[string]string           // project/deployment → ID
 	names      map[string]fsm.ImageRef     // references the engine has
 	provenance map[string]Provenance       // by ID
-	registry   map[string]fsm.ImageRef     // references a registry gives
+	registry   map[string]fsm.ImageRef     // references available in a registry
 	peers      map[string]string           // reference or ID → ID, of images other nodes' engines have
 	containers map[string]*appContainer    // by project/deployment
-	overlapped map[string]bool             // projects of which two containers have run at a time
-	found      Found                       // what Inspect gives
-	builds     int                         // under way
-	most       int                         // builds at a time
-	output     []string                    // what containers write
+	overlapped map[string]bool             // projects that ran two containers at once
+	found      Found                       // result of Inspect
+	builds     int                         // builds in progress
+	most       int                         // peak number of concurrent builds
+	output     []string                    // container output
 	check      func(c *appContainer) error // the engine's part of a check
-	http       bool                        // CheckContainer leaves it to the prober
-	shown      map[string]Credential       // reference or URL → what was shown
-	told       []string                    // what work says of itself
-	context    string                      // what a build has read
+	http       bool                        // CheckContainer defers to the prober
+	shown      map[string]Credential       // reference or URL → credential sent
+	told       []string                    // progress messages to emit
+	context    string                      // build context that was read
 	secrets    map[string]string           // of the last build
 	stops      []string                    // project/deployment grace, in order
-	doubles    []inventory.ContainerState  // containers besides those
-	remains    []inventory.Zombie          // besides containers and servers
-	busy       map[string]time.Time        // deployments whose containers have requests until then
+	doubles    []inventory.ContainerState  // additional, duplicate containers
+	remains    []inventory.Zombie          // orphans other than containers and servers
+	busy       map[string]time.Time        // deployment → when its in-flight requests end
 	volumes    []Volume
 	deaf       map[string]bool // deployments that have no port
 	declares   []string        // paths that every image declares as VOLUME
-	platforms  []string        // those that a registry has images for
-	lost       []string        // deployments whose container went with data that were not the project's
+	platforms  []string        // platforms available in the registry
+	lost       []string        // deployments whose container was removed with unadopted data
 }
 
 type appContainer struct {
 	inventory.ContainerState
 	env     map[string]string
-	answers string // an error that the application answers
+	answers string // error that the application responds with
 }
 
 func newEngine() engine {
@@ -74,7 +74,7 @@ func (e *engine) has() (all []string) {
 	return all
 }
 
-// plain is a mask that is easy to tell.
+// plain returns a simple mask function that replaces the values with ***.
 func plain(values []string) func(string) string {
 	return func(text string) string {
 		for _, v := range values {
@@ -156,7 +156,7 @@ func (d *disk) AskRegistry(ctx context.Context, reference string, c Credential) 
 	return platforms, errors.Join(failed, err)
 }
 
-// Build implements Images; the image is that of its source.
+// Build implements Images. The image ID is derived from the source.
 func (d *disk) Build(ctx context.Context, b Build, say ProgressFunc) (ref fsm.ImageRef, err error) {
 	d.set(func() { d.builds++; d.most = max(d.most, d.builds) })
 	defer d.set(func() { d.builds-- })
@@ -227,7 +227,7 @@ func (d *disk) Load(ctx context.Context, r io.Reader, img fsm.ImageRef) error {
 	return errors.Join(failed, err)
 }
 
-// apps gives the disk the methods whose names the other interfaces have too.
+// apps wraps the disk to implement methods whose names clash with those of other interfaces.
 type apps struct{ d *disk }
 
 // EnsureContainer implements Containers.
@@ -323,7 +323,7 @@ func (a apps) StopContainer(ctx context.Context, project, deployment string, gra
 // RemoveImages implements Containers.
 func (a apps) RemoveImages(ctx context.Context, dep *fsm.Deployment, keep func([]string) bool) error {
 	return a.d.call(ctx, "Containers.RemoveImages", func() {
-		if dep.ID == "" { // all that nobody needs: the fake does not know whose an image is
+		if dep.ID == "" { // remove all unused images: the fake does not track their owners
 			maps.DeleteFunc(a.d.images, func(id string, _ bool) bool { return !keep([]string{id}) })
 			a.d.remains = slices.DeleteFunc(a.d.remains, func(x inventory.Zombie) bool { return x.Kind == inventory.ZombieImage && !keep([]string{x.ID}) })
 		}
@@ -396,7 +396,7 @@ func (d *disk) Tail(ctx context.Context, _, _ string, _ int) (lines []string, er
 	return lines, err
 }
 
-// Env implements Secrets: a value is sealed by its own text.
+// Env implements Secrets. The fake stores sealed values as plain text.
 func (d *disk) Env(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) {
 	env := map[string]string{}
 	for k, v := range sealed {
@@ -405,7 +405,7 @@ func (d *disk) Env(ctx context.Context, sealed map[string]fsm.Sealed) (map[strin
 	return env, d.call(ctx, "Secrets.Env", func() {})
 }
 
-// Seal implements Secrets.
+// SealEnv implements Secrets.
 func (d *disk) SealEnv(ctx context.Context, env map[string]string) (map[string]fsm.Sealed, error) {
 	return sealed(env), d.call(ctx, "Secrets.Seal", func() {})
 }

@@ -22,8 +22,8 @@ import (
 	"kontiki/inventory"
 )
 
-// disk is what a node has outside the agent: it outlives the agents of a test, as a disk does a process. Every call
-// goes through the hook first, named as Blobs.Ensure and the like, which may wait or fail in its place.
+// disk fakes everything on a node outside the agent. It outlives a test's agents, as a disk outlives a process. Every
+// call first goes to the hook, with a name such as Blobs.Ensure, and the hook can block or fail it.
 type disk struct {
 	dir string
 
@@ -37,9 +37,9 @@ type disk struct {
 	webroots map[string]bool
 	servers  map[string]bool
 	logs     map[string]*bytes.Buffer
-	held     fsm.Held          // when not zero, what Put says
-	roots    []string          // that Manifest was asked for
-	altered  map[string]string // deployment → quick or deep, by what its release is found altered
+	held     fsm.Held          // if not zero, the result of Put
+	roots    []string          // roots passed to Manifest
+	altered  map[string]string // deployment → the check (quick or deep) that detects the change
 	damaged  map[string]bool   // blobs
 	engine
 }
@@ -50,7 +50,7 @@ func newDisk(t *testing.T) *disk {
 		altered: map[string]string{}, damaged: map[string]bool{}, engine: newEngine()}
 }
 
-// call notes a call and lets the hook have its say, then runs do alone.
+// call records a call, runs the hook, and then runs do under the lock.
 func (d *disk) call(ctx context.Context, name string, do func()) error {
 	d.mu.Lock()
 	d.calls = append(d.calls, name)
@@ -67,7 +67,7 @@ func (d *disk) call(ctx context.Context, name string, do func()) error {
 	return nil
 }
 
-// set changes or looks at the disk beside the agent, peek gives one entry of one of its maps.
+// set runs change under the disk's lock, so that a test can read or modify the disk while the agent runs.
 func (d *disk) set(change func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -86,7 +86,7 @@ func (d *disk) on(hook func(ctx context.Context, call string) error) {
 	d.hook = hook
 }
 
-// failing gives the error the first n times the call is made.
+// failing makes the call return err the first n times.
 func (d *disk) failing(call string, n int64, err error) {
 	var made atomic.Int64
 	d.on(func(_ context.Context, name string) error {
@@ -186,7 +186,7 @@ func (d *disk) Drop(ctx context.Context, digest string) error {
 	return d.call(ctx, "Blobs.Drop", func() { delete(d.blobs, digest) })
 }
 
-// store gives the disk the methods of Blobs whose names Inspector has too.
+// store wraps the disk to implement the Blobs methods whose names clash with Inspector's.
 type store struct{ *disk }
 
 // Verify implements Blobs.
@@ -258,7 +258,7 @@ func (d *disk) LeaveCurrent(ctx context.Context, project, deployment string) err
 	})
 }
 
-// Prune implements Sites; as the real one it does not take the release away that current names, unless all goes.
+// Prune implements Sites. Like the real one, it keeps the target of the current link unless all releases are removed.
 func (d *disk) Prune(ctx context.Context, project string, keep func(string) bool) (err error) {
 	failed := d.call(ctx, "Sites.Prune", func() {
 		var gone []string

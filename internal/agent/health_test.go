@@ -26,7 +26,7 @@ func (s *stage) failingChecks(n int64) *atomic.Int64 {
 	return &made
 }
 
-// What starts fast is seen fast, and what takes long is not asked all the time.
+// A container that starts quickly is detected quickly, and a slow one is polled less often.
 func TestHealthChecksOfAStart(t *testing.T) {
 	for _, c := range []struct {
 		takes  time.Duration
@@ -59,7 +59,7 @@ func TestHealthChecksOfAStart(t *testing.T) {
 	}
 }
 
-// After the start period as many failures as the spec says, one for each interval, end it, for good: it had its time.
+// After the start period, the configured number of failures, one per interval, fails the step permanently.
 func TestHealthChecksThatFail(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.failingChecks(1 << 40)
@@ -78,13 +78,13 @@ func TestHealthChecksThatFail(t *testing.T) {
 	})
 }
 
-// restarting is what a check says of a container that its policy is about to start again.
+// restarting is the check error for a container that its restart policy is about to restart.
 type restarting struct{ error }
 
 func (restarting) Restarting() bool { return true }
 func (f restarting) Unwrap() error  { return f.error }
 
-// What ends and is started again refuses connections most of the time. Why it ends is what people need to know.
+// A container in a crash loop mostly refuses connections. The failure must report why it exits instead.
 func TestAContainerThatEndsAgainAndAgainSaysWhy(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		checks := 0
@@ -104,13 +104,14 @@ func TestAContainerThatEndsAgainAndAgainSaysWhy(t *testing.T) {
 	})
 }
 
-// young is what a check says of a container that was started too lately to tell.
+// young is the check error for a container that started too recently to be judged.
 type young struct{ error }
 
 func (young) Young() bool     { return true }
 func (y young) Unwrap() error { return y.error }
 
-// To be young is no failure, however little time and however few failures the spec gives.
+// A container that has only just started does not fail its check, however short the start period and low the failure
+// limit.
 func TestHealthCheckOfAContainerThatIsYoung(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() {
@@ -133,7 +134,7 @@ func TestHealthCheckOfAContainerThatIsYoung(t *testing.T) {
 	})
 }
 
-// A container that has ended is waited for no longer.
+// The health check stops waiting once the container has exited.
 func TestContainerThatEnds(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		began := time.Now()
@@ -154,13 +155,13 @@ func TestContainerThatEnds(t *testing.T) {
 	})
 }
 
-// interrupted is what a check says of a container that was stopped with its engine.
+// interrupted is the check error for a container that was stopped with its engine.
 type interrupted struct{ error }
 
 func (interrupted) Interrupted() bool { return true }
 func (i interrupted) Unwrap() error   { return i.error }
 
-// What its engine has stopped is started again by the next attempt, however little the spec forgives.
+// The next attempt restarts a container that was stopped with its engine, however strict the health check settings.
 func TestHealthCheckOfAContainerThatItsEngineStopped(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() {
@@ -181,7 +182,7 @@ func TestHealthCheckOfAContainerThatItsEngineStopped(t *testing.T) {
 	})
 }
 
-// An engine that fails has said nothing of the application: that is tried again.
+// An engine error says nothing about the application's health, so the step is retried.
 func TestHealthCheckOfAFailingEngine(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.failing("Containers.CheckContainer", 1<<40, errs.New(errs.DockerTimeout, "no answer"))
@@ -196,7 +197,7 @@ func TestHealthCheckOfAFailingEngine(t *testing.T) {
 	})
 }
 
-// HTTP is asked for where users ask, through the ingress.
+// HTTP checks go through the ingress, like user requests.
 func TestHTTPCheckGoesThroughTheIngress(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.http = true })
@@ -210,7 +211,8 @@ func TestHTTPCheckGoesThroughTheIngress(t *testing.T) {
 	})
 }
 
-// The inventory tells of a container that is gone, has ended, is unhealthy by the engine or fails its check several times.
+// The inventory reports a container that is missing, has exited, is unhealthy according to the engine, or fails its
+// check repeatedly.
 func TestInventoryOfContainers(t *testing.T) {
 	for name, spoil := range map[string]func(s *stage){
 		"gone":  func(s *stage) { clear(s.disk.containers) },
@@ -253,7 +255,7 @@ func TestInventoryOfContainers(t *testing.T) {
 	})
 }
 
-// After a reboot no container runs; those of what is active are started again without anybody's order.
+// After a reboot, the agent restarts the containers of live deployments without an order from the leader.
 func TestStartRunsContainers(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1, withEnv)
@@ -268,7 +270,7 @@ func TestStartRunsContainers(t *testing.T) {
 	})
 }
 
-// What the container wrote is told of checks that were broken off, too: that is when somebody wants to know.
+// The container's output is also reported when its health checks are aborted, which is when users need it most.
 func TestOutputOfAContainerWhoseChecksAreBrokenOff(t *testing.T) {
 	never := func(s *fsm.Spec) { s.Health.StartPeriod = 600_000 }
 	t.Run("by the deadline", func(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// The data of an image are the project's from level 4 on: also those of the container that runs by then, which is taken over by the next
-// version. The old container stops first, and the log says so.
+// From level 4, data in an image's volumes belongs to the project. The next deployment also takes over the data of a
+// container that was already running. The old container stops first, and the log says so.
 func TestTheNextVersionTakesOverTheImagesData(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.declares = []string{"/data"} })
@@ -49,7 +49,7 @@ func TestTheNextVersionTakesOverTheImagesData(t *testing.T) {
 	})
 }
 
-// A container from before is mended with what it has, though its deployment has no volumes yet.
+// Repairing a container created before level 4 keeps its data, although its deployment lists no volumes yet.
 func TestWhatIsMendedKeepsTheImagesData(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.declares = []string{"/data"} })
@@ -62,7 +62,7 @@ func TestWhatIsMendedKeepsTheImagesData(t *testing.T) {
 	})
 }
 
-// The data of what serves are the project's as soon as it is known that there are some, without anything having to stop.
+// The project adopts the live container's data as soon as it is known to exist, without stopping the container.
 func TestTheDataOfWhatServesAreTakenOver(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.declares = []string{"/data"} })
@@ -74,7 +74,8 @@ func TestTheDataOfWhatServesAreTakenOver(t *testing.T) {
 	})
 }
 
-// An engine that is slow to say what images declare does not keep blobs from being copied, and a report that is refused is not repeated.
+// An engine that is slow to report an image's volumes does not block blob copies, and a rejected report is not
+// repeated.
 func TestDescribingImagesHoldsUpNothing(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -83,7 +84,7 @@ func TestDescribingImagesHoldsUpNothing(t *testing.T) {
 		pass(time.Second / 2)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second/4)
 		defer cancel()
-		for range s.agent.cfg.Jobs / 8 { // every place is free
+		for range s.agent.cfg.Jobs / 8 { // every job slot is free
 			if _, err := s.agent.locks.Shared(ctx, rand.Text(), s.agent.copies); err != nil {
 				t.Fatal(err)
 			}
@@ -104,8 +105,8 @@ func TestDescribingImagesHoldsUpNothing(t *testing.T) {
 	})
 }
 
-// Whatever stops a container from before level 4 first, its data are the project's by then: also while nobody has told the state yet what
-// its image declares, and when the next version keeps none or is a site.
+// The project adopts the data of a container created before level 4 before anything stops it. This also holds if the
+// image's volumes are not yet recorded in the state, and if the next deployment has no volumes or is a site.
 func TestNoStopTakesTheImagesData(t *testing.T) {
 	for _, described := range []bool{true, false} {
 		for name, stop := range map[string]func(s *stage){

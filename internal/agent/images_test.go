@@ -42,7 +42,7 @@ func TestImageDeployment(t *testing.T) {
 	})
 }
 
-// What no registry gives is saved once, and not again while an earlier deployment has it stored.
+// An image that no registry has is saved once, and not again while an earlier deployment has it stored.
 func TestImageOfThisEngineIsSavedOnce(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		reference, ref := s.version(1, true)
@@ -92,7 +92,8 @@ func TestImageOfAnotherEngine(t *testing.T) {
 	}
 }
 
-// An image that is nowhere is not tried again: both ends say why.
+// An image that cannot be found anywhere fails without a retry. The error includes the reasons from both the registry
+// and the peers.
 func TestImageThatIsNowhere(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.create(1, "shop", ofImage(nginx), appSpec())
@@ -106,7 +107,7 @@ func TestImageThatIsNowhere(t *testing.T) {
 	})
 }
 
-// A target that does not have the image gets it from whoever does.
+// A target that lacks the image fetches it from a source that has it.
 func TestTargetGetsTheImage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -150,8 +151,8 @@ func TestTargetGetsTheImage(t *testing.T) {
 	}
 }
 
-// Whether an image could be had is told without getting it. Only an engine that does not have it and a registry that says so
-// are certain.
+// The agent checks whether an image is available without fetching it. It is reported unavailable only if the engine
+// lacks it and the registry confirms that it is missing.
 func TestObtainable(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		reference, ref := s.version(1, false)
@@ -188,7 +189,7 @@ func TestObtainable(t *testing.T) {
 	})
 }
 
-// What a deployment's end orders to be removed is removed; an image that another one may need stays.
+// The cleanup after a deployment removes its image, unless another deployment may need it.
 func TestCleanupOfImages(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		reference, ref := s.version(1, false)
@@ -207,8 +208,8 @@ func TestCleanupOfImages(t *testing.T) {
 	})
 }
 
-// For which platforms a registry has an image that the engine had already is asked where nodes differ. When it does not tell it is that
-// of the node that has it.
+// If nodes have different platforms, the registry is asked for the platforms of an image that the engine already had.
+// If it does not respond, the platform of the node that has the image is used.
 func TestThePlatformsOfAnImageThatWasHere(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.Level4})

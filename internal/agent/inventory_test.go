@@ -19,14 +19,14 @@ func whole(n int, project string) inventory.Holding {
 	return inventory.Holding{Project: project, Deployment: id(n), Release: true, Current: true, Webroot: true, Server: true}
 }
 
-// lost is a Holding without its server.
+// lost returns a Holding without its server.
 func lost(n int, project string) inventory.Holding {
 	h := whole(n, project)
 	h.Server = false
 	return h
 }
 
-// look asks about everything.
+// look waits until the agent is idle and returns its inventory.
 func (s *stage) look(q inventory.Query) inventory.Report {
 	s.t.Helper()
 	synctest.Wait()
@@ -37,7 +37,7 @@ func (s *stage) look(q inventory.Query) inventory.Report {
 	return got
 }
 
-// wantInventory compares all but what is told of containers.
+// wantInventory compares the holdings, ignoring container details.
 func (s *stage) wantInventory(want ...inventory.Holding) {
 	s.t.Helper()
 	got := s.look(inventory.Query{}).Holdings
@@ -49,7 +49,7 @@ func (s *stage) wantInventory(want ...inventory.Holding) {
 	}
 }
 
-// The inventory says of each part whether it is there, of what is active on this node and of nothing else.
+// The inventory reports which parts are present for each deployment that is live on this node, and for no other.
 func TestInventory(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.wantInventory()
@@ -71,13 +71,13 @@ func TestInventory(t *testing.T) {
 	})
 }
 
-// An engine or a disk that fails has said nothing: not that a server is missing, not that a release is.
+// An engine or disk error is not reported as a missing server or release.
 func TestInventoryOfWhatCannotBeLookedAt(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		s.deploy(2, "shop")
 		s.disk.failing("SiteServers.Servers", 2, errs.New(errs.DockerTimeout, "no answer"))
-		blog, shop := whole(1, "blog"), whole(2, "shop") // without containers, for nothing is known of them
+		blog, shop := whole(1, "blog"), whole(2, "shop") // without containers, since their state is unknown
 		if r := s.look(inventory.Query{}); !strings.Contains(r.Engine, "no answer") || gocmp.Diff(r.Holdings, []inventory.Holding{blog, shop}) != "" {
 			t.Errorf("it is %+v", r)
 		}
@@ -91,7 +91,7 @@ func TestInventoryOfWhatCannotBeLookedAt(t *testing.T) {
 	})
 }
 
-// What the agent is just bringing about is not reported as missing, and before it runs nothing is.
+// Nothing is reported missing while the agent is still creating it, or before the agent runs.
 func TestInventoryWaitsForTheAgent(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		if _, err := New(Config{Node: "n1"}).Inventory(context.Background(), inventory.Query{}); errs.CodeOf(err) != errs.Unavailable {
@@ -114,7 +114,8 @@ func TestInventoryWaitsForTheAgent(t *testing.T) {
 	})
 }
 
-// A machine that was rebooted has no server running; what it lost beside is there again too, without anybody's order.
+// After a reboot, the agent restarts the server and restores anything else that is missing, without an order from the
+// leader.
 func TestStartMakesSureOfWhatIsActive(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -126,7 +127,7 @@ func TestStartMakesSureOfWhatIsActive(t *testing.T) {
 	})
 }
 
-// What cannot be made sure of at the start is said, and left to the leader; the node's other work goes on.
+// A failure to restore a deployment at startup is logged and left to the leader. The node's other work continues.
 func TestStartGoesOnWhenTheEngineFails(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -141,8 +142,8 @@ func TestStartGoesOnWhenTheEngineFails(t *testing.T) {
 	})
 }
 
-// An order to place what serves here already mends whatever is missing of it, the current link too, which the agent
-// believed to be right.
+// An order to place a deployment that is already live here repairs whatever is missing, including a current link that
+// the agent assumed was correct.
 func TestPlaceMends(t *testing.T) {
 	for name, lose := range map[string]func(d *disk){
 		"server":  func(d *disk) { clear(d.servers) },
@@ -168,7 +169,7 @@ func TestPlaceMends(t *testing.T) {
 	}
 }
 
-// A release that is mended while it is replaced does not take current back.
+// Repairing a release while it is being replaced does not point the current link back at it.
 func TestPlaceDoesNotTurnCurrentBack(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")

@@ -18,7 +18,7 @@ func (s *stage) hold(project string) (release func()) {
 	return unlock
 }
 
-// Removals that wait for work on their project keep no repair of another project waiting.
+// Removals that wait for work on their project do not block repairs of other projects.
 func TestWaitingRemovalsHoldUpNothing(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -41,7 +41,7 @@ func TestWaitingRemovalsHoldUpNothing(t *testing.T) {
 	})
 }
 
-// Neither do placed releases that take long to answer.
+// Placed releases that are slow to respond do not block other repairs.
 func TestPlacedReleasesThatStartHoldUpNothing(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -56,7 +56,7 @@ func TestPlacedReleasesThatStartHoldUpNothing(t *testing.T) {
 	})
 }
 
-// What is copied from other nodes, for safety or to be placed here, keeps nothing waiting that was killed and only has to be started.
+// Copies from other nodes, for replication or placement, do not block the restart of a killed container.
 func TestSlowCopiesHoldUpNothing(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -77,7 +77,7 @@ func TestSlowCopiesHoldUpNothing(t *testing.T) {
 	})
 }
 
-// A container that takes long to finish what it has does not keep the project's next deployment waiting.
+// A container that is slow to drain does not block the project's next deployment.
 func TestACleanupDrainsBesideADeployment(t *testing.T) {
 	for name, removal := range map[string]func(s *stage){
 		"cleanup": func(s *stage) { s.must(fsm.DeploymentCollect{ID: id(2), Reason: "it is old"}) },
@@ -101,7 +101,7 @@ func TestACleanupDrainsBesideADeployment(t *testing.T) {
 	}
 }
 
-// A step that waits for a removal shows that it lives.
+// A step that waits for a removal sends heartbeats.
 func TestAStepThatWaitsShowsThatItLives(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		release, err := s.agent.locks.Alone(t.Context(), "blog", nil)
@@ -120,7 +120,7 @@ func TestAStepThatWaitsShowsThatItLives(t *testing.T) {
 	})
 }
 
-// What nobody works on takes no room, however many projects there were.
+// Unused locks are freed, however many projects there have been.
 func TestLocksDoNotAddUp(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1, withVolume)

@@ -24,8 +24,8 @@ func (s *stage) stopOnDemand(n int) {
 	pass(time.Second)
 }
 
-// A replaced version that is requested starts, and is in the inventory like an active one. It starts again after a reboot, and
-// stops when requests end. Its image stays, and the active version runs all the time.
+// A replaced deployment starts when it is requested, and appears in the inventory like a live one. It restarts after a
+// reboot and stops when requests end. Its image is kept, and the live deployment runs throughout.
 func TestAReleaseOnDemand(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -60,7 +60,7 @@ func TestAReleaseOnDemand(t *testing.T) {
 	})
 }
 
-// When requests end while it starts or is checked, nothing is left running and its image stays.
+// If requests end during startup or the health check, nothing is left running and the image is kept.
 func TestAReleaseOnDemandThatStopsMeanwhile(t *testing.T) {
 	for _, at := range []string{"Containers.EnsureContainer", "Containers.CheckContainer"} {
 		t.Run(at, func(t *testing.T) {
@@ -89,7 +89,8 @@ func TestAReleaseOnDemandThatStopsMeanwhile(t *testing.T) {
 	}
 }
 
-// A release on demand without volumes runs on beside an exclusive deployment; one that shares its volumes stops.
+// An on-demand deployment without volumes keeps running alongside an exclusive deployment. One that shares its volumes
+// stops.
 func TestReleasesOnDemandBesideAnExclusiveDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)

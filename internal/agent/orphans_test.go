@@ -14,7 +14,7 @@ import (
 	"kontiki/inventory"
 )
 
-// wantZombies looks at everything.
+// wantZombies checks the orphans in a full inventory.
 func (s *stage) wantZombies(want ...inventory.Zombie) {
 	s.t.Helper()
 	got := s.look(inventory.Query{}).Zombies
@@ -23,7 +23,7 @@ func (s *stage) wantZombies(want ...inventory.Zombie) {
 	}
 }
 
-// litter puts one zombie of each kind beside what is needed, and gives them.
+// litter creates one orphan of each kind and returns them.
 func (s *stage) litter() []inventory.Zombie {
 	all := []inventory.Zombie{
 		{Kind: inventory.ZombieBuild, ID: "b1", Project: "gone"},
@@ -41,7 +41,8 @@ func (s *stage) litter() []inventory.Zombie {
 	return all
 }
 
-// What has had no place in the state for half a minute is reported, and removed by an order. What has one is neither.
+// A resource that the state has not accounted for in 30 seconds is reported as an orphan and removed by an order. Other
+// resources are left alone.
 func TestZombies(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		var hints atomic.Int32
@@ -66,7 +67,7 @@ func TestZombies(t *testing.T) {
 		s.disk.set(func() { delete(s.disk.releases, "blog/"+id(8)) })
 		s.wantZombies(append(append([]inventory.Zombie{}, all[:4]...), all[5])...)
 		s.disk.set(func() { s.disk.releases["blog/"+id(8)] = true })
-		s.wantZombies(append(append([]inventory.Zombie{}, all[:4]...), all[5])...) // counted anew
+		s.wantZombies(append(append([]inventory.Zombie{}, all[:4]...), all[5])...) // the grace period restarts
 		for _, x := range all {
 			err := s.agent.removeOrphan(context.Background(), &fsm.Repair{ID: "r", Project: x.Project, Deployment: x.Deployment, Object: objectOf(x)}, &fsm.RepairReport{})
 			if err != nil {
@@ -80,7 +81,8 @@ func TestZombies(t *testing.T) {
 	})
 }
 
-// While something of its project is under way, or ordered, nothing is a zombie, and what was ordered to be removed stays.
+// Nothing is an orphan while its project has work in progress or pending, and removals that were already ordered do not
+// delete it.
 func TestZombiesWaitForWork(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -96,7 +98,7 @@ func TestZombiesWaitForWork(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- s.agent.removeOrphan(context.Background(), r, &report) }()
 		pass(time.Second)
-		s.stop() // the step lets go of the project
+		s.stop() // the step releases the project's lock
 		if err := <-done; err != nil || !strings.Contains(report.Message, "is in progress") {
 			t.Errorf("%v, %+v", err, report)
 		}
@@ -108,7 +110,7 @@ func TestZombiesWaitForWork(t *testing.T) {
 	})
 }
 
-// A container that is to run, by the time its removal is carried out, stays, and so does the only server of a project.
+// A container that is needed by the time its removal runs is kept, and so is a project's only server.
 func TestNeededThingsAreNotRemoved(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -131,7 +133,7 @@ func TestNeededThingsAreNotRemoved(t *testing.T) {
 	})
 }
 
-// An empty state accounts for nothing, and nothing is a zombie for it; an engine that fails has said nothing of any.
+// No orphans are reported if the state is empty or the engine fails.
 func TestNoZombiesOfAnEmptyStateOrAnEngineThatFails(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.litter()
@@ -150,7 +152,7 @@ func TestNoZombiesOfAnEmptyStateOrAnEngineThatFails(t *testing.T) {
 	})
 }
 
-// A deep look finds what a quick one cannot, says of blobs which are damaged or gone, and a repair puts either right.
+// A deep check finds changes that a quick one misses and reports corrupt or missing blobs. A repair fixes both.
 func TestDeepLook(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")

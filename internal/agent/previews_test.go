@@ -8,7 +8,7 @@ import (
 	"kontiki/inventory"
 )
 
-// preview takes a preview of an uploaded site to its end on this node.
+// preview deploys a preview of an uploaded site on this node.
 func (s *stage) preview(n int, project string) {
 	s.t.Helper()
 	digest := digestOf([]byte(id(n)))
@@ -21,8 +21,8 @@ func (s *stage) preview(n int, project string) {
 
 func overlapping(s *fsm.Spec) { s.Container.Overlap = true }
 
-// Previews that do not have the volumes of a deployment which must be alone are left alone. Those that do stop for it: they
-// come back when it comes to nothing, and are collected when it works.
+// An exclusive deployment stops only the previews that share its volumes. They restart if it fails, and are removed if
+// it succeeds.
 func TestPreviewsBesideAnExclusiveDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -52,8 +52,8 @@ func TestPreviewsBesideAnExclusiveDeployment(t *testing.T) {
 	})
 }
 
-// A preview is in the inventory as what is active is, but for the links, which are not its own. What it has lost comes back
-// by an order.
+// A preview appears in the inventory like a live deployment, except for the links, which it does not own. An order
+// restores its missing parts.
 func TestPreviewsAreInTheInventory(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -73,7 +73,7 @@ func TestPreviewsAreInTheInventory(t *testing.T) {
 			delete(s.disk.servers, "blog")
 			delete(s.disk.containers, "shop/"+id(5))
 		})
-		noRelease := whole(3, "blog") // that the server is gone the release that is active tells
+		noRelease := whole(3, "blog") // the missing server is reported with the live release
 		noRelease.Release = false
 		s.wantInventory(lost(1, "blog"), noRelease, whole(4, "shop"), lost(5, "shop"))
 		if r := s.look(inventory.Query{Projects: []string{"shop"}}); len(r.Holdings) != 2 || r.Holdings[1].Container.State != stateMissing {
@@ -87,7 +87,7 @@ func TestPreviewsAreInTheInventory(t *testing.T) {
 		s.disk.on(hanging("Containers.EnsureContainer"))
 		s.start()
 		pass(time.Second)
-		s.wantInventory(whole(1, "blog"), whole(3, "blog")) // the agent makes sure of the others just now
+		s.wantInventory(whole(1, "blog"), whole(3, "blog")) // the agent is still restoring the others
 		s.stop()
 		s.disk.on(nil)
 		s.start()

@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// refusing gives a hook that fails a call while unhealthy says so.
+// refusing returns a hook that fails a call while unhealthy returns true.
 func refusing(call string, unhealthy func() bool) func(context.Context, string) error {
 	return func(_ context.Context, made string) error {
 		if made == call && unhealthy() {
@@ -20,7 +20,7 @@ func refusing(call string, unhealthy func() bool) func(context.Context, string) 
 	}
 }
 
-// No user is sent to a placed release before it has passed its health check.
+// A placed release gets no traffic until it has passed its health check.
 func TestPlaceWaitsUntilItAnswers(t *testing.T) {
 	for name, image := range map[string]bool{"site": false, "image": true} {
 		t.Run(name, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestPlaceWaitsUntilItAnswers(t *testing.T) {
 	}
 }
 
-// A health check that goes on is no reason to keep what was replaced, or to keep its removal waiting.
+// A running health check neither keeps a replaced deployment nor delays its removal.
 func TestPlaceOfWhatIsReplacedWhileItStarts(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.imageElsewhere(1)
@@ -66,8 +66,8 @@ func TestPlaceOfWhatIsReplacedWhileItStarts(t *testing.T) {
 	})
 }
 
-// The repair of a release that serves already does not wait until it is healthy. Users are sent there in any case, and other
-// repairs must not wait for one that stays unhealthy.
+// Repairing a release that already serves does not wait until it is healthy. It gets traffic in any case, and other
+// repairs must not wait for a release that stays unhealthy.
 func TestPlaceOfWhatServesDoesNotWait(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -77,7 +77,7 @@ func TestPlaceOfWhatServesDoesNotWait(t *testing.T) {
 	})
 }
 
-// imageElsewhere makes version n of the shop active on n2 only, with n2's part played by the test.
+// imageElsewhere makes version n of the shop live on n2 only. The test simulates n2.
 func (s *stage) imageElsewhere(n int) {
 	s.t.Helper()
 	reference, ref := s.version(n, false)

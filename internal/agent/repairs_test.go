@@ -21,7 +21,7 @@ func open(s *stage) (all []*fsm.Repair) {
 	return all
 }
 
-// elsewhere makes a deployment active on n2 only, with n2's part played by the test.
+// elsewhere makes a deployment live on n2 only. The test simulates n2.
 func (s *stage) elsewhere(n int, project string) {
 	s.t.Helper()
 	s.queue(n, project)
@@ -56,8 +56,8 @@ func TestPlace(t *testing.T) {
 	})
 }
 
-// A release that was retired from a drained node and is placed again is complete, with the link "current" that named it
-// before. It does not matter that all of that happens at one time.
+// A release that is retired from a drained node and placed there again is complete, including the "current" link, even
+// if both happen at the same time.
 func TestPlaceAfterRetire(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -71,7 +71,7 @@ func TestPlaceAfterRetire(t *testing.T) {
 	})
 }
 
-// A failing place is tried again with growing pauses until it works.
+// A failed placement is retried with backoff until it succeeds.
 func TestPlaceRetries(t *testing.T) {
 	for _, call := range []string{"Sites.EnsureRelease", "Sites.EnsureWebroot"} {
 		onStage(t, nil, func(s *stage) {
@@ -90,8 +90,7 @@ func TestPlaceRetries(t *testing.T) {
 	}
 }
 
-// A repair that failed for want of the engine is tried when that is back, not when its pause is over; from then on the pauses
-// grow anew.
+// A repair that failed because the engine was down is retried as soon as the engine is back, and its backoff is reset.
 func TestRepairsGoOnWhenTheEngineIsBack(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -109,7 +108,7 @@ func TestRepairsGoOnWhenTheEngineIsBack(t *testing.T) {
 	})
 }
 
-// What was replaced while the order waited is not placed, and nobody believes that it was.
+// A deployment that was replaced while the order waited is neither placed nor recorded as placed.
 func TestPlaceOfWhatIsReplaced(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -138,14 +137,14 @@ func TestCleanup(t *testing.T) {
 	})
 }
 
-// What serves is never removed, whoever orders it.
+// The live deployment is never removed, whoever orders it.
 func TestCleanupLeavesTheActiveOne(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		if err := s.f.Try(fsm.RepairOrder{Repair: fsm.RepairCleanup, Node: "n1", Project: "blog", Deployment: id(1)}); errs.CodeOf(err) != errs.Conflict {
 			t.Errorf("the order is taken: %v", err)
 		}
-		err := s.agent.cleanup(t.Context(), &fsm.Repair{Kind: fsm.RepairCleanup, Project: "blog", Deployment: id(1)}) // nor by an older log
+		err := s.agent.cleanup(t.Context(), &fsm.Repair{Kind: fsm.RepairCleanup, Project: "blog", Deployment: id(1)}) // nor by an order from an older log
 		if errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), "is active and cannot be removed") {
 			t.Errorf("cleanup: %v", err)
 		}
@@ -153,7 +152,7 @@ func TestCleanupLeavesTheActiveOne(t *testing.T) {
 	})
 }
 
-// A node that was left out of what became active has no part in it: what it has of it goes, with the server.
+// A node that was left out of the live deployment removes its copy, including the server.
 func TestCleanupOfWhatServesElsewhere(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -202,7 +201,8 @@ func TestBlobRepairs(t *testing.T) {
 	})
 }
 
-// A blob that cannot be fetched is given up when its project is gone: the order has none that it could end with.
+// A failing blob fetch is abandoned when the project is deleted. The order names no project, so it does not end with
+// the project.
 func TestAFetchEndsWhenNothingNeedsTheBlob(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -222,7 +222,7 @@ func TestAFetchEndsWhenNothingNeedsTheBlob(t *testing.T) {
 	})
 }
 
-// A blob that something has come to need since the order stays, archives as well as manifests, and is known to be there.
+// An archive or manifest that became needed after its removal was ordered is kept, and is recorded as present.
 func TestNeededBlobsStay(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -238,8 +238,8 @@ func TestNeededBlobsStay(t *testing.T) {
 	})
 }
 
-// Regression: an agent that dies while it places a release, and comes back when that was replaced, removes what it had
-// made; one whose report was lost finds that the node serves it, and leaves it.
+// An agent that crashes while placing a release removes its partial work if the release was replaced before the
+// restart. If only the report was lost and the node serves the release, the agent keeps it.
 func TestPlaceInterruptedAndReplaced(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
@@ -262,13 +262,13 @@ func TestPlaceInterruptedAndReplaced(t *testing.T) {
 	})
 }
 
-// A repair that is withdrawn while it waits for its lock or its next try ends without a word.
+// A repair that is withdrawn while it waits for its lock or its next attempt ends without a report.
 func TestWithdrawnRepairs(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		s.disk.on(hanging("Prober.Probe"))
 		s.deploy(2, "blog")
-		pass(aheadFor) // it is not done ahead, and its phase comes
+		pass(aheadFor) // working ahead is abandoned, and the phase starts
 		for _, kind := range []fsm.RepairKind{fsm.RepairCleanup, fsm.RepairForget} {
 			r := s.order(fsm.RepairOrder{Repair: kind, Project: "blog", Deployment: id(4)})
 			pass(time.Second)
@@ -284,7 +284,7 @@ func TestWithdrawnRepairs(t *testing.T) {
 	})
 }
 
-// An order of a kind a later version gives fails with what to do; it is not for this one to say that it is done.
+// A repair kind from a newer version fails with a hint instead of being reported as done.
 func TestUnknownRepair(t *testing.T) {
 	a := New(Config{Node: "n1"})
 	err := a.repair(context.Background(), &fsm.Repair{Kind: "dance"}, &stepLog{}, &fsm.RepairReport{})
@@ -316,7 +316,7 @@ func TestRefusedRepairReport(t *testing.T) {
 	})
 }
 
-// Repairs that hung, or waited for their next attempt, once took the places of the steps of deployments.
+// Repairs that hang or wait for a retry do not use up the job slots of deployment steps.
 func TestRepairsDoNotHoldUpDeployments(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Blobs.Drop"))

@@ -16,7 +16,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// A step that only gets its turn when its deployment is over does nothing: the cleanup has been there already.
+// A step that starts after its deployment has ended does nothing, because the cleanup has already run.
 func TestStepThatComesTooLateDoesNothing(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue(1, "blog")
@@ -36,7 +36,7 @@ func TestStepThatComesTooLateDoesNothing(t *testing.T) {
 	})
 }
 
-// Reports wait for a leader for as long as it takes.
+// Reports are retried until there is a leader.
 func TestReportsSurviveAMissingLeader(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.f.Interrupt(func(fsm.Command) error { return errCut }, nil)
@@ -52,7 +52,8 @@ func TestReportsSurviveAMissingLeader(t *testing.T) {
 	})
 }
 
-// What a report brings about ends its own step, on a follower before the answer is there: the report was made all the same.
+// Applying a report ends its step, which on a follower can happen before the response arrives. The report still counts
+// as sent.
 func TestReportIsAppliedBeforeItIsAnswered(t *testing.T) {
 	const point = "agent.report.after"
 	dir := t.TempDir()
@@ -74,7 +75,7 @@ func TestReportIsAppliedBeforeItIsAnswered(t *testing.T) {
 	}
 }
 
-// A report that the state machine refuses for what it says makes the step a failed one.
+// If the state machine rejects a report as invalid, the step fails.
 func TestRefusedReportFailsTheStep(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.held = fsm.Held{Digest: "sha256:nonsense"} })
@@ -85,7 +86,7 @@ func TestRefusedReportFailsTheStep(t *testing.T) {
 	})
 }
 
-// When not even the failure can be reported the node's log says so, and the agent goes on.
+// If the failure cannot be reported either, the agent logs that and continues.
 func TestFailureThatCannotBeReported(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		var n atomic.Int32
@@ -103,7 +104,7 @@ func TestFailureThatCannotBeReported(t *testing.T) {
 	})
 }
 
-// A log that cannot be made, written or closed fails no step.
+// A step does not fail if its log cannot be created, written or closed.
 func TestLogsThatFail(t *testing.T) {
 	for _, call := range []string{"Logs.Create", "log.Write", "log.Close"} {
 		t.Run(call, func(t *testing.T) {

@@ -33,7 +33,7 @@ func TestRestart(t *testing.T) {
 	})
 }
 
-// A container that is paused while its volumes are copied is not said to be ill.
+// A container that is paused while its volumes are copied is not reported as unhealthy.
 func TestACopiedContainerIsNotIll(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -49,7 +49,7 @@ func TestACopiedContainerIsNotIll(t *testing.T) {
 	})
 }
 
-// A container that has just been started is starting while it fails its checks, unless it has passed one since.
+// A new container that fails its checks is reported as starting, unless it has already passed one.
 func TestStartingContainer(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
@@ -76,7 +76,7 @@ func TestStartingContainer(t *testing.T) {
 	})
 }
 
-// What differs from the order is told: name, image, configuration, network.
+// The inventory reports a container whose name, image, configuration or network differs from what was ordered.
 func TestContainersThatAreNotAsOrdered(t *testing.T) {
 	for name, spoil := range map[string]func(c *appContainer){
 		"renamed":       func(c *appContainer) { c.Name = "other" },
@@ -95,7 +95,7 @@ func TestContainersThatAreNotAsOrdered(t *testing.T) {
 			})
 		})
 	}
-	onStage(t, nil, func(s *stage) { // an order that cannot be told is not one that was not followed
+	onStage(t, nil, func(s *stage) { // if the expected configuration is unknown, no difference is reported
 		s.run(1)
 		s.disk.failing("Containers.ContainerOrder", 1, errs.New(errs.ImageMissing, "the image is gone"))
 		if c := s.look(inventory.Query{Projects: []string{"shop"}}).Holdings[0].Container; !c.AsSpec {
@@ -104,7 +104,7 @@ func TestContainersThatAreNotAsOrdered(t *testing.T) {
 	})
 }
 
-// A node that is drained stops what others serve by then: the state has let go of it with the order.
+// A drained node stops a site once other nodes serve it. The order also removes the replica from the state.
 func TestRetireOfADrainedSite(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -120,7 +120,7 @@ func TestRetireOfADrainedSite(t *testing.T) {
 		s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 		s.must(fsm.NodeDrain{ID: "n1"})
 		retired := s.order(fsm.RepairOrder{Repair: fsm.RepairRetire, Project: "blog", Deployment: id(1)})
-		s.wantDisk(served(1, "blog")...) // for those who do not know yet
+		s.wantDisk(served(1, "blog")...) // for nodes that still route here
 		pass(time.Second)
 		s.wantDone(s.repair(retired.ID))
 		s.wantDisk()

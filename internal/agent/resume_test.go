@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// sources are the ways to what is deployed that take more than an archive.
+// sources are the deployment sources that need more than an archive.
 var sources = map[string]func(s *stage){
 	"a site of a repository":       func(s *stage) { s.create(1, "shop", ofGit(), fsm.DefaultSpec()) },
 	"an image of a registry":       func(s *stage) { s.run(1, withEnv) },
@@ -31,7 +31,7 @@ func (s *stage) dockerfile(src fsm.Source) {
 	s.create(1, "shop", src, fsm.DefaultSpec())
 }
 
-// outcome is what is left of a deployment, here and in the state.
+// outcome is the result of a deployment, on this node and in the state.
 type outcome struct {
 	Status   fsm.Status
 	Disk     string
@@ -47,8 +47,8 @@ func (s *stage) outcome() outcome {
 	return outcome{d.Status, s.disk.has(), d.Source, d.Artifact, d.Spec, d.Instances[0].Endpoint}
 }
 
-// Whatever is deployed, each phase's Ensure that is made once more, over what the killed process left, with its report or
-// without, comes to the same.
+// For every source, repeating a phase after a crash leads to the same outcome, whether or not the phase's report was
+// applied.
 func TestRestartInEveryPhaseOfEverySource(t *testing.T) {
 	for name, create := range sources {
 		var want outcome
@@ -58,7 +58,7 @@ func TestRestartInEveryPhaseOfEverySource(t *testing.T) {
 			pass(time.Second)
 			want = s.outcome()
 			for _, step := range s.get(1).Steps {
-				if step.Node == "n1" && step.State == fsm.StepDone && !strings.HasPrefix(step.Message, "done with ") { // by a report of its own
+				if step.Node == "n1" && step.State == fsm.StepDone && !strings.HasPrefix(step.Message, "done with ") { // reported on its own
 					phases = append(phases, step.Phase)
 				}
 			}

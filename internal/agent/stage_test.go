@@ -27,10 +27,10 @@ type stage struct {
 
 	agent   *Agent
 	stop    func()
-	without bool // an engine
+	without bool // the node has no engine
 }
 
-// journal is what the agent logs.
+// journal collects the agent's log.
 type journal struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -48,7 +48,7 @@ func (j *journal) String() string {
 	return j.text.String()
 }
 
-// onStage runs a test in a bubble, over a cluster of n1 and n2, with n1's agent running.
+// onStage runs a test in a synctest bubble, on a cluster of n1 and n2, with n1's agent running.
 func onStage(t *testing.T, adjust func(*fsm.Settings), test func(*stage)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -65,7 +65,7 @@ func onStage(t *testing.T, adjust func(*fsm.Settings), test func(*stage)) {
 	})
 }
 
-// start starts an agent over what is on the disk; the one before must have been stopped.
+// start starts an agent on the existing disk. The previous agent must have been stopped.
 func (s *stage) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -90,14 +90,14 @@ func (s *stage) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error
 	return r, err
 }
 
-// must applies a command and waits until the agent has done what it can.
+// must applies a command and waits until the agent is idle.
 func (s *stage) must(b fsm.Body) {
 	s.t.Helper()
 	s.f.Must(s.t, b)
 	synctest.Wait()
 }
 
-// mustAtOnce is must for commands that share an entry.
+// mustAtOnce is like must, but applies the commands in one log entry.
 func (s *stage) mustAtOnce(bodies ...fsm.Body) {
 	s.t.Helper()
 	var cmds []fsm.Command
@@ -153,7 +153,7 @@ func (s *stage) want(n int, status fsm.Status) *fsm.Deployment {
 	return d
 }
 
-// failed gives the failure of n1's step at hand.
+// failed returns the failure of n1's current step.
 func (s *stage) failed(n int, code errs.Code) *fsm.Failure {
 	s.t.Helper()
 	d := s.get(n)
@@ -167,7 +167,7 @@ func (s *stage) failed(n int, code errs.Code) *fsm.Failure {
 	return step.Failure
 }
 
-// retry orders another attempt of n1's step at hand, as a leader would.
+// retry orders another attempt of n1's current step, as a leader would.
 func (s *stage) retry(n int) {
 	s.t.Helper()
 	d := s.get(n)
@@ -175,7 +175,7 @@ func (s *stage) retry(n int) {
 	s.must(fsm.DeploymentRetry{ID: d.ID, Phase: d.Phase, Node: "n1", Attempt: step.Attempt, Reason: "again"})
 }
 
-// order orders a repair of n1 and gives it as it is when the agent has done what it can.
+// order orders a repair on n1 and returns it once the agent is idle.
 func (s *stage) order(b fsm.RepairOrder) *fsm.Repair {
 	s.t.Helper()
 	b.Node = "n1"

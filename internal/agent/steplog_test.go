@@ -10,12 +10,12 @@ import (
 	"kontiki/fsm"
 )
 
-// damaged is a function of its own for its name to be in the stack.
+// damaged is a separate function so that its name appears in the stack trace.
 func damaged(cause error) error {
 	return errs.New(errs.InvalidArchive, "the archive is damaged: %w", cause).WithHint("pack it again")
 }
 
-// An error that another node or a library made has no stack of ours: it is where the step gave up.
+// An error from another node or a library has no stack trace, so it gets that of the point where the step failed.
 func TestForeignFailureHasAStack(t *testing.T) {
 	for name, err := range map[string]error{"of a library": errors.New("no such device"), "of another node": &errs.Error{Code: errs.Internal, Message: "a defect"}} {
 		t.Run(name, func(t *testing.T) {
@@ -30,7 +30,7 @@ func TestForeignFailureHasAStack(t *testing.T) {
 	}
 }
 
-// A failure says what failed where and why, and what was last written before it; the next attempt starts afresh.
+// A failure records what failed, where and why, and the last log lines. The next attempt starts clean.
 func TestFailureIsReported(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		root := errors.New("block 7 is unreadable")
@@ -65,7 +65,7 @@ func TestPanicGivesItsStack(t *testing.T) {
 			t.Errorf("failure %+v", f)
 		}
 		s.disk.on(nil)
-		s.deploy(2, "shop") // the agent and its locks live on
+		s.deploy(2, "shop") // the agent and its locks still work
 		s.want(2, fsm.StatusActive)
 		s.retry(1)
 		s.want(1, fsm.StatusActive)

@@ -17,7 +17,7 @@ import (
 
 var errCut = errs.New(errs.NoLeader, "nobody leads")
 
-// served is what a project whose one release is served has on the disk.
+// served returns the disk contents of a project with one live release.
 func served(n int, project string) []string {
 	return []string{"current " + project + "=" + id(n), "release " + project + "/" + id(n), "server " + project, "webroot " + project}
 }
@@ -49,9 +49,9 @@ func TestUploadDeployment(t *testing.T) {
 	})
 }
 
-// Wherever the agent dies, a new one over the same disk goes on: before a phase's report, and after the report whose
-// answer it never got. So each Ensure is made twice, and the second time is no different. That is so when phases are
-// reported together, and when each is on its own because nothing could be done ahead.
+// Wherever the agent crashes, before a phase's report or before the response to it, a new agent on the same disk
+// resumes. Each Ensure therefore runs twice and must be idempotent. This holds both when phases are reported together
+// and when no work can run ahead.
 func TestRestartInEveryPhase(t *testing.T) {
 	for i, phase := range []fsm.Phase{fsm.PhasePullingSource, fsm.PhaseBuilding, fsm.PhaseCopyingFiles, fsm.PhaseCreatingSymlinks,
 		fsm.PhaseUpdatingRoutes, fsm.PhaseHealthCheck} {
@@ -86,7 +86,8 @@ func firstFails(calls ...string) func(context.Context, string) error {
 	}
 }
 
-// restartIn kills the agent around the report of the phase, by which the deployment goes on by so many phases.
+// restartIn kills the agent before or after the phase's report, which advances the deployment by the given number of
+// phases.
 func restartIn(s *stage, phase fsm.Phase, reported bool, phases int) {
 	s.restart(phase, reported, func() { s.deploy(1, "blog") }, func() {
 		if d := s.get(1); reported && d.Phase.Order() != phase.Order()+phases || !reported && d.Phase != phase {
@@ -97,10 +98,10 @@ func restartIn(s *stage, phase fsm.Phase, reported bool, phases int) {
 	s.wantDisk(served(1, "blog")...)
 }
 
-// restart kills the agent around the report of a phase of the deployment that create makes, lets dead look at what it left, and
-// starts it again.
+// restart kills the agent before or after the report of a phase of the deployment that create starts. It then calls
+// dead to inspect the result, and restarts the agent.
 func (s *stage) restart(phase fsm.Phase, reported bool, create, dead func()) {
-	var over atomic.Bool // nothing gets through any more
+	var over atomic.Bool // set once all proposals are dropped
 	s.f.Interrupt(func(cmd fsm.Command) error {
 		here := s.f.State().Deployment(id(1)).Phase == phase
 		if cmd.Kind == "step.report" && (over.Load() || here && !reported) {
@@ -123,8 +124,8 @@ func (s *stage) restart(phase fsm.Phase, reported bool, create, dead func()) {
 	synctest.Wait()
 }
 
-// Every call of the outside can fail; each makes its step fail with the code it gave, and a retry succeeds. What is done
-// ahead has failed once before.
+// If any external call fails, its step fails with the same error code, and a retry succeeds. Calls that run ahead have
+// to fail twice.
 func TestEveryCallMayFail(t *testing.T) {
 	for call, times := range map[string]int64{"Blobs.Ensure": 1, "Blobs.Open": 2, "Sites.Manifest": 2, "Blobs.Put": 2, "Sites.EnsureRelease": 1,
 		"SiteServers.EnsureServer": 1, "Sites.EnsureWebroot": 2, "Prober.Routed": 1} {
@@ -142,14 +143,14 @@ func TestEveryCallMayFail(t *testing.T) {
 	}
 }
 
-// The same in the phases where more than one is opened or fetched.
+// The same holds in phases that open or fetch more than one blob.
 func TestTheReleasesBlobsMayBeMissing(t *testing.T) {
 	for n, missing := range []string{"Blobs.Ensure", "Blobs.Open"} {
 		for nth := range 2 {
 			t.Run(fmt.Sprint(missing, nth), func(t *testing.T) {
 				onStage(t, nil, func(s *stage) {
 					s.queue(1, "blog")
-					nthCall := int64(2 - n + nth + 1) // after those of pulling and building, which ensure, and building, which opens
+					nthCall := int64(2 - n + nth + 1) // skip the calls from pulling (Ensure) and building (Ensure and Open)
 					var made atomic.Int64
 					s.disk.on(func(_ context.Context, call string) error {
 						if call == missing && made.Add(1) == nthCall {
@@ -167,7 +168,7 @@ func TestTheReleasesBlobsMayBeMissing(t *testing.T) {
 	}
 }
 
-// hanging makes a call wait for the end of its context.
+// hanging makes a call block until its context is done.
 func hanging(call string) func(context.Context, string) error {
 	return func(ctx context.Context, made string) error {
 		if made != call {
@@ -191,7 +192,7 @@ func TestDeadline(t *testing.T) {
 	})
 }
 
-// A long step shows every 15 s that it lives; nobody leading for a while does no harm.
+// A long step sends a heartbeat every 15 s, and tolerates a period without a leader.
 func TestHeartbeat(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		end := make(chan struct{})
@@ -220,14 +221,14 @@ func TestHeartbeat(t *testing.T) {
 	})
 }
 
-// Cancelling ends the step, without a report. A step that does not listen keeps the cleanup waiting, and what it still
-// makes is removed.
+// Cancelling ends the step without a report. If the step ignores the cancellation, the cleanup waits for it and then
+// removes what it created.
 func TestCleanupWaitsForACancelledStep(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		end := make(chan struct{})
 		s.disk.on(func(_ context.Context, call string) error {
 			if call == "Sites.EnsureRelease" {
-				<-end // deaf
+				<-end // ignores cancellation
 			}
 			return nil
 		})
@@ -257,7 +258,7 @@ func TestCancelEndsAStep(t *testing.T) {
 			return nil
 		})
 		s.deploy(1, "blog")
-		pass(aheadFor) // it is given up, and the phase comes
+		pass(aheadFor) // working ahead is abandoned, and the phase starts
 		s.must(fsm.DeploymentCancel{ID: id(1)})
 		pass(time.Second)
 		d := s.want(1, fsm.StatusCancelled)
@@ -272,7 +273,7 @@ func TestCancelEndsAStep(t *testing.T) {
 
 func TestHealthCheckRetries(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
-		s.disk.failing("Prober.Probe", 3, errs.New(errs.Unhealthy, "503")) // the first one ahead
+		s.disk.failing("Prober.Probe", 3, errs.New(errs.Unhealthy, "503")) // the first probe runs ahead
 		s.deploy(1, "blog")
 		s.want(1, fsm.StatusRunning)
 		pass(2 * time.Second)
@@ -287,7 +288,7 @@ func TestHealthCheckRetries(t *testing.T) {
 	})
 }
 
-// Stopping ends a health check between two tries, and a step that waits for its lock.
+// Stopping the agent ends a health check between two attempts, and a step that waits for its lock.
 func TestStopEndsWaiting(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.failing("Prober.Probe", 2, errs.New(errs.Unhealthy, "503"))
@@ -300,7 +301,7 @@ func TestStopEndsWaiting(t *testing.T) {
 	})
 }
 
-// What a process made ready itself it does not look at again in the phases that follow; a second attempt does.
+// Later phases do not verify again what the same process has prepared, but a second attempt does.
 func TestLaterPhasesTrustWhatThisProcessDid(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "shop")

@@ -20,7 +20,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// Current follows the newest active release, however long one switch takes and whatever becomes active meanwhile.
+// The current link follows the newest live release, however long a switch takes and whatever goes live in the meantime.
 func TestSwitchFollowsTheNewest(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		end := make(chan struct{})
@@ -42,7 +42,7 @@ func TestSwitchFollowsTheNewest(t *testing.T) {
 	})
 }
 
-// Two projects become active in one entry while an earlier switch of the first is still under way: both are seen to.
+// If two projects go live in one log entry while an earlier switch of the first is still running, both are switched.
 func TestSwitchesOfOneEntry(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		end := make(chan struct{})
@@ -69,14 +69,14 @@ func TestSwitchesOfOneEntry(t *testing.T) {
 	})
 }
 
-// reportOfN2 is how the other node reports its step at hand.
+// reportOfN2 returns n2's report for its current step.
 func (s *stage) reportOfN2(n int) fsm.StepReport {
 	d := s.get(n)
 	return fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: 1, Node: "n2"}, Instance: &fsm.Instance{Node: "n2"}}
 }
 
-// A switch that cannot be made, of a project that was deployed again meanwhile, keeps no other project waiting, and the leader is
-// told of it whatever else changes.
+// A failing switch of a project that has since been redeployed does not block other projects. It is reported to the
+// leader regardless of other state changes.
 func TestASwitchThatCannotBeMadeHoldsUpNothing(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(func(_ context.Context, call string) error {
@@ -107,8 +107,8 @@ func TestSwitchRetriesUntilItWorks(t *testing.T) {
 	})
 }
 
-// A release that is lost before current names it is told of: the leader would never hear of it else, for the switch waits for the
-// release and the inventory for the switch.
+// A release that is lost before the current link points to it is reported. Otherwise the leader would never find out,
+// because the switch waits for the release and the inventory waits for the switch.
 func TestASwitchThatWaitsForItsReleaseIsTold(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		var hints atomic.Int32
@@ -121,7 +121,7 @@ func TestASwitchThatWaitsForItsReleaseIsTold(t *testing.T) {
 		})
 		s.deploy(1, "blog")
 		s.want(1, fsm.StatusActive)
-		s.wantInventory() // the agent is at it
+		s.wantInventory() // the agent is still switching
 		s.disk.set(func() { delete(s.disk.releases, "blog/"+id(1)) })
 		pass(2 * time.Second)
 		gone := whole(1, "blog")
@@ -136,7 +136,7 @@ func TestASwitchThatWaitsForItsReleaseIsTold(t *testing.T) {
 	})
 }
 
-// A switch that cannot be done ends with the agent, and with what it was for.
+// A failing switch ends when the agent stops or the switch is no longer needed.
 func TestSwitchThatIsInVainEnds(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.failing("Sites.EnsureCurrent", 1<<30, errors.New("no"))
@@ -155,7 +155,7 @@ func TestSwitchThatIsInVainEnds(t *testing.T) {
 	})
 }
 
-// A restarted agent makes current follow what became active while nobody looked.
+// A restarted agent points the current link at the release that went live while it was down.
 func TestSwitchAfterARestart(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -168,7 +168,7 @@ func TestSwitchAfterARestart(t *testing.T) {
 	})
 }
 
-// Regression: a job that has ended does not stand in the way of the next one of its key until the state changes again.
+// A finished job does not block the next job with the same key, even if the state does not change again.
 func TestEndedJobsGiveWay(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
@@ -188,7 +188,7 @@ func TestEndedJobsGiveWay(t *testing.T) {
 	})
 }
 
-// At most Jobs jobs run at a time, the others wait and show that they live; stopping ends those that wait, too.
+// At most Jobs jobs run at a time. The others wait and send heartbeats, and stopping the agent ends them too.
 func TestJobsAreLimited(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Blobs.Ensure"))
@@ -217,7 +217,7 @@ func TestJobsAreLimited(t *testing.T) {
 
 var pointForm = regexp.MustCompile(`fault\.Point\("(agent\.[a-z_.]+)"\)`)
 
-// points lists the fault points of this package, as its source has them.
+// points lists the fault points in this package's source.
 func points(t *testing.T) []string {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
@@ -237,14 +237,13 @@ func points(t *testing.T) []string {
 	return slices.Compact(names)
 }
 
-// An error at any fault point is a transient failure of what it stands in: the next try succeeds, and nothing is left
-// half done.
+// An error at any fault point is a transient failure: the next attempt succeeds, and no partial work is left.
 func TestFaultAtEveryPoint(t *testing.T) {
 	names := points(t)
 	if len(names) != 20+22 {
 		t.Errorf("the source has the %d points %v", len(names), names)
 	}
-	for _, name := range []string{"agent.stray.before", "agent.stray.after"} { // which no system test comes by
+	for _, name := range []string{"agent.stray.before", "agent.stray.after"} { // no system test reaches these
 		if !slices.Contains(names, name) {
 			t.Errorf("there is no point %s", name)
 		}
@@ -256,10 +255,10 @@ func TestFaultAtEveryPoint(t *testing.T) {
 	}
 }
 
-// ofApps are the points that only images, builds and repositories come by.
+// ofApps matches the fault points that only images, builds and repositories reach.
 var ofApps = regexp.MustCompile(`^agent\.(app|build|clone|container|fetch|load|pull|restart|retire|save)\.`)
 
-// The same for what only images, builds and repositories come by.
+// Like TestFaultAtEveryPoint, for the points that only images, builds and repositories reach.
 func TestFaultAtEveryPointOfApps(t *testing.T) {
 	for _, name := range []string{"agent.app.remove.before", "agent.app.remove.after", "agent.build.before", "agent.build.after",
 		"agent.clone.before", "agent.clone.after", "agent.container.before", "agent.container.after",
@@ -270,7 +269,7 @@ func TestFaultAtEveryPointOfApps(t *testing.T) {
 	}
 }
 
-// failAt plays with an error at the point, which has to be come by.
+// failAt runs play with an error injected at the fault point, and checks that the point is reached.
 func failAt(t *testing.T, name string, play func(*stage)) {
 	t.Run(name, func(t *testing.T) {
 		onStage(t, nil, func(s *stage) {
@@ -287,7 +286,7 @@ func failAt(t *testing.T, name string, play func(*stage)) {
 	})
 }
 
-// through lets a deployment become active, with retries as a leader would order them.
+// through runs a deployment until it is live, ordering retries as a leader would.
 func (s *stage) through(n int) {
 	s.t.Helper()
 	for s.get(n).Status == fsm.StatusRunning {
@@ -299,7 +298,8 @@ func (s *stage) through(n int) {
 	s.want(n, fsm.StatusActive)
 }
 
-// faultyApps deploys twice from a repository, with a volume, then an image, and has images be fetched anew and removed.
+// faultyApps deploys a repository with a volume twice, then an image, and causes images to be fetched again and
+// removed.
 func faultyApps(s *stage) {
 	s.disk.set(func() { s.disk.found.Kind = fsm.ArtifactImage })
 	for n := 1; n <= 2; n++ {
@@ -335,7 +335,7 @@ func faultyApps(s *stage) {
 	}
 }
 
-// faulty deploys twice and has the first release removed, and one that nobody knows, with retries as a leader would order them.
+// faulty deploys twice and removes the first release and an unknown one, ordering retries as a leader would.
 func faulty(s *stage) {
 	for n := 1; n <= 2; n++ {
 		s.deploy(n, "blog")

@@ -29,7 +29,7 @@ func withCache(s *fsm.Spec) {
 	s.Container.Volumes = append(s.Container.Volumes, fsm.Volume{Name: "cache", Path: "/cache"})
 }
 
-// The volumes of a deployment that has come to nothing go with it, but for those that another one has.
+// The volumes of a failed deployment are removed with it, except those that another deployment uses.
 func TestVolumesOfFailedDeployments(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Containers.CheckContainer"))
@@ -50,7 +50,8 @@ func TestVolumesOfFailedDeployments(t *testing.T) {
 	})
 }
 
-// A deployment that only waits, or is not here yet, begins with a volume of its own: it has no data in what another one has left.
+// A deployment that is queued or has not reached this node starts with a new volume. It has no data in one that another
+// deployment left behind.
 func TestVolumesThatAWaitingDeploymentNames(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Containers.CheckContainer"))
@@ -63,8 +64,8 @@ func TestVolumesThatAWaitingDeploymentNames(t *testing.T) {
 	})
 }
 
-// One that has begun here may have its data in them by then: they stay, whomever they were made for, and go with the last of those
-// that come to nothing. What has worked meanwhile keeps them for good.
+// A deployment that has started on this node may have data in the volumes, so they are kept, whichever deployment
+// created them. They are removed with the last deployment that fails, and kept permanently if one succeeds.
 func TestVolumesThatAnotherDeploymentHas(t *testing.T) {
 	for name, end := range map[string]func(s *stage){
 		"failed": func(s *stage) {
@@ -103,8 +104,8 @@ func TestVolumesThatAnotherDeploymentHas(t *testing.T) {
 	}
 }
 
-// A deleted project's data goes, and only that: a new project of its name begins with empty volumes and keeps them, in
-// whatever order the node comes to it.
+// Only the deleted project's data is removed. A new project with the same name starts with empty volumes and keeps
+// them, in whatever order the node does the work.
 func TestVolumesOfADeletedProject(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1, withVolume)

@@ -23,7 +23,7 @@ func TestRightAndWrong(t *testing.T) {
 	}
 }
 
-// What has no hash is compared all the same: how long an answer takes does not tell who is there.
+// An unknown user is checked against a dummy hash, so that response times do not reveal which users exist.
 func TestNobodyCostsWhatSomebodyDoes(t *testing.T) {
 	somebody, ok := parse(newHash("p"))
 	if !ok || dummyHash.cost != somebody.cost || len(dummyHash.key) != len(somebody.key) || len(dummyHash.salt) != len(somebody.salt) {

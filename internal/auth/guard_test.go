@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-// fails tries until it is told to wait, and gives how many attempts were let in.
+// fails makes attempts until it is rate limited, and returns how many were allowed.
 func fails(g *Guard, a Attempt) (n int) {
 	for ; n < 1000; n++ {
 		if g.Begin(a) != nil {
@@ -22,7 +22,7 @@ func fails(g *Guard, a Attempt) (n int) {
 func TestAnAddressIsSlowedDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
-		for i := range free { // whichever name it tries
+		for i := range free { // regardless of the username
 			if err := g.Begin(Attempt{Client: "a", Account: fmt.Sprint(i)}); err != nil {
 				t.Fatal(err)
 			}
@@ -65,10 +65,10 @@ func TestAnAccountIsSlowedDownAndNeverLocked(t *testing.T) {
 		if err := g.Begin(Attempt{Client: "botnet next", Account: "otto"}); err != nil {
 			t.Errorf("others have to wait: %v", err)
 		}
-		_ = g.Begin(Attempt{Client: "holiday", Account: "ann"}) // she is told to wait
+		_ = g.Begin(Attempt{Client: "holiday", Account: "ann"}) // she is rate limited
 		for range 20 {
 			time.Sleep(time.Second)
-			for i := range 50 { // they go on
+			for i := range 50 { // the attempts continue
 				_ = g.Begin(Attempt{Client: fmt.Sprint("botnet ", i), Account: "ann"})
 			}
 		}

@@ -19,7 +19,7 @@ func digest(s string) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// made gives a backup with a state and two blobs, and what opens it.
+// made returns a backup with a state and two blobs, and the identities that decrypt it.
 func made(t *testing.T) ([]byte, []age.Identity) {
 	t.Helper()
 	id, err := age.GenerateX25519Identity()
@@ -63,7 +63,7 @@ func TestWhatWasWrittenIsRead(t *testing.T) {
 	}
 }
 
-// One with the data of volumes has another format, and earlier versions refuse it.
+// A backup with volume data has a different format, which earlier versions reject.
 func TestTheDataOfVolumesAreRead(t *testing.T) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {

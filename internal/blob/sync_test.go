@@ -40,7 +40,7 @@ func TestSyncReachesTheDisk(t *testing.T) {
 	}
 }
 
-// Callers that come during a sync must not be told that it covered them, and all of them share the next one.
+// A sync in progress does not cover callers that arrive during it. They all share the next one.
 func TestLateCallersShareTheNextSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, gate := 0, make(chan struct{})
@@ -105,7 +105,7 @@ func TestSyncEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// BenchmarkTwentyFiles writes a small site and makes it durable, alone and beside others.
+// BenchmarkTwentyFiles writes and syncs a small site, with one writer and with concurrent writers.
 func BenchmarkTwentyFiles(b *testing.B) {
 	for _, writers := range []int{1, 32} {
 		b.Run(fmt.Sprintf("writers=%d", writers), func(b *testing.B) {

@@ -11,7 +11,8 @@ import (
 	"kontiki/errs"
 )
 
-// A damaged blob is found at the pace that it is read at, and replaced by another node's when that is whole, not before.
+// A rate-limited read detects a corrupt blob. The blob is replaced only once an intact copy has arrived from another
+// node.
 func TestRefetch(t *testing.T) {
 	here, there := openStore(t), openStore(t)
 	content := strings.Repeat("x", 3*copySize)

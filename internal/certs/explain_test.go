@@ -20,9 +20,9 @@ func TestWhyThereIsNoCertificate(t *testing.T) {
 	const ca = "https://ca.example.org/dir"
 	for _, tt := range []struct {
 		name          string
-		failures      int // before
+		failures      int // previous failures
 		err           error
-		message, hint string // parts of them
+		message, hint string // expected substrings
 		retry, pause  time.Duration
 	}{
 		{"first by one challenge", 0, &refusal{error: problem("connection", "Timeout during connect.")},
@@ -49,7 +49,7 @@ func TestWhyThereIsNoCertificate(t *testing.T) {
 	}
 }
 
-// A host leads elsewhere for hours. When its record is right at last, the authority may still see the old one for a moment.
+// A host's DNS record is wrong for hours. Once it is fixed, the CA may still see the old record briefly.
 func TestARefusalIsSoonFollowedByAnotherOrderHoweverLongTheRecordWasWrong(t *testing.T) {
 	of := &fsm.Certificate{Name: "shop.example.org", Order: fsm.CertificateOrder{Failures: 30}}
 	if f := explain(of, &refusal{error: acme.Problem{Type: acme.ProblemTypeUnauthorized}}); f.retry != 2*time.Second || !f.refused {

@@ -15,7 +15,7 @@ import (
 	"kontiki/internal/certs/acmetest"
 )
 
-// refuseOrders has a front refuse orders as an authority does, for as long as refuse is set.
+// refuseOrders returns a proxy handler that rejects orders as a CA does, while refuse is set.
 func refuseOrders(refuse *atomic.Bool, status int, kind, detail string, header http.Header) func(http.ResponseWriter, *http.Request) bool {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Path != "/order-plz" || !refuse.Load() {
@@ -74,7 +74,7 @@ func TestARefusalByCAARecordsIsTold(t *testing.T) {
 	}
 }
 
-// The limit is told to a leader that is gone when it ends.
+// The leader that receives the rate limit is replaced before the limit expires.
 func TestALimitOfTheAuthorityIsKeptByTheNextLeader(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 2, acmetest.Options{})
@@ -137,7 +137,7 @@ func TestACertificateOfAUsersOwnIsServedAndNeverOrdered(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Must(t, fsm.CertificateSet{Name: "shop.example.org", Issued: fsm.Issued{Chain: []byte(chain), Key: sealed, Hosts: []string{"shop.example.org", "www.example.org"},
-		Issuer: "Test", NotBefore: 1, NotAfter: 2}}) // it has ended, as far as the cluster knows
+		Issuer: "Test", NotBefore: 1, NotAfter: 2}}) // expired, according to the cluster's state
 	r.project("shop", fsm.Edge{}, "shop.example.org", "www.example.org", "other.example.org")
 	r.order()
 	r.run()
@@ -152,7 +152,7 @@ func TestACertificateOfAUsersOwnIsServedAndNeverOrdered(t *testing.T) {
 	}
 }
 
-// The first request of a customer's user waits for the certificate.
+// The first request for a customer's host waits for the certificate.
 func TestAHostOfACustomerIsServedWhenItsProjectKnowsIt(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 2, acmetest.Options{})
@@ -169,7 +169,7 @@ func TestAHostOfACustomerIsServedWhenItsProjectKnowsIt(t *testing.T) {
 	r.project("shop", fsm.Edge{DomainCheck: "/domains"})
 	r.order()
 	r.run()
-	r.issued("shop.apps.example.org", 0) // the account is there
+	r.issued("shop.apps.example.org", 0) // the account exists
 	roots := r.ca.Roots(t)
 	if _, err := r.members[1].user("customer.example.net", roots, nil); err != nil {
 		t.Fatal(err)
@@ -188,7 +188,8 @@ func TestAHostOfACustomerIsServedWhenItsProjectKnowsIt(t *testing.T) {
 	}
 }
 
-// One project hangs and another one is broken. A third one's customers come all the same, and a host is not refused for long because of them.
+// One project hangs and another fails. A third project's customers are still served, and no host is rejected for long
+// because of the other two.
 func TestAProjectThatHangsKeepsNoOthersCustomersWaiting(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{})
@@ -219,7 +220,7 @@ func TestAProjectThatHangsKeepsNoOthersCustomersWaiting(t *testing.T) {
 	}
 }
 
-// Nobody has said where the cluster is reached, so the authority is asked. Its own words do not say what is wrong.
+// No public addresses are configured, so the order goes to the CA, whose own error does not explain the problem.
 func TestAWrongRecordIsToldWithoutPublicAddressesToo(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{})

@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/certs/acmetest"
 )
 
-// All processes end at the point, that of the leader and that which orders; others go on.
+// At each fault point, both the leader and the ordering node crash, and new processes resume the order.
 func TestAnOrderThatIsCutOffAnywhereCostsOneMoreAtMost(t *testing.T) {
 	points := []string{"certs.plan.before", "certs.plan.after", "certs.account.before", "certs.account.after", "certs.order.before", "certs.order.after",
 		"certs.challenge.before", "certs.challenge.after", "certs.finalize.before", "certs.finalize.after", "certs.report.before"}
@@ -31,7 +31,7 @@ func TestAnOrderThatIsCutOffAnywhereCostsOneMoreAtMost(t *testing.T) {
 		if err := fault.Arm(point+"=error", dir); err != nil {
 			t.Fatal(err)
 		}
-		r.settings(func(s *fsm.Settings) { // a new address takes a new account
+		r.settings(func(s *fsm.Settings) { // a new email address requires a new account
 			s.APIDomain, s.ACMEEmail = host, "admin"+string(rune('a'+i))+"@example.org"
 		})
 		awaitFile(t, filepath.Join(dir, point+".fired"))

@@ -12,12 +12,12 @@ import (
 	"kontiki/internal/certs/acmetest"
 )
 
-// leading gives what a leader has of the planned cluster.
+// leading returns the leader's Certs for the planned cluster.
 func (p planned) leading() *Certs {
 	return New(Config{Node: "n1", State: p.State, Changed: p.Changed, Propose: p.Propose, Logger: slog.New(slog.DiscardHandler)})
 }
 
-// The nodes that order have clocks which are an hour off, one way or the other.
+// The clocks of the ordering nodes are an hour fast or slow.
 func TestAPauseIsCountedByTheLeadersClock(t *testing.T) {
 	for _, off := range []fsm.Time{-hour, hour} {
 		p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
@@ -47,7 +47,7 @@ func TestAPauseIsCountedByTheLeadersClock(t *testing.T) {
 	}
 }
 
-// The account is made with the first order. An authority that refuses one has refused it for all certificates.
+// The account is created with the first order. If the CA rejects the account, that affects all certificates.
 func TestAPauseCountsBeforeThereIsAnAccount(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	p.vouched(3)
@@ -66,7 +66,7 @@ func TestAPauseCountsBeforeThereIsAnAccount(t *testing.T) {
 	}
 }
 
-// An authority that is away is asked about renewals now and then, not with each look.
+// An unreachable CA is asked about renewals only occasionally, not on every poll.
 func TestAnAuthorityThatIsAwayIsNotAskedAgainAtOnce(t *testing.T) {
 	ca := acmetest.Start(t, acmetest.Options{})
 	var asked atomic.Int32
@@ -98,7 +98,7 @@ func TestARefusedOrderKeepsNoOtherWaiting(t *testing.T) {
 	}
 }
 
-// Somebody removes a certificate to have it ordered at once.
+// A user removes a certificate to force a new order.
 func TestACertificateThatIsRemovedAndOrderedAnewIsPlaced(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	c, order := p.leading(), fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 1}

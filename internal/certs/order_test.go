@@ -63,7 +63,7 @@ func TestAHostWhosePort80IsClosedIsValidatedOverTLS(t *testing.T) {
 	}
 }
 
-// The certificate is good for twelve seconds, and users ask all the time.
+// The certificate is valid for twelve seconds, and requests arrive continuously.
 func TestACertificateIsRenewedBeforeItEnds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{Lifetime: 12 * time.Second})
@@ -117,7 +117,7 @@ func TestAnAuthorityThatKnowsItsCustomersIsShownTheCredential(t *testing.T) {
 	r.issued("shop.example.org", 0)
 }
 
-// Without KONTIKI_FAULTS=all there are fewer.
+// The test uses fewer domains unless KONTIKI_FAULTS=all is set.
 func TestManyDomainsAtOnce(t *testing.T) {
 	t.Parallel()
 	count := 20

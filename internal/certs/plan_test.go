@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-// hour is one of the log's time.
+// hour is one hour in fsm.Time.
 const hour = fsm.Time(time.Hour / time.Millisecond)
 
 // planned is a cluster of three nodes with the setting api_domain, an account and certificates.
@@ -52,7 +52,7 @@ func (p planned) has(name string, begins, ends fsm.Time) {
 		Issued: &fsm.Issued{Chain: []byte("PEM"), Key: fsm.Sealed{Key: "k", Box: []byte("key")}, Hosts: []string{name}, NotBefore: begins, NotAfter: ends}})
 }
 
-// vouched has customers' hosts that a project knows; each wants a certificate.
+// vouched adds customer hosts that a project has approved. Each needs a certificate.
 func (p planned) vouched(count int) {
 	p.t.Helper()
 	id, digest := fsm.NewID(), "sha256:"+strings.Repeat("0", 64)
@@ -77,7 +77,7 @@ func (p planned) vouched(count int) {
 	}
 }
 
-// plan gives the orders as name>node, and the removals as -name.
+// plan returns the orders as name>node, and the removals as -name.
 func (p planned) plan(now fsm.Time, seen Seen) []string {
 	var out []string
 	for _, b := range Plan(p.State(), now, seen) {
@@ -129,7 +129,7 @@ func TestAFirstCertificateWaitsForNoRenewal(t *testing.T) {
 	if len(got) != 2+3*maxRenewals || !strings.HasPrefix(got[0], "shop.apps.example.org>") || !strings.HasPrefix(got[1], "zzz.example.org>") || !strings.HasPrefix(got[2], "c000.example.net>") {
 		t.Errorf("planned %v", got)
 	}
-	for _, order := range got[2:] { // renewals take their places
+	for _, order := range got[2:] { // renewals use up order slots
 		name, node, _ := strings.Cut(order, ">")
 		p.Must(t, fsm.CertificateOrdered{Name: name, Node: node, Attempt: p.State().Certificate(name).Order.Attempt + 1})
 	}
@@ -190,7 +190,7 @@ func TestANewHostWaitsForNoneThatHasFailed(t *testing.T) {
 	}
 }
 
-// The state refuses one more, with an entry in the log each time.
+// The state would reject further orders, and each attempt would add a log entry.
 func TestNoMoreIsOrderedThanTheStateTakes(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	planner := planner{state: p.State(), now: fsm.Now(), wanted: map[string]bool{}, load: map[string]*load{}}

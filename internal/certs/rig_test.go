@@ -24,11 +24,11 @@ import (
 	"kontiki/internal/secret"
 )
 
-// fullRun is for the tests that take long.
+// fullRun reports whether the long test variants should run.
 func fullRun() bool { return os.Getenv("KONTIKI_FAULTS") == "all" }
 
-// rig is a cluster's log with nodes that serve users on addresses of their own, all at the same two ports, and a certificate authority that
-// comes to any of them.
+// rig is a cluster's log, nodes that listen on separate addresses with the same two ports, and a CA that can reach any
+// of them.
 type rig struct {
 	*fsmtest.Log
 	t           testing.TB
@@ -87,7 +87,7 @@ func newRig(t testing.TB, nodes int, o acmetest.Options) *rig {
 	return r
 }
 
-// settings changes the cluster's.
+// settings changes the cluster's settings.
 func (r *rig) settings(change func(*fsm.Settings)) {
 	r.t.Helper()
 	s := r.State().Settings()
@@ -95,7 +95,7 @@ func (r *rig) settings(change func(*fsm.Settings)) {
 	r.Must(r.t, fsm.SettingsPut{From: r.State().Cluster().ModifyIndex, Settings: s})
 }
 
-// order has certificates ordered from the authority.
+// order configures the cluster to order certificates from the test CA.
 func (r *rig) order() {
 	r.t.Helper()
 	r.settings(func(s *fsm.Settings) {
@@ -104,7 +104,7 @@ func (r *rig) order() {
 	})
 }
 
-// replace ends the processes of all nodes and starts others.
+// replace restarts all nodes.
 func (r *rig) replace() {
 	for _, m := range r.members {
 		m.stop()
@@ -112,7 +112,7 @@ func (r *rig) replace() {
 	r.run()
 }
 
-// everywhere gives the addresses of all nodes.
+// everywhere returns the addresses of all nodes.
 func (r *rig) everywhere() []string {
 	var out []string
 	for _, m := range r.members {
@@ -121,7 +121,7 @@ func (r *rig) everywhere() []string {
 	return out
 }
 
-// project makes one with domains and a version that serves.
+// project creates a project with domains and a live deployment.
 func (r *rig) project(name string, edge fsm.Edge, domains ...string) {
 	r.t.Helper()
 	spec := fsm.DefaultSpec()
@@ -146,14 +146,14 @@ func (r *rig) project(name string, edge fsm.Edge, domains ...string) {
 	}
 }
 
-// run starts the nodes' work; the first one leads.
+// run starts the nodes. The first is the leader.
 func (r *rig) run() {
 	for i, m := range r.members {
 		m.start(i == 0)
 	}
 }
 
-// start begins a process of the node, whatever an earlier one has left.
+// start starts a new process for the node.
 func (m *member) start(leads bool) {
 	c := certs.New(m.config())
 	ctx, cancel := context.WithCancel(m.r.t.Context())
@@ -197,7 +197,7 @@ func (m *member) now() *certs.Certs {
 	return m.certs
 }
 
-// serve listens for users, in plain and over TLS. What listens stays when the node's process is replaced.
+// serve listens for HTTP and HTTPS requests. The listeners survive a restart of the node.
 func (m *member) serve(t testing.TB) {
 	t.Helper()
 	m.certs = certs.New(m.config())
@@ -222,7 +222,8 @@ func (m *member) serve(t testing.TB) {
 	}
 }
 
-// user asks a node for a host's page over HTTPS, and gives the connection's state. Without a session it makes a new one.
+// user requests a host's page from the node over HTTPS and returns the connection state. If sessions is nil, no session
+// is resumed.
 func (m *member) user(host string, roots *x509.CertPool, sessions tls.ClientSessionCache) (*tls.ConnectionState, error) {
 	transport := &http.Transport{ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{RootCAs: roots, ClientSessionCache: sessions},
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -241,10 +242,10 @@ func (m *member) user(host string, roots *x509.CertPool, sessions tls.ClientSess
 	return resp.TLS, nil
 }
 
-// await waits until the state is as wanted; the error says what is missing.
+// await waits until check accepts the state. Its error describes what is still missing.
 func (r *rig) await(what string, within time.Duration, check func(s *fsm.State) error) {
 	r.t.Helper()
-	timeout := time.After(5 * within) // that is for a machine which does nothing else
+	timeout := time.After(5 * within) // within assumes an idle machine
 	for {
 		changed := r.Changed()
 		err := check(r.State())
@@ -259,7 +260,7 @@ func (r *rig) await(what string, within time.Duration, check func(s *fsm.State) 
 	}
 }
 
-// issued waits until a certificate has been issued after another one of that serial, "" for the first.
+// issued waits until a certificate newer than after has been issued. Pass 0 for the first one.
 func (r *rig) issued(name string, after fsm.Time) *fsm.Certificate {
 	r.t.Helper()
 	var out *fsm.Certificate
@@ -275,7 +276,7 @@ func (r *rig) issued(name string, after fsm.Time) *fsm.Certificate {
 	return out
 }
 
-// failed waits until the order for a name has failed, and gives the order.
+// failed waits until the order for a name has failed, and returns the order.
 func (r *rig) failed(name string) fsm.CertificateOrder {
 	r.t.Helper()
 	var out fsm.CertificateOrder
@@ -290,7 +291,7 @@ func (r *rig) failed(name string) fsm.CertificateOrder {
 	return out
 }
 
-// pool trusts a certificate.
+// pool returns a pool that contains cert.
 func pool(t testing.TB, cert string) *x509.CertPool {
 	t.Helper()
 	p := x509.NewCertPool()

@@ -23,12 +23,12 @@ const (
 	digest = "sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 )
 
-// rig is a cluster's log, and the place where its nodes put backups.
+// rig is a cluster's log and a fake backup destination.
 type rig struct {
 	*fsmtest.Log
 	term  uint64
 	mu    sync.Mutex
-	files map[string]string // by name, the node that has written it
+	files map[string]string // file name → node that wrote it
 	fail  map[string]error  // by node
 }
 
@@ -52,7 +52,7 @@ func (r *rig) settings(t *testing.T, change func(*fsm.Settings)) {
 	r.Must(t, fsm.SettingsPut{From: r.State().Cluster().ModifyIndex, Settings: s})
 }
 
-// node runs a node until the returned function is called, which is how its process dies.
+// node runs a node until the returned function is called, which simulates a crash.
 func (r *rig) node(t *testing.T, id string, leads bool) (kill func()) {
 	s := schedule.New(schedule.Config{Node: id, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, Renew: func(context.Context) error { return nil },
 		Make: func(_ context.Context, b *fsm.Backup, alive func(int64), final func() error) (schedule.Made, error) {
@@ -108,7 +108,7 @@ func (r *rig) all() (out []fsm.Backup) {
 	return out
 }
 
-// made stores a whole backup.
+// made records a complete backup.
 func (r *rig) made(t *testing.T, node string, at fsm.Time) string {
 	t.Helper()
 	id := fsm.NewID()
@@ -201,7 +201,7 @@ func TestOnlyTheOldestOfItsOwnAreRemoved(t *testing.T) {
 	}
 }
 
-// What is missing in the backups of today may be in that of last week only.
+// Data that is missing from recent backups may exist only in an older, complete one.
 func TestTheNewestCompleteBackupStays(t *testing.T) {
 	r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 1 }), fsm.Now()
 	incomplete := func() string {
@@ -232,7 +232,7 @@ func TestTheNewestCompleteBackupStays(t *testing.T) {
 	removed("")
 }
 
-// The leader, or the node that makes the backup, dies at any moment: there is one backup in the end.
+// Whenever the leader or the node that creates the backup crashes, exactly one backup results.
 func TestABackupIsMadeWhoeverDies(t *testing.T) {
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"backup.order.before", "backup.order.after", "backup.report.before"} {
@@ -304,7 +304,7 @@ func TestAFailureIsToldAndTheNextNodeTries(t *testing.T) {
 	}
 }
 
-// A node was cut off while it wrote, and comes back when another one has the order: its file gets no name.
+// A node that is partitioned while writing and returns after another node has taken over does not finalize its file.
 func TestANodeThatWasGivenUpDoesNotFinish(t *testing.T) {
 	r := newRig(t, func(s *fsm.Settings) { s.BackupEvery = 0 })
 	began, goOn, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)

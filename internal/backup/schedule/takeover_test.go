@@ -43,8 +43,8 @@ func TestTheUploadOfANodeThatWasGivenUpTooLateIsRecorded(t *testing.T) {
 	}
 }
 
-// takeOver returns the backup that n2 completed, the sizes of the bucket's objects, and the result of n1's upload. noticed says
-// whether n1 learns of the takeover before its read returns.
+// takeOver returns the backup that n2 completed, the sizes of the bucket's objects, and the result of n1's upload. If
+// noticed is set, n1 learns of the takeover before its read returns.
 func takeOver(t *testing.T, noticed bool) (*fsm.Backup, map[string]int64, error) {
 	backend := s3mem.New()
 	if err := backend.CreateBucket("backups"); err != nil {

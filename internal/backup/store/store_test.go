@@ -29,13 +29,13 @@ var content = bytes.Repeat([]byte("0123456789abcdef"), 10_000)
 
 func write(w io.Writer) error { _, err := w.Write(content); return err }
 
-// twoParts writes more than one part of an upload has.
+// twoParts writes enough data for a multipart upload.
 func twoParts(w io.Writer) error {
 	_, err := io.CopyN(w, rand.Reader, 17<<20)
 	return err
 }
 
-// place is somewhere to keep files, with a way to look at them.
+// place is a backup destination whose files the test can list.
 type place struct {
 	store.Place
 	list func() map[string]int64 // by name
@@ -60,7 +60,7 @@ func inFolder(t *testing.T) place {
 	}}
 }
 
-// inBucket gives a bucket in a store that begin may look at requests of first, and answer them: it returns true then.
+// inBucket returns a bucket in a fake S3 server. begin sees each request first, and returns true if it has responded.
 func inBucket(t *testing.T, begin func(w http.ResponseWriter, r *http.Request) bool) place {
 	backend := s3mem.New()
 	if err := backend.CreateBucket("backups"); err != nil {
@@ -142,7 +142,7 @@ func TestAFileThatIsNotWrittenToItsEndIsNotThere(t *testing.T) {
 	})
 }
 
-// Wherever a process dies, the next one puts the file whole and leaves nothing else.
+// Wherever a process crashes, the next one stores the complete file and leaves nothing else behind.
 func TestAFileIsPutWhereverTheLastOneDied(t *testing.T) {
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"backup.file.before", "backup.file.written", "backup.file.after", "backup.upload.before", "backup.upload.written", "backup.upload.after"} {
@@ -229,7 +229,7 @@ func TestALeftOverOfADeadProcessGoes(t *testing.T) {
 	}
 }
 
-// A store that loses a byte is found out, and what it has is removed.
+// If the store loses a byte, Put detects it and removes the file.
 func TestAFileThatIsNotWhatWasWrittenIsRemoved(t *testing.T) {
 	p := inBucket(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodGet || !strings.HasSuffix(r.URL.Path, ".age") || r.URL.RawQuery != "" {
@@ -264,7 +264,7 @@ func TestWhatTheServiceRefusesIsExplained(t *testing.T) {
 	}
 }
 
-// An upload that fails half-way leaves no parts for which somebody pays.
+// A failed multipart upload is aborted, so that it leaves no billable parts.
 func TestAnUploadThatFailsIsAborted(t *testing.T) {
 	var parts, aborted atomic.Int32
 	p := inBucket(t, func(w http.ResponseWriter, r *http.Request) bool {

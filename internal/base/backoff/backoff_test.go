@@ -34,7 +34,7 @@ func TestForEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// Any legal setting gives a pause that neither overflows nor goes down again.
+// For any valid setting, the delay neither overflows nor decreases.
 func TestPausesNeverShrink(t *testing.T) {
 	for _, first := range []time.Duration{time.Millisecond, 500 * time.Millisecond, time.Hour, 30 * 24 * time.Hour} {
 		before := time.Duration(1)

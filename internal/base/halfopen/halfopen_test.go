@@ -14,7 +14,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// refusing answers every request at once, without reading its body, and closes.
+// refusing starts a server that responds at once, without reading the request body, and closes the connection.
 func refusing(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -63,7 +63,7 @@ func TestAnEarlyAnswerIsHeard(t *testing.T) {
 	}
 }
 
-// A connection that was upgraded has no answer to wait for when its other side has ended it.
+// An upgraded connection does not wait for a response after the peer has closed it.
 func TestAnEndedConversationEnds(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -88,7 +88,7 @@ func TestAnEndedConversationEnds(t *testing.T) {
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Fatal("it reads on")
 	}
-	for n := 0; ; n++ { // the first goes out, and is answered by a reset
+	for n := 0; ; n++ { // the first write succeeds and triggers a reset
 		if _, err := c.Write([]byte("x")); err != nil {
 			break
 		}

@@ -19,7 +19,7 @@ func take(t *testing.T, release func(), err error) func() {
 	return release
 }
 
-// refused reports whether a lock is not to be had now.
+// refused reports whether a lock is currently unavailable.
 func refused(t *testing.T, lock func(context.Context, string, *Room) (func(), error), key string, r *Room) bool {
 	t.Helper()
 	ended, cancel := context.WithCancel(t.Context())
@@ -68,7 +68,7 @@ func TestAPlaceIsTakenWithTheLockOrNotAtAll(t *testing.T) {
 			waits <- release
 		}()
 		synctest.Wait()
-		r.Do(t.Context(), func() {}) // who waits for the lock has no place
+		r.Do(t.Context(), func() {}) // a caller that waits for the lock holds no slot
 		first()
 		release := <-waits
 		if !refused(t, l.Alone, "shop", r) {

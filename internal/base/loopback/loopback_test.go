@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// TestMain makes this program another process that wants an address, when it is asked to be one.
+// TestMain runs as a helper process that requests an address if LOOPBACK_TEST_ASK is set.
 func TestMain(m *testing.M) {
 	if os.Getenv("LOOPBACK_TEST_ASK") == "" {
 		os.Exit(m.Run())
 	}
 	mu.Lock()
-	_, err := fmt.Sscan(os.Getenv("LOOPBACK_TEST_ASK"), &next) // it begins where the first process did
+	_, err := fmt.Sscan(os.Getenv("LOOPBACK_TEST_ASK"), &next) // start where the first process did
 	mu.Unlock()
 	addr, err2 := Address()
 	fmt.Println(addr, err, err2)
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// Regression: a test's node that was killed and started again found its port taken by somebody's connection.
+// An address is reserved for one process, so a test node that is killed and restarted finds its port free.
 func TestAnAddressIsOneProcessesOwn(t *testing.T) {
 	mu.Lock()
 	began := next
@@ -35,7 +35,7 @@ func TestAnAddressIsOneProcessesOwn(t *testing.T) {
 			t.Fatal(addr, err, mine)
 		}
 		mine[addr] = true
-		for range 2 { // it can be listened on, again and again
+		for range 2 { // it can be listened on repeatedly
 			l, err := net.Listen("tcp", addr)
 			if err != nil {
 				t.Fatal(err)
@@ -77,7 +77,7 @@ func TestAnAddressIsOneProcessesOwn(t *testing.T) {
 	}
 }
 
-// What somebody listens on who does not ask here is not given.
+// A port that another program listens on is skipped.
 func TestATakenPortIsPassedOver(t *testing.T) {
 	addr, err := Address()
 	if err != nil {
@@ -86,7 +86,7 @@ func TestATakenPortIsPassedOver(t *testing.T) {
 	mu.Lock()
 	taken := fmt.Sprintf("127.0.0.1:%d", firstPort+next)
 	mu.Unlock()
-	if l, err := net.Listen("tcp", taken); err == nil { // else somebody else has it, which is the same
+	if l, err := net.Listen("tcp", taken); err == nil { // otherwise it is already in use, which works too
 		defer l.Close()
 	}
 	if got, err := Address(); err != nil || got == taken || got == addr {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestMain makes this program another process that has a folder, when it is asked to be one.
+// TestMain runs as a helper process that holds a scratch directory if SCRATCH_TEST_PARENT is set.
 func TestMain(m *testing.M) {
 	if os.Getenv("SCRATCH_TEST_PARENT") == "" {
 		os.Exit(m.Run())
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// other is such a process, and its folder.
+// other starts a helper process and returns it with its directory.
 func other(t *testing.T, parent string) (cmd *exec.Cmd, path string) {
 	t.Helper()
 	cmd = exec.Command(os.Args[0])
@@ -47,7 +47,8 @@ func other(t *testing.T, parent string) (cmd *exec.Cmd, path string) {
 	return cmd, line[:len(line)-1]
 }
 
-// What a killed process has left goes, with what was going on in it; what others use stays, and so does what is not of the prefix.
+// The directory of a killed process is cleaned up and removed. Directories that are in use or have another prefix are
+// kept.
 func TestWhatAKilledProcessHasLeftGoes(t *testing.T) {
 	parent := t.TempDir()
 	foreign := filepath.Join(parent, "foreign")
