@@ -14,13 +14,17 @@ var (
 	codeBlock = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
 )
 
-// Every link within the manual leads to a file and a heading that are there, and every page is linked from the README.
+// Every link within the manual points to an existing file and heading.
 func TestTheManualsLinksLeadSomewhere(t *testing.T) {
 	pages, err := filepath.Glob("../docs/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages = append(pages, "../README.md", "../CHANGELOG.md")
+	notes, err := filepath.Glob("../docs/design/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages = append(append(pages, notes...), "../README.md", "../CHANGELOG.md", "../CONTRIBUTING.md")
 	anchors := map[string]map[string]bool{}
 	for _, page := range pages {
 		anchors[page] = anchorsOf(t, page)
