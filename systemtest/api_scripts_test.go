@@ -156,7 +156,7 @@ func (s *script) note(err error) {
 	}
 }
 
-// check reports every request that has failed since the last check, and returns a request count.
+// check reports every request that has failed since the last check, and returns the number of requests sent.
 func (s *script) check(t *testing.T) int {
 	t.Helper()
 	s.mu.Lock()

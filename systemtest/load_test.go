@@ -39,7 +39,7 @@ func TestAHundredProjectsOnEngines(t *testing.T) {
 		hosts = append(hosts, engines[len(engines)-1].Host)
 	}
 	l := startLoaded(t, 100, options{engines: hosts})
-	l.away = true // while the engine that has its only container is restarted
+	l.away = true // a project is down while the engine with its only container restarts
 	image := appImage(t, "app", hosts...)
 	l.deploy = func(ctx context.Context, c *client.Client, project, version string) (fsm.Deployment, error) {
 		return c.DeploySource(ctx, project, api.Deploy{Create: true, Complete: true, Image: &fsm.Image{Reference: image},

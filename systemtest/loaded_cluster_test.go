@@ -25,24 +25,25 @@ import (
 )
 
 const (
-	deployers = 64 // who deploy at the same time
-	// operationsPerFault is how many operations register clients do at most during a fault, and again after it.
+	deployers = 64 // concurrent deploying clients
+	// operationsPerFault limits the operations of the register clients during a fault, and again after it.
 	operationsPerFault = 2000
 )
 
-// loadedCluster is many projects, who deploy them through all nodes, and users who ask for any of them.
+// loadedCluster is a cluster with many projects, clients that deploy them through all nodes, and users that request
+// them at random.
 type loadedCluster struct {
 	*mirroredCluster
 	projects []*loadedProject
 	deploy   func(ctx context.Context, c *client.Client, project, version string) (fsm.Deployment, error)
-	ended    atomic.Int64 // projects that have the version of their round
-	due      int64        // how many will, when the round is over
+	ended    atomic.Int64 // projects that have reached the current round's version
+	due      int64        // expected value of ended when the round is over
 	asked    atomic.Int64 // deployments that were acknowledged
-	away     bool         // while an engine is away, a project may be without an answer
+	away     bool         // while an engine is down, a project may not respond
 	clients  *registerClients
 }
 
-// loadedProject is one of them.
+// loadedProject is a project in a loadedCluster.
 type loadedProject struct {
 	name string
 
@@ -51,7 +52,8 @@ type loadedProject struct {
 	active  string   // ID of the deployment
 }
 
-// startLoaded starts three nodes with a database. KONTIKI_LOAD=20 makes it 20 projects, for a quick look.
+// startLoaded starts three nodes and a database. KONTIKI_LOAD overrides the number of projects, for example 20 for a
+// quick run.
 func startLoaded(t *testing.T, projects int, o options) *loadedCluster {
 	t.Helper()
 	if text := os.Getenv("KONTIKI_LOAD"); text != "" {
@@ -71,8 +73,8 @@ func startLoaded(t *testing.T, projects int, o options) *loadedCluster {
 	return l
 }
 
-// round deploys a version of every project, and gives the deployments a minute. The faults happen one after the other while that goes
-// on. Clients change and read other projects then, and the test fails unless one order of all they did explains their answers.
+// round deploys every project and returns the rate in deployments per minute. The faults run in sequence meanwhile.
+// During the faults, clients write and read other projects, and their history must be linearizable.
 func (l *loadedCluster) round(t *testing.T, version string, faults ...func()) float64 {
 	t.Helper()
 	if len(faults) > 0 {
@@ -110,8 +112,8 @@ func (l *loadedCluster) round(t *testing.T, version string, faults ...func()) fl
 	return rate
 }
 
-// amid has something fail while register clients are busy. It waits until they have answers again, and until some more deployments
-// have ended, if there are any left.
+// amid calls fail while the register clients are busy. It waits until they get responses again and until more
+// deployments have finished, if any remain.
 func (l *loadedCluster) amid(t *testing.T, deployments int, fail func()) {
 	t.Helper()
 	want := min(l.ended.Load()+int64(deployments), l.due)
@@ -132,7 +134,7 @@ func (l *loadedCluster) awaitEnded(t *testing.T, want int64) {
 	})
 }
 
-// replace deploys a version, which must come to be active.
+// replace deploys a version, which must become active.
 func (l *loadedCluster) replace(ctx context.Context, c *client.Client, p *loadedProject, version string) error {
 	ctx, cancel := context.WithTimeout(ctx, slack*5*time.Minute)
 	defer cancel()
@@ -154,7 +156,7 @@ func (l *loadedCluster) replace(ctx context.Context, c *client.Client, p *loaded
 	return nil
 }
 
-// toItsEnd requests a deployment and waits until it has ended.
+// toItsEnd requests a deployment and waits for it to finish.
 func (l *loadedCluster) toItsEnd(ctx context.Context, c *client.Client, project, version string) (fsm.Deployment, error) {
 	d, err := l.deploy(ctx, c, project, version)
 	if err != nil {
@@ -167,7 +169,7 @@ func (l *loadedCluster) toItsEnd(ctx context.Context, c *client.Client, project,
 	return c.Deployment(ctx, d.ID)
 }
 
-// users ask for random projects through all nodes until the function is called, which fails the test for every wrong answer.
+// users requests random projects through all nodes until stop is called. stop reports every wrong response.
 func (l *loadedCluster) users(t *testing.T, users int) (stop func()) {
 	quit := make(chan struct{})
 	var all sync.WaitGroup
@@ -205,7 +207,7 @@ func (l *loadedCluster) users(t *testing.T, users int) (stop func()) {
 
 var errNoAnswer = errors.New("no node answers")
 
-// ask sends one request, through the next node when a connection breaks.
+// ask sends one request, trying the next node if a connection fails.
 func (l *loadedCluster) ask(turn int, p *loadedProject) error {
 	p.mu.Lock()
 	before := slices.Clone(p.allowed)
@@ -231,7 +233,7 @@ func (l *loadedCluster) ask(turn int, p *loadedProject) error {
 		if !behind {
 			return fmt.Errorf("node %s answers for %s with %.200q, should be one of %v", n.name, p.name, body, allowed)
 		}
-		// Another node has told of the switch, and this one may not have applied its entry yet.
+		// Another node reported the switch, and this node may not have applied that entry yet.
 		if err := l.catchUp(n, p); err != nil {
 			return err
 		}
@@ -240,7 +242,7 @@ func (l *loadedCluster) ask(turn int, p *loadedProject) error {
 	return fmt.Errorf("%w for %s: %w", errNoAnswer, p.name, last)
 }
 
-// catchUp waits until a node has applied all that was committed.
+// catchUp waits until a node has applied every committed entry.
 func (l *loadedCluster) catchUp(n *node, p *loadedProject) (err error) {
 	var a answer
 	for range 100 {
@@ -254,15 +256,16 @@ func (l *loadedCluster) catchUp(n *node, p *loadedProject) (err error) {
 	return fmt.Errorf("node %s does not catch up: %d %s, %v", n.name, a.status, a.code, err)
 }
 
-// goOn has the clients rest after so many operations. A history that grows for as long as a slow machine takes would be slow to check.
+// goOn lets the clients run the given number of operations and then pause. An unbounded history would take too long to
+// check on a slow machine.
 func (a *registerClients) goOn(operations int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.rest = len(a.history) + operations
 }
 
-// check fails the test unless every node serves the latest version of every project, nothing that was acknowledged is missing, all
-// nodes have the same state, and the mirror has it too.
+// check verifies that every node serves the latest version of every project, that no acknowledged write is missing, and
+// that all nodes and the mirror have the same state.
 func (l *loadedCluster) check(t *testing.T, version string) {
 	t.Helper()
 	l.awaitMembers(t)

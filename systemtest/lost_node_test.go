@@ -14,7 +14,8 @@ import (
 	"kontiki/fsm"
 )
 
-// servedElsewhere gives an error unless a deployment has so many healthy instances on other nodes than one.
+// servedElsewhere returns an error unless a deployment has the given number of healthy replicas on nodes other than
+// not.
 func (c *cluster) servedElsewhere(t testing.TB, all *client.Client, id string, replicas int, not *node) error {
 	d, err := all.Deployment(t.Context(), id)
 	if err != nil {
@@ -32,7 +33,7 @@ func (c *cluster) servedElsewhere(t testing.TB, all *client.Client, id string, r
 	return nil
 }
 
-// holds gives an error unless a node has the blobs of a site.
+// holds returns an error unless a node has a site's blobs.
 func (n *node) holds(d fsm.Deployment) error {
 	for _, digest := range []string{d.Artifact.Content, d.Artifact.Manifest} {
 		if _, err := os.Stat(n.blobFile(digest)); err != nil {
@@ -42,8 +43,8 @@ func (n *node) holds(d fsm.Deployment) error {
 	return nil
 }
 
-// The replicas of a lost node are placed elsewhere, its blobs are copied, and an alert tells the operator. No request fails. When
-// the node is back there are as many replicas and containers as before.
+// When a node is lost, its replicas are rescheduled, its blobs are copied, and an alert is raised. No request fails.
+// When the node returns, the number of replicas and containers is the same as before.
 func TestLoseANodeAndHaveItBack(t *testing.T) {
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": "1s", "node_lost": "2s"}})
 	image := c.slowImage(t, "")
@@ -52,7 +53,7 @@ func TestLoseANodeAndHaveItBack(t *testing.T) {
 	users := []*prober{probe(t, c, "shop", 2, 20*time.Millisecond), probe(t, c, "blog", 2, 20*time.Millisecond)}
 	users[0].allow("kept")
 	users[1].allow("blog")
-	lost := c.leader(t) // if it has a replica, so that there is an election too
+	lost := c.leader(t) // prefer the leader if it has a replica, to also force an election
 	if !shop.Serves(lost.name) {
 		lost = c.node(shop.Instances[0].Node)
 	}

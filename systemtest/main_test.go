@@ -1,22 +1,26 @@
-// Package systemtest runs clusters of real processes on loopback, injects faults into them, and checks that users notice nothing.
+// Package systemtest runs clusters of real processes on loopback, injects faults into them, and checks that users are
+// not affected.
 //
-// Most tests take these steps:
+// Most tests follow these steps.
 //
-//   - startCluster runs nodes and waits until they are ready (cluster_test.go, node_test.go).
-//   - probe has users ask for a project's page all the time (prober_test.go).
-//   - A node is killed, stopped or paused at any moment (node_test.go) or at a fault point in its code (faults_test.go).
-//     Others damage files, disks, containers, engines and databases; docs/DEVELOPMENT-WORKFLOW.md lists which test does what.
-//   - prober.check fails the test for each failed request. awaitSettled waits until the cluster is as its state says, with
-//     nothing left over (settled_test.go).
+// First, startCluster starts nodes and waits until they are ready (cluster_test.go, node_test.go), and probe starts
+// users that continuously request a project's page (prober_test.go).
 //
-// A testbed (testbed_test.go) does all four for scenarios (scenarios_test.go), each of which runs once for every fault point.
+// Next, a node is killed, stopped or paused, either at an arbitrary time (node_test.go) or at a fault point
+// (faults_test.go). Other tests damage files, disks, containers, engines and databases; docs/DEVELOPMENT-WORKFLOW.md
+// lists them.
 //
-// Every test has its own cluster, directory and ports. Waits end when their condition holds; only a defect exceeds their
-// deadlines. Processes end with their test, and the kernel ends them when the test is killed. A test that fails shows the
-// nodes' logs.
+// Finally, prober.check reports each failed request, and awaitSettled waits until the cluster matches its desired state
+// with no leftovers (settled_test.go).
 //
-// KONTIKI_BINARY names a binary to test instead of one that is built from the source code. With KONTIKI_FAULTS=all nodes are
-// killed at every fault point, which takes half an hour; without, at a sample of them.
+// A testbed (testbed_test.go) runs these steps for scenarios (scenarios_test.go), once for every fault point.
+//
+// Every test has its own cluster, directory and ports. Waits return as soon as their condition holds, and time out only
+// because of a bug. Processes exit with their test, or are killed by the kernel if the test is killed. A failing test
+// prints the nodes' logs.
+//
+// Set KONTIKI_BINARY to test an existing binary instead of building one. With KONTIKI_FAULTS=all, nodes are killed at
+// every fault point, which takes half an hour; otherwise a sample is used.
 package systemtest
 
 import (
@@ -34,7 +38,7 @@ import (
 var (
 	dirMu   sync.Mutex
 	runDirs []*scratch.Dir
-	atEnd   []func() // what ends after all tests, in this order
+	atEnd   []func() // cleanups that run in order after all tests
 )
 
 func TestMain(m *testing.M) {
@@ -43,13 +47,13 @@ func TestMain(m *testing.M) {
 		end()
 	}
 	for _, dir := range runDirs {
-		_ = dir.Remove() // the exit code is that of the tests
+		_ = dir.Remove() // the tests determine the exit code
 	}
 	os.Exit(code)
 }
 
-// runDir gives a directory that is removed when all tests are over, not when this one is: a file system may be slow to
-// make files for minutes after many were deleted, which would be measured in the tests that follow.
+// runDir returns a directory that is removed after all tests, not after this one. Deleting many files can slow down
+// file creation for minutes, which would distort later measurements.
 func runDir(t testing.TB) string {
 	t.Helper()
 	dir, err := newRunDir()
@@ -70,7 +74,7 @@ func newRunDir() (string, error) {
 	return dir.Path, nil
 }
 
-// binary builds kontiki, once per run, and gives its path.
+// binary builds kontiki once per run and returns its path.
 var binary = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv("KONTIKI_BINARY"); path != "" {
 		return path, nil
@@ -88,10 +92,10 @@ var binary = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// slack is how many times longer a wait may take than it says: those are the times of a machine that does nothing else.
+// slack multiplies every timeout. Timeouts are written for an idle machine.
 const slack = 5
 
-// await asks again and again until there is no error; the last one tells what is missing.
+// await polls check until it returns nil. On timeout, it fails the test with the last error.
 func await(t testing.TB, what string, within time.Duration, check func() error) {
 	t.Helper()
 	deadline := time.NewTimer(slack * within)

@@ -9,7 +9,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// Getting started's commands for machines of one's own make three of them a cluster, and a fourth one the cluster of the backup.
+// The Getting Started commands for real machines create a three-node cluster and restore its backup on a fourth
+// machine.
 func TestGettingStartedOnMachines(t *testing.T) {
 	t.Parallel()
 	const page, userFile = "../docs/GETTING-STARTED.md", "/home/admin/"
@@ -38,7 +39,7 @@ func TestGettingStartedOnMachines(t *testing.T) {
 	has(t, last.Run(t, "curl -fsH 'Host: shop.example.org' http://127.0.0.1/"), "<h1>Shop</h1>")
 }
 
-// machineOf is a machine whose user has the package at hand.
+// machineOf returns a machine with the package file in the user's home directory, not yet installed.
 func machineOf(t *testing.T, name string) *dockertest.Machine {
 	t.Helper()
 	m := installed(t, name)

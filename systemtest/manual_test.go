@@ -16,7 +16,8 @@ import (
 
 var shellBlock = regexp.MustCompile("(?ms)^```sh ?([a-z]*)\n(.*?)^```$")
 
-// pageBlocks gives the commands of a page of the manual: what its blocks marked sh have. Blocks that are for a machine of their own name it.
+// pageBlocks returns the commands in the sh blocks of a documentation page. Blocks for a specific machine are marked
+// with its name.
 func pageBlocks(t *testing.T, page, machine string) string {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -35,10 +36,10 @@ func pageBlocks(t *testing.T, page, machine string) string {
 	return out.String()
 }
 
-// typed is what a reader types.
+// typed holds the commands that a reader types.
 type typed struct{ text string }
 
-// replace puts something of the test's in place of what a page names.
+// replace substitutes a test value for text from the page.
 func (s *typed) replace(t *testing.T, named, ours string) {
 	t.Helper()
 	if !strings.Contains(s.text, named) {
@@ -64,19 +65,20 @@ func (s *typed) usePorts(t *testing.T) {
 
 func port(address string) string { return address[strings.LastIndex(address, ":"):] }
 
-// asAdmin has a user who may call sudo run commands.
+// asAdmin wraps commands to run as a user with sudo rights.
 func asAdmin(commands string) string {
 	return "cat > /tmp/commands <<'COMMANDS'\nset -euo pipefail\n" + commands + "\nCOMMANDS\nsu - admin -s /bin/bash -c 'bash /tmp/commands' 2>&1"
 }
 
-// run runs the commands in a folder, as one shell would, until one fails. It gives what they print, with the commands.
+// run runs the commands in one shell in dir, stopping at the first failure. It returns the traced commands and their
+// output.
 func (s *typed) run(t *testing.T, dir string, env ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), slack*4*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", "set -x\n"+s.text)
 	cmd.Dir = dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // with the nodes it starts
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the group includes the nodes it starts
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 10 * time.Second
 	cmd.Env = append(append(os.Environ(), "HOME="+dir, "XDG_CONFIG_HOME="), env...)
@@ -91,8 +93,8 @@ func (s *typed) run(t *testing.T, dir string, env ...string) string {
 	return out.String()
 }
 
-// The manual's commands work in their order: a reader's who begins with the first cluster, goes on to what can be deployed and to the
-// API, and then restores a backup and cleans up.
+// The documented commands work in order: creating the first cluster, deploying each kind of source, using the API,
+// restoring a backup and cleaning up.
 func TestManual(t *testing.T) {
 	t.Parallel()
 	dir := runDir(t)
@@ -107,7 +109,7 @@ func TestManual(t *testing.T) {
 	s := typed{text: "export PATH=$PWD/bin:$PATH\nmkdir bin && cp " + path + " bin/kontiki\n" +
 		started + pageBlocks(t, "../docs/DEPLOYING.md", "") + pageBlocks(t, "../docs/API.md", "") + "echo 'correct horse" + backup}
 	s.usePorts(t)
-	image := appImage(t, "web") // which this machine's engine has
+	image := appImage(t, "web") // loaded into the default engine
 	s.replace(t, "nginx:1.27 --port 80", image+" --port 8080")
 	s.replace(t, `"nginx:1.27"}, "spec": {"port": 80}`, `"`+image+`"}, "spec": {"port": 8080}`)
 	out := s.run(t, dir)

@@ -23,17 +23,17 @@ import (
 // mirrorTables are the rows that a mirror has or should have, by table and key, each as the JSON of its columns.
 type mirrorTables map[string]map[string]map[string]any
 
-// expectedMirror is what the mirror should have after a log entry. It is made by reading the state after each entry of the log.
+// expectedMirror is the expected mirror content at a log index. It is built by reading the state after each log entry.
 type expectedMirror struct {
 	f      *fsm.FSM
 	t      testing.TB
 	rows   mirrorTables
 	gone   map[string]map[string]uint64 // by table and key, the entry that removed the row
-	events map[string]uint64            // by key, the entry that made it
+	events map[string]uint64            // by key, the entry that created the event
 	seen   uint64                       // the last entry that was read
 }
 
-// replay gives what the mirror should have by the log that a node has stored.
+// replay computes the expected mirror content from a node's stored log.
 func replay(t testing.TB, n *node, upTo uint64) *expectedMirror {
 	t.Helper()
 	e := &expectedMirror{f: fsm.New(), t: t, rows: mirrorTables{}, gone: map[string]map[string]uint64{}, events: map[string]uint64{}}
@@ -55,8 +55,8 @@ func replay(t testing.TB, n *node, upTo uint64) *expectedMirror {
 	return e
 }
 
-// readState records what the newest entry has changed. It begins with the tombstones: what one entry changed and removed is
-// not in the state after it.
+// readState records the changes made by the newest entry. It starts with the tombstones, because an object that one
+// entry both changed and removed is not in the resulting state.
 func (e *expectedMirror) readState() {
 	s := e.f.State()
 	for stone := range s.TombstonesSince(e.seen) {
@@ -101,7 +101,7 @@ func (e *expectedMirror) readState() {
 	}
 }
 
-// record records an object as the newest entry left it; nil is none.
+// record records an object's state after the newest entry. It ignores nil.
 func (e *expectedMirror) record(o any) {
 	switch o := o.(type) {
 	case *fsm.Project:
@@ -147,7 +147,7 @@ func set[T any](in map[string]map[string]T, table, key string, v T) {
 	in[table][key] = v
 }
 
-// jsonOf gives an object of the state, or anything else, as its JSON reads.
+// jsonOf converts a value to a map by way of JSON.
 func jsonOf(t testing.TB, o any) (out map[string]any) {
 	t.Helper()
 	b, err := json.Marshal(o)
@@ -167,7 +167,7 @@ func with(t testing.TB, row, more map[string]any) map[string]any {
 	return row
 }
 
-// A row has the columns of its object's JSON. projectRow and deploymentRow add those that have another name there.
+// A row's columns match its object's JSON fields. projectRow and deploymentRow add the columns whose names differ.
 
 func projectRow(t testing.TB, p *fsm.Project) map[string]any {
 	user := p.Metadata
@@ -187,8 +187,8 @@ func deploymentRow(t testing.TB, d *fsm.Deployment) map[string]any {
 	return with(t, jsonOf(t, c), more)
 }
 
-// columns gives as canonical JSON those columns of a row that another row has too. It leaves out empty ones and writes times
-// in one zone.
+// columns returns, as canonical JSON, the columns of row that also exist in of. It omits empty values and normalizes
+// time zones.
 func columns(t testing.TB, row, of map[string]any) string {
 	t.Helper()
 	out := map[string]any{}
@@ -214,8 +214,8 @@ func columns(t testing.TB, row, of map[string]any) string {
 	return string(b)
 }
 
-// mirrorQuery reads the whole mirror in one statement, so that all is of one moment. It leaves out checksums, which only the
-// mirror itself can make.
+// mirrorQuery reads the whole mirror in one statement, for a consistent snapshot. It omits checksums, which only the
+// mirror can compute.
 const mirrorQuery = `SELECT jsonb_build_object(
 'state', (SELECT jsonb_build_object('life', life, 'applied', applied_index, 'from', history_from, 'term', writer_term) FROM mirror_state),
 'gone', jsonb_build_object(
@@ -236,14 +236,14 @@ type mirrorContent struct {
 	State struct {
 		Life    string
 		Applied uint64
-		From    uint64 // history may lack what was made and removed before this entry
+		From    uint64 // history may lack objects created and removed before this entry
 		Term    uint64
 	}
 	Gone map[string]map[string]uint64
 	Rows mirrorTables
 }
 
-// psql asks the database and gives the first column of the one row.
+// psql runs a query and returns the first column of its only row.
 func psql(ctx context.Context, db *postgrestest.Database, sql string) ([]byte, error) {
 	programs, err := pgserver.Programs()
 	if err != nil {
@@ -258,7 +258,7 @@ func psql(ctx context.Context, db *postgrestest.Database, sql string) ([]byte, e
 		return nil, err
 	}
 	go func() {
-		_, _ = in.Write([]byte(sql + ";\n")) // psql says what came of it
+		_, _ = in.Write([]byte(sql + ";\n")) // psql reports any failure
 		_ = in.Close()
 	}()
 	out, err := cmd.Output()

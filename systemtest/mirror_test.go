@@ -20,7 +20,8 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// mirroredCluster is a cluster with a mirror in Postgres, users who never stop deploying, and a goroutine that checks the mirror.
+// mirroredCluster is a cluster with a PostgreSQL mirror, users that deploy continuously, and a goroutine that checks
+// the mirror.
 type mirroredCluster struct {
 	*cluster
 	t      *testing.T
@@ -29,9 +30,9 @@ type mirroredCluster struct {
 	random *rand.Rand
 	stop   context.CancelFunc
 	over   sync.WaitGroup
-	writes atomic.Int64 // that were acknowledged
-	looks  atomic.Int64 // at the mirror
-	lives  atomic.Int64 // of the mirror: a new one begins when it is wiped
+	writes atomic.Int64 // acknowledged writes
+	looks  atomic.Int64 // reads of the mirror
+	lives  atomic.Int64 // mirror generations; a wipe starts a new one
 }
 
 // seedEnv holds the seed of an earlier run, whose random choices are then repeated.
@@ -76,7 +77,7 @@ func (c *mirroredCluster) end() {
 	c.over.Wait()
 }
 
-// randomUser sends one random request after the other, about a few projects and through any node. Requests may fail.
+// randomUser sends random requests for a few projects through any node, one at a time. Requests may fail.
 type randomUser struct {
 	*mirroredCluster
 	through []*client.Client
@@ -118,14 +119,15 @@ func (u *randomUser) doSomething(ctx context.Context, c *client.Client) error {
 	return c.Follow(ctx, d.ID, 0, func(api.Event) error { return nil })
 }
 
-// watch checks the mirror all the time. Within one life its index never falls, and the term of its writer never does.
+// watch continuously checks the mirror. Its index must not decrease within a generation, and its writer's term must
+// never decrease.
 func (c *mirroredCluster) watch(ctx context.Context) {
 	applied, term := map[string]uint64{}, uint64(0)
 	for ctx.Err() == nil {
 		var m mirrorContent
 		out, err := psql(ctx, c.db, `SELECT jsonb_build_object('life', life, 'applied', applied_index, 'term', writer_term) FROM mirror_state`)
 		if err != nil || json.Unmarshal(out, &m.State) != nil {
-			continue // it is away, or was just wiped
+			continue // the database is down or was just wiped
 		}
 		now := m.State
 		if now.Applied < applied[now.Life] {
@@ -140,7 +142,8 @@ func (c *mirroredCluster) watch(ctx context.Context) {
 	}
 }
 
-// awaitLooks waits until watch has looked that often at the mirror, and in so many of its lives.
+// awaitLooks waits until watch has read the mirror the given number of times and has seen the given number of
+// generations.
 func (c *mirroredCluster) awaitLooks(looks, lives int64) {
 	c.t.Helper()
 	await(c.t, "the mirror is seen", 90*time.Second, func() error {
@@ -151,7 +154,7 @@ func (c *mirroredCluster) awaitLooks(looks, lives int64) {
 	})
 }
 
-// awaitWrites waits until users have written some more, which they can whatever becomes of the mirror.
+// awaitWrites waits for more writes, which must succeed regardless of the mirror's state.
 func (c *mirroredCluster) awaitWrites() {
 	c.t.Helper()
 	want := c.writes.Load() + 1 + c.random.Int64N(4)
@@ -163,7 +166,7 @@ func (c *mirroredCluster) awaitWrites() {
 	})
 }
 
-// awaitMirror waits until the mirror has all that the cluster has applied by now.
+// awaitMirror waits until the mirror catches up with the cluster's current index.
 func (c *mirroredCluster) awaitMirror() {
 	c.t.Helper()
 	all := c.client(c.t)
@@ -182,10 +185,10 @@ func (c *mirroredCluster) awaitMirror() {
 
 const (
 	wipeFault   = 2 // index in mirrorFaults
-	shortFaults = 4 // how many of them a short run has
+	shortFaults = 4 // number of faults in a short run
 )
 
-// mirrorFaults happen to the database and the leader while users deploy.
+// mirrorFaults are injected into the database and the leader while users deploy.
 var mirrorFaults = []struct {
 	name string
 	do   func(c *mirroredCluster)
@@ -212,12 +215,12 @@ var mirrorFaults = []struct {
 		n := c.leader(c.t)
 		n.pause(c.t)
 		c.awaitWrites()
-		c.awaitMirror() // the next leader writes it; watch notices if the paused one does so later
+		c.awaitMirror() // the new leader writes the mirror; watch detects a late write by the paused one
 		n.resume(c.t)
 	}},
 }
 
-// faultOrder gives a random order of mirrorFaults. The database is wiped early, as only what the mirror has from then on can be
+// faultOrder returns a random order of mirrorFaults. The wipe comes early, because only content written after it can be
 // compared.
 func (c *mirroredCluster) faultOrder() []int {
 	number := shortFaults
@@ -232,9 +235,9 @@ func (c *mirroredCluster) faultOrder() []int {
 	return order
 }
 
-// TestKillPostgresAndTheLeader has users deploy while the database is killed, paused and wiped and the leader is killed and
-// paused, in random order. At the end a node's log is replayed up to the mirror's index, and every column of every row in the
-// mirror must be as the log says. With KONTIKI_FAULTS=all there are more faults and more rounds.
+// TestKillPostgresAndTheLeader deploys continuously while the database is killed, paused and wiped and the leader is
+// killed and paused, in random order. It then replays a node's log up to the mirror's index and compares every column
+// of every row. KONTIKI_FAULTS=all adds more faults and rounds.
 func TestKillPostgresAndTheLeader(t *testing.T) {
 	c := startMirrored(t, 2)
 	c.awaitLooks(1, 1)

@@ -18,7 +18,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// blobFile is where a node has a blob.
+// blobFile returns the path of a blob on a node.
 func (n *node) blobFile(digest string) string {
 	digits := strings.TrimPrefix(digest, "sha256:")
 	return n.data("blobs", "sha256", digits[:2], digits)
@@ -63,7 +63,7 @@ func (c *cluster) without(t *testing.T, d fsm.Deployment) (blob []byte, victim *
 	return blob, victim
 }
 
-// saysMissing gives an error unless repairs, alerts and the command line say that the project's image is missing.
+// saysMissing returns an error unless repairs, alerts and the CLI all report the project's image as missing.
 func (c *cluster) saysMissing(t *testing.T, d fsm.Deployment) error {
 	all := c.client(t)
 	page, err := all.Repairs(t.Context(), client.RepairFilter{Project: d.Project})
@@ -95,9 +95,9 @@ func (c *cluster) saysMissing(t *testing.T, d fsm.Deployment) error {
 	return nil
 }
 
-// An application's container is removed, and its image and the image's blob everywhere. The repair fails with image_missing, and
-// alerts say so. Another application can be replaced meanwhile. The application comes back by itself when somebody puts the image
-// or its blob back.
+// An application's container, image and image blob are removed everywhere. The repair fails with image_missing and
+// raises an alert. Another application can still be redeployed. The application recovers automatically when the image
+// or its blob is restored.
 func TestAnImageThatIsGoneEverywhere(t *testing.T) {
 	var o options
 	for range 3 {

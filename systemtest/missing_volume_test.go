@@ -124,7 +124,7 @@ func TestAMissingVolumeStopsItsService(t *testing.T) {
 	}
 	n.awaitFired(t, staged)
 	<-n.ended
-	_ = interrupted.Process.Kill() // it may have given up already
+	_ = interrupted.Process.Kill() // it may have exited already
 	_ = interrupted.Wait()
 	restart()
 	c.kontiki(t, n, restore...)

@@ -15,15 +15,15 @@ import (
 	"kontiki/fsm"
 )
 
-// networkFault is what the network does while clients write and a version is replaced.
+// networkFault is a network fault injected while clients write and a project is redeployed.
 type networkFault struct {
 	name  string
-	ways  func(leader, others []*node) []way   // where it does that
-	loss  float64                              // share of the packets that are lost; 1 is a cut
-	turns int                                  // how often the cut is healed and comes back
-	late  time.Duration                        // what every packet takes
-	terms uint64                               // that may begin until the network is whole again
-	check func(t *testing.T, f *faultyNetwork) // what else holds meanwhile
+	ways  func(leader, others []*node) []way   // the affected links
+	loss  float64                              // fraction of packets lost; 1 is a partition
+	turns int                                  // how often the partition heals and recurs
+	late  time.Duration                        // latency of every packet
+	terms uint64                               // new Raft terms allowed until the network heals
+	check func(t *testing.T, f *faultyNetwork) // extra checks during the fault
 }
 
 var networkFaults = []networkFault{
@@ -42,13 +42,13 @@ type faultyNetwork struct {
 	*testbed
 	net    *lan
 	dice   *rand.Rand
-	others []*node // but the one that led when the fault began
+	others []*node // all nodes except the leader at the start of the fault
 }
 
-// delay has every packet take so long.
+// delay sets the latency of every packet.
 func (w *wire) delay(late time.Duration) { w.change(nil, late) }
 
-// begin has the wire do what the fault is. It comes back when that stays so.
+// begin applies the fault to the wire. It returns once the fault is stable.
 func (f *faultyNetwork) begin(fault networkFault, ways []way) {
 	if fault.late > 0 {
 		f.net.delay(fault.late)
@@ -70,7 +70,8 @@ func answersTakeTwice50ms(t *testing.T, f *faultyNetwork) {
 	}
 }
 
-// aloneAndSaysSo checks a node without a majority: it takes no write, says how old its state is, and does not claim that it is new.
+// aloneAndSaysSo checks a node without a quorum: it rejects writes, reports the age of its state, and does not claim to
+// be current.
 func aloneAndSaysSo(t *testing.T, f *faultyNetwork) {
 	alone := f.others[0]
 	f.awaitNotFor(t, alone, "writes")
@@ -83,8 +84,8 @@ func aloneAndSaysSo(t *testing.T, f *faultyNetwork) {
 	}
 }
 
-// Whatever the network does, the majority takes writes, users are served, a version that is deployed meanwhile comes to serve, and
-// every answer that a client had is explained by one order of all writes. KONTIKI_SEED repeats what was lost and when.
+// Under every network fault, the majority accepts writes, users are served, a concurrent deployment goes live, and the
+// clients' history is linearizable. KONTIKI_SEED reproduces the packet loss.
 func TestFaultsOfTheNetwork(t *testing.T) {
 	t.Parallel()
 	inNetwork(t, func(t *testing.T, n *lan) {
@@ -132,13 +133,13 @@ func (f *faultyNetwork) try(t *testing.T, fault networkFault) {
 	f.check(t)
 }
 
-// term gives the highest term that a node knows.
+// term returns the highest term known to any node.
 func (f *faultyNetwork) term(t *testing.T) (term uint64) {
 	t.Helper()
 	await(t, "a node says which term it is", 20*time.Second, func() error {
 		for _, n := range f.nodes {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			if s, err := f.client(t, n).Status(ctx); err == nil { // one that is cut off does not answer
+			if s, err := f.client(t, n).Status(ctx); err == nil { // a partitioned node does not respond
 				term = max(term, s.Term)
 			}
 			cancel()

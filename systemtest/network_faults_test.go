@@ -7,8 +7,9 @@ import (
 	"kontiki/errs"
 )
 
-// The leader is cut off from the others, then it is not heard by them any more. Clients and users reach all nodes all the time. The
-// others elect a leader and take writes; the old one takes none and serves users.
+// The leader is partitioned from the other nodes, first in both directions and then only outbound. Clients and users
+// can still reach all nodes. The others elect a leader and accept writes; the old leader rejects writes but serves
+// users.
 func TestTheLeaderIsCutOff(t *testing.T) {
 	t.Parallel()
 	inNetwork(t, func(t *testing.T, n *lan) {

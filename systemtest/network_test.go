@@ -15,22 +15,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lan is machines with addresses of their own and the wire between them. Each machine is a network namespace; the test is the
-// machine that clients and users are on.
+// lan is a set of machines with separate addresses, connected by a wire. Each machine is a network namespace. Clients
+// and users run in the test's own namespace.
 //
-// The namespaces have no names, and nothing in them is seen outside. The kernel removes them with the last process in them, so a
-// test that was killed leaves none.
+// The namespaces are unnamed and invisible from outside. The kernel removes each when its last process exits, so a
+// killed test leaves none behind.
 type lan struct {
 	*wire
-	pid      int    // of the test, through which its machines are entered
-	machines int    // with that of the test
-	seed     uint64 // of what the wire loses, and of what tests leave to chance
+	pid      int    // the test process, through which the namespaces are entered
+	machines int    // including the test's own
+	seed     uint64 // seeds packet loss and the tests' random choices
 }
 
 const insideNetwork = "KONTIKI_TEST_IN_NETWORK"
 
-// inNetwork runs a test on a network of its own. A process has one network namespace from its start on, so the test runs in a process
-// that inNetwork starts.
+// inNetwork runs a test on an isolated network. The test runs in a child process, because the whole process must start
+// in the new network namespace.
 func inNetwork(t *testing.T, test func(t *testing.T, n *lan)) {
 	t.Helper()
 	if os.Getenv(insideNetwork) == "" {
@@ -53,7 +53,7 @@ func inProcess(t *testing.T) {
 	}
 	args := []string{"-test.run=^" + t.Name() + "$", "-test.v", "-test.count=1"}
 	if end, ok := t.Deadline(); ok {
-		args = append(args, "-test.timeout="+(time.Until(end)*9/10).String()) // it then says where it hangs
+		args = append(args, "-test.timeout="+(time.Until(end)*9/10).String()) // time out first, so that the child prints where it hangs
 	}
 	cmd := exec.Command(os.Args[0], args...)
 	cmd.Env = append(os.Environ(), insideNetwork+"=1", "KONTIKI_BINARY="+path)
@@ -66,7 +66,7 @@ func inProcess(t *testing.T) {
 	}
 }
 
-// machine adds a machine to the network and gives its address, with the command that runs others on it.
+// machine adds a machine to the network. It returns its address and the command prefix for running programs on it.
 func (n *lan) machine(t testing.TB) (address string, enter []string) {
 	t.Helper()
 	type made struct {
@@ -75,7 +75,7 @@ func (n *lan) machine(t testing.TB) (address string, enter []string) {
 	}
 	done := make(chan made)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with this function, and is in another namespace until then
+		runtime.LockOSThread() // never unlocked: the thread changes namespace and must exit with this function
 		var m made
 		if m.err = unix.Unshare(unix.CLONE_NEWNET); m.err == nil {
 			if m.namespace, m.err = os.Open("/proc/thread-self/ns/net"); m.err == nil {
@@ -88,7 +88,7 @@ func (n *lan) machine(t testing.TB) (address string, enter []string) {
 	if m.err != nil {
 		t.Fatalf("make a machine of the network: %v", m.err)
 	}
-	t.Cleanup(func() { _ = m.namespace.Close() }) // it was only held
+	t.Cleanup(func() { _ = m.namespace.Close() }) // only kept the namespace alive
 	return addressOf(n.machines - 1).String(), []string{"nsenter", fmt.Sprintf("--net=/proc/%d/fd/%d", n.pid, m.namespace.Fd()), "--"}
 }
 
@@ -100,7 +100,7 @@ func (n *lan) place(t testing.TB, m *node) {
 	m.ports = ports{net.JoinHostPort(address, "7401"), net.JoinHostPort(address, "7400"), net.JoinHostPort(address, "7480"), net.JoinHostPort(address, "7443")}
 }
 
-// addressOf gives the address of a machine by its number, and hostOf the number. The test is number 0.
+// addressOf returns a machine's address by its number, and hostOf does the reverse. The test is machine 0.
 func addressOf(host int) net.IP { return net.IPv4(10, 77, 0, byte(1+host)) }
 
 func hostOf(address [4]byte) int {
@@ -110,7 +110,7 @@ func hostOf(address [4]byte) int {
 	return int(address[3]) - 1
 }
 
-// plugIn gives the network namespace of the calling thread an interface at the wire.
+// plugIn connects the calling thread's network namespace to the wire.
 func (n *lan) plugIn() error {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -133,7 +133,7 @@ func (n *lan) plugIn() error {
 			return errors.Join(fmt.Errorf("ip %v: %w: %s", args, err, bytes.TrimSpace(out)), unix.Close(fd))
 		}
 	}
-	n.plug(os.NewFile(uintptr(fd), "kontiki0")) // whose reads wait for packets without keeping a thread
+	n.plug(os.NewFile(uintptr(fd), "kontiki0")) // reads wait for packets without blocking a thread
 	n.machines++
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Nodes serve users during elections, without a majority, and when they are started alone. Meanwhile they say that they are not
+// Nodes serve users during elections, without a quorum, and when started alone. Meanwhile they report that they are not
 // ready for writes.
 func TestUsersAreServedWhateverBecomesOfTheLeader(t *testing.T) {
 	t.Parallel()
@@ -82,7 +82,7 @@ func (c *cluster) begin(t *testing.T, project, version string) fsm.Deployment {
 	return d
 }
 
-// awaitNotFor waits until a node says that it is not ready for a use: users or writes.
+// awaitNotFor waits until a node reports that it is not ready for "users" or for "writes".
 func (c *cluster) awaitNotFor(t *testing.T, n *node, use string) {
 	t.Helper()
 	path := map[string]string{"users": "/readyz", "writes": "/readyz?for=writes"}[use]
@@ -98,7 +98,7 @@ func (c *cluster) awaitNotFor(t *testing.T, n *node, use string) {
 	})
 }
 
-// awaitReadyForUsers waits until a node says that it serves users, and whether it does so from an old state.
+// awaitReadyForUsers waits until a node reports that it serves users. old specifies whether its state must be stale.
 func (c *cluster) awaitReadyForUsers(t *testing.T, n *node, old bool) {
 	t.Helper()
 	await(t, fmt.Sprintf("node %s serves users, from an old state: %v", n.name, old), 60*time.Second, func() error {

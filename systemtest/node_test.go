@@ -36,19 +36,19 @@ type node struct {
 	name string
 	dir  string
 	ports
-	binary string   // of its next process; "" for the one that is tested
-	env    []string // of its next process, beside the usual
-	engine []string // flags that choose it; none for embedded
-	enter  []string // what runs its processes on a machine of its own; none on this one
-	host   int      // that machine's number at the wire
+	binary string   // for its next process; "" for the binary under test
+	env    []string // extra environment for its next process
+	engine []string // flags that select the engine; nil for embedded
+	enter  []string // command prefix for running on its own machine; nil to run locally
+	host   int      // that machine's number on the wire
 	cmd    *exec.Cmd
 	ended  chan struct{} // closed when the process has ended
 	paused bool
 
-	engineHost string // of an engine that only this node uses; settled checks all that is on it
+	engineHost string // set if the node has a dedicated engine, which settled checks completely
 	//lint:ignore U1000 the tests of make faults restart it
-	daemon  *dockertest.Daemon // that engine, where it is restarted
-	foreign *foreignObjects    // at that engine
+	daemon  *dockertest.Daemon // that engine, in tests that restart it
+	foreign *foreignObjects    // objects on that engine that Kontiki does not own
 }
 
 func (n *node) data(parts ...string) string {
@@ -57,7 +57,7 @@ func (n *node) data(parts ...string) string {
 
 func (n *node) logFile() string { return filepath.Join(n.dir, "log") }
 
-// command makes a command of the node's binary, with the node's environment.
+// command returns a command for the node's binary, with the node's environment.
 func (n *node) command(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
 	path := n.binary
@@ -73,7 +73,7 @@ func (n *node) command(t testing.TB, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a command that must succeed and gives what it prints.
+// run runs a command that must succeed and returns its output.
 func (n *node) run(t testing.TB, args ...string) []byte {
 	t.Helper()
 	cmd := n.command(t, args...)
@@ -106,7 +106,7 @@ func (n *node) start(t testing.TB) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait() // how it ended is in its state
+		_ = cmd.Wait() // the result is in ProcessState
 	}()
 	n.cmd, n.ended = cmd, ended
 }
@@ -140,7 +140,7 @@ func (n *node) signal(t testing.TB, s syscall.Signal) {
 	}
 }
 
-// awaitEnd waits until the node's process is gone and gives how it ended.
+// awaitEnd waits for the node's process to exit and returns its state.
 func (n *node) awaitEnd(t testing.TB, within time.Duration) *os.ProcessState {
 	t.Helper()
 	select {
@@ -151,7 +151,7 @@ func (n *node) awaitEnd(t testing.TB, within time.Duration) *os.ProcessState {
 	return n.cmd.ProcessState
 }
 
-// kill ends the node as a crash does.
+// kill kills the node to simulate a crash.
 func (n *node) kill(t testing.TB) {
 	t.Helper()
 	n.signal(t, syscall.SIGKILL)
@@ -159,7 +159,7 @@ func (n *node) kill(t testing.TB) {
 	n.awaitEnd(t, 10*time.Second)
 }
 
-// stop ends the node in the orderly way.
+// stop shuts the node down gracefully.
 func (n *node) stop(t testing.TB) {
 	t.Helper()
 	n.signal(t, syscall.SIGTERM)
@@ -176,12 +176,12 @@ func (n *node) resume(t testing.TB) { t.Helper(); n.signal(t, syscall.SIGCONT); 
 // end kills the node's process if it runs.
 func (n *node) end(t testing.TB) {
 	if n.alive() {
-		_ = n.cmd.Process.Kill() // it may end by itself meanwhile
+		_ = n.cmd.Process.Kill() // it may have exited already
 		n.awaitEnd(t, 10*time.Second)
 	}
 }
 
-// lastLines gives the end of the node's log.
+// lastLines returns the end of the node's log.
 func (n *node) lastLines(most int) string {
 	b, err := os.ReadFile(n.logFile())
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// Requests to a replaced version's own host start its container again, through any node, even when the leader is killed as soon
-// as that is committed. The container stops when it is idle. Users of the project notice nothing.
+// A request to a superseded deployment's own host, through any node, restarts its container, even if the leader is
+// killed right after committing that. The container stops when idle. The project's users are not affected.
 func TestAReplacedContainerIsStartedOnDemand(t *testing.T) {
 	shared := t.TempDir() // shared by the nodes, so that only one of them is killed
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"wanted_idle": "15s"}, env: func(*node) []string {
@@ -75,7 +75,7 @@ func TestAReplacedContainerIsStartedOnDemand(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// long makes a request that takes that long and gives its answer.
+// long sends a request that takes the given time, and returns the response.
 func long(t *testing.T, n *node, host string, takes time.Duration) ([]byte, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), takes+slack*20*time.Second)
@@ -93,8 +93,8 @@ func long(t *testing.T, n *node, host string, takes time.Duration) ([]byte, erro
 	return io.ReadAll(res.Body)
 }
 
-// A replaced container whose node is drained starts on another node's engine, which gets the image then. When that node is drained
-// in turn, the container moves back before the node stops it.
+// A superseded deployment whose node is drained starts on another node's engine, which fetches the image first. When
+// that node is drained too, the container moves back before it is stopped.
 func TestAReplacedContainerComesUpOnAnotherEngine(t *testing.T) {
 	one, two := dockertest.Start(t), dockertest.Start(t)
 	c := startCluster(t, 2, options{engines: []string{one.Host, two.Host}})
@@ -142,8 +142,8 @@ func (c *cluster) servedBy(t *testing.T, id, node string) {
 	}
 }
 
-// A replaced site answers under its own host even when the only node that had it is lost. Another node makes it anew on the first
-// request and keeps it.
+// A superseded site is served at its own host even if the only node that had it is lost. Another node recreates it on
+// the first request and keeps it.
 func TestAReplacedSiteWhoseNodeIsLost(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{settings: map[string]any{"node_away": "1s", "node_lost": "2s", "full_pass": "2s"}})

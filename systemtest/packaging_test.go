@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// The package's scripts run as root: another kontiki that comes first in PATH is not the one that they installed.
+// The package's scripts run as root, so they must call the installed binary by its full path instead of relying on
+// PATH.
 func TestPackagingNamesItsBinary(t *testing.T) {
 	bare := regexp.MustCompile(`(?m)^.*(?:^|[;&|(!]|\b(?:if|then|else|do|exec)\b)[ \t]*kontiki [a-z].*$`)
 	if !bare.MatchString("\tkontiki upgrade") || bare.MatchString("/usr/bin/kontiki upgrade") {

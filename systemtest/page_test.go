@@ -21,8 +21,8 @@ import (
 	"kontiki/fsm"
 )
 
-// served serves the repository over HTTPS. It gives the URL, and the environment of nodes that trust the server. Before goOn is closed
-// requests are taken and not answered.
+// served serves the repository over HTTPS. It returns the URL and the environment that makes nodes trust the server.
+// Requests block until goOn is closed.
 func (r *repository) served(goOn <-chan struct{}) (url string, env []string) {
 	backend := &cgi.Handler{Path: filepath.Join(r.git("--exec-path"), "git-http-backend"), Env: []string{"GIT_PROJECT_ROOT=" + r.dir, "GIT_HTTP_EXPORT_ALL=1"}}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
@@ -67,8 +67,8 @@ func TestADeploymentIsWatchedWhileItsLeaderDies(t *testing.T) {
 	p.finds("see the new version serve", "document.querySelector('#versions tbody tr')?.innerText.includes('active')")
 }
 
-// everyPage follows links from the first page on and gives one path of each kind of page. What a link leads to is one of them too when
-// it is not there.
+// everyPage crawls links from the home page and returns one path for each kind of page. Targets of broken links are
+// included.
 func everyPage(p *person) []string {
 	ids := regexp.MustCompile(`^/(projects|deployments)/[^/?]+`)
 	seen, found := map[string]bool{"/": true}, []string{"/"}
@@ -84,7 +84,7 @@ func everyPage(p *person) []string {
 	return found
 }
 
-// unnamed are fields and buttons that a screen reader has no name for, and IDs that two parts have.
+// unnamed finds fields and buttons without an accessible name, and duplicate IDs.
 const unnamed = `[...[...document.querySelectorAll('input:not([type=hidden]),select,textarea,button,a[href]')].filter(e => e.checkVisibility() &&
 	!(e.labels?.length || e.getAttribute('aria-label') || e.getAttribute('aria-labelledby') || e.textContent.trim())).map(e => 'no name: ' + e.outerHTML),
 	...[...document.querySelectorAll('[id]')].filter(e => document.getElementById(e.id) !== e).map(e => 'twice: ' + e.id)]`
@@ -234,7 +234,7 @@ func TestAViewerMayLook(t *testing.T) {
 	p.press("Roll back to #1")
 	p.sees("Roll back to #1?")
 
-	// Her page still has the button that she might press a moment ago.
+	// The open page still shows the button after the user loses the role that it requires.
 	admin("user", "set", "vera", "--role", "viewer")
 	p.confirm("Roll back to #1")
 	p.finds("see why not", "document.querySelector('#back .problem')?.textContent.includes('deployer')")

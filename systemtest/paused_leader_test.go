@@ -15,14 +15,14 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// intent is a committed step or repair. It allows a node to change a deployment at its engine.
+// intent is a committed step or repair. It authorizes a node to change a deployment on its engine.
 type intent struct {
 	node, project, deployment string
-	from, to                  time.Time // when it was open, by the log's time; to is zero if it still is
-	term                      uint64    // of a step
+	from, to                  time.Time // when it was open, in log time; to is zero if it is still open
+	term                      uint64    // for steps only
 }
 
-// intents gives all steps of deployments and all repairs.
+// intents returns all deployment steps and repairs.
 func (c *cluster) intents(t *testing.T) (out []intent) {
 	t.Helper()
 	all := c.client(t)
@@ -64,7 +64,7 @@ func (i intent) explains(node string, c dockertest.Call) bool {
 	return c.Labels == nil && !strings.HasPrefix(c.Path, "/containers/") || project == i.project && (deployment == "" || deployment == i.deployment)
 }
 
-// explained fails the test for every call at a node's engine that no intent explains, and gives the number of calls.
+// explained fails the test for every engine call that no intent authorizes, and returns the number of calls.
 func explained(t *testing.T, n *node, calls []dockertest.Call, all []intent) int {
 	t.Helper()
 	for _, c := range calls {
@@ -75,9 +75,9 @@ func explained(t *testing.T, n *node, calls []dockertest.Call, all []intent) int
 	return len(calls)
 }
 
-// A leader decides on a repair and is paused before it commits that. Another node leads, makes the repair and replaces the
-// version. When the old leader goes on, nothing comes of its decision: each call of a node at its engine belongs to a step or
-// repair of that node that was open then, and each container was made once.
+// A leader decides on a repair and is paused before committing it. A new leader makes the repair and redeploys. When
+// the old leader resumes, its decision has no effect: every engine call belongs to a step or repair that was open for
+// that node at the time, and each container is created once.
 func TestPauseTheLeaderInMidPass(t *testing.T) {
 	const point = "reconcile.commit.before"
 	recorders := []*dockertest.Recorder{dockertest.Record(t, ""), dockertest.Record(t, ""), dockertest.Record(t, "")}
@@ -148,7 +148,7 @@ func TestPauseTheLeaderInMidPass(t *testing.T) {
 	}
 }
 
-// count gives how many containers of a deployment were made.
+// count returns how many containers a node created for a deployment.
 func count(calls []dockertest.Call, node, deployment string) (n int) {
 	for _, c := range calls {
 		if c.Path == "/containers/create" && c.Labels["kontiki.node"] == node && c.Labels["kontiki.deployment"] == deployment {
@@ -158,7 +158,7 @@ func count(calls []dockertest.Call, node, deployment string) (n int) {
 	return n
 }
 
-// placed gives the repairs that place a deployment on a node.
+// placed returns the repairs that place a deployment on a node.
 func (c *cluster) placed(t *testing.T, n *node, deployment string) (out []fsm.Repair) {
 	t.Helper()
 	found, err := c.client(t).Repairs(t.Context(), client.RepairFilter{Node: n.name, Kind: fsm.RepairPlace})

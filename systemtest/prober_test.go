@@ -11,25 +11,26 @@ import (
 	"time"
 )
 
-// prober is users who never stop asking for a project's start page, behind a load balancer. They ask the nodes in turn. When a
-// connection is refused or breaks, the next node is asked. Any answer but the page of an allowed version is a failure.
+// prober simulates users behind a load balancer who continuously request a project's home page. They use the nodes
+// round-robin and try the next node if a connection fails. Any response other than the page of an allowed version is a
+// failure.
 type prober struct {
 	host    string
 	nodes   []*node
 	workers int
-	tries   int // nodes asked for one request
+	tries   int // nodes tried per request
 	quit    chan struct{}
 	wg      sync.WaitGroup
 
 	mu       sync.Mutex
 	allowed  map[string]bool
-	asking   int // requests under way
+	asking   int // requests in flight
 	requests int
-	waited   time.Duration // for the answers to these
+	waited   time.Duration // total time waiting for responses
 	failures []string
 }
 
-// probe starts a prober. Each of its workers sends a request in every pause.
+// probe starts a prober. Each worker sends one request per pause interval.
 func probe(t testing.TB, c *cluster, project string, workers int, pause time.Duration) *prober {
 	p := &prober{host: host(project), nodes: c.nodes, workers: workers, tries: 2, quit: make(chan struct{}), allowed: map[string]bool{}}
 	for i := range workers {
@@ -51,7 +52,7 @@ func (p *prober) stop() {
 func (p *prober) work(turn int, pause time.Duration) {
 	transport := &http.Transport{MaxIdleConnsPerHost: 2}
 	defer transport.CloseIdleConnections()
-	c := &http.Client{Timeout: 30 * time.Second, Transport: transport} // an answer may be late on a busy machine
+	c := &http.Client{Timeout: 30 * time.Second, Transport: transport} // responses can be slow on a busy machine
 	tick := time.NewTicker(pause)
 	defer tick.Stop()
 	for {
@@ -107,7 +108,7 @@ func (p *prober) count(waited time.Duration, failure string) {
 	}
 }
 
-// allow sets the versions that are allowed from now on. The users begin to ask with the first call.
+// allow sets the allowed versions. The first call starts the requests.
 func (p *prober) allow(versions ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -117,7 +118,7 @@ func (p *prober) allow(versions ...string) {
 	}
 }
 
-// rest stops the users until the next allow, and waits for the requests under way.
+// rest pauses the users until the next call to allow, and waits for requests in flight.
 func (p *prober) rest(t testing.TB) {
 	t.Helper()
 	p.allow()
@@ -140,14 +141,14 @@ func (p *prober) also(version string) {
 	p.allowed = allowed
 }
 
-// asks sets how many nodes are asked for one request before it fails. It is two at first.
+// asks sets how many nodes a request tries before it fails. The default is two.
 func (p *prober) asks(nodes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.tries = nodes
 }
 
-// check fails the test for every request that has failed since the last check, and gives the number of requests. It waits for at
+// check reports every request that has failed since the last check, and returns the number of requests. It waits for at
 // least one.
 func (p *prober) check(t testing.TB) (requests int) {
 	t.Helper()

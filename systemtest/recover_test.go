@@ -10,8 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A node that was only stopped is not made a cluster of its own. Then the two others are gone for good, and one of them had a project's volume: the
-// operator is told before anything is changed.
+// Recovery is refused for a node that was merely stopped. When the other two nodes are permanently lost, one of them
+// with a project's volume, the operator is warned before anything changes.
 func TestARecoveryIsRefusedOrSaysWhatIsLost(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine})

@@ -19,22 +19,22 @@ import (
 	"kontiki/fsm"
 )
 
-// registerClients create, change, delete and read the same few projects through all nodes, and remember every answer.
+// registerClients create, update, delete and read the same few projects through all nodes, and record every response.
 type registerClients struct {
 	c     *cluster
-	name  string // which their projects and keys begin with
+	name  string // prefix of their project names and idempotency keys
 	began time.Time
 	quit  chan struct{}
 	wg    sync.WaitGroup
 
 	mu       sync.Mutex
 	history  []porcupine.Operation
-	rest     int            // length of the history at which they rest
+	rest     int            // history length at which they pause
 	answered map[string]int // by kind and outcome
-	wrong    []string       // answers that the API does not promise
+	wrong    []string       // responses that violate the API's guarantees
 }
 
-// registerClient is one of them.
+// registerClient is one of the registerClients.
 type registerClient struct {
 	*registerClients
 	number int
@@ -42,15 +42,15 @@ type registerClient struct {
 	dice   *rand.Rand
 	asked  int
 	seen   uint64 // log index of its latest write
-	since  int64  // when it called that
+	since  int64  // when that write was sent
 }
 
 const (
 	projectsAtATime = 4
-	projectLife     = 200 // operations after which other projects take their place: a long history is slow to check
+	projectLife     = 200 // operations before switching to new projects, because long histories are slow to check
 )
 
-// startRegisterClients starts clients whose choices follow from the seed.
+// startRegisterClients starts clients whose random choices depend on the seed.
 func startRegisterClients(t *testing.T, c *cluster, clients int, seed uint64) *registerClients {
 	t.Helper()
 	all := &registerClients{c: c, name: fmt.Sprintf("r%x", seed>>40), began: time.Now(), quit: make(chan struct{}), rest: math.MaxInt, answered: map[string]int{}}
@@ -95,7 +95,7 @@ func (r *registerClient) run() {
 	}
 }
 
-// next does one operation, unless the clients rest. Half of them read.
+// next runs one operation, unless the clients are paused. Half of the operations are reads.
 func (r *registerClient) next() {
 	r.mu.Lock()
 	generation, rests := len(r.history)/projectLife, len(r.history) >= r.rest
@@ -122,7 +122,8 @@ func (r *registerClient) next() {
 
 func (a *registerClients) now() int64 { return int64(time.Since(a.began)) }
 
-// write repeats a write under its key, through one node after the other, until it knows what became of it. One in four gives up.
+// write retries a write through different nodes, with the same idempotency key, until its outcome is known. One write
+// in four gives up instead.
 func (r *registerClient) write(in registerCall) {
 	key, call := fmt.Sprintf("%s-%d-%d", r.name, r.number, r.asked), r.now()
 	impatient := r.dice.IntN(4) == 0
@@ -140,8 +141,8 @@ func (r *registerClient) write(in registerCall) {
 	}
 }
 
-// read reads what is newest, or at least as new as the client's latest write. That read may show what was at any moment since the
-// client asked for the write.
+// read does either a consistent read or one that reflects at least the client's latest write. The latter may return any
+// state since that write was sent.
 func (r *registerClient) read(in registerCall) {
 	call, query := r.now(), "?consistent=true"
 	if r.seen > 0 && r.dice.IntN(2) == 0 {
@@ -190,7 +191,7 @@ func (r *registerClient) ask(in registerCall, key, query string) registerAnswer 
 	return out
 }
 
-// outcomeOf reads an answer that is not about the node's own troubles.
+// outcomeOf interprets a response that is not a node-level error.
 func outcomeOf(in registerCall, a answer) (out registerAnswer, err error) {
 	if out.index, err = strconv.ParseUint(a.header.Get(api.HeaderIndex), 10, 64); err != nil {
 		return registerAnswer{end: wasUnknown}, fmt.Errorf("%d %s without an index", a.status, a.body)
@@ -200,7 +201,7 @@ func outcomeOf(in registerCall, a answer) (out registerAnswer, err error) {
 		out.end = wasDone
 	case a.code == errs.Exists && in.kind == "create":
 		out.end = wasThere
-	case a.code == errs.NotFound && strings.Contains(string(a.body), "has been deleted since"): // the write was done before
+	case a.code == errs.NotFound && strings.Contains(string(a.body), "has been deleted since"): // an earlier attempt succeeded
 		out.end = wasDone
 	case a.code == errs.NotFound && in.kind != "create":
 		out.end = wasMissing
@@ -215,7 +216,7 @@ func outcomeOf(in registerCall, a answer) (out registerAnswer, err error) {
 	return out, err
 }
 
-// answers counts the operations that were answered.
+// answers counts the operations that got a response.
 func (a *registerClients) answers() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -227,7 +228,7 @@ func (a *registerClients) answers() (n int) {
 	return n
 }
 
-// awaitAnswers waits until so many more operations are answered.
+// awaitAnswers waits until the given number of additional operations get a response.
 func (a *registerClients) awaitAnswers(t testing.TB, more int) {
 	t.Helper()
 	before := a.answers()
@@ -239,7 +240,7 @@ func (a *registerClients) awaitAnswers(t testing.TB, more int) {
 	})
 }
 
-// check ends the clients and fails the test unless their answers are as the API promises.
+// check stops the clients and fails the test if their responses violate the API's guarantees.
 func (a *registerClients) check(t *testing.T) {
 	t.Helper()
 	a.stop()

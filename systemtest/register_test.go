@@ -11,31 +11,33 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// What the API promises about a project is that of a register: at any moment it is there with a value, or it is not. Every operation
-// takes effect at one moment between its call and its answer, and all nodes have the operations in the order of the log.
+// The API treats a project as a linearizable register: at any time it either exists with a value or does not exist.
+// Every operation takes effect at one point between its request and its response, and all nodes see operations in log
+// order.
 
-// registerCall is what a client asks for.
+// registerCall is a client's request.
 type registerCall struct {
 	kind    string // create, set, delete or read
 	project string
 	value   string // to create or set
 }
 
-// registerAnswer is how it ended.
+// registerAnswer is the outcome of a registerCall.
 type registerAnswer struct {
 	end   string // done, exists, missing or unknown
-	value string // that was read
-	index uint64 // of the log: the write's own, or one that the answer reflects
+	value string // the value read
+	index uint64 // log index of the write, or an index that the response reflects
 }
 
 const (
 	wasDone    = "done"
 	wasThere   = "exists"
 	wasMissing = "missing"
-	wasUnknown = "unknown" // it took effect or not, at any moment after its call
+	wasUnknown = "unknown" // may take effect at any time after the request, or never
 )
 
-// register is what a project is. Log positions are doubled: 2i is a write's at index i, and 2i+1 is a read's, after all writes up to i.
+// register models a project. Positions are doubled log indexes: 2i for the write at index i, and 2i+1 for a read after
+// all writes up to i.
 type register struct {
 	there    bool
 	value    string
@@ -67,7 +69,7 @@ func byProject(all []porcupine.Operation) (parts [][]porcupine.Operation) {
 	return parts
 }
 
-// step says whether a register may answer so, and what it is then.
+// step reports whether the response is valid for the register, and returns the next state.
 func (r register) step(in registerCall, out registerAnswer) (bool, register) {
 	if out.end != wasUnknown {
 		position := 2 * out.index
@@ -93,14 +95,14 @@ func (r register) step(in registerCall, out registerAnswer) (bool, register) {
 	return true, r
 }
 
-// checkLinearizable fails the test unless one register for each project could have answered so.
+// checkLinearizable fails the test unless each project's history is linearizable.
 func checkLinearizable(t *testing.T, history []porcupine.Operation) {
 	t.Helper()
 	result, info := porcupine.CheckOperationsVerbose(projectModel, history, 10*time.Minute)
 	if result == porcupine.Ok {
 		return
 	}
-	picture, err := os.CreateTemp("", "kontiki-history-*.html") // which stays
+	picture, err := os.CreateTemp("", "kontiki-history-*.html") // kept for inspection
 	if err == nil {
 		err = errors.Join(porcupine.Visualize(projectModel, info, picture), picture.Close())
 	}
@@ -110,7 +112,7 @@ func checkLinearizable(t *testing.T, history []porcupine.Operation) {
 	t.Errorf("no order of the clients' %d operations explains their answers (%s): see %s", len(history), result, picture.Name())
 }
 
-// Each history is of one project: who calls and is answered when, and what the answers are.
+// Each history covers one project and lists the request times, response times and responses.
 func TestHistoriesThatMustNotBe(t *testing.T) {
 	op := func(call, end int64, kind, value string, out registerAnswer) porcupine.Operation {
 		return porcupine.Operation{Input: registerCall{kind, "p", value}, Output: out, Call: call, Return: end}

@@ -13,13 +13,13 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// has gives the containers that a node has on the machine's engine, of applications and of sites.
+// has returns a node's application and site containers on the default engine.
 func (c *cluster) has(t testing.TB, n *node) []string {
 	t.Helper()
 	return dockertest.Containers(t, "", "kontiki.cluster="+c.id, "kontiki.node="+n.name)
 }
 
-// servesOn waits until the command line says on how many nodes a project is served.
+// servesOn waits until the CLI reports that a project is served on count nodes.
 func (c *cluster) servesOn(t *testing.T, through *node, project, count string) {
 	t.Helper()
 	await(t, project+" on "+count+" nodes", 60*time.Second, func() error {
@@ -30,8 +30,8 @@ func (c *cluster) servesOn(t *testing.T, through *node, project, count string) {
 	})
 }
 
-// One node is removed when it is lost, and one while it serves. For the lost one the answer names the command that removes its
-// containers on its machine. The other one removes them itself and names the volumes that stay. No request fails.
+// One node is removed while lost and one while serving. For the lost node, the response includes a command that removes
+// its containers. The serving node removes its own containers and lists the remaining volumes. No request fails.
 func TestARemovedNodeLeavesNoContainer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": "1s", "node_lost": "2s"}})
@@ -52,7 +52,7 @@ func TestARemovedNodeLeavesNoContainer(t *testing.T) {
 	if found := c.has(t, lost); len(found) < 2 {
 		t.Fatalf("of a node that was killed there are only %v", found)
 	}
-	args := append(strings.Fields(cleanup)[1:], lost.engine[2:]...) // the engine of the tests may have another address
+	args := append(strings.Fields(cleanup)[1:], lost.engine[2:]...) // the test engine may have a different address
 	if out, err := lost.command(t, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--yes") || len(c.has(t, lost)) == 0 {
 		t.Errorf("it does not ask: %s, %v", out, err)
 	}

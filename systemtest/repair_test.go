@@ -15,7 +15,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// slowImage loads an image of the test application into an engine and gives its name. The application takes 0.3 s to start.
+// slowImage loads an image of the test application into an engine and returns its name. The application takes 0.3 s to
+// start.
 func (c *cluster) slowImage(t *testing.T, host string) string {
 	t.Helper()
 	image := "kontiki-systemtest/keep-" + strings.ToLower(c.id[len(c.id)-8:]) + ":1"
@@ -23,14 +24,14 @@ func (c *cluster) slowImage(t *testing.T, host string) string {
 	return image
 }
 
-// deployOne deploys one replica of an image and gives its container.
+// deployOne deploys one replica of an image and returns the deployment and its container's name.
 func (c *cluster) deployOne(t *testing.T, engine, project, image string) (d fsm.Deployment, name string) {
 	t.Helper()
 	d = c.ends(t, c.image(t, project, image, api.Spec{Health: quick()}), fsm.StatusActive)
 	return d, c.one(t, engine, "kontiki.deployment="+d.ID)
 }
 
-// one gives the only container of the cluster that an engine has with the labels.
+// one returns the cluster's only container with the labels on an engine.
 func (c *cluster) one(t testing.TB, engine string, labels ...string) string {
 	t.Helper()
 	found := dockertest.Containers(t, engine, append(labels, "kontiki.cluster="+c.id)...)
@@ -40,7 +41,7 @@ func (c *cluster) one(t testing.TB, engine string, labels ...string) string {
 	return found[0]
 }
 
-// awaitPage waits until a node's ingress gives the wanted start page of a project, and gives how long that took since began.
+// awaitPage waits until a node's ingress returns a project's expected home page, and returns the time since began.
 func awaitPage(t *testing.T, n *node, project, want string, began time.Time) time.Duration {
 	t.Helper()
 	await(t, "node "+n.name+" serves "+want, 30*time.Second, func() error {
@@ -58,7 +59,7 @@ func median(all []time.Duration) time.Duration {
 	return all[len(all)/2]
 }
 
-// A repair brings back a container that somebody killed, stopped, removed, paused, renamed or disconnected. Somebody else's
+// A repair restores a container that was killed, stopped, removed, paused, renamed or disconnected. An unrelated
 // container with some of Kontiki's labels is left alone.
 func TestWhatIsDoneToContainersByHandIsMended(t *testing.T) {
 	t.Parallel()
@@ -107,7 +108,7 @@ func TestWhatIsDoneToContainersByHandIsMended(t *testing.T) {
 	}
 }
 
-// allRepairs gives all repairs there are, of all kinds and states.
+// allRepairs returns the repairs of all kinds and states.
 func (c *cluster) allRepairs(t testing.TB) (out []fsm.Repair, err error) {
 	all := c.client(t)
 	for r, err := range client.All(func(l client.List) (api.Page[fsm.Repair], error) {
@@ -121,7 +122,7 @@ func (c *cluster) allRepairs(t testing.TB) (out []fsm.Repair, err error) {
 	return out, nil
 }
 
-// countRepairs gives how many repairs of a kind are done.
+// countRepairs returns the number of completed repairs of a kind.
 func (c *cluster) countRepairs(t *testing.T, kind fsm.RepairKind) (n int) {
 	t.Helper()
 	found, err := c.client(t).Repairs(t.Context(), client.RepairFilter{Kind: kind, State: fsm.StepDone})
@@ -131,8 +132,8 @@ func (c *cluster) countRepairs(t *testing.T, kind fsm.RepairKind) (n int) {
 	return len(found.Items)
 }
 
-// A site's current link comes back when it is deleted or dangles, on every node. So do its webroot link, its release, and the
-// top-level files of that.
+// On every node, a site's current link is restored when it is deleted or dangling. So are its webroot link, its release
+// and the release's top-level files.
 func TestFilesThatAreDeletedComeBack(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
@@ -204,8 +205,8 @@ func tempLink(t *testing.T, target, beside string) string {
 	return temp
 }
 
-// An engine is stopped or killed and comes back. Its node finds the container again, whatever port that has now, and removes
-// nothing while the engine is away. An image that is removed with its container is loaded again.
+// An engine is stopped or killed and then restarted. Its node finds the container again, even on a new port, and
+// removes nothing while the engine is down. An image that is removed with its container is reloaded.
 func TestTheEngineRestarts(t *testing.T) {
 	t.Parallel()
 	e := dockertest.Start(t)
@@ -218,7 +219,7 @@ func TestTheEngineRestarts(t *testing.T) {
 		} else {
 			e.Stop()
 		}
-		if _, err := get(n, "shop.kontiki.localhost", "/"); err == nil && !killed { // a killed engine's containers may go on for a moment
+		if _, err := get(n, "shop.kontiki.localhost", "/"); err == nil && !killed { // a killed engine's containers may keep running briefly
 			t.Error("it answers without an engine")
 		}
 		await(t, "the leader to say that the engine is down", 20*time.Second, func() error {
@@ -243,8 +244,8 @@ func TestTheEngineRestarts(t *testing.T) {
 	}
 }
 
-// An engine may start later than its node when a machine boots. A node that has used the engine waits for it. A node that never has
-// serves sites itself, says so, and finds the engine at its next start.
+// At boot, an engine may start after its node. A node that has used the engine waits for it. A node that has not used
+// it serves sites itself, reports that, and finds the engine at its next start.
 func TestTheEngineComesAfterTheNode(t *testing.T) {
 	t.Parallel()
 	e := dockertest.Start(t)

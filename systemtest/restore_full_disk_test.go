@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// However far a restore comes on a disk that is too small, it says that there is no room, and leaves nothing that the next one stumbles over.
+// Wherever a restore runs out of disk space, it reports that and leaves nothing that blocks the next attempt.
 func TestARestoreOnAFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	n := &node{name: "n1", dir: dir, ports: freePorts(t)}

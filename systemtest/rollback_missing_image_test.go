@@ -13,9 +13,9 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// A rollback is refused when the registry and all engines have deleted the image. While the registry does not answer the rollback
-// is accepted, and fails with the reason. The active version serves all the time. When the registry has the image again the
-// rollback works.
+// A rollback is refused if the image was deleted from the registry and all engines. While the registry is unreachable,
+// the rollback is accepted and then fails with the reason. The active deployment serves throughout. Once the registry
+// has the image again, the rollback succeeds.
 func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
 	t.Parallel()
 	hosts := []string{dockertest.Start(t).Host, dockertest.Start(t).Host}
@@ -49,7 +49,7 @@ func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
 	for _, n := range c.nodes { // each asks the others
 		await(t, "the rollback is refused through node "+n.name, time.Minute, func() error {
 			d, err := c.client(t, n).Rollback(t.Context(), "shop", first.ID)
-			if err == nil { // because another node took long to answer
+			if err == nil { // another node was slow to respond
 				c.ends(t, d, fsm.StatusFailed)
 				return errors.New("it was accepted")
 			}
@@ -61,7 +61,7 @@ func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
 		})
 	}
 
-	// While the registry does not answer, only the attempt shows that the image is gone.
+	// While the registry is unreachable, only an attempt can show that the image is gone.
 	registry.Down(true)
 	back, err := c.client(t).Rollback(t.Context(), "shop", first.ID)
 	if err != nil {
@@ -89,7 +89,7 @@ func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
 	users.check(t)
 }
 
-// onlyOfDeployment gives an error if an engine has containers of anything but a deployment.
+// onlyOfDeployment returns an error if an engine has containers that do not belong to the deployment.
 func onlyOfDeployment(t *testing.T, host, id string) error {
 	t.Helper()
 	for _, x := range dockertest.Everything(t, host).Containers {

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// runbook runs the commands of a section of the manual's page Troubleshooting against the cluster, which has to be in the state that the
-// section is about. Each command has to answer what the page says, after a while at the latest: there "…" stands for any text, and
-// alone in a line for any lines. Pairs replace what the page names by what this cluster has.
+// runbook runs the commands in a section of the Troubleshooting page. The cluster must be in the state that the section
+// describes. Each command must eventually print the documented output, where "…" matches any text, or any lines when
+// it is alone on a line. pairs replace names in the page with this cluster's values.
 func (c *cluster) runbook(t *testing.T, section string, pairs ...string) {
 	t.Helper()
 	at := c.nodes[0]
@@ -37,7 +37,7 @@ func (c *cluster) runbook(t *testing.T, section string, pairs ...string) {
 	}
 }
 
-// shell runs a line as an operator at a node's machine would.
+// shell runs a command line as an operator on the node's machine would.
 func (c *cluster) shell(t *testing.T, n *node, line string) (string, error) {
 	t.Helper()
 	path, err := binary()
@@ -58,7 +58,7 @@ func (c *cluster) shell(t *testing.T, n *node, line string) (string, error) {
 	return strings.TrimSuffix(string(out), "\n") + "\n", err
 }
 
-// runbookStep is a command of the page, with what it should answer.
+// runbookStep is a documented command and its expected output.
 type runbookStep struct {
 	command, text string
 	answer        *regexp.Regexp
@@ -66,7 +66,7 @@ type runbookStep struct {
 
 var consoleBlock = regexp.MustCompile("(?ms)^```console\n(.*?)^```$")
 
-// runbookSteps gives the commands of a section, up to the next heading.
+// runbookSteps returns the commands in a section, up to the next heading.
 func runbookSteps(t *testing.T, section string, here *strings.Replacer) []runbookStep {
 	t.Helper()
 	page, err := os.ReadFile("../docs/TROUBLESHOOTING.md")
@@ -88,7 +88,7 @@ func runbookSteps(t *testing.T, section string, here *strings.Replacer) []runboo
 	return steps
 }
 
-// answerPattern makes a pattern of an answer: its words, with any space between them.
+// answerPattern returns a pattern that matches the expected output with any whitespace between words.
 func answerPattern(answer string) *regexp.Regexp {
 	var out strings.Builder
 	out.WriteString(`^`)

@@ -23,7 +23,7 @@ func redeploy(t *testing.T, b *testbed, f fault) {
 	b.version = version
 }
 
-// firstVersion makes a project.
+// firstVersion deploys a new project.
 func firstVersion(t *testing.T, b *testbed, f fault) {
 	version := b.next()
 	f.arm()
@@ -31,7 +31,7 @@ func firstVersion(t *testing.T, b *testbed, f fault) {
 	b.expect(t, d, fsm.StatusActive)
 }
 
-// failing deploys a version whose health check never passes. The cluster removes what it made of it.
+// failing deploys a version whose health check never passes. The cluster then cleans it up.
 func failing(t *testing.T, b *testbed, f fault) {
 	b.setSetting(t, "max_attempts", 1)
 	f.arm()
@@ -40,8 +40,8 @@ func failing(t *testing.T, b *testbed, f fault) {
 	b.setSetting(t, "max_attempts", fsm.DefaultSettings().MaxAttempts)
 }
 
-// dropping deploys a version that fails and has the leader look for unused blobs, which it does when a node's state changes.
-// A node drops a blob some seconds after it is told to.
+// dropping deploys a failing version and changes a node's state, which makes the leader look for unused blobs. A node
+// removes a blob a few seconds after the leader requests it.
 func dropping(t *testing.T, b *testbed, f fault) {
 	b.setSetting(t, "max_attempts", 1)
 	b.expect(t, b.deploy(t, b, f.executor, b.next(), change{unhealthy: true}).end(t), fsm.StatusFailed)
@@ -84,7 +84,7 @@ func rollback(t *testing.T, b *testbed, f fault) {
 	b.version = target.Source.Label
 }
 
-// before gives the previous version. Where there is none it deploys a new version first.
+// before returns the previous deployment. If there is none, it deploys once more first.
 func (b *testbed) before(t *testing.T) fsm.Deployment {
 	t.Helper()
 	for {
@@ -104,7 +104,7 @@ func (b *testbed) before(t *testing.T) fsm.Deployment {
 	}
 }
 
-// preview deploys a preview, which answers under its own host, and lets retention take the oldest one.
+// preview deploys a preview, which is served at its own host, and lets retention remove the oldest one.
 func preview(t *testing.T, b *testbed, f fault) {
 	version := b.next()
 	f.arm()
@@ -115,7 +115,7 @@ func preview(t *testing.T, b *testbed, f fault) {
 	b.collect(t)
 }
 
-// collecting deploys one version more than is kept and lets retention take the oldest.
+// collecting deploys one more version than is kept and lets retention remove the oldest.
 func collecting(t *testing.T, b *testbed, f fault) {
 	for range 2 {
 		version := b.next()
@@ -129,7 +129,7 @@ func collecting(t *testing.T, b *testbed, f fault) {
 	f.restart()
 }
 
-// collect has the leader remove the versions beyond the number to keep now.
+// collect makes the leader remove the deployments beyond the retention limit immediately.
 func (b *testbed) collect(t *testing.T) {
 	t.Helper()
 	c := b.clientWith(t, client.Config{Patience: slack * 30 * time.Second})

@@ -14,17 +14,17 @@ import (
 // points and each kind of fault.
 type scenario struct {
 	name    string
-	prepare func(t *testing.T, b *testbed) // adds the workload; nil to go on with that of the scenario before
+	prepare func(t *testing.T, b *testbed) // adds the workload; nil to reuse the previous scenario's
 	steps
-	points  []string // that the executor reaches, as prefixes of their names
+	points  []string // name prefixes of the points that the executor reaches
 	sample  []string // points that a short run tries
 	whole   bool     // the executor reaches no other points
-	late    bool     // each point is also tried with the killed node back only when the deployment has ended
+	late    bool     // also try each point with the restart delayed until the deployment finishes
 	another bool     // the executor is not the builder
 	alone   bool     // the executor has the only replica
 }
 
-// fullRun reports whether tests run in full, as in make faults, or a sample of them does.
+// fullRun reports whether tests run in full, as in make faults, instead of as a sample.
 func fullRun() bool { return os.Getenv("KONTIKI_FAULTS") == "all" }
 
 var (
@@ -106,7 +106,7 @@ func withVolume(t *testing.T, b *testbed, through *node, version string, c chang
 	return uploadDockerfile(t, b, through, version, c)
 }
 
-// reaches gives those of the points that the scenario's executor reaches.
+// reaches filters all to the points that the scenario's executor reaches.
 func (s scenario) reaches(all []string) (found []string) {
 	for _, point := range all {
 		if slices.ContainsFunc(s.points, func(prefix string) bool { return strings.HasPrefix(point, prefix) }) && !s.skips(point) {
@@ -116,7 +116,7 @@ func (s scenario) reaches(all []string) (found []string) {
 	return found
 }
 
-// leaderSample gives the points at which a short run kills the leader.
+// leaderSample returns the points at which a short run kills the leader.
 func (s scenario) leaderSample() []string {
 	if !s.whole {
 		return nil

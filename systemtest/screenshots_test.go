@@ -19,8 +19,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// TestScreenshots takes the pictures of the README and the docs, from a cluster with work of three teams: one version on its way, and one
-// that failed while the version before it goes on serving. `make screenshots` runs it.
+// TestScreenshots takes the screenshots for the README and the docs. Its cluster has projects of three teams, one
+// deployment in progress, and one failed deployment whose predecessor is still live. `make screenshots` runs it.
 func TestScreenshots(t *testing.T) {
 	r, never := newRepository(t), make(chan struct{})
 	r.commit(map[string]string{"index.html": "hello"})
@@ -79,7 +79,7 @@ func TestScreenshots(t *testing.T) {
 	p.picture("deploy")
 }
 
-// picture writes what the window shows to a file of the docs.
+// picture saves a screenshot of the window in docs/images.
 func (p *person) picture(name string) {
 	p.t.Helper()
 	path := filepath.Join("..", "docs", "images", name+".png")

@@ -10,13 +10,14 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// foreignObjects are somebody else's at a node's engine. Kontiki must never change them.
+// foreignObjects are objects on a node's engine that Kontiki does not own and must never change.
 type foreignObjects struct {
 	containers []string
 	images     map[string]string // tag by ID
 }
 
-// addForeignObjects gives the node's engine a container and an image of somebody else. Their names and labels are like Kontiki's.
+// addForeignObjects adds an unrelated container and image to the node's engine. Their names and labels resemble
+// Kontiki's.
 func (n *node) addForeignObjects(t *testing.T, clusterID string) {
 	t.Helper()
 	n.foreign = &foreignObjects{containers: []string{"kontiki-" + mainProject + "-by-hand"}, images: map[string]string{}}
@@ -26,8 +27,8 @@ func (n *node) addForeignObjects(t *testing.T, clusterID string) {
 	dockertest.Place(t, n.engineHost, n.foreign.containers[0], id, map[string]string{"kontiki.cluster": clusterID, "kontiki.project": mainProject})
 }
 
-// engineTidy gives an error unless the node's own engine has a running container of each deployment that serves here, the images
-// of those that are kept, the foreign objects, and nothing else.
+// engineTidy returns an error unless the node's engine has exactly these objects: a running container for each
+// deployment that serves here, the images of retained deployments, and the foreign objects.
 func (n *node) engineTidy(t testing.TB, clusterID string, ds map[string]fsm.Deployment) error {
 	if n.engineHost == "" {
 		return nil
@@ -56,7 +57,7 @@ func values(ds map[string]fsm.Deployment) (out []fsm.Deployment) {
 	return out
 }
 
-// kept reports whether the deployment serves or may still come to serve.
+// kept reports whether the deployment is serving or may serve later.
 func kept(d fsm.Deployment) bool {
 	return d.Artifact != nil && !d.Collected && d.Status != fsm.StatusFailed && d.Status != fsm.StatusCancelled
 }
@@ -125,7 +126,7 @@ func (n *node) sameImages(there []dockertest.Stored, ds map[string]fsm.Deploymen
 			return fmt.Errorf("somebody else's image %s is gone", n.foreign.images[id])
 		}
 	}
-	for id := range explained { // what an image was built on goes with it
+	for id := range explained { // an image's parent images are expected too
 		for p := parents[id]; p != ""; p = parents[p] {
 			delete(found, p)
 		}

@@ -16,7 +16,7 @@ import (
 	"kontiki/fsm"
 )
 
-// deployments gives all deployments by ID, as lists have them.
+// deployments lists all deployments and returns them by ID.
 func deployments(t testing.TB, c *client.Client) (map[string]fsm.Deployment, error) {
 	t.Helper()
 	found := map[string]fsm.Deployment{}
@@ -31,9 +31,9 @@ func deployments(t testing.TB, c *client.Client) (map[string]fsm.Deployment, err
 	return found, nil
 }
 
-// awaitSettled waits until the cluster has nothing left to do. Every node is ready, and every deployment and repair has ended.
-// Each project has the active deployment that active names by ID, and every node serves it. Disks and engines have what the state
-// says and nothing else. The states of all nodes are equal.
+// awaitSettled waits until the cluster is idle: every node is ready, and every deployment and repair has finished.
+// Every node must serve the deployment that active lists for each project, disks and engines must match the state
+// exactly, and all nodes must have the same state.
 func (c *cluster) awaitSettled(t testing.TB, active map[string]string) {
 	t.Helper()
 	all := c.client(t)
@@ -54,7 +54,7 @@ func (c *cluster) settled(t testing.TB, all *client.Client, active map[string]st
 		return err
 	}
 	for _, r := range pending.Items {
-		if r.Kind != fsm.RepairDropBlob { // which waits on purpose
+		if r.Kind != fsm.RepairDropBlob { // blob removal is delayed on purpose
 			return fmt.Errorf("a repair is pending: %+v", r)
 		}
 	}
@@ -81,7 +81,7 @@ func (c *cluster) settled(t testing.TB, all *client.Client, active map[string]st
 	return nil
 }
 
-// onlyActive gives an error unless these are the active deployments and all others have ended.
+// onlyActive returns an error unless exactly the given deployments are active and all others have finished.
 func onlyActive(ds map[string]fsm.Deployment, active map[string]string) error {
 	for id, d := range ds {
 		switch {
@@ -99,8 +99,8 @@ func onlyActive(ds map[string]fsm.Deployment, active map[string]string) error {
 	return nil
 }
 
-// tidy gives an error unless the node's disk is as the deployments say. It has the releases that serve and no others, links to the
-// active ones, no temporary files, and only blobs of deployments.
+// tidy returns an error unless the node's disk matches the deployments. It must have exactly the serving releases,
+// links to the active ones, no temporary files and no unreferenced blobs.
 func (n *node) tidy(ds map[string]fsm.Deployment, active map[string]string) error {
 	releases, blobs := map[string][]string{}, map[string]bool{}
 	for id, d := range ds {
@@ -131,7 +131,7 @@ func (n *node) tidy(ds map[string]fsm.Deployment, active map[string]string) erro
 	return n.sameBlobs(blobs)
 }
 
-// foreignFiles are somebody else's files in a node's folders. Kontiki must never change them.
+// foreignFiles returns files in a node's directories that Kontiki does not own and must never change.
 func (n *node) foreignFiles(project string) []string {
 	return []string{
 		n.data("static", project, "notes.txt"),
@@ -203,7 +203,7 @@ func (n *node) sameReleases(want map[string][]string) error {
 	return errors.Join(noTemporary(n.data("static")), noTemporary(n.data("www")))
 }
 
-// empty gives an error if a folder has anything in it. It may be missing.
+// empty returns an error if a directory is not empty. A missing directory counts as empty.
 func empty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// The leader of three nodes is removed, and then one of the other two, while users read and write. No acknowledged write is lost,
-// writes go on, no request for the site fails, and the removed nodes end.
+// The leader of three nodes is removed, and then one of the other two, while users read and write. No acknowledged
+// write is lost, writes continue, no site request fails, and the removed nodes exit.
 func TestARemovedNodeLeavesUsersWithTheRest(t *testing.T) {
 	c := startCluster(t, 3, options{})
 	blog := c.ends(t, c.upload(t, "blog", site(t, "blog"), api.Deploy{}), fsm.StatusActive)
@@ -48,8 +48,8 @@ func TestARemovedNodeLeavesUsersWithTheRest(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-// One of two nodes is removed, and the leader is killed while it takes that node's vote away. When the leader is back it completes
-// the removal and goes on alone.
+// One of two nodes is removed, and the leader is killed while demoting it. After a restart, the leader completes the
+// removal and continues alone.
 func TestKillTheLeaderWhileANodeLeaves(t *testing.T) {
 	for _, point := range []string{"cluster.members.before", "cluster.members.after"} {
 		t.Run(point, func(t *testing.T) {

@@ -13,8 +13,9 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// A site says what it answers for what is not there. It does so on nodes that serve it themselves and in containers, asked here and
-// through another node, and no user can say so in its place. What is compressed on one node is the same on the next.
+// A site configures its response for missing paths. The response is the same from the embedded server and from
+// containers, directly and through another node, and clients cannot override it. Compressed responses are identical
+// across nodes.
 func TestSitesAnswerAlikeOnEveryEngine(t *testing.T) {
 	t.Parallel()
 	for name, hosts := range map[string][]string{"embedded": nil, "docker": {"own", "own"}} {
@@ -26,7 +27,7 @@ func TestSitesAnswerAlikeOnEveryEngine(t *testing.T) {
 			}
 			c := startCluster(t, 2, options{engines: hosts})
 			archive := siteWith(t, "v1", 4000)
-			one := ptr(fsm.Replicas(1)) // so one node asks the other
+			one := ptr(fsm.Replicas(1)) // so that one node proxies to the other
 			c.ends(t, c.upload(t, "app", archive, api.Deploy{Spec: api.Spec{Replicas: one, Edge: &api.EdgeSpec{SPA: ptr(true), NotFound: ptr("/pages/page-1")}}}), fsm.StatusActive)
 			c.ends(t, c.upload(t, "plain", archive, api.Deploy{}), fsm.StatusActive)
 			tags := map[string]string{}
@@ -65,7 +66,7 @@ func TestSitesAnswerAlikeOnEveryEngine(t *testing.T) {
 	}
 }
 
-// browse asks a node as a user who would like to be one, and gives the answer as it comes.
+// browse requests a page from a node and returns the response as received.
 func browse(t *testing.T, n *node, host, path, accept string) (int, http.Header, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.ingress+path, nil)

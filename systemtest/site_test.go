@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// site makes the archive of a static site of 20 files whose pages say which version they are.
+// site returns the archive of a static site with 20 files whose pages contain the version.
 func site(t testing.TB, version string) []byte { t.Helper(); return siteWith(t, version, 0) }
 
-// siteWith is site with a large page of so many bytes, 0 for none.
+// siteWith is like site, but adds a page of the given size unless it is 0.
 func siteWith(t testing.TB, version string, large int) []byte {
 	t.Helper()
 	pages := map[string][]byte{"index.html": []byte(version)}
@@ -46,7 +46,7 @@ func largePage(version string, size int) []byte {
 	return bytes.Repeat(line, size/len(line))
 }
 
-// fetch asks one node's ingress for the start page of a host.
+// fetch requests a host's home page from one node's ingress.
 func fetch(c *http.Client, n *node, host string) (status int, body string, err error) {
 	req, err := http.NewRequest(http.MethodGet, "http://"+n.ingress+"/", nil)
 	if err != nil {

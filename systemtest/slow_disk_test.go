@@ -12,8 +12,8 @@ import (
 	"kontiki/errs"
 )
 
-// A follower whose disk hangs still hears from its leader but cannot store new entries. It says so to load balancers, readers and
-// operators, and is ready again when its disk answers.
+// A follower whose disk hangs still receives heartbeats but cannot store new entries. It reports that to load
+// balancers, readers and operators, and becomes ready again when the disk recovers.
 func TestANodeWhoseDiskHangsSaysSo(t *testing.T) {
 	t.Parallel()
 	const point = "cluster.store.before"
@@ -45,7 +45,7 @@ func TestANodeWhoseDiskHangsSaysSo(t *testing.T) {
 	}
 	c.awaitReady(t, healthy...)
 
-	// When no other node is there it serves users from its old state.
+	// When no other node is reachable, it serves users from its stale state.
 	for _, n := range healthy {
 		n.pause(t)
 	}

@@ -32,7 +32,7 @@ type statusWatcher struct {
 type statusMismatch struct {
 	text   string
 	leader string
-	passes uint64 // that the leader had completed
+	passes uint64 // passes that the leader had completed
 }
 
 func (m *statusMismatch) Error() string { return m.text }

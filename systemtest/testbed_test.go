@@ -12,14 +12,14 @@ import (
 
 const mainProject = "site"
 
-// testbed is a cluster with projects and their users, on which one scenario after the other is run. The users never stop asking.
+// testbed is a cluster on which scenarios run in sequence, while users continuously request its projects.
 type testbed struct {
 	*cluster
-	*workload // that scenarios deploy to now
+	*workload // the workload that scenarios currently deploy to
 	workloads []*workload
 	active    map[string]string // by project, the deployment that must be active
-	large     int               // bytes of the sites' large page
-	versions  int               // made so far
+	large     int               // size in bytes of the sites' large page
+	versions  int               // number created so far
 }
 
 // workload is a project, its users and the way to deploy it.
@@ -28,14 +28,14 @@ type workload struct {
 	users   *prober
 	watcher *watcher
 	status  *statusWatcher
-	version string // that is active
+	version string // the active version
 	deploy  deployer
 }
 
-// deployer requests a deployment whose pages say the version; change makes it other than usual.
+// deployer requests a deployment whose pages contain the version, with the overrides in change.
 type deployer func(t *testing.T, b *testbed, through *node, version string, change change) *pendingDeployment
 
-// newTestbed starts three nodes with files of somebody else, and deploys a first site.
+// newTestbed starts three nodes, adds foreign files to them, and deploys a first site.
 func newTestbed(t *testing.T, o options) *testbed {
 	t.Helper()
 	b := &testbed{cluster: startCluster(t, 3, o), active: map[string]string{}, large: o.large}
@@ -93,7 +93,7 @@ func (b *testbed) request(t *testing.T, through *node, send func(ctx context.Con
 	return p
 }
 
-// end waits until the deployment has ended, which takes a minute at most.
+// end waits up to a minute for the deployment to finish.
 func (p *pendingDeployment) end(t *testing.T) fsm.Deployment {
 	t.Helper()
 	<-p.done
@@ -101,7 +101,7 @@ func (p *pendingDeployment) end(t *testing.T) fsm.Deployment {
 		t.Fatalf("deploy: %v", p.err)
 	}
 	c := p.b.client(t)
-	c.Observe(p.result.ModifyIndex) // a node that has not applied the deployment yet answers when it has
+	c.Observe(p.result.ModifyIndex) // makes a lagging node wait until it has applied the deployment
 	d := follow(t, c, p.result.ID, 60*time.Second)
 	checkHistory(t, d)
 	return d

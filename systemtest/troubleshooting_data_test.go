@@ -15,8 +15,8 @@ import (
 
 const missesAnEntry = "cluster.apply.before"
 
-// The page Troubleshooting is right about the troubles in which a mistake costs data. Its commands answer what it says, and nothing is
-// lost that a node had.
+// The Troubleshooting page is correct for problems where a mistake can lose data. Its commands print the documented
+// output, and no data is lost.
 func TestTroubleshootingOfData(t *testing.T) {
 	t.Parallel()
 	const mends = "cluster.members.before"
@@ -34,7 +34,7 @@ func TestTroubleshootingOfData(t *testing.T) {
 	wrong := c.others(leader)[0]
 	right := c.others(wrong)
 	here := []string{"n1, n3 against n2", fmt.Sprintf("%s, %s against %s", right[0].name, right[1].name, wrong.name), "node n2", "node " + wrong.name}
-	leader.arm(t, mends) // it is mended when the operator has looked
+	leader.arm(t, mends) // delays the repair until the operator's commands have run
 	c.mislead(t, wrong, "before")
 	c.runbook(t, "One node differs", here...)
 	leader.touch(t, mends, "release")
@@ -46,7 +46,7 @@ func TestTroubleshootingOfData(t *testing.T) {
 		n.stop(t)
 	}
 	first.moveData(t)
-	c.nodes = c.nodes[:2] // the third is lost for good
+	c.nodes = c.nodes[:2] // the third node is permanently lost
 	for _, n := range c.nodes {
 		n.start(t)
 	}
@@ -67,10 +67,10 @@ func TestTroubleshootingOfData(t *testing.T) {
 	}
 }
 
-// strangeBlobs gives a node, which does not run, files of another cluster.
+// strangeBlobs adds files from another cluster to a stopped node.
 func (n *node) strangeBlobs(t *testing.T, count int) {
 	t.Helper()
-	old := time.Now().Add(-time.Hour) // younger ones may belong to an upload under way
+	old := time.Now().Add(-time.Hour) // newer files may belong to an upload in progress
 	for i := range count {
 		text := fmt.Sprintf("version %d of another cluster's site", i)
 		sum := fmt.Sprintf("%x", sha256.Sum256([]byte(text)))
@@ -88,7 +88,7 @@ func (n *node) strangeBlobs(t *testing.T, count int) {
 	}
 }
 
-// moveData gives a node, which does not run, the same files anew, as on another disk.
+// moveData replaces a stopped node's files with copies, as if they were moved to another disk.
 func (n *node) moveData(t *testing.T) {
 	t.Helper()
 	shell(t, "cp", "-a", n.data(), n.data()+"-moved")
@@ -96,7 +96,7 @@ func (n *node) moveData(t *testing.T) {
 	shell(t, "mv", n.data()+"-moved", n.data())
 }
 
-// mislead has a node miss the creation of a project.
+// mislead makes a node miss the creation of a project.
 func (c *cluster) mislead(t *testing.T, n *node, name string) {
 	t.Helper()
 	others := c.client(t, c.others(n)...)

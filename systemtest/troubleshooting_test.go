@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// The page Troubleshooting is right about a cluster that gets into one trouble after the other, down to the loss of its majority: its
-// commands answer what it says, and what it advises helps.
+// The Troubleshooting page is correct for a series of problems, ending with loss of quorum. Its commands print the
+// documented output, and its advice works.
 func TestTroubleshooting(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: []string{""}, settings: map[string]any{
@@ -28,7 +28,7 @@ func TestTroubleshooting(t *testing.T) {
 	image := appImage(t, "one")
 	c.ends(t, c.image(t, "shop", image, api.Spec{Health: quick()}), fsm.StatusActive)
 
-	// fails deploys the project in a way that cannot work, and gives what the page calls its ID.
+	// fails runs a deployment that must fail, and returns the page's placeholder ID and the real one.
 	fails := func(command string) (id, is string) {
 		out, err := c.shell(t, first, command)
 		list, listed := c.client(t).Deployments(t.Context(), client.Filter{Project: "shop"})
@@ -70,7 +70,7 @@ func TestTroubleshooting(t *testing.T) {
 	c.ends(t, c.image(t, "shop", image, api.Spec{Health: quick()}), fsm.StatusActive)
 }
 
-// sicken makes a project's application unhealthy, again after each repair, until the function that it gives is called.
+// sicken keeps a project's application unhealthy, even after repairs, until end is called.
 func (c *cluster) sicken(n *node, project string) (end func()) {
 	stop, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -80,7 +80,7 @@ func (c *cluster) sicken(n *node, project string) (end func()) {
 			case <-stop:
 				return
 			case <-tick:
-				_, _ = get(n, host(project), "/sicken") // it may just be replaced
+				_, _ = get(n, host(project), "/sicken") // the container may be being replaced
 			}
 		}
 	}()

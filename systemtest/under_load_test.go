@@ -15,7 +15,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A hundred clients send the same upload with the same key through all nodes, while the leader dies. That makes one deployment.
+// A hundred clients send the same upload with the same idempotency key through all nodes while the leader is killed.
+// Exactly one deployment is created.
 func TestTheSameRequestAHundredTimesIsOneDeployment(t *testing.T) {
 	t.Parallel()
 	const key = "the-only-one"
@@ -109,13 +110,13 @@ func TestStatesAreEqualUnderLoad(t *testing.T) {
 	ws.check(t, c)
 }
 
-// slowReader requests a large page and reads the answer in parts.
+// slowReader requests a large page and reads the response in parts.
 type slowReader struct {
 	body io.ReadCloser
 	got  bytes.Buffer
 }
 
-const largeSize = 24 << 20 // more than the kernel keeps for a connection
+const largeSize = 24 << 20 // larger than the kernel's socket buffers
 
 func startReading(t *testing.T, n *node, host string) *slowReader {
 	t.Helper()
@@ -142,12 +143,12 @@ func (r *slowReader) read(t *testing.T, most int64) {
 	}
 }
 
-// A switch of versions drops no request, even while the leader dies. That holds for many clients that keep their connections, and
-// for a client that began to read the old version's page before.
+// Switching deployments drops no request, even if the leader is killed. This holds for many keep-alive clients, and for
+// a client that is still reading the old deployment's page.
 func TestASwitchDropsNoRequest(t *testing.T) {
 	t.Parallel()
 	b := newTestbed(t, options{settings: fastNodeAway, large: largeSize})
-	more := probe(t, b.cluster, mainProject, 4, 20*time.Millisecond) // 200 a second beside the 130 of the testbed's own
+	more := probe(t, b.cluster, mainProject, 4, 20*time.Millisecond) // 200 requests per second, in addition to the testbed's 130
 	began, requests := time.Now(), 0
 	for round := range 6 {
 		old, next := b.version, b.next()

@@ -13,14 +13,14 @@ import (
 	"kontiki/errs"
 )
 
-// TestFilesOfAnotherUser starts a node as a user who may not read a file of its data. The message names the file and its owner and
-// does not call anything damaged. Its advice works.
+// TestFilesOfAnotherUser starts a node as a user who cannot read one of its data files. The error names the file and
+// its owner, does not report corruption, and gives advice that works.
 func TestFilesOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	n := (&cluster{}).addNode(t, runDir(t), "n1")
 	n.run(t, append([]string{"init", "--no-context"}, n.flags()...)...)
 	nobody := 65534
-	if os.Geteuid() != 0 { // only root can change owners; the files' modes keep others out as well
+	if os.Geteuid() != 0 { // only root can change owners; file modes have the same effect
 		nobody = os.Geteuid()
 	}
 	if err := os.Chmod(n.dir, 0o755); err != nil {
@@ -46,7 +46,8 @@ func TestFilesOfAnotherUser(t *testing.T) {
 	}
 }
 
-// runAs runs a command as another user and gives its output and exit code. The binary is linked to where that user can reach it.
+// runAs runs a command as another user and returns its output and exit code. It links the binary to a path that the
+// user can access.
 func (n *node) runAs(t *testing.T, uid uint32, args ...string) (string, int) {
 	t.Helper()
 	cmd := n.command(t, args...)

@@ -14,7 +14,8 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// supervised is a node whose process is started again whenever it ends, as systemd does it. Its binary is a copy at a path of its own.
+// supervised is a node whose process is restarted whenever it exits, as with systemd. It runs its own copy of the
+// binary.
 type supervised struct {
 	*node
 	installed string
@@ -38,7 +39,7 @@ func supervise(t *testing.T, n *node, binary string) *supervised {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-		_ = log.Close() // it was written by others
+		_ = log.Close() // only child processes wrote to it
 	})
 	go func() {
 		for {
@@ -56,18 +57,18 @@ func supervise(t *testing.T, n *node, binary string) *supervised {
 			gone := make(chan struct{})
 			go func() {
 				defer close(gone)
-				_ = c.Wait() // however it ended
+				_ = c.Wait() // any exit status is fine
 			}()
 			select {
 			case <-gone:
 			case <-end:
-				_ = c.Process.Kill() // it may have ended meanwhile
+				_ = c.Process.Kill() // it may have exited already
 				<-gone
 				ended <- nil
 				return
 			}
 			select {
-			case <-time.After(100 * time.Millisecond): // one that cannot run is not started all the time
+			case <-time.After(100 * time.Millisecond): // avoid a tight restart loop
 			case <-end:
 				ended <- nil
 				return
@@ -92,7 +93,7 @@ func (s *supervised) install(t *testing.T, binary string) {
 	}
 }
 
-// upgrade runs kontiki upgrade with the tested binary, which is to end with a code, and gives what it says.
+// upgrade runs kontiki upgrade with the binary under test, checks its exit code and returns its output.
 func (s *supervised) upgrade(t *testing.T, code int, args ...string) string {
 	t.Helper()
 	tested, began := *s.node, time.Now()
@@ -103,7 +104,7 @@ func (s *supervised) upgrade(t *testing.T, code int, args ...string) string {
 	return tested.refused(t, code, append([]string{"upgrade", "--to", s.installed, "--data", s.data(), "--restart", s.restart}, args...)...)
 }
 
-// neverServes builds a program that says it is kontiki and never serves.
+// neverServes builds a program that identifies as kontiki but never serves.
 func neverServes(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -130,8 +131,9 @@ func main() {
 	return filepath.Join(dir, "kontiki")
 }
 
-// kontiki upgrade takes a node from the released version to the tested one. It puts the earlier binary back when the node does not serve with a new
-// one, and refuses one that does not support the cluster's level before the node is restarted.
+// kontiki upgrade moves a node from the released version to the version under test. It restores the previous binary if
+// the new one fails to serve. It refuses a binary that does not support the cluster's level, before restarting the
+// node.
 func TestANodeIsUpgradedInPlace(t *testing.T) {
 	t.Parallel()
 	tested, err := binary()
@@ -155,7 +157,7 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 serves with kontiki")
 	s.wantInstalled(t, tested)
 
-	// An upgrade is cut off between the binary's replacement and the restart: the next one takes it up.
+	// An upgrade interrupted between replacing the binary and restarting is resumed by the next one.
 	s.install(t, old)
 	if out, err := exec.Command("sh", "-c", s.restart).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

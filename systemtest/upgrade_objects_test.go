@@ -16,15 +16,15 @@ import (
 	"kontiki/fsm"
 )
 
-// filled is a cluster with every kind of object, and the API's answers about them.
+// filled is a cluster with every kind of object, and the API's responses for them.
 type filled struct {
 	*cluster
-	paths  []string // which show them
+	paths  []string // API paths of the objects
 	before map[string]any
-	sites  map[string]string // by host, what its start page says
+	sites  map[string]string // home page content by host
 }
 
-// fill makes every kind of object, through the released version.
+// fill creates every kind of object using the released version.
 func fill(t *testing.T, c *cluster) *filled {
 	t.Helper()
 	f := &filled{cluster: c, sites: map[string]string{}}
@@ -99,7 +99,7 @@ func (f *filled) rollback(t *testing.T, project, to string, through ...*node) fs
 	return f.ends(t, d, fsm.StatusActive)
 }
 
-// push makes a project with a webhook, and gives the deployment of a push.
+// push creates a project with a webhook, and returns the deployment triggered by a push.
 func (f *filled) push(t *testing.T) string {
 	t.Helper()
 	r := newRepository(t)
@@ -123,7 +123,7 @@ func (f *filled) push(t *testing.T) string {
 	return d.ID
 }
 
-// look gives a node's answers about all objects, by path.
+// look returns a node's responses for all objects, by path.
 func (f *filled) look(n *node) (map[string]any, error) {
 	said := map[string]any{}
 	for _, path := range f.paths {
@@ -140,7 +140,7 @@ func (f *filled) look(n *node) (map[string]any, error) {
 	return said, nil
 }
 
-// unchanged gives an error that lists what is missing or different in the nodes' answers, and the sites that answer otherwise.
+// unchanged returns an error that lists everything missing or changed in the nodes' API responses and sites.
 func (f *filled) unchanged() error {
 	var all []error
 	for _, n := range f.nodes {
@@ -160,10 +160,11 @@ func (f *filled) unchanged() error {
 	return errors.Join(all...)
 }
 
-// passing are fields that change by themselves, or with an update.
+// passing lists the fields that change over time or with an upgrade.
 var passing = []string{"version", "role", "match_index", "lag", "log_write", "disk", "containers", "serves", "state_at", "reason", "since", "modify_index"}
 
-// lacks lists what a JSON value has and a later one lacks. New fields are no difference, nor are new elements with a name or ID.
+// lacks lists the parts of a JSON value that a later value lacks. It ignores new fields and new elements with a name or
+// ID.
 func lacks(before, now any, at string) []string {
 	var out []string
 	switch was := before.(type) {
@@ -199,7 +200,7 @@ func lacks(before, now any, at string) []string {
 	return out
 }
 
-// nameOf gives the ID or the name of an element of a list, nil when it has none.
+// nameOf returns the ID or name of a list element, or nil if it has neither.
 func nameOf(v any) any {
 	object, _ := v.(map[string]any)
 	for _, key := range []string{"id", "name"} {

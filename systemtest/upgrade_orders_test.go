@@ -9,8 +9,8 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// Nodes with containers are updated in every order, and go back in the same order. In every second round they are killed instead of
-// stopped, and users and scripts then repeat requests whose connection breaks.
+// Nodes with containers are upgraded in every order, and downgraded in the same order. In every second round they are
+// killed instead of stopped, and users and scripts retry failed connections.
 func TestAClusterIsUpdatedInEveryOrder(t *testing.T) {
 	for _, from := range released.All {
 		t.Run(from.Commit, func(t *testing.T) { newRollout(t, from, options{engines: machine}).upgradeInEveryOrder(t) })
@@ -48,7 +48,7 @@ func (r *rollout) upgradeInEveryOrder(t *testing.T) {
 	r.works(t, "the update is finished")
 }
 
-// patient sets whether users and scripts repeat requests whose connection breaks.
+// patient sets whether users and scripts retry failed connections.
 func (r *rollout) patient(yes bool) {
 	tries := 1
 	if yes {

@@ -14,24 +14,24 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// rollout is a cluster of the released version that is updated while it works.
+// rollout is a cluster of a released version that is upgraded under load.
 type rollout struct {
 	*filled
 	from     released.Version
 	old      string   // its binary
-	secrets  []string // of a session and a limited token, if the version has them
+	secrets  []string // a session and a limited token, if the version supports them
 	balancer *balancer
-	users    []*prober // the first of mainProject
+	users    []*prober // the first one probes mainProject
 	scripts  []*script
-	versions int // of mainProject
+	versions int // number of mainProject deployments
 }
 
-// newRollout starts three nodes of the released version with every kind of object, behind a balancer. Users and scripts never stop
-// asking.
+// newRollout starts three nodes of the released version behind a balancer, with every kind of object. Users and scripts
+// send requests continuously.
 func newRollout(t *testing.T, from released.Version, o options) *rollout {
 	t.Helper()
 	r := &rollout{from: from, old: from.Binary(t)}
-	if _, err := binary(); err != nil { // now, so that no node waits for the build
+	if _, err := binary(); err != nil { // build now, so that no node waits for it later
 		t.Fatal(err)
 	}
 	o.binary = r.old
@@ -58,8 +58,8 @@ func newRollout(t *testing.T, from released.Version, o options) *rollout {
 	return r
 }
 
-// replace stops a node and starts it again with another binary, "" for the one that is tested. between, when not nil, is called
-// while it does not run.
+// replace restarts a node with another binary, or with the one under test for "". If between is not nil, it is called
+// while the node is stopped.
 func (r *rollout) replace(t *testing.T, n *node, binary string, between func()) {
 	t.Helper()
 	began := time.Now()
@@ -99,9 +99,9 @@ func (r *rollout) works(t *testing.T, when string) {
 	}
 }
 
-// A cluster of each released version is updated node by node while users and scripts work with it. Nodes of either version lead
-// nodes of both, and one node goes back to the old version and is updated again. No object is lost or changed. Both versions get
-// the same state from the log until `kontiki upgrade --finish`. After that the old version refuses to start.
+// A cluster of each released version gets a rolling upgrade while users and scripts use it. Nodes of each version lead
+// a mixed cluster, and one node is downgraded and upgraded again. No object is lost or changed. Both versions compute
+// the same state from the log until `kontiki upgrade --finish`, after which the old version refuses to start.
 func TestAClusterIsUpdatedWhileItWorks(t *testing.T) {
 	t.Parallel()
 	for _, from := range released.All {
@@ -130,7 +130,7 @@ func (r *rollout) upgrade(t *testing.T) {
 	r.refusesTheOld(t, back)
 }
 
-// applied gives the last entry that a node has applied.
+// applied returns the index of the last entry that a node has applied.
 func (r *rollout) applied(t *testing.T, n *node) uint64 {
 	t.Helper()
 	s, err := r.client(t, n).Status(t.Context())

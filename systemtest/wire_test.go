@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// wire carries packets between machines, each of which has a plug. It may lose and delay them, by pair and direction.
+// wire carries packets between machines. It can delay packets, and drop them per pair and direction.
 //
-// It does so in this process, for that needs nothing of the kernel but TUN devices: netem is missing in many, and a packet filter has
-// neither delays nor a seed for what it loses.
+// It runs in this process and needs only TUN devices from the kernel. Many kernels lack netem, and a packet filter
+// offers neither delays nor seeded loss.
 type wire struct {
 	mu    sync.Mutex
 	plugs []*os.File // by the machine's number
 	dice  *rand.Rand
-	loss  map[way]float64 // share of the packets that are lost; 1 is a cut
-	late  time.Duration   // what every packet takes
+	loss  map[way]float64 // fraction of packets lost; 1 is a partition
+	late  time.Duration   // latency of every packet
 	sent  map[way]int     // packets that arrived, since the last change
 	lost  map[way]int     // packets that were lost, since the last change
 	queue chan latePacket
@@ -26,14 +26,14 @@ type wire struct {
 // way is a direction between two machines.
 type way struct{ from, to int }
 
-// latePacket is one that is on the wire for a while.
+// latePacket is a delayed packet.
 type latePacket struct {
 	due    time.Time
 	to     *os.File
 	packet []byte
 }
 
-// newWire makes a wire that loses packets as the seed says.
+// newWire returns a wire whose packet loss is determined by the seed.
 func newWire(t testing.TB, seed uint64) *wire {
 	w := &wire{dice: rand.New(rand.NewPCG(seed, 0)), queue: make(chan latePacket, 1<<16)}
 	w.heal()
@@ -43,7 +43,7 @@ func newWire(t testing.TB, seed uint64) *wire {
 	return w
 }
 
-// plug adds a machine, whose packets the file gives and takes.
+// plug adds a machine whose packets are read from and written to the file.
 func (w *wire) plug(file *os.File) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -51,7 +51,7 @@ func (w *wire) plug(file *os.File) {
 	go w.carry(len(w.plugs)-1, file)
 }
 
-// carry takes what a machine sends to where it goes, until the machine's file is closed.
+// carry delivers a machine's packets until its file is closed.
 func (w *wire) carry(from int, file *os.File) {
 	packet := make([]byte, 1<<16)
 	for {
@@ -59,7 +59,7 @@ func (w *wire) carry(from int, file *os.File) {
 		if err != nil {
 			return
 		}
-		if size < 20 || packet[0]>>4 != 4 { // not IPv4: what a new interface asks its neighbours
+		if size < 20 || packet[0]>>4 != 4 { // not IPv4: neighbor discovery by a new interface
 			continue
 		}
 		to, late := w.takes(way{from, hostOf([4]byte(packet[16:20]))})
@@ -68,15 +68,15 @@ func (w *wire) carry(from int, file *os.File) {
 		case late > 0:
 			select {
 			case w.queue <- latePacket{time.Now().Add(late), to, append([]byte(nil), packet[:size]...)}:
-			default: // full, as a router's is
+			default: // the queue is full; drop the packet as a router would
 			}
 		default:
-			_, _ = to.Write(packet[:size]) // what cannot be delivered is lost, as on any wire
+			_, _ = to.Write(packet[:size]) // undeliverable packets are dropped
 		}
 	}
 }
 
-// takes decides about a packet. Without a plug it is lost.
+// takes returns a packet's destination and delay. The destination is nil if the packet is dropped.
 func (w *wire) takes(on way) (to *os.File, late time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,10 +103,10 @@ func (w *wire) deliverLate(quit <-chan struct{}) {
 	}
 }
 
-// heal makes the wire a good one.
+// heal removes all loss and delay.
 func (w *wire) heal() { w.change(nil, 0) }
 
-// lose has the wire lose a share of the packets on some ways, and none elsewhere.
+// lose drops a fraction of the packets in the given directions, and none in the others.
 func (w *wire) lose(share float64, ways ...way) {
 	loss := map[way]float64{}
 	for _, on := range ways {
@@ -115,7 +115,7 @@ func (w *wire) lose(share float64, ways ...way) {
 	w.change(loss, 0)
 }
 
-// cut has nothing arrive on some ways.
+// cut drops all packets in the given directions.
 func (w *wire) cut(ways ...way) { w.lose(1, ways...) }
 
 func (w *wire) change(loss map[way]float64, late time.Duration) {
@@ -124,7 +124,7 @@ func (w *wire) change(loss map[way]float64, late time.Duration) {
 	w.loss, w.late, w.sent, w.lost = loss, late, map[way]int{}, map[way]int{}
 }
 
-// counted gives the packets that were sent and lost on some ways since the last change.
+// counted returns the number of packets delivered and lost in the given directions since the last change.
 func (w *wire) counted(ways ...way) (sent, lost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -134,7 +134,7 @@ func (w *wire) counted(ways ...way) (sent, lost int) {
 	return sent, lost
 }
 
-// to gives the ways from some nodes to others; between gives those back as well.
+// to returns the directions from one set of nodes to another. between also includes the reverse directions.
 func to(from, others []*node) (ways []way) {
 	for _, a := range from {
 		for _, b := range others {

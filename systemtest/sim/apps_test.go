@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/agent"
 )
 
-// apps is what a node without a Docker engine has: uploads, and every one of them a static site.
+// apps returns the capabilities of a node without a Docker engine: only uploads, all of which are static sites.
 func (d *disk) apps() agent.Apps {
 	return agent.Apps{Sources: uploads{d}, Images: agent.NoEngine{}, Containers: agent.NoEngine{}, Output: agent.NoEngine{}}
 }

@@ -23,7 +23,7 @@ func digestOf(b []byte) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// blobs is one process's way to its own disk's blobs and, over the network, to the others'.
+// blobs gives one process access to the blobs on its own disk and, over the network, on other nodes.
 type blobs struct {
 	n      *node
 	client *http.Client
@@ -65,7 +65,7 @@ func (b *blobs) ask(ctx context.Context, method, other, digest string, body []by
 	return content, err
 }
 
-// Open implements agent.Blobs. Nobody here reads the content.
+// Open implements agent.Blobs. The simulation never reads the content.
 func (b *blobs) Open(digest string) (*os.File, error) {
 	if !b.n.disk.has(digest) {
 		return nil, errs.New(errs.NotFound, "no blob %s", digest)
@@ -73,7 +73,7 @@ func (b *blobs) Open(digest string) (*os.File, error) {
 	return os.Open(os.DevNull)
 }
 
-// Put implements agent.Blobs: it acknowledges what a majority has.
+// Put implements agent.Blobs. It succeeds once a majority of nodes has the blob.
 func (b *blobs) Put(ctx context.Context, r io.Reader) (fsm.Held, error) {
 	content, err := io.ReadAll(r)
 	if err != nil {
@@ -105,7 +105,7 @@ func (b *blobs) Drop(ctx context.Context, digest string) error {
 	return b.n.disk.do(ctx, func() error { delete(b.n.disk.blobs, digest); return nil })
 }
 
-// Verify implements agent.Blobs: nothing is damaged here.
+// Verify implements agent.Blobs. Simulated blobs are never corrupt.
 func (b *blobs) Verify(ctx context.Context, digest string, _ agent.Pace) error {
 	return b.n.disk.do(ctx, func() error {
 		if b.n.disk.blobs[digest] == nil {

@@ -16,7 +16,7 @@ import (
 	"kontiki/fsm"
 )
 
-// book is kept by all nodes together: what was in the log at which index, what it gave, and what the state was then.
+// book is a record shared by all nodes: the entry, its results and the resulting state at each log index.
 type book struct {
 	t     *testing.T
 	disks map[string]*disk
@@ -26,7 +26,7 @@ type book struct {
 	hashes  map[uint64]string
 	applied map[string][]uint64 // command ID → the indexes at which it took effect
 	newest  uint64
-	story   []string // what happened, in its order
+	story   []string // events in order
 }
 
 // happened adds a line to the story.
@@ -47,7 +47,7 @@ type checker struct {
 	node    string
 	process seam
 	last    map[string]progress // deployments
-	was     map[string]uint64   // projects that have had an active deployment, by the index they were made at
+	was     map[string]uint64   // projects that have had an active deployment, with their creation index
 }
 
 type progress struct {
@@ -61,7 +61,7 @@ func (b *book) checker(node string, f *fsm.FSM, process seam) *checker {
 	return &checker{FSM: f, b: b, node: node, process: process, last: map[string]progress{}, was: map[string]uint64{}}
 }
 
-// Restore implements cluster.StateMachine: what comes after a snapshot is compared with the snapshot.
+// Restore implements cluster.StateMachine. The next entry is compared with the snapshot.
 func (w *checker) Restore(r io.Reader) error {
 	err := w.FSM.Restore(r)
 	if err == nil {
@@ -72,7 +72,7 @@ func (w *checker) Restore(r io.Reader) error {
 
 // Apply implements cluster.StateMachine.
 func (w *checker) Apply(index, term uint64, entry []byte) []fsm.Result {
-	_ = w.process.hold("entry") // a process that was killed goes on to its end, and nobody sees what it applied
+	_ = w.process.hold("entry") // a killed process finishes applying, but nothing observes the result
 	results := w.FSM.Apply(index, term, entry)
 	w.b.note(w.node, index, entry, results)
 	if index%16 == 0 {
@@ -87,7 +87,7 @@ func (w *checker) Apply(index, term uint64, entry []byte) []fsm.Result {
 	return results
 }
 
-// leading reports whether no node has got further than index.
+// leading reports whether no node has applied entries beyond index.
 func (b *book) leading(index uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -98,8 +98,8 @@ func (b *book) leading(index uint64) bool {
 	return true
 }
 
-// serving says so when a node does not have what it is to serve from this log entry on: the release that is active now,
-// whatever became of those before and after it.
+// serving reports an error if a node lacks the currently active release that it must serve from this log entry on.
+// Earlier and later releases are ignored.
 func (w *checker) serving() {
 	s := w.State()
 	for n := range s.Nodes() {
@@ -122,7 +122,7 @@ func (w *checker) serving() {
 	}
 }
 
-// drained says so when a node is called drained and serves something.
+// drained reports an error if a drained node still serves a deployment.
 func (w *checker) drained(s *fsm.State, n *fsm.Node) {
 	w.process.tally.count("nodes drained")
 	for d := range s.DeploymentsIn(fsm.StatusActive) {
@@ -132,9 +132,9 @@ func (w *checker) drained(s *fsm.State, n *fsm.Node) {
 	}
 }
 
-// fenced says so when a leader's decision took effect in another term than its own.
+// fenced reports an error if a leader's decision took effect outside its term.
 func (w *checker) fenced(index, term uint64, entry []byte, results []fsm.Result) {
-	commands, _ := fsm.DecodeEntry(entry) // note has looked at it
+	commands, _ := fsm.DecodeEntry(entry) // note has already checked the entry
 	for i, data := range commands {
 		cmd, err := fsm.DecodeCommand(data)
 		if err != nil || cmd.Term == 0 || cmd.Term == term {
@@ -165,7 +165,7 @@ func (b *book) note(node string, index uint64, entry []byte, results []fsm.Resul
 	}
 }
 
-// same says so when two nodes have different things at one index.
+// same reports an error if two nodes disagree at one index.
 func (b *book) same(all map[uint64]string, node string, index uint64, what string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -175,7 +175,7 @@ func (b *book) same(all map[uint64]string, node string, index uint64, what strin
 	all[index] = what
 }
 
-// look compares the state with the one of the entry before.
+// look compares the state with the state after the previous entry.
 func (w *checker) look() {
 	s := w.State()
 	for d := range s.Deployments("") {
@@ -200,7 +200,7 @@ func (w *checker) look() {
 	}
 }
 
-// step says so when a deployment went back, or on after its end.
+// step reports an error if a deployment moved backward or changed after finishing.
 func (w *checker) step(s *fsm.State, d *fsm.Deployment) {
 	now, before := progress{d.Phase.Order(), d.Status}, w.last[d.ID]
 	w.last[d.ID] = now
@@ -255,7 +255,7 @@ func (t *tally) String() string {
 	return strings.Join(out, ", ")
 }
 
-// wantAll fails unless every kind of fault has happened: one that never does proves nothing.
+// wantAll fails unless every kind of fault occurred, because a fault that never occurs tests nothing.
 func (t *tally) wantAll(tt *testing.T) {
 	for _, f := range faults {
 		if t.n[f.name] == 0 {

@@ -8,13 +8,13 @@ import (
 	"kontiki/fsm"
 )
 
-// patience is how long after everything healed all work must be done; ended is how long deployments may take of it.
+// After all faults end, all work must finish within patience, and deployments within ended.
 const (
 	patience = 3 * time.Minute
 	ended    = time.Minute
 )
 
-// settle waits until nothing is under way any more.
+// settle waits until no work is in progress.
 func (w *world) settle() {
 	began := time.Now()
 	limit := ended
@@ -30,7 +30,7 @@ func (w *world) settle() {
 	w.until(patience, "all nodes are at one index", w.apart)
 }
 
-// prove has one more deployment made, when nothing fails any more: it must become active, everywhere.
+// prove deploys once more after all faults have ended. The deployment must become active on every node.
 func (w *world) prove() {
 	for _, n := range w.nodes {
 		n.disk.mu.Lock()
@@ -51,11 +51,11 @@ func (w *world) prove() {
 		}
 		return fmt.Sprintf("it is %s in %s, on %v; targets %v; the nodes are %s; %s", d.Status, d.Phase, d.Instances, d.Targets, w.members(), w.unrepaired())
 	})
-	time.Sleep(10 * time.Second) // current follows a moment later
+	time.Sleep(10 * time.Second) // the current link is updated shortly afterwards
 	w.until(patience, "all nodes are at one index", w.apart)
 }
 
-// members says how each node is seen.
+// members describes the state of each node.
 func (w *world) members() (list string) {
 	for m := range w.nodes[0].fsm.State().Nodes() {
 		list += fmt.Sprintf("%s %s (%s) ", m.ID, m.State, m.Reason)
@@ -63,7 +63,7 @@ func (w *world) members() (list string) {
 	return list
 }
 
-// running says which deployments have not ended.
+// running describes the unfinished deployments.
 func (w *world) running() string {
 	s := w.nodes[0].fsm.State()
 	if s.Cluster() == nil {
@@ -97,7 +97,7 @@ func (w *world) apart() string {
 	return ""
 }
 
-// check checks what must hold in the end.
+// check verifies the final invariants.
 func (w *world) check(c *clients) {
 	s := w.nodes[0].fsm.State()
 	for _, n := range w.nodes[1:] {
@@ -122,7 +122,7 @@ func (w *world) check(c *clients) {
 	}
 }
 
-// checkWrites: what was acknowledged is there, once.
+// checkWrites checks that every acknowledged write was applied exactly once.
 func (w *world) checkWrites(s *fsm.State, c *clients) {
 	for key, index := range c.acked {
 		if at := w.book.applied[key]; len(at) != 1 || at[0] != index {
@@ -147,7 +147,7 @@ func (w *world) checkWrites(s *fsm.State, c *clients) {
 	}
 }
 
-// checkDisk: a node has the releases that the state says it serves, and no others; current names the active one.
+// checkDisk checks that a node has exactly the releases it should serve, and that current points to the active one.
 func (w *world) checkDisk(s *fsm.State, n *node) {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
@@ -158,7 +158,7 @@ func (w *world) checkDisk(s *fsm.State, n *node) {
 		}
 		served[d.Project] = true
 		key := [2]string{d.Project, d.ID}
-		if !n.disk.releases[key] && (d.Status != fsm.StatusSuperseded || !n.disk.missing[key]) { // of those nothing is looked after
+		if !n.disk.releases[key] && (d.Status != fsm.StatusSuperseded || !n.disk.missing[key]) { // superseded releases are not repaired
 			w.t.Errorf("seed %d: %s is said to serve %s of %s, %s, and has not all of it", w.seed, n.id, d.ID, d.Project, d.Status)
 		}
 		if d.Status == fsm.StatusActive && n.disk.current[d.Project] != d.ID {

@@ -14,8 +14,8 @@ import (
 	"kontiki/fsm"
 )
 
-// clients write through random nodes. Each retries a write under its key, through other nodes, until it is answered: so
-// in the end it knows what became of every one.
+// clients write through random nodes. Each retries a write through other nodes, with the same idempotency key, until it
+// gets a response, so every outcome is eventually known.
 type clients struct {
 	w    *world
 	stop chan struct{}
@@ -23,7 +23,7 @@ type clients struct {
 
 	mu       sync.Mutex
 	acked    map[string]uint64            // key → index
-	metadata map[string]map[string]string // project → what the one client that updates it has had acknowledged
+	metadata map[string]map[string]string // project → acknowledged metadata from its only writer
 	deployed map[string]string            // deployment → project
 }
 
@@ -36,7 +36,7 @@ func (w *world) startClients() *clients {
 	return c
 }
 
-// finish lets every client have its last answer.
+// finish stops the clients and waits for their last responses.
 func (c *clients) finish() {
 	close(c.stop)
 	c.wg.Wait()
@@ -46,7 +46,7 @@ type client struct {
 	*clients
 	name   string
 	number uint64
-	rng    *rand.Rand // of what it does now
+	rng    *rand.Rand // for the current operation
 	writes int
 }
 
@@ -59,7 +59,7 @@ func (c *client) stopped() bool {
 	}
 }
 
-// run does one thing after the other: what, follows from the seed alone.
+// run performs a sequence of operations determined only by the seed.
 func (c *client) run() {
 	c.rng = rand.New(rand.NewPCG(c.w.seed, 10+c.number))
 	c.write("project", func(*node) (fsm.Body, error) { return fsm.ProjectCreate{Name: c.name}, nil })
@@ -96,7 +96,7 @@ func (c *client) update() {
 	}
 }
 
-// readBack reads what was acknowledged through another node; an answer that is not current is worse than none.
+// readBack reads an acknowledged write through another node. The read may fail, but must not be stale.
 func (c *client) readBack(k, v string) {
 	n := c.w.nodes[c.rng.IntN(len(c.w.nodes))]
 	if !n.running() {
@@ -115,7 +115,7 @@ func (c *client) readBack(k, v string) {
 	}
 }
 
-// deploy uploads through a node and has it deployed. The nodes know nothing of each other's attempts: each makes an ID.
+// deploy uploads and deploys through a node. Attempts on different nodes are independent, so each generates its own ID.
 func (c *client) deploy() {
 	project := fmt.Sprintf("site-%d", c.rng.IntN(3))
 	content := fmt.Appendf(nil, "%s %d", c.name, c.writes)
@@ -155,7 +155,7 @@ func (c *client) cancel() {
 	}
 }
 
-// drain has a node serve nothing for a while; it is refused when no other node could take over.
+// drain drains a node for a while. The request is refused if no other node can take over.
 func (c *client) drain() {
 	id := c.w.nodes[c.rng.IntN(len(c.w.nodes))].id
 	if r := c.write("drain", func(*node) (fsm.Body, error) { return fsm.NodeDrain{ID: id}, nil }); r.Err != nil {
@@ -166,7 +166,7 @@ func (c *client) drain() {
 	c.write("undrain", func(*node) (fsm.Body, error) { return fsm.NodeDrain{ID: id, Undrain: true}, nil })
 }
 
-// throwAway deletes a project that has been deployed to meanwhile, or makes it.
+// throwAway deploys a short-lived project, creating it if needed, and deletes it.
 func (c *client) throwAway() {
 	content := fmt.Appendf(nil, "%s %d", c.name, c.writes)
 	c.write("brief", func(n *node) (fsm.Body, error) {
@@ -180,7 +180,7 @@ func (c *client) throwAway() {
 	c.write("delete", func(*node) (fsm.Body, error) { return fsm.ProjectDelete{Name: "brief"}, nil })
 }
 
-// write has a command committed under a key of its own and gives the answer of the state machine.
+// write commits a command with a unique idempotency key and returns the state machine's result.
 func (c *client) write(what string, body func(*node) (fsm.Body, error)) fsm.Result {
 	c.writes++
 	key := fmt.Sprintf("%s/%d/%s", c.name, c.writes, what)
@@ -210,14 +210,14 @@ var (
 // patient is how long a client waits for a node.
 const patient = 8 * time.Second
 
-// answer is what came of an attempt.
+// answer is the result of an attempt.
 type answer struct {
 	result fsm.Result
 	err    error
 }
 
-// try makes one attempt; a nil error means that the state machine has answered. What a paused node was asked it does
-// when it is continued, though the client has gone to another node long ago.
+// try makes one attempt. A nil error means that the state machine returned a result. A paused node handles the request
+// when it resumes, even if the client has since moved to another node.
 func (c *client) try(n *node, key string, request []byte, body func(*node) (fsm.Body, error)) (fsm.Result, error) {
 	if !n.running() {
 		return fsm.Result{}, errDown

@@ -12,13 +12,12 @@ import (
 	"syscall"
 )
 
-// runWithDice runs a Go program that does the same each time it is run with a seed. It has one processor. Its runtime's dice begin
-// with the seed. Nothing in it follows the real clock: garbage is not collected before there are 2 GiB of it, the thread that takes
-// goroutines off their processor after a while stays where it begins, and the clock itself stands, for a mutex whose waiters have
-// waited for a millisecond is handed over in another way. Where the system does not let it be done, the program is run as any
-// other, and why is not nil.
+// runWithDice runs a Go program deterministically for a seed. The program uses one processor, and its runtime's random
+// numbers are seeded. Nothing depends on real time: garbage collection starts only at 2 GiB, the runtime's preemption
+// thread stays stopped, and the clock is frozen, because a mutex changes its handoff mode after waiters have waited for
+// a millisecond. If the system does not allow this, the program runs normally and why gives the reason.
 func runWithDice(program func() *exec.Cmd, seed uint64) (why, err error) {
-	runtime.LockOSThread() // only the thread that has started a traced process may do anything to it
+	runtime.LockOSThread() // only the thread that started a traced process may control it
 	defer runtime.UnlockOSThread()
 	cmd := program()
 	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=2GiB", "GODEBUG=asyncpreemptoff=1")
@@ -30,11 +29,11 @@ func runWithDice(program func() *exec.Cmd, seed uint64) (why, err error) {
 	if err != nil {
 		return errors.Join(err, cmd.Process.Kill(), cmd.Wait()), program().Run()
 	}
-	_, _ = syscall.Wait4(watch, nil, wall, nil) // it ends with the others, and the process not before somebody has seen that
+	_, _ = syscall.Wait4(watch, nil, wall, nil) // the process cannot exit until this traced thread is reaped
 	return nil, cmd.Wait()
 }
 
-// Of linux/ptrace.h, linux/wait.h and linux/auxvec.h.
+// From linux/ptrace.h, linux/wait.h and linux/auxvec.h.
 const (
 	traceClone  = 0x8        // PTRACE_O_TRACECLONE
 	wall        = 0x40000000 // __WALL: threads too
@@ -42,8 +41,8 @@ const (
 	auxvLibrary = 33         // AT_SYSINFO_EHDR
 )
 
-// begin lets a process begin that stands before its first instruction. It gives the thread that the runtime starts first, which
-// watches the others: it stays where it is.
+// begin resumes a process that is stopped before its first instruction. It returns the runtime's monitor thread, which
+// is the first thread started and is left stopped.
 func begin(pid int, seed uint64) (watch int, err error) {
 	var status syscall.WaitStatus
 	if _, err := syscall.Wait4(pid, &status, 0, nil); err != nil {
@@ -72,7 +71,7 @@ func begin(pid int, seed uint64) (watch int, err error) {
 	return 0, errors.New("the program has ended before it began")
 }
 
-// prepare writes the seed where the kernel has left random bytes, from which the runtime's dice begin, and stops the clock.
+// prepare overwrites the kernel's random bytes, which seed the Go runtime, with the seed, and freezes the clock.
 func prepare(pid int, seed uint64) error {
 	auxv, err := os.ReadFile(fmt.Sprintf("/proc/%d/auxv", pid))
 	for ; err == nil && len(auxv) >= 16; auxv = auxv[16:] {
@@ -88,14 +87,14 @@ func prepare(pid int, seed uint64) error {
 	return err
 }
 
-// standing is a function that sets the time at RSI to 1000 s and gives 0.
+// standing is machine code for a function that sets the time at RSI to 1000 s and returns 0.
 var standing = []byte{
 	0x48, 0xc7, 0x06, 0xe8, 0x03, 0, 0, // mov qword ptr [rsi], 1000
 	0x48, 0xc7, 0x46, 0x08, 0, 0, 0, 0, // mov qword ptr [rsi+8], 0
 	0x31, 0xc0, 0xc3, // xor eax, eax; ret
 }
 
-// stopClock replaces the function of the kernel's library by which a program reads the clock.
+// stopClock replaces the vDSO function that reads the clock.
 func stopClock(pid int, library uintptr) error {
 	if runtime.GOARCH != "amd64" {
 		return errors.New("the clock is stopped on amd64 only")

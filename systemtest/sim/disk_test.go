@@ -18,21 +18,21 @@ import (
 	"kontiki/inventory"
 )
 
-// disk is what one node has stored and what its engine runs: it outlives the node's process. Every operation takes a
-// random time, fails now and then, and can be interrupted by the end of its process before, in or after its effect.
+// disk holds a node's files and running servers, and outlives the node's process. Every operation takes a random time,
+// sometimes fails, and can be interrupted by a kill before, during or after its effect.
 type disk struct {
 	mu       sync.Mutex
-	process  seam // of the process that runs now
+	process  seam // the current process
 	rng      *rand.Rand
 	blobs    map[string][]byte
 	releases map[[2]string]bool // project, deployment → complete
 	current  map[string]string
 	webroots map[string]bool
 	servers  map[string]bool
-	calm     bool // nothing fails any more
+	calm     bool // disables random failures
 
-	drifted map[string]bool    // projects that something was lost of behind everybody's back, until it is back
-	missing map[[2]string]bool // releases that were lost so, until they are made again
+	drifted map[string]bool    // projects with unreported data loss, until it is repaired
+	missing map[[2]string]bool // releases lost that way, until they are recreated
 }
 
 func newDisk(rng *rand.Rand) *disk {
@@ -40,14 +40,14 @@ func newDisk(rng *rand.Rand) *disk {
 		servers: map[string]bool{}, drifted: map[string]bool{}, missing: map[[2]string]bool{}}
 }
 
-// begin gives the disk to a process.
+// begin attaches the disk to a process.
 func (d *disk) begin(process seam) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.process = process
 }
 
-// hold waits while the process that runs now is paused.
+// hold waits while the current process is paused.
 func (d *disk) hold() error {
 	d.mu.Lock()
 	process := d.process
@@ -55,8 +55,8 @@ func (d *disk) hold() error {
 	return process.hold("effect")
 }
 
-// do takes its time, then has the effect. A process that was paused in between has it when it is continued, whatever it
-// was told meanwhile: it had looked before.
+// do waits a random time and then runs effect. If the process is paused in between, the effect runs on resume even if
+// it was cancelled meanwhile, because the check had already passed.
 func (d *disk) do(ctx context.Context, effect func() error) error {
 	d.mu.Lock()
 	process := d.process
@@ -90,7 +90,7 @@ func (d *disk) Manifest(ctx context.Context, _ *os.File, _, _ string) (agent.Man
 	})
 }
 
-// EnsureRelease implements agent.Sites: a release is there in part first, and again when it is not whole.
+// EnsureRelease implements agent.Sites. It creates a partial release first, and recreates an incomplete one.
 func (d *disk) EnsureRelease(ctx context.Context, dep *fsm.Deployment, _, _ *os.File) error {
 	key := [2]string{dep.Project, dep.ID}
 	for _, complete := range []bool{false, true} {
@@ -137,7 +137,8 @@ func (d *disk) LeaveCurrent(ctx context.Context, project, deployment string) err
 	})
 }
 
-// Prune implements agent.Sites; as the real one it does not remove what current names, unless all goes.
+// Prune implements agent.Sites. Like the real implementation, it keeps the current release unless everything is
+// removed.
 func (d *disk) Prune(ctx context.Context, project string, keep func(string) bool) error {
 	return d.do(ctx, func() error {
 		var gone [][2]string
@@ -253,7 +254,7 @@ type nopCloser struct{ io.Writer }
 
 func (nopCloser) Close() error { return nil }
 
-// serves reports whether the release is whole and its server runs, or one of them has just been taken from it.
+// serves reports whether the release is complete and its server is running, or one of them was just removed by a fault.
 func (d *disk) serves(dep *fsm.Deployment) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -276,7 +277,7 @@ func (d *disk) put(digest string, b []byte) {
 	d.blobs[digest] = b
 }
 
-// ServeHTTP gives blobs to other nodes and takes them.
+// ServeHTTP handles blob downloads and uploads from other nodes.
 func (d *disk) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	digest := strings.TrimPrefix(r.URL.Path, "/blobs/")
 	if r.Method == http.MethodPut {
@@ -297,5 +298,5 @@ func (d *disk) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	_, _ = w.Write(b) // who asked is gone when this fails
+	_, _ = w.Write(b) // fails only if the client has disconnected
 }

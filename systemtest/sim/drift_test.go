@@ -9,10 +9,10 @@ import (
 	"kontiki/fsm"
 )
 
-// healed is how long after the end of all faults everything on the disks must be as committed.
+// healed is the time after the last fault within which all disks must match the committed state.
 const healed = time.Minute
 
-// drifts are what can be lost on a disk behind everybody's back.
+// drifts are the ways in which a disk can silently lose data.
 var drifts = []struct {
 	name string
 	do   func(d *disk, project, deployment string) bool
@@ -37,7 +37,7 @@ var drifts = []struct {
 	}},
 }
 
-// driftOne loses something of what a node serves now.
+// driftOne removes part of something that a node is serving.
 func (w *world) driftOne() bool {
 	n := w.nodes[w.rng.IntN(len(w.nodes))]
 	d := n.disk
@@ -58,7 +58,7 @@ func (w *world) driftOne() bool {
 	return true
 }
 
-// loseOne kills a node for longer than it takes to be given up.
+// loseOne kills a node for long enough that it is marked lost.
 func (w *world) loseOne() bool {
 	n := w.choose((*node).running)
 	if n == nil {
@@ -69,7 +69,7 @@ func (w *world) loseOne() bool {
 	return true
 }
 
-// asCommitted says what of the active deployments is not on the disks as the state says, "" when all is.
+// asCommitted describes how the disks differ from the active deployments, or returns "" if they match.
 func (w *world) asCommitted() string {
 	s := w.nodes[0].fsm.State()
 	for d := range s.DeploymentsIn(fsm.StatusActive) {
@@ -102,7 +102,7 @@ func mended(s *fsm.State, node, deployment string) (list string) {
 	return list
 }
 
-// countMended counts what leaders have ordered and nodes have done about it.
+// countMended counts the repairs that leaders ordered and nodes completed.
 func (w *world) countMended() {
 	for r := range w.nodes[0].fsm.State().Repairs() {
 		if r.State == fsm.StepDone {

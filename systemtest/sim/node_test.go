@@ -19,7 +19,7 @@ import (
 	"kontiki/inventory"
 )
 
-// node is one simulated node. What a kill -9 leaves behind is in store and disk; a process is the rest.
+// node is a simulated node. store and disk survive a kill -9; the other fields belong to the process.
 type node struct {
 	w     *world
 	id    string
@@ -27,8 +27,8 @@ type node struct {
 	disk  *disk
 	known bool // it has had state before
 
-	paused bool      // for the schedule, which alone pauses
-	gone   time.Time // until when it is not to be started
+	paused bool      // used only by the fault schedule
+	gone   time.Time // do not restart before this time
 
 	up      atomic.Bool
 	fsm     *fsm.FSM
@@ -40,7 +40,7 @@ type node struct {
 	wg      *sync.WaitGroup
 }
 
-// timing is slower than the shipped one: a fraction of the messages, and so of the real time.
+// timing is slower than the default, so that the simulation sends fewer messages and takes less real time.
 var timing = cluster.Timing{Heartbeat: 600 * time.Millisecond, Election: 600 * time.Millisecond, Lease: 500 * time.Millisecond,
 	Commit: 100 * time.Millisecond, Hold: 3 * time.Second}
 
@@ -79,7 +79,7 @@ func (n *node) start() {
 	n.up.Store(true)
 }
 
-// work starts the agent once what was committed before is applied here.
+// work starts the agent once the node has applied all previously committed entries.
 func (n *node) work(ctx context.Context, c *cluster.Cluster, f *fsm.FSM, a *agent.Agent) {
 	for ctx.Err() == nil {
 		if index, err := c.ReadIndex(ctx); err == nil && f.Wait(ctx, index) == nil {
@@ -146,10 +146,11 @@ func (n *node) serveInventory(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(report) // the asker is gone when this fails
+	_ = json.NewEncoder(w).Encode(report) // fails only if the client has disconnected
 }
 
-// askInventory asks a node what it has, itself too: over the network, which may be cut.
+// askInventory requests a node's inventory. It always uses the network, which may be partitioned, even for the local
+// node.
 func askInventory(ctx context.Context, client *http.Client, peer *fsm.Node, q inventory.Query, out *inventory.Report) error {
 	if peer == nil {
 		return errors.New("no such node")
@@ -173,7 +174,7 @@ func askInventory(ctx context.Context, client *http.Client, peer *fsm.Node, q in
 	return json.NewDecoder(resp.Body).Decode(out)
 }
 
-// kill ends the process at once: nothing that is not stored or sent yet will be.
+// kill stops the process immediately. Anything not yet stored or sent is lost.
 func (n *node) kill() {
 	if !n.up.Swap(false) {
 		return
@@ -184,7 +185,7 @@ func (n *node) kill() {
 	n.wg.Wait()
 }
 
-// close ends the process gracefully. A paused one hears that it shall end when it is continued.
+// close stops the process gracefully, resuming it first if it is paused.
 func (n *node) close() {
 	n.resume()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -196,7 +197,7 @@ func (n *node) close() {
 		n.w.tally.count("nobody to hand over to")
 	}
 	n.cancel()
-	_ = n.cluster.Close(ctx) // a cut-off node has nobody to hand over to, and stops all the same
+	_ = n.cluster.Close(ctx) // a partitioned node cannot transfer leadership, but still stops
 	_ = n.net.Close()        // cannot fail
 	n.cluster.Kill()
 	n.wg.Wait()

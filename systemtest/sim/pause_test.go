@@ -9,16 +9,16 @@ import (
 	"kontiki/fsm"
 )
 
-// A paused node is one that got SIGSTOP: whatever crosses a seam of its process is held where it is and goes on when it
-// is continued, so that what a leader had decided, or an agent was about to do, happens after its successor's. The
-// network holds Raft's messages and the calls between nodes (cluster.MemoryNetwork.Pause); here are the other seams:
-// proposals, their answers, effects on the disk, entries of the log on their way to the state machine.
+// Pausing a node simulates SIGSTOP. Anything that crosses a boundary (seam) of its process is held until the node
+// resumes, so a leader's decision or an agent's action can happen after those of its successor. The network holds Raft
+// messages and calls between nodes (cluster.MemoryNetwork.Pause). This file covers the other seams: proposals, their
+// results, disk effects, and log entries on their way to the state machine.
 //
-// The clock of a bubble cannot be stopped for some goroutines only, so a paused node's timers run. What it gives up in
-// its pause a real one would give up right after; what passed its check before the pause is done all the same, as the
-// instruction after the check would be.
+// A synctest bubble cannot stop the clock for only some goroutines, so a paused node's timers keep running. Whatever
+// times out during the pause would time out right after it on a real node. An operation that passed its check before
+// the pause still runs, as it would on a real node.
 
-// seam is where one process of a node can be held; kill ends it.
+// seam is the point at which a node's process can be held. kill closes it.
 type seam struct {
 	net   *cluster.MemoryNode
 	tally *tally
@@ -33,18 +33,18 @@ func (s seam) hold(what string) error {
 	return err
 }
 
-// lateFor bounds what goes on after a pause: the time it had is over, and it does not know.
+// lateFor is the timeout for an operation that continues after a pause, unaware that its original deadline has passed.
 const lateFor = 4 * time.Second
 
-// proposer is the way to the log of what decides and acts on one node.
+// proposer submits commands to the log for one node's components.
 type proposer struct {
 	*cluster.Cluster
 	seam seam
 	what string
 }
 
-// Propose holds a command on its way out and its answer on its way back. A command that was held goes out even where
-// its sender has been told to stop meanwhile.
+// Propose holds the outgoing command and the returning result while the node is paused. A held command is sent even if
+// its context was cancelled meanwhile.
 func (p proposer) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	held, err := p.seam.net.Hold()
 	if err != nil {
@@ -63,13 +63,13 @@ func (p proposer) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 	return r, err
 }
 
-// pause stops the node's process, unless it is stopped.
+// pause pauses the node's process, if it is not paused already.
 func (n *node) pause() {
 	n.paused = true
 	n.w.net.Pause(n.id)
 }
 
-// resume continues the node's process, if it is stopped.
+// resume resumes the node's process, if it is paused.
 func (n *node) resume() {
 	n.paused = false
 	n.w.net.Continue(n.id)
@@ -77,7 +77,7 @@ func (n *node) resume() {
 
 func (n *node) awake() bool { return n.running() && !n.paused }
 
-// pauseOne pauses a node that is chosen by which.
+// pauseOne pauses a node for which the function returns true.
 func (w *world) pauseOne(which func(*node) bool) bool {
 	n := w.choose(func(n *node) bool { return n.awake() && which(n) })
 	if n != nil {
@@ -94,11 +94,11 @@ func (w *world) resumeOne() bool {
 	return n != nil
 }
 
-// staleDecisions are what leaders decided and got into the log when they led no more.
+// staleDecisions counts decisions that reached the log after their leader had lost leadership.
 const staleDecisions = "decisions of an earlier term refused"
 
-// wantHeld fails unless every seam has held something, except the one to the state machine: applying takes no time here
-// and a paused node is sent nothing to apply, so it takes a pause in the very moment.
+// wantHeld fails unless every seam has held something. The state machine's seam is exempt: applying takes no virtual
+// time and a paused node receives no entries, so only a pause at that exact moment would hit it.
 func (t *tally) wantHeld(tt *testing.T) {
 	for _, what := range []string{"decision", "report", "request", "answer", "effect"} {
 		if t.n["held "+what] == 0 {

@@ -2,5 +2,5 @@
 
 package sim
 
-// defaultSeeds is less with the race detector, which makes a simulation ten times as long.
+// defaultSeeds is lower with the race detector, which makes a simulation ten times slower.
 const defaultSeeds = 15

@@ -12,22 +12,22 @@ import (
 	"testing/cryptotest"
 )
 
-// A seed replays its run, goroutine by goroutine. Everything that the simulation decides comes of the seed and of virtual time. The
-// rest is what the Go runtime throws dice for: which goroutine goes on first, which case of a select is taken, where the iteration
-// of a map begins, IDs and Raft's timeouts. So each simulation has a process of its own, in which those dice fall as the seed says.
+// A seed reproduces its run exactly. The simulation's decisions depend only on the seed and on virtual time. The
+// remaining randomness comes from the Go runtime: goroutine scheduling, select cases, map iteration order, IDs and Raft
+// timeouts. Each simulation therefore runs in its own process, in which the runtime is seeded too.
 
-// playedIn names, for such a process, the folder for what it has to tell.
+// playedIn is the environment variable that names the output directory of such a process.
 const playedIn = "KONTIKI_SIM_PLAYED_IN"
 
-// played is what a simulation tells.
+// played is the result of a simulation.
 type played struct {
 	Tally map[string]int
-	Story []string // what happened, in its order
-	exact bool     // every run of the seed tells the same; else its schedule of faults is the same
+	Story []string // events in order
+	exact bool     // the whole run is reproducible; otherwise only the fault schedule is
 }
 
-// play runs a test's simulation of one seed in a process of its own and gives what it tells. Tests that call it do nothing else
-// in that process.
+// play runs a test's simulation of one seed in a child process and returns the result. The calling test must do nothing
+// else in that process.
 func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) played) played {
 	t.Helper()
 	if dir := os.Getenv(playedIn); dir != "" {
@@ -46,8 +46,8 @@ func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) 
 	return playApart(t, t.Name(), seed)
 }
 
-// takeNewThread leaves the threads that the process has had until now to goroutines which do nothing. Each thread has dice of its
-// own, and which of the first ones goes on with the test is chance; the one that comes after all of them is always the same.
+// takeNewThread locks the process's existing threads to idle goroutines. Each thread has its own random state, and it
+// is not deterministic which of the initial threads runs the test. The next new thread is always the same.
 func takeNewThread() {
 	for range 16 {
 		taken := make(chan struct{})
@@ -60,7 +60,7 @@ func takeNewThread() {
 	}
 }
 
-// playApart does so for the test of that name.
+// playApart runs the named test's simulation in a child process.
 func playApart(t *testing.T, name string, seed uint64) (p played) {
 	t.Helper()
 	dir, out := t.TempDir(), &strings.Builder{}
@@ -91,7 +91,7 @@ func playApart(t *testing.T, name string, seed uint64) (p played) {
 	return p
 }
 
-// schedule gives what the story says of the schedule of faults alone.
+// schedule returns only the story's lines about the fault schedule.
 func (p played) schedule() (out []string) {
 	for _, line := range p.Story {
 		if _, line, ok := strings.Cut(line, "fault: "); ok {

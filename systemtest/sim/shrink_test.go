@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// One node after the other is removed, whoever leads, and the leader is killed in the middle of that, until one is left: it must
-// go on alone, with everything that was acknowledged.
+// Nodes are removed one at a time, including the leader, and the leader is killed during removals. The last node must
+// keep working alone and have every acknowledged write.
 func TestSimulationOfRemovals(t *testing.T) {
 	for _, seed := range list(*seeds / 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { play(t, seed, shrink) })
@@ -47,8 +47,8 @@ func shrink(t *testing.T, seed uint64) (p played) {
 	return p
 }
 
-// remove takes a node out, and lets it end when it knows or is told. At a moment that the seed chooses the leader is killed and
-// comes back.
+// remove removes a node, and stops it once it learns of the removal. The leader is killed and restarted at a time
+// chosen by the seed.
 func (w *world) remove(gone *node) {
 	rest := slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == gone })
 	w.insist(fsm.NodeRemove{ID: gone.id})
@@ -56,7 +56,7 @@ func (w *world) remove(gone *node) {
 	case 0:
 		time.Sleep(time.Duration(w.rng.IntN(300)) * time.Millisecond)
 		w.again(w.choose((*node).leads))
-	case 1: // at the moment when it is out
+	case 1: // as soon as the node is removed
 		if leader := w.choose((*node).leads); leader != nil && leader != gone {
 			leader.until(30*time.Second, func(s *fsm.State) bool { return s.Removed(gone.id) })
 			w.again(leader)
@@ -79,14 +79,14 @@ func (w *world) remove(gone *node) {
 	w.nodes = rest
 }
 
-// again kills a node and starts it.
+// again kills and restarts a node.
 func (w *world) again(n *node) {
 	if w.kill(n) {
 		n.start()
 	}
 }
 
-// until waits for a state, or for as long as it may take.
+// until waits until the state satisfies the condition or the limit expires.
 func (n *node) until(limit time.Duration, is func(*fsm.State) bool) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -103,7 +103,7 @@ func (n *node) until(limit time.Duration, is func(*fsm.State) bool) {
 	}
 }
 
-// insist has a command committed by one of the nodes.
+// insist retries a command through the nodes until it is committed.
 func (w *world) insist(b fsm.Body) {
 	cmd := fsm.NewCommand(b, "test")
 	w.until(2*time.Minute, string(b.Kind())+" to be committed", func() string {

@@ -27,7 +27,7 @@ var (
 	trace = flag.Bool("trace", false, "let the nodes log to standard error")
 )
 
-// list gives the seeds to simulate.
+// list returns the seeds to simulate.
 func list(count int) (all []uint64) {
 	if *seed != 0 {
 		return []uint64{*seed}
@@ -51,11 +51,11 @@ func TestSimulation(t *testing.T) {
 	}
 	if len(all) >= 40 {
 		total.wantHeld(t)
-		if total.n["nodes lost"] == 0 { // it takes a leader that lasts
+		if total.n["nodes lost"] == 0 { // this requires a long-lived leader
 			t.Error("no node was ever given up")
 		}
 	}
-	if len(all) >= 200 && total.n[staleDecisions] == 0 { // they come about once in a dozen seeds
+	if len(all) >= 200 && total.n[staleDecisions] == 0 { // they occur in about one seed in twelve
 		t.Error("no decision of a leader came after its successor's")
 	}
 }
@@ -78,7 +78,7 @@ func simulate(t *testing.T, seed uint64) (p played) {
 	return p
 }
 
-// A seed that has found something finds it again.
+// Running a seed again reproduces the same run.
 func TestASeedReplaysItsRun(t *testing.T) {
 	first, again := playApart(t, "TestSimulation/seeds/1", 1), playApart(t, "TestSimulation/seeds/1", 1)
 	one, two := first.Story, again.Story

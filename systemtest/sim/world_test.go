@@ -17,7 +17,7 @@ import (
 type world struct {
 	t     *testing.T
 	seed  uint64
-	rng   *rand.Rand // of the schedule: used by the test's goroutine only
+	rng   *rand.Rand // for the fault schedule; used only by the test's goroutine
 	net   *cluster.MemoryNetwork
 	nodes []*node
 	book  *book
@@ -37,7 +37,8 @@ func newWorld(t *testing.T, seed uint64, count int) *world {
 	return w
 }
 
-// settings are shorter than the shipped ones, so that everything has its turn in a minute; some seeds give up early.
+// settings returns shorter intervals than the defaults, so that everything happens within a minute. Some seeds also
+// allow fewer attempts.
 func (w *world) settings() fsm.Settings {
 	s := fsm.DefaultSettings()
 	if w.seed%3 == 0 {
@@ -51,7 +52,7 @@ func (w *world) settings() fsm.Settings {
 	return s
 }
 
-// form starts the nodes and makes them a cluster: n1 begins, the others join by token.
+// form starts the nodes and forms a cluster: n1 bootstraps it and the others join with a token.
 func (w *world) form() {
 	for _, n := range w.nodes {
 		n.start()
@@ -97,7 +98,7 @@ func (w *world) propose(b fsm.Body) {
 	}
 }
 
-// until waits until missing has nothing to say.
+// until waits until missing returns "".
 func (w *world) until(limit time.Duration, what string, missing func() string) {
 	w.t.Helper()
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
@@ -130,7 +131,7 @@ func (w *world) choose(which func(*node) bool) *node {
 	return fit[w.rng.IntN(len(fit))]
 }
 
-// faults are what misbehave chooses from; each says whether it did something.
+// faults are what misbehave chooses from. Each reports whether it had an effect.
 var faults = []struct {
 	name   string
 	weight int
@@ -189,8 +190,8 @@ func (w *world) kill(n *node) bool {
 	return n != nil
 }
 
-// misbehave lets faults happen for a time. What is to happen, and when, follows from the seed alone; to whom, from who leads by
-// then.
+// misbehave injects faults for the given duration. The seed determines the faults and their timing; the target also
+// depends on which node is the leader.
 func (w *world) misbehave(span time.Duration) {
 	sum := 0
 	for _, f := range faults {
