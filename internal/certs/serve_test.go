@@ -17,7 +17,7 @@ import (
 	"kontiki/internal/certs/acmetest"
 )
 
-// The authority may come to a node that has not applied yet what it is to answer.
+// The CA may reach a node that has not yet applied the challenge.
 func TestANodeThatLagsBehindAsksTheLeaderBeforeItSaysNo(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	state, renewals, leaderless := p.State(), 0, true
@@ -35,7 +35,7 @@ func TestANodeThatLagsBehindAsksTheLeaderBeforeItSaysNo(t *testing.T) {
 	for _, tt := range []struct {
 		method, url string
 		answered    bool
-		renewals    int // that there were by then
+		renewals    int // expected number of read barriers so far
 	}{
 		{"GET", "http://api.example.org/", false, 0},
 		{"POST", "http://api.example.org/.well-known/acme-challenge/token", false, 0},
@@ -90,7 +90,7 @@ func TestASessionIsResumedAtAnotherNodeTheNextDay(t *testing.T) {
 	})
 }
 
-// connect has a client connect to a node, and reports whether it has resumed a session.
+// connect connects a client to a node and reports whether it resumed a session.
 func connect(t *testing.T, c *Certs, trusted string, sessions tls.ClientSessionCache) bool {
 	t.Helper()
 	roots := x509.NewCertPool()
@@ -98,7 +98,7 @@ func connect(t *testing.T, c *Certs, trusted string, sessions tls.ClientSessionC
 	near, far := net.Pipe()
 	go func() {
 		server := tls.Server(far, c.TLS())
-		_, _ = server.Write([]byte("hello")) // the client says when it has not come
+		_, _ = server.Write([]byte("hello")) // the client reports a failed write
 		_ = server.Close()
 	}()
 	client := tls.Client(near, &tls.Config{ServerName: "shop.example.org", RootCAs: roots, ClientSessionCache: sessions})
@@ -121,7 +121,7 @@ func TestWhoNamesNoHostIsShownTheCertificateOfTheAPI(t *testing.T) {
 	}
 }
 
-// Anybody can ask for any host.
+// Any client can request any host.
 func TestQuestionsAboutUnknownHostsAreBounded(t *testing.T) {
 	q, answer := hostChecks{}, make(chan struct{})
 	got := make(chan error)

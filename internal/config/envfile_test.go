@@ -17,7 +17,7 @@ func fixed(vars map[string]string) func(string) (string, bool) {
 	return func(name string) (string, bool) { v, ok := vars[name]; return v, ok }
 }
 
-// What Compose makes of the same lines.
+// The expected values are what Compose parses from the same lines.
 func TestEnvFilesAreReadAsComposeReadsThem(t *testing.T) {
 	for lines, want := range map[string]map[string]string{
 		`DATABASE_URL="postgres://db/x"`:                  {"DATABASE_URL": "postgres://db/x"},

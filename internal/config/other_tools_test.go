@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Who comes from Compose or another tool is told what the key is called here, at the top and in environments.
+// A key from Compose or another tool gets an error that names Kontiki's equivalent, both at the top level and in
+// environments.
 func TestKeysOfOtherToolsLeadToOurs(t *testing.T) {
 	for content, want := range map[string]string{
 		"environment:\n  A: 1":                            ":1:environment: unknown key (it is called env here)",

@@ -20,7 +20,7 @@ import (
 
 func ptr[T any](v T) *T { return &v }
 
-// here reads as kontiki deploy does.
+// here returns the Reading that kontiki deploy uses.
 func here(environment string, env map[string]string) Reading {
 	return Reading{File: "kontiki.yaml", Environment: environment,
 		Lookup: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
@@ -115,7 +115,7 @@ func TestTheDocsTellOfEveryKey(t *testing.T) {
 	}
 }
 
-// A misspelt key is noticed at every level, with what was meant.
+// A misspelled key is detected at every level, and the error suggests the correct one.
 func TestEveryKeyMisspelt(t *testing.T) {
 	everyKey(projectKeys, "", func(path string, k key) {
 		if len(k.name) < 4 {
@@ -323,7 +323,7 @@ func TestDocumentsThatGrow(t *testing.T) {
 	}
 }
 
-// The parser takes time and memory by the square of how deep or long some documents are: it is not given those.
+// The parser needs quadratic time and memory for some deep or long documents, so they are rejected before parsing.
 func TestWhatTheParserCannotTakeIsRefusedBeforeIt(t *testing.T) {
 	indented := func(sign string) string {
 		var b strings.Builder
@@ -354,7 +354,7 @@ func TestWhatTheParserCannotTakeIsRefusedBeforeIt(t *testing.T) {
 	}
 }
 
-// No file, whatever is in it, ends the process, and every error is one that a user can act on.
+// No input crashes the process, and every error is actionable.
 func TestAnyBytes(t *testing.T) {
 	var all []string
 	everyKey(projectKeys, "", func(_ string, k key) { all = append(all, k.name) })

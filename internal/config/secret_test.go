@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A node keeps what is wrong with a project file in the deployment's failure, which others read.
+// Project file errors are stored in the deployment's failure, which other users can read.
 func TestErrorsShowNoValuesOfVariables(t *testing.T) {
 	for _, env := range []string{
 		"PASSWORD: *canary", "PASSWORD: |canary", "PASSWORD: >canary", "PASSWORD: &canary", "PASSWORD: !canary", "PASSWORD: !!canary",

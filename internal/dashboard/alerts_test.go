@@ -65,7 +65,7 @@ func TestComparingShowsWhatItOrders(t *testing.T) {
 		check(t, "/alerts/compare", http.StatusOK, res, body)
 		has(t, body, row.says, "Place shop on n1.", "n2 was not checked:", "Checked 1 node")
 	}
-	res, body := c.get(t, "/alerts/compare") // what a reload, and the page's own refresh, ask for
+	res, body := c.get(t, "/alerts/compare") // the request of a reload or an automatic refresh
 	check(t, "/alerts/compare", http.StatusOK, res, body)
 }
 

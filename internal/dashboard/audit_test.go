@@ -20,7 +20,7 @@ func TestTheAuditCanBeSearchedAndExported(t *testing.T) {
 	if err := c.Try(fsm.ProjectCreate{Name: "blog"}); err == nil {
 		t.Fatal("it was not refused")
 	}
-	for path, want := range map[string][2]string{ // what it has, and what not
+	for path, want := range map[string][2]string{ // expected and unexpected text
 		"/audit":                          {"203.0.113.7", "<img"},
 		"/audit?object=shop":              {">shop<", ">blog<"},
 		"/audit?who=203.0.113.7&span=7d":  {">shop<", ">blog<"},

@@ -20,20 +20,20 @@ import (
 	"kontiki/inventory"
 )
 
-// cluster is a node's dashboard before the real API, over the real state machine.
+// cluster is a node's dashboard, backed by the real API and state machine.
 type cluster struct {
 	*fsmtest.Log
-	silent bool   // the leader does not answer
-	back   bool   // n2 answers, with its own lines
-	apart  string // a node that is not reached
+	silent bool   // the leader does not respond
+	back   bool   // n2 responds with its own log lines
+	apart  string // an unreachable node
 	stale  time.Duration
 	lines  []httpapi.NodeLine
 	blobs  uploads
-	used   map[string]api.Usage // by node; one that is missing does not measure
+	used   map[string]api.Usage // by node; a missing node reports no usage
 	has    inventory.Belongings
-	levels []api.LogLevel // that were set
+	levels []api.LogLevel // log levels that were set
 
-	elsewhere map[string][]string // where deployments would go
+	elsewhere map[string][]string // where deployments would be moved
 	site      http.Handler
 	api       http.Handler
 }
@@ -120,7 +120,7 @@ func (c *cluster) usage(_ context.Context, node, _ string) (api.Usage, error) {
 	return found, nil
 }
 
-// account is what the leader says of itself.
+// account fakes the leader's status.
 type account struct{ *cluster }
 
 func (a account) Status(context.Context) (api.LeaderStatus, error) {
@@ -142,7 +142,7 @@ func (a account) Trigger(_ context.Context, dry bool) (api.Pass, error) {
 		Reports: map[string]inventory.Report{"n1": {}}, Silent: map[string]string{"n2": "it does not answer"}}, nil
 }
 
-// get asks as a browser that has signed in does.
+// get sends a GET request as a signed-in browser.
 func (c *cluster) get(t *testing.T, path string) (*http.Response, string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, http.NoBody)
@@ -162,7 +162,7 @@ func (c *cluster) do(t *testing.T, r *http.Request) (*http.Response, string) {
 	return w.Result(), string(body)
 }
 
-// send sends the sign-in form.
+// send submits the sign-in form.
 func (c *cluster) send(t *testing.T, token, back string, headers ...string) (*http.Response, string) {
 	t.Helper()
 	form := url.Values{"token": {token}, "back": {back}}

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// selfSigned gives a certificate for a host, and its key, as forms send them.
+// selfSigned returns a certificate and key for a host, encoded as a form submits them.
 func selfSigned(t *testing.T, host string) (chain, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

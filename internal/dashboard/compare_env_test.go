@@ -6,7 +6,8 @@ import (
 	"kontiki/fsm"
 )
 
-// Whether a variable was set between two versions is the log's to say: a version that was gone back to has those of its own time.
+// Log indexes determine whether a variable was set between two deployments. A rollback has the variables of the
+// deployment that it restores.
 func TestAVariableThatWasSetAnewBetweenTwoVersions(t *testing.T) {
 	version := func(made, env uint64) fsm.Deployment {
 		d := fsm.Deployment{Indexes: fsm.Indexes{CreateIndex: made}}

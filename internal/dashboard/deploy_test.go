@@ -16,10 +16,10 @@ import (
 	"kontiki/fsm"
 )
 
-// one is a field of a form, or a file with the name that a browser sends.
+// one is a form field, or a file with the name that a browser sends.
 type one struct{ name, file, value string }
 
-// post sends a form as a browser without script does.
+// post submits a form like a browser without JavaScript.
 func (c *cluster) post(t *testing.T, token, path string, fields ...one) (*http.Response, string) {
 	t.Helper()
 	var b bytes.Buffer
@@ -67,7 +67,7 @@ func (c *cluster) cookie(t *testing.T, token string) *http.Cookie {
 	return res.Cookies()[0]
 }
 
-// getAs is get for somebody with a role.
+// getAs is like get, but uses the given token.
 func (c *cluster) getAs(t *testing.T, token, path string) (*http.Response, string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, http.NoBody)
@@ -76,7 +76,7 @@ func (c *cluster) getAs(t *testing.T, token, path string) (*http.Response, strin
 	return c.do(t, r)
 }
 
-// made gives the deployment that an action led to.
+// made returns the deployment that the response redirects to.
 func (c *cluster) made(t *testing.T, res *http.Response, body string) *fsm.Deployment {
 	t.Helper()
 	d := c.State().Deployment(strings.TrimPrefix(res.Header.Get("Location"), "/deployments/"))
@@ -88,7 +88,7 @@ func (c *cluster) made(t *testing.T, res *http.Response, body string) *fsm.Deplo
 
 var hidden = regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)">`)
 
-// A repository and an image are deployed in two steps, without script: the form, and the plan with its button.
+// Without JavaScript, deploying a repository or an image takes two steps: submit the form, then confirm the plan.
 func TestDeployingByTheFormAlone(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
@@ -132,7 +132,8 @@ func TestWhatIsTypedStaysText(t *testing.T) {
 	check(t, "the plan", http.StatusOK, res, body)
 }
 
-// What browsers send of a folder becomes an archive that has the same files, whether a script has named them or not.
+// A folder uploaded by a browser becomes an archive with the same files, whether or not JavaScript supplied their
+// names.
 func TestAFolderBecomesAnArchive(t *testing.T) {
 	c := newCluster(t)
 	token := c.may(t, fsm.Deployer)
@@ -194,7 +195,7 @@ func TestWhatCannotBeDeployed(t *testing.T) {
 	}
 }
 
-// The plan of a folder says which files are deployed, by the rules that are in it.
+// The plan for a folder lists the files to deploy, according to the rules in the folder.
 func TestThePlanOfAFolder(t *testing.T) {
 	c := newCluster(t)
 	admin := c.may(t, fsm.Admin)

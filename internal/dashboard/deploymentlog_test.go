@@ -14,7 +14,7 @@ import (
 
 var cursorOf = regexp.MustCompile(`id="grows" data-cursor="([^"]*)"`)
 
-// A page that is open is sent only what is new in the log, as long as there may be something.
+// An open page receives only new log lines, for as long as the log can grow.
 func TestAnOpenPageIsSentWhatIsNewInTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

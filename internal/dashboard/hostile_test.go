@@ -27,7 +27,8 @@ import (
 	"kontiki/internal/monitor/notify/notifytest"
 )
 
-// shown gives all text of a page, with that of its attributes. Elements and attributes that nobody but a user can have written are errors.
+// shown returns all text of a page, including attribute values. It fails the test on elements and attributes that can
+// only come from user input.
 func shown(t *testing.T, where, page string) string {
 	t.Helper()
 	root, err := html.Parse(strings.NewReader(page))
@@ -55,12 +56,12 @@ func shown(t *testing.T, where, page string) string {
 	return out.String()
 }
 
-// words gives a text in one line and small letters, without what cannot be seen.
+// words returns the text as one lower-case line, without invisible characters.
 func words(text string) string {
 	return strings.ToLower(strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || r == utf8.RuneError || !unicode.IsPrint(r) }), " "))
 }
 
-// receivers take what is sent to channels, by the name of the project that each belongs to.
+// receivers collects the messages sent to channels, by project name.
 type receivers struct {
 	mu      sync.Mutex
 	webhook map[string]notify.Webhook
@@ -68,7 +69,7 @@ type receivers struct {
 }
 
 func (x *receivers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body) // a broken one is no JSON
+	body, _ := io.ReadAll(r.Body) // a truncated body fails as invalid JSON
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	project, isWebhook := strings.CutPrefix(r.URL.Path, "/webhook/")
@@ -84,7 +85,7 @@ func (x *receivers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Whatever users write stays text: on every page, in mails, in chats, in what programs get, and in what spreadsheets open.
+// User input is always treated as text: in pages, emails, chat messages, webhooks and spreadsheet exports.
 func TestUsersTextStaysTextEverywhere(t *testing.T) {
 	c := newCluster(t)
 	got := &receivers{webhook: map[string]notify.Webhook{}, chat: map[string]string{}}
@@ -102,7 +103,7 @@ func TestUsersTextStaysTextEverywhere(t *testing.T) {
 		pages = append(pages, "/projects/"+project, "/projects/"+project+"/logs?span=all", "/deployments/"+id)
 	}
 	c.deliver(t)
-	for _, a := range slices.Collect(c.State().OpenAlerts()) { // the page has what the state knows of them once they are over
+	for _, a := range slices.Collect(c.State().OpenAlerts()) { // once alerts are resolved, the page shows what the state recorded
 		c.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{{ID: a.ID, Over: true}}})
 	}
 	_, over := c.get(t, "/alerts")
@@ -117,7 +118,7 @@ func TestUsersTextStaysTextEverywhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, cell := range strings.FieldsFunc(table, func(r rune) bool { return strings.ContainsRune(";\t\r\n", r) }) { // by spreadsheets that know no comma
+	for _, cell := range strings.FieldsFunc(table, func(r rune) bool { return strings.ContainsRune(";\t\r\n", r) }) { // as split by spreadsheets with other separators
 		if cell = strings.TrimLeft(cell, ` "`); strings.ContainsAny(cell[:min(1, len(cell))], "=+-@") {
 			t.Errorf("a spreadsheet calculates %q", cell)
 		}
@@ -176,8 +177,8 @@ func TestUsersTextStaysTextEverywhere(t *testing.T) {
 	}
 }
 
-// hurt gives a project that has a text in every place that takes it, with channels to all kinds of receivers. What takes one line only gets
-// the text as one.
+// hurt creates a project with the text in every field that accepts it, and channels of every kind. Single-line fields
+// get the text as one line.
 func (c *cluster) hurt(t *testing.T, project, text, server string) (deployment string) {
 	t.Helper()
 	line, id := errs.Line(text), fsm.NewID()
@@ -208,14 +209,14 @@ func (c *cluster) hurt(t *testing.T, project, text, server string) (deployment s
 	alert := fsm.AlertNote{ID: fsm.NewID(), Severity: fsm.SeverityWarning, Kind: "disk_low", Object: text, Project: project, Message: text, Hint: "kontiki status"}
 	by(fsm.AlertsNote{Alerts: []fsm.AlertNote{alert}})
 	by(fsm.AlertSilence{Alert: "disk_low", Object: line, Until: fsm.Now() + 60_000, Reason: line})
-	if err := c.Try(fsm.ProjectCreate{Name: text}); err == nil { // the audit has it all the same
+	if err := c.Try(fsm.ProjectCreate{Name: text}); err == nil { // the audit log records it anyway
 		t.Errorf("a project can be called %q", text)
 	}
 	c.write("n1", text)
 	return id
 }
 
-// deliver has a leader send all that waits.
+// deliver runs a leader until all pending notifications are sent.
 func (c *cluster) deliver(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -9,14 +9,14 @@ import (
 	"kontiki/fsm"
 )
 
-// Who has a role for one project only is led to what that role shows, and to nothing that refuses.
+// A user with a role for one project sees links only to pages that the role allows.
 func TestLinksLeadNobodyToARefusal(t *testing.T) {
 	c := newCluster(t)
 	c.bring(t, c.deploy(t, "shop", ""))
 	hash := sha256.Sum256([]byte("one"))
 	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest},
 		fsm.TokenCreate{Token: fsm.Token{ID: "t2", Name: "one", Hash: hash[:], Role: fsm.TokenLimited, Grants: []fsm.Grant{{Role: fsm.Deployer, Projects: []string{"shop"}}}}})
-	for path, links := range map[string][2][]string{ // what it leads to, and what not
+	for path, links := range map[string][2][]string{ // expected and unexpected links
 		"/":         {{"/deploy", "/projects/shop", "/new"}, {"/nodes"}},
 		"/settings": {{"/certificates"}, {"/nodes", "/channels", "/settings/credentials", "/settings/upgrade"}},
 		"/people":   {{"/settings"}, {"/audit"}},

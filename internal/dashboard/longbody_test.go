@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// timed is a connection that keeps its deadlines.
+// timed is a ResponseWriter that records its deadlines.
 type timed struct {
 	*httptest.ResponseRecorder
 	read, write time.Time
@@ -19,7 +19,7 @@ type timed struct {
 func (w *timed) SetReadDeadline(t time.Time) error  { w.read = t; return nil }
 func (w *timed) SetWriteDeadline(t time.Time) error { w.write = t; return nil }
 
-// slowly gives a byte every twenty seconds, as long as the connection's deadline lets it.
+// slowly returns one byte every twenty seconds until the connection's deadline passes.
 type slowly struct {
 	conn *timed
 	left int

@@ -14,7 +14,7 @@ import (
 	"kontiki/inventory"
 )
 
-// hour gives a series whose last values are those given, nil for what was not measured.
+// hour returns a series that ends with the given values. A nil value is a missing sample.
 func hour(limit float64, last ...any) api.Measured {
 	m := api.Measured{Limit: limit, Series: make([]*float64, api.UsageMinutes)}
 	for i, v := range last {
@@ -29,7 +29,7 @@ func hour(limit float64, last ...any) api.Measured {
 	return m
 }
 
-// measure has n1 use something, with a container of each deployment.
+// measure sets usage data for n1, with one container per deployment.
 func (c *cluster) measure(deployments ...string) {
 	used := api.Usage{Nodes: []api.NodeUsage{{Node: "n1", Engine: "docker 28.5.1", Cores: 4, CPU: hour(0, 20.0, nil, 31.0), Memory: hour(16<<30, 9.0*(1<<30), 9.4*(1<<30))}}}
 	for i, d := range deployments {
@@ -40,7 +40,7 @@ func (c *cluster) measure(deployments ...string) {
 	c.used = map[string]api.Usage{"n1": used}
 }
 
-// order sends a form as a browser without script does.
+// order submits a form like a browser without JavaScript.
 func (c *cluster) order(t *testing.T, cookie *http.Cookie, path string, form url.Values) (*http.Response, string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "https://kontiki.example.org"+path, strings.NewReader(form.Encode()))
@@ -68,8 +68,8 @@ func TestNodesShowWhatTheyUse(t *testing.T) {
 	check(t, "/nodes", http.StatusOK, res, body)
 	wants(t, "/nodes", body, "(since <time", "docker 28.5.1", ">31 %</span>", "9.4 of 16 GiB", "249 of 256 MiB", `class="st degraded">degraded</span>`,
 		`title="peak in the last hour: 31 %"`,
-		`<rect class="gap" x="57" width="2" height="24"/>`,                                      // the minute between
-		"No usage data from n2:</span> the node&#39;s version of Kontiki does not report usage", // and no 0 for it
+		`<rect class="gap" x="57" width="2" height="24"/>`,                                      // the missing minute
+		"No usage data from n2:</span> the node&#39;s version of Kontiki does not report usage", // instead of showing 0
 	)
 	if row := regexp.MustCompile(`(?s)<a class="cut" href="/nodes/n2".*?</tr>`).FindString(body); !strings.Contains(row, `data-l="CPU">?</span>`) || strings.Contains(row, "0 %") {
 		t.Errorf("a node that does not measure is shown as\n%s", row)
@@ -156,7 +156,7 @@ func TestRemovalsThatAreHeldBack(t *testing.T) {
 	}
 }
 
-// Who may only look sees the plans, and which role it takes to carry them out.
+// A viewer sees the plans and the role required to apply them.
 func TestAViewerChangesNoNode(t *testing.T) {
 	c := newCluster(t)
 	hash := sha256.Sum256([]byte("looks"))

@@ -24,12 +24,12 @@ import (
 	"kontiki/internal/dashboard"
 )
 
-// hostile is what a user may write wherever text is free.
+// hostile is markup that a user could enter in any free-text field.
 const hostile = fsmtest.Markup
 
 const digest = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
 
-// deploy queues a version of a project and gives its ID.
+// deploy queues a deployment of a project and returns its ID.
 func (c *cluster) deploy(t *testing.T, project, label string) string {
 	t.Helper()
 	id := fsm.NewID()
@@ -38,14 +38,14 @@ func (c *cluster) deploy(t *testing.T, project, label string) string {
 	return id
 }
 
-// bring takes a queued version to where it serves on n1.
+// bring runs a queued deployment until it is live on n1.
 func (c *cluster) bring(t *testing.T, id string) {
 	t.Helper()
 	c.Must(t, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
 	c.finish(t, id)
 }
 
-// finish does the same with one that has begun.
+// finish is like bring, for a deployment that has already started.
 func (c *cluster) finish(t *testing.T, id string) {
 	t.Helper()
 	for _, p := range []fsm.Phase{fsm.PhasePullingSource, fsm.PhaseBuilding, fsm.PhaseCopyingFiles, fsm.PhaseCreatingSymlinks, fsm.PhaseUpdatingRoutes, fsm.PhaseHealthCheck} {
@@ -57,7 +57,7 @@ func (c *cluster) finish(t *testing.T, id string) {
 	}
 }
 
-// fill gives the cluster a project that serves, with a version that failed and one on its way, and gives those two.
+// fill creates a project with a live, a failed and a running deployment, and returns the last two.
 func (c *cluster) fill(t *testing.T) (failed, running string) {
 	t.Helper()
 	active := c.deploy(t, "shop", "Show stock "+hostile)
@@ -75,7 +75,7 @@ func (c *cluster) fill(t *testing.T) (failed, running string) {
 	return failed, running
 }
 
-// write has a container of shop write lines, now.
+// write adds log lines from a container of shop, with the current time.
 func (c *cluster) write(_ string, lines ...string) {
 	for _, l := range lines {
 		c.lines = append(c.lines, httpapi.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: "n1", Line: l, Stream: api.StreamStdout}, Stream: "a", Place: fmt.Sprintf("%06d", len(c.lines)+1)})
@@ -84,7 +84,7 @@ func (c *cluster) write(_ string, lines ...string) {
 
 var pages = []string{"/", "/?show=attention", "/?show=deploying", "/?q=nobody", "/nodes", "/alerts", "/certificates", "/channels", "/channels?new=chat", "/certificates?q=nobody", "/audit", "/people", "/login?done", "/login?name=a&hash=" + digest[7:]}
 
-// values are those of attributes: a quote that a user wrote is escaped and ends none.
+// values matches attribute values. Quotes in user input are escaped, so they cannot end one.
 var (
 	values = regexp.MustCompile(`"[^"]*"`)
 	inline = regexp.MustCompile(`(?i)<script(>| [^>]*>[^<])|<style|<[a-z][^>]* (style|on[a-z]+)=|<img`)
@@ -122,7 +122,7 @@ func TestPagesOfAnEmptyAndOfAFullCluster(t *testing.T) {
 		{"/", `class="st degraded">degraded`},
 		{"/", "&lt;script&gt;alert(1)"},
 		{"/", "1 of 2"},                              // replicas
-		{"/", "<dt>Replicas serving</dt><dd>1 of 2"}, // a degraded one does
+		{"/", "<dt>Replicas serving</dt><dd>1 of 2"}, // a degraded replica still serves
 		{"/deployments/" + failed, "<h1>The container ended with exit code 1.</h1>"},
 		{"/deployments/" + failed, "#1</a> is still live"},
 		{"/deployments/" + failed, ">red\n"},
@@ -263,7 +263,7 @@ func TestAnotherHostCannotSetTheToken(t *testing.T) {
 	if res, _ := c.do(t, r); res.StatusCode != http.StatusOK {
 		t.Errorf("with another host's cookie before the own one: status %d to %q", res.StatusCode, res.Header.Get("Location"))
 	}
-	for _, host := range []string{"localhost:7400", "kontiki.localhost:7480", "127.0.0.1:7400"} { // where browsers may keep no such cookie over plain HTTP
+	for _, host := range []string{"localhost:7400", "kontiki.localhost:7480", "127.0.0.1:7400"} { // browsers may reject such a cookie over plain HTTP on these hosts
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+host+"/sign-in", strings.NewReader("token="+fsmtest.Secret))
 		r.Header.Set("Accept", "text/html")
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -328,7 +328,7 @@ func TestManyOpenPagesAreReadForOnce(t *testing.T) {
 	}
 }
 
-// openMany opens a page 50 times while a path of the API is being read for one that is closed before that ends.
+// openMany opens a page 50 times while an API read is in flight for a page that is closed before the read ends.
 func openMany(t *testing.T, path, reads, has string) {
 	c := newCluster(t)
 	c.fill(t)
@@ -409,7 +409,7 @@ func TestSearchForWhatIsNoText(t *testing.T) {
 	}
 }
 
-// slowly is a connection whose reader takes the time that it is given.
+// slowly is a ResponseWriter for a slow client.
 type slowly struct {
 	*httptest.ResponseRecorder
 	since, most int // bytes written since the deadline was moved
@@ -464,7 +464,7 @@ func TestEventsReachTheBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	cookie := c.signIn(t)
-	cookie.Name = "kontiki-token" // as it is over plain HTTP within a machine
+	cookie.Name = "kontiki-token" // the name used over plain HTTP on loopback
 	r.AddCookie(cookie)
 	res, err := server.Client().Do(r)
 	if err != nil {
@@ -484,7 +484,7 @@ func TestEventsReachTheBrowser(t *testing.T) {
 	t.Errorf("the stream ended without the deployment: %v", lines.Err())
 }
 
-// follow reads the stream of an open page until a message is the one that is wanted.
+// follow reads an open page's event stream until wanted returns true.
 func (c *cluster) follow(t *testing.T, path string, wanted func(event, data string) bool) {
 	t.Helper()
 	server := httptest.NewServer(c.site)
@@ -494,7 +494,7 @@ func (c *cluster) follow(t *testing.T, path string, wanted func(event, data stri
 		t.Fatal(err)
 	}
 	cookie := c.signIn(t)
-	cookie.Name = "kontiki-token" // as it is over plain HTTP within a machine
+	cookie.Name = "kontiki-token" // the name used over plain HTTP on loopback
 	r.AddCookie(cookie)
 	res, err := server.Client().Do(r)
 	if err != nil {

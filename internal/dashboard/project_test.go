@@ -15,7 +15,8 @@ import (
 	"kontiki/fsm"
 )
 
-// submit fills in and sends a form of a page as a browser without script does. Fields that are not named keep what the page has in them.
+// submit fills in and submits a page's form like a browser without JavaScript. Other fields keep the values from the
+// page.
 func (c *cluster) submit(t *testing.T, cookie *http.Cookie, page, action string, fields url.Values) (*http.Response, string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, page, http.NoBody)
@@ -46,7 +47,7 @@ func (c *cluster) submit(t *testing.T, cookie *http.Cookie, page, action string,
 	return c.order(t, cookie, action, sent)
 }
 
-// as signs in with a token that may do that.
+// as signs in with a token that has the given grants.
 func (c *cluster) as(t *testing.T, grants ...fsm.Grant) *http.Cookie {
 	t.Helper()
 	secret := "of " + fsm.NewID()
@@ -59,7 +60,7 @@ func (c *cluster) as(t *testing.T, grants ...fsm.Grant) *http.Cookie {
 	return res.Cookies()[0]
 }
 
-// image brings a version of a project to where its container serves on n1.
+// image deploys an image until its container is live on n1.
 func (c *cluster) image(t *testing.T, project string) string {
 	t.Helper()
 	id := fsm.NewID()
@@ -68,7 +69,7 @@ func (c *cluster) image(t *testing.T, project string) string {
 	return id
 }
 
-// run takes a queued version of an image to where it serves.
+// run runs a queued image deployment until it is live.
 func (c *cluster) run(t *testing.T, id string) {
 	t.Helper()
 	c.Must(t, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
@@ -292,7 +293,7 @@ func TestAFormThatWasCorrectedIsAnotherRequest(t *testing.T) {
 		t.Errorf("a domain of another project: status %d with\n%s", res.StatusCode, body)
 	}
 	form.Set("add", "b.example.org")
-	for range 2 { // as a browser does whose first answer was lost
+	for range 2 { // like a browser that retries after a lost response
 		res, body := c.order(t, me, "/projects/shop/domains", form)
 		done(t, "the corrected form", res, body, "/projects/shop")
 	}

@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// sealer seals values as package secret does, with a key that is made of the scope.
+// sealer encrypts values like package secret, with a key derived from the scope.
 type sealer struct{}
 
 func (sealer) box(scope string) cipher.AEAD {
@@ -21,7 +21,7 @@ func (sealer) box(scope string) cipher.AEAD {
 	}
 	box, err := cipher.NewGCM(block)
 	if err != nil {
-		panic(err) // so has the block
+		panic(err) // the block size is valid
 	}
 	return box
 }
@@ -54,5 +54,5 @@ func (sealer) Rotate(context.Context, string) (api.SecretsRotated, error) {
 	return api.SecretsRotated{Key: "key-2"}, nil
 }
 
-// anyGit takes every address of a repository.
+// anyGit accepts every repository URL.
 func anyGit(url, _ string, _ fsm.SourceRules) (string, error) { return url, nil }

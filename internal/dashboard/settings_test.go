@@ -20,7 +20,7 @@ func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
 			t.Errorf("the page lacks %s", x.Name)
 		}
 	}
-	for _, g := range api.SettingGroups { // as they are
+	for _, g := range api.SettingGroups { // unchanged values
 		res, body := c.submit(t, me, "/settings", "/settings/"+g.Name, nil)
 		done(t, g.Name, res, body, "/settings")
 	}
@@ -79,7 +79,7 @@ func TestSomebodyElsesChangeOfTheSameSettingIsNotLost(t *testing.T) {
 			t.Errorf("the form lacks %q:\n%s", has, body)
 		}
 	}
-	form.Set("was.keep", "9") // as it was shown again
+	form.Set("was.keep", "9") // the value shown when the form was redisplayed
 	res, body = c.order(t, me, "/settings/deployments", form)
 	done(t, "sent again", res, body, "/settings")
 	if s := c.State().Settings(); s.Keep != 7 || s.Builds != 3 || s.MaxAttempts != 6 {

@@ -9,7 +9,7 @@ import (
 	"kontiki/internal/config"
 )
 
-// Every field of a spec is told under a key that kontiki.yaml knows.
+// Every spec field is reported under a key that exists in kontiki.yaml.
 func TestEveryFieldOfASpecIsCompared(t *testing.T) {
 	var at []int
 	specs := map[string]fsm.Spec{}
@@ -48,7 +48,7 @@ func TestEveryFieldOfASpecIsCompared(t *testing.T) {
 		}
 	}
 	walk(reflect.TypeFor[fsm.Spec](), "")
-	delete(specs, "Env") // they are told by themselves
+	delete(specs, "Env") // variables are compared separately
 	delete(specs, "Domains")
 	if len(specs) < 30 {
 		t.Fatalf("only %d fields were found", len(specs))

@@ -19,14 +19,14 @@ import (
 	"kontiki/internal/source"
 )
 
-// uploads keeps what is uploaded in files, and reads it as a node does.
+// uploads stores uploads in files and reads them as a node does.
 type uploads struct {
 	dir string
 	mu  sync.Mutex
-	all []string // digests, in their order
+	all []string // digests, in upload order
 }
 
-// takeUploads lets the API take deployments of all kinds.
+// takeUploads configures the API to accept deployments of all kinds.
 func (c *cluster) takeUploads(t *testing.T, d *httpapi.Deps) {
 	c.blobs.dir = t.TempDir()
 	d.Uploads = &c.blobs
@@ -73,7 +73,7 @@ func (u *uploads) DetectFormat(_ context.Context, digest, kind string) (string, 
 	return string(format), err
 }
 
-// files gives the paths and contents in an upload, sorted.
+// files returns the sorted paths and contents of an upload.
 func (u *uploads) files(t *testing.T, digest string) []string {
 	t.Helper()
 	f, err := u.open(digest)
@@ -98,7 +98,7 @@ func (u *uploads) files(t *testing.T, digest string) []string {
 	return out
 }
 
-// may gives the secret of a token that has a role for all projects.
+// may returns the secret of a token that has the role for all projects.
 func (c *cluster) may(t *testing.T, role fsm.UserRole) string {
 	t.Helper()
 	if role == fsm.Admin {

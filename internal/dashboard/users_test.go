@@ -14,7 +14,7 @@ import (
 
 const herPassword = "four words in a row"
 
-// browser keeps cookies as browsers do that take them from this host only.
+// browser simulates a browser that stores cookies for this host only.
 type browser struct {
 	*cluster
 	cookies map[string]*http.Cookie
@@ -22,7 +22,7 @@ type browser struct {
 
 func (c *cluster) browser() browser { return browser{c, map[string]*http.Cookie{}} }
 
-// send opens a page, or sends a form when there is one.
+// send opens a page, or submits the form if it is not nil.
 func (b browser) send(t *testing.T, path string, form url.Values, headers ...string) (*http.Response, string) {
 	t.Helper()
 	method, body := http.MethodGet, ""
@@ -57,7 +57,7 @@ func (b browser) token() string {
 	return ""
 }
 
-// withPeople is a cluster with its first administrator, who has signed in with the token that kontiki init has printed.
+// withPeople returns a cluster and its first administrator, signed in with the token from kontiki init.
 func withPeople(t *testing.T) (c *cluster, admin browser) {
 	t.Helper()
 	c = newCluster(t)
@@ -70,7 +70,7 @@ func withPeople(t *testing.T) (c *cluster, admin browser) {
 
 var links = regexp.MustCompile(`https://kontiki.example.org/invite#([^<"]+)`)
 
-// add adds a person at the page, who opens the link and chooses a password.
+// add creates a user in the dashboard, opens the invitation link and sets a password.
 func (b browser) add(t *testing.T, name string, roles ...string) browser {
 	t.Helper()
 	form := url.Values{"name": {name}, "once": {url.QueryEscape(name)}}
@@ -134,7 +134,8 @@ func TestTheFirstAdministratorAddsPeople(t *testing.T) {
 	}
 }
 
-// Without script a form that was refused comes back by the browser's own way, as it was but for what somebody corrects.
+// Without JavaScript, the browser's back button restores a rejected form unchanged, and the user submits it again with
+// corrections.
 func TestACorrectedFormIsAnotherRequest(t *testing.T) {
 	_, admin := withPeople(t)
 	admin.add(t, "ann", "viewer:")
@@ -189,7 +190,7 @@ func TestAPersonIsChangedAndRemoved(t *testing.T) {
 	ann.wantOut(t)
 }
 
-// A cookie that somebody has planted before the sign-in never becomes the session.
+// A cookie planted before sign-in never becomes the session (session fixation).
 func TestASessionHasASecretOfItsOwn(t *testing.T) {
 	c, admin := withPeople(t)
 	ann := admin.add(t, "ann", "viewer:")
@@ -203,7 +204,7 @@ func TestASessionHasASecretOfItsOwn(t *testing.T) {
 	planted := c.browser()
 	planted.cookies["__Host-kontiki-token"] = &http.Cookie{Name: "__Host-kontiki-token", Value: "cGxhbnRlZA"}
 	planted.wantOut(t)
-	// Somebody else signs in with the same browser: the session before that is over.
+	// Signing in again with the same browser ends the previous session.
 	before := c.browser()
 	before.cookies["__Host-kontiki-token"] = ann.cookies["__Host-kontiki-token"]
 	ann.send(t, "/sign-in", url.Values{"name": {"ann"}, "password": {herPassword}})

@@ -22,7 +22,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// deploy gives a deployment of an image that no other test has, loaded into the test's engine.
+// deploy loads a unique image into the test's engine and returns a deployment of it.
 func (e *Engine) deploy(t *testing.T, img dockertest.Image, edit ...func(*fsm.Spec)) *fsm.Deployment {
 	t.Helper()
 	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Spec: fsm.DefaultSpec()}
@@ -41,7 +41,7 @@ func (e *Engine) deploy(t *testing.T, img dockertest.Image, edit ...func(*fsm.Sp
 // serving is an image that serves HTTP.
 var serving = dockertest.Image{Ports: []string{"8080/tcp"}}
 
-// ensureApp makes the deployment's container run and waits until it answers.
+// ensureApp starts the deployment's container and waits until it responds.
 func (e *Engine) ensureApp(t *testing.T, d *fsm.Deployment, env map[string]string) fsm.Instance {
 	t.Helper()
 	inst, err := e.EnsureContainer(t.Context(), d, env)
@@ -54,7 +54,7 @@ func (e *Engine) ensureApp(t *testing.T, d *fsm.Deployment, env map[string]strin
 	return inst
 }
 
-// onlyApp gives the one application container there must be.
+// onlyApp returns the application container, and fails unless there is exactly one.
 func (e *Engine) onlyApp(t *testing.T) container.InspectResponse {
 	t.Helper()
 	found, err := e.find(t.Context(), application("", ""))
@@ -67,7 +67,7 @@ func (e *Engine) onlyApp(t *testing.T) container.InspectResponse {
 	return found[0]
 }
 
-// get has the engine serve a request with the deployment's container.
+// get sends a request through the engine to the deployment's container.
 func (e *Engine) get(d *fsm.Deployment, path string) (*httptest.ResponseRecorder, error) {
 	rec := httptest.NewRecorder()
 	r := httptest.NewRequest(http.MethodGet, path, nil)
@@ -119,7 +119,7 @@ func TestAnApplicationIsMadeOnceAndHardened(t *testing.T) {
 	if err != nil || rec.Body.String() != "one" || !slices.Equal(rec.Header()[headerRelease], []string{d.ID}) {
 		t.Errorf("answered %d %q with %v, %v", rec.Code, rec.Body, rec.Header(), err)
 	}
-	if got := rec.Header().Get("Asked"); got != "shop.example /a//b%2Fc?x=1;y=%zz 10.1.2.3" { // and no release
+	if got := rec.Header().Get("Asked"); got != "shop.example /a//b%2Fc?x=1;y=%zz 10.1.2.3" { // no release is sent
 		t.Errorf("the application was asked %q", got)
 	}
 	if img, err := e.inspectImage(t.Context(), e.appTag("shop", d.ID)); err != nil || img.ID != d.Artifact.Image.ID {
@@ -159,7 +159,7 @@ func TestAnApplicationIsReplacedWhenItDiffers(t *testing.T) {
 	}
 }
 
-// What the container is asked over HTTP, and what counts as healthy, is for the node to say.
+// The node, not the engine, decides which HTTP request to send and what counts as healthy.
 func TestASuccessorTakesOverWhenItsHealthCheckPasses(t *testing.T) {
 	t.Parallel()
 	var asked []string

@@ -15,7 +15,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// The check of the container is made by whoever deploys; here it is told apart.
+// The deployer runs the container's health check. This test covers each type of check.
 func TestChecks(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -30,7 +30,7 @@ func TestChecks(t *testing.T) {
 		edit func(*fsm.Spec)
 		env  map[string]string
 		http bool
-		text string // of the error, "" for none
+		text string // expected error text, or "" for none
 	}{
 		"http":                         {img: serving, edit: of(fsm.HealthHTTP), http: true},
 		"http with a check of its own": {img: failing, edit: of(fsm.HealthHTTP), http: true},
@@ -97,7 +97,7 @@ func TestTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
 	}
 }
 
-// It runs beside no other test of the package: it measures the process's memory.
+// This test is not parallel, because it measures the process's memory.
 func TestOfWhatACheckWritesOnlyTheEndIsKept(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving, func(s *fsm.Spec) {
@@ -116,7 +116,7 @@ func TestOfWhatACheckWritesOnlyTheEndIsKept(t *testing.T) {
 	}
 }
 
-// onlyOf gives the one container of the deployment.
+// onlyOf returns the deployment's only container.
 func (e *Engine) onlyOf(t *testing.T, d *fsm.Deployment) container.InspectResponse {
 	t.Helper()
 	found, err := e.find(t.Context(), application(d.Project, d.ID))
@@ -142,7 +142,7 @@ func TestAContainerThatHasEndedFailsAtOnce(t *testing.T) {
 	})
 }
 
-// It runs for a moment after each start, and is never healthy.
+// The worker runs briefly after each start, but never counts as healthy.
 func TestAWorkerThatFailsAsItStartsIsNeverHealthy(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -196,7 +196,7 @@ func TestAPausedContainerIsUnhealthy(t *testing.T) {
 	if again := e.ensureApp(t, d, nil); again.Container != inst.Container {
 		t.Error("a paused container was replaced, with the requests that it had")
 	}
-	// A busy engine may take note of the pause only after it has undone it, and of that a moment later.
+	// A busy engine may record the pause only after undoing it, and record the unpause a moment later.
 	eventually(t, "the container runs", func() bool { s := e.onlyApp(t).State; return s.Running && !s.Paused })
 }
 

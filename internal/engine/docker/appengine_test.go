@@ -51,7 +51,8 @@ func TestAReplyThatIsLostMakesNoSecondApplication(t *testing.T) {
 	}
 }
 
-// An engine with images in containerd says of what is there that it is not, while it removes an image that shares layers with it.
+// With the containerd store, the engine reports an existing image as not found while it removes another image that
+// shares its layers.
 func TestAnImageIsThereWhileOthersAreRemoved(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
@@ -82,7 +83,7 @@ func TestAnImageIsThereWhileOthersAreRemoved(t *testing.T) {
 	}
 }
 
-// everyAppCall runs each operation and gives its error.
+// everyAppCall runs each operation and returns the errors.
 func everyAppCall(ctx context.Context, e *Engine, d *fsm.Deployment) map[string]error {
 	out := map[string]error{}
 	quiet := func(string, int) {}
@@ -137,8 +138,8 @@ func TestAFailingEngineIsNeverOneThatHasNothing(t *testing.T) {
 	}
 }
 
-// A container that the engine cannot start, twice, is replaced by one of the same name, and its nameless volumes stay; one that
-// starts the second time stays itself, and so does one that runs in spite of what the engine answers.
+// A container that fails to start twice is replaced by one with the same name, and keeps its anonymous volumes. It is
+// not replaced if the second start succeeds, or if it runs despite the engine's error.
 func TestAContainerThatCannotBeStartedIsReplaced(t *testing.T) {
 	t.Parallel()
 	scratch := serving
@@ -161,13 +162,13 @@ func TestAContainerThatCannotBeStartedIsReplaced(t *testing.T) {
 	}
 }
 
-// failingStarts is an engine that may answer some times that a container cannot be started.
+// failingStarts is an engine that fails a given number of container starts.
 type failingStarts struct {
 	left   atomic.Int32
 	failed atomic.Int32
 }
 
-// startsFail gives one, which starts the container all the same when it is told to.
+// startsFail returns a failingStarts. If starts is set, the container starts despite the error.
 func startsFail(t *testing.T, starts bool) (*failingStarts, *Engine) {
 	real, s := realEngine(t), &failingStarts{}
 	f := newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
@@ -182,12 +183,13 @@ func startsFail(t *testing.T, starts bool) (*failingStarts, *Engine) {
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusInternalServerError)
-		_, _ = io.WriteString(w, `{"message":"failed to start shim: mkdir /run/x: file exists: unknown"}`) // it is shown in the log
+		_, _ = io.WriteString(w, `{"message":"failed to start shim: mkdir /run/x: file exists: unknown"}`) // a write error shows up in the log
 	})
 	return s, open(t, func(c *engine.Config) { c.Host = f.host() })
 }
 
-// replaces kills the one container of a part, and has it ensured while its start fails so often: it takes two to replace it.
+// replaces kills the part's only container and calls ensure while the given number of starts fail. Two failures cause a
+// replacement.
 func (s *failingStarts) replaces(t *testing.T, failures int32, p part, e *Engine, ensure func()) {
 	only := func() container.InspectResponse {
 		found, err := e.find(t.Context(), p)
@@ -211,6 +213,6 @@ func (s *failingStarts) replaces(t *testing.T, failures int32, p part, e *Engine
 		if _, err := e.api.VolumeInspect(t.Context(), m.Name); err != nil {
 			t.Errorf("what it had in a nameless volume is gone: %v", err)
 		}
-		t.Cleanup(func() { _ = e.api.VolumeRemove(context.Background(), m.Name, true) }) // it may be the one's that is there
+		t.Cleanup(func() { _ = e.api.VolumeRemove(context.Background(), m.Name, true) }) // the current container may still use it
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"kontiki/internal/engine"
 )
 
-// front serves the deployment's container as an ingress does.
+// front serves the deployment's container as the ingress does.
 func (e *Engine) front(t *testing.T, d *fsm.Deployment) *httptest.Server {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -81,7 +81,7 @@ func TestRequestsAreFinishedBeforeAContainerIsStopped(t *testing.T) {
 	}
 }
 
-// output gives all that the deployment's container has written.
+// output returns all output of the deployment's container.
 func (e *Engine) output(t *testing.T, d *fsm.Deployment) string {
 	t.Helper()
 	var out strings.Builder
@@ -304,7 +304,7 @@ func TestWhatIsGoneIsForgotten(t *testing.T) {
 		t.Fatalf("remembered are %v", e.parts)
 	}
 	var stops sync.WaitGroup
-	for range 3 { // those that wait see that another has forgotten it
+	for range 3 { // waiting requests see that another has already dropped the entry
 		stops.Go(func() {
 			if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
 				t.Error(err)
@@ -363,13 +363,14 @@ func TestTrafficIsQuiet(t *testing.T) {
 				if quiet != c.quiet || err != nil || took < c.took || took > c.took+pause/5 {
 					t.Errorf("quiet %v after %s, %v; want %v after %s", quiet, took, err, c.quiet, c.took)
 				}
-				time.Sleep(time.Minute) // until the play is over
+				time.Sleep(time.Minute) // until play has finished
 			})
 		})
 	}
 }
 
-// A container that is paused answers the requests it has before it is stopped: they do not hold it up until its grace is over.
+// A paused container completes its in-flight requests before it stops, so they do not delay the stop for the whole
+// grace period.
 func TestAPausedContainerIsStopped(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer

@@ -26,7 +26,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// tree is a source whose Dockerfile has these lines; the test's application is in it as app, besides the files given.
+// tree returns a build with the given Dockerfile and files, plus the test application as app.
 func tree(t *testing.T, dockerfile string, files map[string]string) agent.Build {
 	t.Helper()
 	app, err := os.ReadFile(dockertest.App(t))
@@ -45,7 +45,7 @@ func tree(t *testing.T, dockerfile string, files map[string]string) agent.Build 
 		Context: func(w io.Writer) error { _, err := w.Write(packed); return err }}
 }
 
-// lines collects what is said.
+// lines collects progress messages.
 type lines struct {
 	mu       sync.Mutex
 	text     []string
@@ -119,7 +119,7 @@ RUN ["/app", "crash", "1", "not this stage"]
 	e.onlyApp(t)
 }
 
-// That it takes less than a second is held to where a whole cancel is measured, by make faults.
+// The one-second limit is checked by make faults, which measures a complete cancellation.
 func TestACancelledBuildEnds(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -245,8 +245,8 @@ func TestBuildCutOffAtEveryPointAndRunAgain(t *testing.T) {
 	}
 }
 
-// A base image of a private registry is had with the credential for it, which is shown to no other registry and is in nothing
-// that the engine is asked or says.
+// A base image from a private registry is pulled with its credential. The credential is not sent to other registries,
+// and appears in no engine request or output.
 func TestABaseImageOfAPrivateRegistry(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
@@ -283,7 +283,7 @@ func TestABaseImageOfAPrivateRegistry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // before its base
+	t.Cleanup(func() { // remove it before its base image
 		if _, err := e.api.ImageRemove(context.Background(), ref.ID, image.RemoveOptions{Force: true, PruneChildren: true}); err != nil {
 			t.Error(err)
 		}

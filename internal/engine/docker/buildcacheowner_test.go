@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// What others build at the same time is theirs, and what could be theirs is not ours.
+// Cache records that concurrent builds by others created, or might have created, are not counted as ours.
 func TestWhatABuildHasLeftInTheCacheIsToldFromOthers(t *testing.T) {
 	at := func(seconds int) time.Time { return time.Unix(1_700_000_000+int64(seconds), 0) }
 	steps := []span{
@@ -45,7 +45,7 @@ func TestWhatABuildHasLeftInTheCacheIsToldFromOthers(t *testing.T) {
 	}
 }
 
-// Builds run side by side. What one of them has used last is still ours when another one has ended first.
+// With concurrent builds, the records that one build used last stay ours when another finishes first.
 func TestWhatABuildUnderWayUsesStaysOurs(t *testing.T) {
 	t.Parallel()
 	at := func(seconds int) time.Time { return time.Unix(1_700_000_000+int64(seconds), 0).UTC() }

@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// A file that has changed is taken as it is now, also when its size and time are those of the one before.
+// A changed file is rebuilt even if its size and modification time are the same.
 func TestAChangedFileOfTheSameSizeAndTimeIsBuilt(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -21,7 +21,7 @@ func TestAChangedFileOfTheSameSizeAndTimeIsBuilt(t *testing.T) {
 	}
 }
 
-// What a step has made with a project's secret is no other project's.
+// The result of a step that uses a project's secret is not shared with other projects.
 func TestAStepWithASecretIsDoneForEachProject(t *testing.T) {
 	t.Parallel()
 	e := open(t)

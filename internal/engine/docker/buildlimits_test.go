@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// controlGroups makes a tree like that of the kernel: files by path, and the process of each group by what its hosts file says.
+// controlGroups creates a fake cgroup tree with the given files, and a process for each group with the given hosts
+// file.
 func controlGroups(t *testing.T, files []string, hosts map[string]string) bounds {
 	t.Helper()
 	b := bounds{root: t.TempDir(), proc: t.TempDir(), host: "build-ours", memory: 256 << 20, quota: 50_000}
@@ -27,7 +28,7 @@ func controlGroups(t *testing.T, files []string, hosts map[string]string) bounds
 	for i, group := range slices.Sorted(maps.Keys(hosts)) {
 		id := "10" + string(rune('0'+i))
 		put(filepath.Join(b.root, group, "cgroup.procs"), id+"\n")
-		if hosts[group] != "" { // else the step is being made
+		if hosts[group] != "" { // otherwise the step is still starting
 			put(filepath.Join(b.proc, id, "root/etc/hosts"), "127.0.0.1 localhost "+hosts[group]+"\n")
 		}
 	}
@@ -42,8 +43,8 @@ func (b bounds) value(file string) string {
 	return string(text)
 }
 
-// In version 2 of control groups memory and processor time are in one tree, and counted where the groups above say so. An engine
-// with the systemd driver has its steps at the top, one without below a group of its own.
+// In cgroup v2, memory and CPU share one tree, and parent groups must enable the controllers. With the systemd driver,
+// build steps are at the top level; otherwise they are in the engine's own group.
 func TestStepsAreBoundedInVersion2OfControlGroups(t *testing.T) {
 	t.Parallel()
 	const below, top, others, begins, noCPU = "docker/buildkit/one", "system.slice:docker:two", "docker/buildkit/theirs", "docker/buildkit/begins", "docker/buildkit/sw-no-cpu"
@@ -69,7 +70,7 @@ func TestStepsAreBoundedInVersion2OfControlGroups(t *testing.T) {
 			t.Errorf("below %s is counted %q", group, got)
 		}
 	}
-	if want := map[string]bool{below: true, top: true, others: true}; !maps.Equal(done, want) { // the rest is looked at again
+	if want := map[string]bool{below: true, top: true, others: true}; !maps.Equal(done, want) { // the others are checked again
 		t.Errorf("done are %v, not %v", done, want)
 	}
 }

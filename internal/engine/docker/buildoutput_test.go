@@ -41,7 +41,8 @@ func TestBuildOutputBecomesLines(t *testing.T) {
 	}
 }
 
-// What a step wrote of its failure is told, whatever it wrote on its other stream around it; lines of the two are not mixed.
+// A failed step's error output is reported, however much it writes to its other stream. Lines from the two streams are
+// not mixed.
 func TestBothStreamsOfAFailedStepAreTold(t *testing.T) {
 	t.Parallel()
 	var said lines
@@ -65,7 +66,7 @@ func TestBothStreamsOfAFailedStepAreTold(t *testing.T) {
 	}
 }
 
-// A BuildKit that says nothing while it takes files hangs. Later it may be silent.
+// BuildKit is considered hung if it is silent while loading files. Later in the build, silence is normal.
 func TestSilenceMeansNothingOnceABuildHasBegun(t *testing.T) {
 	t.Parallel()
 	now := timestamppb.Now()

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// pruner is a BuildKit that removes what nothing is built on.
+// pruner is a fake BuildKit that removes records that have no children.
 type pruner struct {
 	control.ControlClient
 	children map[string]string
@@ -41,7 +41,7 @@ func (p *pruner) Prune(_ context.Context, in *control.PruneRequest, _ ...grpc.Ca
 	return &pruned{}, nil
 }
 
-// A BuildKit that is asked for several at once can be stopped for good by who goes away meanwhile.
+// BuildKit can hang permanently if a client disconnects while it prunes several records.
 func TestTheCacheIsPrunedOneByOne(t *testing.T) {
 	t.Parallel()
 	p := &pruner{children: map[string]string{"a": "b", "b": "c", "c": "", "used": "in use", "in use": ""}}

@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/engine"
 )
 
-// A list that a node's end has cut off says what was done, and what had begun.
+// A step list that was cut short by a node crash shows which steps finished and which had started.
 func TestStepsThatWereCutOff(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -45,7 +45,8 @@ func TestStepsThatWereCutOff(t *testing.T) {
 	}
 }
 
-// What a build has left that ended with its node is ours: it counts, and it goes when it is too much. What others left stays.
+// The cache of a build that was interrupted by a node crash is ours: it counts towards the limit and is pruned when
+// over it. Other users' cache is kept.
 func TestTheCacheOfABuildThatWasCutOffIsBounded(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
@@ -62,7 +63,7 @@ func TestTheCacheOfABuildThatWasCutOffIsBounded(t *testing.T) {
 	b := tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \""+own+"\"]\nRUN --mount=type=cache,target=/cache [\"/app\", \"sleep\", \""+own+"\"]\n", nil)
 	if _, err := dying.Build(t.Context(), b, func(line string, _ int) {
 		if line == "asleep" {
-			dying.cache.close() // it will note nothing any more
+			dying.cache.close() // it records nothing after this
 			kill()
 		}
 	}); err == nil {
@@ -80,7 +81,7 @@ func TestTheCacheOfABuildThatWasCutOffIsBounded(t *testing.T) {
 	defer again.Close()
 	has := func(want map[string]bool) {
 		t.Helper()
-		found := map[string]bool{} // by what it was, whether it is known for ours
+		found := map[string]bool{} // by description: whether the record is known to be ours
 		for id, r := range others.records(t) {
 			if what, _, ours := strings.Cut(r.Description, " "+own); ours {
 				found[what] = again.cachedHere()[id] != (cached{})
@@ -95,11 +96,11 @@ func TestTheCacheOfABuildThatWasCutOffIsBounded(t *testing.T) {
 	if err := again.SweepBuilds(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	left := map[string]bool{ofMount: true, ofOthers: false} // of nothing there cannot be too much
+	left := map[string]bool{ofMount: true, ofOthers: false} // an empty record cannot exceed the limit
 	if copies, err := again.copiesLayers(t.Context()); err != nil {
 		t.Fatal(err)
 	} else if copies {
-		delete(left, ofMount) // in containerd an empty folder takes room
+		delete(left, ofMount) // in containerd, an empty directory takes space
 	}
 	has(left)
 	if files, err := os.ReadDir(again.stepsDir()); err != nil || len(files) != 0 {

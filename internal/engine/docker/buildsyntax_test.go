@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/engine"
 )
 
-// Whatever frontend the engine has, a Dockerfile means what it means to docker build of today.
+// A Dockerfile behaves as with a current docker build, whichever frontend the engine has.
 func TestEveryEngineKnowsTheSyntaxOfToday(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -66,7 +66,7 @@ ENTRYPOINT ["/app"]
 	}
 }
 
-// privateKey gives one that nobody else has.
+// privateKey generates a new private key.
 func privateKey(t *testing.T) string {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(nil)
@@ -90,7 +90,7 @@ func TestAnotherSyntaxIsUsedWhereItCanBeHad(t *testing.T) {
 	}
 }
 
-// A step that takes all it can get is bounded, and ended when it wants more memory.
+// A build step's resources are limited, and it is killed if it exceeds the memory limit.
 func TestAGreedyStepIsBounded(t *testing.T) {
 	t.Parallel()
 	e := open(t, func(c *engine.Config) { c.BuildMemory = 256 << 20 })

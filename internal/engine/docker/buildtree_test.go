@@ -18,7 +18,7 @@ func TestABuildLeavesRoomInTheDataDirectory(t *testing.T) {
 	}
 }
 
-// A further name of a file has its content, wherever in the tree it is.
+// A hard link has the content of its target, wherever it is in the tree.
 func TestHardLinksOfABuildContext(t *testing.T) {
 	tree, err := readTree(t.TempDir(), func(w io.Writer) error {
 		out := tar.NewWriter(w)

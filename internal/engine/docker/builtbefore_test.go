@@ -48,7 +48,7 @@ func TestABuildIsAdoptedAndLayersAreFoundAgain(t *testing.T) {
 	}
 }
 
-// The engine ends what it does for a process that is gone.
+// The engine cancels the build of a process that has exited.
 func TestAKilledProcessesBuildEnds(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
@@ -80,7 +80,7 @@ func TestAKilledProcessesBuildEnds(t *testing.T) {
 	build.Wait()
 }
 
-// records gives what is in BuildKit's cache.
+// records returns the records in BuildKit's cache.
 func (e *Engine) records(t *testing.T) map[string]*control.UsageRecord {
 	t.Helper()
 	conn, err := e.buildKit("")
@@ -146,7 +146,8 @@ func TestTheBuildCacheIsBoundedAndOthersPartStays(t *testing.T) {
 	}
 }
 
-// What a build leaves counts also while an image has the same, where that takes room twice. The image runs and is passed on without it.
+// Build cache counts towards the limit even if an image has the same layers, on engines that store them twice. The
+// image can be run and transferred without the cache.
 func TestAnImageIsWholeWithoutTheBuildCache(t *testing.T) {
 	e := open(t, func(c *engine.Config) { c.BuildCache = 1 })
 	text := fsm.NewID()

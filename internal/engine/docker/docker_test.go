@@ -57,7 +57,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// open gives an engine on the real Docker, of a cluster of its own; what it leaves behind is removed after the test.
+// open returns an Engine on the real Docker engine, with a unique cluster ID. Its resources are removed after the test.
 func open(t *testing.T, edit ...func(*engine.Config)) *Engine {
 	t.Helper()
 	cluster := fsm.NewID()
@@ -84,7 +84,7 @@ func open(t *testing.T, edit ...func(*engine.Config)) *Engine {
 	return e
 }
 
-// ownBinary gives a copy of the server program whose image no other test has, because it ends in the mark.
+// ownBinary returns a copy of the server binary with mark appended, so that its image is unique to the test.
 func ownBinary(t *testing.T, mark string) string {
 	t.Helper()
 	bin, err := testBinary()
@@ -102,7 +102,7 @@ func ownBinary(t *testing.T, mark string) string {
 	return own
 }
 
-// sweep removes what a test's cluster has on the real engine.
+// sweep removes the resources of a test's cluster from the real engine.
 func sweep(t *testing.T, host, cluster, tag string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -153,7 +153,7 @@ func sweep(t *testing.T, host, cluster, tag string) {
 			if err == nil || cerrdefs.IsNotFound(err) {
 				return true
 			}
-			if !strings.Contains(err.Error(), "content digest") { // that another test's removal has just taken from a store in containerd
+			if !strings.Contains(err.Error(), "content digest") { // another test has just removed it from the containerd store
 				t.Fatal(err)
 			}
 			return false
@@ -161,7 +161,7 @@ func sweep(t *testing.T, host, cluster, tag string) {
 	}
 }
 
-// release writes a release with one page, which holds its ID.
+// release writes a release with one page that contains its ID.
 func (e *Engine) release(t *testing.T, project, id string) {
 	t.Helper()
 	dir := filepath.Join(e.cfg.DataDir, "static", project, "releases", id)
@@ -184,7 +184,7 @@ func (e *Engine) ensure(t *testing.T, project string) string {
 	return endpoint
 }
 
-// servers gives what the engine has of the cluster, with every container of it looked at.
+// servers inspects and returns the cluster's server containers.
 func (e *Engine) servers(t *testing.T) []container.InspectResponse {
 	t.Helper()
 	infos, _, err := e.Servers(t.Context())
@@ -202,7 +202,7 @@ func (e *Engine) servers(t *testing.T) []container.InspectResponse {
 	return out
 }
 
-// only gives the one server there must be.
+// only returns the server, and fails unless there is exactly one.
 func (e *Engine) only(t *testing.T) container.InspectResponse {
 	t.Helper()
 	all := e.servers(t)
@@ -212,7 +212,7 @@ func (e *Engine) only(t *testing.T) container.InspectResponse {
 	return all[0]
 }
 
-// ask has the engine serve a request for the release.
+// ask sends a request for the release through the engine.
 func (e *Engine) ask(project, deployment string) (*httptest.ResponseRecorder, error) {
 	rec := httptest.NewRecorder()
 	r := httptest.NewRequest(http.MethodGet, "/a//b%2Fc?x=1;y=%zz", nil)

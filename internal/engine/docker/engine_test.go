@@ -31,7 +31,7 @@ import (
 
 var removeForced = image.RemoveOptions{Force: true}
 
-// stubServer is an HTTP server in place of an engine; it answers pings itself and counts what would change something.
+// stubServer is a fake engine. It responds to pings itself and counts mutating requests.
 type stubServer struct {
 	*httptest.Server
 	handle  http.HandlerFunc
@@ -56,7 +56,7 @@ func newEngine(t *testing.T, api string, handle http.HandlerFunc) *stubServer {
 
 func (f *stubServer) host() string { return "tcp://" + f.Listener.Addr().String() }
 
-// openAt gives an engine that talks to the fake one.
+// openAt returns an Engine that connects to the fake one.
 func openAt(t *testing.T, f *stubServer) *Engine {
 	t.Helper()
 	bin, err := testBinary()
@@ -71,7 +71,7 @@ func openAt(t *testing.T, f *stubServer) *Engine {
 	return e
 }
 
-// everything runs each operation and gives its error.
+// everything runs each operation and returns the errors.
 func everything(ctx context.Context, e *Engine) map[string]error {
 	out := map[string]error{}
 	_, out["ensure"] = e.EnsureServer(ctx, "shop", health, discardProgress)
@@ -85,7 +85,7 @@ func everything(ctx context.Context, e *Engine) map[string]error {
 	return out
 }
 
-// hangingEngine answers nothing but a ping until the test ends.
+// hangingEngine blocks every request except pings until the test ends.
 func hangingEngine(t *testing.T) *stubServer {
 	t.Helper()
 	free := make(chan struct{})
@@ -99,7 +99,7 @@ func hangingEngine(t *testing.T) *stubServer {
 	return f
 }
 
-// failingEngine answers all but a ping with status 500 and the message.
+// failingEngine responds to every request except pings with status 500 and the message.
 func failingEngine(t *testing.T, message string) *stubServer {
 	t.Helper()
 	return newEngine(t, "1.41", func(w http.ResponseWriter, _ *http.Request) {
@@ -197,7 +197,7 @@ func TestAContainerThatSomebodyElseRemoves(t *testing.T) {
 	}
 }
 
-// realEngine passes requests on to the real engine.
+// realEngine returns a proxy to the real engine.
 func realEngine(t *testing.T) *httputil.ReverseProxy {
 	t.Helper()
 	at, err := client.ParseHostURL(client.DefaultDockerHost)
@@ -244,7 +244,7 @@ func TestAReplyThatIsLostMakesNoSecondServer(t *testing.T) {
 			}
 			other := health
 			other.Interval *= 2
-			for i, h := range []int{0, 1, 1} { // made, replaced, left alone
+			for i, h := range []int{0, 1, 1} { // created, replaced, unchanged
 				spec := health
 				if h == 1 {
 					spec = other
@@ -292,7 +292,7 @@ func TestUsable(t *testing.T) {
 	if err := Usable(t.Context(), "tcp://127.0.0.1:1"); errs.CodeOf(err) != errs.DockerError {
 		t.Errorf("no engine: %v", err)
 	}
-	// The test's own program may need shared libraries; whatever is wrong then, it is not the engine.
+	// The test binary may be dynamically linked. The error must then say so instead of blaming the engine.
 	_, unfit := readBinary("/proc/self/exe")
 	if err := Usable(t.Context(), ""); (err == nil) != (unfit == nil) || err != nil && !strings.Contains(err.Error(), "shared libraries") {
 		t.Errorf("the machine's engine: %v", err)
@@ -339,7 +339,7 @@ func TestOpenAsksTheEngine(t *testing.T) {
 	}
 }
 
-// After a reboot the engine may come up when the node is long there: until then it has said nothing.
+// After a reboot, the engine may start long after the node. Until then, its state is unknown.
 func TestAnEngineThatComesLater(t *testing.T) {
 	t.Parallel()
 	f := newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {

@@ -93,7 +93,7 @@ func TestWhatHappenedToTheServerIsMended(t *testing.T) {
 			if err := harm(e.only(t).ID); err != nil {
 				t.Fatal(err)
 			}
-			// A name is not what a server is known by; a folder that was replaced lacks its release, which the disk tells.
+			// Servers are not identified by name. A replaced directory lacks its release, which the disk check detects.
 			if want := name == "renamed" || name == "folder replaced"; e.works(t, "shop") != want {
 				t.Errorf("the server is said to work: %v", !want)
 			}
@@ -111,7 +111,7 @@ func TestWhatHappenedToTheServerIsMended(t *testing.T) {
 	}
 }
 
-// works reports whether the engine says that the project's server does.
+// works reports whether the engine considers the project's server to be working.
 func (e *Engine) works(t *testing.T, project string) bool {
 	t.Helper()
 	found, _, err := e.Servers(t.Context(), project)
@@ -123,7 +123,7 @@ func (e *Engine) works(t *testing.T, project string) bool {
 	})
 }
 
-// dropImage takes the tag of the server's image away.
+// dropImage removes the tag of the server's image.
 func (e *Engine) dropImage(t *testing.T) error {
 	_, err := e.api.ImageRemove(t.Context(), e.binary.tag(), removeForced)
 	if cerrdefs.IsNotFound(err) {
@@ -343,7 +343,7 @@ func TestRemoveServer(t *testing.T) {
 	e.release(t, "shop", "r1")
 	e.ensure(t, "shop")
 	e.ensure(t, "blog")
-	for range 2 { // not there is success
+	for range 2 { // removing a missing server succeeds
 		if err := e.RemoveServer(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
 		}

@@ -6,7 +6,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// The engine forgets the exit code when the container runs again. The node knows it from events, also from earlier ones.
+// The engine resets the exit code when the container restarts. The node gets it from events, including past ones.
 func TestTheLastExitOfARunningContainerIsKnown(t *testing.T) {
 	t.Parallel()
 	for _, watchFirst := range []bool{true, false} {

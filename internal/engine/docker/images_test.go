@@ -25,13 +25,13 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// own is an image that no other test has, nor its layer.
+// own returns an image with a unique ID and layer.
 func own() dockertest.Image {
 	id := fsm.NewID()
 	return dockertest.Image{Ports: []string{"8080/tcp"}, Labels: map[string]string{"test": id}, Files: map[string][]byte{"mark": []byte(id)}}
 }
 
-// names gives the names an image has, by its ID here or in the cluster; nil when it is not there.
+// names returns the names of the image with the given local or cluster ID, or nil if it does not exist.
 func (e *Engine) names(t *testing.T, id string) []string {
 	t.Helper()
 	img, err := e.imageBy(t.Context(), fsm.ImageRef{ID: id})
@@ -47,12 +47,12 @@ func (e *Engine) names(t *testing.T, id string) []string {
 func none([]string) bool { return false }
 func all([]string) bool  { return true }
 
-// of gives a deployment of the image.
+// of returns a deployment of the image.
 func of(id string) *fsm.Deployment {
 	return &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &fsm.ImageRef{ID: id}}}}
 }
 
-// forget removes an image by force after the test.
+// forget force-removes an image after the test.
 func (e *Engine) forget(t *testing.T, name string) {
 	t.Helper()
 	t.Cleanup(func() {
@@ -189,7 +189,7 @@ func TestImagesGoWithTheirLastDeployment(t *testing.T) {
 	if err := e.StopContainer(t.Context(), second.Project, second.ID, 0); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // absent is success
+	for range 2 { // removing a missing image succeeds
 		if err := e.RemoveImages(t.Context(), second, none); err != nil || e.names(t, id) != nil {
 			t.Errorf("its names are %q, %v", e.names(t, id), err)
 		}
@@ -245,7 +245,7 @@ func TestFindImage(t *testing.T) {
 	}
 	id := dockertest.Load(t, "", own())
 	hex := strings.TrimPrefix(id, "sha256:")
-	for _, ref := range []string{id, hex, hex[:12], "sha256:" + hex[:12]} { // docker images shows the beginning
+	for _, ref := range []string{id, hex, hex[:12], "sha256:" + hex[:12]} { // docker images shows an ID prefix
 		named, err := engine.NormalizeImage(ref)
 		if err != nil {
 			t.Fatal(err)
@@ -268,7 +268,7 @@ func TestATransferOfWhichNothingMovesIsGivenUp(t *testing.T) {
 			stuck.Add(1)
 			w.WriteHeader(http.StatusOK)
 			w.(http.Flusher).Flush()
-			_, _ = io.Copy(io.Discard, r.Body) // before that it is not told that the client has gone
+			_, _ = io.Copy(io.Discard, r.Body) // the server notices a disconnect only after reading the body
 			<-r.Context().Done()
 			return
 		}
@@ -347,7 +347,7 @@ func TestAnImageThatGotAnotherNameStays(t *testing.T) {
 		d.ID = b.Deployment
 		deployments = append(deployments, d)
 	}
-	theirs := "users-own-" + strings.ToLower(e.cfg.ClusterID) + ":1" // a name somebody gives to what was built
+	theirs := "users-own-" + strings.ToLower(e.cfg.ClusterID) + ":1" // a user's own tag for the built image
 	if err := e.api.ImageTag(t.Context(), deployments[0].Artifact.Image.ID, theirs); err != nil {
 		t.Fatal(err)
 	}

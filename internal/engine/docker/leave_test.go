@@ -13,8 +13,8 @@ import (
 	"kontiki/inventory"
 )
 
-// What a node has is taken down by who knows its name only, by its labels; its volumes stay until somebody gives them up, and another
-// node's things on the same engine are not touched.
+// A node's resources can be removed by label, given only its name. Its volumes stay until they are explicitly
+// discarded, and other nodes' resources on the same engine are not touched.
 func TestWhatANodeHasIsTakenDown(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -43,7 +43,7 @@ func TestWhatANodeHasIsTakenDown(t *testing.T) {
 		t.Errorf("a volume in use: %v", err)
 	}
 	foreign := inventory.Belonging{ID: other}
-	for _, want := range []int{2, 0} { // what is gone is success
+	for _, want := range []int{2, 0} { // removing them again succeeds
 		if gone, err := leaver.TakeDown(t.Context(), append(slices.Clone(has.Containers), foreign)); err != nil || len(gone) != want {
 			t.Fatalf("gone is %v, %v", gone, err)
 		}

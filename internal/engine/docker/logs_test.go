@@ -36,7 +36,7 @@ func (e *Engine) logs(t *testing.T, d *fsm.Deployment, since time.Time) []logLin
 func TestLogsHaveTimesAndStreams(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	long := strings.Repeat("long ", 8000) // more than the engine keeps in one piece
+	long := strings.Repeat("long ", 8000) // more than the engine stores in one log entry
 	d := e.deploy(t, dockertest.Image{Cmd: []string{"say", "one", "two", "", long, "three"}})
 	began := time.Now().Add(-time.Second)
 	if _, err := e.EnsureContainer(t.Context(), d, nil); err != nil {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// The parts of a long line are masked one by one: a word that is a secret is to be in one of them.
+// The parts of a long line are masked separately, so a secret must not be split across two parts.
 func TestALongLineIsNotBrokenInAWord(t *testing.T) {
 	t.Parallel()
 	begin, end := strings.Repeat("x", maxLine-5)+" hunt", "er22 and more"

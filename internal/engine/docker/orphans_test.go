@@ -14,8 +14,8 @@ import (
 	"kontiki/inventory"
 )
 
-// What is ours by its labels is listed, and removed when it still is what it was said to be. What has some of the labels and
-// not all of them, or is another node's or cluster's, is neither.
+// Resources with all of our labels are listed, and removed if they still match their description. Resources with only
+// some labels, or of another node or cluster, are ignored.
 func TestRemainsAndTheirRemoval(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -50,7 +50,7 @@ func TestRemainsAndTheirRemoval(t *testing.T) {
 			t.Errorf("%+v: %v", wrong, err)
 		}
 	}
-	for range 2 { // what is gone is success
+	for range 2 { // removing it again succeeds
 		for _, x := range want {
 			if err := e.RemoveZombie(t.Context(), x, 0); err != nil {
 				t.Errorf("%+v: %v", x, err)

@@ -17,7 +17,7 @@ import (
 	"kontiki/inventory"
 )
 
-// commit makes an image of a container, as docker commit does; without a name when that is "".
+// commit creates an image from a container, like docker commit. An empty name leaves it untagged.
 func (e *Engine) commit(t *testing.T, id, name string) string {
 	t.Helper()
 	made, err := e.api.ContainerCommit(t.Context(), id, container.CommitOptions{Reference: name})
@@ -28,7 +28,7 @@ func (e *Engine) commit(t *testing.T, id, name string) string {
 	return made.ID
 }
 
-// buildAs has the engine build an image for somebody else, and gives its ID.
+// buildAs builds an image as another user of the engine would, and returns its ID.
 func (e *Engine) buildAs(t *testing.T, dockerfile, name string) string {
 	t.Helper()
 	app, err := os.ReadFile(dockertest.App(t))
@@ -62,7 +62,7 @@ func (e *Engine) buildAs(t *testing.T, dockerfile, name string) string {
 	return img.ID
 }
 
-// An image that is committed from a container of ours has its labels, and so has what is run from it.
+// An image committed from one of our containers inherits its labels, and so do containers run from that image.
 func TestACopyOfAContainerIsNotOurs(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -106,7 +106,7 @@ func TestACopyOfAContainerIsNotOurs(t *testing.T) {
 	}
 }
 
-// What is committed from an application that was built here, or built on its image, has the labels of its build.
+// An image that is committed from, or built on, an application built here inherits the build's labels.
 func TestWhatOthersMakeOfABuiltImageStays(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -135,7 +135,7 @@ func TestWhatOthersMakeOfABuiltImageStays(t *testing.T) {
 	}
 }
 
-// A base image that somebody has built loses its name to the next one; it is theirs all the same.
+// A user's base image loses its tag to their next build, but still belongs to them.
 func TestANamelessBaseImageStays(t *testing.T) {
 	t.Parallel()
 	e := open(t)

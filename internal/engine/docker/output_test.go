@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// What a container wrote to its end is handed over before it is removed, and again when the removal is.
+// A container's final output is passed on before it is removed, and again if the removal is repeated.
 func TestTheEndOfTheOutputIsKept(t *testing.T) {
 	t.Parallel()
 	var kept []engine.Ending
@@ -49,7 +49,7 @@ func TestTheEndOfTheOutputIsKept(t *testing.T) {
 	}
 }
 
-// Whatever hinders the keeping, the container goes.
+// The container is removed even if its output cannot be saved.
 func TestAContainerGoesWhoseOutputCannotBeKept(t *testing.T) {
 	t.Parallel()
 	for name, keep := range map[string]func(context.Context) error{
@@ -73,7 +73,8 @@ func TestAContainerGoesWhoseOutputCannotBeKept(t *testing.T) {
 	}
 }
 
-// A container that is to go at once, as after a cancel, goes at once: who keeps its output has less time than usual.
+// A container without a grace period, as after a cancellation, is removed promptly: saving its output has a shorter
+// timeout.
 func TestACancelDoesNotWaitLongForTheOutput(t *testing.T) {
 	t.Parallel()
 	const hasty, usual = 10 * time.Second, time.Minute
@@ -126,7 +127,7 @@ func TestOutputOfOneContainer(t *testing.T) {
 func TestOnlyTheLastLinesAreKept(t *testing.T) {
 	var l lastLines
 	for i := range engine.KeptLines + 5 {
-		_ = l.add(time.Time{}, false, fmt.Sprint(i)) // gives no error
+		_ = l.add(time.Time{}, false, fmt.Sprint(i)) // never fails
 	}
 	if len(l.lines) != engine.KeptLines || l.lines[0].Text != "5" {
 		t.Errorf("%d lines, the first one %+v", len(l.lines), l.lines[0])

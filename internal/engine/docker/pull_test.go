@@ -72,8 +72,8 @@ func TestPull(t *testing.T) {
 	}
 }
 
-// usersOwn makes the engine have the image under its tag, as that which the registry has as team/app:1. What is loaded is another image
-// than what is pulled where images are kept in containerd: there the user has pulled it from another repository.
+// usersOwn adds the image that the registry has as team/app:1 to the engine, under the user's own tag. In the
+// containerd store, a loaded image differs from a pulled one, so there it is pulled from another repository.
 func (e *Engine) usersOwn(t *testing.T, r *dockertest.Registry, img dockertest.Image) {
 	t.Helper()
 	if !dockertest.InContainerd(t, e.cfg.Host) {
@@ -133,7 +133,7 @@ func TestAnImageThatWasPulledAndNotReportedIsRemoved(t *testing.T) {
 			if err := e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: id}); err != nil {
 				t.Fatal(err)
 			}
-			if err := e.removeImage(t.Context(), e.pulledTag(mustParse(t, src.Reference))); err != nil { // the name has gone to a newer image
+			if err := e.removeImage(t.Context(), e.pulledTag(mustParse(t, src.Reference))); err != nil { // the tag has moved to a newer image
 				t.Fatal(err)
 			}
 		}
@@ -242,7 +242,7 @@ func TestWhatCannotBePulled(t *testing.T) {
 	r := dockertest.NewRegistry(t)
 	r.Push(t, "team/app", "1", own())
 	r.Push(t, "team/torn", "1", own())
-	r.LoseConfig("team/torn", "1") // what an engine meets that still has the manifest of an image its registry has deleted
+	r.LoseConfig("team/torn", "1") // like an engine that still has the manifest of an image deleted from the registry
 	for ref, c := range map[string]struct {
 		text      string
 		transient bool
@@ -288,8 +288,8 @@ func TestPullCutOffAtEveryPointAndRunAgain(t *testing.T) {
 	}
 }
 
-// Regression: a node was killed when its engine had pulled an image and Kontiki had not named it. When it was back it found the
-// image there and went on, and nobody removed it when no deployment needed it any more.
+// If a node is killed after the engine pulls an image but before Kontiki tags it, the image still belongs to Kontiki
+// and is removed when no deployment needs it.
 func TestAPullThatWasCutOffIsKontikis(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -342,11 +342,11 @@ func TestAPullThatWasCutOffIsKontikis(t *testing.T) {
 	gone("known by its reference", id)
 }
 
-// Regression: the engine had made the image and not given it its digest yet when the node was killed.
+// The node is killed after the engine creates the image but before it assigns the digest.
 func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	id := dockertest.Load(t, e.cfg.Host, own()) // without any name
+	id := dockertest.Load(t, e.cfg.Host, own()) // untagged
 	e.forget(t, id)
 	d := of(id)
 	keeps := func() error {
@@ -365,7 +365,7 @@ func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
 	if _, err := e.intent(exact).begin(nil); err != nil {
 		t.Fatal(err)
 	}
-	// Regression: the node was back before its engine had the image, took it that nothing would come, and forgot the pull.
+	// A node that restarts before the engine has finished the pull must not forget it.
 	if err := e.SweepPulls(t.Context(), none); err != nil || !e.intent(exact).open() {
 		t.Fatalf("the pull is forgotten before its engine has ended it, %v", err)
 	}
@@ -377,7 +377,7 @@ func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
 	}
 }
 
-// Whether a registry has an image is told without pulling it.
+// AskRegistry checks whether a registry has an image without pulling it.
 func TestAskRegistry(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -444,8 +444,8 @@ func TestACancelledPullEnds(t *testing.T) {
 	if err == nil || ctx.Err() == nil {
 		t.Fatalf("error is %v", err)
 	}
-	t.Logf("it takes %s", time.Since(from)) // held to a second by make faults, in a whole cancel
-	hungUp.Wait()                           // the engine has ended it too
+	t.Logf("it takes %s", time.Since(from)) // make faults checks the one-second limit for a complete cancellation
+	hungUp.Wait()                           // the engine has aborted the pull too
 	if names := e.names(t, id); names != nil {
 		t.Errorf("the engine has the image as %q", names)
 	}

@@ -13,8 +13,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// pullCutOff begins a pull that ends at the point as if the process had been killed, and gives the image's ID and the
-// reference it was pulled by.
+// pullCutOff starts a pull that stops at the fault point, as if the process were killed. It returns the image's ID and
+// the reference that was pulled.
 func (e *Engine) pullCutOff(t *testing.T, r *dockertest.Registry, point string) (id, exact string) {
 	t.Helper()
 	digest, id := r.Push(t, "team/app", "1", own())
@@ -28,7 +28,7 @@ func (e *Engine) pullCutOff(t *testing.T, r *dockertest.Registry, point string) 
 	return id, r.Host + "/team/app@" + digest
 }
 
-// age makes the mark of a pull one of long ago, and the process as old.
+// age backdates a pull's marker and the start of the process.
 func (e *Engine) age(t *testing.T, exact string) {
 	t.Helper()
 	e.opened = time.Now().Add(-2 * pullsEnd)
@@ -38,7 +38,7 @@ func (e *Engine) age(t *testing.T, exact string) {
 	}
 }
 
-// It runs beside no other test of the package: faults are the whole process's.
+// This test is not parallel, because faults apply to the whole process.
 func TestInterruptedPullsAreSettled(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -70,8 +70,8 @@ func TestInterruptedPullsAreSettled(t *testing.T) {
 	}
 }
 
-// What a pull brings that was cut off is settled while the node runs too: when its engine has ended it, and nobody pulls the
-// same just now.
+// An interrupted pull is also cleaned up while the node runs, once the engine has finished it and no other pull of the
+// same image is in progress.
 func TestPullsAreSettledLater(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -117,7 +117,7 @@ func TestPullsAreSettledLater(t *testing.T) {
 		t.Errorf("and then as %q, %v", e.names(t, id), err)
 	}
 
-	// A pull that took long before its process was killed was cut off just now.
+	// A pull that ran for a long time before its process was killed counts as just interrupted.
 	_, exact = e.pullCutOff(t, r, "docker.pull.before")
 	e.age(t, exact)
 	e.opened = time.Now()
@@ -126,7 +126,7 @@ func TestPullsAreSettledLater(t *testing.T) {
 	}
 }
 
-// What the engine had before a pull was begun stays its owner's, though the pull was cut off and is made again.
+// An image that existed before a pull still belongs to the user, even if the pull is interrupted and repeated.
 func TestAPullThatIsMadeAgainClaimsNothing(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -156,7 +156,7 @@ func TestAPullThatIsMadeAgainClaimsNothing(t *testing.T) {
 	}
 }
 
-// A node that has built the image before another one was made the builder does not keep its own.
+// A node removes the image that it built if the build was reassigned to another node.
 func TestABuildThatWasGivenToAnotherNodeGoes(t *testing.T) {
 	t.Parallel()
 	e := open(t)

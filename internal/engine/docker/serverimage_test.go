@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/engine"
 )
 
-// binaryImages gives the images that hold the engine's binary, named or not.
+// binaryImages returns the tagged and untagged images that contain the server binary.
 func (e *Engine) binaryImages(t *testing.T) []image.Summary {
 	t.Helper()
 	found, err := e.listImages(t.Context(), image.ListOptions{Filters: filters.NewArgs(filters.Arg("label", labelBinary+"="+e.binary.digest))})
@@ -20,7 +20,7 @@ func (e *Engine) binaryImages(t *testing.T) []image.Summary {
 	return found
 }
 
-// An update leaves no image of the old binary behind, nor does the end of the last site.
+// The old binary's image is removed after an upgrade, and the server image is removed with the last site.
 func TestTheServersImageGoesWithTheLastServer(t *testing.T) {
 	t.Parallel()
 	old := open(t)
@@ -51,7 +51,7 @@ func TestTheServersImageGoesWithTheLastServer(t *testing.T) {
 	}
 }
 
-// Nodes of one engine that start together each make the image; one of them keeps the name.
+// Nodes that share an engine and start together each create the image. Only one image keeps the tag.
 func TestImagesThatLostTheirNameGo(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -68,7 +68,7 @@ func TestImagesThatLostTheirNameGo(t *testing.T) {
 	}
 }
 
-// Who waits for the first site of an engine is told what takes so long.
+// The first site on an engine is slow to start, so a progress message explains the delay.
 func TestMakingTheServersImageIsSaid(t *testing.T) {
 	t.Parallel()
 	e := open(t, func(c *engine.Config) { c.Binary = ownBinary(t, c.ClusterID) })

@@ -18,8 +18,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// An image gets from each store to the other and is the same there, whatever the engine calls it. When its deployments are gone it is
-// removed, and a user's own image stays with its names.
+// An image can be transferred between the two stores and keeps its identity, whatever ID the engine assigns. It is
+// removed with its last deployment, while a user's own image keeps its tags.
 func TestAnImageIsTheSameInBothStores(t *testing.T) {
 	t.Parallel()
 	in := func(d *dockertest.Daemon) *Engine { return open(t, func(c *engine.Config) { c.Host = d.Host }) }
@@ -37,7 +37,7 @@ func TestAnImageIsTheSameInBothStores(t *testing.T) {
 		if err := from.Save(t.Context(), ref, &saved); err != nil {
 			t.Fatal(err)
 		}
-		earlier := ref // as it is known below fsm.Level4
+		earlier := ref // the reference used below fsm.Level4
 		earlier.Identity = ""
 		for _, ref := range []fsm.ImageRef{ref, earlier} {
 			d := of(ref.ID)
@@ -75,7 +75,8 @@ func TestAnImageIsTheSameInBothStores(t *testing.T) {
 	}
 }
 
-// An image that a user has by its digest only stays after a deployment whose image, the same, came from an engine with another store.
+// A user's untagged image, known only by digest, is kept after a deployment of the same image that came from an engine
+// with the other store.
 func TestAUsersNamelessImageStaysInBothStores(t *testing.T) {
 	t.Parallel()
 	newer := dockertest.StartOf(t, dockertest.Forky, true)
@@ -87,7 +88,7 @@ func TestAUsersNamelessImageStaysInBothStores(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _ = io.Copy(io.Discard, got) // what went wrong is seen below
+	_, _ = io.Copy(io.Discard, got) // errors are detected below
 	_ = got.Close()
 	to.forget(t, name)
 	img.Tag = "users-own:1"
@@ -100,7 +101,7 @@ func TestAUsersNamelessImageStaysInBothStores(t *testing.T) {
 	if err := from.Save(t.Context(), ref, &saved); err != nil {
 		t.Fatal(err)
 	}
-	apart, err := to.copiesLayers(t.Context()) // the engine takes the two for two images
+	apart, err := to.copiesLayers(t.Context()) // whether the engine treats them as separate images
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,10 +128,10 @@ func TestAPlatformHasOneName(t *testing.T) {
 	}
 }
 
-// The tests of images, on the engines that people install today. The full run has each with both stores.
+// This runs the image tests on current engine versions. The full run tests each version with both stores.
 func TestImagesOnNewerEngines(t *testing.T) {
 	if os.Getenv("KONTIKI_OTHER_ENGINE") != "" {
-		return // it is one of those runs
+		return // already inside such a run
 	}
 	type kind struct {
 		release    string

@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// left gives the images without a name that builds of the project have left.
+// left returns the untagged images that the project's builds left behind.
 func (e *Engine) left(t *testing.T) []string {
 	t.Helper()
 	images, err := e.dangling(t.Context(), "shop")
@@ -32,8 +32,8 @@ func ids(images []image.Summary) []string {
 	return out
 }
 
-// Versions before BuildKit left the steps of builds as images. It runs beside no other test of the package: faults are the whole
-// process's.
+// Versions before BuildKit left build steps behind as images. This test is not parallel, because faults apply to the
+// whole process.
 func TestASweepThatIsCutOff(t *testing.T) {
 	const point = "docker.sweep.before"
 	e := open(t)
@@ -55,7 +55,8 @@ func TestASweepThatIsCutOff(t *testing.T) {
 	}
 }
 
-// Versions before BuildKit left containers of steps when they were killed. Others may make their own from what was built.
+// Versions before BuildKit left step containers behind when they were killed. Users may also create their own
+// containers from built images.
 func TestStepsOfEarlierVersionsAreSwept(t *testing.T) {
 	t.Parallel()
 	e := open(t)

@@ -53,7 +53,7 @@ func TestABuildIsCancelledWhileTheEngineIsSilent(t *testing.T) {
 	}
 }
 
-// Docker 20.10 has been seen with a BuildKit that builds nothing more, while containers go on.
+// On Docker 20.10, BuildKit can hang while containers keep running.
 func TestABuildWhoseBuildKitHangsIsGivenUp(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)

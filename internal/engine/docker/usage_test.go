@@ -60,7 +60,7 @@ func TestWhatContainersUse(t *testing.T) {
 	}
 }
 
-// One container of which the engine tells nothing is no reason to tell nothing of the others.
+// If the engine returns no statistics for one container, the others are still reported.
 func TestOneContainerIsNotTold(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
@@ -98,7 +98,7 @@ func TestOneContainerIsNotTold(t *testing.T) {
 	}
 }
 
-// A hundred containers take a bounded number of questions, a bounded number of them at a time.
+// Measuring a hundred containers takes a limited number of requests, with limited concurrency.
 func TestManyContainersAreMeasuredWithFewQuestions(t *testing.T) {
 	t.Parallel()
 	const many = 100

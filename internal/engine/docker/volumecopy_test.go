@@ -22,7 +22,7 @@ import (
 	"kontiki/internal/engine"
 )
 
-// wholeBinary is kontiki itself, which copies the data of volumes in containers.
+// wholeBinary builds the full kontiki binary, which runs in containers to copy volume data.
 var wholeBinary = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "kontiki-docker-test")
 	if err != nil {
@@ -60,7 +60,7 @@ func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
 	if _, err := from.ReadVolumes(t.Context(), "shop", io.Discard); !errors.Is(err, fault.ErrInjected) {
 		t.Errorf("the fault did not fire: %v", err)
 	}
-	from.reads(t, d, "/data/x", "one") // it goes on
+	from.reads(t, d, "/data/x", "one") // the container has resumed
 	var archive bytes.Buffer
 	paused := false
 	names, err := from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) {
@@ -80,7 +80,8 @@ func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
 	if _, err := from.ReadVolumes(t.Context(), "shop", writer(func([]byte) (int, error) { return 0, errors.New("gone") })); err == nil {
 		t.Error("what nobody takes is read")
 	}
-	// An engine forgets what nobody has taken two seconds after a container's end: so that waits, however long the last bytes take.
+	// The engine discards unread output two seconds after a container exits, so the container waits until the last
+	// bytes are read.
 	taken := 0
 	if _, err := from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) {
 		if taken += len(b); taken == archive.Len() {
@@ -113,7 +114,8 @@ func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
 	}
 	from.reads(t, d, "/data/x", "one")
 
-	// With the process that has a container copy the container goes, whatever it does. What has not been started stays, and paused applications do.
+	// A copy container is removed when the process that started it exits, whatever it is doing. Containers that were
+	// never started and paused applications are kept.
 	image, err := from.ensureImage(t.Context(), discardProgress)
 	if err != nil {
 		t.Fatal(err)

@@ -16,10 +16,10 @@ import (
 	"kontiki/inventory"
 )
 
-// declaring is an image with two VOLUMEs, one of which it fills itself.
+// declaring is an image with two VOLUMEs, one of which has initial content.
 var declaring = dockertest.Image{Ports: []string{"8080/tcp"}, Volumes: []string{"/data/", "/data/deep"}, Files: map[string][]byte{"data/seed": []byte("of the image")}}
 
-// keeps gives the deployment with volumes for what its image declares, as the state machine does.
+// keeps returns the deployment with a volume for each path that its image declares, as the state machine does.
 func (e *Engine) keeps(t *testing.T, d *fsm.Deployment) *fsm.Deployment {
 	t.Helper()
 	declared, err := e.Volumes(t.Context(), *d.Artifact.Image)
@@ -69,8 +69,8 @@ func TestWhatAnImageKeepsOutlivesContainers(t *testing.T) {
 	}
 }
 
-// A container from before there were volumes for an image's data has them in nameless ones. They are taken over whole, whatever is cut
-// off in between, for a new version and for another container of the same one, and go with the project.
+// Older containers keep an image's data in anonymous volumes. A new deployment, or a replacement container of the same
+// one, adopts them completely, wherever it is interrupted. They are removed with the project.
 func TestNamelessDataAreTakenOver(t *testing.T) {
 	e := open(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
@@ -113,7 +113,7 @@ func TestNamelessDataAreTakenOver(t *testing.T) {
 		e.reads(t, next, "/data/deep/x", "two")
 		e.reads(t, next, "/data/seed", "of the image")
 		e.stopApp(t, next)
-		e.ensureApp(t, kept, nil) // it is brought back
+		e.ensureApp(t, kept, nil) // the container is restored
 		e.reads(t, kept, "/data/x", "one")
 		e.stopApp(t, kept)
 		if err := e.RemoveVolumes(t.Context(), "shop", func(agent.Volume) bool { return false }); err != nil {
@@ -127,7 +127,8 @@ func TestNamelessDataAreTakenOver(t *testing.T) {
 	}
 }
 
-// Who takes a node out is told where such data are, not only of the volume that stands for them, and can discard both in any order.
+// When a node is removed, the user sees both the anonymous volume and the volume that refers to it, and can discard
+// them in any order.
 func TestNamelessDataAreAmongTheBelongings(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -155,7 +156,7 @@ func TestNamelessDataAreAmongTheBelongings(t *testing.T) {
 	}
 }
 
-// A container that has to be replaced in its place hands over what it has, after it has stopped.
+// A container that is replaced in place hands over its data after it stops.
 func TestAReplacedContainerHandsOverItsData(t *testing.T) {
 	t.Parallel()
 	e := open(t)

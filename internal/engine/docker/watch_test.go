@@ -17,7 +17,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// heard is what a watch has told.
+// heard collects the changes that a watch reports.
 type heard struct {
 	mu  sync.Mutex
 	all []engine.Change
@@ -29,7 +29,7 @@ func (h *heard) tell(c engine.Change) {
 	h.all = append(h.all, c)
 }
 
-// has reports whether something was told since it was asked last, and forgets it.
+// has reports whether a matching change arrived since the last call, and forgets it.
 func (h *heard) has(match func(engine.Change) bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -40,7 +40,7 @@ func (h *heard) has(match func(engine.Change) bool) bool {
 	return found
 }
 
-// watch watches until the test is over.
+// watchAll watches the engine until the test ends.
 func (e *Engine) watchAll(t *testing.T) *heard {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -55,8 +55,8 @@ func (e *Engine) watchAll(t *testing.T) *heard {
 	return h
 }
 
-// What is done to a container of ours is told, with whose it is; what is done to others is not. While events come a container
-// that nothing has happened to is not looked at twice, and one that something has happened to is.
+// Events of our containers are reported with their owner, and those of other containers are not. While events are being
+// received, a container is inspected again only if it has changed.
 func TestWatchTellsWhatHappensToContainers(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -92,7 +92,8 @@ func TestWatchTellsWhatHappensToContainers(t *testing.T) {
 	}
 }
 
-// ensureSoon is ensureApp on an engine of the test's own, which may choose ports that the machine's has taken.
+// ensureSoon is like ensureApp, but retries because a private test engine may pick ports that the host's engine already
+// uses.
 func (e *Engine) ensureSoon(t *testing.T, d *fsm.Deployment) {
 	t.Helper()
 	eventually(t, "the container is started", func() bool {
@@ -102,7 +103,7 @@ func (e *Engine) ensureSoon(t *testing.T, d *fsm.Deployment) {
 	e.ensureApp(t, d, nil)
 }
 
-// An engine that goes away is told of, and so is its return; where containers were is forgotten with it.
+// The watch reports when the engine stops and when it returns. Cached container addresses are dropped.
 func TestWatchOfAnEngineThatRestarts(t *testing.T) {
 	daemon := dockertest.Start(t)
 	e := open(t, func(c *engine.Config) { c.Host = daemon.Host })
@@ -128,7 +129,7 @@ func TestWatchOfAnEngineThatRestarts(t *testing.T) {
 	eventually(t, "its return is told", func() bool {
 		return h.has(func(c engine.Change) bool { return c.All && c.Back && strings.Contains(c.What, "has recovered") })
 	})
-	_, err := e.CheckContainer(t.Context(), d) // it ended with the engine, without an error
+	_, err := e.CheckContainer(t.Context(), d) // it stopped with the engine, without an error
 	if stopped := new(interruptedError); !errors.As(err, stopped) || !errs.Transient(err) {
 		t.Errorf("when the engine is back the check says %v", err)
 	}

@@ -29,7 +29,7 @@ func TestTheSameImageHasTheSameID(t *testing.T) {
 	}
 }
 
-// A recorder passes everything on, and tells what changes something with the labels of the container it is about.
+// A recorder forwards all requests, and records the mutating ones with the labels of the affected container.
 func TestARecorderTellsWhatChanges(t *testing.T) {
 	t.Parallel()
 	r := dockertest.Record(t, "")
