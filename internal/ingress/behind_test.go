@@ -16,7 +16,7 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-// lagging gives the state as it was when it was made, until the test lets it follow.
+// lagging returns the state from the time it was created, until the test lets it catch up.
 type lagging struct {
 	*fsm.FSM
 	mu      sync.Mutex
@@ -50,14 +50,15 @@ func (l *lagging) follow() {
 	l.was, l.changed = nil, make(chan struct{})
 }
 
-// with gives a request that changes something, with a body.
+// with turns a request into a POST with the given body.
 func with(text string) func(*http.Request) {
 	return func(r *http.Request) {
 		r.Method, r.Body, r.ContentLength = http.MethodPost, io.NopCloser(strings.NewReader(text)), int64(len(text))
 	}
 }
 
-// A node that has not applied the switch yet asks where the old release was: the request is not lost but follows.
+// A node that has not yet applied the switch sends a request to the old release's node. The request is rerouted instead
+// of lost.
 func TestARequestFollowsWhatHasMoved(t *testing.T) {
 	for _, size := range []int{0, 10, maxKept - 1} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
@@ -94,7 +95,7 @@ func TestARequestFollowsWhatHasMoved(t *testing.T) {
 	}
 }
 
-// What may have reached an application is not sent to another one, however much the state moves.
+// A request that may have reached an application is not sent to another, however the state changes.
 func TestARequestThatWasSentDoesNotFollow(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	w.deploy("shop", fsm.PhaseActive, "n2")
@@ -109,7 +110,7 @@ func TestARequestThatWasSentDoesNotFollow(t *testing.T) {
 	}
 }
 
-// Where nothing moves the answer does not wait for longer than it has to.
+// If the state does not change, a request waits only for a limited time.
 func TestARequestWaitsForABoundedTime(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	w.deploy("shop", fsm.PhaseActive, "n2")
@@ -120,7 +121,7 @@ func TestARequestWaitsForABoundedTime(t *testing.T) {
 	}
 }
 
-// An instance that does not have the release has not had the request: the next one is asked.
+// A replica that lacks the release has not processed the request, so the next replica is tried.
 func TestARequestThatWasNotSentGoesToTheNext(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n1", "n2", "n3")
@@ -160,7 +161,7 @@ func TestABodyIsReadAgain(t *testing.T) {
 	}
 }
 
-// The version that a request follows to may not be open to everybody, as the one was that it was for.
+// A request may be rerouted from a public deployment to one with access rules.
 func TestARequestThatFollowsIsHeldToTheRules(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	w.deploy("shop", fsm.PhaseActive, "n2")
@@ -180,7 +181,8 @@ func TestARequestThatFollowsIsHeldToTheRules(t *testing.T) {
 	}
 }
 
-// The password is asked of a request once, also when the version that took it off is replaced meanwhile.
+// A request's password is checked once, even if the deployment that removed it from the request is replaced in the
+// meantime.
 func TestARequestThatFollowsKeepsItsPassword(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	protected := withEdge(fsm.Edge{Access: access(t, "team", "pw")})

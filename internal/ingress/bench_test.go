@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-// silent is a Local that answers nothing, so that a benchmark measures the way there.
+// silent is a Local that writes no response, so that benchmarks measure only routing.
 type silent struct{}
 
 func (silent) ServeRelease(http.ResponseWriter, *http.Request, string, string) error { return nil }

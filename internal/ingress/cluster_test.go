@@ -14,7 +14,7 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-// world is a cluster whose state tests bring about by commands.
+// world is a cluster whose state the tests set up with commands.
 type world struct {
 	t   testing.TB
 	fsm *fsmtest.Log
@@ -38,7 +38,7 @@ func (w *world) apply(body fsm.Body) {
 	w.fsm.Must(w.t, body)
 }
 
-// deploy brings a new deployment to the phase; the instances are on the targets.
+// deploy runs a new deployment up to the given phase, with replicas on the targets.
 func (w *world) deploy(project string, until fsm.Phase, targets ...string) string {
 	w.t.Helper()
 	return w.deploySpec(project, fsm.DefaultSpec(), until, targets...)
@@ -77,12 +77,12 @@ func instanceIn(phase fsm.Phase, node string) *fsm.Instance {
 
 var errAbsent = errors.New("no such release")
 
-// sentError is what an application had and gave no answer to.
+// sentError is the error for a request that an application received but did not respond to.
 type sentError struct{ error }
 
 func (sentError) Sent() bool { return true }
 
-// slowError is what an application had and did not begin to answer in time.
+// slowError is the error for a request that an application received but did not start to respond to in time.
 type slowError struct{ error }
 
 func (slowError) Sent() bool { return true }
@@ -91,12 +91,12 @@ func (slowError) Slow() bool { return true }
 
 func (e slowError) Unwrap() error { return e.error }
 
-// site is a Local that knows some releases and answers with the release's ID and what it was asked.
+// site is a Local that has some releases and responds with the release's ID and details of the request.
 type site struct {
 	mu       sync.Mutex
 	releases map[string]bool
-	broken   bool // has the application take every request and answer none
-	slow     bool // has it take longer than it may
+	broken   bool // the application accepts requests but never responds
+	slow     bool // the application exceeds its timeout
 	handle   func(w http.ResponseWriter, r *http.Request, deployment string)
 	served   []*http.Request
 }
@@ -153,7 +153,7 @@ func (s *site) count() int {
 	return len(s.served)
 }
 
-// network is the Peers of a test: addresses by node.
+// network implements Peers with a map of addresses by node.
 type network struct {
 	transport *http.Transport
 	addrs     map[string]string
@@ -164,7 +164,7 @@ func (n *network) Peer(node string) (string, http.RoundTripper, bool) {
 	return "http://" + node + "@" + addr, n, ok
 }
 
-// RoundTrip is a transport that wants the node's ID in the URL, as the cluster's does.
+// RoundTrip requires the node's ID in the URL, like the cluster's transport.
 func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 	if id := r.URL.User.Username(); n.addrs[id] != r.URL.Host {
 		return nil, fmt.Errorf("node %q is not at %s", id, r.URL.Host)
@@ -180,7 +180,7 @@ type node struct {
 	peers *httptest.Server
 }
 
-// nodes starts an ingress per node over one state machine.
+// nodes starts one ingress per node, all sharing one state machine.
 func (w *world) nodes(ids ...string) map[string]*node {
 	w.t.Helper()
 	net := &network{transport: &http.Transport{DisableCompression: true}, addrs: map[string]string{}}
@@ -199,7 +199,7 @@ func (w *world) nodes(ids ...string) map[string]*node {
 	return all
 }
 
-// get asks a node's ingress for a host.
+// get sends a request for a host to the node's ingress.
 func (n *node) get(t *testing.T, host string, edit ...func(*http.Request)) *http.Response {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, n.users.URL+"/", nil)

@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// connected gives both ends of a connection, one as users' connections are accepted.
+// connected returns both ends of a connection. The server end is wrapped like an accepted user connection.
 func connected(t *testing.T) (ours *conn, user net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -44,14 +44,14 @@ func TestWhatIsWrittenInPartsLeavesTogether(t *testing.T) {
 	if err := c.release(); err != nil {
 		t.Fatal(err)
 	}
-	_, _ = io.WriteString(c, "!") // which leaves at once
+	_, _ = io.WriteString(c, "!") // sent immediately
 	got := make([]byte, len("header page!"))
 	if _, err := io.ReadFull(user, got); err != nil || string(got) != "header page!" {
 		t.Errorf("the user reads %q, %v", got, err)
 	}
 }
 
-// The server believes that an answer is sent which waits to leave. It must not send the next one behind half of it.
+// The server treats a buffered response as sent. It must not write the next response after a partial one.
 func TestAConnectionThatDoesNotTakeAnAnswerIsClosed(t *testing.T) {
 	c, _ := connected(t)
 	c.hold()

@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// What applications learn of who asks, on this node and on another one.
+// This checks the client information that applications receive, on this node and on another.
 func TestNobodySaysWhoHeIs(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	here, there := w.deploy("shop", fsm.PhaseActive, "n1"), w.deploy("blog", fsm.PhaseActive, "n2")
@@ -41,7 +41,7 @@ func TestNobodySaysWhoHeIs(t *testing.T) {
 	}
 }
 
-// A project may be given the host at which somebody uses the dashboard.
+// A project may be assigned a host that is also used to access the dashboard.
 func TestNoProjectGetsTheDashboardsCookie(t *testing.T) {
 	w := newWorld(t, "n1")
 	n := w.nodes("n1")

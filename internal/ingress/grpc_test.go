@@ -20,7 +20,7 @@ import (
 	"kontiki/fsm"
 )
 
-// echoes is a gRPC service that sends back what it gets, and refuses when it is sent nothing.
+// echoes is a gRPC service that echoes its input and rejects empty requests.
 type echoes struct {
 	pb.UnimplementedTestServiceServer
 }

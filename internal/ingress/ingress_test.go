@@ -75,8 +75,8 @@ func TestRelayKeepsPathQueryHostAndForwardedHeaders(t *testing.T) {
 	}
 }
 
-// Regression: behind a load balancer that ends TLS an application saw the balancer's address and http, and one that wants https
-// sent its users round and round.
+// Behind a trusted load balancer that terminates TLS, an application sees the client's address and scheme. Otherwise
+// one that requires HTTPS would redirect in a loop.
 func TestATrustedProxyIsBelieved(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	id := w.deploy("shop", fsm.PhaseActive, "n2")
@@ -97,7 +97,7 @@ func TestATrustedProxyIsBelieved(t *testing.T) {
 			t.Errorf("with trust in %s the application sees %q", trusted, got)
 		}
 	}
-	n["n1"].get(t, shop) // a trusted one that says nothing
+	n["n1"].get(t, shop) // a trusted proxy that sends no headers
 	if h := n["n2"].site.last().Header; h.Get("X-Forwarded-For") != "127.0.0.1" || h.Get("X-Forwarded-Host") != shop || h.Get("X-Forwarded-Proto") != "http" {
 		t.Errorf("the application sees %v", h)
 	}

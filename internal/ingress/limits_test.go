@@ -21,7 +21,7 @@ func TestABodyBeyondTheLimitIsRefused(t *testing.T) {
 	read := func(w http.ResponseWriter, r *http.Request, _ string) {
 		b, err := io.ReadAll(r.Body)
 		if err != nil {
-			panic(http.ErrAbortHandler) // as an application gives up
+			panic(http.ErrAbortHandler) // like an application that aborts
 		}
 		fmt.Fprint(w, len(b))
 	}
@@ -39,7 +39,7 @@ func TestABodyBeyondTheLimitIsRefused(t *testing.T) {
 			want    int
 		}{{1000, false, 200}, {1000, true, 200}, {1001, false, 413}, {1001, true, 413}, {300_000, true, 413}} {
 			if tt.chunked && strings.Contains(url, shop) {
-				continue // the site of the test answers without reading
+				continue // the test site responds without reading the body
 			}
 			var body io.Reader = strings.NewReader(strings.Repeat("x", tt.size))
 			if tt.chunked {

@@ -10,7 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// through has connections begin as those of a load balancer do that passes them on for a user at 203.0.113.9.
+// through starts connections with a PROXY protocol header, like a load balancer that forwards for a client at
+// 203.0.113.9.
 func through(version byte) func(net.Conn) error {
 	return func(c net.Conn) error {
 		h := proxyproto.Header{Version: version, Command: proxyproto.PROXY, TransportProtocol: proxyproto.TCPv4,

@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// With on_demand=off a request for a replaced version is refused with that reason, and starts nothing.
+// With on_demand=off, a request for a replaced deployment is rejected with that reason and starts nothing.
 func TestNothingIsStartedWhenThatIsOff(t *testing.T) {
 	w, n, d, old := onDemandWorld(t)
 	off := w.fsm.State().Settings()
@@ -27,7 +27,8 @@ func TestNothingIsStartedWhenThatIsOff(t *testing.T) {
 	}
 }
 
-// Two replaced versions of one project run at a time. A request for a third is refused with that reason, and those two run on.
+// At most two replaced deployments of a project run at a time. A request for a third is rejected with that reason, and
+// the two keep running.
 func TestNoMoreThanSomeAreStarted(t *testing.T) {
 	w, n, d, old := onDemandWorld(t)
 	second := w.fsm.State().Project("shop").Active

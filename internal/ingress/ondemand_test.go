@@ -19,7 +19,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// demand is a Want that commits, or fails; it counts.
+// demand counts start requests, and commits or fails them.
 type demand struct {
 	w         *world
 	mu        sync.Mutex
@@ -49,7 +49,7 @@ func (d *demand) count() int {
 	return len(d.requested)
 }
 
-// image brings a new deployment of an image into service on n1; the one before retires.
+// image makes a new image deployment live on n1 and retires the previous one.
 func (w *world) image(project string, change ...func(*fsm.DeploymentCreate)) string {
 	w.t.Helper()
 	id := w.replace(project, change...)
@@ -57,7 +57,7 @@ func (w *world) image(project string, change ...func(*fsm.DeploymentCreate)) str
 	return id
 }
 
-// replace is image, with the one before left to drain.
+// replace is like image, but leaves the previous deployment draining.
 func (w *world) replace(project string, change ...func(*fsm.DeploymentCreate)) string {
 	w.t.Helper()
 	w.apply(fsm.NodeUpdate{ID: "n1", APIAddr: "n1:2", IngressAddr: "n1:3", Engine: fsm.EngineDocker, Incarnation: w.fsm.State().Node("n1").Incarnation})
@@ -88,7 +88,7 @@ func (w *world) replace(project string, change ...func(*fsm.DeploymentCreate)) s
 	return b.ID
 }
 
-// mended has a node carry out its orders.
+// mended completes a node's pending repairs.
 func (w *world) mended(node string) {
 	w.t.Helper()
 	for r := range w.fsm.State().PendingRepairs(node) {
@@ -100,7 +100,7 @@ func (w *world) mended(node string) {
 	}
 }
 
-// place has a node take a release up.
+// place places a deployment on a node.
 func (w *world) place(deployment, node string) {
 	w.t.Helper()
 	w.apply(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: node, Project: w.fsm.State().Deployment(deployment).Project,
@@ -119,7 +119,8 @@ func (w *world) awaitOnDemand(deployment string) {
 	}
 }
 
-// onDemandWorld gives a world in which one version of the shop was replaced by another, with n1's and n2's ingresses at work.
+// onDemandWorld returns a world in which one deployment of the shop has replaced another, with ingresses running on n1
+// and n2.
 func onDemandWorld(t *testing.T, change ...func(*fsm.DeploymentCreate)) (w *world, n map[string]*node, d *demand, old string) {
 	w = newWorld(t, "n1", "n2")
 	old = w.image("shop", change...)
@@ -144,8 +145,8 @@ func (n *node) saying(t *testing.T, d *demand) {
 
 const oldShop = "d1--" + shop
 
-// A request for the own host of a replaced release waits until that serves again. Many requests make one start request, and
-// users of the project notice nothing.
+// A request for a replaced deployment's own host waits until it serves again. Many requests cause one start request,
+// and the project's other traffic is not affected.
 func TestAReleaseIsStartedOnDemand(t *testing.T) {
 	w, n, d, old := onDemandWorld(t)
 	answers := make(chan string)
@@ -184,7 +185,7 @@ func TestAReleaseIsStartedOnDemand(t *testing.T) {
 			t.Errorf("%s is said to be wanted", id)
 		}
 	}
-	if len(d.requested) > 2 { // each node once
+	if len(d.requested) > 2 { // once per node
 		t.Errorf("it was said %d times", len(d.requested))
 	}
 }
@@ -212,7 +213,7 @@ func TestARequestForWhatHasJustRetired(t *testing.T) {
 	}
 }
 
-// So does one at the node that has put it away itself, and has not reported that yet.
+// A request also waits on the node that has stopped the container but not yet reported that.
 func TestARequestBeforeItIsReportedAsRetired(t *testing.T) {
 	w := newWorld(t, "n1")
 	old := w.image("shop")
@@ -234,7 +235,8 @@ func TestARequestBeforeItIsReportedAsRetired(t *testing.T) {
 	}
 }
 
-// Nobody waits for ever, nor for what is not started at all; of hosts that name no release that is kept nothing is said.
+// Requests time out, and do not wait for a deployment that will not start. Hosts that name no retained deployment cause
+// no start request.
 func TestWhatIsNotStartedOnDemand(t *testing.T) {
 	w, n, d, old := onDemandWorld(t)
 	n["n1"].await = 50 * time.Millisecond
@@ -264,7 +266,7 @@ func TestWhatIsNotStartedOnDemand(t *testing.T) {
 	}
 }
 
-// A node makes one start request every two seconds until one is committed, however many users' requests wait and whatever
+// A node sends one start request every two seconds until one is committed, however many requests wait and whatever
 // fails.
 func TestStartsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -308,7 +310,7 @@ func TestStartsAreRateLimited(t *testing.T) {
 	})
 }
 
-// A release in use runs on, also for one request that takes very long. One without requests does not.
+// A deployment that is in use keeps running, even for a single very long request. An idle one stops.
 func TestWhatIsInUseKeepsRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
@@ -319,7 +321,7 @@ func TestWhatIsInUseKeepsRunning(t *testing.T) {
 		wg.Go(func() { g.Run(ctx) })
 		done, other := g.starts.use("d"), g.starts.use("d")
 		time.Sleep(time.Hour)
-		if got := d.count(); got < 15 || got > 17 { // a quarter of the quarter of an hour after which it would end
+		if got := d.count(); got < 15 || got > 17 { // once per quarter of the 15-minute idle timeout
 			t.Errorf("it was said %d times in an hour", got)
 		}
 		done()
@@ -333,7 +335,7 @@ func TestWhatIsInUseKeepsRunning(t *testing.T) {
 	})
 }
 
-// What is cut off before or after it was committed is said again, or was enough.
+// A start request that fails before its commit is repeated. One that fails after it has already taken effect.
 func TestFaultsAtAWant(t *testing.T) {
 	for _, point := range []string{"ingress.want.before", "ingress.want.after"} {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {

@@ -40,7 +40,7 @@ func TestProbeAsksThisNodeOnly(t *testing.T) {
 	}
 }
 
-// Many applications answer under hosts that they know, and no others.
+// Many applications respond only to hosts that they know.
 func TestProbeAsksForAHostThatIsKnown(t *testing.T) {
 	w := newWorld(t, "n1")
 	id := w.deploy("shop", fsm.PhaseHealthCheck, "n1")
@@ -107,7 +107,7 @@ func TestProbeTakesARedirectAsAnAnswer(t *testing.T) {
 	}
 }
 
-// An instance that is to replace another one is held to the same rule, past the routes.
+// A replacement replica is probed directly, bypassing the routes, with the same rule.
 func TestProbeAtTheInstanceItself(t *testing.T) {
 	w := newWorld(t, "n1")
 	id := w.deploy("shop", fsm.PhaseActive, "n1")
@@ -195,7 +195,7 @@ func TestReachable(t *testing.T) {
 	}
 }
 
-// A release that is being placed is checked before the state says that the node serves it.
+// A release that is being placed is probed before the state lists the node as serving it.
 func TestProbeOfANodeThatIsNoInstanceYet(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	id := w.deploy("shop", fsm.PhaseActive, "n2")

@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Regression: a project that was made active a moment ago was not found through nodes that had not heard of it.
+// A project that has just gone live is found through nodes that have not yet applied the change.
 func TestAnUnknownHostIsLookedUpAgain(t *testing.T) {
 	w := newWorld(t, "n1")
 	n := w.nodes("n1")["n1"]

@@ -38,7 +38,7 @@ func TestResolve(t *testing.T) {
 		"d3--shop" + base:                        candidate,
 		lower(early) + "--new" + base:            "", // has no route yet
 		"d1--new" + base:                         "",
-		"new" + base:                             "", // nothing active yet
+		"new" + base:                             "", // nothing live yet
 		"d4--shop" + base:                        "",
 		"d0--shop" + base:                        "",
 		"d01--shop" + base:                       "",

@@ -54,7 +54,7 @@ func TestRequestsThatChangeSomethingAreSentOnce(t *testing.T) {
 	}
 }
 
-// An application that is too slow would be as slow elsewhere: asked again, it would do its work twice.
+// A slow application would be as slow on another replica, and a retry would make it do the work twice.
 func TestAnApplicationThatIsTooSlowIsAskedOnce(t *testing.T) {
 	for _, at := range []string{"n1", "n2"} {
 		w := newWorld(t, "n1", "n2", "n3")
@@ -116,7 +116,7 @@ func TestAnUnknownPeerIsNoTry(t *testing.T) {
 	}
 }
 
-// hangs has the others reach a node that takes every request and answers none, as one that is paused does.
+// hangs makes the node accept requests from other nodes without ever responding, like a paused node.
 func (n *node) hangs(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	t.Cleanup(s.Close)
@@ -130,7 +130,7 @@ func TestANodeThatHangsIsLeft(t *testing.T) {
 	n["n1"].patience = 50 * time.Millisecond
 	n["n3"].site.add(id)
 	n["n2"].hangs(t)
-	for range 2 { // one of two begins with n2
+	for range 2 { // one of the two requests tries n2 first
 		if got := body(t, n["n1"].get(t, shop)); got != id {
 			t.Errorf("answered %q", got)
 		}
@@ -140,7 +140,7 @@ func TestANodeThatHangsIsLeft(t *testing.T) {
 	}
 }
 
-// asking counts the notes that a node's ingress gives to the others.
+// asking counts the liveness checks that a node's ingress sends to other nodes.
 type asking struct {
 	*network
 	notes chan struct{}
@@ -162,8 +162,8 @@ func (a asking) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, err
 }
 
-// Regression: a page that took longer than two seconds was asked for again on the next node, and the application did the same work
-// up to three times.
+// A request that takes longer than two seconds is not retried on the next node, which would make the application repeat
+// the work.
 func TestASlowPageIsAskedForOnce(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3")
@@ -173,7 +173,7 @@ func TestASlowPageIsAskedForOnce(t *testing.T) {
 	for _, name := range []string{"n2", "n3"} {
 		n[name].site.add(id)
 		n[name].site.handle = func(w http.ResponseWriter, _ *http.Request, _ string) {
-			for range 2 { // it takes until its node was found to be there twice
+			for range 2 { // block until the node has passed two liveness checks
 				<-notes
 			}
 			fmt.Fprint(w, id)

@@ -20,7 +20,8 @@ func access(t *testing.T, user, password string) fsm.Access {
 	return fsm.Access{Users: map[string]string{user: string(hash)}}
 }
 
-// The rules hold on the node that the user reached, wherever the version runs, and for the hosts of other versions too.
+// Rules are enforced on the node that receives the request, wherever the deployment runs, and also for the hosts of
+// other deployments.
 func TestRulesHoldAtTheNodeThatIsAsked(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	own := access(t, "old", "pw")

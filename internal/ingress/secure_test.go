@@ -18,7 +18,7 @@ import (
 	"kontiki/fsm"
 )
 
-// certificate is one for all hosts of the tests.
+// certificate covers all hosts in the tests.
 var certificate = func() tls.Certificate {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -43,7 +43,7 @@ func clientTLS(host string) *tls.Config {
 	return &tls.Config{RootCAs: roots, ServerName: host}
 }
 
-// level5 makes a world that takes certificates and the rules of the ingress.
+// level5 returns a world at the level that supports certificates and ingress rules.
 func level5(t testing.TB, nodes ...string) *world {
 	t.Helper()
 	w := newWorld(t, nodes...)
@@ -53,7 +53,7 @@ func level5(t testing.TB, nodes ...string) *world {
 	return w
 }
 
-// certify notes a certificate for hosts that lasts for so long.
+// certify stores a certificate for the hosts that is valid for the given duration.
 func (w *world) certify(lasts time.Duration, hosts ...string) {
 	w.t.Helper()
 	w.apply(fsm.CertificateSet{Name: hosts[0], Issued: fsm.Issued{Chain: []byte("PEM"), Key: fsm.Sealed{Key: "k", Box: make([]byte, 64)}, Hosts: hosts,
@@ -69,14 +69,14 @@ func (w *world) set(change func(*fsm.Settings)) {
 	w.apply(fsm.SettingsPut{From: c.ModifyIndex, Settings: s})
 }
 
-// withEdge gives the usual spec with rules for the ingress.
+// withEdge returns the default spec with the given ingress rules.
 func withEdge(e fsm.Edge) fsm.Spec {
 	s := fsm.DefaultSpec()
 	s.Edge = e
 	return s
 }
 
-// listen serves the node's users as package node does, over plain HTTP and over TLS, and gives the addresses.
+// listen serves HTTP and HTTPS as package node does, and returns the addresses.
 func (n *node) listen(t *testing.T, trusted ...string) (plain, secure string) {
 	t.Helper()
 	for _, x := range trusted {
@@ -105,8 +105,8 @@ func (n *node) listen(t *testing.T, trusted ...string) (plain, secure string) {
 	return serve(func(l net.Listener) net.Listener { return l }), secure
 }
 
-// browser is a client that finds every host at one address, and follows no redirect. Without protocols it speaks HTTP/2 over TLS. change may make
-// its connections begin otherwise.
+// browser returns a client that dials addr for every host and follows no redirects. If protocols is nil, it uses HTTP/2
+// over TLS. The change functions run on each new connection.
 func browser(t *testing.T, addr string, protocols *http.Protocols, change ...func(net.Conn) error) *http.Client {
 	t.Helper()
 	if protocols == nil {
@@ -128,7 +128,7 @@ func browser(t *testing.T, addr string, protocols *http.Protocols, change ...fun
 	return checking(transport)
 }
 
-// browse sends a GET request and gives the answer, whose body is closed with the test.
+// browse sends a GET request and returns the response. The body is closed when the test ends.
 func browse(t *testing.T, c *http.Client, url string, header ...string) *http.Response {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)

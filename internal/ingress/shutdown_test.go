@@ -11,7 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A node stops when users have gone elsewhere, at once when there are none, and not while one is being answered.
+// A node stops once its traffic has moved elsewhere, immediately if it has none, and never while a request is in
+// flight.
 func TestUsersAreWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
@@ -58,7 +59,7 @@ func TestUsersAreWaitedFor(t *testing.T) {
 	})
 }
 
-// Who is told that a node leaves asks the others first.
+// A node that knows that a peer is shutting down tries the other peers first.
 func TestANodeThatLeavesIsAskedLast(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3")

@@ -13,7 +13,8 @@ import (
 	"kontiki/fsm"
 )
 
-// apps gives a world where the project shop is on the node that users reach, and blog on another one; both are applications with the handler.
+// apps sets up the project shop on the node that receives requests, and blog on another node. Both are served by
+// handle.
 func apps(t *testing.T, handle func(w http.ResponseWriter, r *http.Request, deployment string)) (plain, secure string) {
 	t.Helper()
 	w := level5(t, "n1", "n2")
@@ -40,7 +41,7 @@ func TestWebSocketsOverTLS(t *testing.T) {
 			return
 		}
 		defer conn.Close()
-		frame := make([]byte, 2+4+5) // a masked text of five bytes
+		frame := make([]byte, 2+4+5) // a masked text frame of five bytes
 		if _, err := io.ReadFull(rw, frame); err != nil {
 			t.Error(err)
 			return
@@ -71,7 +72,8 @@ func TestWebSocketsOverTLS(t *testing.T) {
 	}
 }
 
-// An application that answers line by line what it reads shows that neither side is held: uploads and events come as they are sent.
+// An application that echoes line by line shows that neither direction is buffered: uploads and events arrive as they
+// are sent.
 func TestBothSidesStream(t *testing.T) {
 	plain, secure := apps(t, func(w http.ResponseWriter, r *http.Request, _ string) {
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -110,7 +112,8 @@ func TestBothSidesStream(t *testing.T) {
 	}
 }
 
-// A server that refuses an upload answers before it has read it: the user hears it, and the node's connection is not used for what is left.
+// If an application rejects an upload before reading it, the client gets the response, and the rest of the body is not
+// sent over the node's connection.
 func TestAnUploadIsRefusedEarly(t *testing.T) {
 	plain, secure := apps(t, func(w http.ResponseWriter, _ *http.Request, _ string) { http.Error(w, "no", http.StatusForbidden) })
 	for url, addr := range map[string]string{"http": plain, "https": secure} {
@@ -136,7 +139,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Over HTTP/2 too a request that can be repeated goes to the next instance.
+// A retryable request also goes to the next replica over HTTP/2.
 func TestRequestsOverHTTP2AreRepeated(t *testing.T) {
 	w := level5(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3")

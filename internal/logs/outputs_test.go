@@ -24,11 +24,11 @@ import (
 	"kontiki/inventory"
 )
 
-// wrote is an engine with containers that wrote something.
+// wrote is a fake engine with container output.
 type wrote struct {
 	deployment string
 	lines      map[string][]engine.Line // by container
-	listed     []string                 // though they are gone
+	listed     []string                 // still listed, although removed
 }
 
 func (w *wrote) Containers(context.Context, ...string) ([]inventory.ContainerState, error) {
@@ -80,8 +80,8 @@ func (r *reader) want(t *testing.T, lines ...string) {
 	}
 }
 
-// What a container wrote is told once each, while it is there, when it is just being removed and when it is gone; a removal
-// that is cut off at any point keeps it once. Values of secrets are on the disk in no case.
+// Each output line is returned exactly once, whether the container exists, is being removed or is gone. A removal that
+// is interrupted at any point saves the output once. Secret values are never written to disk.
 func TestOutputOfContainersThatAreGone(t *testing.T) {
 	f, d := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1"}), fsm.NewID()
 	spec := fsm.DefaultSpec()
@@ -117,11 +117,11 @@ func TestOutputOfContainersThatAreGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	fresh := &reader{logs: l, query: httpapi.LogQuery{Project: "shop", After: map[string]string{}}}
-	fresh.want(t, "one", "two ***", "three", "the end") // it is kept and still there
+	fresh.want(t, "one", "two ***", "three", "the end") // saved, and the container still exists
 
-	delete(e.lines, first) // it was listed and is gone by now
+	delete(e.lines, first) // removed after it was listed
 	e.listed = append(e.listed, second)
-	e.lines[second] = []engine.Line{{At: at.Add(time.Millisecond), Text: "beside it"}} // its successor began before it ended
+	e.lines[second] = []engine.Line{{At: at.Add(time.Millisecond), Text: "beside it"}} // its successor started before it exited
 	r.query.Limit = 10
 	r.want(t, "one", "two ***", "three", "beside it", "the end")
 	e.listed = []string{second}
@@ -143,7 +143,7 @@ func TestOutputOfContainersThatAreGone(t *testing.T) {
 	}
 }
 
-// Of a deployment whose container is replaced again and again the output of the last ones is kept.
+// If a deployment's container is replaced repeatedly, the output of the most recent ones is kept.
 func TestOutputOfManyContainers(t *testing.T) {
 	l := New(Config{Dir: t.TempDir(), Node: "n1"})
 	d := fsm.NewID()
@@ -168,7 +168,7 @@ func TestOutputOfManyContainers(t *testing.T) {
 	}
 }
 
-// Containers of a deployment that are removed at once let go of the same outputs, and nobody says that his own is lost.
+// Concurrent removals of a deployment's containers prune the same old outputs, and none reports its own output as lost.
 func TestOutputsOfContainersRemovedAtOnce(t *testing.T) {
 	l := New(Config{Dir: t.TempDir(), Node: "n1"})
 	d := fsm.NewID()
@@ -196,7 +196,8 @@ func TestOutputsOfContainersRemovedAtOnce(t *testing.T) {
 	}
 }
 
-// What a crash has left of an output goes with the next one that is kept, but not what is being written.
+// Partial output files from a crash are removed when the next output is saved, but files that are still being written
+// are kept.
 func TestHalvesOfOutputsGo(t *testing.T) {
 	l := New(Config{Dir: t.TempDir(), Node: "n1"})
 	d := fsm.NewID()
@@ -223,7 +224,7 @@ func TestHalvesOfOutputsGo(t *testing.T) {
 	}
 }
 
-// What containers wrote goes with keep_logs, whatever became of their deployment, and with the deployment.
+// Container output is removed after keep_logs, whatever the deployment's status, and when the deployment is removed.
 func TestOutputGoesAfterAWhile(t *testing.T) {
 	l := New(Config{Dir: t.TempDir(), Node: "n1"})
 	known := fsm.NewID()

@@ -36,7 +36,7 @@ func TestStepLogs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteString("2026-01-02T03:04"); err != nil { // a crash cut it short
+	if _, err := f.WriteString("2026-01-02T03:04"); err != nil { // truncated by a crash
 		t.Fatal(err)
 	}
 	if err := f.Close(); err != nil {
@@ -59,7 +59,7 @@ func TestStepLogs(t *testing.T) {
 	}
 }
 
-// knowing gives a state that knows one deployment.
+// knowing returns a state that contains one deployment.
 func knowing(t *testing.T, id string) *fsm.State {
 	t.Helper()
 	f := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1"})
@@ -68,8 +68,8 @@ func knowing(t *testing.T, id string) *fsm.State {
 	return f.State()
 }
 
-// The logs of deployments that are forgotten go, a part of them at a time; what is known, what is not ours and, while the
-// state is empty, everything stays. A removal that was cut off is gone on with.
+// Logs of deployments that are no longer in the state are removed in batches, and an interrupted removal is resumed.
+// Logs of known deployments and unrelated files are kept. Nothing is removed while the state is empty.
 func TestLogsOfForgottenDeploymentsGo(t *testing.T) {
 	l := New(Config{Dir: filepath.Join(t.TempDir(), "logs"), Node: "n1"})
 	known := fsm.NewID()
@@ -110,7 +110,7 @@ func TestLogsOfForgottenDeploymentsGo(t *testing.T) {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
-		entries, _ := os.ReadDir(l.cfg.Dir) // left looks at the error
+		entries, _ := os.ReadDir(l.cfg.Dir) // left checks the error
 		if err := l.sweep(state); err == nil {
 			t.Errorf("the error at %s is lost", point)
 		}
@@ -130,7 +130,8 @@ func TestLogsOfForgottenDeploymentsGo(t *testing.T) {
 	}
 }
 
-// The logs of what came to nothing go when they are old, by their own time; those of what worked, and of what runs, stay.
+// Logs of failed deployments are removed when the logs themselves are old enough. Those of successful and running
+// deployments are kept.
 func TestLogsOfWhatFailedGoAfterAWhile(t *testing.T) {
 	id := func(i int) string { return fmt.Sprintf("01ARZ3NDEKTSV4RRFFQ69G%04d", i) }
 	settings := fsm.DefaultSettings()

@@ -7,7 +7,7 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// A mirror that an earlier version made gets the columns for who asked, and keeps its records with their checksums.
+// A mirror created by an earlier version gains the columns for the caller, and keeps its records and their checksums.
 func TestTheAuditSaysWhoAsked(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)

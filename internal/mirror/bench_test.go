@@ -20,16 +20,17 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// The targets: streamed rows against the client's own COPY of the same rows, and a whole copy of a large state.
+// The targets are for streaming, relative to a plain COPY of the same rows, and for a full copy of a large state.
 const (
 	streamTarget = 0.5
 	benchBatches = 40
-	benchBatch   = 100 // deployments that are made in one batch, and end in the next
+	benchBatch   = 100 // deployments that are created in one batch and finish in the next
 	wholeSize    = 100_000
 	wholeEvents  = 1_000_000
 )
 
-// quick gives the commands that bring a deployment of one target all the way: nine events, when it is replaced in the end, with six commands.
+// quick returns the six commands that complete a deployment with one target. They produce nine events, including its
+// eventual replacement.
 func quick(n int, project string) (begin, end []fsm.Body) {
 	id := nth(n)
 	c := creation(n, project)
@@ -56,7 +57,7 @@ func quick(n int, project string) (begin, end []fsm.Body) {
 		[]fsm.Body{build, *then(fsm.PhaseCopyingFiles, fsm.PhaseCreatingSymlinks), route}
 }
 
-// stumbled gives the commands of quick with a first attempt at building that fails: two events more.
+// stumbled is like quick, but the first build attempt fails, which adds two events.
 func stumbled(n int, project string) []fsm.Body {
 	begin, end := quick(n, project)
 	build := end[0].(fsm.StepReport)
@@ -65,7 +66,7 @@ func stumbled(n int, project string) []fsm.Body {
 	return slices.Concat(begin, []fsm.Body{failed, fsm.DeploymentRetry{ID: nth(n), Phase: fsm.PhaseBuilding, Node: "n1", Attempt: 1, Reason: "again"}, build}, end[1:])
 }
 
-// apply applies commands in entries of a hundred; all must take effect.
+// apply applies commands in entries of a hundred. All must succeed.
 func (m *machine) apply(bodies []fsm.Body) {
 	m.t.Helper()
 	for group := range slices.Chunk(bodies, 100) {
@@ -77,7 +78,7 @@ func (m *machine) apply(bodies []fsm.Body) {
 	}
 }
 
-// writer gives a session that has claimed the mirror, without the goroutine of Run.
+// writer returns a session that has claimed the mirror, without starting Run.
 func writer(t testing.TB, m *Mirror) *session {
 	t.Helper()
 	ctx := t.Context()
@@ -97,11 +98,11 @@ func writer(t testing.TB, m *Mirror) *session {
 	return s
 }
 
-// copied are rows as the client's own COPY takes them, by table.
+// copied holds rows by table, in the form that the client's COPY accepts.
 type copied map[string][][]any
 
-// rowsOf gives the rows of a batch of changes, ready to be copied; keys are made different for each batch, because a row that
-// changes twice is there once.
+// rowsOf returns the rows of a batch of changes, ready to copy. Keys are made unique per batch, because a row that
+// changes twice is stored once.
 func rowsOf(t testing.TB, c *changes, batch int) copied {
 	t.Helper()
 	out := copied{}
@@ -123,7 +124,7 @@ func rowsOf(t testing.TB, c *changes, batch int) copied {
 	return out
 }
 
-// parsed gives a row's values as the client takes them.
+// parsed returns a row's values in the form that the client accepts.
 func parsed(t testing.TB, keyed string, batch int, write func(*line)) []any {
 	t.Helper()
 	var l line
@@ -141,7 +142,7 @@ func parsed(t testing.TB, keyed string, batch int, write func(*line)) []any {
 	return row
 }
 
-// typed turns text into what the client has for the columns of a table.
+// typed converts text values to the client's types for the columns of a table.
 func typed(t testing.TB, conn *pgx.Conn, table string, columns []string, rows [][]any) [][]any {
 	t.Helper()
 	var oids []uint32
@@ -186,7 +187,7 @@ func columnsOf(table string) []string {
 	return tableOf(table).columns
 }
 
-// Streaming moves rows at half the speed of the client's own COPY of the same rows, or faster.
+// Streaming is at least half as fast as a plain COPY of the same rows.
 func TestBenchStream(t *testing.T) {
 	server := postgrestest.Start(t, postgrestest.Options{Durable: true})
 	db, raw := server.Database(t), server.Database(t)
@@ -235,7 +236,7 @@ func TestBenchStream(t *testing.T) {
 	}
 }
 
-// copyRaw copies the rows in one transaction, as plainly as the client can.
+// copyRaw copies the rows with a plain COPY in one transaction.
 func copyRaw(t testing.TB, conn *pgx.Conn, rows copied) {
 	t.Helper()
 	tx, err := conn.Begin(t.Context())
@@ -252,7 +253,7 @@ func copyRaw(t testing.TB, conn *pgx.Conn, rows copied) {
 	}
 }
 
-// A large state is written from nothing, and over what is there.
+// A large state is written to an empty database, and then over existing rows.
 func TestBenchRebuild(t *testing.T) {
 	server := postgrestest.Start(t, postgrestest.Options{Durable: true, Settings: []string{"max_wal_size=4GB"}})
 	db := server.Database(t)
@@ -261,7 +262,7 @@ func TestBenchRebuild(t *testing.T) {
 	for n := 1; n <= wholeSize; n++ {
 		m.apply(stumbled(n, fmt.Sprint("p", n%1250)))
 		if n%1000 == 0 {
-			clear(m.Entries()) // nobody replays them
+			clear(m.Entries()) // they are never replayed
 		}
 	}
 	for d := range m.State().Deployments("") {
@@ -284,7 +285,7 @@ func TestBenchRebuild(t *testing.T) {
 	}
 }
 
-// peakHeap measures how much the heap grows until it is asked.
+// peakHeap measures the peak heap growth until the returned function is called.
 func peakHeap() func() uint64 {
 	heap := func() uint64 {
 		var m runtime.MemStats

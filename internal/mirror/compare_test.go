@@ -17,11 +17,11 @@ import (
 	"kontiki/fsm"
 )
 
-// content is what a mirror has or should have, in canonical JSON: a line each, by table, sorted.
+// content is the actual or expected content of a mirror: sorted lines of canonical JSON, by table.
 type content map[string][]string
 
-// tablesOf reads a database, once and consistently: the live rows, the whole timelines of live deployments, and the audit
-// records after the given index. history gives the keys of the rows of what is gone.
+// tablesOf reads a consistent snapshot of a database: the live rows, the full timelines of live deployments, and the
+// audit records after the given index. history holds the keys of the rows for removed objects.
 func tablesOf(t testing.TB, dsn string, state func(applied uint64) (*fsm.State, uint64)) (applied uint64, got, want content, history content) {
 	t.Helper()
 	ctx := context.Background()
@@ -68,7 +68,7 @@ func lines(t testing.TB, tx pgx.Tx, sql string) []string {
 	return out
 }
 
-// canonical gives JSON with sorted keys.
+// canonical returns JSON with sorted keys.
 func canonical(t testing.TB, raw []byte) string {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(raw))
@@ -84,7 +84,7 @@ func canonical(t testing.TB, raw []byte) string {
 	return string(b)
 }
 
-// storableIn gives a document as PostgreSQL can have it: without the character 0.
+// storableIn replaces the NUL characters in a document, which PostgreSQL cannot store.
 func storableIn(v any) any {
 	switch v := v.(type) {
 	case string:
@@ -101,7 +101,8 @@ func storableIn(v any) any {
 	return v
 }
 
-// projection gives what a mirror of the state should have: made of the objects themselves, not by what the mirror does.
+// projection returns the expected content of a mirror of the state. It is built from the objects, independently of the
+// mirror's code.
 func projection(t testing.TB, s *fsm.State) content {
 	c := content{"projects": nil, "deployments": nil, "nodes": nil, "repairs": nil, "deployment_events": nil}
 	add := func(table string, row map[string]any) { c[table] = append(c[table], canonical(t, document(row))) }
@@ -166,7 +167,7 @@ func list0(s []string) []string {
 	return s
 }
 
-// stamp gives a time as PostgreSQL's JSON has it.
+// stamp formats a time as PostgreSQL does in JSON.
 func stamp(t fsm.Time) any {
 	if t == 0 {
 		return nil
@@ -175,7 +176,7 @@ func stamp(t fsm.Time) any {
 	return text + "+00:00"
 }
 
-// auditRowsOf gives the audit records that a machine remembers.
+// auditRowsOf returns the audit records that a state machine retains.
 func auditRowsOf(t testing.TB, f *fsm.FSM) (rows []string) {
 	t.Helper()
 	records := f.AuditSince(f.AuditFrom())
@@ -196,7 +197,7 @@ func auditRowsOf(t testing.TB, f *fsm.FSM) (rows []string) {
 	return rows
 }
 
-// agree compares what is in the database with the state replayed to the mirror's index; it gives that index.
+// agree compares the database with the state replayed to the mirror's index, and returns that index.
 func agree(t testing.TB, m *machine, dsn string) (applied uint64, history content) {
 	t.Helper()
 	var f *fsm.FSM

@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// Every query in docs/MIRROR.md runs, and those that can find something in a small cluster do.
+// Every query in docs/MIRROR.md runs, and those that apply to a small cluster return rows.
 func TestTheDocumentedQueriesRun(t *testing.T) {
 	text, err := os.ReadFile("../../docs/MIRROR.md")
 	if err != nil {
@@ -51,7 +51,7 @@ func TestTheDocumentedQueriesRun(t *testing.T) {
 		if err := rows.Err(); err != nil {
 			t.Errorf("%s\n%v", q[1], err)
 		}
-		old := strings.Contains(q[1], "interval") || strings.Contains(q[1], "git") // the machine's clock stands in 2023
+		old := strings.Contains(q[1], "interval") || strings.Contains(q[1], "git") // the test clock is fixed in 2023
 		if n == 0 && !old && !strings.Contains(q[1], "NULLS LAST") {
 			t.Errorf("nothing is found by\n%s", q[1])
 		}
@@ -67,7 +67,7 @@ func TestTheDocumentedQueriesRun(t *testing.T) {
 	}
 }
 
-// Every table, view and column says what it is.
+// Every table, view and column has a comment.
 func TestEveryColumnHasAComment(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)

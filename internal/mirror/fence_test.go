@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// armed arms a fault for the rest of the test; fired says whether it has happened.
+// armed arms a fault for the rest of the test. fired reports whether it was triggered.
 func armed(t testing.TB, spec string) (dir string, fired func(point string) bool) {
 	t.Helper()
 	dir = t.TempDir()
@@ -38,7 +38,7 @@ func release(t testing.TB, dir, point string) {
 	}
 }
 
-// A leader is stopped in the middle of a transaction, wherever that is, another one takes over, and the first goes on.
+// A leader is paused at any point in a transaction, another takes over, and the first resumes.
 func TestALeaderThatWasStoppedWritesNothingAfterTheNextOne(t *testing.T) {
 	for _, point := range []string{"mirror.write.after", "mirror.commit.before", "mirror.claim.before"} {
 		t.Run(point, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestALeaderThatWasStoppedWritesNothingAfterTheNextOne(t *testing.T) {
 	}
 }
 
-// A leader that was stopped while it made the schema does not keep the next one from it.
+// A leader that is paused during a migration does not block the next leader's migration.
 func TestALeaderThatWasStoppedWhileItMigrates(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -100,8 +100,8 @@ func TestALeaderThatWasStoppedWhileItMigrates(t *testing.T) {
 	}
 }
 
-// A connection that is lost in the middle of a COPY, without a word to the server, keeps its locks there until somebody ends it:
-// no limit of the session counts while the server waits for rows.
+// A connection that is silently lost during a COPY holds its locks until it is terminated, because no session timeout
+// applies while the server waits for rows.
 func TestAConnectionThatIsLostInACopy(t *testing.T) {
 	s := postgrestest.Shared(t)
 	db, p := s.Schema(t), newProxy(t, s)
@@ -116,7 +116,7 @@ func TestAConnectionThatIsLostInACopy(t *testing.T) {
 	agree(t, m, db.DSN())
 }
 
-// Whatever statement of whatever transaction fails, everything is there once.
+// Whichever statement fails, every row is written exactly once.
 func TestNoFaultPointLosesOrDoublesAnything(t *testing.T) {
 	points := []string{"mirror.connect", "mirror.migrate.before", "mirror.migrate.after", "mirror.claim.before", "mirror.claim.after",
 		"mirror.whole.projects", "mirror.whole.nodes", "mirror.whole.deployments", "mirror.whole.repairs", "mirror.write.before", "mirror.write.after",
@@ -139,7 +139,7 @@ func TestNoFaultPointLosesOrDoublesAnything(t *testing.T) {
 	}
 }
 
-// A COMMIT whose outcome nobody learns is neither lost nor repeated.
+// A COMMIT with an unknown outcome is neither lost nor repeated.
 func TestAConnectionThatIsResetInACommit(t *testing.T) {
 	for name, how := range map[string]int32{"before the server has it": cutBefore, "after the server has it": cutAfter} {
 		t.Run(name, func(t *testing.T) {

@@ -10,14 +10,14 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-// machine is the log of a cluster. Its commands have IDs and times that are the same in every process.
+// machine is a cluster's log. Its commands have the same IDs and times in every process.
 type machine struct {
 	t testing.TB
 	*fsmtest.Log
 	n int // commands so far
 }
 
-// newMachine gives a machine with a cluster of the nodes n1, n2 and n3.
+// newMachine returns a machine with a cluster of the nodes n1, n2 and n3.
 func newMachine(t testing.TB) *machine {
 	m := &machine{t: t, Log: fsmtest.Empty()}
 	m.ok(fsmtest.Form(fsm.DefaultSettings(), member("n1"), member("n2"), member("n3"))...)
@@ -49,7 +49,7 @@ func (m *machine) send(bodies ...fsm.Body) []fsm.Result {
 	return m.Append(cmds...)
 }
 
-// ok applies commands, each in an entry of its own; all must take effect.
+// ok applies each command in its own entry. All must succeed.
 func (m *machine) ok(bodies ...fsm.Body) {
 	m.t.Helper()
 	for _, b := range bodies {
@@ -59,20 +59,20 @@ func (m *machine) ok(bodies ...fsm.Body) {
 	}
 }
 
-// creation queues deployment n of a project that is made if need be.
+// creation returns the command that queues deployment n and creates the project if needed.
 func creation(n int, project string) fsm.DeploymentCreate {
 	return fsm.DeploymentCreate{ID: nth(n), Project: project, Create: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n1", "n2"},
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digest(nth(n)), Size: 100, Format: "tar.gz"}}
 }
 
-// begin queues a deployment and takes it out of the queue: n1 builds, n1 and n2 are its targets.
+// begin queues and starts a deployment, with n1 as the builder and n1 and n2 as targets.
 func (m *machine) begin(n int, project string) (id string) {
 	m.t.Helper()
 	m.ok(creation(n, project), fsm.DeploymentStart{ID: nth(n), Builder: "n1", Targets: []string{"n1", "n2"}})
 	return nth(n)
 }
 
-// step gives the report of the first pending step of a deployment, nil when there is none.
+// step returns the report for a deployment's first pending step, or nil if there is none.
 func (m *machine) step(id string) fsm.Body {
 	d := m.State().Deployment(id)
 	if d == nil || d.Status != fsm.StatusRunning {
@@ -96,7 +96,7 @@ func (m *machine) step(id string) fsm.Body {
 	return nil
 }
 
-// deploy brings a new deployment all the way.
+// deploy runs a new deployment to completion.
 func (m *machine) deploy(n int, project string) (id string) {
 	m.t.Helper()
 	id = m.begin(n, project)
@@ -109,7 +109,7 @@ func (m *machine) deploy(n int, project string) (id string) {
 	return id
 }
 
-// fail ends a deployment that runs.
+// fail fails a running deployment.
 func (m *machine) fail(id string) {
 	m.t.Helper()
 	m.ok(fsm.DeploymentFail{ID: id, Phase: m.State().Deployment(id).Phase, Failure: fsm.Failure{Code: "unhealthy", Message: "it does not answer"}})

@@ -32,7 +32,7 @@ func newMirror(t testing.TB, source Source, dsn string, change ...func(*Config))
 	return m
 }
 
-// running runs the mirror as the leader of a term; stop ends that and waits until it has ended.
+// running runs the mirror as the leader of a term. stop cancels it and waits for it to return.
 func running(t testing.TB, m *Mirror, term uint64) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -49,7 +49,7 @@ func running(t testing.TB, m *Mirror, term uint64) (stop func()) {
 	return stop
 }
 
-// until waits until something is so.
+// until waits until the condition holds.
 func until(t testing.TB, what string, so func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(5 * time.Minute)
@@ -61,7 +61,7 @@ func until(t testing.TB, what string, so func() bool) {
 	}
 }
 
-// caught waits until the mirror has everything that is committed.
+// caught waits until the mirror has caught up with all committed entries.
 func caught(t testing.TB, m *Mirror, source Source) {
 	t.Helper()
 	until(t, "the mirror has everything", func() bool {
@@ -70,5 +70,5 @@ func caught(t testing.TB, m *Mirror, source Source) {
 	})
 }
 
-// often makes a mirror compare everything all the time.
+// often makes a mirror verify its contents continuously.
 func often(c *Config) { c.VerifyWithin = 100 * time.Millisecond }

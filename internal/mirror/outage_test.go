@@ -20,8 +20,8 @@ func failed(t testing.TB, m *Mirror, code errs.Code) {
 	})
 }
 
-// The server is stopped, crashed, paused, emptied and set back: writes to the cluster go on, the lag is seen, and
-// everything is caught up with.
+// The server is stopped, crashed, paused, emptied and restored to an earlier state. Cluster writes continue, the lag is
+// reported, and the mirror catches up.
 func TestOutages(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	db := s.Database(t)
@@ -48,7 +48,7 @@ func TestOutages(t *testing.T) {
 			caught(t, mirror, m)
 			harm.harm()
 			heal := sync.OnceFunc(harm.heal)
-			defer heal() // whatever comes of it: others use the server
+			defer heal() // even if the test fails, because other tests use the server
 			began := mirror.Status().Failures
 			some()
 			until(t, "the mirror notices", func() bool { return mirror.Status().Failures > began })
@@ -86,8 +86,8 @@ func TestOutages(t *testing.T) {
 	})
 }
 
-// The cluster may be told that its mirror was set back before anything is written to that: what did not wait for it any more is
-// missing in its history all the same.
+// The cluster may learn that its mirror was restored to an earlier state before anything is written to it. Records that
+// the cluster no longer retained are still missing from the mirror's history.
 func TestAMirrorThatWasSetBackSaysWhatItMayMiss(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	db := s.Database(t)
@@ -117,7 +117,7 @@ func TestAMirrorThatWasSetBackSaysWhatItMayMiss(t *testing.T) {
 	}
 }
 
-// A database that answers slowly holds up nothing but its mirror.
+// A slow database delays only the mirror.
 func TestASlowDatabase(t *testing.T) {
 	s := postgrestest.Shared(t)
 	db, p := s.Schema(t), newProxy(t, s)
@@ -140,7 +140,7 @@ func TestASlowDatabase(t *testing.T) {
 	}
 }
 
-// A server without room refuses rows; when there is room again everything goes on.
+// A server with a full disk rejects rows. Mirroring resumes when space is available.
 func TestAFullDatabase(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -158,7 +158,7 @@ func TestAFullDatabase(t *testing.T) {
 	agree(t, m, db.DSN())
 }
 
-// Migrations that several nodes make at once are made once.
+// If several nodes migrate concurrently, each migration runs once.
 func TestMirrorsThatBeginAtOnce(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)

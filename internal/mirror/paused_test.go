@@ -13,24 +13,24 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// childEnv makes this test program a leader of term 1 that mirrors to the DSN in it.
+// childEnv makes the test binary act as the leader of term 1 and mirror to the DSN in the variable.
 const childEnv = "KONTIKI_TEST_MIRROR"
 
-// childDeployments is how many deployments the child makes, the same as its parent.
+// childDeployments is the number of deployments that both the child and its parent create.
 const childDeployments = 200
 
-// TestALeaderInAnotherProcess is no test by itself: it is the leader that the next one stops.
+// TestALeaderInAnotherProcess is not a real test. It is the leader process that the next test pauses.
 func TestALeaderInAnotherProcess(t *testing.T) {
 	dsn := os.Getenv(childEnv)
 	if dsn == "" {
 		return
 	}
 	m := newMachine(t)
-	mirror := newMirror(t, m, dsn, often) // when there is nothing to write it compares
+	mirror := newMirror(t, m, dsn, often) // it verifies when there is nothing to write
 	running(t, mirror, 1)
 	for n := 1; n <= childDeployments; n++ {
 		m.deploy(n, "blog")
-		time.Sleep(5 * time.Millisecond) // so that it has something to write all the time
+		time.Sleep(5 * time.Millisecond) // so that it always has something to write
 	}
 	until(t, "a leader of a later term writes", func() bool {
 		e := mirror.Status().LastError
@@ -39,7 +39,7 @@ func TestALeaderInAnotherProcess(t *testing.T) {
 	fmt.Println("refused")
 }
 
-// A leader's whole process is stopped while it writes, another one writes, and the first goes on.
+// A leader's process is paused while it writes, another leader writes, and the first resumes.
 func TestAProcessThatWasStoppedWritesNothingAfterTheNextLeader(t *testing.T) {
 	s := postgrestest.Shared(t)
 	db, p := s.Schema(t), newProxy(t, s)
@@ -51,7 +51,7 @@ func TestAProcessThatWasStoppedWritesNothingAfterTheNextLeader(t *testing.T) {
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = child.Process.Kill() }) // one that has ended is what is wanted
+	t.Cleanup(func() { _ = child.Process.Kill() }) // it may have exited already
 	m := newMachine(t)
 	for n := 1; n <= childDeployments; n++ { // the same entries
 		m.deploy(n, "blog")

@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// Through PgBouncer as it is installed, but for pool_mode=session, the mirror is what it is without.
+// The mirror works through PgBouncer with its default configuration and pool_mode=session.
 func TestThroughAPoolerOfSessions(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	db, pooler := s.Schema(t), s.Pooler(t, "session")
@@ -47,8 +47,8 @@ func TestThroughAPoolerOfSessions(t *testing.T) {
 	agree(t, m, db.DSN())
 }
 
-// A pooler of transactions would mix up what is the mirror's session's, such as its temporary tables and its patience, with
-// others'. Whether it gives out the process that was used last or the one that was not for longest, it is known.
+// Transaction pooling would share the mirror's session state, such as temporary tables and timeouts, with other
+// clients. It is detected whether the pooler reuses the most or the least recently used connection.
 func TestAPoolerOfTransactionsIsRefused(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	for name, setting := range map[string]string{"the last": "server_round_robin=0", "by turns": "server_round_robin=1"} {
@@ -62,7 +62,7 @@ func TestAPoolerOfTransactionsIsRefused(t *testing.T) {
 			if e := mirror.Status().LastError; !strings.Contains(e.Message, "uses transaction pooling") || !strings.Contains(e.Hint, "pool_mode=session") {
 				t.Errorf("it says %q (%s)", e.Message, e.Hint)
 			}
-			pooler.Stop(t) // the database goes with the test
+			pooler.Stop(t) // the database is dropped when the test ends
 			if made := db.Exec(t, "SELECT count(*) FROM pg_class WHERE relnamespace = current_schema()::regnamespace"); made != "0" {
 				t.Errorf("%s relations were made", made)
 			}
@@ -70,7 +70,7 @@ func TestAPoolerOfTransactionsIsRefused(t *testing.T) {
 	}
 }
 
-// busy makes a pooler open so many connections to its server, and leaves them idle.
+// busy makes a pooler open the given number of server connections, and leaves them idle.
 func busy(t *testing.T, dsn string, connections int) {
 	t.Helper()
 	var open []*pgx.Conn

@@ -18,8 +18,8 @@ import (
 
 var seed = flag.Uint64("seed", 0, "of the random commands and faults; 0 for a new one")
 
-// world drives a machine with random commands, most of which fit the state, and two writers of its mirror, one of which leads
-// while the other may not have noticed.
+// world drives a machine with random, mostly valid commands, and two mirror writers: the leader, and a former leader
+// that may not have noticed the change.
 type world struct {
 	*machine
 	*rand.Rand
@@ -29,13 +29,13 @@ type world struct {
 	stops   []func()
 	term    uint64
 	created int
-	lives   map[string]uint64 // the highest index seen in each life of the database
-	seen    map[string]bool   // rows of what is gone, in this life
+	lives   map[string]uint64 // highest index seen in each incarnation of the database
+	seen    map[string]bool   // rows of removed objects, in this incarnation
 	life    string
 }
 
-// Whatever happens to the cluster, its leaders and its database, the mirror is the state at its index, and that index never
-// falls while the database lives.
+// Whatever happens to the cluster, its leaders and its database, the mirror equals the state at its index, and that
+// index never decreases within one incarnation of the database.
 func TestTheMirrorIsTheStateAtItsIndexWhateverHappens(t *testing.T) {
 	s := *seed
 	if s == 0 {
@@ -79,7 +79,7 @@ func TestTheMirrorIsTheStateAtItsIndexWhateverHappens(t *testing.T) {
 
 func (w *world) leader() *Mirror { return w.writers[len(w.writers)-1] }
 
-// lead lets another writer lead; the one before it goes on for a while, as one that was paused would.
+// lead makes another writer the leader. The previous one continues for a while, as if it had been paused.
 func (w *world) lead() {
 	w.t.Helper()
 	w.term++
@@ -128,7 +128,7 @@ func (w *world) harm(how int, server *postgrestest.Server) {
 	}
 }
 
-// look compares the mirror as it is now, whenever that is.
+// look compares the mirror's current content with the state at its index.
 func (w *world) look() uint64 {
 	w.t.Helper()
 	if w.db.Exec(w.t, "SELECT count(*) FROM pg_class WHERE relname = 'mirror_state'") == "0" {
@@ -168,7 +168,7 @@ func (w *world) some(of []string) string { return of[w.IntN(len(of))] }
 
 func (w *world) anyID() string { return nth(1 + w.IntN(w.created+1)) }
 
-// bodies gives the commands of an entry.
+// bodies returns the commands for one entry.
 func (w *world) bodies() (out []fsm.Body) {
 	for range 1 + w.IntN(3) {
 		out = append(out, w.body())
@@ -193,7 +193,7 @@ func (w *world) body() fsm.Body {
 	return w.progress()
 }
 
-// progress does what a leader and the nodes do with the deployments there are.
+// progress advances existing deployments as the leader and the nodes would.
 func (w *world) progress() fsm.Body {
 	s := w.State()
 	for d := range s.DeploymentsIn(fsm.StatusQueued) {
@@ -252,7 +252,7 @@ func (w *world) ofProjects() fsm.Body {
 		return fsm.ProjectCreate{Name: p, Metadata: map[string]string{"team": `"x", {y}`}}
 	case 2:
 		return fsm.ProjectEnv{Project: p, Set: map[string]fsm.Sealed{"A": {Key: "k1", Box: []byte("b")}}}
-	case 3: // what a leader says of the mirror
+	case 3: // a leader's report about the mirror
 		if applied := w.leader().Status().Applied; applied > 0 {
 			return fsm.MirrorReport{Applied: applied, Reset: true}
 		}

@@ -14,14 +14,14 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// proxy is a way to a server that can be cut where it hurts most, and made slow.
+// proxy forwards to a server, and can slow connections down or cut them at critical points.
 type proxy struct {
 	t      testing.TB
 	dir    string // of its socket
 	server string
-	slow   atomic.Int64 // nanoseconds that each piece of a request takes longer
+	slow   atomic.Int64 // delay per chunk of a request, in nanoseconds
 	cut    atomic.Int32 // what happens to the next COMMIT or COPY
-	cuts   atomic.Int32 // how many there were
+	cuts   atomic.Int32 // number of cuts so far
 	mu     sync.Mutex
 	open   map[net.Conn]bool
 }
@@ -30,8 +30,8 @@ type proxy struct {
 const (
 	cutNot    = iota
 	cutBefore // it does not reach the server
-	cutAfter  // it does, and the answer does not come back
-	cutCopy   // it begins, and nothing more reaches the server, not even that the client has gone
+	cutAfter  // it reaches the server, but the response is lost
+	cutCopy   // it starts, and then nothing reaches the server, not even the disconnect
 )
 
 func newProxy(t testing.TB, s *postgrestest.Server) *proxy {
@@ -97,7 +97,7 @@ func (p *proxy) serve(client net.Conn) {
 	answers := make(chan struct{})
 	go func() {
 		defer close(answers)
-		_, _ = io.Copy(client, server) // until one of the two is gone
+		_, _ = io.Copy(client, server) // until either side closes
 		client.Close()
 	}()
 	defer func() {
@@ -114,15 +114,15 @@ func (p *proxy) serve(client net.Conn) {
 		how := p.cut.Load()
 		if at := bytes.Index(buffer[:n], []byte("COPY ")); how == cutCopy && at >= 0 {
 			p.cut.Store(cutNot)
-			_, _ = server.Write(buffer[:at+bytes.IndexByte(buffer[at:n], 0)+1]) // the test waits for what comes of it
+			_, _ = server.Write(buffer[:at+bytes.IndexByte(buffer[at:n], 0)+1]) // the test waits for the effect
 			_, _ = io.Copy(io.Discard, client)
-			<-answers // until the server has ended it
+			<-answers // until the server closes the connection
 			return
 		}
 		if how != cutNot && how != cutCopy && bytes.Contains(buffer[:n], []byte("COMMIT\x00")) {
 			p.cut.Store(cutNot)
 			p.cuts.Add(1)
-			client.Close() // nobody hears of the answer
+			client.Close() // the response is lost
 			if how == cutBefore {
 				return
 			}

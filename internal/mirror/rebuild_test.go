@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// Rebuild writes over whatever is there, and keeps what the cluster has forgotten.
+// Rebuild overwrites existing rows, and keeps history that the cluster no longer has.
 func TestRebuild(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -34,8 +34,8 @@ func TestRebuild(t *testing.T) {
 	verified(t, mirror, Verification{})
 }
 
-// A cluster that was restored from a backup is behind its mirror, in index and in term: nothing is written until an operator
-// says so.
+// A cluster restored from a backup is behind its mirror in index and term. Nothing is written until an operator
+// confirms.
 func TestAMirrorThatIsAheadWaitsForAnOperator(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -76,7 +76,7 @@ func TestAMirrorThatIsAheadWaitsForAnOperator(t *testing.T) {
 	agree(t, restored, db.DSN())
 }
 
-// History is read page by page, also that of what the cluster has forgotten, and by nodes that do not lead.
+// History is paginated, includes what the cluster no longer has, and can be read on followers.
 func TestHistory(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -133,7 +133,7 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-// Nothing that is sealed or a token's reaches the database.
+// No encrypted values or token data reach the database.
 func TestSecretsStayOut(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)

@@ -75,7 +75,7 @@ func TestAnotherClustersMirrorIsRefused(t *testing.T) {
 	agree(t, m, db.DSN())
 }
 
-// What somebody changes of the schema stops the mirror until it is changed back.
+// A manual schema change stops the mirror until it is reverted.
 func TestDriftStopsTheMirror(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -107,7 +107,7 @@ func TestDriftStopsTheMirror(t *testing.T) {
 	}
 }
 
-// What somebody adds is theirs.
+// Objects that users add to the schema are left alone.
 func TestAdditionsToTheSchemaAreLeft(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -121,7 +121,7 @@ func TestAdditionsToTheSchemaAreLeft(t *testing.T) {
 	stop = running(t, mirror, 2)
 	caught(t, mirror, m)
 	stop()
-	mirror = newMirror(t, m, db.DSN()) // it compares only when it is asked: the other one might have set right some of it before
+	mirror = newMirror(t, m, db.DSN()) // verifies only on request; the previous one could have repaired some rows early
 	running(t, mirror, 3)
 	caught(t, mirror, m)
 	db.Exec(t, "UPDATE deployments SET attempt = 7; DELETE FROM deployment_events; DELETE FROM audit")
@@ -136,7 +136,8 @@ func TestAdditionsToTheSchemaAreLeft(t *testing.T) {
 	}
 }
 
-// What somebody has added and refuses rows is named: nobody but them can say what it is for. When it is gone all goes on.
+// If an object that a user added rejects rows, the error names it, because only the user knows its purpose. Mirroring
+// resumes once it is dropped.
 func TestAdditionsThatRefuseRowsAreNamed(t *testing.T) {
 	const trigger = "DROP TRIGGER no ON audit; DROP FUNCTION no()"
 	for name, c := range map[string]struct{ add, drop, named, code string }{
@@ -154,7 +155,7 @@ func TestAdditionsThatRefuseRowsAreNamed(t *testing.T) {
 			stop := running(t, mirror, 1)
 			caught(t, mirror, m)
 			stop()
-			for i, before := range []string{"DELETE FROM audit", "DELETE FROM audit; DELETE FROM nodes; UPDATE mirror_state SET applied_index = 0"} { // the second is written whole
+			for i, before := range []string{"DELETE FROM audit", "DELETE FROM audit; DELETE FROM nodes; UPDATE mirror_state SET applied_index = 0"} { // the second causes a full rewrite
 				db.Exec(t, "DELETE FROM projects; DELETE FROM deployments; DELETE FROM deployment_events; "+before)
 				db.Exec(t, c.add)
 				m.deploy(m.n, fmt.Sprint("p", m.n))
@@ -169,7 +170,7 @@ func TestAdditionsThatRefuseRowsAreNamed(t *testing.T) {
 				}
 				db.Exec(t, c.drop)
 				caught(t, mirror, m)
-				if _, err := mirror.Verify(t.Context()); err != nil { // it brings back what was deleted
+				if _, err := mirror.Verify(t.Context()); err != nil { // restores the deleted rows
 					t.Fatal(err)
 				}
 				agree(t, m, db.DSN())
@@ -179,7 +180,7 @@ func TestAdditionsThatRefuseRowsAreNamed(t *testing.T) {
 	}
 }
 
-// raising makes a trigger that refuses audit records.
+// raising returns SQL that creates a trigger that rejects audit records.
 func raising(code string) string {
 	return "CREATE FUNCTION no() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'not here' USING ERRCODE = '" + code +
 		"'; END $$; CREATE TRIGGER no AFTER INSERT ON audit FOR EACH ROW EXECUTE FUNCTION no()"

@@ -16,7 +16,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write migrations/shape.txt anew")
 
-// What the migrations make is what the mirror expects.
+// The migrations create the schema that the mirror expects.
 func TestTheShapeIsThatOfTheMigrations(t *testing.T) {
 	dsn := postgrestest.Shared(t).Schema(t).DSN()
 	ctx := context.Background()

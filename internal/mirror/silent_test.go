@@ -9,7 +9,8 @@ import (
 	"kontiki/errs"
 )
 
-// silent gives the folder of a socket where somebody listens and never answers; dialled gets a value for each connection.
+// silent returns the directory of a socket that accepts connections and never responds. dialled receives each
+// connection.
 func silent(t *testing.T) (dir string, dialled <-chan net.Conn) {
 	t.Helper()
 	dir = t.TempDir()
@@ -40,13 +41,13 @@ func silent(t *testing.T) (dir string, dialled <-chan net.Conn) {
 	return dir, conns
 }
 
-// Whoever asks for a rebuild and goes away does not keep the writer from ending.
+// A caller that requests a rebuild and then leaves does not prevent the writer from stopping.
 func TestRunEndsThoughNobodyWaitsForARebuild(t *testing.T) {
 	dir, dialled := silent(t)
 	mirror := newMirror(t, newMachine(t), "host="+dir+" dbname=x user=x sslmode=disable", func(c *Config) { c.Patience = 500 * time.Millisecond })
 	stop := running(t, mirror, 1)
 	failed(t, mirror, errs.Unavailable)
-	mirror.jobs <- &job{rebuildAll: true, reply: make(chan outcome, 1)} // as Rebuild does, whose caller has gone
+	mirror.jobs <- &job{rebuildAll: true, reply: make(chan outcome, 1)} // like a Rebuild whose caller has left
 	before := len(dialled)
 	until(t, "the rebuild is tried", func() bool { return len(dialled) > before })
 	stop()

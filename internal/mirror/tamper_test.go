@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// verified lets the mirror compare everything and checks what it says.
+// verified runs a full verification and checks the result.
 func verified(t testing.TB, m *Mirror, want Verification) {
 	t.Helper()
 	got, err := m.Verify(t.Context())
@@ -19,7 +19,7 @@ func verified(t testing.TB, m *Mirror, want Verification) {
 	}
 }
 
-// What is changed by hand is found and set right, whatever it is.
+// Any manual change to a row is detected and repaired.
 func TestRowsThatAreChangedByHandAreSetRight(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -64,7 +64,7 @@ func TestRowsThatAreChangedByHandAreSetRight(t *testing.T) {
 	}
 }
 
-// Without anybody asking, the same is found in a bounded time.
+// Background verification detects manual changes within a bounded time.
 func TestTamperingIsFoundByItself(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -81,7 +81,8 @@ func TestTamperingIsFoundByItself(t *testing.T) {
 	agree(t, m, db.DSN())
 }
 
-// A connection that breaks does not make comparing begin anew: with one that breaks often it would never come to the end.
+// Verification resumes after a broken connection. If it restarted, frequent disconnects would keep it from ever
+// finishing.
 func TestAPassGoesOnInTheNextSession(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -100,8 +101,8 @@ func TestAPassGoesOnInTheNextSession(t *testing.T) {
 	}
 }
 
-// What a timeline is said to have had before its deployment was made may be that of an earlier one of the same ID: it is
-// reported like other history.
+// Events that predate their deployment may belong to an earlier one with the same ID, so they are reported like other
+// history.
 func TestEventsOfBeforeADeploymentAreReported(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -114,7 +115,7 @@ func TestEventsOfBeforeADeploymentAreReported(t *testing.T) {
 	agree(t, m, db.DSN())
 }
 
-// Of what the cluster has forgotten nobody knows what it was: that it was changed is said, and it stays as it is.
+// History that the cluster no longer has cannot be restored. Changes to it are reported and left in place.
 func TestHistoryThatIsChangedByHandIsReported(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -140,7 +141,7 @@ func TestHistoryThatIsChangedByHandIsReported(t *testing.T) {
 	agree(t, m, db.DSN())
 }
 
-// Rows of others that stand in the way of new ones are replaced.
+// Foreign rows that conflict with new ones are replaced.
 func TestRowsInTheWayOfNewOnes(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
@@ -160,7 +161,8 @@ func TestRowsInTheWayOfNewOnes(t *testing.T) {
 	}
 }
 
-// A timeline that the cluster cuts in the middle stays whole in the mirror, and what of it is changed by hand is found.
+// A timeline that the cluster truncates in the middle stays complete in the mirror, and manual changes to it are
+// detected.
 func TestALongTimeline(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)

@@ -8,8 +8,8 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// The way to the database is encrypted, and its server shows who it is, as the connection string wants it: nothing is written
-// to one that somebody else has certified, or for another address.
+// The database connection uses TLS and verifies the server as the connection string requires. Nothing is written to a
+// server whose certificate is from another CA or for another address.
 func TestTheWayToTheDatabaseIsEncryptedAndItsServerKnown(t *testing.T) {
 	ours, theirs := postgrestest.NewAuthority(t), postgrestest.NewAuthority(t)
 	s := postgrestest.StartTLS(t, ours)

@@ -10,7 +10,7 @@ import (
 
 const aDigest = "sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 
-// A backup that silently stopped is found out, whatever the reason.
+// Backups that silently stop raise an alert, whatever the reason.
 func TestAMissingBackupIsAnAlert(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1"})
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level7})

@@ -12,7 +12,7 @@ import (
 func TestClocksThatAreApartAreAnAlert(t *testing.T) {
 	const hour = fsm.Millis(60 * 60 * 1000)
 	for name, c := range map[string]struct {
-		ahead map[string]fsm.Millis // of the leader's, n1
+		ahead map[string]fsm.Millis // offset from the clock of the leader, n1
 		want  []string
 		says  string
 	}{

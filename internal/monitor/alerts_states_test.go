@@ -14,7 +14,7 @@ func TestAlertsAboutStates(t *testing.T) {
 	for name, c := range map[string]struct {
 		check *api.StateCheck
 		want  []string
-		hint  string // a part of the first one's
+		hint  string // substring of the first alert's hint
 	}{
 		"an earlier version leads":   {nil, nil, ""},
 		"nothing differs":            {&api.StateCheck{Index: 7}, nil, ""},

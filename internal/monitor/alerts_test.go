@@ -13,7 +13,7 @@ import (
 	"kontiki/inventory"
 )
 
-// rules are those of a cluster that has set none.
+// rules are the default alert rules.
 var rules = fsm.DefaultAlertRules()
 
 // log is the log of a cluster of n1, n2 and n3.
@@ -29,7 +29,7 @@ func newLog(t testing.TB) *log {
 	return l
 }
 
-// do applies a command made so long after the beginning, in milliseconds.
+// do applies a command with its time shifted by after milliseconds.
 func (l *log) do(after fsm.Time, b fsm.Body) {
 	l.t.Helper()
 	cmd := fsm.NewCommand(b, "test")
@@ -39,7 +39,7 @@ func (l *log) do(after fsm.Time, b fsm.Body) {
 	}
 }
 
-// active brings a deployment of a project into service on n1, of content that the nodes hold.
+// active makes a deployment live on n1, with its content stored on the holders.
 func (l *log) active(project string, holders ...string) string {
 	l.t.Helper()
 	id := fsm.NewID()
@@ -57,7 +57,7 @@ func (l *log) active(project string, holders ...string) string {
 	return id
 }
 
-// look is what a node sees when all is well.
+// look returns a node's view of a healthy cluster.
 func (l *log) look() View {
 	o := View{State: l.State(), Group: api.ClusterStatus{Leader: "n1"}, Leader: &api.LeaderStatus{Leader: "n1", Nodes: map[string]api.NodeSummary{}}}
 	for n := range o.State.Nodes() {
@@ -183,7 +183,7 @@ func TestProjectsThatAreIllAreAlerts(t *testing.T) {
 	}
 }
 
-// What is brought up again and again is an alert as long as that goes on, and so is what cannot be mended.
+// Repeated repairs raise an alert for as long as they continue, and so does a repair that keeps failing.
 func TestRepairsThatDoNotHelpAreAlerts(t *testing.T) {
 	l := newLog(t)
 	id := l.active("hello", "n1", "n2")

@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// atLevel5 is a log at the level that has certificates.
+// atLevel5 returns a log at the level that supports certificates.
 func atLevel5(t testing.TB) *log {
 	l := newLog(t)
 	l.do(0, fsm.ClusterLevel{Level: fsm.Level5})
@@ -26,12 +26,12 @@ func (l *log) set(change func(*fsm.Settings)) {
 	l.do(0, fsm.SettingsPut{From: c.ModifyIndex, Settings: s})
 }
 
-// issued is a certificate that ends so long after now.
+// issued returns a certificate that expires at the given offset from now.
 func issued(ends fsm.Time, hosts ...string) fsm.Issued {
 	return fsm.Issued{Chain: []byte("PEM"), Key: fsm.Sealed{Key: "k", Box: []byte("box")}, Hosts: hosts, Issuer: "Test CA", NotBefore: 1, NotAfter: fsm.Now() + ends}
 }
 
-// order has n1 order a certificate, and end that with the report unless it is nil.
+// order makes n1 order a certificate, and applies the report unless it is nil.
 func (l *log) order(name string, r *fsm.CertificateReport) {
 	l.t.Helper()
 	attempt := uint64(1)
@@ -54,8 +54,8 @@ func TestEveryHostSaysWhatItIsServedWithAndWhyNot(t *testing.T) {
 		change func(*log)
 		host   string
 		from   string
-		reason string // a part; "" for none
-		hint   string // a part
+		reason string // substring; "" for none
+		hint   string // substring
 	}{
 		{"without an address nothing is ordered", func(*log) {}, "www.example.org", "none", "acme_email is not set", "settings set acme_email="},
 		{"a host that no public authority knows", func(l *log) { l.set(withEmail) }, "shop.kontiki.localhost", "none", "do not issue certificates", "base_domain"},
@@ -206,7 +206,7 @@ func TestExpiriesAreBoundedAndTheFirstComeFirst(t *testing.T) {
 
 func TestATimeOfTodayHasItsSeconds(t *testing.T) {
 	now := fsm.Now()
-	if got, want := minute(now), now.Std().Format("15:04:05 UTC"); !strings.HasSuffix(got, want) && fsm.Now().Std().Day() == now.Std().Day() { // it is not midnight
+	if got, want := minute(now), now.Std().Format("15:04:05 UTC"); !strings.HasSuffix(got, want) && fsm.Now().Std().Day() == now.Std().Day() { // unless midnight has just passed
 		t.Errorf("%s, want %s", got, want)
 	}
 	if got := minute(now + 48*60*60*1000); strings.Count(got, ":") != 1 {

@@ -7,7 +7,7 @@ import (
 	"kontiki/api"
 )
 
-// However many containers there are, the metrics are bounded, and no two have the same labels.
+// The number of metrics is bounded however many containers there are, and no two have the same labels.
 func TestMetricsOfContainersAreBounded(t *testing.T) {
 	var all []api.ContainerUsage
 	for i := range 3 * mostContainers {

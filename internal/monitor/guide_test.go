@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Troubleshooting says of every alert what to do; the node's state and the leader's account can make these.
+// The troubleshooting guide explains every alert that the node's state and the leader's status can raise.
 func TestTheGuideExplainsEveryAlert(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/TROUBLESHOOTING.md")
 	if err != nil {
@@ -31,7 +31,7 @@ func TestTheGuideExplainsEveryAlert(t *testing.T) {
 			source = append(source, text...)
 		}
 	}
-	kinds := []string{"mirror_foreign", "mirror_ahead", "mirror_schema_mismatch"} // made of the codes that stop a mirror
+	kinds := []string{"mirror_foreign", "mirror_ahead", "mirror_schema_mismatch"} // derived from the error codes that stop a mirror
 	for _, m := range regexp.MustCompile(`(?:add\(|return )"(mirror_[a-z]+)"`).FindAllStringSubmatch(string(source), -1) {
 		if m[1] != "mirror_" {
 			kinds = append(kinds, m[1])

@@ -18,7 +18,7 @@ var rewrite = flag.Bool("rewrite", false, "write docs/monitoring anew from the t
 
 const shipped = "../../docs/monitoring/"
 
-// panels are the dashboard's rows with what each panel shows.
+// panels lists the Grafana dashboard's panels with their rows and metrics.
 var panels = []struct {
 	row, title string
 	metrics    []string
@@ -60,12 +60,12 @@ var panels = []struct {
 	{"Mirror", "Failed writes", []string{"kontiki_mirror_failures_total"}},
 }
 
-// unshown are metrics for rules and for people who look for something special.
+// unshown lists metrics that have no panel. They are for alert rules and ad hoc queries.
 var unshown = []string{"kontiki_build_info", "kontiki_container_memory_limit_bytes", "kontiki_alerts_silenced", "kontiki_backup_due_timestamp_seconds", "kontiki_log_stalled", "kontiki_raft_leader_known", "kontiki_raft_term", "kontiki_raft_commit_index",
 	"kontiki_raft_applied_index", "kontiki_node_disk_bytes", "kontiki_mirror_applied_index", "kontiki_mirror_lag_entries", "kontiki_mirror_rows_per_second", "kontiki_mirror_streaming",
 	"kontiki_mirror_last_error_timestamp_seconds", "kontiki_mirror_mended_total", "kontiki_mirror_altered", "kontiki_mirror_overflow_total"}
 
-// query gives what a panel draws of a metric, and how it names each line.
+// query returns a panel's expression and legend for a metric.
 func query(m *Metric) (expr, legend string) {
 	labels := slices.Clone(m.Labels)
 	by := "max"
@@ -112,7 +112,7 @@ func unitOf(m *Metric) string {
 
 type object = map[string]any
 
-// dashboard is for Grafana 10 and later.
+// dashboard returns the dashboard for Grafana 10 and later.
 func dashboard(t *testing.T) []byte {
 	t.Helper()
 	source := object{"type": "prometheus", "uid": "${datasource}"}
@@ -157,10 +157,11 @@ func dashboard(t *testing.T) []byte {
 	return append(content, '\n')
 }
 
-// rule is one alert of Prometheus.
+// rule is a Prometheus alerting rule.
 type rule struct{ name, expr, lasts, severity, summary string }
 
-// groups are the rules: what Kontiki raises by itself is passed on, and what nobody in the cluster can see or count is for Prometheus.
+// groups are the alerting rules. They forward Kontiki's own alerts, and add conditions that the cluster cannot observe
+// itself.
 var groups = []struct {
 	name, about string
 	rules       []rule
@@ -198,7 +199,7 @@ func prometheusRules() []byte {
 	return []byte(b.String())
 }
 
-// What is shipped is what the table of metrics says today.
+// The shipped dashboard and rules match the current table of metrics.
 func TestTheShippedMonitoringIsUpToDate(t *testing.T) {
 	for name, want := range map[string][]byte{"grafana-dashboard.json": dashboard(t), "prometheus-rules.yaml": prometheusRules()} {
 		if *rewrite {
@@ -235,7 +236,7 @@ func TestEveryMetricIsShownOrLeftOutOnPurpose(t *testing.T) {
 	}
 }
 
-// promtool gives Prometheus' own check of rules.
+// promtool runs Prometheus's rule checker.
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	program := cmp.Or(os.Getenv("KONTIKI_PROMTOOL"), "promtool")

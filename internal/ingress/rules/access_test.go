@@ -18,7 +18,7 @@ import (
 	"kontiki/fsm"
 )
 
-// quick gives a hash that takes little time to check.
+// quick returns a password hash that is cheap to verify.
 func quick(t testing.TB, password string) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
@@ -37,8 +37,8 @@ func TestAccess(t *testing.T) {
 		access         fsm.Access
 		client         string
 		user, password string
-		status         int  // 0 when the request goes on
-		kept           bool // the Authorization header
+		status         int  // 0 if the request is allowed
+		kept           bool // whether the Authorization header is kept
 	}{
 		{"everybody", fsm.Access{}, "198.51.100.1", "any", "thing", 0, true},
 		{"no password", only, "198.51.100.1", "", "", 401, false},
@@ -84,7 +84,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// A browser would ask for the password once for each host.
+// Otherwise a browser would prompt for the password once per host.
 func TestAWholeHostIsLedElsewhereBeforeThePassword(t *testing.T) {
 	r := New(fsm.Edge{Access: fsm.Access{Users: map[string]string{"team": quick(t, "x")}},
 		Redirects: redirectsOf("www.example.org", "https://example.org", "example.net/*", "https://example.org/:splat", "/secret", "https://secret.example.org/token")})
@@ -117,7 +117,7 @@ func TestAPasswordIsRememberedForSomeMinutes(t *testing.T) {
 				}
 			}
 			d := c.digest("a", hash, password)
-			time.Sleep(rememberFor - time.Second) // virtual
+			time.Sleep(rememberFor - time.Second) // virtual time
 			if right, known := c.recall(d); right != want || !known {
 				t.Errorf("%s is forgotten too soon", password)
 			}
@@ -160,14 +160,14 @@ func TestWhatIsRememberedIsBounded(t *testing.T) {
 	}
 }
 
-// Whoever guesses has one password checked at a time, and others their turn.
+// A client that guesses passwords gets one check at a time, so that other clients are still served.
 func TestGuessingLeavesOthersTheirTurn(t *testing.T) {
 	hash := quick(t, "right")
 	synctest.Test(t, func(t *testing.T) {
 		c := newChecker()
 		c.room = c.locks.Room(2)
 		guesser, other := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8:0:1::1")
-		release, err := c.locks.Alone(t.Context(), origin(guesser), c.room) // a guess that takes for ever
+		release, err := c.locks.Alone(t.Context(), origin(guesser), c.room) // a guess that never finishes
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -186,7 +186,7 @@ func TestGuessingLeavesOthersTheirTurn(t *testing.T) {
 		if right, err := c.check(t.Context(), other, "team", hash, "right"); !right || err != nil {
 			t.Errorf("somebody else: %v, %v", right, err)
 		}
-		all.Wait() // for as long as they have patience
+		all.Wait() // until they time out
 		for range mostWaiting {
 			if err := <-late; err == nil {
 				t.Error("a guess was checked beside another of the same client")

@@ -44,7 +44,7 @@ func TestHeaders(t *testing.T) {
 	}
 }
 
-// Caches tell the forms of an answer apart by Vary, and keep what it says for as long as it says.
+// Caches distinguish the variants of a response by Vary, and store it for as long as its headers allow.
 func TestWhatCachesGoBy(t *testing.T) {
 	everywhere := func(name, value string) fsm.Edge {
 		return fsm.Edge{Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{name: value}}}}
@@ -56,7 +56,7 @@ func TestWhatCachesGoBy(t *testing.T) {
 		name         string
 		edge         fsm.Edge
 		status       int
-		cache        string // of the application
+		cache        string // set by the application
 		want, varied string
 	}{
 		{"a rule adds to Vary", everywhere("Vary", "Origin"), 200, "", "", "Accept-Encoding, Origin"},
@@ -90,7 +90,7 @@ func TestWithoutHeadersTheWriterIsTheSame(t *testing.T) {
 	}
 }
 
-// All ways in which an answer can begin, over a real connection.
+// This covers every way to start a response, over a real connection.
 func TestHeadersOfEveryKindOfAnswer(t *testing.T) {
 	rules := New(fsm.Edge{Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{"X-Ours": "yes", "X-App": ""}}}})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -147,7 +147,7 @@ func TestHeadersOfEveryKindOfAnswer(t *testing.T) {
 				req.Header.Set("Connection", "Upgrade")
 				req.Header.Set("Upgrade", "echo")
 			}
-			res, err := s.Client().Do(req) // returns with the headers: a stream has sent no more yet
+			res, err := s.Client().Do(req) // returns after the headers: a stream has sent nothing else yet
 			if err != nil {
 				t.Fatal(err)
 			}

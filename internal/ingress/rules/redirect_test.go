@@ -13,7 +13,7 @@ import (
 
 var somebody = netip.MustParseAddr("192.0.2.7")
 
-// ask gives what rules answer to a request, nil when they leave it to the version.
+// ask returns the rules' response to a request, or nil if they pass it on to the deployment.
 func ask(r *Rules, req *http.Request, client netip.Addr) *http.Response {
 	w := httptest.NewRecorder()
 	if !r.Answer(w, req, req.Host, client) {
@@ -97,7 +97,7 @@ func TestTheStatusOfARedirect(t *testing.T) {
 	}
 }
 
-// Whatever is asked for, a redirect to a path stays on the host, and one to a host goes there.
+// For any request, a redirect to a path stays on the same host, and a redirect to a host goes to that host.
 func FuzzRedirectsStayWhereTheyLead(f *testing.F) {
 	for _, path := range []string{"/old/x", "/old//example.com", "/old/\\example.com", "/old/%2F%2Fexample.com", "/old/?//example.com", "/old/@example.com", "/old/.example.com"} {
 		f.Add(path)
@@ -122,7 +122,7 @@ func FuzzRedirectsStayWhereTheyLead(f *testing.F) {
 				continue
 			}
 			location := res.Header.Get("Location")
-			to, err := base.Parse(strings.ReplaceAll(location, `\`, "/")) // as browsers read it
+			to, err := base.Parse(strings.ReplaceAll(location, `\`, "/")) // as browsers parse it
 			if want := map[bool]string{true: base.Host, false: host}[host == ""]; err != nil || to.Host != want || strings.ContainsAny(location, "\r\n") {
 				t.Errorf("%q leads to %q: %v", path, location, err)
 			}

@@ -17,7 +17,8 @@ import (
 	"unicode/utf16"
 )
 
-// files serves a site as package static does: 404 for what is not there, 405 for other methods, a redirect to folders.
+// files serves a site like package static: 404 for missing files, 405 for other methods, and a redirect for
+// directories.
 func files(pages ...string) Give {
 	return func(w http.ResponseWriter, r *http.Request, _ bool) error {
 		w.Header().Set("Cache-Control", "no-cache")
@@ -172,7 +173,7 @@ https://staging.example.org/*
 	}
 }
 
-// Whoever deploys is told of each line that has no effect.
+// Every line that has no effect produces a warning.
 func TestLinesThatAreNotUnderstood(t *testing.T) {
 	for line, want := range map[string]string{
 		"/a":                                  "target path or URL is missing",
@@ -211,7 +212,7 @@ func TestLinesThatAreNotUnderstood(t *testing.T) {
 	}
 }
 
-// Editors and shells of Windows write such files.
+// Windows editors and shells write such files.
 func TestTheFilesMayBeUTF16OrHaveAMark(t *testing.T) {
 	wide := func(s string) string {
 		out := "\xff\xfe"
@@ -249,7 +250,7 @@ func TestTheFilesAreBounded(t *testing.T) {
 	}
 }
 
-// Whoever keeps sites has to know what they take: short lines take far more than their text.
+// Callers that cache sites need their memory size, and short lines use far more memory than their text.
 func TestTheSizeOfASite(t *testing.T) {
 	for _, files := range [][2]string{
 		{strings.Repeat("/a /b\n", 10_000), ""},
@@ -273,7 +274,7 @@ func inUse() int {
 	return int(m.HeapAlloc)
 }
 
-// The files may be another process's to serve.
+// The files may be served by another process.
 func TestRulesBeforeAServerBehindAProxy(t *testing.T) {
 	behind := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = files("/", "/index.html", "/en/404.html")(w, r, true)
@@ -300,14 +301,14 @@ func TestRulesBeforeAServerBehindAProxy(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := io.ReadAll(res.Body)
-		_ = res.Body.Close() // it was read
+		_ = res.Body.Close() // already read
 		if got := fmt.Sprintf("%d %s", res.StatusCode, body); err != nil || got != want || res.Header.Get("X-A") != "b" || len(res.Header["Date"]) != 1 {
 			t.Errorf("%s: got %q, want %q: %v %v", path, got, want, res.Header, err)
 		}
 	}
 }
 
-// A rule comes before the start page of a single-page application, which answers for all that no rule is about.
+// Rules take precedence over the index page of a single-page application, which serves all paths that no rule matches.
 func TestRulesOfASinglePageApplication(t *testing.T) {
 	site, _ := ReadSite("/old /new", "")
 	application := func(w http.ResponseWriter, r *http.Request, instead bool) error {
@@ -324,7 +325,7 @@ func TestRulesOfASinglePageApplication(t *testing.T) {
 	}
 }
 
-// Another node is asked when this one lacks the release: nothing may have been written, and no header set.
+// If this node lacks the release, the request is retried on another, so no body or header may have been written.
 func TestASiteThatIsNotHere(t *testing.T) {
 	site, _ := ReadSite("/a /b\n/c /d 200!\n/e /f 404", "/*\n  X-A: b")
 	missing := errors.New("not here")
@@ -337,7 +338,7 @@ func TestASiteThatIsNotHere(t *testing.T) {
 	}
 }
 
-// Whatever the files say and whoever asks: every line is a rule or is named, and there is one answer.
+// For any files and any request, every line becomes a rule or a warning, and there is exactly one response.
 func FuzzSite(f *testing.F) {
 	f.Add("/a/* /b/:splat 301!", "/*\n X-A: :splat", "/a/b?c=d")
 	f.Add("/:a-:b id=:c https://example.org/:b#:c", "/x\n ! X-A\n Basic-Auth: a:b", "/x-y?id=%2F")

@@ -22,7 +22,7 @@ func TestDatabasesAreFreshAndApart(t *testing.T) {
 	}
 }
 
-// Nobody is asked for a password, so nobody but the server's user and root gets to the socket.
+// The server requires no password, so only its owner and root may access the socket.
 func TestAServerIsItsOwnersAlone(t *testing.T) {
 	about, err := os.Stat(postgrestest.Shared(t).Dir())
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 
 const hostile = fsmtest.Mentions
 
-// The URLs of a channel for each service, with secrets in their places.
+// chatURLs has a channel URL for each service, with canary as the secret.
 var chatURLs = map[string]string{
 	"discord":    "discord://" + canary + "@123456",
 	"googlechat": "googlechat://chat.googleapis.com/v1/spaces/x/messages?key=" + canary + "&token=" + canary,
@@ -38,7 +38,7 @@ var chatURLs = map[string]string{
 	"telegram":   "telegram://123456789:" + canary + "0123456789012345678901@telegram?chats=1&parsemode=Markdown",
 }
 
-// mock is a server of the test's own that every chat service's host leads to.
+// mock routes the hosts of all chat services to a test server.
 func mock(t *testing.T, n *Notifier, answer http.HandlerFunc) {
 	t.Helper()
 	server := httptest.NewUnstartedServer(answer)
@@ -48,10 +48,10 @@ func mock(t *testing.T, n *Notifier, answer http.HandlerFunc) {
 	n.dial = to(server.Listener.Addr().String())
 }
 
-// chatAnswers are what the services say when they have a message.
+// chatAnswers are the services' success responses.
 var chatAnswers = map[string]string{"slack": "ok", "telegram": `{"ok":true,"result":{"message_id":1}}`}
 
-// shown gives all text of a request's body, as the service reads it.
+// shown returns all text in a request body, as the service would parse it.
 func shown(t *testing.T, service, body string) string {
 	t.Helper()
 	switch service {
@@ -87,10 +87,10 @@ func texts(of any) (out string) {
 	return out
 }
 
-// markless are the services in whose messages a backtick is nothing but that.
+// markless lists the services that treat a backtick as plain text.
 var markless = []string{"gotify", "matrix", "ntfy", "opsgenie", "pagerduty", "pushover", "telegram"}
 
-// Whatever a user wrote, no service finds a mention, a link or markup in it.
+// No service interprets user input as a mention, a link or markup.
 func TestUsersTextStaysTextInEveryChat(t *testing.T) {
 	for _, name := range ChatServices() {
 		t.Run(name, func(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// No text ends the code that it is in, or begins something that a service would act on.
+// No text can escape its code span or start markup that a service would interpret.
 func FuzzUsersTextEndsNoCode(f *testing.F) {
 	for _, seed := range []string{hostile, "", "`", "&lt;", "\\`", "a.b.c", "@@", "::///"} {
 		f.Add(seed)

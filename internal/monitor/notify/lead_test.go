@@ -20,7 +20,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// inbox is a server in memory, so that it can be in a test's own time.
+// inbox is an in-memory server, so that it works with virtual time.
 type inbox struct {
 	conns chan net.Conn
 	mu    sync.Mutex
@@ -35,7 +35,7 @@ type delivery struct {
 	events   []Event
 }
 
-// receive has every connection of the Notifier lead to an inbox.
+// receive routes all of the Notifier's connections to an inbox.
 func receive(t *testing.T, n *Notifier) *inbox {
 	t.Helper()
 	in := &inbox{conns: make(chan net.Conn), answer: func(string) int { return http.StatusNoContent }}
@@ -87,7 +87,7 @@ func (in *inbox) of(host string) (out []delivery) {
 	return out
 }
 
-// lead has a Notifier lead until the returned function is called.
+// lead runs a Notifier as the leader until the returned function is called.
 func lead(t *testing.T, n *Notifier, log *fsmtest.Log, term uint64) (stop func()) {
 	log.Lead(term)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -104,7 +104,7 @@ func hook(name string) fsm.ChannelSet {
 	return channel(name, fsm.ChannelWebhook, "http://"+name+".example.org/")
 }
 
-// 500 alerts at once are a few messages, at a distance from each other, and one for people.
+// 500 simultaneous alerts become a few messages, spaced apart, and a single message on channels that people read.
 func TestAFloodBecomesAFewMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, n := cluster(t)
@@ -120,7 +120,7 @@ func TestAFloodBecomesAFewMessages(t *testing.T) {
 		if text := services["slack"].write(m); !strings.Contains(text, "485 more: 485 × node silent") || len(text) > 4000 || m.title != "Kontiki: 500 alerts" {
 			t.Errorf("people are told %q", text)
 		}
-		time.Sleep(5 * time.Minute) // of the bubble's
+		time.Sleep(5 * time.Minute) // virtual time
 		got, seen := in.of("ops.example.org"), map[string]bool{}
 		for i, d := range got {
 			for _, e := range d.events {
@@ -141,7 +141,8 @@ func TestAFloodBecomesAFewMessages(t *testing.T) {
 	})
 }
 
-// A channel that fails is tried again ever more rarely, as long as it takes, and holds up no other; once it works it gets everything.
+// A failing channel is retried indefinitely with backoff and does not block other channels. Once it works, it receives
+// everything.
 func TestAFailingChannelIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, n := cluster(t)
@@ -175,7 +176,7 @@ func TestAFailingChannelIsTriedAgain(t *testing.T) {
 		}
 		broken = false
 		close(slow)
-		change(t, log, hook("broken")) // who sets it right does not wait for half an hour
+		change(t, log, hook("broken")) // fixing the channel skips the 30-minute backoff
 		time.Sleep(time.Second)
 		if waiting(log, "broken") != 0 || log.State().Channel("broken").Delivery.Failures != 0 {
 			t.Errorf("what waited is not delivered: %+v", log.State().Channel("broken").Delivery)
@@ -183,7 +184,7 @@ func TestAFailingChannelIsTriedAgain(t *testing.T) {
 	})
 }
 
-// A leader that ends before it has reported leaves the message to the next one: twice is fine, never is not.
+// If a leader stops before it records a delivery, the next leader sends the message. Delivery is at least once.
 func TestTheNextLeaderGoesOn(t *testing.T) {
 	for point, sent := range map[string]int{"notify.send.before": 0, "notify.send.after": 1} {
 		t.Run(point, func(t *testing.T) {
@@ -214,7 +215,7 @@ func TestTheNextLeaderGoesOn(t *testing.T) {
 	}
 }
 
-// What was delivered is not sent again and again because the log does not take the report.
+// A delivered message is not resent just because its report cannot be committed.
 func TestAReportThatIsNotTakenSendsNothingAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, n := cluster(t)
@@ -234,7 +235,7 @@ func TestAReportThatIsNotTakenSendsNothingAgain(t *testing.T) {
 	})
 }
 
-// Whoever was told that a version is deployed is told when it keeps failing, and when that is over.
+// A channel that was notified of a deployment is also notified when it enters a crash loop and when it recovers.
 func TestADeployedVersionThatKeepsFailingIsTold(t *testing.T) {
 	log, _ := cluster(t)
 	set := hook("shop")
@@ -253,7 +254,7 @@ func TestADeployedVersionThatKeepsFailingIsTold(t *testing.T) {
 	}
 }
 
-// A version that was deployed and has failed since is told as that, and not as one more that is new.
+// A rollback after a deployment has failed is announced as a rollback, not as a new deployment.
 func TestARollbackIsToldAsWhatItIs(t *testing.T) {
 	log, _ := cluster(t)
 	c := &fsm.Channel{Name: "ops", Kind: fsm.ChannelEmail}
@@ -267,7 +268,7 @@ func TestARollbackIsToldAsWhatItIs(t *testing.T) {
 	}
 }
 
-// Who missed events because too many waited is told how many.
+// If events were dropped because the queue was full, the message says how many.
 func TestWhatWasDroppedIsCounted(t *testing.T) {
 	log, _ := cluster(t)
 	c := &fsm.Channel{Name: "ops", Kind: fsm.ChannelWebhook, Delivery: fsm.Delivery{Dropped: 12}}

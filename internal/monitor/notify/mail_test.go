@@ -10,7 +10,8 @@ import (
 	"kontiki/internal/monitor/notify/notifytest"
 )
 
-// mailed sets the cluster's mail server, with a login when the server asks for one, and the address that it really has.
+// mailed configures the cluster's mail server, with a login if the server requires one, and routes connections to the
+// test server.
 func mailed(t *testing.T, log *fsmtest.Log, n *Notifier, server string, s *notifytest.SMTP) {
 	t.Helper()
 	settings := log.State().Settings()
@@ -37,7 +38,7 @@ func TestMailGoesEncrypted(t *testing.T) {
 			if len(s.Got()) != 1 || s.Got()[0].Header.Get("To") != "<ops@example.org>" || !strings.Contains(s.Got()[0].Header.Get("Subject"), "test") {
 				t.Errorf("it got %+v", s.Got())
 			}
-			n.roots = nil // nobody vouches for it
+			n.roots = nil // the certificate is not trusted
 			if err := n.Test(t.Context(), log.State().Channel("ops")); err == nil || !strings.Contains(err.Error(), "certificate") {
 				t.Errorf("a server without a good certificate: %v", err)
 			}
@@ -83,7 +84,7 @@ func TestWhatAMailServerRefusesIsSaidWithoutThePassword(t *testing.T) {
 	}
 }
 
-// The end of an alert is in the thread of its beginning, and what users wrote is text in all parts.
+// An alert's resolution is in the same thread as its first email, and user input is plain text in all parts.
 func TestMailsOfAnAlertAreAThread(t *testing.T) {
 	log, n := cluster(t)
 	s := &notifytest.SMTP{T: t}

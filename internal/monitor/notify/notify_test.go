@@ -28,7 +28,7 @@ const canary = "Ch4nnelC4nary"
 
 var webhookKey = "whsec_" + base64.StdEncoding.EncodeToString([]byte("a key of thirty-two bytes, or so"))
 
-// cluster is a log with a project, and a Notifier that reaches no other servers than those the test has.
+// cluster returns a log with a project, and a Notifier that can reach only the test's servers.
 func cluster(t *testing.T) (*fsmtest.Log, *Notifier) {
 	t.Helper()
 	settings := fsm.DefaultSettings()
@@ -45,7 +45,7 @@ func sealed(scope, value string) fsm.Sealed {
 	return fsm.Sealed{Key: "k", Box: []byte(scope + " " + value)}
 }
 
-// channel makes a channel of the kind to a URL, or to an address of e-mail, that wants everything.
+// channel returns a command that creates a channel to a URL or email address, subscribed to all events.
 func channel(name string, kind fsm.ChannelKind, to string) fsm.ChannelSet {
 	set := fsm.ChannelSet{Name: name, Type: kind, Events: fsm.ChannelEvents}
 	if kind == fsm.ChannelEmail {
@@ -59,7 +59,7 @@ func channel(name string, kind fsm.ChannelKind, to string) fsm.ChannelSet {
 	return set
 }
 
-// to has every connection lead to an address of the test's own.
+// to returns a dialer that always connects to address.
 func to(address string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, network, address)
@@ -70,7 +70,7 @@ func alert(id, kind, object string) fsm.AlertNote {
 	return fsm.AlertNote{ID: id, Severity: fsm.SeverityWarning, Kind: kind, Object: object, Message: kind + " of " + object, Hint: "kontiki status"}
 }
 
-// authority gives servers a certificate for whatever name they are asked by, and clients the authority that it is from.
+// authority returns a server configuration with a certificate for any requested name, and a pool with its CA.
 func authority(t *testing.T) (*tls.Config, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -97,7 +97,7 @@ func authority(t *testing.T) (*tls.Config, *x509.CertPool) {
 	}}, roots
 }
 
-// change sets a channel whether there is one of its name or not.
+// change creates or updates a channel.
 func change(t *testing.T, log *fsmtest.Log, set fsm.ChannelSet) {
 	t.Helper()
 	if old := log.State().Channel(set.Name); old != nil {

@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// The receiver verifies what it gets with the library that receivers use.
+// The receiver verifies the signature with the Standard Webhooks library.
 func TestAWebhookIsSigned(t *testing.T) {
 	log, n := cluster(t)
 	verifier, err := standardwebhooks.NewWebhook(webhookKey)
@@ -85,7 +85,8 @@ func TestWhatAWebhookDoesNotTakeIsSaidWithoutItsURL(t *testing.T) {
 	}
 }
 
-// Who may set channels for a project only must not reach the nodes' own network with them.
+// A user who can only configure a project's channels must not be able to reach the nodes' internal network through
+// them.
 func TestAProjectsChannelDoesNotLeadInside(t *testing.T) {
 	log, n := cluster(t)
 	var asked atomic.Int32
