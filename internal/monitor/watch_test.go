@@ -12,7 +12,7 @@ import (
 	"kontiki/inventory"
 )
 
-// leading is a leader that looks at a cluster, by a clock of its own.
+// leading is a leader that watches a cluster, with its own clock.
 type leading struct {
 	*log
 	Watch
@@ -21,7 +21,7 @@ type leading struct {
 
 func lead(l *log) *leading { return &leading{log: l, at: time.Unix(1_800_000_000, 0)} }
 
-// look is what the leader notes so long after its last look. It is applied.
+// looks advances the clock by after, runs one check, and applies and returns what the leader records.
 func (x *leading) looks(after time.Duration, change func(*View)) (noted []string) {
 	x.t.Helper()
 	x.at = x.at.Add(after)
@@ -102,7 +102,7 @@ func TestAnAlertBeginsAndEndsOnceThatHasLasted(t *testing.T) {
 	}
 }
 
-// What comes and goes for a day, whatever the distance, is told a few times.
+// An alert that flaps for a day causes only a few notifications, whatever the interval.
 func TestAnAlertThatFlapsIsNoFlood(t *testing.T) {
 	for _, every := range []time.Duration{40 * time.Second, 5 * time.Minute, 30 * time.Minute} {
 		x := lead(atLevel6(t))
@@ -123,7 +123,7 @@ func TestAnAlertThatFlapsIsNoFlood(t *testing.T) {
 	}
 }
 
-// A crash loop is brought up ever more rarely: it is over once the project is healthy. What has happened is old after its time, also when
+// Restarts in a crash loop back off, so the alert lasts until the project is healthy. Past events expire even if
 // nothing is committed.
 func TestARestartLoopLastsUntilTheProjectIsHealthy(t *testing.T) {
 	l := atLevel6(t)
@@ -150,7 +150,7 @@ func TestARestartLoopLastsUntilTheProjectIsHealthy(t *testing.T) {
 	want(t, "it is healthy", x.looks(time.Minute, late), "over project_degraded hello", "over restart_loop hello")
 }
 
-// What a new leader has not been told yet is as it was.
+// A new leader leaves an alert unchanged until it has data about its subject.
 func TestANewLeaderEndsNothingThatItDoesNotKnowOf(t *testing.T) {
 	l := atLevel6(t)
 	running := fsm.NewID()

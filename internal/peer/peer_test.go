@@ -17,7 +17,7 @@ type question struct {
 	Want string `json:"want"`
 }
 
-// node serves the ways in which a node answers.
+// node starts a server with one route for each kind of node response.
 func node(t *testing.T) string {
 	t.Helper()
 	mux := http.NewServeMux()

@@ -20,7 +20,7 @@ const (
 	passTarget = 50 * time.Millisecond  // of CPU, for a pass over 1,000 projects and 5,000 deployments with nothing to do
 )
 
-// crowd is a cluster of three nodes with so many projects, each of so many deployments that worked.
+// crowd returns a cluster of three nodes with the given number of projects, and of successful deployments per project.
 func crowd(t *testing.T, projects, each int) *world {
 	settings := fsm.DefaultSettings()
 	settings.Keep = each
@@ -47,7 +47,7 @@ func crowd(t *testing.T, projects, each int) *world {
 	return w
 }
 
-// reports gives the report of every step that is pending.
+// reports returns a report for every pending step.
 func (w *world) reports() (out []fsm.Body) {
 	for d := range w.f.State().DeploymentsIn(fsm.StatusRunning) {
 		for _, x := range d.Steps {
@@ -61,7 +61,7 @@ func (w *world) reports() (out []fsm.Body) {
 	return out
 }
 
-// batch applies commands, many to an entry.
+// batch applies commands, many per entry.
 func (w *world) batch(bodies []fsm.Body) {
 	for some := range slices.Chunk(bodies, 1000) {
 		var cmds []fsm.Command
@@ -76,7 +76,7 @@ func (w *world) batch(bodies []fsm.Body) {
 	}
 }
 
-// all gives what each node would say that has everything.
+// all returns each node's inventory with nothing missing.
 func (w *world) all() map[string]inventory.Report {
 	out := map[string]inventory.Report{}
 	for _, n := range []string{"n1", "n2", "n3"} {
@@ -98,7 +98,7 @@ func cpu(t *testing.T) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// measure gives the median of what some rounds take.
+// measure returns the median wall and CPU time of several rounds.
 func measure(t *testing.T, round func()) (wall, used time.Duration) {
 	t.Helper()
 	var walls, cpus []time.Duration
@@ -121,12 +121,12 @@ func TestBenchPlan(t *testing.T) {
 		}
 	})
 	t.Logf("a plan over 10,000 projects on three nodes, with all their reports: %s, %s of CPU; target %s", wall, used, planTarget)
-	if used > planTarget { // on a busy machine the clock says more of the others
+	if used > planTarget { // on a busy machine, wall time mostly measures other processes
 		t.Errorf("that is more than %s", planTarget)
 	}
 }
 
-// The turns of a queue that is full, with the builders at work, over projects that have a past.
+// This measures planning a full queue, with busy builders and projects that have earlier deployments.
 func TestBenchPlanQueue(t *testing.T) {
 	w := crowd(t, 10_000, 1)
 	settings := w.f.State().Settings()
@@ -171,7 +171,7 @@ func TestBenchPass(t *testing.T) {
 		for n, r := range reports {
 			l.hear(n, r, time.Now())
 		}
-		if !l.Pass(ctx) { // there is nobody to propose to: any command would panic
+		if !l.Pass(ctx) { // there is no proposer, so any command would panic
 			t.Fatal("the pass is not over")
 		}
 	})
@@ -181,7 +181,7 @@ func TestBenchPass(t *testing.T) {
 	}
 }
 
-// A pass over what changed does not grow with what there is.
+// The cost of a pass over changed projects does not grow with the total number of projects.
 func TestBenchScopedPass(t *testing.T) {
 	w := crowd(t, 1000, 1)
 	o := Observation{Silent: map[string]time.Duration{"n1": 0, "n2": 0, "n3": 0}, Scope: map[string]bool{"site-00007": true}}

@@ -7,8 +7,8 @@ import (
 	"kontiki/inventory"
 )
 
-// checkRetire: a live deployment retires from a node only when another node in contact serves it, and when there are too many
-// replicas or the node is drained.
+// checkRetire checks that a live deployment is retired from a node only if another reachable node serves it, and only
+// if there are too many replicas or the node is drained.
 func checkRetire(t failer, s *fsm.State, o Observation, r fsm.RepairOrder) {
 	t.Helper()
 	d := s.Deployment(r.Deployment)
@@ -18,18 +18,19 @@ func checkRetire(t failer, s *fsm.State, o Observation, r fsm.RepairOrder) {
 	others := 0
 	for _, i := range d.Instances {
 		silent, known := o.Silent[i.Node]
-		back := known && silent == 0 // in contact again, as the plan itself says first
+		back := known && silent == 0 // reachable again, which the plan records first
 		if n := s.Node(i.Node); i.Node != r.Node && n != nil && (n.State != fsm.NodeLost || back) && n.Drain == "" {
 			others++
 		}
 	}
-	drained := s.Node(r.Node).Drain != "" || s.Node(r.Node).Engine == fsm.EngineEmbedded && d.IsImage() // it serves nothing of it
+	drained := s.Node(r.Node).Drain != "" || s.Node(r.Node).Engine == fsm.EngineEmbedded && d.IsImage() // it cannot serve the deployment
 	if others == 0 || !drained && (d.Status != fsm.StatusActive || d.Spec.Replicas < 0 || others < max(1, int(d.Spec.Replicas))) {
 		t.Fatalf("%+v puts away what is %s, and %d others serve it of %d", r, d.Status, others, d.Spec.Replicas)
 	}
 }
 
-// checkRemove: what is removed was named as a zombie by its own node, and is nothing the state has a use for.
+// checkRemove checks that a removed object was reported as an orphan by its own node, and that the state does not need
+// it.
 func checkRemove(t failer, s *fsm.State, o Observation, r fsm.RepairOrder) {
 	t.Helper()
 	named := slices.ContainsFunc(o.Zombies[r.Node], func(x inventory.Zombie) bool {

@@ -9,14 +9,14 @@ import (
 	"kontiki/fsm"
 )
 
-// failer is what a test and a property have in common.
+// failer is the common subset of testing.T and rapid.T.
 type failer interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-// checkPlan checks what holds for every plan: it is the same for the same input, orders nothing of strangers, removes
-// nothing that serves and no more than the brake lets through, every command is accepted, and then none comes again.
+// checkPlan checks the invariants of every plan. It is deterministic, gives no work to non-members, removes nothing
+// that serves, and respects the removal limit. Every command is accepted, and the next plan repeats none of them.
 func checkPlan(t failer, w *world, o Observation, bodies []fsm.Body) {
 	t.Helper()
 	before := w.f.State()
@@ -25,7 +25,7 @@ func checkPlan(t failer, w *world, o Observation, bodies []fsm.Body) {
 	}
 	checkOrders(t, before, o, bodies)
 	for _, b := range bodies {
-		if r, ok := b.(fsm.DeploymentRollback); ok { // as the loop does it
+		if r, ok := b.(fsm.DeploymentRollback); ok { // as the loop does
 			w.rollbacks++
 			r.ID = w.id(fmt.Sprintf("d%d", 9000+w.rollbacks))
 			b = r
@@ -103,7 +103,7 @@ func checkOrders(t failer, s *fsm.State, o Observation, bodies []fsm.Body) {
 	}
 }
 
-// participants are the nodes a command gives something to do.
+// participants returns the nodes that a command assigns work to.
 func participants(b fsm.Body) []string {
 	switch b := b.(type) {
 	case fsm.NodeStatus:

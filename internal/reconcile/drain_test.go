@@ -56,7 +56,7 @@ func TestElsewhereSaysWhereADrainLeads(t *testing.T) {
 	check("where it is on its way to is no room", map[string]Host{"n3": full}, map[string][]string{"d1": {"n2"}, "d2": nil, "d3": nil, "d4": {"n2"}, "d5": {"n2"}})
 }
 
-// For how long a node drains the leader measures; one that is drained, or works again, does not.
+// The leader measures how long a node has been draining, and stops once it is drained or back in service.
 func TestForHowLongNodesDrain(t *testing.T) {
 	w := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3")
 	w.must(fsm.NodeDrain{ID: "n1"})
@@ -82,7 +82,7 @@ func TestForHowLongNodesDrain(t *testing.T) {
 	}
 }
 
-// Whatever has happened: what a drain would do is what the leader orders when there is one.
+// After any history, the preview of a drain matches what the leader then orders.
 func TestElsewhereIsWhatIsThenOrdered(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)
@@ -98,7 +98,7 @@ func TestElsewhereIsWhatIsThenOrdered(t *testing.T) {
 		o.Hosts = g.observe().Hosts
 		said := Elsewhere(g.w.f.State(), node, o.Hosts)
 		if g.w.try(fsm.NodeDrain{ID: node}) != nil {
-			return // nobody else is ready, or it is no member any more
+			return // no other node is ready, or it is no longer a member
 		}
 		ordered, s := map[string][]string{}, g.w.f.State()
 		p := &planner{s: s, settings: s.Settings(), o: o, nodes: slices.Collect(s.Nodes())}

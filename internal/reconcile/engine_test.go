@@ -11,7 +11,7 @@ import (
 	"kontiki/inventory"
 )
 
-// engines has the nodes say of their containers what is so, and of those in down that their engines fail.
+// engines makes the nodes report their containers accurately, and the nodes in down report a failing engine.
 func (s *stage) engines(down map[string]bool) {
 	s.set(func() {
 		s.says.more = func(node string, _ inventory.Query, r *inventory.Report) {
@@ -37,7 +37,7 @@ func (s *stage) servedBy(name string) (nodes []string) {
 	return nodes
 }
 
-// A rollback to an image that no member runs any more fails and says why, in place of waiting for good.
+// A rollback to an image that no node can run anymore fails with the reason, instead of waiting forever.
 func TestARollbackToAnotherPlatformFails(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.set(func() { s.must(fsm.ClusterLevel{Level: fsm.Level4}) })
@@ -60,8 +60,8 @@ func TestARollbackToAnotherPlatformFails(t *testing.T) {
 	})
 }
 
-// The containers of a node whose engine is down for as long as makes a node lost run elsewhere, and when it is back there are as
-// many as before. An engine that is restarted moves nothing.
+// If a node's engine is down for the lost-node timeout, its containers move to other nodes, and the replica count is
+// restored when it returns. An engine restart moves nothing.
 func TestAnEngineThatStaysDownIsLost(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		nodes, down := []string{"n1", "n2", "n3"}, map[string]bool{}
@@ -94,7 +94,7 @@ func TestAnEngineThatStaysDownIsLost(t *testing.T) {
 			}
 		}
 		turn(true, 20*time.Second)
-		s.hush(at, 5*time.Second) // its machine is started anew, and the node before the engine
+		s.hush(at, 5*time.Second) // its machine reboots, and the node starts before the engine
 		pass(10 * time.Second)
 		s.hush(at, 0)
 		if n := turn(true, 20*time.Second) + turn(false, 20*time.Second); n != 0 || len(s.servedBy("d1")) != 1 {

@@ -8,8 +8,8 @@ import (
 	"kontiki/inventory"
 )
 
-// harm makes n2 report one part of blog as unhealthy, and gives how long it took until a repair was ordered. Then all parts are
-// healthy again.
+// harm makes n2 report one part of blog as unhealthy, and returns the time until a repair is ordered. Afterwards all
+// parts are healthy again.
 func (s *stage) harm(name string, harm func(h *inventory.Holding)) time.Duration {
 	s.t.Helper()
 	s.whole(name, "blog")
@@ -61,8 +61,8 @@ func TestPartsOfAnInstanceFailEachForItself(t *testing.T) {
 	})
 }
 
-// A part that was healthy for a while is repaired at once, however often it failed before. The status tells of many failures
-// for longer.
+// A part that was healthy for a while is repaired at once, however often it failed before. The status shows repeated
+// failures for longer.
 func TestAPartThatWasHealthyForAWhileIsRepairedAtOnce(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -86,7 +86,8 @@ func TestAPartThatWasHealthyForAWhileIsRepairedAtOnce(t *testing.T) {
 	})
 }
 
-// The next leader goes on with the pauses of a part that keeps failing. Failures minutes apart do not count as that.
+// The next leader continues the backoff of a part that keeps failing. Failures that are minutes apart do not count as
+// consecutive.
 func TestTheNextLeaderCountsFailuresInARow(t *testing.T) {
 	for between, most := range map[time.Duration]time.Duration{0: 2 * time.Minute, time.Minute: 1500 * time.Millisecond} {
 		t.Run(between.String(), func(t *testing.T) {
@@ -95,7 +96,7 @@ func TestTheNextLeaderCountsFailuresInARow(t *testing.T) {
 				pass(time.Minute)
 				for range 4 {
 					s.harm("d1", parts[fsm.ObjectContainer])
-					s.do(fsm.Checkpoint{}) // so that the log's time is that of now
+					s.do(fsm.Checkpoint{}) // advance the log's time to now
 					pass(between)
 				}
 				s.stop()
@@ -134,7 +135,7 @@ func TestTheTimeOfARepairIsNotHealthyTime(t *testing.T) {
 				if len(s.places("n2")) != 1 {
 					t.Fatalf("the orders are %+v", orders(s.f.State(), "n2"))
 				}
-				s.do(fsm.Checkpoint{}) // so that the log's time is that of now
+				s.do(fsm.Checkpoint{}) // advance the log's time to now
 				s.whole("d1", "blog")
 				s.mend("n2")
 				pass(time.Second)

@@ -14,7 +14,7 @@ import (
 	"kontiki/inventory"
 )
 
-// mend reports the node's open orders as done, and says how many of them were about what it serves.
+// mend reports the node's pending repairs as done, and returns how many concerned deployments that it serves.
 func (s *stage) mend(node string) (count int) {
 	s.t.Helper()
 	for _, r := range orders(s.f.State(), node) {
@@ -31,15 +31,15 @@ func (s *stage) mend(node string) (count int) {
 	return count
 }
 
-// health gives how the project is, as committed.
+// health returns the project's committed health.
 func (s *stage) health(project string) fsm.Condition { return s.f.State().Project(project).Health }
 
-// entries is how long the log is.
+// entries returns the length of the log.
 func (s *stage) entries() uint64 { return s.f.Applied() }
 
 func (s *stage) asked(node string) (n int) { s.set(func() { n = s.says.asked[node] }); return n }
 
-// whole makes all nodes say that they have all of a project.
+// whole makes all nodes report every part of a project as present.
 func (s *stage) whole(name, project string) {
 	s.set(func() {
 		s.says.holdings = map[string][]inventory.Holding{}
@@ -49,7 +49,7 @@ func (s *stage) whole(name, project string) {
 	})
 }
 
-// A hint has that node asked about that project, at once, and nobody else about anything.
+// A hint causes an immediate poll of that node for that project, and no other poll.
 func TestAHintIsLookedAfterAtOnce(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -75,7 +75,7 @@ func TestAHintIsLookedAfterAtOnce(t *testing.T) {
 		s.mend("n2")
 		synctest.Wait()
 		if h := s.health("blog"); h.Status != fsm.HealthHealthy {
-			pass(time.Second) // its health status changed a moment ago, and may change again a second later
+			pass(time.Second) // its health has just changed, and can change only once per second
 			if h := s.health("blog"); h.Status != fsm.HealthHealthy {
 				t.Errorf("mended, blog is %+v", h)
 			}
@@ -83,7 +83,7 @@ func TestAHintIsLookedAfterAtOnce(t *testing.T) {
 	})
 }
 
-// A hint about a node as a whole, or about one that is no member, does no harm.
+// A hint about a whole node, or about a non-member, is harmless.
 func TestHintsOfOtherKinds(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		pass(10 * time.Second)
@@ -97,8 +97,8 @@ func TestHintsOfOtherKinds(t *testing.T) {
 	})
 }
 
-// A part that fails again after each repair is repaired less and less often, and does not flood the log. From the fifth time
-// on the instance is degraded.
+// A part that fails again after each repair is repaired with backoff and does not flood the log. From the fifth
+// failure, the replica is degraded.
 func TestARestartLoopIsMendedSeldom(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -128,7 +128,7 @@ func TestARestartLoopIsMendedSeldom(t *testing.T) {
 		}
 		s.whole("d1", "blog")
 		s.mend("n2")
-		pass(12 * time.Minute) // forgetAfter for ten
+		pass(12 * time.Minute) // forgetAfter for ten failures
 		if h := s.health("blog"); h.Status != fsm.HealthHealthy {
 			t.Errorf("after it has run for long, blog is %+v", h)
 		}
@@ -156,7 +156,7 @@ func TestARestartLoopUnderTheNextLeader(t *testing.T) {
 	})
 }
 
-// What flaps several times a second is noted once a second at most, and its last state in the end.
+// Health that flaps several times a second is recorded at most once a second, and its final state is always recorded.
 func TestFlappingHealthIsDebounced(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -183,7 +183,7 @@ func TestFlappingHealthIsDebounced(t *testing.T) {
 	})
 }
 
-// Once an hour the nodes look thoroughly, beside the passes and without holding them up.
+// Nodes run a deep check once an hour, without blocking regular passes.
 func TestDeepPass(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -214,7 +214,7 @@ func TestDeepPass(t *testing.T) {
 	})
 }
 
-// The passes are as often as the settings say.
+// Full passes run at the configured interval.
 func TestFullPassFollowsTheSettings(t *testing.T) {
 	onStage(t, func(s *fsm.Settings) { s.FullPass = 10_000 }, func(s *stage) {
 		pass(time.Second)
@@ -235,7 +235,7 @@ func (s *stage) trigger(dry bool) Result {
 	return r
 }
 
-// A dry run says what a pass would order, orders nothing and leaves no trace; a real one orders the same.
+// A dry run reports what a pass would order and has no side effects. A real run orders the same.
 func TestTrigger(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -268,7 +268,7 @@ func TestTrigger(t *testing.T) {
 	})
 }
 
-// What waits for an operator is named, one by one, and nothing of it is ordered.
+// Removals that await an operator's confirmation are listed individually, and none is ordered.
 func TestATriggeredPassNamesWhatItHoldsBack(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		synctest.Wait() // the next full pass is a minute away, so the triggered one is the first to see any of the blobs
@@ -302,8 +302,8 @@ func TestStatus(t *testing.T) {
 	})
 }
 
-// A leader that ends in the middle of a pass leaves nothing half decided: what it got into the log holds, and the next
-// one's pass gives exactly the rest.
+// If a leader stops in the middle of a pass, its committed commands stand, and the next leader's pass orders exactly
+// the rest.
 func TestLeadershipLostInMidPass(t *testing.T) {
 	build := func() *world {
 		w := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3")
@@ -342,7 +342,7 @@ func TestLeadershipLostInMidPass(t *testing.T) {
 	}
 }
 
-// A zombie that was ordered to be removed is not ordered again before its node has been asked again.
+// The removal of an orphan is not ordered again until its node has been polled again.
 func TestZombiesAreOrderedOnce(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -375,7 +375,7 @@ func TestZombiesAreOrderedOnce(t *testing.T) {
 	})
 }
 
-// A node comes back after another took over: the replica that is one too many goes, and nothing else moves.
+// When a node returns after another took over, the surplus replica is removed and nothing else moves.
 func TestBalanceAfterReturn(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.set(func() { s.create("d1", "blog", 1, "n1", "n2", "n3") })

@@ -15,9 +15,8 @@ import (
 	"kontiki/fsm"
 )
 
-// The scripts hold at least one case of each kind of command that Plan can give, as the package's source says: of each command, each
-// repair, each part of something and each kind of zombie that one is for, each state that a node is given, each reason why a
-// deployment ends and each condition that is noted.
+// The scripts cover every kind of command that Plan can return according to the package's source: each command, repair
+// kind, repaired part, orphan kind, node state, failure reason and recorded condition.
 func TestScriptsCoverEveryKindOfCommand(t *testing.T) {
 	shown := map[string]bool{}
 	for _, file := range scripts(t) {
@@ -47,14 +46,14 @@ func TestScriptsCoverEveryKindOfCommand(t *testing.T) {
 	}
 }
 
-// kindsOf gives what a script shows that gives this command.
+// kindsOf returns the kinds that a script covers by producing this command.
 func kindsOf(b fsm.Body) []string {
 	kinds := []string{"command " + string(b.Kind())}
 	switch b := b.(type) {
 	case fsm.NodeStatus:
 		kinds = append(kinds, "node "+string(b.State))
 	case fsm.DeploymentFail:
-		if b.Failure.Message != scriptFailure { // that one comes of a node
+		if b.Failure.Message != scriptFailure { // that failure comes from a node
 			kinds = append(kinds, "failure "+string(b.Failure.Code))
 		}
 	case fsm.HealthNote:
@@ -78,7 +77,7 @@ func kindsOf(b fsm.Body) []string {
 	return kinds
 }
 
-// kindsInSource gives what the package can put into a command.
+// kindsInSource returns the kinds that the package can put into a command.
 func kindsInSource(t *testing.T) map[string]bool {
 	t.Helper()
 	kinds := map[string]bool{}
@@ -107,18 +106,18 @@ func kindsInSource(t *testing.T) map[string]bool {
 	return kinds
 }
 
-// mention is a name of another package, or true, and where it stands.
+// mention is a use of a qualified name, or of true, with its context.
 type mention struct {
 	name     string   // fsm.RepairPlace
-	key      string   // of the field that it is given to
-	literals []string // types of the literals that it is in, outermost first
-	literal  bool     // it is the type of a literal itself
-	returned bool     // from a function
+	key      string   // the field that it is assigned to
+	literals []string // types of the enclosing literals, outermost first
+	literal  bool     // it is the type of a literal
+	returned bool     // it is a return value
 }
 
 func (m mention) within(literal string) bool { return slices.Contains(m.literals, literal) }
 
-// mentions finds all of a package's source. Not those that something is only compared with.
+// mentions returns the mentions in a package's source, except those in comparisons.
 func mentions(t *testing.T, dir string) (all []mention) {
 	t.Helper()
 	for _, f := range parsed(t, dir) {
@@ -138,7 +137,7 @@ func mentions(t *testing.T, dir string) (all []mention) {
 	return all
 }
 
-// place says where the last of the nodes is, by those above it.
+// place derives the context of the last node in above from its ancestors.
 func place(name string, above []ast.Node) mention {
 	m := mention{name: name}
 	for i, n := range above[:len(above)-1] {
@@ -164,7 +163,7 @@ func place(name string, above []ast.Node) mention {
 	return m
 }
 
-// nameOf gives a name as it stands in the source, "" of what is none.
+// nameOf returns a name as written in the source, or "" if the node is not a name.
 func nameOf(n ast.Node) string {
 	switch n := n.(type) {
 	case *ast.Ident:
@@ -177,7 +176,7 @@ func nameOf(n ast.Node) string {
 	return ""
 }
 
-// parsed gives the files of a package but for its tests.
+// parsed returns a package's non-test files.
 func parsed(t *testing.T, dir string) (files []*ast.File) {
 	t.Helper()
 	set := token.NewFileSet()
@@ -198,7 +197,7 @@ func parsed(t *testing.T, dir string) (files []*ast.File) {
 	return files
 }
 
-// commandKinds gives the kind of each of the state machine's commands, by its type.
+// commandKinds returns the kind of each state machine command, by type name.
 func commandKinds(t *testing.T) map[string]string {
 	t.Helper()
 	kinds := map[string]string{}
@@ -219,7 +218,7 @@ func commandKinds(t *testing.T) map[string]string {
 	return kinds
 }
 
-// constants gives the values of the packages' constants that are strings.
+// constants returns the values of the packages' string constants.
 func constants(t *testing.T, dirs ...string) map[string]string {
 	t.Helper()
 	values := map[string]string{}

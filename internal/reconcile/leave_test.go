@@ -8,7 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A pass that was asked for lets no node go that votes, as little as the others do: of a group of two, that would be half of it.
+// Like any other pass, a manually triggered one does not remove a node that is still a voter. In a group of two, that
+// would lose the quorum.
 func TestAPassThatWasAskedForKeepsALeavingVoter(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.set(func() { s.voters = []string{"n1", "n2", "n3"} })
@@ -22,7 +23,7 @@ func TestAPassThatWasAskedForKeepsALeavingVoter(t *testing.T) {
 		if n := s.f.State().Node("n3"); n == nil || n.State != fsm.NodeLeaving {
 			t.Fatalf("n3 is %+v", n)
 		}
-		synctest.Wait() // the loop makes one more pass after it has answered
+		synctest.Wait() // the loop runs one more pass after it responds
 		s.set(func() { s.voters = []string{"n1", "n2"} })
 		if r := s.trigger(true); len(r.Commands) != 1 || r.Commands[0] != fsm.Body(fsm.NodeLeft{ID: "n3"}) {
 			t.Errorf("it votes no more, and the pass orders %+v", r.Commands)

@@ -16,20 +16,20 @@ import (
 	"kontiki/inventory"
 )
 
-// stage is a loop over a real state machine, in virtual time: what it proposes is applied at once.
+// stage runs a loop on a real state machine in virtual time. Proposals are applied immediately.
 type stage struct {
 	*world
 	mu     sync.Mutex
 	silent map[string]time.Duration
 	voters []string
 	log    strings.Builder
-	says   answers // what the nodes say they have
+	says   answers // the nodes' inventories
 	hints  chan inventory.Hint
 	loop   *Loop
 	stop   func()
 }
 
-// Propose implements Proposer. It waits for what set does.
+// Propose implements Proposer. It blocks while set runs.
 func (s *stage) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,7 +64,7 @@ func (s *stage) do(b fsm.Body) {
 	s.set(func() { s.must(b) })
 }
 
-// run starts a loop for a term; the one before must have been stopped.
+// run starts a loop for a term. The previous loop must have been stopped.
 func (s *stage) run(term uint64) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -76,7 +76,7 @@ func (s *stage) run(term uint64) {
 	s.stop = func() { cancel(); <-done }
 }
 
-// onStage runs a test in a bubble, with a leader's loop of term 1 over a cluster of n1, n2 and n3.
+// onStage runs a test in a synctest bubble, with a leader's loop in term 1 on a cluster of n1, n2 and n3.
 func onStage(t *testing.T, adjust func(*fsm.Settings), test func(*stage)) {
 	synctest.Test(t, func(t *testing.T) {
 		settings := fsm.DefaultSettings()
@@ -91,7 +91,7 @@ func onStage(t *testing.T, adjust func(*fsm.Settings), test func(*stage)) {
 	})
 }
 
-// pass lets virtual time go by and waits until everybody has done what that brings.
+// pass advances virtual time and waits until all resulting work is done.
 func pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
@@ -129,8 +129,7 @@ func (s *stage) fails(name, node string, transient bool) {
 	synctest.Wait()
 }
 
-// A deployment whose node says nothing is tried again each time it has been silent for as long as "stuck" says, and
-// given up after the last attempt.
+// A deployment whose node is silent is retried each time the "stuck" timeout passes, and fails after the last attempt.
 func TestStuckRetriedThenFailed(t *testing.T) {
 	onStage(t, func(s *fsm.Settings) { s.MaxAttempts = 3 }, func(s *stage) {
 		s.queue("d1", "blog")
@@ -148,7 +147,7 @@ func TestStuckRetriedThenFailed(t *testing.T) {
 	})
 }
 
-// Heartbeats keep a deployment from being stuck; a phase that never ends is ended by its deadline all the same.
+// Heartbeats keep a deployment from counting as stuck, but the phase deadline still applies.
 func TestHeartbeatsAndDeadline(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue("d1", "blog")
@@ -166,7 +165,7 @@ func TestHeartbeatsAndDeadline(t *testing.T) {
 	})
 }
 
-// The pause before another attempt doubles: 500 ms, 1 s, 2 s.
+// The delay between attempts doubles: 500 ms, 1 s, 2 s.
 func TestBackOffDoubles(t *testing.T) {
 	onStage(t, func(s *fsm.Settings) { s.MaxAttempts = 4 }, func(s *stage) {
 		s.queue("d1", "blog")
@@ -183,7 +182,7 @@ func TestBackOffDoubles(t *testing.T) {
 	})
 }
 
-// What cannot get better by trying again fails at once, and the project's next deployment starts.
+// A permanent error fails the deployment at once, and the project's next deployment starts.
 func TestFinalFailureStartsTheNext(t *testing.T) {
 	onStage(t, func(s *fsm.Settings) { s.Queue = "all" }, func(s *stage) {
 		s.queue("d1", "blog")
@@ -217,7 +216,7 @@ func TestAwayLostReady(t *testing.T) {
 	})
 }
 
-// A builder that is gone hands over within a tick; what the first one reports afterwards is refused.
+// A lost builder is replaced within a tick, and its later reports are rejected.
 func TestLostBuilderHandsOver(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue("d1", "blog")
@@ -237,8 +236,8 @@ func TestLostBuilderHandsOver(t *testing.T) {
 	})
 }
 
-// With all targets gone it waits; it goes on with the one that comes back. The others remove what they had begun before
-// they get the release in their turn.
+// If all targets are lost, the deployment waits and continues on the first one that returns. The others remove their
+// partial work before they receive the release.
 func TestAllTargetsLostAndOneBack(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue("d1", "blog")
@@ -275,8 +274,8 @@ func orders(s *fsm.State, node string) (open []*fsm.Repair) {
 	return open
 }
 
-// A new leader counts anew: what its predecessor saw is not held against anybody, and what the predecessor decided
-// and commits late is refused.
+// A new leader restarts its timers and ignores what its predecessor observed. Commands that the predecessor commits
+// late are rejected.
 func TestNewLeaderCountsAnew(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue("d1", "blog")
@@ -293,7 +292,7 @@ func TestNewLeaderCountsAnew(t *testing.T) {
 
 func TestWhatAnOldTermDecidedIsRefused(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
-		s.f.Lead(2) // another node leads, and this one's loop has not heard of it
+		s.f.Lead(2) // another node is the leader, and this loop does not know yet
 		s.queue("d1", "blog")
 		pass(time.Second)
 		s.wantStatus("d1", fsm.StatusQueued)
@@ -306,7 +305,7 @@ func TestWhatAnOldTermDecidedIsRefused(t *testing.T) {
 	})
 }
 
-// A decision that could not be committed is taken again, and the log says what happened.
+// A decision that could not be committed is logged and made again.
 func TestFailedProposalsAreMadeAgain(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.f.Interrupt(func(fsm.Command) error { return errs.New(errs.NoLeader, "cut off") }, nil)
@@ -324,7 +323,7 @@ func TestFailedProposalsAreMadeAgain(t *testing.T) {
 	})
 }
 
-// The points around a commit: an error before it makes the pass as if it had not been, one after it changes nothing.
+// An error before a commit leaves the pass without effect, and an error after it changes nothing.
 func TestFaultPoints(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		if err := fault.Arm("reconcile.commit.before=error,reconcile.commit.after=error", t.TempDir()); err != nil {

@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-// replaced gives a world in which d1 of blog was replaced by d2 and has stopped.
+// replaced returns a world in which d1 of blog was replaced by d2 and has stopped.
 func replaced(t *testing.T) *world {
 	w := newWorld(t, fsm.DefaultSettings(), "n1")
 	if err := w.engine("n1", fsm.EngineDocker); err != nil {
@@ -25,7 +25,7 @@ func replaced(t *testing.T) *world {
 	return w
 }
 
-// For how long nobody has asked is what this leader has seen, and of the time before what the log says.
+// The idle time combines what this leader has observed with what the log records for the time before.
 func TestSinceRequestIsMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := replaced(t)
@@ -61,13 +61,14 @@ func TestSinceRequestIsMeasured(t *testing.T) {
 	})
 }
 
-// The clock of the node that commits the request may be far behind the leader's. The release does not stop at once for that.
+// The clock of the node that commits the request may be far behind the leader's. That must not stop the deployment at
+// once.
 func TestAReleaseOnDemandDespiteClocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := replaced(t)
 		var watch Watch
 		watch.Observe(w.f.State(), time.Now())
-		for range 2 { // asked for the first time, then again after it has ended
+		for range 2 { // requested once, and again after it has stopped
 			cmd := fsm.NewCommand(fsm.ReleaseWanted{ID: w.id("d1")}, "test")
 			cmd.Time -= fsm.Time(16 * time.Minute.Milliseconds())
 			if r := w.f.Append(cmd)[0]; r.Err != nil {
@@ -89,8 +90,8 @@ func TestAReleaseOnDemandDespiteClocks(t *testing.T) {
 	})
 }
 
-// A release on demand is placed at once by whichever node leads, and stops when it was idle long enough under both leaders
-// together.
+// Any leader places an on-demand deployment at once. It stops when its combined idle time under both leaders reaches
+// the limit.
 func TestReleasesOnDemandUnderTwoLeaders(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.set(func() {
@@ -126,7 +127,7 @@ func TestReleasesOnDemandUnderTwoLeaders(t *testing.T) {
 		if d := s.deployment("d1"); !d.OnDemand() {
 			t.Fatalf("it is %+v", d)
 		}
-		s.do(fsm.Checkpoint{}) // by which the log tells the time: it goes on by ten minutes an entry at most
+		s.do(fsm.Checkpoint{}) // advances the log's time, by at most ten minutes per entry
 		s.stop()
 		s.f.Lead(3)
 		s.run(3)

@@ -10,8 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// deploying starts a deployment of an image, which the nodes can run, and gives the one that is to, with its step at hand in
-// copying_files.
+// deploying starts an image deployment, runs it up to copying_files, and returns its target node.
 func (s *stage) deploying(name string, nodes ...string) string {
 	s.t.Helper()
 	s.set(func() {
@@ -30,7 +29,7 @@ func (s *stage) deploying(name string, nodes ...string) string {
 	return s.wantStatus(name, fsm.StatusRunning).Targets[0]
 }
 
-// failsAtEngine reports that the step at hand has failed because the engine did not answer.
+// failsAtEngine reports that the current step failed because the engine did not respond.
 func (s *stage) failsAtEngine(name, node string) {
 	s.t.Helper()
 	s.set(func() {
@@ -41,7 +40,7 @@ func (s *stage) failsAtEngine(name, node string) {
 	synctest.Wait()
 }
 
-// loses has the node's engine away for the next ten seconds at least. Every attempt fails meanwhile.
+// loses takes the node's engine down for at least ten seconds. Every attempt during that time fails.
 func (s *stage) loses(name, node string) {
 	s.t.Helper()
 	s.engines(map[string]bool{node: true})
@@ -53,8 +52,8 @@ func (s *stage) loses(name, node string) {
 	}
 }
 
-// A deployment waits for an engine that is away, though its attempts are few and its leader is another one by then. What fails
-// while the engine is just back does not count either.
+// A deployment waits for an engine that is down, even with few attempts allowed and across a leader change. Failures
+// just after the engine returns do not count either.
 func TestADeploymentWaitsForTheEngine(t *testing.T) {
 	for _, attempts := range []int{1, 3} {
 		for _, successor := range []bool{false, true} {
@@ -89,7 +88,7 @@ func TestADeploymentWaitsForTheEngine(t *testing.T) {
 	}
 }
 
-// An engine that stays away ends the deployment with the failure that it has led to.
+// If the engine stays down, the deployment fails with the resulting error.
 func TestAnEngineThatStaysAwayEndsTheDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.engines(nil)
@@ -104,7 +103,7 @@ func TestAnEngineThatStaysAwayEndsTheDeployment(t *testing.T) {
 	})
 }
 
-// An engine that comes and goes ends it too.
+// A flapping engine also fails the deployment.
 func TestAnEngineThatComesAndGoesEndsTheDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.engines(nil)

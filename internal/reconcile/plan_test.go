@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-// What ends the process of every node that builds it must not go on to the next one until none is left.
+// A deployment that crashes its builder must not move from node to node until all have crashed.
 func TestADeploymentThatEndsEveryBuilderFails(t *testing.T) {
 	settings := fsm.DefaultSettings()
 	settings.MaxAttempts = 2
@@ -27,7 +27,7 @@ func TestADeploymentThatEndsEveryBuilderFails(t *testing.T) {
 		for _, n := range nodes {
 			o.Silent[n] = 0
 		}
-		o.Silent[d.Builder] = time.Minute // those before are back
+		o.Silent[d.Builder] = time.Minute // the earlier builders are back
 		for _, b := range Plan(w.f.State(), o) {
 			w.must(b)
 		}

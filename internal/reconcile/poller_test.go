@@ -12,14 +12,14 @@ import (
 	"kontiki/inventory"
 )
 
-// answers is what the nodes of a test say, and who was asked how often.
+// answers holds the test nodes' inventories and counts the polls.
 type answers struct {
 	holdings map[string][]inventory.Holding
-	more     func(node string, q inventory.Query, r *inventory.Report) // what else is said
+	more     func(node string, q inventory.Query, r *inventory.Report) // adds to the report
 	err      error
 	hang     bool
 	asked    map[string]int
-	looks    []string // at single projects, as node:projects
+	looks    []string // polls of single projects, as node:projects
 }
 
 func (s *stage) inventory(ctx context.Context, node string, q inventory.Query) (inventory.Report, error) {
@@ -48,7 +48,7 @@ func (s *stage) inventory(ctx context.Context, node string, q inventory.Query) (
 	return r, err
 }
 
-// places gives the node's open orders to place something.
+// places returns the node's pending place orders.
 func (s *stage) places(node string) []*fsm.Repair {
 	return slices.DeleteFunc(orders(s.f.State(), node), func(r *fsm.Repair) bool { return r.Kind != fsm.RepairPlace })
 }
@@ -60,7 +60,7 @@ func (s *stage) wantOrders(node string, want int) {
 	}
 }
 
-// lost makes n2 say that the project's server is gone.
+// lost makes n2 report the project's server as missing.
 func (s *stage) lost(name string) {
 	s.set(func() {
 		s.says.holdings = map[string][]inventory.Holding{"n2": {{Project: "blog", Deployment: s.id(name), Release: true, Current: true, Webroot: true}}}
@@ -74,7 +74,7 @@ func (s *stage) activate(name, project string) {
 	pass(time.Second)
 }
 
-// A server that is gone is noticed with the next full pass, and ordered once.
+// The next full pass detects a missing server and orders one repair.
 func TestWhatIsNotWholeIsPlacedAgain(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -97,7 +97,7 @@ func TestWhatIsNotWholeIsPlacedAgain(t *testing.T) {
 	})
 }
 
-// A node that fails to answer has said nothing, and one that hangs holds up nobody.
+// A failed poll does not change a node's health, and a node that hangs does not block the others.
 func TestNoAnswerIsNoHealthStatus(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -115,8 +115,8 @@ func TestNoAnswerIsNoHealthStatus(t *testing.T) {
 	})
 }
 
-// A node whose engine fails gets nothing new. It alone is asked again, after pauses that double up to a bound, also when it
-// does not answer, and when the engine is healthy it is given what waited.
+// A node with a failing engine gets no new work. Only that node is polled again, with capped exponential backoff, even
+// if it does not respond. Once the engine is healthy, it gets the pending work.
 func TestANodeWhoseEngineFailsIsAskedAgainSoon(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		failing, asked := true, []time.Duration(nil)
@@ -141,7 +141,7 @@ func TestANodeWhoseEngineFailsIsAskedAgainSoon(t *testing.T) {
 		var seconds []int
 		s.set(func() {
 			for _, at := range asked {
-				if at >= time.Second { // before, it is asked as it was told of, and as that was planned
+				if at >= time.Second { // earlier polls come from the hint and the regular schedule
 					seconds = append(seconds, int(at.Seconds()))
 				}
 			}
@@ -157,7 +157,7 @@ func TestANodeWhoseEngineFailsIsAskedAgainSoon(t *testing.T) {
 	})
 }
 
-// All that are in contact are asked when a leader begins, soon after one comes back, and then every minute.
+// All reachable nodes are polled when a leader starts, soon after a node returns, and then every minute.
 func TestWhoIsAsked(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.hush("n3", time.Minute)
@@ -176,7 +176,7 @@ func TestWhoIsAsked(t *testing.T) {
 	})
 }
 
-// What becomes known while a round is under way is asked for in another one right after.
+// A poll that is requested during a round runs in another round right after it.
 func TestARoundThatWasWantedFollows(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.hush("n3", time.Minute)
@@ -195,8 +195,8 @@ func TestARoundThatWasWantedFollows(t *testing.T) {
 	})
 }
 
-// What a node serves and leaves out, or does not answer at all when it is asked for everything, is asked for again before the
-// next full pass: a node that has just come back is not through with it yet.
+// If a node omits a deployment that it serves, or does not respond to a full poll, it is polled again before the next
+// full pass. A node that has just restarted may still be restoring it.
 func TestWhatANodeLeavesOutIsAskedForAgain(t *testing.T) {
 	for what, change := range map[string]func(s *stage){
 		"it is left out": func(s *stage) { s.hints <- inventory.Hint{Node: "n2", Project: "blog"} },
@@ -221,7 +221,7 @@ func TestWhatANodeLeavesOutIsAskedForAgain(t *testing.T) {
 	}
 }
 
-// An engine that comes and goes with every question, and a disk about as full as it may be, have nobody else asked for anything.
+// A flapping engine, or a disk that hovers at its limit, does not cause polls of other nodes.
 func TestANodeThatComesAndGoesHasNobodyElseAsked(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -250,7 +250,7 @@ func TestANodeThatComesAndGoesHasNobodyElseAsked(t *testing.T) {
 	})
 }
 
-// A node whose disk was too full is given something again when there is some more room, not at the first byte.
+// A node whose disk was too full gets work again only once it has a margin of free space.
 func TestADiskThatWasFullHasToHaveSomeMoreRoom(t *testing.T) {
 	var w Watch
 	at := time.Now()

@@ -9,8 +9,8 @@ import (
 	"kontiki/inventory"
 )
 
-// A preview that a node serves and leaves out is asked for again as what is active is, and of one that is no more nothing is
-// remembered.
+// A preview that a node serves but omits is polled again, like a live deployment. Nothing is retained about a removed
+// preview.
 func TestAPreviewThatANodeLeavesOutIsAskedForAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, fsm.DefaultSettings(), "n1")

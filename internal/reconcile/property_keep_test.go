@@ -12,7 +12,7 @@ import (
 	"kontiki/inventory"
 )
 
-// reports lets nodes say what they have, right and wrong, and things that are there against the state.
+// reports generates node inventories, both accurate and wrong, including objects that the state does not account for.
 func (g *history) reports(o *Observation) {
 	o.Inventories, o.Zombies, o.Failures, o.Hosts = map[string]inventory.Report{}, map[string][]inventory.Zombie{}, map[InstanceID]map[string]Failures{}, map[string]Host{}
 	o.Whole = map[string]map[string]bool{}
@@ -52,7 +52,7 @@ func (g *history) reports(o *Observation) {
 	}
 }
 
-// seldom is true once in that many times and one.
+// seldom returns true about once in most+1 calls.
 func (g *history) seldom(what string, most int) bool {
 	return rapid.IntRange(0, most).Draw(g.rt, what) == 0
 }
@@ -87,7 +87,7 @@ func (g *history) zombie() inventory.Zombie {
 	return x
 }
 
-// With one and the same observation, plan after plan, there is an end: nothing goes back and forth.
+// Repeated planning with the same observation converges instead of oscillating.
 func TestPlansComeToAnEnd(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)
@@ -95,7 +95,7 @@ func TestPlansComeToAnEnd(t *testing.T) {
 			g.step()
 		}
 		o := g.observe()
-		o.Failing = nil // the loop asks anew before it plans again
+		o.Failing = nil // the loop polls again before it plans again
 		for round := 0; ; round++ {
 			bodies := Plan(g.w.f.State(), o)
 			if len(bodies) == 0 {

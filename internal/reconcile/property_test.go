@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Whatever has happened and whatever is observed, a plan keeps what checkPlan checks.
+// For any history and observation, a plan satisfies checkPlan.
 func TestEveryPlanHolds(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)
@@ -26,7 +26,7 @@ func TestEveryPlanHolds(t *testing.T) {
 	})
 }
 
-// history lets things happen in a random order; commands that make no sense are refused, as they would be.
+// history generates random events. The state machine rejects invalid commands as usual.
 type history struct {
 	w     *world
 	rt    *rapid.T
@@ -92,7 +92,7 @@ func (g *history) step() {
 			failure = &fsm.Failure{Code: errs.Unavailable, Message: "no", Transient: rapid.Bool().Draw(g.rt, "transient")}
 		}
 		if name := g.some(); g.known(name) {
-			_ = w.report(name, g.node(), failure) // refused when it has no such step
+			_ = w.report(name, g.node(), failure) // rejected if there is no such step
 		}
 	case "through":
 		if name := g.some(); g.known(name) {
@@ -126,7 +126,7 @@ func (g *history) step() {
 	}
 }
 
-// through reports what is pending as done until the deployment is at its end, good or bad, or nothing is pending.
+// through reports pending steps as done until the deployment ends or nothing is pending.
 func (g *history) through(name string) {
 	for d := g.w.deployment(name); d.Status == fsm.StatusRunning; d = g.w.deployment(name) {
 		i := slices.IndexFunc(d.Steps, func(s fsm.Step) bool { return s.Phase == d.Phase && s.State == fsm.StepPending })
@@ -151,10 +151,10 @@ func (g *history) app() {
 	if rapid.IntRange(0, 2).Draw(g.rt, "volumes") == 0 {
 		b.Spec.Container.Volumes, b.Spec.Container.Overlap = []fsm.Volume{{Name: "data", Path: "/data"}}, rapid.Bool().Draw(g.rt, "shared")
 	}
-	_ = g.w.try(b) // refused when it is a preview with volumes, or several of one
+	_ = g.w.try(b) // rejected for a preview with volumes, or several replicas with one volume
 }
 
-// request has somebody ask for a replaced container. That takes two versions, of which the first has stopped.
+// request requests a replaced container. That requires two deployments, the first of which has stopped.
 func (g *history) request() {
 	project := g.one("blog", "shop", "wiki")
 	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
@@ -221,7 +221,7 @@ func (g *history) observe() Observation {
 		o.SinceRequest[d.ID] = long("unwanted", 0, 899e9, 900e9)
 	}
 	for d := range g.w.f.State().DeploymentsIn(fsm.StatusActive) {
-		if rapid.IntRange(0, 3).Draw(g.rt, "failing") == 0 && d.Spec.RollbackWindow > 0 { // no other one has a rollback window
+		if rapid.IntRange(0, 3).Draw(g.rt, "failing") == 0 && d.Spec.RollbackWindow > 0 { // other deployments have no rollback window
 			if o.Failing == nil {
 				o.Failing = map[string]string{}
 			}
@@ -235,7 +235,7 @@ func (g *history) observe() Observation {
 	return o
 }
 
-// Whatever has happened: of what has been as it is for days, every running deployment is tried again, handed over or ended.
+// After any history, every running deployment that has made no progress for days is retried, reassigned or failed.
 func TestNothingRunsForEver(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)

@@ -10,8 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Thirty projects want to build: no node builds more than its share at any time, every project gets its turn, in the
-// order of asking.
+// With thirty projects waiting to build, no node exceeds its build limit, and every project is served in request order.
 func TestQueueIsFairAndBuildersLimited(t *testing.T) {
 	onStage(t, func(s *fsm.Settings) { s.Builds, s.Queue = 2, "all" }, func(s *stage) {
 		for i := range 30 {
@@ -34,8 +33,8 @@ func TestQueueIsFairAndBuildersLimited(t *testing.T) {
 	})
 }
 
-// A project with much to do has its turn once in a round. One that asks in the middle of that waits for at most one start of
-// each of the others, and so does one whose deployments replace each other in the queue.
+// A project with a backlog gets one turn per round. A project that joins mid-round waits for at most one start by each
+// of the others, and so does one whose queued deployments replace each other.
 func TestABacklogHoldsUpNobody(t *testing.T) {
 	onStage(t, func(s *fsm.Settings) { s.Builds, s.Queue = 1, "all" }, func(s *stage) {
 		s.hush("n2", time.Minute)
@@ -82,14 +81,14 @@ func TestABacklogHoldsUpNobody(t *testing.T) {
 			}
 		}
 		for _, project := range []string{"newcomer", "restless", "busy-0", "busy-5"} {
-			if w := waited[project]; w == 0 || w > 9 { // what is built already, the six, and what asked before
+			if w := waited[project]; w == 0 || w > 9 { // the running build, the six projects, and earlier requests
 				t.Errorf("%s is served after %d others", project, w)
 			}
 		}
 	})
 }
 
-// Turns go by the log, not by the clocks of the nodes that were asked and of the leader that started what was before.
+// Queue order follows the log, not the clocks of the receiving nodes or of earlier leaders.
 func TestQueueOrderDespiteClocks(t *testing.T) {
 	w := newWorld(t, fsm.DefaultSettings(), "n1")
 	at := func(skew time.Duration, b fsm.Body) {
@@ -117,13 +116,13 @@ func TestQueueOrderDespiteClocks(t *testing.T) {
 		}
 	}
 	ask("d1", "first", 0)
-	at(time.Hour, fsm.DeploymentStart{ID: w.id("d1"), Builder: "n1", Targets: []string{"n1"}}) // by a leader that is ahead
+	at(time.Hour, fsm.DeploymentStart{ID: w.id("d1"), Builder: "n1", Targets: []string{"n1"}}) // by a leader whose clock is ahead
 	w.until("d1", fsm.PhaseActive)
 	ask("d2", "second", time.Hour)
 	ask("d3", "first", 0)
 	ask("d4", "third", -time.Hour)
 	turns("d2", "d3", "d4")
-	ask("d5", "second", -2*time.Hour) // in place of d2
+	ask("d5", "second", -2*time.Hour) // replaces d2
 	ask("d6", "second", 3*time.Hour)
 	turns("d6", "d3", "d4")
 }

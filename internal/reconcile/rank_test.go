@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Projects spread evenly: of 300 with one replica each, no node of three gets less than 70 or more than 130.
+// Projects spread evenly: of 300 projects with one replica each, each of three nodes gets between 70 and 130.
 func TestProjectsSpread(t *testing.T) {
 	w := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3")
 	count := map[string]int{}
@@ -21,7 +21,7 @@ func TestProjectsSpread(t *testing.T) {
 	}
 }
 
-// When a node comes, a project moves to it or stays where it is: nothing moves between the others.
+// When a node joins, a project either moves to it or stays. Nothing moves between the other nodes.
 func TestProjectsStayWhereTheyAre(t *testing.T) {
 	three := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3").f.State()
 	four := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3", "n4").f.State()
@@ -41,7 +41,7 @@ func TestProjectsStayWhereTheyAre(t *testing.T) {
 	}
 }
 
-// The API says null where no node takes work.
+// The API returns null if no node accepts work.
 func TestNoTargetsAreNil(t *testing.T) {
 	if got := idsOf(nil); got != nil {
 		t.Errorf("got %v", got)

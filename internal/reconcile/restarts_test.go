@@ -89,13 +89,13 @@ func TestStatusOfACrashLoopAcrossLeaders(t *testing.T) {
 		onStage(t, nil, func(s *stage) {
 			s.do(fsm.ClusterLevel{Level: level})
 			c, term, looped := newCrasher(s), uint64(1), false
-			for tick := 1; tick <= 150; tick++ { // of 4 s
+			for tick := 1; tick <= 150; tick++ { // 4 s per tick
 				elects := tick%10 == 0
 				if elects {
 					s.stop()
 				}
 				switch {
-				case elects && level < fsm.Level8: // the state has no baseline to find such a restart by
+				case elects && level < fsm.Level8: // the state has no baseline to detect such a restart
 				case len(s.places(c.node)) > 0:
 					c.start(0)
 					s.mend(c.node)

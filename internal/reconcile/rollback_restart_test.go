@@ -10,17 +10,17 @@ import (
 	"kontiki/inventory"
 )
 
-// life is a container on a node: after each start it is starting for a while, then it runs and is unhealthy.
+// life simulates a container that is starting for a while after each start, and then runs but is unhealthy.
 type life struct {
 	*stage
 	node       string
 	deployment *fsm.Deployment
 	starting   time.Duration
 	began      time.Time
-	restarts   int // that were ordered
+	restarts   int // restarts that were ordered
 }
 
-// live makes the node that serves the deployment say what its container is like from now on.
+// live makes the node that serves the deployment report the simulated container.
 func (s *stage) live(name string, starting time.Duration) *life {
 	d := s.deployment(name)
 	l := &life{stage: s, node: d.Instances[0].Node, deployment: d, starting: starting, began: time.Now().Add(-starting)}
@@ -44,7 +44,7 @@ func (l *life) holding() inventory.Holding {
 		Server: c.Health == fsm.HealthStarting, Container: c}
 }
 
-// pass lets time go by; a restart takes 400 ms, and more than one is not under way at a time.
+// pass advances time. A restart takes 400 ms, and only one runs at a time.
 func (l *life) pass(d time.Duration) {
 	l.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); pass(100 * time.Millisecond) {
@@ -61,8 +61,8 @@ func (l *life) pass(d time.Duration) {
 	}
 }
 
-// A version that runs and fails its checks is rolled back within seconds. Restarts do not prevent that, although each gives it
-// its start period again.
+// A deployment that runs but fails its checks is rolled back within seconds. Restarts do not prevent that, although
+// each resets its start period.
 func TestUnhealthyWhileItRunsRollsBackDespiteRestarts(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		l := s.live("d2", 40*time.Second)
@@ -74,7 +74,7 @@ func TestUnhealthyWhileItRunsRollsBackDespiteRestarts(t *testing.T) {
 	})
 }
 
-// So does a new leader, which does not know what the last one saw.
+// A new leader also rolls back, without knowing what the previous one observed.
 func TestNewLeaderRollsBackWhatIsUnhealthy(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		s.stop()
@@ -106,7 +106,7 @@ func TestStartingIsNotHealthy(t *testing.T) {
 	})
 }
 
-// Without a version to roll back to, an unhealthy container is restarted at once, also in its rollback window.
+// If there is no deployment to roll back to, an unhealthy container is restarted at once, even in its rollback window.
 func TestUnhealthyInItsWindowIsRestartedWithoutAWayBack(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		s.image("d3", 10*time.Minute)
@@ -116,7 +116,7 @@ func TestUnhealthyInItsWindowIsRestartedWithoutAWayBack(t *testing.T) {
 		if len(back) != 1 {
 			t.Fatalf("the rollbacks are %+v", back)
 		}
-		s.do(fsm.DeploymentCancel{ID: back[0].ID}) // d3 has been given its chance to go back
+		s.do(fsm.DeploymentCancel{ID: back[0].ID}) // d3 has used its one rollback
 		l := s.live("d3", 40*time.Second)
 		s.mend(l.node)
 		l.pass(time.Minute)
@@ -126,7 +126,7 @@ func TestUnhealthyInItsWindowIsRestartedWithoutAWayBack(t *testing.T) {
 	})
 }
 
-// When the rollback is refused, the container is restarted too, and rolled back as soon as the queue has room.
+// If the rollback is rejected, the container is restarted, and rolled back as soon as the queue has room.
 func TestUnhealthyInItsWindowIsRestartedWhenTheRollbackIsRefused(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		s.f.Interrupt(func(cmd fsm.Command) error {

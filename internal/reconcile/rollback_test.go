@@ -11,7 +11,8 @@ import (
 	"kontiki/inventory"
 )
 
-// inWindow runs a test with d1 retired and d2 active in a rollback window of ten minutes, both images, on n1.
+// inWindow runs a test with two image deployments on n1: d1 is retired, and d2 is live with a ten-minute rollback
+// window.
 func inWindow(t *testing.T, test func(*stage)) {
 	onStage(t, func(s *fsm.Settings) { s.Queue = "all" }, func(s *stage) {
 		s.set(func() {
@@ -27,7 +28,7 @@ func inWindow(t *testing.T, test func(*stage)) {
 	})
 }
 
-// image brings a deployment of an image all the way.
+// image runs an image deployment to completion.
 func (s *stage) image(name string, window time.Duration) {
 	s.t.Helper()
 	s.set(func() {
@@ -49,7 +50,7 @@ func (s *stage) unhealthy(name string, unhealthy bool) {
 	})
 }
 
-// automatic gives the rollbacks that the leader has ordered.
+// automatic returns the rollbacks that the leader has ordered.
 func (s *stage) automatic() (found []*fsm.Deployment) {
 	for d := range s.f.State().DeploymentsOf("blog", 0) {
 		if d.Automatic {
@@ -59,8 +60,8 @@ func (s *stage) automatic() (found []*fsm.Deployment) {
 	return found
 }
 
-// A version that is unhealthy twice in a row in its window is rolled back to the one before, once. With no window open the
-// nodes are asked every minute only.
+// A deployment that is unhealthy twice in a row in its window is rolled back once, to the previous one. With no window
+// open, nodes are polled only once a minute.
 func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		s.unhealthy("d2", false)
@@ -92,7 +93,7 @@ func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
 	})
 }
 
-// A version that is unhealthy for a moment is repaired and not rolled back.
+// A deployment that is only briefly unhealthy is repaired, not rolled back.
 func TestUnhealthyForAMomentDoesNot(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		for range 5 {
@@ -107,7 +108,7 @@ func TestUnhealthyForAMomentDoesNot(t *testing.T) {
 	})
 }
 
-// The window closes, and nothing that is changed of the deployment later opens it again.
+// Later changes to the deployment do not reopen a closed window.
 func TestAfterItsWindowNothingRollsBack(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		s.unhealthy("d2", false)
@@ -124,7 +125,8 @@ func TestAfterItsWindowNothingRollsBack(t *testing.T) {
 	})
 }
 
-// A new leader watches what became active shortly before it, and leaves alone what the log says is old.
+// A new leader watches deployments that went live shortly before its term, and ignores those that the log shows to be
+// old.
 func TestNewLeaderKeepsTheWindow(t *testing.T) {
 	for _, c := range []struct {
 		age  time.Duration
@@ -133,7 +135,7 @@ func TestNewLeaderKeepsTheWindow(t *testing.T) {
 		inWindow(t, func(s *stage) {
 			s.stop()
 			s.f.Lead(2)
-			for range int(c.age / time.Minute) { // the log's time goes on with its entries
+			for range int(c.age / time.Minute) { // the log's time advances with its entries
 				time.Sleep(time.Minute)
 				s.do(fsm.Checkpoint{})
 			}
@@ -147,11 +149,11 @@ func TestNewLeaderKeepsTheWindow(t *testing.T) {
 	}
 }
 
-// What this leader has seen become active has its whole window, whatever the clocks of the nodes say that report.
+// A deployment that went live under this leader gets its full window, regardless of the reporting nodes' clocks.
 func TestWindowDespiteClocks(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		s.set(func() {
-			for i := range 5 { // a clock that is far ahead takes the log's time with it
+			for i := range 5 { // a clock that is far ahead advances the log's time
 				cmd := fsm.NewCommand(fsm.Checkpoint{}, "test")
 				cmd.Time += fsm.Time((i + 1) * 3_600_000)
 				s.f.Append(cmd)
@@ -169,7 +171,7 @@ func TestWindowDespiteClocks(t *testing.T) {
 	})
 }
 
-// The rollback of a version that failed is refused when another version is active by then.
+// The rollback of a failed deployment is rejected if another deployment is live by then.
 func TestRollbackOfTheDeploymentThatFailed(t *testing.T) {
 	w := newWorld(t, fsm.DefaultSettings(), "n1")
 	for _, name := range []string{"d1", "d2", "d3"} {
@@ -214,7 +216,7 @@ func TestCollectable(t *testing.T) {
 		w.must(c)
 	}
 	want := []string{}
-	for b := range w.f.State().Blobs() { // what the planner orders is what is told
+	for b := range w.f.State().Blobs() { // the planner orders exactly what is reported
 		for _, o := range Plan(w.f.State(), Observation{Silent: map[string]time.Duration{"n1": 0}}) {
 			if o, ok := o.(fsm.RepairOrder); ok && o.Repair == fsm.RepairDropBlob && o.Digest == b.Digest {
 				want = append(want, b.Digest)

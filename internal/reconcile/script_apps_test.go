@@ -10,7 +10,7 @@ import (
 	"kontiki/fsm"
 )
 
-// appVerbs are what a line may say of engines, images, repositories and rollbacks.
+// appVerbs returns the script verbs for engines, images, repositories and rollbacks.
 func (s *script) appVerbs() map[string]func(args []string) error {
 	w := s.w
 	return map[string]func(args []string) error{
@@ -25,7 +25,7 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 		// image|git <deployment> <project> <replicas or auto> [exclusive|shared] [preview] [window=<duration>]
 		"image": func(a []string) error { return s.queueApp(fsm.SourceImage, a) },
 		"git":   func(a []string) error { return s.queueApp(fsm.SourceGit, a) },
-		// dockerfile <deployment>: its tree turns out to have one
+		// dockerfile <deployment>: its source turns out to have a Dockerfile
 		"dockerfile": func(a []string) error { w.images[a[0]] = true; return nil },
 		"rollback": func(a []string) error { // rollback <deployment> <project> <target>
 			return w.try(fsm.DeploymentRollback{ID: w.id(a[0]), Project: a[1], Target: w.id(a[2])})
@@ -37,7 +37,7 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 			settings.OnDemand = a[0]
 			return w.try(fsm.SettingsPut{From: w.f.State().Cluster().ModifyIndex, Settings: settings})
 		},
-		"unwanted": func(a []string) error { // unwanted <deployment> <since nobody has asked for it>
+		"unwanted": func(a []string) error { // unwanted <deployment> <time since the last request>
 			d, err := time.ParseDuration(a[1])
 			if s.o.SinceRequest == nil {
 				s.o.SinceRequest = map[string]time.Duration{}
@@ -46,7 +46,7 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 			return err
 		},
 		"cancel": func(a []string) error { return w.try(fsm.DeploymentCancel{ID: w.id(a[0])}) },
-		"mended": func(a []string) error { // repaired <node>: it carries out its orders
+		"mended": func(a []string) error { // mended <node>: it completes its repairs
 			for r := range w.f.State().PendingRepairs(a[0]) {
 				report := fsm.RepairReport{ID: r.ID, Node: a[0], Attempt: r.Attempt}
 				if r.Kind == fsm.RepairPlace {
@@ -58,7 +58,7 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 			}
 			return nil
 		},
-		"failed": func(a []string) error { // failed <node> <times>: its orders, so often
+		"failed": func(a []string) error { // failed <node> <times>: its repairs fail that many times
 			times, err := strconv.Atoi(a[1])
 			for range times {
 				for r := range w.f.State().PendingRepairs(a[0]) {
@@ -96,7 +96,7 @@ func (s *script) queueApp(kind fsm.SourceType, a []string) error {
 	b := s.w.app(kind, a[0], a[1], replicas)
 	for _, word := range a[3:] {
 		switch name, value, _ := strings.Cut(word, "="); name {
-		case "exclusive", "shared": // it has a volume, for itself or not
+		case "exclusive", "shared": // it has an exclusive or a shared volume
 			b.Spec.Container.Volumes, b.Spec.Container.Overlap = []fsm.Volume{{Name: "data", Path: "/data"}}, name == "shared"
 		case "preview":
 			b.Preview = true
@@ -113,7 +113,7 @@ func (s *script) queueApp(kind fsm.SourceType, a []string) error {
 	return s.w.try(b)
 }
 
-// app gives the command that queues a deployment of an image or a repository.
+// app returns the command that queues a deployment of an image or a repository.
 func (w *world) app(kind fsm.SourceType, name, project string, replicas fsm.Replicas) fsm.DeploymentCreate {
 	b := w.creation(name, project, replicas)
 	if b.Source.Type = kind; kind == fsm.SourceGit {
@@ -124,7 +124,7 @@ func (w *world) app(kind fsm.SourceType, name, project string, replicas fsm.Repl
 	return b
 }
 
-// checkCollect checks what holds for everything that retention takes.
+// checkCollect checks the invariants for every deployment that retention removes.
 func checkCollect(t failer, s *fsm.State, c fsm.DeploymentCollect) {
 	t.Helper()
 	d := s.Deployment(c.ID)

@@ -11,7 +11,7 @@ import (
 	"kontiki/inventory"
 )
 
-// keepVerbs are what a line may say of what nodes have, and of drains.
+// keepVerbs returns the script verbs for inventories and drains.
 func (s *script) keepVerbs() map[string]func(args []string) error {
 	w := s.w
 	return map[string]func(args []string) error{
@@ -19,7 +19,7 @@ func (s *script) keepVerbs() map[string]func(args []string) error {
 		"container": s.container,
 		// stray <node> <kind> <id> [<project> [<deployment>]]
 		"stray": func(a []string) error { return s.zombie(a[0], a[1], a[2], append(a[3:], "", "")) },
-		"strays": func(a []string) error { // strays <node> <how many> [images]: releases, or images of blog, of deployments nobody knows
+		"strays": func(a []string) error { // strays <node> <count> [images]: releases, or images of blog, of unknown deployments
 			n, err := strconv.Atoi(a[1])
 			for i := range n {
 				if len(a) > 2 {
@@ -33,7 +33,7 @@ func (s *script) keepVerbs() map[string]func(args []string) error {
 		"drain":   func(a []string) error { return w.try(fsm.NodeDrain{ID: a[0]}) },
 		"undrain": func(a []string) error { return w.try(fsm.NodeDrain{ID: a[0], Undrain: true}) },
 		"votes":   func(a []string) error { s.o.Voters = a; return nil }, // votes <node>…
-		"fetch": func(a []string) error { // fetch <node> <blob>: it is ordered to
+		"fetch": func(a []string) error { // fetch <node> <blob>: order the node to fetch it
 			return w.try(fsm.RepairOrder{Repair: fsm.RepairFetchBlob, Node: a[0], Digest: w.digest(a[1])})
 		},
 		"gone": func(a []string) error { // gone <blob> <node>
@@ -43,27 +43,27 @@ func (s *script) keepVerbs() map[string]func(args []string) error {
 			s.says(a[0], func(r *inventory.Report) { r.Damaged, r.Deep = append(r.Damaged, w.digest(a[1])), true })
 			return nil
 		},
-		"answers": func(a []string) error { // answers <node>…: they say what they have, of which nothing is wrong
+		"answers": func(a []string) error { // answers <node>…: they report a healthy inventory
 			for _, n := range a {
 				s.says(n, func(*inventory.Report) {})
 			}
 			return nil
 		},
 		"deep": func(a []string) error { s.says(a[0], func(r *inventory.Report) { r.Deep = true }); return nil },
-		"disk": func(a []string) error { // disk <node> <MiB free> <MiB in all>
+		"disk": func(a []string) error { // disk <node> <MiB free> <MiB total>
 			free, _ := strconv.Atoi(a[1])
 			total, err := strconv.Atoi(a[2])
 			s.host(a[0], func(h *Host) { h.Disk = inventory.Disk{Free: int64(free) << 20, Total: int64(total) << 20} })
 			return err
 		},
-		"down": func(a []string) error { // down <node> <for how long> <words>…: its engine
+		"down": func(a []string) error { // down <node> <duration> <words>…: its engine is down
 			long, err := time.ParseDuration(a[1])
 			words := strings.Join(a[2:], " ")
 			s.host(a[0], func(h *Host) { h.Engine, h.Down = words, long })
 			s.says(a[0], func(r *inventory.Report) { r.Engine = words })
 			return err
 		},
-		"fell": func(a []string) error { // fell <node> <deployment> <part> <times> <the last repair was ordered … ago>
+		"fell": func(a []string) error { // fell <node> <deployment> <part> <times> <time since the last repair was ordered>
 			count, err := strconv.Atoi(a[3])
 			since, err2 := time.ParseDuration(a[4])
 			id := InstanceID{a[0], w.id(a[1])}
@@ -141,7 +141,7 @@ func (s *script) zombie(node, kind, id string, of []string) error {
 	return nil
 }
 
-// wholes makes what the nodes say is all right known as that, as a watch would.
+// wholes records the parts that the nodes report as healthy, as a Watch would.
 func (s *script) wholes() {
 	s.o.Whole = map[string]map[string]bool{}
 	for node, r := range s.o.Inventories {

@@ -23,8 +23,8 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write what Plan gives into testdata instead of comparing with it")
 
-// The files of testdata hold cases that are apart by an empty line: comments saying why the case is there, lines that
-// bring about a state and an observation (the verbs are in script.verbs), "----", and the commands Plan gives.
+// The files in testdata hold cases separated by blank lines. Each case has comments that explain it, lines that set up
+// a state and an observation (see script.verbs), "----", and the commands that Plan returns.
 func TestPlanScripts(t *testing.T) {
 	for _, file := range scripts(t) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
@@ -59,7 +59,7 @@ func scripts(t *testing.T) []string {
 	return files
 }
 
-// inputs gives the cases of a file without what Plan is to give.
+// inputs returns the cases of a file without their expected output.
 func inputs(text string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for c := range strings.SplitSeq(strings.TrimRight(text, "\n"), "\n\n") {
@@ -78,7 +78,7 @@ func runScript(t *testing.T, input string) string {
 	return strings.Join(append(lines, ""), "\n")
 }
 
-// played gives a script whose lines have been carried out.
+// played returns a script whose lines have been executed.
 func played(t *testing.T, input string) *script {
 	t.Helper()
 	s := &script{t: t, settings: fsm.DefaultSettings(), o: Observation{Silent: map[string]time.Duration{}, Leaving: map[string]time.Duration{},
@@ -96,7 +96,7 @@ func played(t *testing.T, input string) *script {
 	return s
 }
 
-// script carries out the lines of one case.
+// script executes the lines of one case.
 type script struct {
 	t        *testing.T
 	w        *world
@@ -131,7 +131,7 @@ func (s *script) line(verb string, args []string) error {
 	return do(args)
 }
 
-// verbs are what a line may say; args are its further words.
+// verbs returns the script verbs. args are the remaining words of a line.
 func (s *script) verbs() map[string]func(args []string) error {
 	w := s.w
 	return map[string]func(args []string) error{
@@ -156,7 +156,7 @@ func (s *script) verbs() map[string]func(args []string) error {
 		"node": func(a []string) error {
 			return w.try(fsm.NodeStatus{ID: a[0], State: fsm.NodeState(a[1]), Reason: "told"})
 		},
-		"remove": func(a []string) error { // all of it
+		"remove": func(a []string) error { // the complete removal
 			delete(s.o.Silent, a[0])
 			if err := w.try(fsm.NodeRemove{ID: a[0]}); err != nil || w.f.State().Node(a[0]) == nil {
 				return err
@@ -198,7 +198,7 @@ func (s *script) verbs() map[string]func(args []string) error {
 		"silent": s.silent,
 		"idle":   s.idle,
 		"full":   func([]string) error { s.o.Scope = nil; return nil }, // a full pass
-		"scope": func(a []string) error { // scope <project>…: their placement is planned; by default none's
+		"scope": func(a []string) error { // scope <project>…: plan placement for these projects; by default for none
 			for _, p := range a {
 				s.o.Scope[p] = true
 			}
@@ -207,7 +207,7 @@ func (s *script) verbs() map[string]func(args []string) error {
 	}
 }
 
-// leave <node> [since when]: the first step of its removal, by default long ago.
+// leave <node> [time since]: the first step of its removal, by default long ago.
 func (s *script) leave(a []string) error {
 	ago := time.Hour
 	if len(a) > 1 {
@@ -220,7 +220,7 @@ func (s *script) leave(a []string) error {
 	return s.w.try(fsm.NodeRemove{ID: a[0]})
 }
 
-// says adds to what a node says.
+// says adds to a node's inventory.
 func (s *script) says(node string, add func(*inventory.Report)) {
 	if s.o.Inventories == nil {
 		s.o.Inventories = map[string]inventory.Report{}
@@ -230,10 +230,10 @@ func (s *script) says(node string, add func(*inventory.Report)) {
 	s.o.Inventories[node] = r
 }
 
-// scriptFailure is what steps fail with in scripts.
+// scriptFailure is the error message of failed steps in scripts.
 const scriptFailure = "no room"
 
-// fail <deployment> <node> transient|final: the step at hand failed.
+// fail <deployment> <node> transient|final: the current step failed.
 func (s *script) fail(a []string) error {
 	d := s.w.deployment(a[0])
 	return s.w.report(a[0], a[1], &fsm.Failure{Phase: d.Phase, Node: a[1], Code: errs.Unavailable, Message: scriptFailure, Transient: a[2] == "transient"})
@@ -256,7 +256,8 @@ func (s *script) silent(a []string) error {
 	return nil
 }
 
-// idle <deployment> <for> [<node>=<in its step for>…]: without a node, all have been in their steps for as long.
+// idle <deployment> <duration> [<node>=<time in its step>…]: by default, every node has been in its step for that
+// duration.
 func (s *script) idle(a []string) error {
 	d := s.w.deployment(a[0])
 	idle, err := time.ParseDuration(a[1])
@@ -283,7 +284,7 @@ func (s *script) idle(a []string) error {
 	return nil
 }
 
-// set takes key=value pairs.
+// set applies key=value settings.
 func (s *script) set(args []string) error {
 	for _, word := range args {
 		key, value, _ := strings.Cut(word, "=")
@@ -313,7 +314,7 @@ func (s *script) set(args []string) error {
 	return nil
 }
 
-// describe writes commands with the names tests use.
+// describe formats commands with the names that tests use.
 func (w *world) describe(bodies []fsm.Body) []string {
 	var lines []string
 	for _, b := range bodies {

@@ -10,8 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// What has volumes is there again with its data when its node was lost for a while: meanwhile nobody begins it with empty ones, and a
-// new version fails and says why.
+// A service with volumes returns with its data after its node was lost for a while. In the meantime, no other node
+// starts it with empty volumes, and a new deployment fails with the reason.
 func TestAServiceWithVolumesWaitsForItsNode(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.engines(nil)

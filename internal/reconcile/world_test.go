@@ -11,12 +11,12 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-// world is a real state machine that tests bring into the state they need, by the commands that would.
+// world is a real state machine that tests set up with real commands.
 type world struct {
 	t         testing.TB
 	f         *fsmtest.Log
 	images    map[string]bool   // uploads and clones that have a Dockerfile, by name
-	rollbacks int               // that a plan has ordered
+	rollbacks int               // rollbacks that plans have ordered
 	named     map[string]string // IDs and digests → the names tests use
 }
 
@@ -40,7 +40,7 @@ func member(id string) fsm.Node {
 
 func hash(name string) string { s := sha256.Sum256([]byte(name)); return hex.EncodeToString(s[:]) }
 
-// id gives the deployment's ID of a name such as d7, digest that of a blob.
+// id returns the deployment ID for a name such as d7.
 func (w *world) id(name string) string {
 	var n int
 	_, _ = fmt.Sscanf(name, "d%d", &n) // a name without a number is number 0
@@ -60,7 +60,7 @@ func (w *world) digest(name string) string {
 
 func (w *world) try(b fsm.Body) error {
 	cmd := fsm.NewCommand(b, "test")
-	cmd.Time += fsm.Time(w.f.Applied()) // no two at the same
+	cmd.Time += fsm.Time(w.f.Applied()) // no two commands have the same time
 	if r := w.f.Append(cmd)[0]; r.Err != nil {
 		return r.Err
 	}
@@ -92,14 +92,14 @@ func (w *world) create(name, project string, replicas fsm.Replicas, held ...stri
 	w.must(b)
 }
 
-// creation is what the creations of all sources have in common.
+// creation returns the fields of a DeploymentCreate that all sources share.
 func (w *world) creation(name, project string, replicas fsm.Replicas) fsm.DeploymentCreate {
 	spec := fsm.DefaultSpec()
 	spec.Replicas = replicas
 	return fsm.DeploymentCreate{ID: w.id(name), Project: project, Create: true, Spec: spec}
 }
 
-// report reports a node's step in the phase at hand, done when failure is nil.
+// report reports a node's step in the current phase, as done if failure is nil.
 func (w *world) report(name, node string, failure *fsm.Failure) error {
 	d := w.deployment(name)
 	step := d.Step(d.Phase, node)
@@ -113,7 +113,7 @@ func (w *world) report(name, node string, failure *fsm.Failure) error {
 	return w.try(r)
 }
 
-// fill adds what a step that is done has to show.
+// fill adds the results that a completed step must report.
 func (w *world) fill(name string, d *fsm.Deployment, r *fsm.StepReport) {
 	image := w.images[name] || d.Source.Type == fsm.SourceImage
 	switch {
@@ -136,7 +136,7 @@ func (w *world) fill(name string, d *fsm.Deployment, r *fsm.StepReport) {
 	}
 }
 
-// until reports what is pending as done until the deployment is in the phase, or nothing is pending.
+// until reports pending steps as done until the deployment reaches the phase or nothing is pending.
 func (w *world) until(name string, phase fsm.Phase) {
 	w.t.Helper()
 	for d := w.deployment(name); d.Phase != phase; d = w.deployment(name) {

@@ -69,7 +69,7 @@ func TestABoxTellsLittleOfItsValue(t *testing.T) {
 	}
 }
 
-// No bytes make Open panic, and none but those of Seal open.
+// Open never panics, and accepts only the output of Seal.
 func FuzzOpen(f *testing.F) {
 	k, id := create(f)
 	box, err := k.Seal(id, []byte("value"), "s")
@@ -88,7 +88,7 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// No file makes the reader of keys panic, and what it takes is what it writes.
+// The key file parser never panics, and whatever it accepts round-trips.
 func FuzzDecodeKey(f *testing.F) {
 	f.Add(encodeKey(bytes.Repeat([]byte{1}, KeySize)))
 	f.Add([]byte(fileHead + "\n\n\n"))

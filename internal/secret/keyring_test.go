@@ -60,7 +60,7 @@ func TestAKeyIsAddedUnderItsOwnIDOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second time it is there
+	for range 2 { // the second time it already exists
 		if err := other.Add(id, key); err != nil || !other.Has(id) {
 			t.Fatal(err)
 		}
@@ -93,7 +93,7 @@ func TestADroppedKeyIsGone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // absent is a success
+	for range 2 { // removing a missing key succeeds
 		if err := k.Drop(id); err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +160,7 @@ func TestOpenPassesOverWhatIsNotAKey(t *testing.T) {
 	}
 }
 
-// A write or a removal that fails leaves the keyring and the disk agreeing.
+// The keyring and the disk stay consistent after a failed write or removal.
 func TestFaultsLeaveNothingHalfDone(t *testing.T) {
 	for _, point := range []string{"secret.save.before", "secret.save.after", "secret.drop.before", "secret.drop.after"} {
 		t.Run(point, func(t *testing.T) {
@@ -168,7 +168,7 @@ func TestFaultsLeaveNothingHalfDone(t *testing.T) {
 			if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 				t.Fatal(err)
 			}
-			defer func() { _ = fault.Arm("", "") }() // nothing to refuse
+			defer func() { _ = fault.Arm("", "") }() // disarming cannot fail
 			if strings.Contains(point, "save") {
 				if _, err := k.Make(); !errors.Is(err, fault.ErrInjected) {
 					t.Fatal(err)

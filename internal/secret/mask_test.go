@@ -43,7 +43,7 @@ func TestMask(t *testing.T) {
 	}
 }
 
-// Whatever a program makes of a value on its usual ways, nothing is left of it.
+// A value is masked in all the common encodings that programs use.
 func TestMaskFindsTheFormsOfAValue(t *testing.T) {
 	for _, value := range []string{"s3cr/t+&<\"q\\uote\">?=%", "plain-enough", "ünïcode & more", "{\"private\": \"key\"}", "abcd"} {
 		m := NewMasker([]string{value})
@@ -74,7 +74,7 @@ func TestMaskFindsTheFormsOfAValue(t *testing.T) {
 				t.Errorf("%q as %s: %q gives %q", value, form, text, got)
 			}
 		}
-		// Digits at the border depend on the neighbours too and may stay: at most one on each side.
+		// Base64 digits at the edges also depend on the adjacent bytes, so at most one on each side may remain.
 		header := strings.TrimPrefix(basic.Header.Get("Authorization"), "Basic ")
 		user := base64.StdEncoding.EncodeToString([]byte("user:"))[:7]
 		if got := m.Mask(header); !strings.HasPrefix(got, user[:6]) || len(got) > len(user)+len(Hidden)+3 {
@@ -83,7 +83,7 @@ func TestMaskFindsTheFormsOfAValue(t *testing.T) {
 	}
 }
 
-// Tools that encode break their output into lines, and a log is masked line by line.
+// Encoding tools wrap their output, and logs are masked line by line.
 func TestMaskFindsAValueInBrokenLines(t *testing.T) {
 	for n := 4; n < 260; n++ {
 		value := make([]byte, n)
@@ -93,8 +93,8 @@ func TestMaskFindsAValueInBrokenLines(t *testing.T) {
 		m := NewMasker([]string{string(value)})
 		for name, c := range map[string]struct {
 			text  string
-			width int // digits of a line
-			byte  int // digits of four bytes, rounded up
+			width int // digits per line
+			byte  int // digits per four bytes, rounded up
 		}{
 			"base64":     {base64.StdEncoding.EncodeToString(value), 76, 6},
 			"openssl":    {base64.StdEncoding.EncodeToString(value), 64, 6},
@@ -113,7 +113,7 @@ func TestMaskFindsAValueInBrokenLines(t *testing.T) {
 	}
 }
 
-// In a dump a value begins anywhere in a line, and stands beside its digits once more.
+// In a hex dump, a value can start anywhere in a line, and appears again in the text column.
 func TestMaskFindsAValueInDumps(t *testing.T) {
 	m := NewMasker([]string{"correct horse battery"})
 	for in, want := range map[string]string{
@@ -131,7 +131,7 @@ func TestMaskFindsAValueInDumps(t *testing.T) {
 	}
 }
 
-// masked is what Mask is to do, the slow way: every byte of every occurrence is hidden.
+// masked is a slow reference implementation of Mask: it hides every byte of every occurrence.
 func masked(needles map[string]bool, text string) string {
 	hide := make([]bool, len(text))
 	for needle := range needles {
@@ -168,7 +168,7 @@ func FuzzMasker(f *testing.F) {
 		var dump dumpScan
 		for i := range len(text) {
 			if m.find != nil && dump.step(m.dumps, text, i) <= i {
-				return // digits of a value have a test of their own
+				return // encoded values have their own test
 			}
 		}
 		if got, want := m.Mask(text), masked(needles, text); got != want {

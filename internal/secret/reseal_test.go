@@ -51,8 +51,8 @@ func TestRotationResealsEverythingAndTheOldKeyGoes(t *testing.T) {
 	}
 }
 
-// A value that was sealed before the key changed and committed after it is taken up by the leader, and until then keeps
-// the old key.
+// The leader re-encrypts a value that was encrypted before a key rotation and committed after it. Until then, the old
+// key is kept.
 func TestAValueThatWasOnItsWayIsSealedAnew(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()
@@ -82,14 +82,14 @@ func TestAValueThatWasOnItsWayIsSealedAnew(t *testing.T) {
 	if got, err := l.Env(t.Context(), env); err != nil || got["A"] != "late" || env["A"].Key != r.Key {
 		t.Fatalf("%v %v under %s", got, err, env["A"].Key)
 	}
-	// From here on the key is unneeded anew: what was seen before does not count.
+	// The key becomes unused again here, so its grace period restarts.
 	l.keepOnce(t.Context(), now.Add(91*time.Minute))
 	if l.keepOnce(t.Context(), now.Add(92*time.Minute)); !l.cfg.Keys.Has(first) {
 		t.Error("the key was dropped at once")
 	}
 }
 
-// A value that does not open holds up no other, and is told.
+// A value that cannot be decrypted is reported and does not block the others.
 func TestResealingGoesOnPastDamage(t *testing.T) {
 	l := newLone(t, true)
 	l.f.Must(t, fsm.ProjectCreate{Name: "p"}, fsm.ProjectCreate{Name: "q"})
@@ -113,7 +113,7 @@ func TestResealingGoesOnPastDamage(t *testing.T) {
 	}
 }
 
-// Many and large values go into many commands, each of which the log takes.
+// Many large values are split across commands that each fit in the log.
 func TestResealingIsBounded(t *testing.T) {
 	l := newLone(t, true)
 	want := map[string]string{}
@@ -152,7 +152,8 @@ func TestResealingIsBounded(t *testing.T) {
 	}
 }
 
-// Wherever a rotation breaks off, what is sealed can be opened, and the next one or the leader ends what was begun.
+// Wherever a rotation is interrupted, all values can still be decrypted, and the next rotation or the leader completes
+// it.
 func TestRotationCutOffAtEveryPoint(t *testing.T) {
 	for _, point := range []string{"secret.key.spread.before", "secret.key.spread.after", "secret.rotate.before", "secret.rotate.after",
 		"secret.reseal.before", "secret.reseal.after", "secret.key.fetch.before", "secret.key.fetch.after"} {
@@ -164,7 +165,7 @@ func TestRotationCutOffAtEveryPoint(t *testing.T) {
 			if err := fault.Arm(point+"=error", marks); err != nil {
 				t.Fatal(err)
 			}
-			defer func() { _ = fault.Arm("", "") }() // nothing to refuse
+			defer func() { _ = fault.Arm("", "") }() // disarming cannot fail
 			if strings.Contains(point, "fetch") {
 				l.loseKey(t, first)
 				if _, err := l.Credential(t.Context(), "forge"); !errors.Is(err, fault.ErrInjected) {
@@ -183,7 +184,7 @@ func TestRotationCutOffAtEveryPoint(t *testing.T) {
 			if keys := secrettest.Check(t, l, l.f.State(), somewhere); !slices.Equal(keys, []string{l.currentID()}) {
 				t.Errorf("the present key is %s, values are under %v", l.currentID(), keys)
 			}
-			// Keys that came to nothing go too.
+			// Keys from failed rotations are removed too.
 			now := time.Now()
 			l.keepOnce(t.Context(), now)
 			if l.keepOnce(t.Context(), now.Add(time.Hour)); !slices.Equal(l.cfg.Keys.IDs(), []string{l.currentID()}) {

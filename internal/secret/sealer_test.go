@@ -21,13 +21,13 @@ import (
 	"kontiki/internal/secret/secrettest"
 )
 
-// lone is the secrets of a node that is a cluster by itself.
+// lone is the Sealer of a single-node cluster.
 type lone struct {
 	*Sealer
 	f *fsmtest.Log
 }
 
-// newLone makes a cluster of the node n1, with a first key when keyed.
+// newLone creates a cluster of the node n1, with an initial key if keyed is set.
 func newLone(t *testing.T, keyed bool) *lone {
 	t.Helper()
 	ring, id, err := Create(filepath.Join(t.TempDir(), "secrets"))
@@ -51,7 +51,7 @@ func newLone(t *testing.T, keyed bool) *lone {
 
 var somewhere = secrettest.Planted{Env: "value of env", Credential: "value of credential", Hook: "value of hook"}
 
-// loseKey takes a key from the node, and gives it a neighbour that has it.
+// loseKey removes a key from the node and adds a peer that has it.
 func (l *lone) loseKey(t *testing.T, id string) {
 	t.Helper()
 	key, err := l.cfg.Keys.Key(id)
@@ -72,7 +72,7 @@ func (l *lone) loseKey(t *testing.T, id string) {
 	}
 }
 
-// An answer that is not the key that was asked for is no answer.
+// A response with a key other than the requested one is rejected.
 func TestAWrongKeyIsNotTaken(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()
@@ -104,7 +104,7 @@ func TestNoKeyIsDroppedOnAStateThatNamesNone(t *testing.T) {
 	}
 }
 
-// A cluster that is older than sealed values gets its first key from its leader.
+// A cluster created before encrypted values existed gets its first key from the leader.
 func TestAnOlderClusterGetsItsFirstKey(t *testing.T) {
 	l := newLone(t, false)
 	if _, err := l.SealEnv(t.Context(), map[string]string{"A": "a"}); errs.CodeOf(err) != errs.Unavailable || errs.From(err).Hint == "" {

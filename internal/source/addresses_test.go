@@ -13,7 +13,7 @@ import (
 	"kontiki/errs"
 )
 
-// Whatever a cluster allows, nobody who deploys to it gets at what its machines keep for themselves.
+// Whatever the cluster's settings, a deployment cannot reach the machines' link-local and metadata addresses.
 func TestAddressesThatAreNeverAsked(t *testing.T) {
 	for _, bad := range []string{
 		"169.254.169.254", "169.254.0.1", "fe80::1", "fe80::1%eth0", "febf::1", "fd00:ec2::254", "fd20:ce::254", "fd00:42::42",
@@ -47,7 +47,7 @@ func TestAddressesThatAreNeverAsked(t *testing.T) {
 	}
 }
 
-// only lets a clone connect to its servers. Any other address is judged as ever and written down, and nobody connects to it.
+// only lets a clone connect to the given servers. Any other address is checked as usual and recorded, but never dialed.
 func only(servers ...*gitServer) (connect func(context.Context, *net.Dialer, string, string) (net.Conn, error), others func() []string) {
 	var mu sync.Mutex
 	var asked []string

@@ -17,7 +17,7 @@ import (
 	"kontiki/errs"
 )
 
-// Helpers that make archives, good and bad.
+// Helpers that create valid and invalid archives.
 
 type item struct {
 	name string
@@ -116,7 +116,7 @@ func xzOf(t testing.TB, b []byte) []byte {
 	return out.Bytes()
 }
 
-// asFile gives the bytes as a file that is on no disk.
+// asFile returns the bytes as an in-memory file.
 func asFile(t testing.TB, b []byte) *os.File {
 	t.Helper()
 	fd, err := unix.MemfdCreate("upload", unix.MFD_CLOEXEC)
@@ -138,7 +138,7 @@ func wantCode(t *testing.T, err error, code errs.Code) {
 	}
 }
 
-// site is a small good site.
+// site returns a small valid site.
 func site() []item {
 	return []item{
 		{name: "./", kind: tar.TypeDir, mode: 0o755},
@@ -150,7 +150,7 @@ func site() []item {
 	}
 }
 
-// formats gives the same items in every format.
+// formats returns the same items in every format.
 func formats(t testing.TB, items []item) map[Format][]byte {
 	t.Helper()
 	plain := tarOf(t, items...)

@@ -13,7 +13,7 @@ import (
 	"kontiki/errs"
 )
 
-// nameServer is a name server that knows one address for every name.
+// nameServer starts a DNS server that resolves every name to ip.
 func nameServer(t *testing.T, ip netip.Addr) *net.Resolver {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -39,7 +39,7 @@ func nameServer(t *testing.T, ip netip.Addr) *net.Resolver {
 	}}
 }
 
-// answerName answers a DNS query for A records with the address, any other with nothing.
+// answerName responds to an A query with the address, and to any other query with no records.
 func answerName(query []byte, ip netip.Addr) []byte {
 	end := 12
 	for query[end] != 0 {
@@ -87,7 +87,7 @@ func TestNamesThatLeadToPrivateAddresses(t *testing.T) {
 	if sshd.sessions.Load() > 0 {
 		t.Error("the ssh server was reached")
 	}
-	req.Rules.Private = true // the names are right, it was the rule that refused
+	req.Rules.Private = true // the names resolve; the earlier failure came from the rule
 	cloned(t, req)
 	t.Setenv("HTTPS_PROXY", "http://127.0.0.1:1")
 	t.Setenv("ALL_PROXY", "http://127.0.0.1:1")
@@ -118,7 +118,7 @@ func TestRedirects(t *testing.T) {
 			t.Errorf("%s shows the credential to another server", r.URL)
 		}
 	}
-	// The front server is public, what it sends to is not.
+	// The front server is public, but its redirect target is not.
 	back.requests = nil
 	req.Rules.Private, req.network.exempt = false, public(t, front.host())
 	req.URL = strings.Replace(req.URL, "127.0.0.1", "git.example.com", 1)
@@ -141,7 +141,7 @@ func TestRedirectInACircle(t *testing.T) {
 	refused(t, s.request(t, "x", ""), errs.GitFailed, "too many redirects")
 }
 
-// What a server says may have the credential in it.
+// A server's messages may contain the credential.
 func TestProgressAndErrorsAreRedacted(t *testing.T) {
 	s := newGitServer(t)
 	s.repo(t, "x").commit(map[string]string{"index.html": "x"})

@@ -18,7 +18,7 @@ import (
 	"kontiki/errs"
 )
 
-// contextOf gives what a build is given of a folder: name, and what it is.
+// contextOf lists the entries in a directory's build context, with their names and attributes.
 func contextOf(t *testing.T, dir, dockerfile string) []string {
 	t.Helper()
 	var packed, plain bytes.Buffer
@@ -41,7 +41,7 @@ func contextOf(t *testing.T, dir, dockerfile string) []string {
 	}
 }
 
-// A build is given what docker build would give it: links, empty folders, modes and times, and nothing that is ignored.
+// The context matches that of docker build: it has links, empty directories, modes and times, and no ignored files.
 func TestAContextIsDockers(t *testing.T) {
 	dir := folder(t, "Dockerfile", "main.sh", "node_modules/a/b.js", "docs/a.md", "docs/keep.md", "logs/x", "odd/ab/x", "odd/ab/y")
 	for _, name := range []string{"main.sh", "docs", "docs/keep.md", "Dockerfile", "odd", "odd/ab", "odd/ab/y"} {
@@ -89,7 +89,7 @@ func TestAnIgnoreFileBesideTheDockerfileGoesFirst(t *testing.T) {
 	}
 }
 
-// A build may ask git for its version.
+// A build may run git to determine its version.
 func TestAContextHasTheHistoryUnlessItIsIgnored(t *testing.T) {
 	dir := folder(t, "Dockerfile", ".git/HEAD")
 	for ignore, want := range map[string][]string{"x": {".dockerignore", ".git/HEAD", "Dockerfile"}, ".git": {".dockerignore", "Dockerfile"}} {
@@ -141,7 +141,7 @@ func TestADockerfileIsFoundAsDockerFindsIt(t *testing.T) {
 	}
 }
 
-// A site may have a Dockerfile that is for something else.
+// A site may have a Dockerfile that serves another purpose.
 func TestADockerfileThatIsLeftOutIsNone(t *testing.T) {
 	dir := folder(t, "index.html", "Dockerfile")
 	if err := os.WriteFile(filepath.Join(dir, ignoreFile), []byte("Dockerfile\n"), 0o644); err != nil {
@@ -160,7 +160,7 @@ func TestADockerfileThatIsLeftOutIsNone(t *testing.T) {
 	}
 }
 
-// A site is given what its links lead to, and none that lead out of the folder.
+// A site's links are replaced by their targets, which must be inside the directory.
 func TestLinksOfASiteBecomeWhatTheyLeadTo(t *testing.T) {
 	dir := folder(t, "index.html", "docs/a.md")
 	link := func(target, name string) {

@@ -21,7 +21,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// history is a repository with branches, tags and an old commit.
+// history creates branches, tags and an old commit in the repository.
 func history(t *testing.T, r *testRepo) (old, main, dev string) {
 	t.Helper()
 	old = r.commit(map[string]string{"index.html": "one"})
@@ -233,7 +233,7 @@ func TestWhatIsNoGitServer(t *testing.T) {
 func TestCancelInMidClone(t *testing.T) {
 	s := newGitServer(t)
 	s.repo(t, "x").commit(map[string]string{"index.html": "x"})
-	for at, begins := range map[string]string{ // an answer that makes the client wait for more, and none that it refuses
+	for at, begins := range map[string]string{ // a valid partial response that makes the client wait for more
 		"git-upload-pack": "0008NAK\n", "info/refs": "001e# service=git-upload-pack\n0000",
 	} {
 		reached := make(chan struct{})
@@ -346,7 +346,7 @@ func TestAFaultAtEveryPointLeavesNothing(t *testing.T) {
 	}
 }
 
-// A server must not fill a node's memory with what is no object.
+// A server must not be able to fill a node's memory with data other than objects.
 func TestEndlessAnswers(t *testing.T) {
 	s := newGitServer(t)
 	line := func(text string) string { return fmt.Sprintf("%04x%s", len(text)+4, text) }
@@ -378,7 +378,7 @@ func TestClonesLeaveNoGoroutinesBehind(t *testing.T) {
 		refused(t, request(t, "x", "gone"), errs.GitFailed)
 		refused(t, request(t, "gone", ""), errs.GitFailed)
 	}
-	s.CloseClientConnections() // the server's own side
+	s.CloseClientConnections() // end the server's side too
 	goleak.VerifyNone(t, before, goleak.IgnoreAnyFunction("net/http.(*conn).serve"), goleak.IgnoreAnyFunction("kontiki/source.(*sshServer).serve"))
 }
 

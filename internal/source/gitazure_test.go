@@ -15,14 +15,14 @@ import (
 	"github.com/go-git/go-git/v5/plumbing"
 )
 
-// azureOffers is what Azure DevOps says that its git server can do, in the cloud and on a machine of one's own.
+// azureOffers lists the git capabilities that Azure DevOps advertises, in the cloud and on premises.
 var azureOffers = map[string]string{
 	"cloud":  "multi_ack thin-pack side-band side-band-64k no-progress multi_ack_detailed no-done shallow allow-tip-sha1-in-want filter",
 	"server": "multi_ack thin-pack side-band side-band-64k no-progress multi_ack_detailed no-done",
 }
 
-// azure makes a git server behave as that of Azure DevOps: it offers that and no more, refuses clients that do not have
-// multi_ack, and takes no word that it has not offered.
+// azure makes a git server behave like Azure DevOps. It advertises only the given capabilities, and rejects clients
+// that lack multi_ack or request any other capability.
 func (s *gitServer) azure(t *testing.T, offers string) {
 	backend := &cgi.Handler{Path: runGit(t, ".", "--exec-path") + "/git-http-backend", Env: []string{"GIT_PROJECT_ROOT=" + s.root,
 		"GIT_HTTP_EXPORT_ALL=1", "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*"}, Stderr: io.Discard}
@@ -57,7 +57,7 @@ func (s *gitServer) azure(t *testing.T, offers string) {
 	})
 }
 
-// offering replaces what a server says that it can do, behind the first ref.
+// offering replaces the capabilities that a server advertises after the first ref.
 func offering(answer []byte, offers string) []byte {
 	begin := bytes.IndexByte(answer, 0)
 	if begin < 0 {
@@ -85,7 +85,7 @@ func TestAzureDevOps(t *testing.T) {
 	}
 }
 
-// tagged makes a repository in which nothing but an annotated tag, and a tag of that, names a commit.
+// tagged creates a commit that is reachable only through an annotated tag and a tag of that tag.
 func tagged(t *testing.T, r *testRepo) (commit string, tags []string) {
 	t.Helper()
 	r.commit(map[string]string{"index.html": "one"})
@@ -100,7 +100,7 @@ func tagged(t *testing.T, r *testRepo) (commit string, tags []string) {
 
 func TestACommitThatOnlyAnAnnotatedTagNames(t *testing.T) {
 	s, sshd := newGitServer(t), newSSHServer(t)
-	for _, gives := range []string{"false", "true"} { // any object by its name
+	for _, gives := range []string{"false", "true"} { // whether any object can be fetched by its hash
 		t.Run("any object "+gives, func(t *testing.T) {
 			for way, request := range map[string]func(*testing.T, string, string) CloneRequest{"https": s.request, "ssh": sshd.request} {
 				root := map[string]string{"https": s.root, "ssh": sshd.root}[way]

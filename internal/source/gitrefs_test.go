@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Whoever may push a branch can give it the name of a commit: what was deployed by that commit must stay what it is.
+// Anyone who can push a branch can name it after a commit. Deploying by that SHA must still get the commit.
 func TestAFullSHAIsThatCommitWhateverBranchesAreCalled(t *testing.T) {
 	s := newGitServer(t)
 	r := s.repo(t, "x")

@@ -30,7 +30,7 @@ import (
 	"kontiki/errs"
 )
 
-// runGit runs the real git, untouched by whose account it is.
+// runGit runs the real git, ignoring the user's configuration.
 func runGit(t *testing.T, dir string, args ...string) string {
 	t.Helper()
 	c := exec.Command("git", args...)
@@ -63,7 +63,7 @@ func newRepo(t *testing.T, dir string) *testRepo {
 	return &testRepo{t, dir}
 }
 
-// write puts files there; a content that begins with "-> " makes a link, "+x " an executable file.
+// write creates files. Content that starts with "-> " creates a link, and "+x " an executable file.
 func (r *testRepo) write(files map[string]string) {
 	r.t.Helper()
 	for name, content := range files {
@@ -85,7 +85,7 @@ func (r *testRepo) write(files map[string]string) {
 	}
 }
 
-// commit commits the files and gives the SHA.
+// commit commits the files and returns the SHA.
 func (r *testRepo) commit(files map[string]string) string {
 	r.t.Helper()
 	r.write(files)
@@ -94,15 +94,15 @@ func (r *testRepo) commit(files map[string]string) string {
 	return runGit(r.t, r.dir, "rev-parse", "HEAD")
 }
 
-// gitServer serves the repositories below a folder over https by git's own http-backend.
+// gitServer serves the repositories in a directory over HTTPS, using git http-backend.
 type gitServer struct {
 	*httptest.Server
 	root string
-	user *url.Userinfo // who may read; nil for everybody
+	user *url.Userinfo // required credentials; nil for public access
 
 	mu       sync.Mutex
 	requests []*http.Request
-	before   func(w http.ResponseWriter, r *http.Request) bool // true when it has answered
+	before   func(w http.ResponseWriter, r *http.Request) bool // returns true if it has responded
 }
 
 func newGitServer(t *testing.T) *gitServer {
@@ -146,7 +146,7 @@ func (s *gitServer) repo(t *testing.T, name string) *testRepo {
 
 func (s *gitServer) host() string { return strings.TrimPrefix(s.URL, "https://") }
 
-// request asks for a repository of the server, whose certificate is trusted.
+// request returns a request to clone one of the server's repositories, trusting its certificate.
 func (s *gitServer) request(t *testing.T, name, ref string) CloneRequest {
 	roots := x509.NewCertPool()
 	roots.AddCert(s.Certificate())
@@ -157,10 +157,10 @@ func (s *gitServer) request(t *testing.T, name, ref string) CloneRequest {
 type sshServer struct {
 	addr       string
 	knownHosts string
-	clientKey  string // PEM of the key that may
+	clientKey  string // PEM of the authorized key
 	root       string
 	sessions   atomic.Int32
-	lfs        string // answer to git-lfs-authenticate
+	lfs        string // response to git-lfs-authenticate
 }
 
 func sshKey(t *testing.T) (ssh.Signer, string) {
@@ -274,7 +274,7 @@ func (s *sshServer) request(t *testing.T, name, ref string) CloneRequest {
 		Credential: GitCredential{Server: s.addr, Secret: s.clientKey, KnownHosts: s.knownHosts}}
 }
 
-// cloned clones and gives what is in the archive: content by path, with "+x " before that of executable files.
+// cloned clones a repository and returns the archive's content by path. Executable files have the prefix "+x ".
 func cloned(t *testing.T, r CloneRequest) (files map[string]string, commit string) {
 	t.Helper()
 	tree, err := Clone(t.Context(), r)
@@ -303,7 +303,7 @@ func cloned(t *testing.T, r CloneRequest) (files map[string]string, commit strin
 	return files, tree.Commit
 }
 
-// refused clones in vain and gives the error.
+// refused expects a clone to fail, and returns the error.
 func refused(t *testing.T, r CloneRequest, code errs.Code, words ...string) error {
 	t.Helper()
 	tree, err := Clone(t.Context(), r)

@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-// The library holds an object in memory to index it, so how large one may be is judged before that.
+// The library loads an object into memory to index it, so its size is checked first.
 func TestObjectsThatWouldTakeTooMuchMemory(t *testing.T) {
 	s := newGitServer(t)
 	s.repo(t, "x").commit(map[string]string{"zeros": strings.Repeat("\x00", maxObject+1)})
@@ -23,7 +23,7 @@ func TestTheSizeADeltaComesTo(t *testing.T) {
 		{[]byte{1, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1}, 1 << 63}, {nil, 0}, {[]byte{0x80}, 0},
 	} {
 		var h head
-		for i := range tt.delta { // in pieces, as a decoder gives it
+		for i := range tt.delta { // in pieces, as a decoder delivers it
 			if n, err := h.Write(tt.delta[i : i+1]); n != 1 || err != nil {
 				t.Fatal(n, err)
 			}

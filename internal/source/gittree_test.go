@@ -78,7 +78,7 @@ func TestSymbolicLinks(t *testing.T) {
 	}
 }
 
-// Links that multiply must not fill a disk.
+// Links that expand exponentially must not fill the disk.
 func TestLinksThatMultiply(t *testing.T) {
 	s := newGitServer(t)
 	files := map[string]string{"d0/x": "x"}
@@ -91,7 +91,8 @@ func TestLinksThatMultiply(t *testing.T) {
 	refused(t, s.request(t, "x", ""), errs.TooLarge, "20000 files")
 }
 
-// Nor must they take time without end, one path through others or many paths together, nor go on when nobody waits.
+// Resolving links must also take bounded time, for one long chain or many paths together, and must stop on
+// cancellation.
 func TestLinksThatLeadThroughOthersWithoutEnd(t *testing.T) {
 	s := newGitServer(t)
 	through := map[string]string{"x": "x", "d/y": "y", "l0": "-> d"}
@@ -127,7 +128,7 @@ func TestIgnoredFilesAreNotPacked(t *testing.T) {
 	}
 }
 
-// In the archive of a repository links are copies: a site shows none of a file that it must not show itself.
+// In a repository's archive, links are copies. A site must not expose a private file through such a copy.
 func TestASiteFromARepositoryShowsNoSecretsThroughLinks(t *testing.T) {
 	s := newGitServer(t)
 	s.repo(t, "site").commit(map[string]string{"index.html": "x", ".env": "KEY=1", "conf.txt": "-> .env", "again/conf.txt": "-> ../conf.txt",

@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// git itself says what its patterns leave out. The patterns are random, of the characters that mean something.
+// The results are compared with git's, for random patterns built from the special characters.
 func TestIgnoreFilesMeanWhatGitMakesOfThem(t *testing.T) {
 	dir := t.TempDir()
 	run := func(input string, args ...string) []byte {
@@ -47,7 +47,7 @@ func TestIgnoreFilesMeanWhatGitMakesOfThem(t *testing.T) {
 			for range 1 + random.IntN(5) {
 				line += pieces[random.IntN(len(pieces))]
 			}
-			if _, ok, err := parseRule(line); err == nil && ok { // what is refused is told to who wrote it
+			if _, ok, err := parseRule(line); err == nil && ok { // invalid rules are reported to the user
 				lines = append(lines, line)
 			}
 		}
@@ -116,8 +116,8 @@ func TestASitePublishesNoSecretsAndLeftovers(t *testing.T) {
 	}
 }
 
-// BenchmarkIgnores goes through a large tree with a long ignore file, and beside that as it is defined: each rule held against each
-// path and every directory above it.
+// BenchmarkIgnores walks a large tree with a long ignore file. It compares that with the naive method, which matches
+// each rule against each path and all of its parents.
 func BenchmarkIgnores(b *testing.B) {
 	lines := []string{"*.log", "node_modules/", "/build", "docs/**/*.md", "!keep.log"}
 	for i := range maxRules - len(lines) {

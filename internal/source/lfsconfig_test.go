@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-// The credential goes to the LFS server only when it is on the host that it is for.
+// The credential is sent to the LFS server only if that is on the credential's host.
 func TestLFSConfigNamesTheServer(t *testing.T) {
 	s, other := newGitServer(t), newGitServer(t)
 	oid, text := pointer("a large file")
@@ -59,7 +59,7 @@ func TestLFSServersThatAreNotAsked(t *testing.T) {
 		r := s.repo(t, "x")
 		r.commit(map[string]string{"big.bin": text, lfsConfig: "[lfs]\nurl = " + address + "\n"})
 		req := s.request(t, "x", "")
-		cloned(t, req) // without LFS it says nothing
+		cloned(t, req) // without LFS, the file has no effect
 		req.LFS = true
 		if err := refused(t, req, want.code, lfsConfig, want.says); strings.Contains(err.Error(), "hunter2") || errs.From(err).Field != "git.lfs" {
 			t.Errorf("%s: %v", address, err)

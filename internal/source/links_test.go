@@ -15,7 +15,7 @@ import (
 
 func linkItem(name, to string) item { return item{name: name, kind: tar.TypeSymlink, link: to} }
 
-// workspace has packages that need each other, as package managers link them: each leads to all others.
+// workspace returns packages that all link to each other, as package managers lay them out.
 func workspace(packages int) []item {
 	items := []item{{name: "index.html", body: "x"}}
 	for i := range packages {
@@ -51,7 +51,7 @@ func TestLinksInACircleEnd(t *testing.T) {
 	}
 }
 
-// Each of the folders has two links to the next, so that the last is there 2^30 times.
+// Each directory has two links to the next, so the last one appears 2^30 times.
 func TestLinksThatMultiplyEnd(t *testing.T) {
 	items := []item{{name: "index.html", body: "x"}, {name: "d30/", kind: tar.TypeDir, mode: 0o755}}
 	for i := range 30 {
@@ -86,7 +86,7 @@ func TestLongTargetsOfLinks(t *testing.T) {
 	}
 }
 
-// An output folder and a page that are links are found, and nothing else of what they lead past counts.
+// An output directory and a page that are links are resolved, and other files along the way are not included.
 func TestASiteThatIsReachedOverLinks(t *testing.T) {
 	items := []item{{name: "build/out/index.html", body: "x"}, {name: "build/out/a", body: "a"}, {name: "x", body: "x"}, linkItem("dist", "build/out"), linkItem("build/loop", "..")}
 	m, err := Build(t.Context(), asFile(t, tarOf(t, items...)), Tar, DefaultLimits, "dist")
@@ -95,7 +95,7 @@ func TestASiteThatIsReachedOverLinks(t *testing.T) {
 	}
 }
 
-// What no site shows is not there under another name either.
+// Files that a site never publishes are not exposed through links either.
 func TestLinksPublishNoSecrets(t *testing.T) {
 	hard := func(name, to string) item { return item{name: name, kind: tar.TypeLink, link: to} }
 	for _, top := range []string{"", "wrapped/"} {

@@ -11,7 +11,7 @@ import (
 	"kontiki/errs"
 )
 
-// listingOf tells of a folder on this disk as a browser would: all paths, and the texts of all files.
+// listingOf describes a local directory as a browser would: all paths, and the contents of all files.
 func listingOf(t *testing.T, dir string) Listing {
 	t.Helper()
 	l := Listing{Name: dir, Texts: map[string][]byte{}}
@@ -31,14 +31,14 @@ func listingOf(t *testing.T, dir string) Listing {
 	return l
 }
 
-// Of a folder that a browser has the same is deployed as of one on this disk.
+// A directory uploaded by a browser deploys the same files as a local one.
 func TestAListingIsChosenFromAsAFolderIs(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		files  []string
 		rules  map[string]string
 		output string
-		want   string // some of what is left, to see that the comparison is one
+		want   string // some of the remaining files, to show that the comparison is not trivial
 	}{
 		{"a site", []string{"index.html", "a/b.css", ".git/config", "sub/.git/HEAD", "node_modules/x/y.js", "node_modules/keep"},
 			map[string]string{".kontikiignore": "node_modules/*\n!node_modules/keep\n"}, "", "a/b.css index.html node_modules/keep"},

@@ -49,7 +49,7 @@ func TestSiteRoot(t *testing.T) {
 	for name, c := range map[string]struct {
 		files []string
 		root  string
-		none  string // what the refusal has to mention
+		none  string // text that the error must contain
 	}{
 		"top":              {[]string{"index.html", "a/index.html"}, "", ""},
 		"one directory":    {[]string{"site/index.html", "site/a/b"}, "site", ""},
@@ -110,7 +110,7 @@ func TestDecodeManifestTrustsNothing(t *testing.T) {
 }
 
 func TestExtractWritesExactlyTheManifest(t *testing.T) {
-	old := syscall.Umask(0o077) // what an operator's shell may have set must not show
+	old := syscall.Umask(0o077) // the operator's umask must have no effect
 	defer syscall.Umask(old)
 	items := append(site(), item{name: "./.hidden/x", body: "x"})
 	for format, b := range formats(t, items) {
@@ -169,7 +169,7 @@ func TestVerifyTreeFindsEveryDifference(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change func(dir string) error
-		deep   bool // found by a deep look only
+		deep   bool // detected only by a deep check
 	}{
 		"missing":   {func(d string) error { return os.Remove(d + "/a/b") }, false},
 		"extra":     {func(d string) error { return os.WriteFile(d+"/a/c", nil, 0o644) }, false},
@@ -222,7 +222,7 @@ func TestFullDiskIsNamed(t *testing.T) {
 	}
 }
 
-// Whatever names a site has: what was built, extracted and packed again builds the same manifest.
+// For any file names, building, extracting and repacking a site produces the same manifest.
 func TestRoundTripProperty(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		element := rapid.StringMatching(`[a-zA-Z0-9äé _.~#!-]{1,12}`).Filter(func(s string) bool { return strings.Trim(s, ".") != "" })

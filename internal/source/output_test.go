@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// What is built is left out of repositories, and so it is named in ignore files that serve for both. It is published all the same,
-// from a folder as from a repository, and what else is ignored is not.
+// Ignore files often list the build output, to keep it out of the repository. It is still published, from a directory
+// or a repository, while other ignored files are not.
 func TestTheOutputIsDeployedThoughItIsIgnored(t *testing.T) {
 	files := map[string]string{".kontikiignore": "dist\n*.map\nnotes\n", "kontiki.yaml": "build: {output: dist}\n", "src.js": "x", "notes/a": "x",
 		"dist/index.html": "built", "dist/app.js": "x", "dist/app.js.map": "x"}

@@ -71,7 +71,7 @@ func TestListHonoursIgnoreFile(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, ignoreFile), []byte(rules), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	// What is left out is not looked at: a link in there does no harm.
+	// Ignored directories are not read, so a link in one is harmless.
 	if err := os.Symlink("/etc", filepath.Join(dir, "node_modules", "link")); err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestPackRefusesWhatNoNodeWouldTake(t *testing.T) {
 	}
 }
 
-// What is over a node's limits is refused before it is packed and uploaded, with the way out.
+// A directory that exceeds a node's limits is rejected with a hint, before it is packed and uploaded.
 func TestPackRefusesTooMuch(t *testing.T) {
 	usual := DefaultLimits
 	defer func() { DefaultLimits = usual }()

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// linked adds symbolic links to a folder, each as its name and its target.
+// linked adds symbolic links to a directory, given as name and target pairs.
 func linked(t *testing.T, dir string, links ...string) string {
 	t.Helper()
 	for i := 0; i < len(links); i += 2 {
@@ -41,12 +41,12 @@ func TestAFolderWithLinksInACircleIsRefused(t *testing.T) {
 	}
 }
 
-// Each of the folders has two links to the next, so that the file in the last would be there 2^24 times.
+// Each directory has two links to the next, so the file in the last one would appear 2^24 times.
 func TestAFolderWhoseLinksMultiplyIsRefusedSoon(t *testing.T) {
 	usual := DefaultLimits
 	defer func() { DefaultLimits = usual }()
 	DefaultLimits.Files = 500
-	for _, file := range []string{"d24/f", "d25/f"} { // once with nothing in the last
+	for _, file := range []string{"d24/f", "d25/f"} { // once with the last directory empty
 		dir := folder(t, "index.html", file)
 		if err := os.MkdirAll(filepath.Join(dir, "d24"), 0o755); err != nil {
 			t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// An ignore file that names the output folder, as those of repositories do, still leaves out what else it names.
+// If an ignore file lists the output directory, as is common in repositories, its other patterns still apply.
 func TestTheOutputFolderIsPublishedWithoutWhatIsIgnored(t *testing.T) {
 	for _, folder := range []string{"", "dist", "dist/", "/dist/", "dist/*", "dist/**", "*", "web/", "web/dist"} {
 		for _, top := range []string{"", "x/"} {

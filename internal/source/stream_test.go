@@ -12,7 +12,7 @@ import (
 	"kontiki/errs"
 )
 
-// What was packed as it came is an archive like any other.
+// An archive that is packed from a stream can be read like any other.
 func TestWhatIsPackedAsItComesCanBeRead(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "a.zip"))
 	if err != nil {

@@ -98,7 +98,7 @@ func TestSubmodulesThatAreRefused(t *testing.T) {
 			}
 		})
 	}
-	loop := s.repo(t, "loop") // one that has itself, an older commit each time
+	loop := s.repo(t, "loop") // a submodule of itself, at an older commit each time
 	at := loop.commit(map[string]string{"index.html": "x"})
 	for range maxSubmoduleDepth + 2 {
 		_ = os.Remove(filepath.Join(loop.dir, ".gitmodules"))
@@ -110,12 +110,12 @@ func TestSubmodulesThatAreRefused(t *testing.T) {
 	refused(t, req, errs.GitFailed, "nested more than")
 }
 
-// lfsStore answers git LFS's batch API.
+// lfsStore implements the Git LFS batch API.
 type lfsStore struct {
 	objects map[string]string // content by OID
 	serve   *gitServer
-	storage *gitServer // where downloads lead, nil for the same server
-	query   string     // of the addresses of downloads
+	storage *gitServer // download server, or nil for the same server
+	query   string     // query string of download URLs
 	auth    []string   // Authorization of each request
 }
 
@@ -183,7 +183,7 @@ func TestLFS(t *testing.T) {
 	if len(l.auth) != 2 || l.auth[0] == "" || l.auth[1] == "" {
 		t.Errorf("the server itself is shown %q", l.auth)
 	}
-	// Another server stores the files: it is not shown the credential.
+	// Another server stores the files, and does not receive the credential.
 	l.storage, l.auth = store, nil
 	store.on(l.handle)
 	check(req)
@@ -229,7 +229,7 @@ func TestLFSOverSSHAndOnDisk(t *testing.T) {
 	}
 }
 
-// Whoever has a signed address may download with it.
+// A signed URL lets anyone download the file.
 func TestErrorsShowNoSignedAddress(t *testing.T) {
 	s, store := newGitServer(t), newGitServer(t)
 	oid, text := pointer("a large file")

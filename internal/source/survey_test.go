@@ -29,7 +29,7 @@ func TestWhatATreeIsMadeInto(t *testing.T) {
 		files              string
 		dockerfile, output string
 		kind               Kind
-		says               string // what the refusal mentions
+		says               string // text that the error must contain
 	}{
 		"index":                       {files: "index.html", kind: KindSite},
 		"Dockerfile":                  {files: "Dockerfile main.go", kind: KindImage},
@@ -72,7 +72,7 @@ func TestWhatATreeIsMadeInto(t *testing.T) {
 				}
 				return
 			}
-			// What is a site by one reading must be one by the other.
+			// If the survey finds a site, Build must find one too.
 			if m, err := Build(t.Context(), archive, Tar, DefaultLimits, tt.output); kind == KindSite && (err != nil || len(m.Files) == 0) {
 				t.Errorf("no manifest: %v", err)
 			}
@@ -122,7 +122,7 @@ func TestBuildContext(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, ignoreFile), []byte("skip\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	var packed, out bytes.Buffer // the way of kontiki deploy
+	var packed, out bytes.Buffer // as kontiki deploy does it
 	if _, err := Pack(t.Context(), dir, "", &packed); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +169,7 @@ func TestBuildContextOfOneDirectory(t *testing.T) {
 	}
 }
 
-// A link is part of a build's context, wherever it leads, and of no site.
+// A link is included in a build context, wherever it points, but not in a site.
 func TestLinksAreForBuildsOnly(t *testing.T) {
 	link := asFile(t, tarOf(t, item{name: "Dockerfile", body: "Dockerfile"}, item{name: "index.html", body: "index.html"}, item{name: "l", kind: tar.TypeSymlink, link: "/etc"}))
 	var out bytes.Buffer
@@ -198,7 +198,7 @@ type brokenPipe struct{}
 
 func (brokenPipe) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-// Settings are kept while an archive is read, and those of many folders would fill the memory.
+// Settings files are held in memory while an archive is read, so keeping those of every directory could exhaust it.
 func TestOnlySettingsThatMayCountAreKept(t *testing.T) {
 	s := Survey{}
 	for _, c := range []struct {

@@ -9,12 +9,12 @@ import (
 	"kontiki/errs"
 )
 
-// An archive and a commit with the same links make the same site, or none.
+// An archive and a commit with the same links produce the same site, or are both rejected.
 func TestLinksAreFollowedAlikeInArchivesAndRepositories(t *testing.T) {
 	s := newGitServer(t)
 	for name, c := range map[string]struct {
 		files map[string]string // "-> " is a link
-		want  string            // the site has beside index.html, "" when it is refused
+		want  string            // content besides index.html, or "" if rejected
 	}{
 		"over folders":        {map[string]string{"a/f": "f", "b/l": "-> ../a/./f", "l": "-> b/../a//"}, "a/f b/l l/f"},
 		"over links":          {map[string]string{"a/b/f": "f", "x": "-> a/b", "y": "-> x/../b/f"}, "a/b/f x/f y"},
@@ -56,7 +56,7 @@ func TestLinksAreFollowedAlikeInArchivesAndRepositories(t *testing.T) {
 	}
 }
 
-// What is not there has no folder above it, and a file is none: in an archive too.
+// A link cannot traverse a missing directory or a regular file, in an archive as on disk.
 func TestAPathOverNothingLeadsToNothing(t *testing.T) {
 	for _, to := range []string{"none/../f", "f/../f", "f/", "f/."} {
 		_, err := Build(t.Context(), asFile(t, tarOf(t, item{name: "index.html", body: "x"}, item{name: "f", body: "f"}, linkItem("l", to))), Tar, DefaultLimits, "")

@@ -15,7 +15,7 @@ var (
 	made  = saved.Add(time.Hour)
 )
 
-// The time that a file was saved at goes with it from a folder into the release.
+// A file keeps its modification time from the directory to the release.
 func TestAReleaseHasTheTimesOfTheFolder(t *testing.T) {
 	dir := folder(t, "index.html", "a/old.css")
 	for name, when := range map[string]time.Time{"index.html": saved, "a/old.css": time.Unix(0, 0)} {
@@ -65,7 +65,7 @@ func TestWhatHasNotChangedKeepsItsTime(t *testing.T) {
 	if now.Files[0].Time != at(-1) {
 		t.Error("the manifest itself was changed")
 	}
-	last := got // versions that are made within a second, or by nodes whose clocks differ
+	last := got // deployments created within one second, or on nodes with different clocks
 	for i, sum := range []string{"c", "d", "e"} {
 		next := Manifest{Kind: KindStatic, Files: []File{{Path: "changed", SHA256: sum, Time: at(-5)}}}.After(last, made.Add(-time.Duration(i)*time.Second))
 		if was := last.Files[0].Time; next.Files[0].Time <= was {
@@ -75,7 +75,7 @@ func TestWhatHasNotChangedKeepsItsTime(t *testing.T) {
 	}
 }
 
-// Nodes of earlier versions are given a manifest as they write it themselves.
+// Nodes that run earlier versions get a manifest in the format that they write themselves.
 func TestAManifestWithoutTimesHasItsEarlierForm(t *testing.T) {
 	m := mustBuild(t, asFile(t, tarOf(t, item{name: "index.html", body: "x"})), Tar).After(Manifest{}, made)
 	const earlier = `{"root":"","kind":"static","files":[{"path":"index.html","size":1,"mode":420,"sha256":"2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"}]}`

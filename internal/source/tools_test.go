@@ -18,7 +18,7 @@ import (
 	"kontiki/errs"
 )
 
-// opened gives an archive in testdata with its format.
+// opened opens an archive in testdata and returns it with its format.
 func opened(t *testing.T, name string) (*os.File, Format) {
 	t.Helper()
 	f, err := os.Open(name)
@@ -36,8 +36,9 @@ func opened(t *testing.T, name string) (*os.File, Format) {
 	return f, format
 }
 
-// The archives in testdata were made of one folder by the tools that their names say. It is setgid, has a sticky folder, a sparse
-// file, hard links to a file and to one that no site shows, and symbolic links to a file and to a folder.
+// The archives in testdata were created from one directory, by the tools in their names. The directory is setgid and
+// contains a sticky directory, a sparse file, hard links to a public and a private file, and symbolic links to a file
+// and a directory.
 func TestArchivesOfOrdinaryTools(t *testing.T) {
 	page, script := "<h1>hello</h1>\n", "console.log(1)\n"
 	site := map[string]string{"index.html": page, "assets/app.js": script, "assets/same.js": script, "assets/up.html": page,
@@ -49,9 +50,9 @@ func TestArchivesOfOrdinaryTools(t *testing.T) {
 	for _, name := range all {
 		t.Run(filepath.Base(name), func(t *testing.T) {
 			want := site
-			if strings.Contains(name, "macos") { // with what that system adds
+			if strings.Contains(name, "macos") { // with the files that macOS adds
 				want = map[string]string{"index.html": page}
-			} else if strings.HasSuffix(name, ".zip") { // which has a copy in place of the hard link to .env
+			} else if strings.HasSuffix(name, ".zip") { // a zip has a copy instead of the hard link to .env
 				want = maps.Clone(site)
 				want["shown.txt"] = "secret\n"
 			}
@@ -99,7 +100,7 @@ func contents(t *testing.T, dir string) map[string]string {
 	return got
 }
 
-// A build is given links as they are, and every name of a file whose first one is left out.
+// A build context keeps links as they are, and keeps the other hard links to a file whose first name is ignored.
 func TestBuildContextOfHardLinks(t *testing.T) {
 	dir := item{name: "tmp/", kind: tar.TypeDir, mode: 0o1777}
 	archive := asFile(t, tarOf(t, item{name: "Dockerfile", body: "FROM x"}, item{name: ignoreFile, body: "hidden\n"}, dir, item{name: "hidden", body: "content", mode: 0o755},
@@ -134,7 +135,7 @@ func TestLinksOfASiteStayInside(t *testing.T) {
 	link := func(name, to string) item { return item{name: name, kind: tar.TypeSymlink, link: to} }
 	for name, c := range map[string]struct {
 		links []item
-		files string // beside what there is, or what the refusal says
+		files string // additional files, or the error text
 	}{
 		"a file":           {[]item{link("b/l", "../a/f")}, "b/l"},
 		"over a link":      {[]item{link("b/l", "../x/f"), link("x", "a/")}, "b/l x/f x/g/h"},
@@ -187,7 +188,7 @@ func TestWhatIsBehindTheEndIsNotPassedOver(t *testing.T) {
 			t.Errorf("%s: %v", format, err)
 		}
 	}
-	parts := append(gz(t, good[:700]), gz(t, good[700:])...) // as parallel compressors write one archive
+	parts := append(gz(t, good[:700]), gz(t, good[700:])...) // multiple gzip members, as parallel compressors write
 	if err := Walk(t.Context(), asFile(t, parts), TarGzip, DefaultLimits, ignoreEntry); err != nil {
 		t.Error(err)
 	}
@@ -203,7 +204,7 @@ func TestAProjectFileThatIsALink(t *testing.T) {
 	}
 }
 
-// What passes as a site is unpacked as its manifest says, within the limits and inside the folder.
+// Any accepted site unpacks as its manifest describes, within the limits and inside the directory.
 func FuzzSite(f *testing.F) {
 	items := []item{{name: "index.html", body: "x"}, {name: "a/f", body: "y"}, {name: "h", kind: tar.TypeLink, link: "a/f"}}
 	for _, link := range []string{"a", "a/f", "..", "l", "/a", "a/../index.html"} {

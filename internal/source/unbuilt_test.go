@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-// surveys looks at the same tree as a folder and as an archive in a directory of its own, as code hosts make them.
+// surveys surveys the same tree as a directory and as an archive with a top-level directory, as code hosts create them.
 func surveys(t *testing.T, tree map[string]string) map[string]Survey {
 	t.Helper()
 	dir := t.TempDir()
@@ -69,7 +69,7 @@ func TestTheSourceOfASiteIsNoticed(t *testing.T) {
 	}
 }
 
-// Who deploys what another tool knows is told what is there and what to do, in the same words wherever it comes from.
+// Deploying a tree meant for another tool reports what was found and what to do, in the same words for every source.
 func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 	for name, next := range map[string]string{
 		"docker-compose.yml": "separate project", "compose.yaml": "separate project", "Procfile": "add a Dockerfile", "netlify.toml": "often dist",

@@ -138,16 +138,16 @@ func TestBadZipEntries(t *testing.T) {
 	}
 }
 
-// Every archive that lost its end, whatever the length of the rest, is refused and never taken for a smaller one.
+// An archive that is truncated at any length is rejected, never read as a smaller one.
 func TestTruncatedArchivesAreRefused(t *testing.T) {
 	items := []item{{name: "index.html", body: strings.Repeat("a line\n", 200)}, {name: "b", body: "bb"}}
 	for format, b := range formats(t, items) {
 		for n := 0; n < len(b); n += 1 + len(b)/300 {
 			if format == Tar && n > len(b)-1024 {
-				break // half of the end mark is missing, but none of the content
+				break // half of the end marker is missing, but no content
 			}
 			if format == TarXz && n > len(b)-30 && b[n] == 0 {
-				continue // the index alone is missing, which begins with a zero
+				continue // only the index is missing, and it starts with a zero
 			}
 			err := Walk(t.Context(), asFile(t, b[:n]), format, DefaultLimits, ignoreEntry)
 			if errs.CodeOf(err) != errs.InvalidArchive {
@@ -248,7 +248,7 @@ func TestBombsAreStopped(t *testing.T) {
 			t.Errorf("%s: %d bytes came out", format, out)
 		}
 	}
-	// Padding behind the end is counted too, and so is a directory that is all of a zip.
+	// Trailing padding also counts towards the limits, and so does a zip that consists only of its directory.
 	padded := append(tarOf(t, item{name: "index.html"}), zeros...)
 	wantCode(t, Walk(t.Context(), asFile(t, gz(t, padded)), TarGzip, DefaultLimits, ignoreEntry), errs.InvalidArchive)
 	var names []item

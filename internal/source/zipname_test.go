@@ -11,7 +11,7 @@ import (
 	"kontiki/errs"
 )
 
-// Zips as PowerShell 5 and the Explorer of Windows make them.
+// These are zip files as created by PowerShell 5 and Windows Explorer.
 func TestZipsOfWindows(t *testing.T) {
 	change := func(h *zip.FileHeader) {
 		h.CreatorVersion, h.NonUTF8 = 20, true
@@ -45,11 +45,11 @@ func TestNamesThatDifferInCase(t *testing.T) {
 	}
 }
 
-// A zip whose directory names the same bytes for two files is refused, and read all the same where it was taken before.
+// A zip in which two entries share the same bytes is rejected, but can still be read if it was accepted earlier.
 func TestZipEntriesThatOverlap(t *testing.T) {
 	b := zipOf(t, nil, item{name: "index.html", body: "x"}, item{name: "second.txt", body: "x"})
 	second := bytes.LastIndex(b, []byte("PK\x01\x02"))
-	copy(b[second+42:second+46], []byte{0, 0, 0, 0}) // where its file is
+	copy(b[second+42:second+46], []byte{0, 0, 0, 0}) // the entry's local header offset
 	archive := asFile(t, b)
 	err := Walk(t.Context(), archive, Zip, DefaultLimits, ignoreEntry)
 	if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), `overlaps with the entry "index.html"`) {

@@ -10,7 +10,7 @@ import (
 
 func TestAccepts(t *testing.T) {
 	for _, c := range []struct {
-		header string // lines of it
+		header string // header lines
 		want   accepted
 	}{
 		{"", accepted{}},
@@ -38,7 +38,7 @@ func TestAccepts(t *testing.T) {
 	}
 }
 
-// What a client lists is understood however it writes it.
+// The listed encodings are recognized however the client formats them.
 func TestAcceptsWhatIsListed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		space := rapid.SampledFrom([]string{"", " ", "\t", "  "})

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// held gives how much is used, and by how many documents that are kept.
+// held returns the memory in use, the size of the cached documents, and their number.
 func (m *memory) held() (used, kept int64, documents int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -49,7 +49,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// stuck is a client that reads nothing until it is told.
+// stuck is a client that reads nothing until it is released.
 type stuck struct {
 	http.ResponseWriter
 	writing chan<- struct{}
@@ -62,7 +62,8 @@ func (s stuck) Write(b []byte) (int, error) {
 	return s.ResponseWriter.Write(b)
 }
 
-// What slow clients are sent takes its room until they have it. Others get their files from the disk then.
+// Content being sent to slow clients counts towards the memory limit until they have received it. Other clients are
+// then served from disk.
 func TestSlowClientsDoNotMakeMemoryGrow(t *testing.T) {
 	f := files{}
 	for i := range 20 {
@@ -89,7 +90,7 @@ func TestSlowClientsDoNotMakeMemoryGrow(t *testing.T) {
 		t.Errorf("%d bytes are used", used)
 	}
 	go func() {
-		for range writing { // those from the disk write more than once
+		for range writing { // responses from disk write more than once
 		}
 	}()
 	close(free)

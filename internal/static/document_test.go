@@ -16,7 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// reply is an answer as it came over the connection.
+// reply is a raw HTTP response.
 type reply struct {
 	status int
 	header http.Header
@@ -24,7 +24,8 @@ type reply struct {
 	length int64
 }
 
-// browse serves release D of a project over HTTP and gives a client that leaves what it gets as it is; headers are name, value pairs.
+// browse serves release D of a project over HTTP and returns a client that does not decode responses. Headers are name,
+// value pairs.
 func browse(t *testing.T, s *Server) func(method, path string, headers ...string) reply {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -82,7 +83,7 @@ func packed(t *testing.T, c coding, text string) string {
 	return out.String()
 }
 
-// unpacked is what a browser makes of an answer.
+// unpacked decodes a response as a browser would.
 func unpacked(t *testing.T, r reply) string {
 	t.Helper()
 	var in io.Reader = strings.NewReader(r.body)
@@ -109,7 +110,7 @@ func unpacked(t *testing.T, r reply) string {
 	return string(text)
 }
 
-// text gives a file that is worth compressing, of the size.
+// text returns compressible content of the given size.
 func text(what string, size int) string {
 	return strings.Repeat("a line of "+what+", and more\n", size/20)[:size]
 }
@@ -128,7 +129,7 @@ func TestTheClientGetsTheFormItWants(t *testing.T) {
 	for _, c := range []struct {
 		path, accept, file string
 		coding             string
-		brought            bool // by the site
+		brought            bool // precompressed by the site
 		varies             bool
 	}{
 		{"/app.js", "", "app.js", "", false, true},
@@ -183,7 +184,7 @@ func TestTheClientGetsTheFormItWants(t *testing.T) {
 	}
 }
 
-// began notes the status that an answer begins with.
+// began records the status passed to WriteHeader.
 type began struct {
 	http.ResponseWriter
 	status int
@@ -194,7 +195,7 @@ func (b *began) WriteHeader(status int) {
 	b.ResponseWriter.WriteHeader(status)
 }
 
-// Who serves a site may add headers when an answer begins, whatever it is.
+// Every response calls WriteHeader, so that callers can add headers at that point.
 func TestEveryAnswerBegins(t *testing.T) {
 	s := served(t, files{"index.html": "home", "empty.txt": "", "large.png": text("large", maxCachedSize+1)})
 	for _, method := range []string{"GET", "HEAD"} {
@@ -209,7 +210,7 @@ func TestEveryAnswerBegins(t *testing.T) {
 	}
 }
 
-// Any node may answer the next request, with what it has compressed itself.
+// The next request may go to any node, and each node compresses files itself.
 func TestETagsNameTheBytesThatAreSent(t *testing.T) {
 	f := files{"index.html": text("page", 3000), "app.js": text("app", 3000)}
 	f["app.js.br"] = packed(t, brotli, f["app.js"])
@@ -228,7 +229,7 @@ func TestETagsNameTheBytesThatAreSent(t *testing.T) {
 			seen[tag] = a.body
 		}
 	}
-	if len(seen) != 7 { // a page that nobody has as br is sent as it is
+	if len(seen) != 7 { // a page without a br variant is sent uncompressed
 		t.Errorf("%d different answers", len(seen))
 	}
 }
@@ -295,7 +296,7 @@ func TestHowLongAnswersAreKept(t *testing.T) {
 	}
 }
 
-// An earlier version may have stored a release without the marks of its files. It is served as it was then, until it is looked through.
+// An earlier version may have stored a release without ETags. It is served as before until it is verified.
 func TestReleasesWithoutMarks(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)
@@ -334,7 +335,7 @@ func TestReleasesWithoutMarks(t *testing.T) {
 	}
 }
 
-// Somebody edits a release by hand. What comes into memory is what was deployed, or nothing.
+// If a release is edited by hand, only the deployed content is ever cached.
 func TestAlteredFilesDoNotStayInMemory(t *testing.T) {
 	f := files{"index.html": text("page", 3000), "app.js": text("app", 3000)}
 	data := t.TempDir()

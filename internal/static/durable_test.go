@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A name is synced once by each process, and again when it names something else or is not where it was.
+// Each process syncs a directory entry once, and again if it is replaced or moved.
 func TestDurableNames(t *testing.T) {
 	dir := t.TempDir()
 	var d durable

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// What is missing from a release that somebody deletes from is not answered here, so that another node can be asked; what the site
-// never had is 404.
+// A file that was deleted from a release gets no response here, so that another node can be tried. A file that the site
+// never had is a 404.
 func TestWhatIsDeletedIsNotSaidToBeAbsent(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)
@@ -24,7 +24,7 @@ func TestWhatIsDeletedIsNotSaidToBeAbsent(t *testing.T) {
 	for _, c := range []struct {
 		what         string
 		harm         func() error
-		unsaid, lost []string // what is asked for that is not here, and that no release has
+		unsaid, lost []string // paths that are missing here, and paths that no release has
 	}{
 		{"a page", func() error { return os.Remove(at("docs/a.html")) }, []string{"/docs/a.html"}, []string{"/none", "/docs/", "/docs/none", "/docs/deep/none"}},
 		{"the start page", func() error { return os.Remove(at("index.html")) }, []string{"/"}, []string{"/none", "/docs/none"}},
@@ -57,7 +57,7 @@ func TestWhatIsDeletedIsNotSaidToBeAbsent(t *testing.T) {
 	}
 }
 
-// What is done and undone in a release by hand, and what is put there besides, makes no page of the site doubtful.
+// Manual changes to a release that are reverted, and extra files, do not stop missing pages from returning 404.
 func TestAnEditorInAReleaseLeaves404(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)
@@ -75,7 +75,7 @@ func TestAnEditorInAReleaseLeaves404(t *testing.T) {
 	}
 }
 
-// A release is there whole also where it cannot be written down which files it has, and all that is not found is 404 then.
+// A release is complete even if its file list cannot be written. Every missing file is then a 404.
 func TestAReleaseIsMadeThoughItsNamesCannotBeKept(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)

@@ -19,7 +19,7 @@ func hashedOf(names ...string) (hashed []string) {
 	return hashed
 }
 
-// The files as bundlers write them. What they leave without a hash has none.
+// These are file names that bundlers produce. Their unhashed files must not be treated as hashed.
 func TestNamesOfBundlers(t *testing.T) {
 	for bundler, c := range map[string]struct{ hashed, plain string }{
 		"webpack": {"static/js/main.3f9a1c2b.js static/js/453.0b1d6e8a.chunk.js static/css/main.e6c13ad2.css", "index.html static/js/main.3f9a1c2b.js.LICENSE.txt asset-manifest.json"},
@@ -36,7 +36,7 @@ func TestNamesOfBundlers(t *testing.T) {
 	}
 }
 
-// Names that people write, each alone and all beside a bundler's file.
+// These are hand-written names, tested alone and together with a bundler's file.
 func TestOrdinaryNamesHaveNoHash(t *testing.T) {
 	ordinary := strings.Fields(`app.js main-settings.js app.calendar.css jquery-3.7.1.min.js report-20240131.js log-2024dec1.js photo-01dec2024.png
 		guide-Chapter1.css demo-iPhone12.js convert-Mp4ToGif.js logo-LinkedIn.svg robot-R2D2C3PO.png chart-B2BvsB2C.svg intro-JavaScript.js

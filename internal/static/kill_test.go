@@ -17,7 +17,7 @@ var points = []string{
 	"static.webroot.before", "static.webroot.after", "static.remove.before", "static.remove.after",
 }
 
-// whole makes D2 the release of p after D1 and removes D1; it takes D2 from its place once.
+// whole makes D1 and then D2 the current release of p, and removes D1. It displaces D2 once along the way.
 func whole(ctx context.Context, s *Sites) error {
 	for _, d := range []string{"D1", "D2"} {
 		if current, err := s.Current("p"); err == nil && current == "D2" {
@@ -39,7 +39,7 @@ func whole(ctx context.Context, s *Sites) error {
 
 const killedData = "KONTIKI_TEST_KILLED_DATA"
 
-// TestKilledRun is the process that dies; on its own it does nothing.
+// TestKilledRun is the helper process that gets killed. Run on its own, it does nothing.
 func TestKilledRun(t *testing.T) {
 	data := os.Getenv(killedData)
 	if data == "" {

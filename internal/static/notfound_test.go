@@ -53,7 +53,7 @@ func TestWhatASiteAnswersForWhatIsNotThere(t *testing.T) {
 	}
 }
 
-// Where users can reach the server itself, they do not decide what it answers.
+// Users who can reach the server directly cannot control how it responds.
 func TestOnlyNodesSayWhatASiteAnswers(t *testing.T) {
 	sites := openSites(t, t.TempDir())
 	activate(t, sites, "p", "D")
@@ -66,7 +66,7 @@ func TestOnlyNodesSayWhatASiteAnswers(t *testing.T) {
 	}
 }
 
-// A page that somebody deleted on this node is another node's to send, also where index.html could answer in its place.
+// A page that was deleted on this node is left to another node, even if index.html could serve as a fallback.
 func TestAnApplicationDoesNotHideWhatIsDeleted(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)

@@ -81,8 +81,8 @@ func TestETagsAreOfTheContent(t *testing.T) {
 	}
 }
 
-// A client that keeps files by their time alone, as wget -N does, gets each that has changed and no other, also when a release of
-// before serves again.
+// A client that caches by modification time alone, such as wget -N, gets exactly the changed files, even after a
+// rollback.
 func TestClientsThatGoByTimes(t *testing.T) {
 	s := openSites(t, t.TempDir())
 	day := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)

@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// get asks for a release of project p; headers are name, value pairs.
+// get requests a release of project p. Headers are name, value pairs.
 func get(s *Server, method, target, deployment string, headers ...string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest(method, "http://p.example"+target, nil)
@@ -91,7 +91,7 @@ func TestServeRelease(t *testing.T) {
 func TestConditionalAndRangeRequests(t *testing.T) {
 	s := served(t, files{"index.html": "0123456789"})
 	etag := get(s, "GET", "/", "D").Header().Get("ETag")
-	if etag != `"84d89877f0d4041efb6bf91a"` { // of the content's SHA-256
+	if etag != `"84d89877f0d4041efb6bf91a"` { // derived from the content's SHA-256
 		t.Fatalf("ETag %q", etag)
 	}
 	for _, c := range []struct {
@@ -130,7 +130,7 @@ func TestServeFolder(t *testing.T) {
 		return w
 	}
 	since := ""
-	for i, body := range []string{"one", "two"} { // of one size: a page that changes is told from the one before
+	for i, body := range []string{"one", "two"} { // same size: a changed page must still get a new ETag
 		at := time.Date(2024, 1, 1, 0, 0, i, 0, time.UTC)
 		if err := errors.Join(os.WriteFile(page, []byte(body), 0o644), os.Chtimes(page, at, at)); err != nil {
 			t.Fatal(err)
@@ -195,7 +195,7 @@ func TestServeProject(t *testing.T) {
 
 func TestHostileLinksAreNotServed(t *testing.T) {
 	old := slog.Default()
-	slog.SetDefault(slog.New(slog.DiscardHandler)) // it has a lot to tell here
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // it would log a lot here
 	defer slog.SetDefault(old)
 	outside := t.TempDir()
 	secret := files{"index.html": "secret", "releases/D/index.html": "secret"}
@@ -245,7 +245,7 @@ func TestHostileLinksAreNotServed(t *testing.T) {
 	}
 }
 
-// Readers beside a node that flips, repairs and removes find the old release or the new one, whole, and never nothing.
+// While a node switches, repairs and removes releases, concurrent readers always get the complete old or new release.
 func TestFlipsUnderConcurrentReaders(t *testing.T) {
 	sites := openSites(t, t.TempDir())
 	activate(t, sites, "p", "D0")
@@ -274,7 +274,7 @@ func TestFlipsUnderConcurrentReaders(t *testing.T) {
 	})
 	for i := 1; i <= 60; i++ {
 		activate(t, sites, "p", fmt.Sprintf("D%d", i))
-		if i > 2 { // the one before may have readers yet
+		if i > 2 { // the previous release may still have readers
 			if err := sites.RemoveRelease(t.Context(), "p", fmt.Sprintf("D%d", i-3)); err != nil {
 				t.Error(err)
 			}
@@ -378,7 +378,7 @@ func BenchmarkServe(b *testing.B) {
 	}
 }
 
-// Many users come at once to a version that has just been switched to.
+// Many requests arrive at once for a release that has just gone live.
 func TestTheFilesOfAReleaseAreReadOnce(t *testing.T) {
 	s := served(t, files{"index.html": "x"})
 	var marks strings.Builder

@@ -49,7 +49,7 @@ func openSites(t testing.TB, data string) *Sites {
 // files is a release's content by path.
 type files map[string]string
 
-// siteOf is a release whose every file tells its deployment.
+// siteOf returns a release in which every file contains the deployment's name.
 func siteOf(deployment string) files {
 	return files{"index.html": "index of " + deployment, "a/b.css": "style of " + deployment, "404.html": "no such page in " + deployment}
 }
@@ -112,7 +112,7 @@ func wantCode(t *testing.T, err error, code errs.Code) {
 	}
 }
 
-// wantTidy asserts that no temporary of any kind is left.
+// wantTidy asserts that no temporary files are left.
 func wantTidy(t *testing.T, data string) {
 	t.Helper()
 	err := filepath.WalkDir(data, func(path string, _ os.DirEntry, err error) error {
@@ -285,7 +285,7 @@ func TestNamesAreCheckedAgain(t *testing.T) {
 func TestForeignThingsAreMovedAside(t *testing.T) {
 	outside := t.TempDir()
 	for name, c := range map[string]struct {
-		path  string // below the data directory
+		path  string // relative to the data directory
 		put   func(path string) error
 		aside bool // it was more than a link
 	}{
@@ -346,7 +346,7 @@ func TestRemovingDoesNotFollowLinks(t *testing.T) {
 	}
 }
 
-// Every point where a run can break off, with an error here; kill_test.go does it with SIGKILL.
+// This injects an error at every fault point. kill_test.go does the same with SIGKILL.
 func TestInjectedErrorsThenEnsureAgain(t *testing.T) {
 	for _, point := range points {
 		data := t.TempDir()

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// watched is what a watch has told.
+// notified collects the projects that a watch reports.
 type notified struct {
 	mu  sync.Mutex
 	all map[string]int
@@ -24,7 +24,7 @@ func (w *notified) take(projects []string) {
 	}
 }
 
-// await waits until the project is told, and forgets what was.
+// await waits until the project is reported, and clears the earlier reports.
 func (w *notified) await(t *testing.T, project string, within time.Duration) {
 	t.Helper()
 	deadline := time.After(within)
@@ -46,7 +46,7 @@ func (w *notified) await(t *testing.T, project string, within time.Duration) {
 	}
 }
 
-// put makes a release, the links and files of a site by hand.
+// putSite creates a site's release, links and files by hand.
 func putSite(t *testing.T, data, project, deployment string) {
 	t.Helper()
 	dir := filepath.Join(data, "static", project, "releases", deployment)
@@ -64,8 +64,8 @@ func putSite(t *testing.T, data, project, deployment string) {
 	}
 }
 
-// Whatever is done to a site that serves is told within moments; what is done to another is not. What is not there to be
-// watched at first is as soon as it is.
+// Any change to a live site is reported promptly, and changes to other sites are not. A path that does not exist at
+// first is watched as soon as it appears.
 func TestWatch(t *testing.T) {
 	data := t.TempDir()
 	s, err := Open(data, nil)
@@ -81,7 +81,7 @@ func TestWatch(t *testing.T) {
 		done <- s.Watch(ctx, func() map[string]string { return map[string]string{"blog": "R1", "late": "R2"} }, seen.take)
 	}()
 	site := filepath.Join(data, "static", "blog")
-	seen.await(t, "blog", 10*time.Second) // when it comes to be watched
+	seen.await(t, "blog", 10*time.Second) // when the watch starts
 	for what, harm := range map[string]func() error{
 		"current": func() error { return os.Remove(filepath.Join(site, "current")) },
 		"webroot": func() error { return os.Remove(filepath.Join(data, "www", "blog")) },
@@ -115,7 +115,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// Without the kernel's help the links are still looked at.
+// Without inotify, the links are still polled.
 func TestWatchByPolling(t *testing.T) {
 	data := t.TempDir()
 	s, err := Open(data, nil)

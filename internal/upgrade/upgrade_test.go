@@ -15,7 +15,7 @@ import (
 	"kontiki/errs"
 )
 
-// TestMain is another process that replaces a binary, when it is asked to be one.
+// TestMain runs as a helper process that replaces a binary if UPGRADE_TEST_DIR is set.
 func TestMain(m *testing.M) {
 	dir := os.Getenv("UPGRADE_TEST_DIR")
 	if dir == "" {
@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// swapIn replaces the binary in a folder. Its node is a file that says with which binary it was started last.
+// swapIn returns a Swap for the binary in dir. The fake node is a file that records which binary was started last.
 func swapIn(dir string, fails bool) Swap {
 	path := filepath.Join(dir, "kontiki")
 	return Swap{Path: path, New: filepath.Join(dir, "made"), Previous: path + ".previous", By: Command("cp '" + path + "' '" + dir + "/runs'"),
@@ -72,7 +72,7 @@ func names(t *testing.T, dir string) (out []string) {
 	return out
 }
 
-// Whenever an upgrade is killed there is a whole binary at the path, and the next one succeeds and leaves nothing behind.
+// Whenever an upgrade is killed, the path holds a complete binary. The next upgrade succeeds and leaves nothing behind.
 func TestAWholeBinaryAtEachMoment(t *testing.T) {
 	for _, tt := range []struct {
 		point string

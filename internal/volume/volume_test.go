@@ -22,7 +22,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// described lists everything that a tree is told by.
+// described lists all attributes that are compared between trees.
 func described(t *testing.T, root string) string {
 	t.Helper()
 	var out strings.Builder

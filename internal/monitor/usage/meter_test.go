@@ -16,14 +16,14 @@ import (
 	"kontiki/internal/engine"
 )
 
-// engine is one with containers that use half a core each.
+// fakeEngine is an engine whose containers use half a core each.
 type fakeEngine struct {
 	mu    sync.Mutex
 	began time.Time
 	names []string
 	hangs bool
 	fails bool
-	mute  map[string]bool // of which it tells nothing
+	mute  map[string]bool // containers without statistics
 	asked int
 }
 
@@ -52,14 +52,14 @@ func (e *fakeEngine) Usage(ctx context.Context) (engine.Usage, error) {
 	return out, nil
 }
 
-// becomes changes the engine between two questions.
+// becomes changes the engine between two polls.
 func (e *fakeEngine) becomes(change func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	change()
 }
 
-// measured runs a meter in a bubble where time passes only when all wait.
+// measured runs a meter in a synctest bubble.
 func measured(t *testing.T, e *fakeEngine, then func(m *Meter)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -73,13 +73,13 @@ func measured(t *testing.T, e *fakeEngine, then func(m *Meter)) {
 	})
 }
 
-// pass lets time pass in a bubble, until everything waits again.
+// pass advances virtual time and waits until all goroutines are blocked.
 func pass(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// shown writes a series with a character for each minute.
+// shown formats a series with one character per minute.
 func shown(m api.Measured) string {
 	out := ""
 	for _, v := range m.Series {
@@ -125,7 +125,7 @@ func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
 		pass(2 * time.Minute)
 		got = m.Report("")
 		if a, b := shown(got.Containers[0].CPU), shown(got.Containers[1].CPU); a != before[2:]+"....x" || b != before[2:]+"....." {
-			t.Errorf("when it answers again, of one container only:\n%s\n%s", a, b) // how busy it was takes two readings
+			t.Errorf("when it answers again, of one container only:\n%s\n%s", a, b) // CPU usage requires two samples
 		}
 		e.becomes(func() { e.names = []string{"b"} })
 		pass(time.Minute)
@@ -178,9 +178,9 @@ func TestHowBusyTheMachineWas(t *testing.T) {
 		ok   bool
 	}{
 		{machine{at: at.Add(time.Minute), busy: 130, all: 1120}, 25, true},
-		{machine{at: at.Add(time.Minute), busy: 90, all: 1120}, 0, false},  // it was started again
+		{machine{at: at.Add(time.Minute), busy: 90, all: 1120}, 0, false},  // it was restarted
 		{machine{at: at.Add(time.Minute), busy: 100, all: 1000}, 0, false}, // nothing was counted
-		{machine{at: at.Add(time.Hour), busy: 130, all: 1120}, 0, false},   // that says nothing of the last minute
+		{machine{at: at.Add(time.Hour), busy: 130, all: 1120}, 0, false},   // too old to describe the last minute
 	} {
 		if got, ok := row.now.since(before); got != row.want || ok != row.ok {
 			t.Errorf("%+v: %v, %v", row.now, got, ok)
