@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// names gives the JSON names below a type of the settings.
+// names returns the JSON field names within a settings type.
 func names(t reflect.Type, before string) []string {
 	var out []string
 	for _, f := range reflect.VisibleFields(t) {
@@ -42,7 +42,7 @@ func TestEverySettingIsExplainedAndCanBeTyped(t *testing.T) {
 		}
 		seen[x.Name] = true
 		if x.OfPhase() && x.Default() == "" {
-			continue // null unsets it, and is no duration
+			continue // null unsets the value and is not a duration
 		}
 		if err := x.SettingsChange(changes, x.Default()); err != nil {
 			t.Errorf("%s does not take its default %q: %v", x.Name, x.Default(), err)

@@ -46,7 +46,7 @@ func refuse(w http.ResponseWriter, code errs.Code) {
 	_ = json.NewEncoder(w).Encode(api.ErrorBody{Error: api.Error{Error: *errs.New(code, "no").WithField("f").WithHint("h")}})
 }
 
-// dead is the address of a node that does not run.
+// dead returns the address of a node that is down.
 func dead(t *testing.T) string {
 	s := httptest.NewServer(http.NotFoundHandler())
 	s.Close()
@@ -65,7 +65,7 @@ func TestNewRefusesWhatIsNoAddress(t *testing.T) {
 	}
 }
 
-// A write goes to node after node under one key until one does it.
+// A write is retried on each node with the same idempotency key until one accepts it.
 func TestWritesAreRepeatedUnderOneKey(t *testing.T) {
 	var mu sync.Mutex
 	keys, bodies := map[string]int{}, map[string]int{}
@@ -138,7 +138,7 @@ func TestPatienceEnds(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	leaderless := start(t, func(w http.ResponseWriter, _ *http.Request) { refuse(w, errs.NoLeader) })
-	c = newClient(t, Config{Patience: time.Millisecond}, leaderless, dead(t)) // what a node answers says more than that one is gone
+	c = newClient(t, Config{Patience: time.Millisecond}, leaderless, dead(t)) // a node's error is more informative than a connection failure
 	if _, err := c.Project(t.Context(), "x"); errs.CodeOf(err) != errs.NoLeader {
 		t.Errorf("%v", err)
 	}
@@ -152,8 +152,7 @@ func TestPatienceEnds(t *testing.T) {
 	}
 }
 
-// A node that is stopped takes connections and says nothing: it is left for the next one.
-// A node that is asked at its port for other nodes ends the connection, because the client shows no certificate.
+// A node closes connections to its cluster port, because the client presents no certificate.
 func TestThePortForNodesIsToldFromTheAPIs(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.NotFoundHandler())
 	s.TLS = &tls.Config{MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAnyClientCert}
@@ -163,7 +162,7 @@ func TestThePortForNodesIsToldFromTheAPIs(t *testing.T) {
 	trust := &tls.Config{RootCAs: x509.NewCertPool()}
 	trust.RootCAs.AddCert(s.Certificate())
 	host := s.Listener.Addr().String()
-	_, err := newClient(t, Config{TLS: trust, Patience: time.Hour}, host).Version(t.Context()) // it is not asked for an hour
+	_, err := newClient(t, Config{TLS: trust, Patience: time.Hour}, host).Version(t.Context()) // must fail without retrying for an hour
 	if errs.CodeOf(err) != errs.Unavailable || !strings.Contains(err.Error(), host) || !strings.Contains(errs.From(err).Hint, "https://127.0.0.1:7400") {
 		t.Errorf("it says %v", err)
 	}
@@ -214,7 +213,7 @@ func TestMinIndexIsSentBack(t *testing.T) {
 	}
 }
 
-// An upload that breaks is sent again whole, to the next node, from a reader that can only be read once at a time.
+// An interrupted upload is resent in full to the next node, from a reader that allows only one read at a time.
 func TestUploadIsSentAgainWhole(t *testing.T) {
 	archive := bytes.Repeat([]byte("kontiki "), 1<<17) // 1 MiB
 	half := start(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -267,7 +266,7 @@ func message(id int, index uint64, message string) string {
 	return text
 }
 
-// Connections break anywhere in a stream: nothing is told twice, nothing is left out.
+// Wherever a stream's connection breaks, no event is repeated or lost.
 func TestFollowThroughBrokenConnections(t *testing.T) {
 	var asked []string
 	parts := []string{

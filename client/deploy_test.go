@@ -18,7 +18,7 @@ import (
 	"kontiki/fsm"
 )
 
-// A form that breaks off is sent again whole, under the same key, to the next node.
+// An interrupted multipart upload is resent in full to the next node, with the same idempotency key.
 func TestFormIsSentAgainWhole(t *testing.T) {
 	archive := bytes.Repeat([]byte("kontiki "), 1<<17) // 1 MiB
 	var mu sync.Mutex
@@ -78,7 +78,7 @@ func TestFormIsSentAgainWhole(t *testing.T) {
 	}
 }
 
-// Every method asks for the path it is for, and a write is repeated under its key when a node cannot do it.
+// Every method requests the right path, and a failed write is retried with the same idempotency key.
 func TestPathsOfApps(t *testing.T) {
 	var mu sync.Mutex
 	var asked []string

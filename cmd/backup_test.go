@@ -58,14 +58,14 @@ func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
 		t.Errorf("under the ID of a node of before it says %q", said)
 	}
 	l.run(ExitOK, append(flags, "--node", "n2")...)
-	found, _ := l.run(ExitUsage, "recover", "--data", data) // nobody is there to say yes
+	found, _ := l.run(ExitUsage, "recover", "--data", data) // there is no terminal to confirm on
 	if !strings.Contains(found, "projects") {
 		t.Errorf("recover says %q", found)
 	}
 	l.has("recover --yes --data " + data)
 }
 
-// What was cut off on its way without anybody noticing takes the place of no backup. Nor is anything replaced that is no file.
+// A silently truncated download does not replace an existing backup. Only regular files are replaced.
 func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
 	var whole bytes.Buffer
 	to, err := backup.For("a passphrase for tests", nil)
@@ -91,7 +91,7 @@ func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
 		t.Errorf("there is %q, %v", now, err)
 	}
 	send = whole.Bytes()
-	if code, said := run(file); code != ExitOK { // scripts have no terminal, and replace it each night
+	if code, said := run(file); code != ExitOK { // nightly scripts replace the file without a terminal
 		t.Errorf("whole it ends with %d and says %q", code, said)
 	}
 	if now, err := os.ReadFile(file); err != nil || !bytes.Equal(now, whole.Bytes()) {
@@ -141,7 +141,7 @@ func TestTheClusterMakesItsOwnBackups(t *testing.T) {
 	l.has("status", to)
 	var files []string
 	for deadline := time.Now().Add(time.Minute); len(files) != 1 && time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		files, _ = filepath.Glob(filepath.Join(to, "*")) // the older one goes
+		files, _ = filepath.Glob(filepath.Join(to, "*")) // the older backup is removed
 	}
 	if len(files) != 1 {
 		t.Fatalf("there is %v", files)

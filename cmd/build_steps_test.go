@@ -10,7 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// While an image is built its instructions are shown, each once, and nothing of what they write; so is what each node makes of its own.
+// During an image build, each instruction is shown once, without its output. Work that each node does for itself is
+// shown too.
 func TestADeploymentShowsTheInstructionsOfItsBuild(t *testing.T) {
 	t.Parallel()
 	var said bytes.Buffer
@@ -31,7 +32,7 @@ func TestADeploymentShowsTheInstructionsOfItsBuild(t *testing.T) {
 			}
 		}
 		close(told)
-		<-ctx.Done() // the project's logs go on
+		<-ctx.Done() // the project's log stream stays open
 		return ctx.Err()
 	}}
 	at := func(phase fsm.Phase) api.Event { return api.Event{EventState: api.EventState{Phase: phase}} }

@@ -23,7 +23,7 @@ import (
 	"kontiki/fsm"
 )
 
-// selfSigned gives a certificate and its key in PEM, for a host and an address of this machine.
+// selfSigned returns a PEM certificate and key for a host and a local address.
 func selfSigned(t *testing.T, host string) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -147,7 +147,7 @@ func TestUntilDay(t *testing.T) {
 	}
 }
 
-// A server with a certificate of a known authority takes the place of one that only a fingerprint vouches for; any other does not.
+// A certificate from a trusted CA is accepted in place of the pinned fingerprint; any other certificate is rejected.
 func TestAPublicCertificateNeedsNoFingerprint(t *testing.T) {
 	cert, key := selfSigned(t, "kontiki.example.org")
 	pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
@@ -156,7 +156,7 @@ func TestAPublicCertificateNeedsNoFingerprint(t *testing.T) {
 	}
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
-	server.Config.ErrorLog = log.New(io.Discard, "", 0) // of those who do not know it
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // silence handshake errors from clients that do not trust it
 	server.StartTLS()
 	defer server.Close()
 	roots := x509.NewCertPool()
@@ -186,7 +186,7 @@ func TestAPublicCertificateNeedsNoFingerprint(t *testing.T) {
 	}
 }
 
-// Hosts may have certificates, and a node no port to serve them at.
+// A host can have a certificate while a node has no HTTPS port to serve it on.
 func TestCertificatesNameNodesWithoutTheirPort(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var out any = api.Page[api.Certificate]{Items: []api.Certificate{{Host: "shop.example.org", From: api.CertificateOwn}}}

@@ -68,7 +68,7 @@ func TestSettingsOfMail(t *testing.T) {
 	}
 }
 
-// channelsOfARunningNode has a receiver told of a deployment, by a node that leads.
+// channelsOfARunningNode checks that the leader notifies a receiver of a deployment.
 func channelsOfARunningNode(t *testing.T, l live, site string) {
 	got := make(chan string, 10)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -17,13 +17,13 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
 
-// cmdline is a command line with its surroundings.
+// cmdline is a CLI invocation and its environment.
 type cmdline struct {
 	args     []string
 	env      map[string]string
 	in       string
 	terminal bool
-	job      bool // no terminal controls it
+	job      bool // no controlling terminal
 }
 
 func (l cmdline) run(t *testing.T) (code int, out, problems string) {
@@ -88,7 +88,7 @@ func TestHelpOfEveryCommandIsAsWritten(t *testing.T) {
 			text, _, _ := strings.Cut(out, "Examples:")
 			_, flags, _ := strings.Cut(out, "Flags:")
 			for line := range strings.Lines(text + flags) {
-				if n := utf8.RuneCountInString(line); n > helpWidth+6 { // flags are broken at a word that begins in time
+				if n := utf8.RuneCountInString(line); n > helpWidth+6 { // flag descriptions wrap at word boundaries and may run slightly over
 					t.Errorf("a line has %d columns: %s", n, line)
 				}
 			}

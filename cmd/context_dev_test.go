@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// storedContext writes the user's own context, of a cluster that is not there, and gives the home folder and the file.
+// storedContext writes a user context for a nonexistent cluster, and returns the home directory and the file.
 func storedContext(t *testing.T) (home, file string) {
 	t.Helper()
 	home = t.TempDir()
@@ -23,7 +23,8 @@ func storedContext(t *testing.T) (home, file string) {
 	return home, file
 }
 
-// The commands of the user who started --dev nodes find the newest that runs, say so where there is another cluster, and leave that one's context alone.
+// Commands use the user's newest running --dev node. If another cluster is configured, they print a notice and leave
+// its context unchanged.
 func TestCommandsFindADevNode(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
@@ -71,7 +72,8 @@ func TestCommandsFindADevNode(t *testing.T) {
 	}
 }
 
-// While a --dev node runs, no command goes to the user's other cluster: it waits for the node a little, and fails then.
+// While a --dev node runs, commands never fall back to the user's other cluster. They wait briefly for the node and
+// then fail.
 func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
@@ -107,7 +109,8 @@ func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 	}
 }
 
-// What a killed node leaves behind is removed, and said. What others may write, or own, is not trusted, and left alone.
+// A context left by a killed node is removed with a notice. A context that others own or can write is ignored and left
+// in place.
 func TestWhichDevContextsCount(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
@@ -121,7 +124,7 @@ func TestWhichDevContextsCount(t *testing.T) {
 		{"that all may write", 0o666, os.Geteuid(), ""}, {"of another user", 0o600, 65534, ""},
 	} {
 		if tt.owner != os.Geteuid() && os.Geteuid() != 0 {
-			continue // only root makes such a file; the mode is looked at in the same place
+			continue // only root can create such a file; the same code checks the mode
 		}
 		file := filepath.Join(filepath.Dir(stored), devPrefix+"1"+devSuffix)
 		if err := os.WriteFile(file, []byte("server: https://127.0.0.1:3\n"), 0o600); err != nil {
@@ -144,7 +147,7 @@ func TestWhichDevContextsCount(t *testing.T) {
 	}
 }
 
-// With --data a --dev cluster goes on where it was.
+// With --data, a --dev cluster keeps its state across restarts.
 func TestADevClusterIsKept(t *testing.T) {
 	data, home := filepath.Join(t.TempDir(), "playground"), t.TempDir()
 	at, stop := startDev(t, map[string]string{"HOME": home}, "--data", data)

@@ -15,7 +15,8 @@ import (
 	"kontiki/pki"
 )
 
-// clusterNodes serves as so many nodes of one cluster, each of which knows them all; it gives them and the CA's fingerprint.
+// clusterNodes starts n fake nodes of one cluster, each of which lists all peers. It returns them and the CA's
+// fingerprint.
 func clusterNodes(t *testing.T, n int) ([]*httptest.Server, string) {
 	t.Helper()
 	ca, err := pki.NewCA(fsm.NewID())
@@ -25,21 +26,21 @@ func clusterNodes(t *testing.T, n int) ([]*httptest.Server, string) {
 	return nodesOf(t, n, ca), ca.Fingerprint()
 }
 
-// nodesOf is clusterNodes for an authority.
+// nodesOf is like clusterNodes, with the given CA.
 func nodesOf(t *testing.T, n int, ca *pki.CA) []*httptest.Server {
 	t.Helper()
 	var peers api.Page[api.Peer]
 	var nodes []*httptest.Server
 	for range n {
 		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			_ = json.NewEncoder(w).Encode(peers) // a client that is gone learns nothing
+			_ = json.NewEncoder(w).Encode(peers) // fails only if the client has disconnected
 		}))
 		bundle, err := ca.Issue("n1", []string{"127.0.0.1"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.TLS = bundle.APITLS()
-		s.Config.ErrorLog = log.New(io.Discard, "", 0) // who is refused hangs up
+		s.Config.ErrorLog = log.New(io.Discard, "", 0) // silence errors from rejected handshakes
 		t.Cleanup(s.Close)
 		nodes = append(nodes, s)
 		peers.Items = append(peers.Items, api.Peer{Node: fsm.Node{ID: "n1", APIAddr: s.Listener.Addr().String()}})
@@ -50,7 +51,7 @@ func nodesOf(t *testing.T, n int, ca *pki.CA) []*httptest.Server {
 	return nodes
 }
 
-// The cluster's authority has followed the one that the context knows: the command works, and the next ones know it by the new one.
+// If the cluster's CA succeeds the one in the context, the command works and saves the new fingerprint.
 func TestTheContextLearnsTheNewAuthority(t *testing.T) {
 	first, err := pki.NewCA(fsm.NewID())
 	if err != nil {
@@ -72,7 +73,7 @@ func TestTheContextLearnsTheNewAuthority(t *testing.T) {
 	}
 }
 
-// kontiki init stores one node. When that is lost the commands go on with the others, which they have heard of.
+// kontiki init stores one node. Commands discover the other nodes and use them if that one is lost.
 func TestTheContextLearnsTheOtherNodes(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 3)
 	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\ntoken: kt_x\nca: "+fingerprint+"\n")
@@ -98,7 +99,7 @@ func TestTheContextLearnsTheOtherNodes(t *testing.T) {
 	}
 }
 
-// A command that only reads does not take a shared context file from its other users.
+// A read-only command does not make a shared context file inaccessible to its other users.
 func TestASharedContextIsLeftAlone(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 2)
 	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\ntoken: kt_x\nca: "+fingerprint+"\n")
@@ -123,7 +124,7 @@ func TestASharedContextIsLeftAlone(t *testing.T) {
 	}
 }
 
-// Nodes that a flag names may be another cluster's.
+// Nodes given by a flag may belong to another cluster.
 func TestTheContextLearnsFromItsOwnClusterOnly(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 2)
 	content := "server: https://127.0.0.1:1\ntoken: kt_x\nca: " + strings.Repeat("ab", 32) + "\n"
@@ -137,7 +138,7 @@ func TestTheContextLearnsFromItsOwnClusterOnly(t *testing.T) {
 	}
 }
 
-// A context that is older than the cluster says so; no join token has to do with it.
+// A context left over from an earlier cluster is named in the error, which does not mention join tokens.
 func TestAnotherClustersContextIsNamed(t *testing.T) {
 	nodes, _ := clusterNodes(t, 1)
 	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\nca: "+strings.Repeat("ab", 32)+"\n")

@@ -15,7 +15,7 @@ import (
 	"kontiki/internal/source"
 )
 
-// packedFolder gives an archive of files with the given content.
+// packedFolder returns the path of an archive with the given files.
 func packedFolder(t *testing.T, files map[string]string) string {
 	t.Helper()
 	f, err := os.Create(filepath.Join(t.TempDir(), "site.tar.gz"))
@@ -29,8 +29,8 @@ func packedFolder(t *testing.T, files map[string]string) string {
 	return f.Name()
 }
 
-// What the node that builds would refuse is refused before anything is asked of the cluster, in the same words and with the exit
-// code of a deployment that failed. A file that is no archive at all never became a deployment.
+// An archive that the builder would reject is rejected before any request, with the same message and the exit code of a
+// failed deployment. A file that is not an archive at all does not count as a failed deployment.
 func TestArchivesAreLookedAtBeforeTheyAreSent(t *testing.T) {
 	node := &fakeNode{t: t}
 	server := httptest.NewServer(node)
@@ -56,7 +56,7 @@ func TestArchivesAreLookedAtBeforeTheyAreSent(t *testing.T) {
 	}
 }
 
-// What variables are read from is never part of a site, an image or a stored archive, whichever environment it is for.
+// Env files, for any environment, are never included in a site, an image or a stored archive.
 func TestFilesOfVariablesAreNotUploaded(t *testing.T) {
 	secret := "PASSWORD=" + canary + "\n"
 	dir := siteFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "env_file: [shop.env]\nenvironments:\n  staging: {env_file: staging.env}\n  other: {env_file: '${UNSET}.env'}\n",

@@ -20,11 +20,11 @@ import (
 	"kontiki/fsm"
 )
 
-// Whoever reads the output for the address must not get one that answers nothing.
+// A worker's output has no URL, because scripts would capture an address that does not respond.
 func TestAWorkerHasNoAddress(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(map[string]any{"base_domain": "example.org", "items": []api.Peer{}}) // the client is gone when this fails
+		_ = json.NewEncoder(w).Encode(map[string]any{"base_domain": "example.org", "items": []api.Peer{}}) // fails only if the client has disconnected
 	}))
 	defer s.Close()
 	c, err := client.New(client.Config{Addresses: []string{s.URL}, Patience: time.Second})
@@ -57,7 +57,7 @@ func TestAWorkerHasNoAddress(t *testing.T) {
 	}
 }
 
-// Scripts read the one address on standard output; people learn of the others.
+// Standard output has one URL for scripts; the other URLs are shown to the user.
 func TestADeploymentNamesTheDomainsOfItsProject(t *testing.T) {
 	for _, row := range []struct {
 		name, settings, domains, certified string
@@ -144,11 +144,12 @@ func TestDeploymentErrorKeepsTheCause(t *testing.T) {
 	}
 }
 
-// Who can no longer follow learns that the deployment goes on: a job that takes it for failed would deploy again.
+// If the CLI loses contact, it reports that the deployment continues. Otherwise a CI job would assume failure and
+// deploy again.
 func TestWhoCannotFollowLearnsThatTheDeploymentGoesOn(t *testing.T) {
 	end := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 3}
 	node := &fakeNode{t: t, end: end}
-	var gone atomic.Bool // the node, from the first look at the deployment on
+	var gone atomic.Bool // the node is unreachable from the first poll of the deployment
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/events") {
 			gone.Store(true)
@@ -167,7 +168,7 @@ func TestWhoCannotFollowLearnsThatTheDeploymentGoesOn(t *testing.T) {
 	}
 }
 
-// When a container fails, what it wrote last is shown without being asked for.
+// When a container fails, its last log lines are shown automatically.
 func TestFailedContainersTellTheirLastLines(t *testing.T) {
 	end := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 1, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{}}}
 	end.Status, end.Failure = fsm.StatusFailed, &fsm.Failure{Phase: fsm.PhaseHealthCheck, Node: "n1", Code: errs.Unhealthy, Message: "it does not answer", LogTail: []string{"| told already", "check 3 failed"}}
@@ -190,7 +191,7 @@ func TestFailedContainersTellTheirLastLines(t *testing.T) {
 	}
 }
 
-// The command line names no Idempotency-Key: whoever runs a command cannot give one.
+// CLI hints do not mention Idempotency-Key, because CLI users cannot set it.
 func TestHintsOfTheAPIAreForTheCommandLine(t *testing.T) {
 	for hint, want := range map[string]string{
 		"retry with the same Idempotency-Key, or use another node":             "run the command again, or use another node",
@@ -208,7 +209,7 @@ func TestHintsOfTheAPIAreForTheCommandLine(t *testing.T) {
 	}
 }
 
-// After a failed first deployment nothing serves, and it is not said that something does.
+// After a failed first deployment, the output does not claim that anything is live.
 func TestAFailedFirstDeploymentSaysThatNothingServes(t *testing.T) {
 	for fields, want := range map[string]string{
 		`"active":""`: "project shop has no live deployment yet",

@@ -18,10 +18,10 @@ import (
 	"kontiki/fsm"
 )
 
-// fakeNode answers what the command line asks, as a node would, and keeps what it was sent.
+// fakeNode responds to the CLI as a node would, and records what it receives.
 type fakeNode struct {
 	t       *testing.T
-	plan    string // query of the plan that was asked for
+	plan    string // query of the plan request
 	made    api.Deploy
 	archive []byte // nil when none was sent
 	to      string // project that was deployed to
@@ -33,7 +33,7 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	parts := strings.Split(strings.TrimPrefix(r.URL.Path, "/api/"), "/")
 	var answer any
 	switch last := parts[len(parts)-1]; {
-	case last == "plan" && r.Method == http.MethodPost: // as nodes of 95c9a5f
+	case last == "plan" && r.Method == http.MethodPost: // respond like a node of 95c9a5f
 		w.WriteHeader(http.StatusMethodNotAllowed)
 		answer = api.ErrorBody{Error: api.Error{Error: errs.Error{Code: errs.MethodNotAllowed, Message: "the method POST is not allowed"}}}
 	case last == "plan":
@@ -81,7 +81,7 @@ func (f *fakeNode) take(r *http.Request) {
 	}
 }
 
-// rest reads the part behind the document, and the form to its end.
+// rest reads the part after the JSON document, and then the rest of the form.
 func (f *fakeNode) rest(form *multipart.Reader) []byte {
 	part, err := form.NextPart()
 	if err != nil {
@@ -156,7 +156,7 @@ func TestWhatDeployAsksFor(t *testing.T) {
 	}
 }
 
-// Standard output is what a script captures: the ID of what is queued, the URL of what serves, or one JSON document.
+// Standard output is for scripts: the ID of a queued deployment, the URL of a live one, or one JSON document.
 func TestScriptsCaptureTheIDAndTheURL(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "x"})
 	end := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 3}
@@ -185,7 +185,7 @@ func TestScriptsCaptureTheIDAndTheURL(t *testing.T) {
 	}
 }
 
-// What is written into a git URL is refused before anything is shown or asked.
+// Credentials in a Git URL are rejected before any output or request.
 func TestAPasswordInAGitURLIsNotShown(t *testing.T) {
 	node := &fakeNode{t: t}
 	server := httptest.NewServer(node)

@@ -15,21 +15,21 @@ import (
 	"kontiki/fsm"
 )
 
-// fakeCluster is a cluster of n1 and n2 that answers what it is told to and remembers what it was asked.
+// fakeCluster is a cluster of n1 and n2 that returns configured responses and records requests.
 type fakeCluster struct {
 	t     *testing.T
 	mu    sync.Mutex
 	asked []string
-	plans []api.DrainPlan // one for each look; the last one stays
+	plans []api.DrainPlan // one per poll; the last one repeats
 	pass  api.Pass
 	stats api.Stats
 	usage api.Usage
 
 	removal api.PeerRemoval
-	refused *errs.Error // the answer to a removal
+	refused *errs.Error // response to a removal
 	group   api.ClusterStatus
 	upgrade api.Upgrade
-	unaware *errs.Error // the answer of a node that knows no levels
+	unaware *errs.Error // response of a node that does not support levels
 	mirror  api.MirrorStatus
 	list    api.Page[fsm.Deployment]
 	logs    []api.LogLine
@@ -117,7 +117,7 @@ func (k *fakeCluster) env() map[string]string {
 	return map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}
 }
 
-// run runs a command line that is to end with the code and to say the words.
+// run runs a command and checks its exit code and that its output contains the words.
 func (k *fakeCluster) run(want int, args string, words ...string) {
 	k.t.Helper()
 	code, out, problems := cmdline{args: strings.Fields(args), env: k.env()}.run(k.t)

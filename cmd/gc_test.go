@@ -19,7 +19,7 @@ func TestGCShowsWhatTheLeaderRemovesByItself(t *testing.T) {
 			t.Errorf("it asks for %s %s", r.Method, r.URL)
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(found) // the client is gone when this fails
+		_ = json.NewEncoder(w).Encode(found) // fails only if the client has disconnected
 	}))
 	defer s.Close()
 	run := func(args ...string) string {

@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/ingress/rules"
 )
 
-// The hash is one that a project file takes as it stands.
+// The printed hash can be used in a project file unchanged.
 func TestHashPasswordMakesWhatAProjectFileTakes(t *testing.T) {
 	code, out, problems := cmdline{args: []string{"hash-password"}, in: canary + "\n"}.run(t)
 	hash := strings.TrimSuffix(out, "\n")

@@ -11,7 +11,7 @@ import (
 	"kontiki/node"
 )
 
-// installedMachine has the package's configuration file, for a data directory that is not there yet.
+// installedMachine has the package's configuration file, whose data directory does not exist yet.
 type installedMachine struct {
 	t            *testing.T
 	config, data string
@@ -53,7 +53,7 @@ func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
 	if out := m.run(ExitOK, "init"); !strings.Contains(out, "next: systemctl start kontiki") {
 		t.Errorf("it says %s", out)
 	}
-	if out := m.run(ExitUnreachable, "status"); !strings.Contains(out, "systemctl status kontiki") { // the service may end again and again
+	if out := m.run(ExitUnreachable, "status"); !strings.Contains(out, "systemctl status kontiki") { // the service may be in a crash loop
 		t.Errorf("while the node does not run it says %s", out)
 	}
 	id, err := node.LoadIdentity(m.data)
@@ -78,7 +78,7 @@ func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
 	}
 }
 
-// The service runs the node in its data directory, whoever named that.
+// The service runs the node in the package's data directory, even if that was passed with --data.
 func TestADataDirectoryThatIsNamedMayBeThePackages(t *testing.T) {
 	m := newInstalledMachine(t)
 	if out := m.run(ExitOK, "init", "--data", m.data+"/", "--node", "n1"); !strings.Contains(out, "next: systemctl start kontiki") {
@@ -97,7 +97,7 @@ func TestADataDirectoryThatIsNamedMayBeThePackages(t *testing.T) {
 	}
 }
 
-// Root makes a node for whoever is to run it, and does not run it in that one's place.
+// Root creates a node for the user that will run it, and does not run it as root.
 func TestWhatRootMakesBelongsToTheServicesUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Log("NOT AS ROOT: nothing is given to another user")

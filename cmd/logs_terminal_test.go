@@ -25,7 +25,7 @@ func TestWhatATerminalGetsOfALog(t *testing.T) {
 			}
 			text := want
 			if !terminal {
-				text = line // programs get what was written
+				text = line // non-terminal output is unmodified
 			}
 			if got := out.String(); got != clock(0)+"  n1       stdout            "+text+"\n" {
 				t.Errorf("%q is printed as %q (terminal: %t)", line, got, terminal)

@@ -82,7 +82,7 @@ D1          hello    1       cancelled, past  failed  0 %       -      -
 	}
 }
 
-// A password on the command line, where everybody can read it, is refused; none is ever shown.
+// A password on the command line, which other users can read, is rejected. Passwords are never printed.
 func TestWhereTheMirrorIs(t *testing.T) {
 	base := []string{"--data", "/d", "--node", "n1"}
 	file := filepath.Join(t.TempDir(), "password")

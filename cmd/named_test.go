@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// No node is asked: there is none.
+// Invalid names are rejected without a request: this test has no node.
 func TestNamesThatCanBeNoneAreRefusedWithAnExample(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "x"})
 	for _, row := range []struct {

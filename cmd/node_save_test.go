@@ -14,7 +14,7 @@ import (
 	"kontiki/node"
 )
 
-// told makes a data directory of what a command was told, and gives what a server finds in it.
+// told saves a command's settings to a data directory, and returns them with the settings that a server loads from it.
 func told(t *testing.T, env map[string]string, args, serverArgs []string) (made, server *nodeConfig) {
 	t.Helper()
 	made, err := settingsOf(t, env, append([]string{"--node", "n1", "--data", "/nowhere"}, args...)...)
@@ -47,7 +47,7 @@ func TestAServerKnowsWhatItsNodeWasToldWhenItWasMade(t *testing.T) {
 	}
 }
 
-// A configuration file is read at each start: what was taken out of it is not remembered.
+// The configuration file is reread at each start, so removed settings are not remembered.
 func TestAServerReadsTheFileThatItsNodeWasMadeWith(t *testing.T) {
 	file := writeFile(t, "kontiki.yaml", "engine: docker\nbuilds: 2\n")
 	made, server := told(t, nil, []string{"--config", file}, nil)
@@ -67,7 +67,8 @@ func TestAServerReadsTheFileThatItsNodeWasMadeWith(t *testing.T) {
 	}
 }
 
-// What flags said wins over the file of that time, as it did when the node was made. What is changed in the file wins from then on, undone or not.
+// Saved flags override the file as it was when the node was created. Once a setting is changed in the file, the file
+// wins, even if the change is reverted.
 func TestWhatANodeWasToldWinsOverItsFileUntilThatIsChanged(t *testing.T) {
 	const other = "postgres://kontiki:hunter2@other/kontiki"
 	file := writeFile(t, "kontiki.yaml", "engine: docker\nbuilds: 2\ntrusted_proxies: 10.0.0.1\ndocker_host: unix:///a.sock\napi_addr: :9000\nnode: n7\npostgres: "+other+"\n")
@@ -125,7 +126,7 @@ func TestWhatANodeWasToldWinsOverItsFileUntilThatIsChanged(t *testing.T) {
 	start(changed)
 }
 
-// A script may have given a file that is gone when the node starts.
+// A script may have passed a temporary file that no longer exists when the node starts.
 func TestANodeStartsWithoutTheFileThatItWasMadeWith(t *testing.T) {
 	file := writeFile(t, "kontiki.yaml", "engine: docker\nbuilds: 2\n")
 	made, _ := told(t, nil, []string{"--config", file, "--log-level", "warn"}, nil)
@@ -150,7 +151,7 @@ func TestANodeStartsWithoutTheFileThatItWasMadeWith(t *testing.T) {
 	}
 }
 
-// What a pipe said is kept, for nobody can read it again.
+// Settings read from a pipe are saved, because the pipe cannot be read again.
 func TestOfAPipeTheContentIsRemembered(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {

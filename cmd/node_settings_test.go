@@ -101,7 +101,7 @@ func TestBadConfigurationNamesFileLineAndKey(t *testing.T) {
 	}
 }
 
-// Files from before the port for HTTPS had it for something else.
+// Older configuration files may use the default HTTPS port for something else.
 func TestTheDefaultPortForHTTPSGivesWay(t *testing.T) {
 	if _, err := settingsOf(t, nil, "--config", writeFile(t, "kontiki.yaml", "data: /d\nnode: n1\napi_addr: :7443\n")); err != nil {
 		t.Error(err)

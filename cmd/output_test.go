@@ -58,7 +58,7 @@ func TestTextsForPeople(t *testing.T) {
 	}
 }
 
-// What users have written is shown by a terminal, and not obeyed.
+// A terminal displays user-supplied text without interpreting its control sequences.
 func TestATerminalObeysNoUser(t *testing.T) {
 	for _, text := range fsmtest.Hostile {
 		var out, told strings.Builder

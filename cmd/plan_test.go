@@ -143,7 +143,7 @@ func TestRenderPlan(t *testing.T) {
 	}
 }
 
-// What is planned of a tree that is not read here is said to be unread; of a folder and an image all is known.
+// A plan request marks a source that is not read locally as unread. Directories and images are fully known.
 func TestWhatThePlanIsAskedFor(t *testing.T) {
 	volumes := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
 	for _, tt := range []struct {

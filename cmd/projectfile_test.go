@@ -53,7 +53,7 @@ func TestConfigCheck(t *testing.T) {
 	}
 }
 
-// Whoever checks a file is to see that each of its settings was understood.
+// config check shows every setting, so that users can see that each was understood.
 func TestConfigCheckShowsEverySetting(t *testing.T) {
 	example, err := os.ReadFile("../kontiki.project.example.yaml")
 	if err != nil {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// What comes next depends on who runs the node: the package's service, another user, or whoever has recovered it.
+// The suggested next step depends on who runs the node: the package's service, another user, or the user who recovered
+// it.
 func TestWhatStartsARecoveredNode(t *testing.T) {
 	m := newInstalledMachine(t)
 	m.run(ExitOK, "init", "--node", "n1")

@@ -11,7 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// braked is a cluster of two nodes in which the removals on n1 wait for confirmation; confirmed is what it was told.
+// braked starts a fake two-node cluster in which removals on n1 await confirmation. confirmed records the confirmations
+// it receives.
 func braked(t *testing.T) (env map[string]string, confirmed *[]api.RemovalsConfirm) {
 	t.Helper()
 	confirmed = new([]api.RemovalsConfirm)

@@ -9,10 +9,10 @@ import (
 	"kontiki/api"
 )
 
-// local are the commands that ask no cluster, or ask it as a node or with a join token.
+// local lists the commands that do not contact a cluster, or that authenticate as a node or with a join token.
 var local = []string{"backup key", "backup verify", "recover", "restore", "completion", "config check", "config docs", "context", "context set", "context show", "context clear", "demo", "exit-codes", "hash-password", "init", "join", "manual", "node cleanup", "roles", "serve", "server", "volume-data pack", "volume-data pause", "volume-data unpack"}
 
-// Every command stands in the table of roles, or asks no cluster; and what stands there is a command.
+// Every command is either in the role table or local, and every command in the table exists.
 func TestEveryCommandHasItsRole(t *testing.T) {
 	var ruled []string
 	for _, rule := range api.Rules {
@@ -69,7 +69,7 @@ func TestHelpSaysWhichRoleEachCommandTakes(t *testing.T) {
 	}
 }
 
-// The manual's table is that of api.Rules.
+// The role table in the documentation matches api.Rules.
 func TestTheManualSaysWhoMayDoWhat(t *testing.T) {
 	const manual = "../docs/OPERATIONS-GUIDE.md"
 	text, err := os.ReadFile(manual)

@@ -18,7 +18,7 @@ import (
 
 const canary = "canary-cmd-9a41"
 
-// with runs a command line with standard input and variables of its own.
+// with runs a command with the given standard input and extra environment variables.
 func (l live) with(in string, env map[string]string, wantCode int, args ...string) (out, problems string) {
 	l.t.Helper()
 	all := merge(l.env, env)
@@ -186,7 +186,7 @@ func garbage(t *testing.T, l live) {
 			t.Errorf("it is to be collected: %+v", item)
 		}
 	}
-	for id, number := range want { // whether this or the leader is first: both do the same
+	for id, number := range want { // the result is the same whether this command or the leader collects first
 		if _, found := due[id]; !found && !collected[id] {
 			t.Errorf("release %d is kept, of %v", number, want)
 		}
@@ -210,8 +210,8 @@ func (l live) garbage() (found api.Garbage) {
 	return found
 }
 
-// beyondOne gives the numbers of the versions that retention must take when it keeps one, and which it has: all that worked
-// but what serves, which is the newest, and what that is a rollback of.
+// beyondOne returns the deployments that retention must collect when it keeps one, and those already collected. It must
+// collect all successful ones except the live one, which is the newest, and its rollback source.
 func (l live) beyondOne() (want map[string]uint64, collected map[string]bool) {
 	l.t.Helper()
 	var all items[fsm.Deployment]

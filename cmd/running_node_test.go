@@ -17,7 +17,7 @@ import (
 	"kontiki/fsm"
 )
 
-// devNode runs `kontiki server --dev` in this process and gives the environment that leads to it.
+// devNode runs `kontiki server --dev` in this process and returns the environment for connecting to it.
 func devNode(t *testing.T) (env map[string]string, ingress string) {
 	t.Helper()
 	t.Setenv("TMPDIR", t.TempDir())
@@ -36,7 +36,7 @@ func startDev(t *testing.T, env map[string]string, args ...string) (at serverAns
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	read, write := io.Pipe()
-	var log bytes.Buffer // of the server alone; read when it has ended
+	var log bytes.Buffer // server output only; read after it exits
 	ended := make(chan int, 1)
 	go func() {
 		ended <- Execute(ctx, append([]string{"server", "--dev", "--json", "--log-level", "warn"}, args...),
@@ -77,7 +77,7 @@ func (l live) run(wantCode int, args ...string) (out, problems string) {
 	return stdout.String(), stderr.String()
 }
 
-// has runs a command that has to succeed and to print the words.
+// has runs a command that must succeed and print the words.
 func (l live) has(args string, words ...string) string {
 	l.t.Helper()
 	out, _ := l.run(ExitOK, strings.Fields(args)...)
@@ -254,8 +254,7 @@ func changing(t *testing.T, l live) {
 	l.run(ExitFailed, "cancel", id, "--yes")
 }
 
-// The source of a site that has yet to be built is deployed as it is, and said to be that: before it is sent, and at
-// the end.
+// The source of an unbuilt site is deployed as is, with a warning both before the upload and at the end.
 func unbuiltSite(t *testing.T, l live) {
 	site := siteFolder(t, map[string]string{"index.html": `<script type="module" src="/src/main.ts"></script>`, "package.json": `{"scripts": {"build": "vite build"}}`})
 	const warns = "index.html loads src/main.ts"

@@ -95,7 +95,7 @@ func TestBackupsWithAnUndecodedPassphraseStillOpen(t *testing.T) {
 	}
 }
 
-// Earlier versions answer with an incomplete backup instead of an error.
+// Earlier versions return an incomplete backup instead of an error.
 func TestAnIncompleteBackupOfAnEarlierVersionReplacesNothing(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(api.HeaderLacks, "the volumes of project shop on node n2: unreachable")

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// project makes a project's folder with two releases, the second current.
+// project creates a project directory with two releases, of which the second is current.
 func project(t *testing.T) string {
 	t.Helper()
 	root := filepath.Join(t.TempDir(), "hello")
@@ -32,7 +32,7 @@ func project(t *testing.T) string {
 	return root
 }
 
-// startServe runs serve and gives its URL; stop ends it and gives its exit code.
+// startServe runs serve and returns its URL. stop stops it and returns its exit code.
 func startServe(t *testing.T, args ...string) (url string, stop func() int) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -41,7 +41,7 @@ func startServe(t *testing.T, args ...string) (url string, stop func() int) {
 	go func() {
 		args := append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)
 		ended <- Execute(ctx, args, Env{In: strings.NewReader(""), Out: io.Discard, Err: write, Getenv: func(string) string { return "" }})
-		_ = write.Close() // of a pipe it always succeeds
+		_ = write.Close() // closing a pipe cannot fail
 	}()
 	said := bufio.NewReader(read)
 	line, err := said.ReadString('\n')

@@ -13,7 +13,7 @@ import (
 	"kontiki/node"
 )
 
-// A throw-away node leaves nothing on its engine when it ends: its projects are removed while it can still do so.
+// A temporary node removes its projects before it exits, and leaves nothing on its engine.
 func TestThrowAwayNodesRemoveWhatTheyHave(t *testing.T) {
 	env, ingress := devNode(t)
 	l := live{t, env}
@@ -41,7 +41,7 @@ func TestThrowAwayNodesRemoveWhatTheyHave(t *testing.T) {
 	}
 }
 
-// A --dev node takes the usual ports where nobody has them, and those that were chosen in any case.
+// A --dev node uses the default ports if they are free, and always uses explicitly configured ones.
 func TestAddressesOfADevNode(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -65,11 +65,12 @@ func TestAddressesOfADevNode(t *testing.T) {
 			t.Error(err)
 			continue
 		}
-		_ = l.Close() // it is free again
+		_ = l.Close() // free the port
 	}
 }
 
-// The token of a cluster that is kept is for that cluster only, whoever listens at its address later. That of a temporary one ends with it.
+// A persistent cluster's token is exported with its CA, so it is never sent to a later server at the same address. A
+// temporary cluster's token ends with the cluster.
 func TestExportsOfADevNode(t *testing.T) {
 	for data, want := range map[string]string{
 		"":           "\n  export KONTIKI_SERVER=http://127.0.0.1:7400\n  export KONTIKI_TOKEN=kt_x\n\n",
@@ -83,7 +84,7 @@ func TestExportsOfADevNode(t *testing.T) {
 	}
 }
 
-// Docker may run beside a --dev node, which does not use it unless it is told to.
+// A --dev node uses Docker only when asked to, even if Docker is running.
 func TestADevNodeSaysHowToRunContainers(t *testing.T) {
 	kept := filepath.Join(t.TempDir(), "kept")
 	at, stop := startDev(t, nil, "--data", kept)

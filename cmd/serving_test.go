@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// What serves is counted by the nodes that there are now, not by those that it was deployed to.
+// The count of serving nodes is based on the current nodes, not on the original deployment targets.
 func TestOnHowManyNodesADeploymentServes(t *testing.T) {
 	member := func(id string, state fsm.NodeState) api.Peer {
 		return api.Peer{Node: fsm.Node{ID: id, State: state, Engine: fsm.EngineDocker}, Reachable: true}

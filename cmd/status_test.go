@@ -55,7 +55,7 @@ func TestReleasesOnDemandAreShown(t *testing.T) {
 	}
 }
 
-// A step is pending in the API until its node reports. People read that it runs.
+// A step is pending in the API until its node reports. The CLI shows it as running.
 func TestAStepUnderWayIsShownAsRunning(t *testing.T) {
 	want := [][]string{{"pulling_source", "n1", "1", "done", "3", "1.5s", "2 files"}, {"building", "n1", "2", "running", "3", "-", ""}}
 	got := stepRows([]fsm.Step{{Phase: fsm.PhasePullingSource, Node: "n1", Attempt: 1, State: fsm.StepDone, Term: 3, StartedAt: 1000, FinishedAt: 2500, Message: "2 files"},
@@ -65,7 +65,7 @@ func TestAStepUnderWayIsShownAsRunning(t *testing.T) {
 	}
 }
 
-// Each failed attempt is a line; that another one follows is none.
+// Each failed attempt gets one row; the announcement of a retry gets none.
 func TestFailedAttemptsAreShownWithTimeAndReason(t *testing.T) {
 	at := fsm.Now()
 	rows := triedRows([]fsm.Event{{At: at, Phase: fsm.PhaseBuilding, Message: "entered building"},

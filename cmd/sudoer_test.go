@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// With sudo -E root writes into the home of the user who called it: that one has to be able to read it.
+// With sudo -E, root writes to the calling user's home directory, and that user must be able to read the files.
 func TestWhatRootStoresBelowAUsersHomeIsTheUsers(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Log("NOT AS ROOT: nothing is given to another user")
@@ -18,7 +18,7 @@ func TestWhatRootStoresBelowAUsersHomeIsTheUsers(t *testing.T) {
 	u := &user.User{Username: "nobody", Uid: "65534", Gid: "65534", HomeDir: home}
 	for _, tt := range []struct {
 		env   map[string]string
-		owner map[string]uint32 // of what is there then
+		owner map[string]uint32 // expected owner of each path
 	}{
 		{map[string]string{"HOME": home}, map[string]uint32{home: 0, home + "/.config": 65534, home + "/.config/kontiki": 65534, home + "/.config/kontiki/context.yaml": 65534}},
 		{map[string]string{"KONTIKI_CONTEXT": home + "/.config/other.yaml"}, map[string]uint32{home + "/.config/other.yaml": 65534}},

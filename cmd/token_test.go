@@ -22,7 +22,7 @@ func TestUntilWhenAJoinTokenIsGood(t *testing.T) {
 	}
 }
 
-// limitedToken deploys a project for the first time with a token that is good for that only, and sees that in the audit.
+// limitedToken deploys a new project with a deploy-only token for that project, and checks the audit log.
 func limitedToken(t *testing.T, admin live, site string) {
 	secret, said := admin.run(ExitOK, "token", "create", "ci", "--role", "deployer", "--project", "fresh", "--action", "deploy", "--expires", "90d")
 	if !strings.Contains(said, "role deployer for fresh, only deploy, valid until ") {
@@ -48,7 +48,8 @@ func limitedToken(t *testing.T, admin live, site string) {
 	admin.run(ExitUsage, "token", "create", "x", "--expires", "soon")
 }
 
-// Who can read a node's data directory gets an admin token without having one, also when the context file is lost with the tokens.
+// Anyone who can read a node's data directory can create an admin token, even if the context file and all tokens are
+// lost.
 func TestAnAdminTokenIsMadeOnANodesMachine(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	data, home := t.TempDir(), t.TempDir()
@@ -66,7 +67,7 @@ func TestAnAdminTokenIsMadeOnANodesMachine(t *testing.T) {
 		t.Errorf("a second time, exit code %d:\n%s", code, said)
 	}
 
-	// The same by hand, with a token that no argument shows.
+	// Do the same manually, without passing the token as an argument.
 	fresh := map[string]string{"HOME": t.TempDir()}
 	server := "https://" + at.API
 	if code, _, said := (cmdline{args: []string{"status", "--server", server}, env: fresh}).run(t); code != ExitUnreachable || !strings.Contains(said, "--ca") {

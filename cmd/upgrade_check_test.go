@@ -9,7 +9,8 @@ import (
 	"kontiki/node"
 )
 
-// groupOf makes a cluster of its nodes' letters: L leads, F follows, l learns; one that is followed by a ! does not answer, by a ~ is not ready.
+// groupOf builds a cluster status from one code per node: L is the leader, F a follower and l a learner. The suffix !
+// means unreachable, and ~ means not ready.
 func groupOf(nodes ...string) (g api.ClusterStatus) {
 	roles := map[byte]string{'L': api.RoleLeader, 'F': api.RoleFollower, 'l': api.RoleLearner}
 	for i, text := range nodes {
@@ -42,7 +43,7 @@ func TestTheLeaderGoesLast(t *testing.T) {
 	}
 }
 
-// A restart is refused when it costs a majority that there would be with all others up.
+// A restart is refused if it loses a quorum that would survive with all other nodes up.
 func TestWhenARestartCostsTheMajority(t *testing.T) {
 	for _, tt := range []struct {
 		nodes  string

@@ -9,7 +9,7 @@ import (
 	"kontiki/internal/upgrade"
 )
 
-// The data directory of a node is found as its process finds it, from wherever that runs.
+// A node's data directory is resolved as its process resolves it, relative to that process's working directory.
 func TestTheDataOfAProcess(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "node.yaml"), []byte("data: from-file\n"), 0o600); err != nil {
@@ -43,7 +43,7 @@ func TestTheProgramInPATH(t *testing.T) {
 	}
 }
 
-// A node that has joined and never started has no log that a version could fail to read.
+// A node that has joined but never started has no log that could be incompatible.
 func TestWhetherANodeHasRunHere(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range []struct {

@@ -8,7 +8,8 @@ import (
 	"kontiki/node"
 )
 
-// When an upgrade that was cut off is taken up again, the node has run with the new version before, which says nothing about the earlier one.
+// When an interrupted upgrade is resumed, the node has already run the new version. That says nothing about whether the
+// previous binary still works.
 func TestWhetherTheEarlierBinaryMayComeBack(t *testing.T) {
 	ran := func(version string) node.Standing { return node.Standing{Version: version, Follows: 7, Level: 7} }
 	for name, tt := range map[string]struct {

@@ -47,7 +47,7 @@ func TestNamesOfLogins(t *testing.T) {
 	}
 }
 
-// browser is somebody's, with its cookies.
+// browser is an HTTP client with one user's cookies.
 type browser struct {
 	*http.Client
 	t    *testing.T
@@ -63,7 +63,7 @@ func newBrowser(t *testing.T, base string) browser {
 	return browser{&http.Client{Jar: jar}, t, base}
 }
 
-// open opens a page, or sends a form when there are fields, and gives where that leads and what is there.
+// open requests a page, or submits a form if there are fields. It returns the final location and the body.
 func (b browser) open(path string, fields url.Values) (at, body string) {
 	b.t.Helper()
 	method, content := http.MethodGet, io.Reader(http.NoBody)
@@ -128,7 +128,7 @@ func TestPeopleOnTheCommandLine(t *testing.T) {
 	l.run(ExitNotFound, "user", "remove", "ann", "--yes")
 }
 
-// loginAndOut runs kontiki login and lets it in with the browser.
+// loginAndOut runs kontiki login and approves it in the browser.
 func loginAndOut(t *testing.T, l live, ann browser) {
 	t.Helper()
 	if _, said := l.run(ExitUsage, "logout"); !strings.Contains(said, "next: kontiki login") {
@@ -144,7 +144,7 @@ func loginAndOut(t *testing.T, l live, ann browser) {
 		t.Error("logging out has forgotten another token")
 	}
 	opened, ended := make(chan string, 1), make(chan int, 1)
-	var out, said bytes.Buffer // read when it has ended
+	var out, said bytes.Buffer // read after the command exits
 	go func() {
 		ended <- Execute(ctx, []string{"login", "--yes", "--server", ann.base}, Env{In: strings.NewReader(""), Out: &out, Err: &said, Getenv: func(k string) string { return l.env[k] },
 			Browse: func(address string) error { opened <- address; return nil }})

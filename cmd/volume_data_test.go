@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Who packs for a reader that confirms says how much there is, and waits with its end.
+// When the reader confirms receipt, the packer reports the size and waits for the confirmation before exiting.
 func TestPackedVolumesAreConfirmed(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "x"), []byte("kept"), 0o600); err != nil {

@@ -24,7 +24,7 @@ func current(t testing.TB, n int, change func(*httpapi.Deps)) *group {
 	return g
 }
 
-// limited makes a token with the grants, and gives its secret.
+// limited creates a token with the grants and returns its secret.
 func (g *group) limited(t testing.TB, name string, grants ...fsm.Grant) string {
 	t.Helper()
 	g.must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: name, Hash: hashOf("kt_" + name), Role: fsm.TokenLimited, Grants: grants}})
@@ -35,7 +35,7 @@ func in(role fsm.UserRole, projects ...string) fsm.Grant {
 	return fsm.Grant{Role: role, Projects: projects}
 }
 
-// Every route is asked for by somebody of every role, for the cluster, for the project that it is about and for another one.
+// Every route is requested with every role, granted for the cluster, for the route's project and for another project.
 func TestEveryRouteByEveryRole(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
@@ -54,7 +54,7 @@ func TestEveryRouteByEveryRole(t *testing.T) {
 			}{g.limited(t, string(role)+"-"+at, grant), grant})
 		}
 	}
-	// What is let through does nothing: the cluster takes no changes.
+	// The cluster rejects writes, so authorized requests have no effect.
 	g.down.Store(errs.New(errs.NoLeader, "no leader, for the test"))
 	there := map[string]bool{}
 	known, _ := httpapi.Routes()
@@ -64,7 +64,7 @@ func TestEveryRouteByEveryRole(t *testing.T) {
 	asked := 0
 	for _, at := range slices.Sorted(maps.Keys(api.Rules)) {
 		if !there[at] {
-			continue // TestEveryRouteHasItsRule says so
+			continue // reported by TestEveryRouteHasItsRule
 		}
 		rule := api.Rules[at]
 		method, path, _ := strings.Cut(at, " ")
@@ -100,7 +100,7 @@ func TestEveryRouteByEveryRole(t *testing.T) {
 	}
 }
 
-// The highest role is of no use with a token that is for something else, or that has ended.
+// Even the highest role is denied with a token that has another scope, or that is expired or revoked.
 func TestEveryRouteByLimitedTokens(t *testing.T) {
 	g := current(t, 1, nil)
 	d := deploy(t, g.client(t, adminSecret, 0), "shop", "one")
@@ -115,7 +115,7 @@ func TestEveryRouteByLimitedTokens(t *testing.T) {
 			g.must(t, fsm.TokenRevoke{ID: tok.ID})
 		}
 	}
-	<-time.After(time.Until(g.State().TokenByHash(hashOf("kt_expired")).ExpiresAt.Std())) // its end is what is waited for
+	<-time.After(time.Until(g.State().TokenByHash(hashOf("kt_expired")).ExpiresAt.Std())) // wait for the token to expire
 	g.down.Store(errs.New(errs.NoLeader, "no leader, for the test"))
 	for _, at := range slices.Sorted(maps.Keys(api.Rules)) {
 		method, path, _ := strings.Cut(at, " ")
@@ -134,7 +134,7 @@ func TestEveryRouteByLimitedTokens(t *testing.T) {
 	}
 }
 
-// codeOf gives the error's code in an answer, "" for a success, of which nothing is read: it may be a stream.
+// codeOf returns a response's error code. On success it returns "" without reading the body, which may be a stream.
 func codeOf(t testing.TB, res *http.Response) errs.Code {
 	t.Helper()
 	if res.StatusCode < 300 {
@@ -147,7 +147,7 @@ func codeOf(t testing.TB, res *http.Response) errs.Code {
 	return body.Error.Code
 }
 
-// Who has a role for one project finds nothing of another one in any answer.
+// A caller with a role for one project sees nothing of other projects in any response.
 func TestNothingOfOtherProjectsIsShown(t *testing.T) {
 	m, l := &memory{has: map[string]fsm.Deployment{}}, twoNodesReport()
 	g := current(t, 1, func(d *httpapi.Deps) { d.Mirror, d.Monitor = m, l })
@@ -213,7 +213,7 @@ func TestListsAreWholeAfterLeavingOthersOut(t *testing.T) {
 	}
 }
 
-// A deployment that only the mirror still has is its project's, too.
+// Project permissions also apply to deployments that exist only in the mirror.
 func TestPastDeploymentsAreShownToTheirOwn(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g := current(t, 1, func(d *httpapi.Deps) { d.Mirror = m })
@@ -228,7 +228,7 @@ func TestPastDeploymentsAreShownToTheirOwn(t *testing.T) {
 	wantCode(t, err, errs.NotFound)
 }
 
-// A stream shows its reader what he may see, and no more from when his rights have changed.
+// A stream shows only what the caller may see, and stops when the caller's permissions change.
 func TestTheStreamOfEventsShowsOnesOwn(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
@@ -268,7 +268,7 @@ func TestCertificatesAreSetByWhoOperatesTheHost(t *testing.T) {
 		host string
 		want errs.Code
 	}{
-		{fsm.Operator, "shop.example.org", errs.Invalid}, // for there is none in the body
+		{fsm.Operator, "shop.example.org", errs.Invalid}, // the body contains no certificate
 		{fsm.Operator, "shop.kontiki.localhost", errs.Invalid},
 		{fsm.Operator, "other.example.org", errs.NotFound},
 		{fsm.Operator, "free.example.org", errs.NotFound},

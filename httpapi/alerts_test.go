@@ -87,7 +87,7 @@ func TestAlertsAreSilencedForAWhile(t *testing.T) {
 	wantCode(t, c.EndSilence(t.Context(), "disk_low", "n2"), errs.NotFound)
 }
 
-// Health says since when the state has an alert, and until when nobody is told.
+// Health reports when an alert started and until when it is silenced.
 func TestHealthSaysSinceWhen(t *testing.T) {
 	l := twoNodesReport()
 	low := l.status.Nodes["n2"]
@@ -102,7 +102,7 @@ func TestHealthSaysSinceWhen(t *testing.T) {
 	wantMetrics(t, g.scrape(t, 0), map[string]float64{`kontiki_alerts{kind="disk_low",severity="warning"}`: 1, `kontiki_alerts_silenced{kind="disk_low",severity="warning"}`: 1})
 }
 
-// Who has a role for one project sees its alerts, and silences them when the role is high enough.
+// A caller with a role for one project sees its alerts, and can silence them with a sufficient role.
 func TestAlertsOfOneProject(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	g.must(t, fsm.ClusterLevel{Level: fsm.Level6}, fsm.ProjectCreate{Name: "shop"}, fsm.ProjectCreate{Name: "docs"})

@@ -30,7 +30,7 @@ func wantCode(t *testing.T, err error, code errs.Code) {
 	}
 }
 
-// Every route is used once as it is meant, through a node that does not lead.
+// Every route gets one valid request through a follower.
 func TestEveryRouteThroughAFollower(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)
@@ -207,7 +207,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// walk lists everything in parts of two and checks that nothing is missing or twice.
+// walk lists all items in pages of two and checks that none is missing or duplicated.
 func walk[T any](t *testing.T, what string, list func(client.List) (api.Page[T], error), id func(T) string) []string {
 	t.Helper()
 	var ids []string
@@ -321,7 +321,7 @@ func TestOpenAPINamesEveryRoute(t *testing.T) {
 	if n != len(routes) || doc.OpenAPI == "" {
 		t.Errorf("%d routes in the document, %d expected", n, len(routes))
 	}
-	for _, route := range routes { // each is indeed served
+	for _, route := range routes { // check that each route is served
 		method, path, _ := strings.Cut(route, " ")
 		res := g.ask(t, method, strings.NewReplacer("{project}", "x", "{id}", "x", "{name}", "x").Replace(path), "", "Authorization", "")
 		if e := res.StatusCode; e == http.StatusMethodNotAllowed || e == http.StatusNotFound {

@@ -17,9 +17,9 @@ import (
 	"kontiki/httpapi"
 )
 
-// What follows stands in for secret, docker and source, in Deps.
+// Fakes for the secret, docker and source dependencies in Deps.
 
-// scramble hides a value from whoever looks for it in clear, and gives it back when it is done twice.
+// scramble obfuscates a value so that a plaintext search does not find it. Applying it twice restores the value.
 func scramble(scope string, value []byte) []byte {
 	key := sha256.Sum256([]byte(scope))
 	out := make([]byte, len(value))
@@ -74,11 +74,11 @@ func checkGit(url, ref string, rules fsm.SourceRules) (string, error) {
 	return url, nil
 }
 
-// nodeLogs is what the nodes have written; one for each node that answers.
+// nodeLogs is a fake source of the nodes' log lines.
 type nodeLogs struct {
 	mu    sync.Mutex
 	of    map[string][]httpapi.NodeLine // node to lines
-	deaf  map[string]bool               // nodes that do not answer
+	deaf  map[string]bool               // nodes that do not respond
 	asked int
 }
 
@@ -118,10 +118,10 @@ func digestOf(text string) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// saved is the label of deployments whose images are not left to a registry.
+// saved labels deployments whose images are stored in the cluster instead of a registry.
 const saved = "saved"
 
-// run takes a queued deployment of an image to its end on the nodes named.
+// run completes a queued image deployment on the given nodes.
 func (g *group) run(t testing.TB, id string, nodes ...string) {
 	t.Helper()
 	g.must(t, fsm.DeploymentStart{ID: id, Builder: nodes[0], Targets: nodes})
@@ -151,7 +151,7 @@ func (g *group) run(t testing.TB, id string, nodes ...string) {
 	}
 }
 
-// clear fails when a value is in the log, in clear or in an encoding that anybody can undo.
+// clear fails if a value appears in the log, in plaintext or in an unkeyed encoding.
 func (g *group) clear(t testing.TB, values ...string) {
 	t.Helper()
 	for _, value := range values {

@@ -20,7 +20,8 @@ import (
 	"kontiki/httpapi"
 )
 
-// A backup has the keys to everything, so the audit says who was given one; who was refused one was given none.
+// A backup contains all keys, so the audit log records who received one. A refused request is not recorded as a
+// download.
 func TestTheAuditHasBackups(t *testing.T) {
 	g := current(t, 1, func(d *httpapi.Deps) {
 		d.Backup = func(_ context.Context, in api.Backup) (func(io.Writer) error, string, error) {
@@ -119,7 +120,8 @@ func TestTheAuditForOtherPrograms(t *testing.T) {
 	wantCode(t, c.ExportAudit(t.Context(), client.AuditFilter{}, "xls", &lines), errs.Invalid)
 }
 
-// Some spreadsheets begin a cell at a semicolon, a tab or a line's end, also between quotes. Text without anything to calculate stays as it is.
+// Some spreadsheets start a new cell at a semicolon, tab or newline, even within quotes. Text without a formula is
+// unchanged.
 func TestNoCellIsCalculated(t *testing.T) {
 	for text, want := range map[string]string{"=1": "'=1", " +1": " '+1", "\t@x": "\t'@x", "a;=1;;-2": "a;'=1;;'-2", "a\r\n=1": "a\r\n'=1", "\uff1d1": "'\uff1d1",
 		"": "", "a=1, b-2 @c": "a=1, b-2 @c", "10.0.0.1:7400": "10.0.0.1:7400", "two\nlines; and more": "two\nlines; and more"} {
@@ -129,12 +131,13 @@ func TestNoCellIsCalculated(t *testing.T) {
 	}
 }
 
-// only is a node that has nothing but the state: what is asked of it is refused, or is about that.
+// only is a node with nothing but state. Requests to it either concern the state or are refused.
 type only struct{ *fsmtest.Log }
 
 func (o only) ReadIndex(context.Context) (uint64, error) { return o.Applied(), nil }
 
-// ledger serves the API in virtual time, with a ledger that runs until the test ends. ask gives the status of a request.
+// ledger serves the API in virtual time, with a ledger that runs until the test ends. ask returns a request's status
+// code.
 func ledger(t *testing.T) (log *fsmtest.Log, ask func(secret, method, path string) int) {
 	t.Helper()
 	log = fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", Engine: "docker"})
@@ -229,7 +232,7 @@ func TestRefusedChangesAreInTheAuditAndDoNotFillIt(t *testing.T) {
 	})
 }
 
-// sleepFor lets virtual time pass until everything that was due is done.
+// sleepFor advances virtual time and waits for all work that became due.
 func sleepFor(t *testing.T, seconds int) {
 	t.Helper()
 	time.Sleep(time.Duration(seconds) * time.Second)

@@ -25,15 +25,15 @@ import (
 
 const adminSecret = fsmtest.Secret
 
-// group is a cluster of replicas, the first of which leads and has the whole log.
+// group is a cluster of replicas. The first is the leader and has the whole log.
 type group struct {
 	*fsmtest.Log
 	mu       sync.Mutex // guards what the other replicas apply
 	replicas []*replica
-	down     atomic.Pointer[errs.Error] // what Propose and ReadIndex answer while it is not nil
+	down     atomic.Pointer[errs.Error] // if set, Propose and ReadIndex return this error
 }
 
-// replica is one node: everything in Deps.
+// replica is a fake node that implements everything in Deps.
 type replica struct {
 	*fsm.FSM
 	id      string
@@ -41,8 +41,8 @@ type replica struct {
 	held    bool // applies nothing; guarded by group.mu
 	waits   chan uint64
 	leads   atomic.Pointer[string]     // the leader it knows
-	notUp   atomic.Pointer[errs.Error] // for writes
-	shut    atomic.Pointer[errs.Error] // for users
+	notUp   atomic.Pointer[errs.Error] // readiness error for writes
+	shut    atomic.Pointer[errs.Error] // readiness error for users
 	logs    syncBuffer
 	blobs   map[string][]byte
 	blobsMu sync.Mutex
@@ -87,7 +87,7 @@ func (g *group) must(t testing.TB, bodies ...fsm.Body) {
 
 func (g *group) length() int { return int(g.Applied()) }
 
-// spread applies what is new on every replica that is not held.
+// spread applies new entries on every replica that is not held.
 func (g *group) spread() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -106,7 +106,7 @@ func (r *replica) hold(held bool) {
 	r.group.spread()
 }
 
-// Wait says on waits what it waits for.
+// Wait sends the index to waits if it has to block.
 func (r *replica) Wait(ctx context.Context, index uint64) error {
 	if r.Applied() < index {
 		r.waits <- index
@@ -179,7 +179,7 @@ func (r *replica) Status(context.Context) (api.ClusterStatus, error) {
 	return api.ClusterStatus{ID: "c1", Node: r.id, Leader: "n1", Term: 1, Applied: r.Applied(), Peers: r.peers()}, nil
 }
 
-// peers are n1, which leads, and n2, both in contact.
+// peers returns the leader n1 and the follower n2, both reachable.
 func (r *replica) peers() []api.Peer {
 	return []api.Peer{{Node: fsm.Node{ID: "n1"}, Role: api.RoleLeader, Reachable: true}, {Node: fsm.Node{ID: "n2"}, Role: api.RoleFollower, Reachable: true}}
 }
@@ -214,7 +214,7 @@ func (r *replica) Leader() (string, time.Duration) {
 	return id, 7 * time.Millisecond
 }
 
-// client gives the real client, asking the nodes given in turn.
+// client returns a real client that tries the given nodes in order.
 func (g *group) client(t testing.TB, secret string, nodes ...int) *client.Client {
 	t.Helper()
 	var urls []string
@@ -247,7 +247,7 @@ func (b *syncBuffer) String() string {
 	return b.b.String()
 }
 
-// archive is content that passes for an archive here.
+// archive returns content that these tests accept as an archive.
 func archive(text string) []byte { return append([]byte{0x1f, 0x8b}, text...) }
 
 // deploy queues a deployment through the real client.
@@ -274,7 +274,7 @@ func (g *group) report(t testing.TB, id string, p fsm.Phase) {
 	g.must(t, fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: p, Attempt: 1, Node: "n1"}, Message: "did " + string(p)})
 }
 
-// bring takes a queued deployment to active.
+// bring makes a queued deployment active.
 func (g *group) bring(t testing.TB, id string) {
 	t.Helper()
 	g.start(t, id)

@@ -19,7 +19,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// All content is read before a backup begins, which may take longer than a request may take to be read.
+// A backup reads all content before responding, which may take longer than the server's read timeout.
 func TestABackupMayTakeLongToPrepare(t *testing.T) {
 	const readWithin = 50 * time.Millisecond
 	g := newGroup(t, 1, func(d *httpapi.Deps) {
@@ -27,7 +27,7 @@ func TestABackupMayTakeLongToPrepare(t *testing.T) {
 			select {
 			case <-ctx.Done():
 				return nil, "", ctx.Err()
-			case <-time.After(10 * readWithin): // so long does it take
+			case <-time.After(10 * readWithin): // simulated preparation time
 			}
 			return func(w io.Writer) error { _, err := io.WriteString(w, "a backup"); return err }, "the data of the volumes of shop", nil
 		}

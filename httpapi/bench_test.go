@@ -15,9 +15,9 @@ import (
 	"kontiki/httpapi"
 )
 
-// BenchmarkRead compares a GET of one deployment with a bare net/http handler that writes the same body: over
-// connections as users have them, in turns, so that both meet the same machine; and as a function call, which leaves
-// out what the network costs both.
+// BenchmarkRead compares a GET of one deployment with a bare net/http handler that writes the same body. It measures
+// both over real connections, interleaved so that load affects them equally, and as function calls, which excludes
+// network cost.
 func BenchmarkRead(b *testing.B) {
 	g := newGroup(b, 1, nil)
 	c := g.client(b, adminSecret, 0)
@@ -75,7 +75,7 @@ func listen(b *testing.B, h http.Handler) string {
 
 var readers = &http.Transport{MaxIdleConnsPerHost: 64}
 
-// fetch gets the URL n times, by eight readers, and gives how long that took.
+// fetch requests the URL n times with eight workers and returns the elapsed time.
 func fetch(b *testing.B, url string, n int) time.Duration {
 	began := time.Now()
 	var left atomic.Int64
@@ -112,7 +112,7 @@ func called(b *testing.B, h http.Handler, path string) {
 	}
 }
 
-// BenchmarkWrite is a change of a project's metadata as far as this package is concerned: the log is in memory.
+// BenchmarkWrite measures this package's part of updating a project's metadata. The log is in memory.
 func BenchmarkWrite(b *testing.B) {
 	g := newGroup(b, 1, nil)
 	g.must(b, fsm.ProjectCreate{Name: "hello"})

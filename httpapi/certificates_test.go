@@ -29,7 +29,7 @@ type issued struct {
 	key *ecdsa.PrivateKey
 }
 
-// issue makes a certificate that by signs; the zero by is the certificate itself.
+// issue creates a certificate signed by the receiver, or a self-signed one if the receiver is the zero value.
 func (by issued) issue(t testing.TB, name string, change func(*x509.Certificate)) issued {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -105,7 +105,7 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 		chain      string
 		key        string
 		roots      *x509.CertPool
-		field      string // that is wrong; "" for none
+		field      string // the invalid field; "" for none
 		says       string
 	}{
 		{"with its intermediate", "shop.example.org", chainOf(leaf, between), leaf.keyText(t), known, "", ""},
@@ -269,7 +269,8 @@ func TestCredentialsForSigning(t *testing.T) {
 	}
 }
 
-// A list of settings that is replaced leaves the committed one alone, and a former base domain is told for as long as it leads on.
+// Replacing a list in the settings does not modify the committed list, and a former base domain is reported as long as
+// it redirects.
 func TestSettingsOfHTTPS(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)

@@ -18,7 +18,7 @@ import (
 	"kontiki/internal/monitor/notify"
 )
 
-// channelGroup is a cluster whose channels lead to real receivers.
+// channelGroup returns a cluster whose channels deliver to real receivers.
 func channelGroup(t *testing.T) *group {
 	t.Helper()
 	g := newGroup(t, 1, func(d *httpapi.Deps) {
@@ -29,7 +29,7 @@ func channelGroup(t *testing.T) *group {
 	return g
 }
 
-// operator gives a client of somebody who operates one project.
+// operator returns a client with the operator role for one project.
 func (g *group) operator(t *testing.T, project string) *client.Client {
 	t.Helper()
 	secret := "secret of who operates " + project
@@ -88,7 +88,7 @@ func TestAChannelIsMadeChangedTriedAndRemoved(t *testing.T) {
 	wantCode(t, err, errs.NotFound)
 }
 
-// Who operates a project has its channels, and neither sees nor takes over those of others.
+// A project's operator manages that project's channels, and can neither see nor take over others.
 func TestAProjectsOperatorHasItsChannelsOnly(t *testing.T) {
 	g := channelGroup(t)
 	all, shop, ctx := g.client(t, adminSecret, 0), g.operator(t, "shop"), t.Context()

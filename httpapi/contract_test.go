@@ -13,7 +13,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// contract is the OpenAPI document, as somebody reads it who has nothing else.
+// contract is the OpenAPI document, parsed as an external client would parse it.
 type contract struct {
 	Paths      map[string]map[string]operation `json:"paths"`
 	Components struct {
@@ -52,7 +52,7 @@ var document = sync.OnceValue(func() (c contract) {
 	return c
 })
 
-// find gives the operation that a request is for.
+// find returns the operation that matches a request.
 func (c contract) find(method, path string) (operation, bool) {
 	best, found := operation{}, false
 	parts := strings.Split(path, "/")
@@ -73,7 +73,7 @@ func (c contract) find(method, path string) (operation, bool) {
 	return best, found
 }
 
-// check says what of a value is not as the schema says; what the schema does not name is wrong too.
+// check validates a value against a schema. Fields that the schema does not list are errors.
 func (c contract) check(s schema, v any, at string) error {
 	if s.Ref != "" {
 		to, ok := c.Components.Schemas[strings.TrimPrefix(s.Ref, "#/components/schemas/")]
@@ -92,7 +92,7 @@ func (c contract) check(s schema, v any, at string) error {
 		if v == nil {
 			return last
 		}
-		return c.check(s.AnyOf[0], v, at) // which says more than that it is not null
+		return c.check(s.AnyOf[0], v, at) // more informative than "not null"
 	}
 	if s.Type != nil && !slices.Contains(kindsOf(s.Type), kindOf(v)) && !(kindOf(v) == "integer" && slices.Contains(kindsOf(s.Type), "number")) {
 		return fmt.Errorf("%s is %v, a %s and not %v", at, v, kindOf(v), s.Type)
@@ -161,7 +161,7 @@ func kindOf(v any) string {
 	return "object"
 }
 
-// checked holds every answer of an API under test against the document: those that are JSON must be as it says.
+// checked wraps a handler and validates every JSON response against the OpenAPI document.
 func checked(t testing.TB, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := &copied{ResponseWriter: w, status: http.StatusOK}
@@ -184,7 +184,7 @@ func checked(t testing.TB, h http.Handler) http.Handler {
 		in.UseNumber()
 		var v any
 		if err := in.Decode(&v); err != nil {
-			return // the connection was broken off in the middle
+			return // the response was aborted
 		}
 		if err := document().check(*s, v, "the body"); err != nil {
 			t.Errorf("the answer %d to %s %s is not as the document says: %v", c.status, r.Method, r.URL.Path, err)
@@ -192,7 +192,7 @@ func checked(t testing.TB, h http.Handler) http.Handler {
 	})
 }
 
-// copied keeps a copy of what is answered.
+// copied keeps a copy of the response.
 type copied struct {
 	http.ResponseWriter
 	status int
@@ -201,7 +201,7 @@ type copied struct {
 
 func (c *copied) WriteHeader(status int)      { c.status = status; c.ResponseWriter.WriteHeader(status) }
 func (c *copied) Unwrap() http.ResponseWriter { return c.ResponseWriter }
-func (c *copied) Flush()                      { _ = http.NewResponseController(c.ResponseWriter).Flush() } // as the server's own does
+func (c *copied) Flush()                      { _ = http.NewResponseController(c.ResponseWriter).Flush() } // like the server's own Flush
 func (c *copied) Write(b []byte) (int, error) {
 	if strings.HasPrefix(c.Header().Get("Content-Type"), jsonType) {
 		c.body.Write(b)
@@ -209,7 +209,8 @@ func (c *copied) Write(b []byte) (int, error) {
 	return c.ResponseWriter.Write(b)
 }
 
-// Every route says what it reads and answers, by schemas that are there, and nothing says it for a route that is none.
+// Every route documents its request and response with existing schemas, and no schema is declared for a nonexistent
+// route.
 func TestTheDocumentHasTheShapeOfEveryBody(t *testing.T) {
 	c := document()
 	if known, unknown := httpapi.Shaped(); len(known) == 0 || len(unknown) > 0 {

@@ -99,7 +99,7 @@ func TestUploadWithASpec(t *testing.T) {
 	g.clear(t, canary)
 }
 
-// A request with a value in it is told from another one by a digest that cannot be tried out by whoever has the log.
+// Requests that contain secret values are identified by a keyed digest, which cannot be brute-forced from the log.
 func TestFingerprintsAreKeyed(t *testing.T) {
 	var content []byte
 	for name, change := range map[string]func(*httpapi.Deps){
@@ -125,7 +125,7 @@ func TestFingerprintsAreKeyed(t *testing.T) {
 	}
 }
 
-// parts makes a form's body.
+// parts builds a multipart form body.
 func parts(t *testing.T, named ...string) (body, contentType string) {
 	t.Helper()
 	var b bytes.Buffer
@@ -285,7 +285,7 @@ func TestBadForms(t *testing.T) {
 	}
 }
 
-// What a node was not given is not available on it; nothing panics.
+// A feature whose dependency is not configured is reported as unavailable, without a panic.
 func TestWithoutApps(t *testing.T) {
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.Apps = httpapi.Apps{} })
 	g.must(t, fsm.ProjectCreate{Name: "app"})

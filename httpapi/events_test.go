@@ -16,7 +16,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// told keeps what a stream tells.
+// told collects a stream's events.
 type told struct{ events []api.Event }
 
 func (s *told) lines() []string {
@@ -47,7 +47,7 @@ func TestFollow(t *testing.T) {
 	var s told
 	err := c.Follow(t.Context(), d.ID, 0, func(e api.Event) error {
 		s.events = append(s.events, e)
-		if e.Type == api.EventProgress && next < len(working) { // the next step is done when this one was told
+		if e.Type == api.EventProgress && next < len(working) { // complete the next step after receiving this one
 			g.report(t, d.ID, working[next])
 			next++
 		}
@@ -67,7 +67,7 @@ func TestFollow(t *testing.T) {
 	if !slices.IsSortedFunc(s.events, func(a, b api.Event) int { return int(a.Index) - int(b.Index) }) {
 		t.Error("the stream goes back")
 	}
-	// Who comes later is told the same.
+	// A client that connects later receives the same events.
 	var later told
 	if err := c.Follow(t.Context(), d.ID, 0, func(e api.Event) error { later.events = append(later.events, e); return nil }); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestFollow(t *testing.T) {
 	if !slices.Equal(later.lines(), s.lines()) {
 		t.Errorf("later %q", later.lines())
 	}
-	// Who has it all is told the end only.
+	// A client that has all events receives only the end event.
 	var last told
 	if err := c.Follow(t.Context(), d.ID, done.ModifyIndex, func(e api.Event) error { last.events = append(last.events, e); return nil }); err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// The node that streams dies in the middle; the client goes on through another one without a gap or a repetition.
+// If the streaming node dies, the client resumes through another node without gaps or duplicates.
 func TestFollowResumesThroughAnotherNode(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 0, 1)
@@ -159,7 +159,7 @@ func TestFollowEndsWithTheCallersError(t *testing.T) {
 	}
 }
 
-// The stream of all deployments tells what is new, of one project when asked.
+// The stream of all deployments sends new events, optionally filtered by project.
 func TestEvents(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
@@ -196,7 +196,7 @@ func TestEvents(t *testing.T) {
 			t.Errorf("told of %s", e.Project)
 		}
 	}
-	// Without a place to begin it tells what happens from now on.
+	// Without a start position, it sends only future events.
 	res := g.ask(t, "GET", "/api/events", "")
 	lines := bufio.NewScanner(res.Body)
 	if !lines.Scan() || !strings.HasPrefix(lines.Text(), ":") {
@@ -243,10 +243,10 @@ func TestRevokedTokenEndsItsStreams(t *testing.T) {
 	if err := c.RevokeToken(t.Context(), made.Token.ID); err != nil {
 		t.Fatal(err)
 	}
-	read(t, res) // ends
+	read(t, res) // returns when the stream ends
 }
 
-// Nothing that happens after a token is revoked is told to it, not even before the next heartbeat.
+// A revoked token receives no further events, even before the next heartbeat.
 func TestRevokedTokenIsToldNothing(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)

@@ -3,10 +3,11 @@ package httpapi
 // Document is the OpenAPI document of the whole API.
 func Document() []byte { return document((&server{}).routes()) }
 
-// Cell is cell.
+// Cell exports cell for tests.
 var Cell = cell
 
-// Shaped gives the routes that have a shape, by method and path, with and without a row in the table of routes.
+// Shaped returns the routes that have a declared shape, as method and path, split by whether they are in the route
+// table.
 func Shaped() (known, unknown []string) {
 	rows := map[string]bool{}
 	for _, r := range (&server{}).routes() {
@@ -22,10 +23,10 @@ func Shaped() (known, unknown []string) {
 	return known, unknown
 }
 
-// CheckCertificate is what is done at the door with a certificate of a user's own.
+// CheckCertificate exports the validation of uploaded certificates.
 var CheckCertificate = checkCertificate
 
-// Routes gives all routes that take a token, by method and path, and those that take none.
+// Routes returns the routes that require a token and those that do not, as method and path.
 func Routes() (known, open []string) {
 	for _, r := range (&server{}).routes() {
 		if r.open {

@@ -38,7 +38,7 @@ func (f failing) Hashes(context.Context) (api.Hashes, error)                   {
 func (f failing) Logs(context.Context, string) ([]api.LogLine, error)          { return nil, f.err }
 func (f failing) Propose(context.Context, fsm.Command) (r fsm.Result, e error) { return r, f.err }
 
-// What a part of the node says is answered as it says it; what it did not foresee is an internal error.
+// A known error from the node is returned unchanged; an unexpected one becomes an internal error.
 func TestFailuresOfTheNode(t *testing.T) {
 	for _, row := range []struct {
 		err    error
@@ -74,7 +74,7 @@ func TestFailuresOfTheNode(t *testing.T) {
 	}
 }
 
-// What was made and is gone by the time its maker asks again is said to be gone.
+// Replaying a create request after its object was deleted reports that the object is gone.
 func TestReplayOfWhatIsGone(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
@@ -114,8 +114,8 @@ func TestWrongTypesAreNamed(t *testing.T) {
 	}
 }
 
-// FuzzRequest sends any body and query to routes that read them: the answer is never a defect, always JSON, and what
-// is refused does not reach the log.
+// FuzzRequest sends arbitrary bodies and queries to routes that parse them. The response is always JSON and never an
+// internal error, and rejected requests do not reach the log.
 func FuzzRequest(f *testing.F) {
 	for _, seed := range []string{`{"name":"aa"}`, `{"name":`, `[]`, "\xff", `{"node":{"id":{}}}`, `{"name":"aa","metadata":{"a":null}}`, `null`, `{"a":1,"a":2}`} {
 		f.Add(seed, "limit=1&cursor=cHJvamVjdHM6YQ")

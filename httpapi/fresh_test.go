@@ -29,7 +29,7 @@ func TestMinIndexWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := lagging.Project(t.Context(), "hello")
-	wantCode(t, err, errs.NotFound) // it asks for nothing newer
+	wantCode(t, err, errs.NotFound) // this client requires no newer index
 	lagging.Observe(c.Index())
 	done := make(chan error, 1)
 	go func() { _, err := lagging.Project(t.Context(), "hello"); done <- err }()
@@ -47,7 +47,7 @@ func TestMinIndexWaits(t *testing.T) {
 	}
 }
 
-// A write through a node that lags is answered when that node has applied it.
+// A write through a lagging node returns once that node has applied it.
 func TestWriteWaitsForTheNodeThatAnswers(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	g.replicas[1].hold(true)
@@ -102,7 +102,8 @@ func TestConsistentReadsAskTheLeader(t *testing.T) {
 	}
 }
 
-// While there is no leader writes are refused with Retry-After; the client repeats them under one key until there is.
+// Without a leader, writes are refused with Retry-After. The client retries with the same idempotency key until there
+// is one.
 func TestWritesOutliveAnElection(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	g.down.Store(errs.New(errs.NoLeader, "there is no leader"))
@@ -134,7 +135,7 @@ func (c counting) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// What never comes is not waited for for ever. The clock is virtual.
+// Every wait has a timeout. The clock is virtual.
 func TestWaitsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "a:1"}).FSM
@@ -165,7 +166,7 @@ func TestWaitsAreBounded(t *testing.T) {
 	})
 }
 
-// stuck has a leader that knows more than it will ever apply, and answers no proposal.
+// stuck is a replica that never catches up with its leader and never completes a proposal.
 type stuck struct{ *fsm.FSM }
 
 func (s *stuck) Propose(ctx context.Context, _ fsm.Command) (fsm.Result, error) {
@@ -175,7 +176,7 @@ func (s *stuck) Propose(ctx context.Context, _ fsm.Command) (fsm.Result, error) 
 
 func (s *stuck) ReadIndex(context.Context) (uint64, error) { return 1000, nil }
 
-// A panic is an answer with the request's ID, and a line in the log.
+// A panic produces a response with the request ID, and a log line.
 func TestPanicIsAnAnswer(t *testing.T) {
 	logs := &syncBuffer{}
 	g := newGroup(t, 1, func(d *httpapi.Deps) {
@@ -221,7 +222,7 @@ func TestHead(t *testing.T) {
 	}
 }
 
-// A node that has just started knows no token yet and does not turn anybody away for that.
+// A node that has just started does not reject tokens that it has not yet read from the log.
 func TestANodeThatCatchesUpRefusesNoToken(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	impatient, err := client.New(client.Config{Addresses: []string{g.replicas[1].url}, Token: "kt_nobody", Patience: 1})

@@ -15,8 +15,7 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// The operator's guide names every metric there is, and no other; a rule over a metric that is called otherwise would
-// never fire.
+// The operations guide lists exactly the metrics that exist. An alert rule with a wrong metric name would never fire.
 func TestTheGuideNamesEveryMetric(t *testing.T) {
 	guide, err := os.ReadFile("../docs/OPERATIONS-GUIDE.md")
 	if err != nil {
@@ -38,7 +37,7 @@ func TestTheGuideNamesEveryMetric(t *testing.T) {
 	g.bring(t, deploy(t, c, "hello", "one").ID)
 	g.scrape(t, 0)
 	families := g.scrape(t, 0)
-	optional := []string{"kontiki_project_ill", "kontiki_container_restarts_total"} // nothing is ill, and nothing runs in a container
+	optional := []string{"kontiki_project_ill", "kontiki_container_restarts_total"} // no project is unhealthy, and none runs in a container
 	named := regexp.MustCompile(`kontiki_[a-z_]+`).FindAllString(string(guide), -1)
 	for _, name := range named {
 		if families[name] == nil && !slices.Contains(optional, name) {

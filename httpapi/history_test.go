@@ -17,7 +17,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// memory is a mirror that has every deployment of a replica that there was when it looked.
+// memory is a fake mirror with every deployment that existed at any call to look.
 type memory struct {
 	mu    sync.Mutex
 	has   map[string]fsm.Deployment
@@ -55,8 +55,8 @@ func (m *memory) look(g *group) {
 	}
 }
 
-// past gives a cluster where the old deployments of a busy project are forgotten, and a quiet one's is as old; all gives
-// the IDs there ever were, newest first.
+// past returns a cluster that has pruned the old deployments of a busy project, and still has an equally old one of a
+// quiet project. all lists every ID ever created, newest first.
 func past(t *testing.T, m httpapi.Mirror, look func(*group)) (g *group, all []string) {
 	g = newGroup(t, 1, func(d *httpapi.Deps) { d.Mirror = m })
 	for i := range 2*fsm.KeepDeployments + 60 {
@@ -74,8 +74,8 @@ func past(t *testing.T, m httpapi.Mirror, look func(*group)) (g *group, all []st
 	return g, all
 }
 
-// Page by page a list is what there ever was, in order and once, though what the cluster keeps and what only the mirror has
-// lie among each other; it says which is which.
+// Paging lists every deployment once and in order, even when those in the cluster and those only in the mirror are
+// interleaved. The response shows which is which.
 func TestListsGoOnInTheMirror(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
@@ -115,7 +115,7 @@ func TestListsGoOnInTheMirror(t *testing.T) {
 	}
 }
 
-// A filter, a project that was deleted and one that was made again under its name: nothing of the past is passed over.
+// No past deployment is skipped with a filter, for a deleted project, or for a project recreated with the same name.
 func TestListsWithAFilterGoOnInTheMirror(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
@@ -143,7 +143,7 @@ func TestListsWithAFilterGoOnInTheMirror(t *testing.T) {
 	check(client.Filter{List: client.List{Limit: 100}}, slices.Insert(slices.Clone(all), 0, again))
 }
 
-// walked gives the IDs of a whole list, page by page.
+// walked pages through a whole list and returns the IDs.
 func walked(t *testing.T, g *group, f client.Filter) (ids []string) {
 	t.Helper()
 	for first := true; first || f.Cursor != ""; first = false {
@@ -159,8 +159,8 @@ func walked(t *testing.T, g *group, f client.Filter) (ids []string) {
 	return ids
 }
 
-// The beginning of a project's list, and a list of which everything is kept, wait for no database. A list that has to ask
-// one that does not answer says so, and the next one does not wait for it again.
+// The first page of a project's list, and a list that the cluster has in full, do not query the database. If the
+// database is needed but unreachable, the response says so, and the next request does not wait for it again.
 func TestTheBeginningOfAProjectsListIsTheStates(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}, err: errs.New(errs.Unavailable, "the database does not answer")}
 	g, all := past(t, m, m.look)
@@ -190,7 +190,8 @@ func TestTheBeginningOfAProjectsListIsTheStates(t *testing.T) {
 	}
 }
 
-// Nor does the list of all as long as nothing that belongs there is forgotten; when a project was deleted it may lack some.
+// The list of all deployments also skips the database while none of its entries has been pruned. After a project is
+// deleted, it may be incomplete.
 func TestTheBeginningOfTheListOfAllIsTheStates(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
@@ -223,7 +224,7 @@ func TestTheBeginningOfTheListOfAllIsTheStates(t *testing.T) {
 	}
 }
 
-// A young cluster has it all, with a mirror or without.
+// A new cluster has its full history, with or without a mirror.
 func TestAListThatIsWholeAsksNobody(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.Mirror = m })
@@ -267,14 +268,14 @@ func TestAForgottenDeploymentIsInTheMirror(t *testing.T) {
 		}
 	}
 	m.err = errs.New(errs.Unavailable, "the database does not answer")
-	for _, path := range []string{"/api/deployments/" + oldest, "/api/projects/nothing/deployments"} { // nobody knows whether it was there
+	for _, path := range []string{"/api/deployments/" + oldest, "/api/projects/nothing/deployments"} { // it is unknown whether it ever existed
 		if res := g.ask(t, "GET", path, ""); res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(read(t, res), "which may still have it, is unreachable: the database does not answer") {
 			t.Errorf("%s, while the mirror does not answer: %s", path, res.Status)
 		}
 	}
 }
 
-// A project that was deleted has a past.
+// A deleted project's deployments can still be listed.
 func TestADeletedProjectsDeployments(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)

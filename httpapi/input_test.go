@@ -16,7 +16,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// refusal checks the one format of errors and gives what it says.
+// refusal checks that a response has the standard error format and returns the error.
 func refusal(t *testing.T, res *http.Response) api.Error {
 	t.Helper()
 	text := read(t, res)
@@ -257,7 +257,7 @@ func TestRoleIsChecked(t *testing.T) {
 	}
 }
 
-// A body that ends before its Content-Length is over is not taken for a whole one.
+// A body shorter than its Content-Length is not accepted as complete.
 func TestShortBody(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	for _, row := range []struct{ path, kind, body string }{
@@ -290,7 +290,7 @@ func TestShortBody(t *testing.T) {
 	}
 }
 
-// An upload whose size is not told beforehand is cut at the limit.
+// An upload without a Content-Length is stopped at the size limit.
 func TestChunkedUploadOverTheLimit(t *testing.T) {
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.MaxUpload = 1000 })
 	req, err := http.NewRequestWithContext(t.Context(), "POST", g.replicas[0].url+"/api/projects/hello/deployments?create=true",

@@ -12,8 +12,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A node's streams, over days, are read in parts of any size with the cursor written down between them: each line comes
-// once, in the node's order, and the cursor stays small however many streams there have been.
+// A node's streams, spanning days, are read in pages of any size, serializing the cursor between pages. Each line
+// arrives once and in the node's order, and the cursor stays small regardless of the number of streams.
 func TestCursorsStaySmallAndLoseNothing(t *testing.T) {
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 7))
@@ -46,7 +46,7 @@ func TestCursorsStaySmallAndLoseNothing(t *testing.T) {
 	}
 }
 
-// linesOf writes streams one after the other, each overlapping with the next few, with many lines of one instant.
+// linesOf generates consecutive streams, each overlapping the next few, with many lines that share a timestamp.
 func linesOf(rng *rand.Rand, streams int) []NodeLine {
 	var all []NodeLine
 	for i := range streams {
@@ -61,7 +61,7 @@ func linesOf(rng *rand.Rand, streams int) []NodeLine {
 	return all
 }
 
-// readAfter answers as a node does.
+// readAfter returns lines as a node would.
 func readAfter(all []NodeLine, since fsm.Time, after map[string]string, limit int) []NodeLine {
 	var out []NodeLine
 	past := map[string]bool{}
@@ -75,7 +75,7 @@ func readAfter(all []NodeLine, since fsm.Time, after map[string]string, limit in
 	return out
 }
 
-// A node whose clock was an hour ahead for a while hides nothing that it writes when it is right again.
+// After a node's clock was an hour ahead, lines written once it is corrected are not skipped.
 func TestClockThatWasAhead(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	k := &logCursor{Project: "app"}

@@ -18,7 +18,7 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// scrape gives the metrics of a node as a monitor reads them.
+// scrape fetches and parses a node's metrics.
 func (g *group) scrape(t testing.TB, node int) map[string]*dto.MetricFamily {
 	t.Helper()
 	res := g.askNode(t, node, "/metrics")
@@ -48,8 +48,8 @@ func (g *group) askNode(t testing.TB, node int, path string) *http.Response {
 	return res
 }
 
-// metric finds a value by its name and labels, such as kontiki_nodes{state="ready"}; of a histogram the count. It is -1
-// when there is none.
+// metric returns the value of a series such as kontiki_nodes{state="ready"}, or the count for a histogram. It returns
+// -1 if the series does not exist.
 func metric(families map[string]*dto.MetricFamily, series string) float64 {
 	name, labels, _ := strings.Cut(strings.TrimSuffix(series, "}"), "{")
 	for _, m := range families[name].GetMetric() {
@@ -106,7 +106,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		`kontiki_ingress_requests_total`: 10, `kontiki_ingress_failures_total`: 2,
 		`kontiki_nodes{state="away"}`: 1, `kontiki_removals_held{node="n1"}`: 0,
 		`kontiki_alerts{kind="stuck",severity="warning"}`: 1,
-		`kontiki_log_sync_duration_seconds`:               -1, // nobody has measured any
+		`kontiki_log_sync_duration_seconds`:               -1, // no observations yet
 	})
 	m.Sync(time.Millisecond)
 	wantMetrics(t, g.scrape(t, 0), map[string]float64{`kontiki_log_sync_duration_seconds`: 1,
@@ -118,7 +118,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 	wantMetrics(t, g.scrape(t, 0), map[string]float64{`kontiki_zombies{kind="container"}`: -1, `kontiki_raft_is_leader`: 1})
 }
 
-// Every node counts what happens from its first look on, and nothing from before.
+// Every node counts events from its first scrape on, and none from before.
 func TestMetricsCountWhatHappens(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 0)
@@ -141,12 +141,12 @@ func TestMetricsCountWhatHappens(t *testing.T) {
 	want := map[string]float64{
 		`kontiki_deployments_total{outcome="succeeded"}`: 1, `kontiki_deployments_total{outcome="failed"}`: 1, `kontiki_deployments_total{outcome="cancelled"}`: 1,
 		`kontiki_deployments{phase="pulling_source",status="running"}`: 1, `kontiki_deployments{phase="active",status="active"}`: 1,
-		`kontiki_deployment_phase_duration_seconds{phase="health_check"}`:   1, // of the one that succeeded
+		`kontiki_deployment_phase_duration_seconds{phase="health_check"}`:   1, // from the successful deployment
 		`kontiki_deployment_phase_duration_seconds{phase="pulling_source"}`: 2,
 		`kontiki_deployment_phase_duration_seconds{phase="queued"}`:         3,
 		`kontiki_repairs_total{kind="fetch_blob",outcome="failed"}`:         1, `kontiki_repairs_total{kind="fetch_blob",outcome="done"}`: 0, `kontiki_repairs_pending{kind="fetch_blob"}`: 1,
 	}
-	for range 2 { // a second look counts nothing twice
+	for range 2 { // a second scrape counts nothing twice
 		for node := range 2 {
 			wantMetrics(t, g.scrape(t, node), want)
 		}
@@ -156,7 +156,8 @@ func TestMetricsCountWhatHappens(t *testing.T) {
 		`kontiki_repairs_pending{kind="fetch_blob"}`: 0})
 }
 
-// An unhealthy project is named as long as it is unhealthy, and its container's restarts are counted from what they were.
+// An unhealthy project has a series while it is unhealthy, and its container's restarts are counted relative to their
+// initial value.
 func TestMetricsOfUnhealthyProjects(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	d := deploy(t, g.client(t, adminSecret, 0), "hello", "one")
@@ -193,7 +194,7 @@ func firstPending(g *group, node string, kind fsm.RepairKind) *fsm.Repair {
 	return nil
 }
 
-// A node that is still catching up takes what it reads of the past for what it is.
+// A node that is catching up does not count replayed entries as new events.
 func TestMetricsCountNothingUntilTheNodeHasCaughtUp(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	g.replicas[1].notUp.Store(errs.New(errs.Unavailable, "it is catching up"))
@@ -213,7 +214,7 @@ func TestMetricsWantAToken(t *testing.T) {
 	}
 }
 
-// What nobody serves has one series, however it is called.
+// Unknown routes share one series, whatever their method and path.
 func TestMetricsHaveNoSeriesPerPath(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	for i := range 20 {

@@ -12,7 +12,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// mirrored is a leader whose mirror goes well.
+// mirrored returns a leader with a healthy mirror.
 func mirrored() *leaderAccount {
 	l := twoNodesReport()
 	l.status.Mirror = &api.MirrorStatus{State: api.MirrorStreaming, Node: "n1", Applied: 5, MirrorNumbers: api.MirrorNumbers{Rows: 12, RowsPerSecond: 1.5, Transactions: 3},
@@ -94,7 +94,7 @@ func TestMirrorForget(t *testing.T) {
 	}
 }
 
-// The mirror's troubles make the cluster degraded, never critical: nothing that is deployed depends on it.
+// Mirror problems make the cluster degraded but never critical, because no deployment depends on the mirror.
 func TestMirrorAlerts(t *testing.T) {
 	late := fsm.Now()
 	for name, tt := range map[string]struct {

@@ -19,12 +19,12 @@ import (
 	"kontiki/inventory"
 )
 
-// leaderAccount is a leader that says what it is told to.
+// leaderAccount is a fake leader that returns configured values.
 type leaderAccount struct {
 	status api.LeaderStatus
 	stuck  []api.StuckDeployment
 	err    error
-	dry    []bool // how passes were asked for
+	dry    []bool // the dry-run flag of each requested pass
 }
 
 func (l *leaderAccount) Status(context.Context) (api.LeaderStatus, error) { return l.status, l.err }
@@ -136,7 +136,8 @@ func TestStats(t *testing.T) {
 	}
 }
 
-// What only the leader knows is null when it cannot be asked, not 0; what the state has is answered.
+// If the leader is unreachable, values that only it knows are null instead of 0. Values from the state are still
+// returned.
 func TestStatsWithoutTheLeader(t *testing.T) {
 	l := twoNodesReport()
 	l.err = errs.New(errs.NoLeader, "there is no leader")

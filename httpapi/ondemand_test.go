@@ -10,8 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A release on demand is shown wherever the API tells what serves: with the deployment, its node, its drain, and in numbers.
-// The plan of an exclusive deployment says that it stops it.
+// An on-demand deployment appears wherever the API reports what is serving: the deployment, its node, a drain, and the
+// statistics. The plan for an exclusive deployment says that it will be stopped.
 func TestReleasesOnDemandAreShown(t *testing.T) {
 	g := monitored(t, twoNodesReport())
 	c := g.client(t, adminSecret, 0)

@@ -21,7 +21,7 @@ import (
 
 const herPassword = "four words in a row"
 
-// withPeople starts a cluster of n nodes where people can sign in.
+// withPeople starts a cluster of n nodes where users can sign in.
 func withPeople(t *testing.T, n int) (*group, *client.Client) {
 	t.Helper()
 	g := newGroup(t, n, func(d *httpapi.Deps) {
@@ -31,7 +31,7 @@ func withPeople(t *testing.T, n int) (*group, *client.Client) {
 	return g, g.client(t, adminSecret, 0)
 }
 
-// keyOf gives the key in a one-time link.
+// keyOf returns the key in a one-time link.
 func keyOf(t *testing.T, in api.Invited) string {
 	t.Helper()
 	u, err := url.Parse(in.Link)
@@ -45,7 +45,7 @@ func keyOf(t *testing.T, in api.Invited) string {
 	return values.Get("key")
 }
 
-// add adds a person who has set a password.
+// add adds a user and sets the user's password.
 func add(t *testing.T, c *client.Client, name string, grants ...fsm.Grant) {
 	t.Helper()
 	invited, err := c.AddUser(t.Context(), api.UserAdd{Name: name, Grants: grants})
@@ -57,7 +57,7 @@ func add(t *testing.T, c *client.Client, name string, grants ...fsm.Grant) {
 	}
 }
 
-// enter signs in at a node and gives a client with the session.
+// enter signs in at a node and returns a client with the session.
 func (g *group) enter(t *testing.T, name string, node int) (*client.Client, api.SignedIn) {
 	t.Helper()
 	in, err := g.client(t, "", node).SignIn(t.Context(), api.SignIn{Name: name, Password: herPassword})
@@ -160,7 +160,7 @@ func TestANewPasswordEndsAllSessions(t *testing.T) {
 	refusedWith(t, "the old password", err, errs.Unauthorized)
 }
 
-// What a request brings never becomes the session: its secret is made by the node that signs the person in.
+// A client cannot choose its session secret. The node generates it at sign-in.
 func TestNobodyChoosesASecret(t *testing.T) {
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
@@ -199,7 +199,7 @@ func TestGuessingIsSlowAndLocksNobodyOut(t *testing.T) {
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
 	before, hers := g.enter(t, "ann", 0)
-	if err := before.EndSessions(t.Context(), ""); err != nil { // or the address would be known to be hers
+	if err := before.EndSessions(t.Context(), ""); err != nil { // otherwise the address would be known for this user
 		t.Fatal(err)
 	}
 	stranger := g.client(t, "", 0)
@@ -237,7 +237,7 @@ func TestAWrongNameIsAnsweredAsAWrongPasswordIs(t *testing.T) {
 	}
 }
 
-// direct asks a node's API without a connection.
+// direct calls a node's API handler without a connection.
 func (g *group) direct(t *testing.T, url, from, body string) (status int, answer string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
@@ -295,7 +295,7 @@ func TestWhoIsRemovedIsOutAtOnce(t *testing.T) {
 	}
 	_, err = session.Me(t.Context())
 	refusedWith(t, "the session of a removed person", err, errs.Unauthorized)
-	secret := deploy(t, admin, "secret-project", "x").ID // wakes the stream, which is to end and not to tell
+	secret := deploy(t, admin, "secret-project", "x").ID // wakes the stream, which must end without sending this event
 	for lines.Scan() {
 		if strings.Contains(lines.Text(), secret) {
 			t.Errorf("an open stream tells a removed person %s", lines.Text())
@@ -321,7 +321,7 @@ func TestNobodyGivesRolesBeyondHisOwn(t *testing.T) {
 		_, err = c.SetUser(t.Context(), "shopkeeper", api.UserSet{Grants: grants})
 		refusedWith(t, "making oneself one "+name, err, errs.Forbidden)
 	}
-	// A new link would let him in as them.
+	// A new invitation link would allow signing in as those users.
 	_, err := c.InviteUser(t.Context(), "boss")
 	refusedWith(t, "a link for the boss", err, errs.NotFound)
 	_, err = c.InviteUser(t.Context(), "both")
@@ -357,7 +357,7 @@ func TestNobodyGivesRolesBeyondHisOwn(t *testing.T) {
 	refusedWith(t, "the list for who is no administrator", err, errs.Forbidden)
 }
 
-// A node that lags does not know yet whose something is, and does not take it for the caller's.
+// A lagging node that does not know an object's owner yet must not assume that it is the caller.
 func TestANodeThatLagsLetsNobodyChangeWhatIsOthers(t *testing.T) {
 	g, root := withPeople(t, 2)
 	of := []fsm.Grant{{Role: fsm.Admin, Projects: []string{"shop"}}}

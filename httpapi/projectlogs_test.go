@@ -19,7 +19,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// logged starts a cluster whose nodes have written lines of project app: the text of each says node and number.
+// logged starts a cluster whose nodes have log lines for project app. Each line contains its node and number.
 func logged(t *testing.T, nodes int) (*group, *nodeLogs) {
 	t.Helper()
 	g := newGroup(t, nodes, nil)
@@ -35,7 +35,7 @@ func logged(t *testing.T, nodes int) (*group, *nodeLogs) {
 	return g, l
 }
 
-// inOrder is what logged wrote, merged by time, then by node, then as the node has it.
+// inOrder lists the lines from logged, sorted by time, then by node, then in the node's order.
 const inOrder = "n1a0 n1a2 n1b3 n1a4 n2a1 n2a5 n2b6 n1b7"
 
 func texts(lines []api.LogLine) string {
@@ -56,7 +56,8 @@ func TestProjectLogsInParts(t *testing.T) {
 	if first := all.Lines[0]; first.Node != "n1" || first.At != 1000 || first.Deployment != "a" || first.Stream != api.StreamStdout {
 		t.Errorf("line %+v", first)
 	}
-	// Whatever the size of the parts, and whichever node gives the next one, each line comes once: also those of one instant.
+	// Each line arrives once, including lines with equal timestamps, for any page size and whichever node serves the
+	// next page.
 	for limit := 1; limit <= 9; limit++ {
 		var lines []api.LogLine
 		f := client.LogFilter{Limit: limit}
@@ -97,7 +98,7 @@ func TestProjectLogsInParts(t *testing.T) {
 	wantCode(t, err, errs.NotFound)
 }
 
-// A node that cannot be asked is named; its lines come later and are not lost.
+// An unreachable node is reported. Its lines arrive later and are not lost.
 func TestSilentNodesAreNotPassedOver(t *testing.T) {
 	g, l := logged(t, 2)
 	c := g.client(t, adminSecret, 0)
@@ -117,7 +118,7 @@ func TestSilentNodesAreNotPassedOver(t *testing.T) {
 	}
 }
 
-// cutter is a node whose streams break off after so many bytes.
+// cutter is a handler that aborts streams after a number of bytes.
 type cutter struct {
 	http.Handler
 	after int
@@ -145,7 +146,7 @@ func (w *cut) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush()
 
 func (w *cut) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// Streams break anywhere and go on through another node: each line is told once, in order.
+// Wherever a stream breaks, it resumes through another node. Each line arrives once, in order.
 func TestFollowedLogsSurviveBrokenConnections(t *testing.T) {
 	for _, after := range []int{400, 401, 555, 1000, 1800} {
 		g, l := logged(t, 2)
@@ -197,7 +198,7 @@ func TestFollowedLogsTellOfSilenceAndOfTheEnd(t *testing.T) {
 	}
 }
 
-// Each line's id leads to the line after it, also by the parameter, through another node.
+// Each line's ID resumes the stream at the next line, also as a query parameter and through another node.
 func TestIDsOfFollowedLines(t *testing.T) {
 	g, _ := logged(t, 2)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -251,7 +252,7 @@ func TestStreamsOfLogsAreCounted(t *testing.T) {
 	}
 }
 
-// The logs of a version that was replaced end when its container is gone, with its last lines.
+// A superseded deployment's log stream ends after its last lines, once its container is removed.
 func TestFollowedLogsOfAReplacedVersionEnd(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)

@@ -11,7 +11,7 @@ import (
 	"kontiki/errs"
 )
 
-// Anybody may begin a large delivery; as long as it does not come, others' are read.
+// Anyone can start a large delivery. One that stalls must not block others.
 func TestSlowDeliveriesDoNotKeepLargeOnesOut(t *testing.T) {
 	g := hooked(t, 1)
 	for range 4 {
@@ -37,7 +37,7 @@ func TestSlowDeliveriesDoNotKeepLargeOnesOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := http.DefaultTransport.RoundTrip(req) // its length is not said
+	res, err := http.DefaultTransport.RoundTrip(req) // no Content-Length
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func pushBody(ref, commit string) string {
 	return fmt.Sprintf(`{"ref":%q,"after":%q,"commits":[{"id":%q}],"repository":{"default_branch":"main"},"project":{"default_branch":"main"}}`, ref, commit, commit)
 }
 
-// deliver sends a delivery without a bearer token, to the node given, and gives the answer.
+// deliver sends a webhook delivery to the given node without a bearer token, and returns the response.
 func (g *group) deliver(t *testing.T, node int, project, body string, headers ...string) (int, api.HookAnswer, api.Error) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), "POST", g.replicas[node].url+"/hooks/"+project, strings.NewReader(body))
@@ -80,7 +80,7 @@ func github(body, delivery string) []string {
 	return []string{"X-GitHub-Event", "push", "X-GitHub-Delivery", delivery, "X-Hub-Signature-256", "sha256=" + sign(hookSecret, body)}
 }
 
-// A branch that is forced back to where it was is another push, also for a GitLab that gives deliveries no ID.
+// A force push back to an earlier commit counts as a new push, even from a GitLab version that sends no delivery ID.
 func TestAForcedPushBackDeploysAgain(t *testing.T) {
 	g := hooked(t, 2)
 	moved := func(from, to string) string {
@@ -88,7 +88,7 @@ func TestAForcedPushBackDeploysAgain(t *testing.T) {
 	}
 	made := map[string]bool{}
 	for i, body := range []string{moved(strings.Repeat("0", 40), commitA), moved(commitA, commitB), moved(commitB, commitA)} {
-		for node := range 2 { // told of twice
+		for node := range 2 { // delivered twice
 			status, answer, e := g.deliver(t, node, "app", body, "X-Gitlab-Event", "Push Hook", "X-Gitlab-Token", hookSecret)
 			if status != http.StatusAccepted || answer.Deployment == "" {
 				t.Fatalf("push %d: %d %+v %+v", i, status, answer, e)
@@ -101,7 +101,7 @@ func TestAForcedPushBackDeploysAgain(t *testing.T) {
 	}
 }
 
-// The button that sends a delivery again is there for this: its cause is mended meanwhile.
+// Redelivery works after the cause of the failure has been fixed.
 func TestADeliveryThatCameToNothingWorksWhenItIsSentAgain(t *testing.T) {
 	g := hooked(t, 2)
 	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
@@ -117,7 +117,7 @@ func TestADeliveryThatCameToNothingWorksWhenItIsSentAgain(t *testing.T) {
 	}
 }
 
-// Who pushes a commit again, or has it sent under another ID, is led to its deployment.
+// Pushing a commit again, or delivering it with another ID, returns its existing deployment.
 func TestANewDeliveryOfACommitLeadsToItsDeployment(t *testing.T) {
 	g := hooked(t, 1)
 	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
@@ -243,7 +243,7 @@ func TestWhatIsIgnored(t *testing.T) {
 	}
 }
 
-// Without a good signature nobody learns anything: not what there is, and not why it was refused.
+// Without a valid signature, the response reveals neither what exists nor why the delivery was refused.
 func TestUnsignedDeliveriesLearnNothing(t *testing.T) {
 	g := hooked(t, 1)
 	body := pushBody("refs/heads/main", commitA)
@@ -302,7 +302,7 @@ func TestDeliveriesAreBounded(t *testing.T) {
 	}
 }
 
-// A delivery that was turned away for want of room deploys when it is sent again and there is some.
+// A delivery refused because the queue was full deploys when it is resent after the queue has room.
 func TestADeliveryThatWasTurnedAwayCanBeSentAgain(t *testing.T) {
 	g := hooked(t, 1)
 	g.must(t, fsm.SettingsPut{From: 1, Settings: func() fsm.Settings { s := fsm.DefaultSettings(); s.Queue = "all"; return s }()})

@@ -14,7 +14,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// A load balancer is told whether the node serves users, or takes writes, and which of the two it has asked about.
+// The readiness response says whether the node serves users or accepts writes, and which of the two was checked.
 func TestReadyForUsersAndForWrites(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	r := g.replicas[0]
@@ -65,7 +65,7 @@ func TestReadyForUsersAndForWrites(t *testing.T) {
 	}
 }
 
-// lagging makes a cluster whose second node asks the leader how far it is before it says no.
+// lagging returns a cluster whose second node catches up with the leader before it rejects a request.
 func lagging(t *testing.T) *group {
 	t.Helper()
 	return newGroup(t, 2, func(d *httpapi.Deps) {
@@ -81,7 +81,7 @@ func lagging(t *testing.T) *group {
 	})
 }
 
-// Regression: what was made through one node was not there on the others for a moment, and tokens were refused.
+// Objects and tokens created through one node are immediately usable through the others.
 func TestANodeAsksBeforeItSaysNo(t *testing.T) {
 	g := lagging(t)
 	c := g.client(t, adminSecret, 0)
@@ -145,7 +145,8 @@ func TestANodeAsksBeforeItSaysNo(t *testing.T) {
 	}
 }
 
-// What is not there is not there after the question either. Without a leader nobody waits, and no token is called bad.
+// A missing object is still not found after catching up. Without a leader, requests do not wait and no token is
+// reported as invalid.
 func TestNoRemainsNo(t *testing.T) {
 	g := lagging(t)
 	get := func(path, token string) errs.Code {

@@ -14,7 +14,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the reference in docs/API.md anew")
 
-// subjects are the parts of the reference, with the beginnings of the paths in each; the first that fits counts.
+// subjects lists the sections of the reference with their path prefixes. The first match wins.
 var subjects = []struct {
 	title string
 	paths []string
@@ -27,7 +27,7 @@ var subjects = []struct {
 	{"Keys, backups and the rest", []string{"/"}},
 }
 
-// The manual's reference is that of the table of routes and of api.Rules.
+// The API reference in the documentation matches the route table and api.Rules.
 func TestTheManualHasEveryRoute(t *testing.T) {
 	const manual, head = "../docs/API.md", "\n## Reference\n"
 	text, err := os.ReadFile(manual)
@@ -76,7 +76,7 @@ func subjectOf(path string) int {
 	return len(subjects) - 1
 }
 
-// who says which role a route takes, and for which command.
+// who returns the role that a route requires and the commands that use it.
 func (r *route) who() string {
 	if r.open {
 		return "no token"
@@ -95,7 +95,7 @@ func (r *route) who() string {
 	return role
 }
 
-// takes lists a route's parameters, and the fields of its JSON.
+// takes lists a route's parameters and JSON fields.
 func (r *route) takes() string {
 	var out []string
 	if len(r.query) > 0 {
@@ -110,7 +110,7 @@ func (r *route) takes() string {
 	return strings.Join(out, "; ")
 }
 
-// fieldNames gives the names that a struct's fields have in JSON, those of embedded structs too.
+// fieldNames returns a struct's JSON field names, including those of embedded structs.
 func fieldNames(t reflect.Type) []string {
 	var out []string
 	for f := range t.Fields() {

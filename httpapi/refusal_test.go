@@ -14,13 +14,13 @@ import (
 	"kontiki/httpapi"
 )
 
-// raftReplica is a node's replica behind a Raft group, as package node puts it together.
+// raftReplica is a replica backed by a Raft group, assembled as in package node.
 type raftReplica struct {
 	*fsm.FSM
 	*cluster.Cluster
 }
 
-// newRaft gives the API over a Raft group of one node, with the project app.
+// newRaft returns the API on a single-node Raft group with the project app.
 func newRaft(t *testing.T) *group {
 	t.Helper()
 	net := cluster.NewMemoryNetwork().Node("n1")
@@ -30,7 +30,7 @@ func newRaft(t *testing.T) *group {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { r.Kill(); _ = net.Close() }) // nothing is left to lose
+	t.Cleanup(func() { r.Kill(); _ = net.Close() }) // the data is no longer needed
 	if err := r.Bootstrap("n1"); err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func newRaft(t *testing.T) *group {
 	return newGroup(t, 1, func(d *httpapi.Deps) { d.Replica = r })
 }
 
-// A refusal is committed: its repetition says that it is one, and has the index of the first time.
+// A refusal is committed. A retry is marked as a replay and has the original index.
 func TestARefusalIsRepeated(t *testing.T) {
 	g := newRaft(t)
 	first := g.ask(t, "POST", "/api/projects", `{"name":"app"}`, api.HeaderKey, "key")
@@ -60,7 +60,7 @@ func TestARefusalIsRepeated(t *testing.T) {
 	}
 }
 
-// No refusal of a delivery stands for longer than its reason.
+// A refused delivery succeeds once the reason for the refusal is gone.
 func TestADeliveryThatWasRefusedCanBeSentAgain(t *testing.T) {
 	g := newRaft(t)
 	c := g.client(t, adminSecret, 0)

@@ -14,7 +14,8 @@ import (
 	"kontiki/inventory"
 )
 
-// A removal says what becomes of what the node has: what it takes down and what stays, or which command does it there.
+// A removal response lists which of the node's resources are removed and which remain, or the command that removes them
+// on that machine.
 func TestARemovalSaysWhatStays(t *testing.T) {
 	has := inventory.Belongings{Containers: []inventory.Belonging{{ID: "c", Name: "shop"}}, Volumes: []inventory.Belonging{{ID: "v", Name: "data", Project: "shop"}}}
 	silent := map[string]bool{}
@@ -50,7 +51,7 @@ func TestARemovalSaysWhatStays(t *testing.T) {
 	}
 }
 
-// Data that have waited on a node since a restore are given up only when that is asked for, and when the node can go.
+// Volume data kept on a node since a restore is discarded only on request, and only if the node can be removed.
 func TestKeptVolumesAreDiscardedWithTheirNode(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	waits := func(node string) fsm.KeptVolumes {

@@ -50,7 +50,7 @@ func TestOneHundredRequestsOneDeployment(t *testing.T) {
 			t.Errorf("another %s under the same key: %v", name, err)
 		}
 	}
-	// Another token's key of the same name is another key.
+	// Idempotency keys are scoped to the token.
 	made, err := c.CreateToken(t.Context(), api.TokenCreate{Name: "ci"})
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func TestOneHundredRequestsOneDeployment(t *testing.T) {
 	}
 }
 
-// A repetition has the answer of the first time, also where the answer has a secret that is stored nowhere.
+// A replay returns the original response, even if that contains a secret that is not stored.
 func TestReplays(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	for _, row := range []struct {
@@ -99,7 +99,7 @@ func TestReplays(t *testing.T) {
 			}
 		})
 	}
-	// The same document written in another way is the same request.
+	// The same JSON document with different formatting is the same request.
 	a := g.ask(t, "POST", "/api/projects", `{"name":"x1","metadata":{"a":"1","b":"2"}}`, "Idempotency-Key", "form")
 	b := g.ask(t, "POST", "/api/projects", ` {"metadata":{"b":"2","a":"1"}, "name":"x1"}`, "Idempotency-Key", "form")
 	if a.StatusCode != 201 || b.StatusCode != 201 {

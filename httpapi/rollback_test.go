@@ -17,7 +17,7 @@ import (
 	"kontiki/inventory"
 )
 
-// image queues a deployment of an image and takes it to its end on the nodes.
+// image queues an image deployment and completes it on the nodes.
 func (g *group) image(t *testing.T, c *client.Client, in api.Deploy, nodes ...string) fsm.Deployment {
 	t.Helper()
 	in.Create, in.Image = true, &fsm.Image{Reference: "nginx"}
@@ -82,8 +82,8 @@ func TestRollback(t *testing.T) {
 	wantCode(t, err, errs.NotFound)
 }
 
-// A rollback to an image that certainly cannot be had is refused at the door, in the plan too; one that has a copy of its own
-// in the cluster is not asked for, and doubt is no reason.
+// A rollback and its plan are refused up front if the image is definitely unavailable. An image stored in the cluster
+// is not checked, and an uncertain result does not cause a refusal.
 func TestRollbackToAnImageThatIsGone(t *testing.T) {
 	var asked []string
 	var answer error
@@ -122,8 +122,8 @@ func TestRollbackToAnImageThatIsGone(t *testing.T) {
 	}
 }
 
-// Where the image of the version that serves keeps data, the next one is taken to have them too, so the old container stops first; one
-// that does not keep them leaves them behind.
+// If the live image declares volumes, the plan assumes that the next one does too, so the old container stops first. A
+// deployment that does not keep the volumes leaves their data behind.
 func TestPlanOfAnImageThatKeepsData(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)
@@ -277,7 +277,7 @@ func TestGarbage(t *testing.T) {
 	_ = back
 }
 
-// A preview takes no deployment's place, in the queue neither, and none takes its place.
+// A preview neither replaces nor is replaced by another deployment, even in the queue.
 func TestPlanOfWhatWaits(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
@@ -313,7 +313,7 @@ func TestPlanOfWhatWaits(t *testing.T) {
 	}
 }
 
-// A plan names the previews that stop for a deployment which has the volumes for itself.
+// A plan lists the previews that must stop for a deployment that needs exclusive use of the volumes.
 func TestPlanNamesPreviewsWithVolumes(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 0)
@@ -331,8 +331,8 @@ func TestPlanNamesPreviewsWithVolumes(t *testing.T) {
 	}
 }
 
-// A project file that is read by the node that builds may name volumes. It is planned for as if it named those of the version
-// that serves, and the plan says that this is a guess.
+// A project file that only the builder reads may declare volumes. The plan assumes the live deployment's volumes and
+// marks that as an assumption.
 func TestPlanOfAnUnreadProjectFile(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
@@ -366,8 +366,8 @@ func TestPlanOfAnUnreadProjectFile(t *testing.T) {
 	}
 }
 
-// What a plan says a rollback would go back to is what it goes back to: of the versions before, the last one whose artifact is
-// there. What is named and cannot be run again is refused by the plan as well.
+// A rollback's plan names its actual target: the latest earlier deployment whose artifact still exists. The plan also
+// refuses an explicit target that cannot be run.
 func TestPlanOfARollback(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)

@@ -14,7 +14,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// meeting is a replica whose first proposal waits until another node's is made from the same state.
+// meeting is a replica whose first proposal waits until another node has made one from the same state.
 type meeting struct {
 	httpapi.Replica
 	first sync.Once
@@ -26,7 +26,7 @@ func (m *meeting) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 	return m.Replica.Propose(ctx, cmd)
 }
 
-// Two nodes that read the same settings and each change one of them: both changes last.
+// If two nodes read the same settings and each changes a different one, both changes are kept.
 func TestConcurrentSettingsAreNotLost(t *testing.T) {
 	const nodes = 2
 	var all sync.WaitGroup
@@ -56,7 +56,8 @@ func TestConcurrentSettingsAreNotLost(t *testing.T) {
 	}
 }
 
-// A change that others came before is made anew under the same key, and repeating the request gives its answer again.
+// A change that loses a race is retried with the same idempotency key, and repeating the request returns the same
+// response.
 func TestSettingsReplayAfterConflict(t *testing.T) {
 	var once sync.Once
 	var g *group
@@ -93,7 +94,7 @@ func TestSettingsReplayAfterConflict(t *testing.T) {
 	}
 }
 
-// before is a replica before whose every proposal something happens.
+// before is a replica that calls do before every proposal.
 type before struct {
 	httpapi.Replica
 	do func()
@@ -104,7 +105,7 @@ func (b *before) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 	return b.Replica.Propose(ctx, cmd)
 }
 
-// Somebody who always comes before gets a change refused in the end, not tried for ever.
+// A change that always loses the race is eventually refused instead of retried forever.
 func TestSettingsConflictForEver(t *testing.T) {
 	var g *group
 	rival := 0
@@ -123,7 +124,7 @@ func TestSettingsConflictForEver(t *testing.T) {
 	}
 }
 
-// Single phases have limits of their own; what is committed already is not changed under anybody's hands.
+// Each phase can have its own limit. Setting one does not modify the committed settings in place.
 func TestStuckPhasesAreSet(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)

@@ -43,7 +43,7 @@ func TestWhatADecoderWouldChangeIsRefused(t *testing.T) {
 	}
 }
 
-// Anybody may send a document: what it takes to check one grows with its length, whatever is in it.
+// Anyone can send a document, so the memory needed to check one must be linear in its length, whatever its content.
 func TestCheckingADocumentTakesLittleMemory(t *testing.T) {
 	deep := func(levels int, open, end string) string {
 		return strings.Repeat(open, levels) + "0" + strings.Repeat(end, levels)
@@ -62,14 +62,14 @@ func TestCheckingADocumentTakesLittleMemory(t *testing.T) {
 			t.Errorf("%s: %d bytes for %d, %v", name, took, len(doc), err)
 		}
 	}
-	for levels, good := range map[int]bool{10_000: true, 10_001: false} { // as deep as encoding/json reads
+	for levels, good := range map[int]bool{10_000: true, 10_001: false} { // the depth limit of encoding/json
 		if _, err := singleDocument([]byte(deep(levels, "[", "]"))); (err == nil) != good {
 			t.Errorf("%d levels: %v", levels, err)
 		}
 	}
 }
 
-// What passes is read as it was written: encoded again it has the same keys, and no character was replaced.
+// An accepted document round-trips: re-encoding it gives the same keys, with no replaced characters.
 func FuzzSingleDocument(f *testing.F) {
 	for _, doc := range []string{`{"a":{"b":[1,"x",null]},"c":true}`, `{"a":1,"a":2}`, `["\ud83d\ude00","\ud800"]`, `"\\ud800"`, "\"\xff\"", `[{"\u0061":"","a":""}]`} {
 		f.Add([]byte(doc))

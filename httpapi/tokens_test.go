@@ -55,7 +55,8 @@ func TestTokensWithLimits(t *testing.T) {
 	wantCode(t, err, errs.UnknownField)
 }
 
-// Nobody gives a token more than he has, nor for longer, and it ends with what it was made with.
+// A token cannot have more permissions or a longer lifetime than its creator, and ends with the credential that created
+// it.
 func TestNobodyGivesMoreThanHeHas(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
@@ -134,7 +135,8 @@ func TestWhoSeesAndRevokesWhichTokens(t *testing.T) {
 	}
 }
 
-// What somebody makes for oneself is as good as that person, also an administrator's; what is made with a role is for a program and stays.
+// A personal token, even an administrator's, is valid only as long as its user. A token created with a role is for
+// automation and outlives the user.
 func TestWhatEndsWithAPerson(t *testing.T) {
 	g, root := withPeople(t, 1)
 	add(t, root, "boss", in(fsm.Admin))
@@ -163,7 +165,7 @@ func TestWhatEndsWithAPerson(t *testing.T) {
 		t.Errorf("after the administrator: own token %t, program's %t", good(own.Secret), good(program.Secret))
 	}
 
-	// kontiki login lets a command line in; what is made there outlives kontiki logout, but not a limit that it was made with.
+	// Tokens created after kontiki login outlive kontiki logout, but keep any limit of the token that created them.
 	_, session = g.enter(t, "dora", 0)
 	login := create(session.Secret, api.TokenCreate{Name: "login", Hash: hex.EncodeToString(hashOf("kt_login"))})
 	less := create(session.Secret, api.TokenCreate{Name: "less", Role: "viewer", Projects: []string{"shop"}, Hash: hex.EncodeToString(hashOf("kt_less"))})
@@ -181,7 +183,7 @@ func TestWhatEndsWithAPerson(t *testing.T) {
 	}
 }
 
-// A token that is good for deploying only can ask for what `kontiki deploy` does, and for nothing else.
+// A deploy-only token can make the requests that `kontiki deploy` needs, and no others.
 func TestATokenForDeployingOnly(t *testing.T) {
 	g := current(t, 1, nil)
 	made, err := g.client(t, adminSecret, 0).CreateToken(t.Context(), api.TokenCreate{Name: "ci", Role: "deployer", Projects: []string{"shop"}, Actions: []string{api.ActionDeploy}})

@@ -12,11 +12,11 @@ import (
 	"kontiki/httpapi"
 )
 
-// updated is a group whose nodes say what they run.
+// updated is a replica that reports the versions of the nodes.
 type updated struct {
 	*replica
 	mu    sync.Mutex
-	looks []api.Upgrade // one for each; the last one stays
+	looks []api.Upgrade // one per poll; the last one repeats
 }
 
 func (u *updated) Status(ctx context.Context) (api.ClusterStatus, error) {
@@ -43,7 +43,7 @@ func TestFinishingAnUpgrade(t *testing.T) {
 		name  string
 		looks []api.Upgrade
 		want  fsm.Level
-		says  string // of the refusal
+		says  string // expected error text
 	}{
 		{"nothing is new", []api.Upgrade{{Newest: 1, Nodes: nodes("", "")}}, 1, ""},
 		{"every node follows", []api.Upgrade{all}, 2, ""},

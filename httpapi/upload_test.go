@@ -12,7 +12,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// slowStore stores an upload only when it is let.
+// slowStore blocks each upload until the test releases it.
 type slowStore struct {
 	httpapi.Uploads
 	began, let chan struct{}
@@ -28,7 +28,7 @@ func (s *slowStore) StoreUpload(ctx context.Context, body io.Reader, limit int64
 	return s.Uploads.StoreUpload(ctx, body, limit)
 }
 
-// An upload over the limit of those at a time is refused before its body is read, and taken when another one is over.
+// An upload over the concurrency limit is refused before its body is read, and accepted once another upload finishes.
 func TestUploadsAtATimeAreLimited(t *testing.T) {
 	slow := &slowStore{began: make(chan struct{}, 2), let: make(chan struct{})}
 	g := newGroup(t, 1, func(d *httpapi.Deps) { slow.Uploads, d.Uploads, d.MaxUploads = d.Uploads, slow, 1 })
@@ -58,7 +58,7 @@ func TestUploadsAtATimeAreLimited(t *testing.T) {
 	}
 }
 
-// What does not begin as an archive does is refused before any of it is stored; what does arrives whole.
+// An upload without an archive header is refused before anything is stored. A valid one is stored in full.
 func TestRefusedUploadLeavesNothingBehind(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	r := g.replicas[0]

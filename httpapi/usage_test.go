@@ -13,7 +13,7 @@ import (
 	"kontiki/httpapi"
 )
 
-// measures is a cluster whose nodes have a container of shop and one of blog each, unless they fail.
+// measures configures each node to report one shop container and one blog container, or its error from fails.
 func measures(fails map[string]error) func(*httpapi.Deps) {
 	half := 0.5
 	return func(d *httpapi.Deps) {
@@ -33,7 +33,7 @@ func measures(fails map[string]error) func(*httpapi.Deps) {
 	}
 }
 
-// token makes one with a role for a project.
+// token creates a token with a role for a project.
 func (g *group) token(t *testing.T, secret string, role fsm.UserRole, project string) {
 	t.Helper()
 	hash := sha256.Sum256([]byte(secret))

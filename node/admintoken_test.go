@@ -11,7 +11,7 @@ import (
 	"kontiki/pki"
 )
 
-// Only the node itself may ask, and that is whoever has its data directory.
+// Only the node itself, meaning anyone with its data directory, may request an admin token.
 func TestAnotherNodeGetsNoAdminToken(t *testing.T) {
 	ca, err := pki.NewCA(fsm.NewID())
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 	"kontiki/internal/monitor/notify"
 )
 
-// What a leader has noted lasts under the next one, which ends it when it is over.
+// An alert raised by one leader persists under the next, which resolves it when the condition clears.
 func TestAlertsOutliveTheirLeader(t *testing.T) {
 	nodes := group(t, 2)
 	makeLead(t, nodes[0], nodes...)
@@ -47,7 +47,7 @@ func TestAlertsOutliveTheirLeader(t *testing.T) {
 	await(t, "the same alert to be over", drained(true))
 }
 
-// told is what a webhook was told, in that order.
+// told records the events that a webhook received, in order.
 type told struct {
 	mu     sync.Mutex
 	events []notify.Event
@@ -63,7 +63,7 @@ func (x *told) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x.events = append(x.events, in.Data.Events...)
 }
 
-// of gives the events about a project, each once unless it came twice under the same ID.
+// of returns a project's distinct events, and the number of redeliveries with the same ID.
 func (x *told) of(project string) (events []string, again int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -80,7 +80,7 @@ func (x *told) of(project string) (events []string, again int) {
 	return events, again
 }
 
-// spoil takes a release away, and holds its repair at a point until the answer is called.
+// spoil deletes a release and holds its repair at a fault point until the returned function is called.
 func spoil(t *testing.T, n *started, project, marks, point string) (release func()) {
 	t.Helper()
 	if err := os.RemoveAll(filepath.Join(n.cfg.DataDir, "static", project, "releases", n.fsm.State().Project(project).Active)); err != nil {
@@ -94,7 +94,7 @@ func spoil(t *testing.T, n *started, project, marks, point string) (release func
 	}
 }
 
-// idle says what a leader has committed in the time in which it looks for alerts at least twice.
+// idle returns an error if the leader commits anything during at least two alert checks.
 func idle(t *testing.T, leader *started) error {
 	t.Helper()
 	loop, at := leader.loop.Load(), leader.fsm.Applied()
@@ -114,8 +114,8 @@ func idle(t *testing.T, leader *started) error {
 	return nil
 }
 
-// Whoever was told that a site is deployed is told when it fails afterwards, once, and once when that is over, whoever leads then. A healthy
-// cluster with a channel commits nothing.
+// If a deployed site later fails, a channel is notified once of the failure and once of the recovery, even across
+// leader changes. A healthy cluster with a channel commits nothing.
 func TestWhatWasDeployedAndFailsIsTold(t *testing.T) {
 	change := func(cfg *Config) { cfg.FullPass, cfg.Distance = 100*time.Millisecond, time.Second }
 	cfg, made := initNode(t, "n1")

@@ -23,7 +23,7 @@ import (
 	"kontiki/internal/source"
 )
 
-// engineOf opens the machine's engine for a node; the tests' application stands for the server of sites.
+// engineOf opens the default Docker engine for a node. The test application stands in for the site server.
 func engineOf(t *testing.T, clusterID, node string) *docker.Engine {
 	t.Helper()
 	e, err := docker.Open(t.Context(), engine.Config{ClusterID: clusterID, NodeID: node, DataDir: t.TempDir(), Binary: dockertest.App(t)})
@@ -39,7 +39,7 @@ func engineOf(t *testing.T, clusterID, node string) *docker.Engine {
 	return e
 }
 
-// An image that one node's engine has comes to another node as docker save writes it, under its name as well as by its ID.
+// An image on one node's engine is sent to another node in docker save format, by name or by ID.
 func TestImagesOfOtherNodes(t *testing.T) {
 	nodes := group(t, 2)
 	asks, gives := nodes[0], nodes[1]
@@ -81,7 +81,8 @@ func TestImagesOfOtherNodes(t *testing.T) {
 	}
 }
 
-// An engine may take minutes before the first byte of an image: the node that asks is told at once that it comes.
+// An engine may take minutes to send the first byte of an image, so the requesting node gets the response headers
+// immediately.
 func TestAnImageThatIsLongInComing(t *testing.T) {
 	id := "sha256:" + strings.Repeat("7", 64)
 	staged := make(chan struct{})
@@ -125,7 +126,7 @@ func TestAnImageThatIsLongInComing(t *testing.T) {
 	}
 }
 
-// withEngine restarts a node over its directory with an engine to give images from.
+// withEngine restarts a node with the same data directory and an engine that can export images.
 func withEngine(t *testing.T, s *started) {
 	t.Helper()
 	if err := s.stop(); err != nil {
@@ -159,7 +160,7 @@ func withEngine(t *testing.T, s *started) {
 	})
 }
 
-// A node without an engine says so to other nodes, to its agent and to users.
+// A node without an engine reports that to other nodes, to its agent and to users.
 func TestWithoutAnEngine(t *testing.T) {
 	cfg, _ := initNode(t, "n1")
 	n := start(t, cfg)
@@ -181,7 +182,7 @@ func TestWithoutAnEngine(t *testing.T) {
 	}
 }
 
-// What an application's container last wrote is had from the engine, and of one that is not there nothing.
+// Tail returns a container's last log lines from the engine, and nothing for a missing container.
 func TestTailOfAContainer(t *testing.T) {
 	id := fsm.NewID()
 	c := engineOf(t, fsm.NewID(), "n1")
@@ -220,8 +221,8 @@ func TestTailOfAContainer(t *testing.T) {
 	}
 }
 
-// The project file in the tree is read for its environment; what was asked for goes over it, and nothing is read when what
-// was asked for is complete.
+// The project file in the source is read for the selected environment, and the request overrides it. The file is not
+// read if the request is complete.
 func TestInspectReadsTheProjectFile(t *testing.T) {
 	s := sources{}
 	file := "project: shop\nport: 9000\nenv:\n  MODE: calm\nenvironments:\n  production:\n    port: 9100\n    health:\n      path: /live\n"
@@ -266,7 +267,7 @@ func TestInspectReadsTheProjectFile(t *testing.T) {
 	}
 }
 
-// A repository on the node's own disk is cloned when the rules of that moment allow it, and nothing of it is left behind.
+// A local repository is cloned only if the current source rules allow it, and the clone is cleaned up.
 func TestCloneAsksTheRulesOfTheMoment(t *testing.T) {
 	rules := fsm.SourceRules{Limit: 1 << 20}
 	s := sources{dir: filepath.Join(t.TempDir(), "clones"), rules: func() fsm.SourceRules { return rules }}
@@ -282,7 +283,7 @@ func TestCloneAsksTheRulesOfTheMoment(t *testing.T) {
 	}
 }
 
-// A body that nothing comes of any more is given up.
+// A stalled response body times out.
 func TestAStalledImageIsGivenUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	r, w := io.Pipe()

@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-// An archive that a node of an earlier version could not read is not taken while there may be one.
+// An archive format that earlier versions cannot read is refused while the cluster may contain such a node.
 func TestLaterFormatsWaitForTheUpgrade(t *testing.T) {
 	n := &Node{fsm: fsm.New()}
 	gzip, xz, bzip2 := []byte("\x1f\x8b\x08"), []byte("\xfd7zXZ\x00"), []byte("BZh91AY&SY")

@@ -15,7 +15,8 @@ import (
 	"kontiki/internal/backup"
 )
 
-// A cluster that was restored from one of its own backups makes others, and leaves those of before alone: that cluster may still run.
+// A cluster restored from a scheduled backup creates new backups and leaves the earlier ones alone, because the
+// original cluster may still be running.
 func TestABackupOfTheClustersOwnIsRestored(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	first := start(t, cfg)
@@ -52,7 +53,8 @@ func TestABackupOfTheClustersOwnIsRestored(t *testing.T) {
 	await(t, "the site to be served", func() error { return wantPage(second, "shop", "as it was") })
 }
 
-// A backup without the data of volumes is whole, and still says that it lacks them: else people learn of it when they restore it.
+// A backup without volume data is valid but reports what it lacks. Otherwise users would only find out when restoring
+// it.
 func TestWhatABackupLacks(t *testing.T) {
 	volumes := []backup.Volume{{Project: "shop", Path: "/a"}, {Project: "shop", Path: "/b"}, {Project: "docs", Path: "/a"}}
 	for want, m := range map[string]backup.Manifest{
@@ -67,7 +69,7 @@ func TestWhatABackupLacks(t *testing.T) {
 	}
 }
 
-// awaitBackup gives the newest backup, once that is another one than but.
+// awaitBackup waits for a backup other than but, and returns the newest one.
 func awaitBackup(t *testing.T, n *started, but string) (last fsm.Backup) {
 	t.Helper()
 	await(t, "a backup", func() error {
@@ -81,8 +83,8 @@ func awaitBackup(t *testing.T, n *started, but string) (last fsm.Backup) {
 	return last
 }
 
-// The nodes that were given up may come back, and prune the same list. A recovered cluster makes a backup of its own at once, but not where the
-// share with those of before is not mounted.
+// The abandoned nodes may come back and prune the same list. A recovered cluster creates its own backup immediately,
+// unless the share with the earlier backups is not mounted.
 func TestARecoveredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	first := start(t, cfg)

@@ -16,12 +16,12 @@ import (
 	"kontiki/internal/engine"
 )
 
-// bareEngine is one that has no volumes, such as that of another docker_host.
+// bareEngine is an engine without volumes, as after a change of docker_host.
 type bareEngine struct{ engine.Engine }
 
 func (bareEngine) ReadVolumes(context.Context, string, io.Writer) ([]string, error) { return nil, nil }
 
-// An engine that has none of the volumes with which a container was made there has lost them, or is another one.
+// An engine that has none of a container's volumes has either lost them or is a different engine.
 func TestVolumesThatTheEngineDoesNotHaveAreMissing(t *testing.T) {
 	const image = "sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1", Engine: fsm.EngineDocker})

@@ -14,9 +14,9 @@ import (
 	"kontiki/internal/mirror/postgrestest"
 )
 
-// TestBenchMirrorCost measures Propose on the leader of a cluster of three with a mirror and of one without, in turns.
-// Every command is a change of a project, and so a row of audit besides. A turn differs from the next by more than the mirror
-// costs, whichever it is: so there are many, and the medians are compared.
+// TestBenchMirrorCost measures Propose on the leader of a three-node cluster, alternating between one with a mirror and
+// one without. Every command updates a project and so also adds an audit row. Rounds vary by more than the mirror's
+// cost, so the test runs many and compares the medians.
 func TestBenchMirrorCost(t *testing.T) {
 	server := postgrestest.Start(t, postgrestest.Options{Durable: true})
 	var groups [2][]*started
@@ -31,7 +31,7 @@ func TestBenchMirrorCost(t *testing.T) {
 	var rows uint64
 	for turn := range mirrorTurns {
 		for i, nodes := range groups {
-			leader := leaderOf(t, nodes...) // a busy machine may have made it another
+			leader := leaderOf(t, nodes...) // the leader may change on a busy machine
 			rates[i][turn] = leader.proposeFor(t, 3*time.Second)
 			if leader.mirror != nil {
 				rows = max(rows, leader.mirror.Status().Rows)
@@ -60,7 +60,7 @@ func middle(rates [mirrorTurns]float64) float64 {
 
 const benchProposers = 64
 
-// proposeFor has proposers change a project each for some time, and gives commits a second.
+// proposeFor has each proposer update a project for the given duration, and returns the commits per second.
 func (s *started) proposeFor(t *testing.T, d time.Duration) float64 {
 	t.Helper()
 	var done atomic.Int64

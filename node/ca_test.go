@@ -17,7 +17,7 @@ import (
 	"kontiki/pki"
 )
 
-// awaitAuthority waits until all nodes have a certificate of the newest authority that the state has, and trust so many.
+// awaitAuthority waits until all nodes have a certificate from the newest CA and trust the given number of CAs.
 func awaitAuthority(t *testing.T, trusted int, nodes ...*started) string {
 	t.Helper()
 	newest := ""
@@ -38,8 +38,8 @@ func awaitAuthority(t *testing.T, trusted int, nodes ...*started) string {
 	return newest
 }
 
-// An operator replaces the authority at once, and whatever is cut off goes on. Joining, users with the old fingerprint and a node that
-// starts again work as before. Who has a certificate of the old authority is refused.
+// An operator replaces the CA immediately, and an interrupted replacement resumes. Joins, clients with the old
+// fingerprint and restarted nodes keep working. Certificates from the old CA are rejected.
 func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -95,7 +95,7 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 		if _, err := conn.Write([]byte("GET /cluster/status HTTP/1.1\r\nHost: n1\r\n\r\n")); err != nil {
 			return err
 		}
-		_, err = conn.Read(make([]byte, 1)) // a refusal of one's own certificate comes here
+		_, err = conn.Read(make([]byte, 1)) // a rejected client certificate shows up on the first read
 		return err
 	}
 	if shake(thief.ClientTLS("n1", "http/1.1"), n1.port.Addr()) == nil {

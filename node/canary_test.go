@@ -26,7 +26,7 @@ import (
 	"kontiki/testdata/canary"
 )
 
-// written is a log that several write.
+// written is a log buffer that is safe for concurrent use.
 type written struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -44,8 +44,8 @@ func (w *written) bytes() []byte {
 	return slices.Clone(w.b.Bytes())
 }
 
-// Values that are planted as secrets are found nowhere in clear: no file of the data directory, no log line, no answer
-// of the API. The keys are nowhere but in their own files.
+// Planted secrets never appear in plaintext in the data directory, the logs or API responses. Keys appear only in their
+// own files.
 func TestSecretsAreNowhereInClear(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	var log written
@@ -55,7 +55,7 @@ func TestSecretsAreNowhereInClear(t *testing.T) {
 	secrettest.Plant(t, n1.secrets, values, func(b ...fsm.Body) { n1.propose(t, b...) })
 	c := dial(t, made.Token, n1)
 	d := plantByAPI(t, c, values)
-	visible := canary.New("visible") // shows that a search finds what is there
+	visible := canary.New("visible") // proves that the search works
 	n1.propose(t, fsm.ProjectUpdate{Name: "hello", Metadata: map[string]string{"note": visible}})
 	stored := n1.fsm.State().Deployment(d.ID).Spec.Env
 	if env, err := n1.secrets.Env(t.Context(), stored); err != nil || env["PASSWORD"] != values.Env || env["DEPLOYED"] != values.Env {
@@ -64,7 +64,7 @@ func TestSecretsAreNowhereInClear(t *testing.T) {
 	if err := n1.cluster.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := c.RotateSecrets(t.Context()); err != nil || r.Resealed < 6 { // boxes of both keys are in the log now
+	if r, err := c.RotateSecrets(t.Context()); err != nil || r.Resealed < 6 { // the log now has values sealed with both keys
 		t.Fatal(r, err)
 	}
 	if err := n1.cluster.Snapshot(t.Context()); err != nil {
@@ -90,7 +90,7 @@ func TestSecretsAreNowhereInClear(t *testing.T) {
 	checkFiles(t, cfg.DataDir, visible, keys)
 }
 
-// plantByAPI sends the values as users do, under idempotency keys, and waits for the deployment that has them.
+// plantByAPI sends the values through the API with idempotency keys, and waits for the deployment that uses them.
 func plantByAPI(t *testing.T, c *client.Client, v secrettest.Planted) fsm.Deployment {
 	t.Helper()
 	if _, err := c.ChangeEnv(t.Context(), "hello", api.EnvChange{Set: map[string]string{"PASSWORD": v.Env}}); err != nil {
@@ -167,7 +167,7 @@ func clean(t *testing.T, found []string) {
 
 var parameter = regexp.MustCompile(`\{(\w+)\}`)
 
-// answers gets everything that the API document lists, with the parameters given; streams are read for a moment.
+// answers requests every route in the OpenAPI document with the given parameters. Streams are read briefly.
 func answers(t *testing.T, n *started, token string, parameters map[string]string) map[string][]byte {
 	t.Helper()
 	document, err := get(n, token, "/api/openapi.json", false)
@@ -211,7 +211,7 @@ func answers(t *testing.T, n *started, token string, parameters map[string]strin
 	return out
 }
 
-// get reads an answer, with its headers behind it, or of one without an end as much as comes within a second of its beginning.
+// get returns a response's body followed by its headers. It reads an endless response for one second.
 func get(n *started, token, path string, endless bool) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -232,7 +232,7 @@ func get(n *started, token, path string, endless bool) ([]byte, error) {
 	if endless && errors.Is(err, context.Canceled) {
 		err = nil
 	}
-	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusServiceUnavailable { // what was planted is there to be asked for
+	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusServiceUnavailable { // the planted objects must exist
 		err = errors.Join(err, fmt.Errorf("%s: %s", resp.Status, body))
 	}
 	return append(body, fmt.Sprint("\n", resp.Header)...), err

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// The timings reach Raft, whoever starts it: impossible ones are refused, and nothing is left behind.
+// Every way of starting Raft uses the configured timings. Invalid ones are refused, and nothing is left behind.
 func TestRaftTimingsReachTheGroup(t *testing.T) {
 	impossible := cluster.Timing{Lease: time.Second}
 	dir := filepath.Join(t.TempDir(), "n1")

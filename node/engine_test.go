@@ -29,7 +29,7 @@ func TestWhatIsKnownOfASiteHoldsUntilTheNextEntry(t *testing.T) {
 	if known, _ := p.has("plain"); known {
 		t.Error("it is still known after another entry")
 	}
-	p.remember(plain, before) // by who looked before that entry
+	p.remember(plain, before) // a caller that read the state before that entry
 	if known, _ := p.has("plain"); known {
 		t.Error("what was seen before the entry counts after it")
 	}

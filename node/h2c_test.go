@@ -43,7 +43,7 @@ func (e *oneContainer) StopContainer(context.Context, string, string, time.Durat
 	return nil
 }
 
-// h2cServer speaks nothing but HTTP/2 without TLS.
+// h2cServer starts a server that supports only HTTP/2 without TLS.
 func h2cServer(t *testing.T, h http.HandlerFunc) (url string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -112,7 +112,7 @@ func TestContainersThatSpeakHTTP2(t *testing.T) {
 		t.Errorf("the container is not stopped: %v", err)
 	}
 
-	gone := "http://" + freeAddr() // it was started again, at another port
+	gone := "http://" + freeAddr() // the container was restarted on another port
 	e.at.Store(&gone)
 	if got := get("D", "/"); got != string(errs.Unavailable) {
 		t.Errorf("one that is not there answers %q", got)
@@ -126,7 +126,7 @@ func TestContainersThatSpeakHTTP2(t *testing.T) {
 	})
 }
 
-// changing tells of changes to its container.
+// changing is an engine that reports changes to its container.
 type changing struct {
 	*oneContainer
 	changes []engine.Change
@@ -138,7 +138,7 @@ func (c changing) Watch(_ context.Context, tell func(engine.Change)) {
 	}
 }
 
-// When an engine starts again, it gives the ports anew: what was one container's is another one's then, of whatever project.
+// A restarted engine reassigns ports, so a container's old port may now belong to a container of any project.
 func TestAPortMayBeAnotherContainersByNow(t *testing.T) {
 	answers := func(text string) *string {
 		url := h2cServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) })
@@ -161,7 +161,7 @@ func TestAPortMayBeAnotherContainersByNow(t *testing.T) {
 				}
 				return w.Body.String()
 			}
-			e.at.Store(others) // where ours was before
+			e.at.Store(others) // our container's previous port
 			if got := get(); got != "another project's" {
 				t.Fatalf("answered %q", got)
 			}
@@ -175,7 +175,7 @@ func TestAPortMayBeAnotherContainersByNow(t *testing.T) {
 	}
 }
 
-// hanging is an engine that says nothing until it is let.
+// hanging is an engine that blocks until the test releases it.
 type hanging struct {
 	*oneContainer
 	begun, answer chan struct{}
@@ -187,7 +187,7 @@ func (h hanging) Containers(context.Context, ...string) ([]inventory.ContainerSt
 	return nil, errs.New(errs.DockerTimeout, "the engine hangs")
 }
 
-// Nobody who is gone waits for an engine that hangs, and who comes next does not ask it in turn.
+// A cancelled request does not wait for a hanging engine, and the next request does not query it again.
 func TestAnEngineThatHangsIsAskedOnce(t *testing.T) {
 	e := hanging{&oneContainer{}, make(chan struct{}, 1), make(chan struct{})}
 	m := &multiplexed{Engine: e, node: "n1", speaks: func(string) fsm.Protocol { return fsm.ProtocolH2C },

@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Whatever somebody takes away of what a node serves is back after the leader's next full pass, by a committed repair.
+// Anything removed from what a node serves is restored by a committed repair after the leader's next full pass.
 func TestWhatIsTakenAwayComesBack(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	cfg.FullPass = 100 * time.Millisecond

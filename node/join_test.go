@@ -38,7 +38,7 @@ func TestANodeThatWasRemovedStopsAndStaysOut(t *testing.T) {
 		}
 		return nil
 	})
-	for relayed, refused := range map[bool]bool{false: true, true: false} { // what users had asked of it is answered
+	for relayed, refused := range map[bool]bool{false: true, true: false} { // relayed user requests are still served
 		r := httptest.NewRequest(http.MethodGet, "/inventory", nil)
 		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{URIs: []*url.URL{{Scheme: "kontiki", Path: "/node/n2"}}}}}
 		if relayed {
@@ -64,7 +64,7 @@ func TestANodeThatWasRemovedStopsAndStaysOut(t *testing.T) {
 	}
 }
 
-// A node that has joined and never started is in the state and in no Raft group yet.
+// A node that has joined but never started is in the state but not yet in the Raft group.
 func TestANodeThatNeverStartedCanBeRemoved(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -146,8 +146,8 @@ func TestJoinAttemptsWithoutATokenWriteNothing(t *testing.T) {
 	}
 }
 
-// A removed node that still has a connection is told so on it in a form that it understands: without, one that missed its removal
-// would run for ever.
+// A removed node with an open connection gets an error that it recognizes. Otherwise a node that missed its removal
+// would run forever.
 func TestARemovedNodeIsToldOnAnOpenConnection(t *testing.T) {
 	w := httptest.NewRecorder()
 	peer.Refuse(w, errs.New(errs.RemovedPeer, "node %q was removed from this cluster", "n2").WithHint("join under a new ID"))

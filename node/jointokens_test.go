@@ -13,7 +13,8 @@ import (
 	"kontiki/pki"
 )
 
-// A join token is made by a node whose clock is more than its life behind, and shown to another one at once.
+// A join token is created by a node whose clock is behind by more than the token's lifetime, and is used immediately on
+// another node.
 func TestAJoinTokenOfANodeWhoseClockIsBehind(t *testing.T) {
 	cfg, _ := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -72,7 +73,7 @@ func TestTheAgeOfAJoinToken(t *testing.T) {
 	}
 }
 
-// What a node's answer says of its clock.
+// A node's clock is read from the Date header of its responses.
 func TestClocksAreReadFromAnswers(t *testing.T) {
 	var c clocks
 	now := time.Now()
@@ -87,7 +88,7 @@ func TestClocksAreReadFromAnswers(t *testing.T) {
 	}
 }
 
-// A leader knows the others' clocks without being asked for anything.
+// The leader tracks the other nodes' clocks without any client request.
 func TestALeaderComparesClocks(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)

@@ -13,13 +13,13 @@ import (
 	"kontiki/internal/secret/secrettest"
 )
 
-// group is a cluster of running nodes that all vote.
+// group starts a cluster in which all nodes are voters.
 func group(t *testing.T, count int) []*started {
 	t.Helper()
 	return groupOf(t, count, func(*Config) {})
 }
 
-// groupOf is group with other configurations.
+// groupOf is like group, with a modified configuration.
 func groupOf(t *testing.T, count int, change func(*Config)) []*started {
 	t.Helper()
 	cfg, made := initNode(t, "n1")
@@ -110,8 +110,8 @@ func TestANodeGetsAKeyItLacksFromTheOthers(t *testing.T) {
 	}
 }
 
-// A node that is down while the key is rotated has the new one soon after its start, without being asked to open
-// anything; what was planted can be opened everywhere, and all nodes' states are equal.
+// A node that is down during a key rotation fetches the new key soon after it starts, without needing it first. Every
+// node can decrypt the planted secrets, and all states are equal.
 func TestRotationWithANodeDown(t *testing.T) {
 	nodes := group(t, 3)
 	n1, n2, n3 := nodes[0], nodes[1], nodes[2]
@@ -161,7 +161,7 @@ func TestRotationNeedsAMajority(t *testing.T) {
 	}
 }
 
-// A node that was removed gets no key, though its certificate is good for years.
+// A removed node cannot fetch a key, even though its certificate is valid for years.
 func TestARemovedNodeIsGivenNoKey(t *testing.T) {
 	nodes := group(t, 3)
 	n1, n2 := nodes[0], nodes[1]

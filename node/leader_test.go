@@ -14,7 +14,7 @@ import (
 	"kontiki/inventory"
 )
 
-// Only the leader is told what a node has, and only the leader takes hints; what it says of its work any node tells.
+// Only the leader receives inventories and hints. Any node can report the leader's status.
 func TestWhoIsToldWhat(t *testing.T) {
 	nodes := group(t, 2)
 

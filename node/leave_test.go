@@ -10,8 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// The only node that serves a project is removed while it is asked for all the time, through another node: what it serves
-// is placed elsewhere before it goes, and no request fails.
+// The only node that serves a project is removed while the project is continuously requested through another node. The
+// project is moved first, and no request fails.
 func TestRemovingTheOnlyNodeThatServesDropsNoRequest(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -71,7 +71,7 @@ func TestRemovingTheOnlyNodeThatServesDropsNoRequest(t *testing.T) {
 	}
 }
 
-// askUntil asks for a page all the time until ctx ends, or one request fails.
+// askUntil requests a page repeatedly until ctx is done or a request fails.
 func askUntil(ctx context.Context, n *started) error {
 	for made := 0; ctx.Err() == nil; made++ {
 		body, err := browse(n, "hello.kontiki.localhost", "/about.html")

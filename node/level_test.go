@@ -60,7 +60,7 @@ func TestHowFarAnUpgradeIs(t *testing.T) {
 	}
 }
 
-// admit makes the data directory of a node that has joined and not started.
+// admit creates the data directory of a node that has joined but not started.
 func admit(t *testing.T, c *client.Client, seed *started, id string) Config {
 	t.Helper()
 	tok, err := c.CreateJoinToken(t.Context(), 0)
@@ -93,7 +93,7 @@ func TestTheLevelRisesWhenTheLastNodeIsThere(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range all {
-		all[i].Steady = 100 * time.Millisecond // from now on, when the first is not alone any more
+		all[i].Steady = 100 * time.Millisecond // set only now that the first node is no longer alone
 	}
 	n1, n2 := start(t, all[0]), start(t, all[1])
 	asked := dial(t, made.Token, n2)
@@ -121,7 +121,8 @@ func TestTheLevelRisesWhenTheLastNodeIsThere(t *testing.T) {
 	}
 }
 
-// Regression: each moment without a leader began the time anew, so a group whose leadership flapped stayed at its level.
+// Losing the leader does not reset a node's ready time, so a cluster with flapping leadership can still raise its
+// level.
 func TestANodeStaysReadyWithoutALeader(t *testing.T) {
 	n1, made := oldCluster(t)
 	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
@@ -158,7 +159,7 @@ func TestAnUpgradeIsFinishedThroughAnyNode(t *testing.T) {
 	}
 }
 
-// A new cluster is at the newest level, and tells a joiner of an earlier version before it uses up its token.
+// A new cluster is at the newest level, and refuses a joining node of an earlier version without using up its token.
 func TestAnEarlierVersionIsToldAtTheDoor(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -183,7 +184,7 @@ func TestAnEarlierVersionIsToldAtTheDoor(t *testing.T) {
 	}
 }
 
-// joinRequest is what a node asks for admission with.
+// joinRequest returns a node's request to join.
 func joinRequest(t *testing.T, id, token string) api.JoinRequest {
 	t.Helper()
 	key, err := pki.NewKey()

@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// A level that was changed for a while goes back to what it was before the first change; one that was changed for good stays.
+// A temporary log level reverts to the level before the first change. A permanent change stays.
 func TestLogLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := logLevel{of: new(slog.LevelVar)}

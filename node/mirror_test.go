@@ -17,8 +17,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(postgrestest.Main(m)) }
 
-// The cluster is told of the mirror what history need not wait for any more, and not of its own reports: an idle cluster
-// writes nothing.
+// Mirror progress is committed so that history can be pruned. Progress over the reports themselves is not, so an idle
+// cluster writes nothing.
 func TestWhenTheMirrorIsReported(t *testing.T) {
 	streaming := func(applied uint64) mirror.Status {
 		return mirror.Status{State: mirror.StateStreaming, Applied: applied}
@@ -35,7 +35,7 @@ func TestWhenTheMirrorIsReported(t *testing.T) {
 		"there is one":                    {nil, mirror.Status{State: mirror.StateConnecting}, fsm.MirrorReport{}, true},
 		"it goes on":                      {known(5, 6), streaming(9), fsm.MirrorReport{Applied: 9}, true},
 		"nothing but the report happened": {known(5, 6), streaming(6), fsm.MirrorReport{Applied: 6}, false},
-		// Regression: what happened before a report, and was in the mirror after it, was not told unless more happened.
+		// An entry committed before a report but mirrored after it is reported, even if nothing else happens.
 		"an entry came between":         {known(0, 9), streaming(9), fsm.MirrorReport{Applied: 9}, true},
 		"it is told then":               {known(9, 10), streaming(10), fsm.MirrorReport{Applied: 10}, false},
 		"nothing happened":              {known(5, 6), streaming(5), fsm.MirrorReport{Applied: 5}, false},
@@ -110,7 +110,7 @@ func TestTheLeaderMirrorsAndAnyNodeAsks(t *testing.T) {
 	}
 }
 
-// A node that is led by one without a mirror is told so.
+// A node reports that its leader has no mirror configured.
 func TestALeaderWithoutAMirror(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n := start(t, cfg)
@@ -126,7 +126,7 @@ func TestALeaderWithoutAMirror(t *testing.T) {
 	}
 }
 
-// No node starts with a connection string that cannot be read, and none waits for a database that is not there.
+// An invalid connection string prevents startup, but an unreachable database does not delay it.
 func TestWhatAMirrorNeedsToStart(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	cfg.Mirror = MirrorConfig{DSN: "postgres://u:geheim@h:x/d"}

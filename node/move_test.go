@@ -14,7 +14,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// elsewhere gives a node's configuration with other ports.
+// elsewhere returns the node's configuration with different ports.
 func (s *started) elsewhere() Config { return config(s.cfg.DataDir) }
 
 func awaitSettled(t *testing.T, nodes ...*started) {
@@ -32,8 +32,8 @@ func awaitSettled(t *testing.T, nodes ...*started) {
 	}
 }
 
-// A node is started with other ports, and the next time without any. Then all are, at once: nobody knows any address but for one that an
-// operator has told to two of them.
+// A node is restarted with new ports, and then without specifying any. Then all nodes move at once, and the only known
+// address is one that an operator gives to two of them.
 func TestNodesMove(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -74,7 +74,7 @@ func TestNodesMove(t *testing.T) {
 	awaitSettled(t, all...)
 	deploy(t, dial(t, made.Token, all[2]), "hello", "there")
 
-	for _, n := range all { // all at once, and nobody is told anything
+	for _, n := range all { // all at once, without announcing the new addresses
 		await(t, "the others' addresses to be written down", func() error {
 			text, err := os.ReadFile(n.cfg.path(peersFile))
 			for _, other := range all {
@@ -97,7 +97,7 @@ func TestNodesMove(t *testing.T) {
 	awaitSettled(t, all...)
 }
 
-// A node that hears of none cannot tell whether they are down or elsewhere: its log names the way for both.
+// A node that reaches no peer cannot tell whether they are down or have moved, so its log gives advice for both cases.
 func TestANodeThatFindsNoneNamesPeers(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -121,7 +121,7 @@ func TestANodeThatFindsNoneNamesPeers(t *testing.T) {
 	names(true)
 }
 
-// A move that is cut off is made at the next look.
+// An interrupted move is completed at the next check.
 func TestTheOnlyNodeMoves(t *testing.T) {
 	cfg, _ := initNode(t, "n1")
 	n := start(t, cfg)
@@ -149,7 +149,7 @@ func TestTheOnlyNodeMoves(t *testing.T) {
 	}
 }
 
-// A copy of a node's data has taken over at another address. The original, which knows nothing of that, is refused before its Raft begins.
+// A copy of a node's data has taken over at another address. The original is refused before it starts Raft.
 func TestAnOriginalIsRefusedWhereItsCopyHasMoved(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)

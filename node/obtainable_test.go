@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Only nodes that have answered, all of them, make it certain that an image cannot be had.
+// An image is definitely unavailable only if every node has responded that it is.
 func TestSomeNodeObtains(t *testing.T) {
 	gone := errs.New(errs.ImageMissing, "it is not there")
 	unknown := errs.New(errs.Unavailable, "it does not answer")
@@ -23,7 +23,7 @@ func TestSomeNodeObtains(t *testing.T) {
 	with := func(state fsm.NodeState, answer error) node { return node{state, answer, EngineDocker} }
 	for name, c := range map[string]struct {
 		nodes []node
-		gone  int // nodes that say so; 0 when it is not certain
+		gone  int // nodes that report it missing; 0 if uncertain
 	}{
 		"no node has an engine":        {nodes: []node{{fsm.NodeReady, gone, EngineEmbedded}}},
 		"all say no":                   {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeDraining, gone), {fsm.NodeReady, nil, EngineEmbedded}}, gone: 2},
@@ -46,7 +46,7 @@ func TestSomeNodeObtains(t *testing.T) {
 	}
 }
 
-// Whoever asks waits three seconds and no longer, and nothing goes on after that.
+// The check times out after three seconds and leaves no work running.
 func TestANodeThatHangsIsNotWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()

@@ -41,7 +41,8 @@ func TestContentThatTheStateDoesNotKnowIsTold(t *testing.T) {
 	if err := n1.reportUnknownOnce(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// Regression: the leader saw the first of them alone and had them removed, though so many wait for an operator.
+	// The blobs must be recorded together. If the leader saw only the first, it would remove them without the
+	// confirmation that so many require.
 	first := n1.fsm.State().Blob(digests[0])
 	for _, d := range digests {
 		if b := n1.fsm.State().Blob(d); b == nil || len(b.Nodes) != 1 || b.CreateIndex != first.CreateIndex {

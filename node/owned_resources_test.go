@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Regression: a node that was removed gave up after a minute on containers that may take up to an hour to stop.
+// A removed node waits for containers that may take up to an hour to stop.
 func TestARemovedNodeWaitsForItsContainers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		told, tell := context.WithCancel(t.Context())

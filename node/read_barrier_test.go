@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Who waits gets the answer to a question that was sent after he came, and all who wait share it.
+// Each caller gets the result of a request sent after it arrived, and concurrent callers share that request.
 func TestRenewalSharesItsQuestions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
@@ -40,7 +40,7 @@ func TestRenewalSharesItsQuestions(t *testing.T) {
 	})
 }
 
-// A flood of questions is no flood for the leader.
+// Requests to the leader are rate-limited.
 func TestRenewalPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
@@ -57,7 +57,7 @@ func TestRenewalPauses(t *testing.T) {
 	})
 }
 
-// One that gives up leaves the others their answer, and a leader that does not answer is waited for for a limited time only.
+// A caller that cancels does not affect the others, and a request to an unresponsive leader times out.
 func TestRenewalIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &readBarrier{ask: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }}

@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/ingress"
 )
 
-// serving is an ingress.Local that answers with its name, or fails when it has none.
+// serving is an ingress.Local that responds with its value, or fails if that is empty.
 type serving string
 
 func (s serving) ServeRelease(w http.ResponseWriter, _ *http.Request, _, _ string) error {
@@ -24,7 +24,7 @@ func (s serving) ServeRelease(w http.ResponseWriter, _ *http.Request, _, _ strin
 	return nil
 }
 
-// Regression: a node let no users in while it knew a leader that confirmed nothing, such as one whose disk hangs.
+// A node serves users even if its leader confirms nothing, for example because the leader's disk hangs.
 func TestUsersAreLetInWhenTheLeaderConfirmsNothing(t *testing.T) {
 	t.Parallel()
 	cfg, _ := initNode(t, "n1")
@@ -37,7 +37,7 @@ func TestUsersAreLetInWhenTheLeaderConfirmsNothing(t *testing.T) {
 	}
 }
 
-// Until the agent sees to the sites' servers the node serves sites itself whose server does not run.
+// Until the agent has started the site servers, the node itself serves sites whose server is not running.
 func TestSitesAreServedBeforeTheirServersRun(t *testing.T) {
 	for _, row := range []struct {
 		engine, own serving

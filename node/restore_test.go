@@ -19,7 +19,7 @@ import (
 
 const passphrase = "a passphrase for tests"
 
-// saved is a backup as a file is: it can be read again from its beginning.
+// saved is a backup that can be reopened like a file.
 type saved []byte
 
 func (s saved) open() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(s)), nil }
@@ -54,7 +54,7 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 	if err := fault.Arm("backup.write.before"+"=error,"+"backup.write.after"+"=error", t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
-	// The first one ends before anything is sent, so that the client asks again, and the second one after it.
+	// The first attempt fails before sending anything, so the client retries. The second fails after sending data.
 	if n, _, err := c.Backup(t.Context(), api.Backup{Passphrase: passphrase}, io.Discard); errs.CodeOf(err) != errs.Unavailable || n == 0 {
 		t.Errorf("a backup of which %d bytes came is taken for a whole one: %v", n, err)
 	}
@@ -79,12 +79,12 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 	}
 
 	next := config(filepath.Join(t.TempDir(), "n3"))
-	next.ClusterAddr = cfg.ClusterAddr // a machine in the place of another one has its address
+	next.ClusterAddr = cfg.ClusterAddr // a replacement machine reuses the address
 	cutOff := saved(file.Bytes()[:file.Len()-100])
 	if _, err := restoreInto(t, saved(file.Bytes()), next, "n1"); errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("the ID of a node of before: %v", err)
 	}
-	if _, err := restoreInto(t, cutOff, cfg, "n3"); errs.CodeOf(err) != errs.Exists { // told before the file is read
+	if _, err := restoreInto(t, cutOff, cfg, "n3"); errs.CodeOf(err) != errs.Exists { // reported before the file is read
 		t.Errorf("the data directory of another node: %v", err)
 	}
 	if _, err := restoreInto(t, cutOff, next, "n3"); errs.CodeOf(err) != errs.StateCorrupt {
@@ -115,7 +115,7 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 		t.Errorf("the backup has %+v", m)
 	}
 	third := start(t, next)
-	c = dial(t, made.Token, third) // the token of before
+	c = dial(t, made.Token, third) // the original token
 	await(t, "the site to be served", func() error { return wantPage(third, "shop", "as it was") })
 	p, err := c.Project(t.Context(), "shop")
 	if err != nil || p.Active != deployed.ID {
@@ -162,7 +162,7 @@ func TestASurvivorBecomesAClusterOfItsOwn(t *testing.T) {
 	if err := fault.Arm("", ""); err != nil {
 		t.Fatal(err)
 	}
-	done, err := Recover(t.Context(), cfg.DataDir, "") // goes on from wherever the last one ended
+	done, err := Recover(t.Context(), cfg.DataDir, "") // resumes the previous attempt
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +202,7 @@ func votes(n *started, want int) error {
 	return nil
 }
 
-// holdAt has the first work that comes to a fault point wait there until release is called.
+// holdAt blocks the first caller that reaches a fault point until release is called.
 func holdAt(t *testing.T, point string) (release func()) {
 	t.Helper()
 	dir := t.TempDir()
@@ -218,7 +218,8 @@ func holdAt(t *testing.T, point string) (release func()) {
 	return release
 }
 
-// A cluster in an update can be saved too, and is restored at the level that it had. What was being deployed goes on there.
+// A cluster can be backed up during an upgrade, and is restored at the same level. Deployments in progress resume after
+// the restore.
 func TestABackupOfAnEarlierLevelIsRestored(t *testing.T) {
 	for _, level := range []fsm.Level{fsm.Level1, fsm.Level5} {
 		cfg := config(filepath.Join(t.TempDir(), "n1"))
@@ -271,7 +272,7 @@ func TestABackupOfAnEarlierLevelIsRestored(t *testing.T) {
 	}
 }
 
-// A file of the first format, with a site in it, which an earlier version has made.
+// The test file is a format 1 backup with one site, written by an earlier version.
 func TestABackupOfAnEarlierFormatIsRestored(t *testing.T) {
 	key, err := os.ReadFile("testdata/format-1.key")
 	if err != nil {

@@ -89,6 +89,6 @@ func TestATakenPortIsToldBeforeAnythingRuns(t *testing.T) {
 	if _, err := Open(t.Context(), cfg); errs.CodeOf(err) != errs.Invalid || errs.From(err).Field != "api_addr" {
 		t.Fatal(err)
 	}
-	cfg.APIAddr = freeAddr() // what was opened before was closed again
+	cfg.APIAddr = freeAddr() // the listeners opened earlier were closed
 	start(t, cfg)
 }

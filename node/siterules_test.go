@@ -48,7 +48,7 @@ func TestASiteBringsItsRules(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = res.Body.Close() // only its headers count
+		_ = res.Body.Close() // only the headers matter
 		got := fmt.Sprintf("%d %s", res.StatusCode, res.Header.Get("Location"))
 		if cache := res.Header.Get("Cache-Control"); cache != "no-cache" {
 			got += " " + cache
@@ -82,7 +82,7 @@ func builtSite(id string, rules bool) *fsm.Deployment {
 	return d
 }
 
-// released writes a release to the disk, as a server finds it there.
+// released writes a release to disk in the layout that the server expects.
 func released(t *testing.T, dir string, d *fsm.Deployment, files map[string]string) {
 	t.Helper()
 	for name, text := range files {
@@ -96,7 +96,7 @@ func released(t *testing.T, dir string, d *fsm.Deployment, files map[string]stri
 	}
 }
 
-// A site that was built before its rules counted is served as it always was.
+// A site built before the cluster level supported rules is still served without them.
 func TestASiteOfBeforeItsLevelIsServedAsItIs(t *testing.T) {
 	dir := t.TempDir()
 	server := static.NewServer(dir)
@@ -181,7 +181,7 @@ func (c counted) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 	return c.Server.ServeRelease(w, r, project, deployment)
 }
 
-// Where the cluster's level is below that of the rules, they have no effect, and nobody is told of lines that have none.
+// Below the level that supports rules, they have no effect, and unsupported lines produce no warning.
 func TestLinesOfRulesAreSpokenOfFromTheirLevelOn(t *testing.T) {
 	files := map[string]string{"site/index.html": "x", "site/_redirects": "/a /b Country=at"}
 	for level, want := range map[fsm.Level]int{fsm.Level4: 0, fsm.Level5: 1} {

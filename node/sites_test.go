@@ -9,7 +9,7 @@ import (
 	"kontiki/internal/static"
 )
 
-// The ingress sends one request to several instances, so what it has stays as it is.
+// The ingress may send one request to several replicas, so the request must not be modified.
 func TestWhatASiteIsAskedWith(t *testing.T) {
 	for _, row := range []struct {
 		edge     fsm.Edge

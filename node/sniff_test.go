@@ -12,7 +12,7 @@ import (
 	"kontiki/pki"
 )
 
-// pipes is a listener whose connections come from wherever the test says.
+// pipes is a listener whose connections have remote addresses chosen by the test.
 type pipes struct {
 	conns chan net.Conn
 	done  chan struct{}

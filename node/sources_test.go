@@ -20,7 +20,7 @@ import (
 	"kontiki/internal/agent"
 )
 
-// treeOf is an archive of a source's tree.
+// treeOf returns an archive of a source tree.
 func treeOf(t *testing.T, files map[string]string) *os.File {
 	t.Helper()
 	f, err := os.Create(filepath.Join(t.TempDir(), "tree.tar"))
@@ -43,7 +43,7 @@ func treeOf(t *testing.T, files map[string]string) *os.File {
 	return f
 }
 
-// asking is a deployment of an uploaded tar of which this was asked for; nil for a spec that was complete.
+// asking returns a deployment of an uploaded tar with the requested spec. nil means that the spec was complete.
 func asking(t *testing.T, environment string, asked *api.Spec) *fsm.Deployment {
 	t.Helper()
 	d := &fsm.Deployment{ID: "d1", Project: "p", Source: fsm.Source{Type: fsm.SourceUpload, Format: "tar"}, Spec: fsm.DefaultSpec()}
@@ -81,14 +81,14 @@ environments:
 	if diff := cmp.Diff(agent.Found{Kind: fsm.ArtifactImage, Spec: &want, Env: map[string]string{"A": "file", "B": "live"}}, found); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	// A complete spec has all that the file says: it is not even read.
+	// With a complete spec, the project file is not read.
 	complete, err := sources{}.Inspect(t.Context(), treeOf(t, map[string]string{"Dockerfile": "x", "kontiki.yaml": "nonsense: ["}), asking(t, "", nil))
 	if diff := cmp.Diff(agent.Found{Kind: fsm.ArtifactImage}, complete); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
 	}
 }
 
-// A request takes back what the tree's project file says of the container's process; what it leaves out stays.
+// A request can unset the project file's runtime settings. Settings that it omits are kept.
 func TestARequestTakesBackWhatTheProjectFileSays(t *testing.T) {
 	tree := treeOf(t, map[string]string{"Dockerfile": "FROM scratch", "kontiki.yaml": "init: true\nread_only: true\nuser: app\nshm_size: 128MiB\ntmpfs: /tmp\n"})
 	for request, want := range map[string]fsm.Runtime{
@@ -184,7 +184,7 @@ func TestACloneIsUnderTheRulesOfTheMoment(t *testing.T) {
 	if tree, err = s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "main"}, agent.Credential{}, say); err != nil {
 		t.Fatal(err)
 	}
-	// What was resolved once is what is fetched from then on, whatever has become of the branch.
+	// Once resolved, the same commit is fetched regardless of later changes to the branch.
 	again, err := s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "gone", Commit: tree.Commit}, agent.Credential{}, say)
 	if err != nil || again.Commit != tree.Commit {
 		t.Fatalf("%+v, %v", again, err)
@@ -210,7 +210,7 @@ func TestASiteOfAnOutputDirectory(t *testing.T) {
 	}
 }
 
-// A tree's project file names no credential that nobody has named at the door: for this version, or for the one that serves.
+// A project file in the source can only use a credential that a request named, for this deployment or for the live one.
 func TestATreeChoosesNoCredential(t *testing.T) {
 	tree := map[string]string{"a/Dockerfile": "FROM registry.example.org/base", "kontiki.yaml": "build: {dockerfile: a/Dockerfile, credential: base}\nenvironments:\n  other: {build: {credential: other}}"}
 	served := sources{approved: func(project, credential string) bool { return project == "p" && credential == "base" }}
@@ -222,7 +222,7 @@ func TestATreeChoosesNoCredential(t *testing.T) {
 	}{
 		"nobody has":                   {sources{}, "", api.Spec{}, ""},
 		"for this version":             {sources{}, "", api.Spec{Build: &fsm.Build{Credential: "base"}}, "base"},
-		"another for this version":     {sources{}, "", api.Spec{Build: &fsm.Build{Credential: "mine"}}, "mine"}, // which goes over the file's
+		"another for this version":     {sources{}, "", api.Spec{Build: &fsm.Build{Credential: "mine"}}, "mine"}, // the request overrides the file
 		"a whole build":                {sources{}, "", api.Spec{Build: &fsm.Build{Credential: "mine", Dockerfile: "a/Dockerfile"}}, "mine"},
 		"for what serves":              {served, "", api.Spec{}, "base"},
 		"by an overlay":                {served, "other", api.Spec{}, ""},

@@ -53,7 +53,7 @@ func start(t *testing.T, cfg Config) *started {
 	return s
 }
 
-// begin is start without waiting for the node: it may need others.
+// begin is like start but does not wait for the node, which may depend on other nodes.
 func begin(t *testing.T, cfg Config) *started {
 	t.Helper()
 	n, err := Open(context.Background(), cfg)
@@ -90,7 +90,7 @@ func await(t *testing.T, what string, f func() error) {
 		if err = f(); err == nil {
 			return
 		}
-		time.Sleep(5 * time.Millisecond) // between two looks at a condition
+		time.Sleep(5 * time.Millisecond) // poll interval
 	}
 	t.Fatalf("waited for %s: %v", what, err)
 }
@@ -109,7 +109,7 @@ func dial(t *testing.T, token string, nodes ...*started) *client.Client {
 	return c
 }
 
-// join makes and starts a further node.
+// join creates and starts another node.
 func join(t *testing.T, c *client.Client, seed *started, id string) *started {
 	t.Helper()
 	return joinAs(t, c, seed, id, func(*Config) {})

@@ -40,7 +40,7 @@ func TestWhatHashesSay(t *testing.T) {
 	}
 }
 
-// Regression: a node whose state differs again got its vote back when it did not answer once.
+// A node whose state has diverged does not regain its vote by failing to respond to a check.
 func TestASilentNodeStaysApart(t *testing.T) {
 	n := &Node{cfg: Config{Logger: slog.New(slog.DiscardHandler)}}
 	for _, what := range []string{api.StateReplacing, api.StateAgain} {
@@ -58,7 +58,7 @@ func TestASilentNodeStaysApart(t *testing.T) {
 	}
 }
 
-// Regression: a new leader gave a node its vote back that the one before had taken because of its state.
+// A new leader does not restore a vote that the previous leader removed because of diverged state.
 func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
 	settings := fsm.DefaultSettings()
@@ -143,7 +143,7 @@ func awaitVoters(t *testing.T, want int, nodes ...*started) {
 	})
 }
 
-// makeLead waits until a node leads, and hands the leadership over to it when another one has it.
+// makeLead transfers leadership to a node if necessary, and waits until it is the leader.
 func makeLead(t *testing.T, to *started, nodes ...*started) {
 	t.Helper()
 	await(t, to.ID()+" to lead", func() error {
@@ -154,13 +154,13 @@ func makeLead(t *testing.T, to *started, nodes ...*started) {
 	})
 }
 
-// goAstray gives a node an entry that no other one has.
+// goAstray makes a node diverge by applying an entry that no other node has.
 func goAstray(n *Node) {
 	divergedUntil := fsm.NewCommand(fsm.ProjectCreate{Name: "astray"}, "test")
 	n.fsm.Apply(n.fsm.Applied(), 1, fsm.EncodeEntry([][]byte{divergedUntil.Encode()}))
 }
 
-// again runs a node, and once more when it has to begin anew, as the server command does.
+// again runs a node and restarts it when it must resync, as the server command does.
 func again(t *testing.T, cfg Config) *atomic.Pointer[Node] {
 	t.Helper()
 	var now atomic.Pointer[Node]
@@ -192,8 +192,8 @@ func again(t *testing.T, cfg Config) *atomic.Pointer[Node] {
 	return &now
 }
 
-// Below Level2 a difference is an alert, and nothing else happens, for an earlier version does not know how to begin anew. From
-// then on a leader that differs makes way, and is given the others' state.
+// Below Level2, divergence only raises an alert, because earlier versions cannot resync. From Level2 on, a diverged
+// leader steps down and resyncs from the others.
 func TestALeaderWithAnotherStateMakesWay(t *testing.T) {
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
 	settings := fsm.DefaultSettings()
@@ -212,7 +212,7 @@ func TestALeaderWithAnotherStateMakesWay(t *testing.T) {
 	makeLead(t, n1, all...)
 	goAstray(odd)
 	found := uint64(0)
-	for range 6 { // a leader that saw it twice would make way, and the next one have n1 begin anew
+	for range 6 { // at Level2, the leader would step down after two checks and n1 would resync
 		await(t, "the difference to be found, again and again", func() error {
 			check := leaderOf(t, all...).states.get()
 			if check.Differ["n1"] == "" || check.Index <= found {

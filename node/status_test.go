@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Who has a node's data directory can ask how the cluster is, whether the node runs or not.
+// Anyone with a node's data directory can get the cluster status, whether or not the node is running.
 func TestHowANodeOfThisMachineIs(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)

@@ -17,7 +17,7 @@ import (
 	"kontiki/fsm"
 )
 
-// three starts three nodes that vote.
+// three starts three voters.
 func three(t *testing.T) (*client.Client, []*started) {
 	t.Helper()
 	cfg, made := initNode(t, "n1")
@@ -35,7 +35,7 @@ func three(t *testing.T) (*client.Client, []*started) {
 	return c, nodes
 }
 
-// placed deploys a site on two of the nodes and gives the one without it first.
+// placed deploys a site on two nodes and returns all nodes, starting with the one that lacks the site.
 func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSeeker) []*started {
 	t.Helper()
 	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: archive, How: client.How{Create: true, Replicas: 2}})
@@ -63,8 +63,7 @@ func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSee
 	return out
 }
 
-// Regression: requests that change something were lost when a node stopped that others relayed them to, though another one could
-// have answered them.
+// Non-idempotent requests relayed to a stopping node are not lost if another node can serve them.
 func TestAStoppingNodeDropsNoRelayedRequest(t *testing.T) {
 	c, nodes := three(t)
 	nodes = placed(t, c, nodes, site(t, "first"))
@@ -75,7 +74,7 @@ func TestAStoppingNodeDropsNoRelayedRequest(t *testing.T) {
 	for range 8 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				if status, err := post(asked); err != nil || status != http.StatusMethodNotAllowed { // what a site says to that
+				if status, err := post(asked); err != nil || status != http.StatusMethodNotAllowed { // a static site's response to POST
 					t.Errorf("answered %d, %v", status, err)
 					return
 				}
@@ -108,10 +107,10 @@ func post(n *started) (int, error) {
 	return resp.StatusCode, err
 }
 
-// Regression: what took longer than three seconds to answer was cut off when the node stopped, and nobody was told.
+// A stopping node finishes its responses, even those that take longer than three seconds.
 func TestAStoppingNodeFinishesItsAnswers(t *testing.T) {
 	c, nodes := three(t)
-	large := make([]byte, 32<<20) // more than what connections hold
+	large := make([]byte, 32<<20) // larger than the socket buffers
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
 	var archive bytes.Buffer
 	z := zip.NewWriter(&archive)
@@ -124,7 +123,7 @@ func TestAStoppingNodeFinishesItsAnswers(t *testing.T) {
 	}
 	nodes = placed(t, c, nodes, bytes.NewReader(archive.Bytes()))
 	var answers []*http.Response
-	for _, n := range nodes[:2] { // what is relayed, and what is served where it is asked for
+	for _, n := range nodes[:2] { // one relayed request and one served locally
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.ingress+"/", nil)
 		if err != nil {
 			t.Fatal(err)
@@ -141,7 +140,7 @@ func TestAStoppingNodeFinishesItsAnswers(t *testing.T) {
 	for _, n := range nodes[:2] {
 		go func() { ended <- n.stop() }()
 	}
-	for _, n := range nodes[:2] { // nothing else holds it up: what is under way is all that is left
+	for _, n := range nodes[:2] { // only the requests in flight delay the shutdown
 		await(t, n.ID()+" to have left the group", func() error {
 			if state := n.cluster.Stats().State; state != "Shutdown" {
 				return fmt.Errorf("it is a %s there", state)

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// A node whose cluster works without it, or would with it, is not made a cluster of its own.
+// Recovery is refused if the cluster has a quorum without the node, or would have one with it.
 func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	first := start(t, cfg)
@@ -53,7 +53,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 	})
 	refused(errs.Conflict, "3 of the 5 voters", "answer: n2, n3", "the command that starts it")
 	stop(all[2])
-	for _, n := range all[2:] { // their machines take connections and say nothing
+	for _, n := range all[2:] { // their addresses accept connections but never respond
 		silent, err := net.Listen("tcp", n.cfg.ClusterAddr)
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +76,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 		}
 		return nil
 	})
-	if err := all[1].stop(); err != nil && errs.CodeOf(err) != errs.RemovedPeer { // it may have ended by itself
+	if err := all[1].stop(); err != nil && errs.CodeOf(err) != errs.RemovedPeer { // it may have exited by itself
 		t.Error(err)
 	}
 	if _, err := LookBehind(t.Context(), all[2].cfg.DataDir, ""); errs.CodeOf(err) != errs.RemovedPeer || !strings.Contains(err.Error(), `node "n1" runs`) {
@@ -95,7 +95,7 @@ func TestWhoIsAMajority(t *testing.T) {
 		name    string
 		members []cluster.Member
 		running []Survivor
-		says    string // "" for a majority that is lost
+		says    string // "" if the quorum is lost
 	}{
 		{"nobody answers", group(3, "n1", "n2", "n3"), nil, ""},
 		{"nobody of two", group(2, "n1", "n2"), nil, ""},

@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// A node lives by the committed step of timings, also after it was started again.
+// A node uses the committed timeout tier, also after a restart.
 func TestANodeLivesByTheCommittedTimings(t *testing.T) {
 	cfg, _ := initNode(t, "n1")
 	n := start(t, cfg)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Every node tells every other one what it uses.
+// Every node reports its resource usage to every other node.
 func TestUsageOfAnotherNode(t *testing.T) {
 	nodes := group(t, 2)
 	for _, of := range nodes {

@@ -26,7 +26,7 @@ import (
 	"kontiki/fsm"
 )
 
-// certify gives the cluster a certificate for hosts, and what a client needs to trust it.
+// certify adds a certificate for the hosts to the cluster and returns a pool that trusts it.
 func certify(t *testing.T, n *started, hosts ...string) *x509.CertPool {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -107,8 +107,8 @@ func TestEveryNodeServesUsersOverTLS(t *testing.T) {
 	}
 }
 
-// Several nodes may share a machine, and data directories from before say nothing of the port. Other nodes say what this one lacks, and it
-// serves there once it can.
+// The HTTPS port may be in use: nodes can share a machine, and older data directories do not configure it. Other nodes
+// report the problem, and the node binds the port once it is free.
 func TestATakenPortForTLSIsNoFailure(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
@@ -160,7 +160,7 @@ func TestATakenPortForTLSIsNoFailure(t *testing.T) {
 	}
 }
 
-// awaitPortTaken waits until there is an alert of that severity about ports of users, or none with "".
+// awaitPortTaken waits for an ingress port alert of the given severity, or for none if severity is "".
 func awaitPortTaken(t *testing.T, c *client.Client, severity, message string) {
 	t.Helper()
 	await(t, "an alert about a port: "+severity, func() error {
@@ -179,8 +179,8 @@ func awaitPortTaken(t *testing.T, c *client.Client, severity, message string) {
 	})
 }
 
-// A node that nobody counts on yet ends, so that whoever starts it chooses another port. Later it goes on without: it deploys, its API
-// answers, and load balancers send users elsewhere.
+// On its first start, a node exits if its ingress port is in use, so that the operator can choose another. On later
+// starts it runs without the port: it deploys, its API responds, and load balancers send users elsewhere.
 func TestATakenPortForUsers(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	occupy := func() net.Listener {
@@ -240,7 +240,7 @@ func TestTheDefaultAddressForTLS(t *testing.T) {
 	}
 }
 
-// The API answers under its own host as it does at its own port: uploads, streams and errors.
+// The API behaves the same through its ingress host as on its own port, for uploads, streams and errors.
 func TestTheAPIThroughTheIngress(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n := start(t, cfg)
@@ -264,7 +264,7 @@ func TestTheAPIThroughTheIngress(t *testing.T) {
 
 	ended := make(chan error, 1)
 	begun := make(chan struct{}, 1)
-	go func() { // one that would never end does not keep the node from stopping
+	go func() { // an endless stream must not block shutdown
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+host+"/api/events", nil)
 		r.Header.Set("Authorization", "Bearer "+made.Token)
 		res, err := overTLS(t, n, roots, host).Do(r)

@@ -1,5 +1,5 @@
-// Package scripts_test runs scripts/setup on machines that lack something: with programs of the test's own in PATH, among
-// them an apt-get that notes what it is asked for.
+// Package scripts_test runs scripts/setup on simulated machines with missing dependencies. PATH contains fake programs,
+// including an apt-get that records its arguments.
 package scripts_test
 
 import (
@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// TestMain makes the test binary be dockerd when it is called by that name.
+// TestMain makes the test binary act as dockerd when it is invoked by that name.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "dockerd" {
 		os.Exit(dockerd(os.Args[1:]))
@@ -24,8 +24,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// dockerd answers a ping on the socket it is told, until it is ended. With KONTIKI_TEST_DRIVER it works with that storage
-// driver only.
+// dockerd responds to pings on the given socket until it is killed. If KONTIKI_TEST_DRIVER is set, it supports only
+// that storage driver.
 func dockerd(args []string) int {
 	flags := flag.NewFlagSet("dockerd", flag.ContinueOnError)
 	host, pidfile := flags.String("host", "", ""), flags.String("pidfile", "", "")
@@ -38,10 +38,10 @@ func dockerd(args []string) int {
 	}
 	if pid, err := os.ReadFile(*pidfile); err == nil {
 		if _, err := os.Stat("/proc/" + string(pid)); err == nil {
-			return 1 // as the real one, which takes it for itself
+			return 1 // like the real dockerd, which assumes that it is already running
 		}
 	}
-	_ = os.Remove(strings.TrimPrefix(*host, "unix://")) // one that was killed has left it
+	_ = os.Remove(strings.TrimPrefix(*host, "unix://")) // left behind by a killed daemon
 	l, err := net.Listen("unix", strings.TrimPrefix(*host, "unix://"))
 	if err != nil || os.WriteFile(*pidfile, []byte(strconv.Itoa(os.Getpid())), 0o600) != nil {
 		return 1
@@ -49,16 +49,16 @@ func dockerd(args []string) int {
 	return map[bool]int{true: 1}[http.Serve(l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})) != nil]
 }
 
-// machine is one with the usual programs, and some more.
+// machine is a simulated machine with the usual programs and some extra ones.
 type machine struct {
 	bin, asked, state string
 	env               []string
 }
 
-// usual are programs that every Debian has.
+// usual lists programs that every Debian system has.
 var usual = []string{"bash", "cat", "dirname", "grep", "ls", "mkdir", "rm", "sed", "sleep", "sort", "tail"}
 
-// packages are the programs that packages bring.
+// packages is a script that installs the programs of the named packages.
 const packages = `
 for name; do
 	case $name in
@@ -123,14 +123,14 @@ func (m *machine) write(t *testing.T, name, script string) {
 	}
 }
 
-// debian gives the machine an apt-get.
+// debian adds a fake apt-get to the machine.
 func (m *machine) debian(t *testing.T) *machine {
 	t.Helper()
 	m.write(t, "apt-get", `echo "apt-get $*" >>"$ASKED"; PATH=/usr/bin:/bin "$BIN/packages" "$@"`)
 	return m
 }
 
-// setup runs the script and gives what it prints and says, and whether it succeeds.
+// setup runs the script and returns its standard output, its standard error, and whether it succeeded.
 func (m *machine) setup(t *testing.T, parts ...string) (out, said string, ok bool) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "./setup", parts...)
@@ -141,7 +141,7 @@ func (m *machine) setup(t *testing.T, parts ...string) (out, said string, ok boo
 	return string(b), problems.String(), err == nil
 }
 
-// ordered gives what was asked of apt-get and ip since the last time.
+// ordered returns the apt-get and ip invocations since the last call.
 func (m *machine) ordered(t *testing.T) string {
 	t.Helper()
 	b, err := os.ReadFile(m.asked)

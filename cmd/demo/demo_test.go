@@ -20,7 +20,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// asKontiki makes the test binary be kontiki: the demo starts its own binary again.
+// asKontiki makes the test binary act as kontiki, because the demo re-executes its own binary.
 const asKontiki = "DEMO_TEST_AS_KONTIKI"
 
 func TestMain(m *testing.M) {
@@ -35,8 +35,7 @@ var (
 	shownOfSites = []string{"copying_files", " 0 failed", "903 of 903 files right"}
 )
 
-// The demo is the main job: it runs here as it does for users, with processes of the program as it is released, which
-// needs no shared libraries.
+// The demo runs as it does for users, with a statically linked release build.
 func TestDemo(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	run := exec.CommandContext(t.Context(), program(t), "demo")
@@ -73,7 +72,7 @@ var socketDir = regexp.MustCompile(`socket in (\S+): the leader`)
 
 var clusterID = regexp.MustCompile(`cluster ([0-9A-Z]{26}): 3 voting`)
 
-// program builds kontiki as make does, with the test authority beside it.
+// program builds kontiki as make does, and the test CA next to it.
 func program(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -151,7 +150,7 @@ func (c *cancelAt) Write(p []byte) (int, error) {
 	return c.text.Write(p)
 }
 
-// wantNothingLeft looks for files and processes of a demo that is over.
+// wantNothingLeft checks that a finished demo left no files or processes.
 func wantNothingLeft(t *testing.T) {
 	t.Helper()
 	left, err := filepath.Glob(filepath.Join(os.Getenv("TMPDIR"), "*"))

@@ -19,7 +19,7 @@ func site(t *testing.T, release string, body func(path string) (int, string)) *p
 		code, text := body(r.URL.Path)
 		w.Header().Set("Kontiki-Release", release)
 		w.WriteHeader(code)
-		_, _ = w.Write([]byte(text)) // a client that is gone learns nothing
+		_, _ = w.Write([]byte(text)) // fails only if the client has disconnected
 	}))
 	t.Cleanup(s.Close)
 	return &process{ingress: s.Listener.Addr().String()}
