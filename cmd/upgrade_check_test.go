@@ -73,7 +73,7 @@ func TestWhichLevelsABinaryTakesOver(t *testing.T) {
 	}
 }
 
-// Without a node on this machine the check asks the cluster that the commands use.
+// Without a local node, the check queries the cluster that the CLI is configured to use.
 func TestCheckFromElsewhere(t *testing.T) {
 	k := &fakeCluster{t: t, group: groupOf("L", "F")}
 	k.group.ID, k.group.Upgrade.Level = "C", 6

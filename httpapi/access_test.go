@@ -228,7 +228,7 @@ func TestPastDeploymentsAreShownToTheirOwn(t *testing.T) {
 	wantCode(t, err, errs.NotFound)
 }
 
-// A stream shows only what the caller may see, and stops when the caller's permissions change.
+// A stream shows only the events that the caller may see.
 func TestTheStreamOfEventsShowsOnesOwn(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)

@@ -148,7 +148,7 @@ func (m *machine) ordered(t *testing.T) string {
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
-	_ = os.Remove(m.asked) // what is not there is as good
+	_ = os.Remove(m.asked) // the file may not exist
 	return string(b)
 }
 
@@ -227,7 +227,7 @@ func TestAPrivateEngineIsInstalledStartedFoundAndStopped(t *testing.T) {
 	}
 }
 
-// Whoever names an engine wants the tests to use that one.
+// If DOCKER_HOST names an engine, the tests use that engine.
 func TestTheEngineOfDockerHostIsUsed(t *testing.T) {
 	m := newMachine(t, "0", "curl", "docker.io", "iproute2")
 	if err := os.MkdirAll(m.state, 0o755); err != nil {
@@ -247,7 +247,7 @@ func TestTheEngineOfDockerHostIsUsed(t *testing.T) {
 	}
 }
 
-// An engine that was killed leaves its pid file, and its number is another process's by then.
+// A killed engine leaves its PID file behind, and another process may have reused the PID.
 func TestAPrivateEngineIsStartedAfterItWasKilled(t *testing.T) {
 	m := newMachine(t, "0", "curl", "docker.io", "iproute2")
 	defer m.setup(t, "stop")
@@ -275,8 +275,8 @@ func TestAPrivateEngineIsStartedAfterItWasKilled(t *testing.T) {
 	}
 }
 
-// The engines of newer Debian releases are fetched once, beside what is installed; one that the mirror does not have is told and tried
-// again the next time.
+// Engines from newer Debian releases are downloaded once, next to the installed one. If the package mirror lacks one,
+// that is reported and retried on the next run.
 func TestNewerEnginesAreFetchedOnce(t *testing.T) {
 	m := newMachine(t, "0")
 	m.write(t, "apt-get", `echo "apt-get $*" >>"$ASKED"
@@ -312,7 +312,7 @@ mkdir -p "$3/usr/sbin" && ln -sf /bin/true "$3/usr/sbin/dockerd" && ln -sf /bin/
 	}
 }
 
-// The package would start an nginx of its own, so it is unpacked and not installed; wrk is.
+// nginx is unpacked instead of installed, because its package would start a server. wrk is installed.
 func TestNginxIsOnlyUnpacked(t *testing.T) {
 	m := newMachine(t, "0")
 	m.write(t, "apt-get", `echo "apt-get $*" >>"$ASKED"
@@ -333,7 +333,7 @@ esac`)
 	}
 }
 
-// Nor is Prometheus installed, of which the tests need one program.
+// Prometheus is unpacked instead of installed, because the tests need only promtool.
 func TestPromtoolIsOnlyUnpacked(t *testing.T) {
 	m := newMachine(t, "0")
 	m.write(t, "apt-get", `echo "apt-get $*" >>"$ASKED"
@@ -370,7 +370,7 @@ case "$*" in *download*haproxy*) echo >haproxy_1.deb ;; esac`)
 	}
 }
 
-// QEMU is unpacked too, whichever of two packages has it.
+// QEMU is unpacked too, from whichever of two packages contains it.
 func TestTheEmulatorIsOnlyUnpacked(t *testing.T) {
 	for program, packages := range map[string]int{"qemu-user-static/usr/bin/qemu-aarch64-static": 1, "qemu-user/usr/bin/qemu-aarch64": 2} {
 		m := newMachine(t, "0")
@@ -392,7 +392,7 @@ mkdir -p usr/bin && printf '#!/bin/sh\n' >usr/bin/`+filepath.Base(program)+` && 
 	}
 }
 
-// The files of a Debian are made once. What an interrupted run has left is not taken for them.
+// The Debian root file system is created once. Leftovers from an interrupted run are not mistaken for it.
 func TestTheFilesOfADebianAreMadeOnce(t *testing.T) {
 	m := newMachine(t, "0").debian(t)
 	m.write(t, "mmdebstrap", `echo "mmdebstrap $*" >>"$ASKED"

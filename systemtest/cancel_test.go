@@ -89,7 +89,7 @@ func (n never) Read([]byte) (int, error) {
 	return 0, n.ctx.Err()
 }
 
-// silentServer accepts connections and never answers.
+// silentServer accepts connections and never responds.
 func silentServer(t *testing.T, s *stall) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -248,7 +248,7 @@ func TestAPausedLeaderDoesNothingOfItsOldTerm(t *testing.T) {
 	b.settledAmong(t, ws)
 }
 
-// settledAmong logs what became of the writes, none of which may be refused, and calls check.
+// settledAmong logs the outcomes of the writes, fails if any was refused, and calls check.
 func (b *testbed) settledAmong(t *testing.T, ws *writers) {
 	t.Helper()
 	accepted, unknown, refused, slowest := ws.sum()

@@ -53,7 +53,7 @@ func TestTheManualsLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// prose gives a page without its code.
+// prose returns a page without its code.
 func prose(t *testing.T, page string) string {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -63,7 +63,8 @@ func prose(t *testing.T, page string) string {
 	return codeBlock.ReplaceAllString(string(text), "")
 }
 
-// anchorsOf gives the names that a page's headings have in links, as GitHub and GitLab make them; false for one that two headings have.
+// anchorsOf returns the link anchors of a page's headings, as GitHub and GitLab generate them. The value is false for a
+// duplicate anchor.
 func anchorsOf(t *testing.T, page string) map[string]bool {
 	out := map[string]bool{}
 	for line := range strings.Lines(prose(t, page)) {
@@ -86,7 +87,7 @@ func anchorsOf(t *testing.T, page string) map[string]bool {
 	return out
 }
 
-// The manual says of every folder with code what it is.
+// The documentation describes every directory that contains code.
 func TestTheManualHasEveryFolder(t *testing.T) {
 	_, table, _ := strings.Cut(prose(t, "../docs/DEVELOPMENT-WORKFLOW.md"), "\n## Where things are\n")
 	table, _, _ = strings.Cut(table, "\n## ")

@@ -78,7 +78,7 @@ type pendingDeployment struct {
 	err    error
 }
 
-// request requests a deployment through a node, or through the others when that fails, and does not wait for the answer.
+// request starts a deployment through a node, falling back to the others, and does not wait for the response.
 func (b *testbed) request(t *testing.T, through *node, send func(ctx context.Context, c *client.Client) (fsm.Deployment, error)) *pendingDeployment {
 	t.Helper()
 	p := &pendingDeployment{b: b, done: make(chan struct{})}

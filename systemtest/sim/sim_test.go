@@ -1,13 +1,13 @@
-// Package sim runs whole clusters in one process, in virtual time: the real Raft group, state machines, leader's loop and
-// agents, over a network and disks in memory. A seed gives a schedule of writes and of faults: nodes are killed and come
-// back, paused and continued, cut off, partitioned, cut in one direction; operators drain nodes meanwhile. When all is healed
-// the design's invariants must hold. In other simulations nodes are removed until one is left.
+// Package sim runs whole clusters in one process, in virtual time. It uses the real Raft group, state machines,
+// reconciler and agents, with an in-memory network and disks. A seed determines a schedule of writes and faults: nodes
+// are killed and restarted, paused and resumed, isolated, partitioned in one or both directions, and drained. Once all
+// faults have ended, the design's invariants must hold. Other simulations remove nodes until one is left.
 //
-// Each simulation is a testing/synctest bubble: minutes of it pass in a fraction of a second. A seed replays its run: see play.
+// Each simulation runs in a testing/synctest bubble, so minutes pass in under a second. A seed reproduces its run; see
+// play.
 //
-//	go test ./sim                                   40 seeds, 15 with -race
-//	go test ./sim -seeds 200                        more of them
-//	go test ./sim -run TestSimulation -seed 17      one, and with -trace what its nodes log
+// `go test ./systemtest/sim` runs 40 seeds, or 15 with -race. Add `-seeds 200` to run more, or `-run TestSimulation
+// -seed 17` to run one; -trace then prints the nodes' logs.
 package sim
 
 import (
