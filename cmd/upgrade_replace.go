@@ -141,7 +141,7 @@ func (u *upgradeCmd) replace(ctx context.Context, self program, m machine) error
 	}
 	if u.previous == m.binary+keptAs { // left by an interrupted upgrade
 		if err := os.Remove(u.previous); err != nil {
-			return fmt.Errorf("remove the earlier binary: %w", err)
+			return fmt.Errorf("remove the previous binary: %w", err)
 		}
 	}
 	return u.done(p, outcomeServes, fmt.Sprintf("node %s serves with kontiki %s\n  next: %s", p.Node, self.Version, p.next()))
@@ -161,7 +161,7 @@ func (u *upgradeCmd) refuse(p *upgradePlan, m machine) error {
 	if putErr := upgrade.Put(u.previous, m.binary); putErr != nil {
 		return errs.Join(err, putErr)
 	}
-	return &exitError{code: ExitWentBack, err: errs.New(errs.Conflict, "the earlier binary is back at %s, and the node was not restarted: %s", m.binary, errs.From(err).Message).WithHint("%s", errs.From(err).Hint)}
+	return &exitError{code: ExitWentBack, err: errs.New(errs.Conflict, "restored the previous binary at %s without restarting the node: %s", m.binary, errs.From(err).Message).WithHint("%s", errs.From(err).Hint)}
 }
 
 // withoutNode replaces a binary that no local node uses.

@@ -233,7 +233,7 @@ func TestGarbage(t *testing.T) {
 	three := g.image(t, c, api.Deploy{}, "n1")
 	none, err := c.Garbage(t.Context())
 	zombies := map[string]map[inventory.ZombieKind]int{"n1": {inventory.ZombieContainer: 2, inventory.ZombieBuild: 1}, "n2": {inventory.ZombieContainer: 1}}
-	//lint:ignore SA1019 The client must fill the deprecated field too.
+	// The client must fill the deprecated field too.
 	if diff := cmp.Diff(api.Garbage{Items: []api.Collected{}, Zombies: zombies, Strays: zombies}, none); diff != "" || err != nil {
 		t.Error(diff, err)
 	}
