@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Regression: the log was compacted by the number of its entries only, and looked at once in half a minute: after a burst a node
-// that was started again had thousands of large ones to apply before it was ready.
+// Large entries trigger a snapshot by their size, so that a node that restarts after a burst does not have to replay
+// thousands of them.
 func TestLargeEntriesBringASnapshot(t *testing.T) {
 	g := newGroup(t, true, func(c *Config) { c.Snapshots.Interval = time.Hour })
 	g.form(1)
 	n := g.leader()
-	n.backlog.add(2 * replayBytes) // as if entries had been as large
+	n.backlog.add(2 * replayBytes) // simulate large entries
 	g.propose(n, "a")
 	g.until("there is a snapshot", func() bool { return n.Stats().SnapshotIndex > 0 })
 	if entries, bytes := n.backlog.mark(); entries > 1 || bytes > replayBytes {
@@ -37,7 +37,7 @@ func TestBacklog(t *testing.T) {
 		t.Error("no snapshot of much")
 	}
 	entries, bytes := b.mark()
-	b.add(10) // while it is written
+	b.add(10) // while the snapshot is written
 	b.covered(entries, bytes, 3*replayBytes, 0)
 	if entries, bytes := b.mark(); entries != 1 || bytes != 10 {
 		t.Errorf("%d entries of %d bytes are left", entries, bytes)

@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// serve answers writes over HTTP with as little as can be between net/http and raft.Apply, for the system benchmarks to
-// compare the API with. It gives its address.
+// serve accepts writes over HTTP with minimal code between net/http and raft.Apply, as a baseline for the API
+// benchmarks. It returns its address.
 func (b *bare) serve() string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(err)

@@ -28,18 +28,18 @@ import (
 	"kontiki/pki"
 )
 
-// The benchmarks run three processes: the test binary starts itself with benchEnv set, and such a process is one node,
-// which takes orders on its standard input, a line each, and answers each with a line of JSON.
+// The benchmarks run three node processes, which the test binary starts by running itself with benchEnv set. Each reads
+// one command per line from standard input and responds with a line of JSON.
 const benchEnv = "KONTIKI_BENCH_NODE"
 
-// benchSpec is what a process is started with.
+// benchSpec configures a benchmark process.
 type benchSpec struct {
 	ID, Dir, Addr string
-	Bare          bool // hashicorp/raft and bolt as they come
-	Burn          bool // no node: a process that keeps a core busy
+	Bare          bool // plain hashicorp/raft and bolt
+	Burn          bool // not a node, but a process that keeps a core busy
 }
 
-// benchReply is an answer; each order uses some of the fields.
+// benchReply is the response to a command. Each command uses only some of the fields.
 type benchReply struct {
 	Addr                    string
 	Leader                  string
@@ -71,7 +71,7 @@ func init() {
 	os.Exit(0)
 }
 
-// burn keeps a core busy until the parent has gone.
+// burn keeps a core busy until the parent exits.
 func burn() {
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
@@ -81,7 +81,7 @@ func burn() {
 	}
 }
 
-// benchProposer is what is measured.
+// benchProposer is the implementation being measured.
 type benchProposer interface {
 	propose(ctx context.Context, cmd fsm.Command) error
 	order(verb string, args []string) benchReply
@@ -131,7 +131,7 @@ func check(err error) {
 	}
 }
 
-// benchMachine does with a command what any state machine must, and no more: decode it and count.
+// benchMachine is a minimal state machine that only decodes and counts commands.
 type benchMachine struct{ record }
 
 func (m *benchMachine) Apply(index, _ uint64, entry []byte) []fsm.Result {
@@ -191,7 +191,7 @@ func (o *ours) propose(ctx context.Context, cmd fsm.Command) error {
 func (o *ours) order(verb string, args []string) benchReply {
 	var r benchReply
 	switch verb {
-	case "servers": // the first makes the group and admits the others
+	case "servers": // the first bootstraps the group and adds the others
 		o.mu.Lock()
 		o.want = nil
 		for _, a := range args {
@@ -276,14 +276,14 @@ func (b *bare) order(verb string, args []string) benchReply {
 		Members: len(b.raft.GetConfiguration().Configuration().Servers)}
 }
 
-// benchWriters proposes, for a time or until it is told to stop.
+// benchWriters proposes commands for a given time or until it is stopped.
 type benchWriters struct {
 	p    benchProposer
 	id   string
 	runs int
 
 	mu     sync.Mutex
-	acks   [][2]int64 // begun and acknowledged, Unix nanoseconds
+	acks   [][2]int64 // start and acknowledgement times, in Unix nanoseconds
 	cancel context.CancelFunc
 	done   sync.WaitGroup
 }
@@ -342,7 +342,7 @@ func (w *benchWriters) start(proposers int) {
 	}
 }
 
-// acked waits for the first acknowledgement of a write that was begun after a moment.
+// acked waits for the first acknowledgement of a write that started after the given time.
 func (w *benchWriters) acked(after int64) benchReply {
 	for limit := time.Now().Add(patience); time.Now().Before(limit); time.Sleep(time.Millisecond) {
 		first := int64(0)

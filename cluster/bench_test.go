@@ -55,7 +55,7 @@ func startBench(t *testing.T, bare bool) *benchGroup {
 	}
 	g.ask("n1", "servers "+strings.Join(servers, " "))
 	for _, id := range []string{"n2", "n3"} {
-		if !bare { // whoever leads later has to know as well
+		if !bare { // any later leader needs the list too
 			g.until("it is a member", func() bool { return g.ask(id, "status").Members == 3 })
 			g.ask(id, "servers "+strings.Join(servers, " "))
 		}
@@ -117,7 +117,7 @@ func (g *benchGroup) kill(id string) time.Time {
 	p := g.procs[id]
 	at := time.Now()
 	g.must(p.cmd.Process.Kill())
-	_ = p.cmd.Wait() // killed, as it should be
+	_ = p.cmd.Wait() // killed, as expected
 	delete(g.procs, id)
 	return at
 }
@@ -160,7 +160,7 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// syncRate gives how often a second 4 KiB are written and synced, the least a log needs.
+// syncRate measures how many 4 KiB writes can be synced per second, the minimum work for a log.
 func syncRate(t *testing.T) float64 {
 	t.Helper()
 	f, err := os.Create(filepath.Join(t.TempDir(), "sync"))
@@ -271,7 +271,7 @@ func TestBenchNoFalseElection(t *testing.T) {
 		elections += g.ask(id, "status").Elections
 	}
 	after := g.ask(leader, "status")
-	// A candidacy that the pre-vote ends makes no election: the leader and its term stay.
+	// A candidacy that fails the pre-vote causes no election: the leader and its term stay the same.
 	fmt.Printf("60 s with %d cores busy and %d writes: term %d before, %d after; %d candidacies in all; slowest of the last writes to the log %s\n",
 		runtime.NumCPU(), writes, before.Term, after.Term, elections, round(after.WriteSlow))
 	if after.Term != before.Term || after.Leader != leader {
@@ -296,7 +296,7 @@ func burners(t *testing.T, n int) (stop func()) {
 	}
 	stop = func() {
 		for _, cmd := range all {
-			_ = cmd.Process.Kill() // it may have ended
+			_ = cmd.Process.Kill() // it may have exited already
 			_ = cmd.Wait()
 		}
 		all = nil

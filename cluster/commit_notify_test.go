@@ -14,7 +14,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// Regression: an idle leader sent each follower a request every few milliseconds, only so that it heard of a commit in time.
+// Followers learn of a commit promptly even if no further entry follows, without the idle leader sending requests every
+// few milliseconds.
 func TestFollowersHearOfACommitWhenNothingFollows(t *testing.T) {
 	g := newGroup(t, true, func(c *Config) { c.Timing.Commit = 2 * patience })
 	g.form(3)
@@ -126,11 +127,11 @@ func TestANoticeThatFailedIsGivenAgain(t *testing.T) {
 	}
 }
 
-// Regression: a leader sent each follower ten heartbeats in a timeout, each at a time of its own.
+// The leader sends heartbeats to all followers at the same time, instead of on a separate schedule for each.
 func TestHeartbeatsGoOutTogether(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		leader := g.leader()
-		time.Sleep(time.Second) // it has taken up the beat
+		time.Sleep(time.Second) // until the heartbeats are aligned
 		moments := map[time.Time]bool{}
 		for range 1000 {
 			time.Sleep(time.Millisecond)

@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// gatedLog is a log whose writes wait while its gate is shut, like a disk that does not answer.
+// gatedLog is a log whose writes block while its gate is shut, like a disk that hangs.
 type gatedLog struct {
 	raft.LogStore
 	mu   sync.Mutex
@@ -30,7 +30,7 @@ type gatedLog struct {
 	waiting atomic.Int32
 }
 
-// install puts it under n1.
+// install makes it the log store of n1.
 func (l *gatedLog) install(c *Config) {
 	if c.NodeID == "n1" {
 		c.wrap = func(s stores) stores { l.LogStore, s.log = s.log, l; return s }
@@ -62,7 +62,7 @@ func (l *gatedLog) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// brokenStore fails one kind of access once it is told to.
+// brokenStore fails one kind of operation on demand.
 type brokenStore struct {
 	raft.LogStore
 	raft.StableStore
@@ -114,20 +114,20 @@ func (b *brokenStore) DeleteRange(first, last uint64) error {
 	return b.LogStore.DeleteRange(first, last)
 }
 
-// lead makes n1 the leader.
+// lead makes the given node the leader.
 func (g *group) lead(id string) *node {
 	g.t.Helper()
 	g.until(id+" leads", func() bool {
 		leader := g.leader()
 		if leader.id != id {
-			leader.TransferLeadership(soon(g.t)) // it may go to another one: then again
+			leader.TransferLeadership(soon(g.t)) // retried if another node wins
 		}
 		return leader.id == id
 	})
 	return g.nodes[id]
 }
 
-// failed waits for the error a node ends with.
+// failed waits for a node's fatal error.
 func failed(t *testing.T, n *node) error {
 	t.Helper()
 	select {
@@ -139,8 +139,8 @@ func failed(t *testing.T, n *node) error {
 	}
 }
 
-// A leader whose disk is full acknowledges nothing more, says why, and the others go on; with room on the disk again
-// it comes back and catches up.
+// A leader with a full disk stops acknowledging writes and reports why, and the other nodes continue. Once space is
+// free, it rejoins and catches up.
 func TestDiskFullUnderTheLeader(t *testing.T) {
 	broken := &brokenStore{}
 	g := newGroup(t, false, broken.install)
@@ -201,10 +201,10 @@ func TestFailingStoreEndsTheNode(t *testing.T) {
 	}
 }
 
-// handOver makes a new term; whether it comes about by this or by an election is all the same.
+// handOver starts a new term, by a leadership transfer or an election.
 func handOver(g *group, _ *node) { g.leader().TransferLeadership(soon(g.t)) }
 
-// fallBehind has the node store more entries at once than the cache holds, so that it reads some of them again.
+// fallBehind makes the node store more entries at once than its cache holds, so that it has to read some back.
 func fallBehind(g *group, n *node) {
 	g.memory.Isolate(n.id)
 	for i := range 40 {
@@ -217,10 +217,10 @@ func compact(g *group, n *node) {
 	for i := range 10 {
 		g.propose(g.leader(), fmt.Sprint("more-", i))
 	}
-	n.Snapshot(soon(g.t)) // it fails at truncating the log, which is what is looked for
+	n.Snapshot(soon(g.t)) // expected to fail when it truncates the log
 }
 
-// A leader whose disk hangs gives way although it cannot say so.
+// A leader whose disk hangs is replaced, although it cannot report the problem.
 func TestHangingDisk(t *testing.T) {
 	gate := &gatedLog{}
 	g := newGroup(t, false, func(c *Config) {
@@ -244,7 +244,7 @@ func TestHangingDisk(t *testing.T) {
 		}
 		return false
 	})
-	g.until("it shows", func() bool { return old.Stats().DiskStalled }) // a busy machine may have changed the leader before
+	g.until("it shows", func() bool { return old.Stats().DiskStalled }) // on a busy machine, the leader may have changed already
 	open()
 	if err := <-done; err != nil {
 		t.Errorf("the write goes on under the next leader: %v", err)
@@ -253,8 +253,8 @@ func TestHangingDisk(t *testing.T) {
 	g.agree([]string{"into the hanging disk"})
 }
 
-// A node whose store has failed is told to stop while it may still pass for the leader: Raft takes the offer then and never
-// answers.
+// A node whose store has failed is stopped while it may still appear to be the leader. Raft would accept a leadership
+// transfer and never respond.
 func TestNothingIsHandedOverWhenTheStoreHasFailed(t *testing.T) {
 	gate := &gatedLog{}
 	g := newGroup(t, false, gate.install)
@@ -278,7 +278,7 @@ func TestNothingIsHandedOverWhenTheStoreHasFailed(t *testing.T) {
 	<-written
 }
 
-// Every fault point around an effect is reached by an ordinary life, and an error there loses no write.
+// Normal operation reaches every fault point, and an error at any of them loses no write.
 func TestFaultPoints(t *testing.T) {
 	for _, point := range []string{"cluster.store.before", "cluster.store.after", "cluster.term.before", "cluster.term.after"} {
 		t.Run(point, func(t *testing.T) {
@@ -310,7 +310,7 @@ func TestFaultPoints(t *testing.T) {
 			g := newGroup(t, true, nil)
 			g.form(3)
 			arm(t, point)
-			g.propose(g.follower(), "through a fault") // it is tried again
+			g.propose(g.follower(), "through a fault") // it is retried
 			g.agree([]string{"through a fault"})
 		})
 	}
@@ -342,7 +342,7 @@ func TestFaultPoints(t *testing.T) {
 	}
 }
 
-// arm has a point fail once, and asserts at the test's end that it did.
+// arm makes a fault point fail once, and asserts at the end of the test that it fired.
 func arm(t *testing.T, point string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -359,7 +359,8 @@ func arm(t *testing.T, point string) {
 	})
 }
 
-// Raft that is shut down by a failure in mid-load leaves committed entries unanswered; stopping must not wait for them.
+// If a failure shuts Raft down under load, some committed entries never get a response. Stopping must not wait for
+// them.
 func TestALeaderThatFailsUnderLoadStops(t *testing.T) {
 	for range 5 {
 		broken := &brokenStore{}

@@ -14,10 +14,10 @@ import (
 	"kontiki/pki"
 )
 
-// patience bounds every wait of the tests; nothing is asserted about how long anything takes.
+// patience is the timeout for every wait in the tests, which make no assertions about timing.
 const patience = 2 * time.Minute
 
-// group is a number of nodes in this process, over TLS and bolt or in memory.
+// group is a set of nodes in this process, using either TLS and bolt or memory.
 type group struct {
 	t       *testing.T
 	ca      *pki.CA
@@ -28,7 +28,7 @@ type group struct {
 	adjust  func(*Config)
 }
 
-// node is one of them; its store outlives it.
+// node is a member of a group. Its store survives restarts.
 type node struct {
 	*Cluster
 	id      string
@@ -67,7 +67,7 @@ func (g *group) stop() {
 	}
 }
 
-// open starts a node, or starts it again on what it had stored.
+// open starts a node, or restarts it from its stored data.
 func (g *group) open(id string) *node {
 	g.t.Helper()
 	n, err := g.tryOpen(id, false)
@@ -122,7 +122,7 @@ func (g *group) network(n *node) Network {
 	return port
 }
 
-// kill stops a node as if its process had died; open brings it back.
+// kill stops a node as if its process had crashed. open restarts it.
 func (g *group) kill(id string) {
 	n := g.nodes[id]
 	if n == nil || n.Cluster == nil {
@@ -148,7 +148,7 @@ func (g *group) form(count int) {
 	g.join(count)
 }
 
-// join has n1 .. n<count> admitted by whoever leads, and waits until they vote.
+// join has the leader admit n1 to n<count>, and waits until they are voters.
 func (g *group) join(count int) {
 	g.t.Helper()
 	g.desired = nil
@@ -157,14 +157,14 @@ func (g *group) join(count int) {
 		g.desired = append(g.desired, DesiredMember{ID: id, Addr: g.nodes[id].addr})
 	}
 	g.manage(func() bool { return g.leader().votersKnown() == min(count, maxVoters) })
-	// A voter that has not heard of another one's promotion yet gives it no vote, and when the leader dies just then
-	// there is no majority without it.
+	// A voter does not vote for a node whose promotion it has not seen yet. If the leader crashed at that point, there
+	// would be no quorum.
 	for _, d := range g.desired {
 		g.until(d.ID+" knows all voters", func() bool { return g.nodes[d.ID].votersKnown() == min(count, maxVoters) })
 	}
 }
 
-// votersKnown counts the voters in the configuration as this node has it.
+// votersKnown counts the voters in this node's configuration.
 func (n *node) votersKnown() int {
 	voters := 0
 	for _, m := range n.Members() {
@@ -175,7 +175,7 @@ func (n *node) votersKnown() int {
 	return voters
 }
 
-// manage runs the membership loop on the leader until done says so.
+// manage runs the membership loop on the leader until done returns true.
 func (g *group) manage(done func() bool) {
 	g.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -189,7 +189,7 @@ func (g *group) manage(done func() bool) {
 	<-stopped
 }
 
-// until waits for a condition that nothing announces.
+// until polls until the condition holds.
 func (g *group) until(what string, done func() bool) {
 	g.t.Helper()
 	tick := time.NewTicker(2 * time.Millisecond)
@@ -205,7 +205,7 @@ func (g *group) until(what string, done func() bool) {
 	}
 }
 
-// leader gives the node that leads, in the eyes of a majority of its voters.
+// leader returns the node that a majority of its voters consider the leader.
 func (g *group) leader() *node {
 	g.t.Helper()
 	var found *node
@@ -237,7 +237,7 @@ func (g *group) follow(leader *node) bool {
 	return follow > voters/2
 }
 
-// follower gives a running node that does not lead and knows who does.
+// follower returns a running follower that knows the leader.
 func (g *group) follower() *node {
 	g.t.Helper()
 	leader := g.leader()
@@ -261,7 +261,7 @@ func command(id string) fsm.Command {
 	return fsm.Command{ID: id, Kind: "test.note", Body: []byte{0xa0}}
 }
 
-// propose has one command committed through a node.
+// propose commits one command through a node.
 func (g *group) propose(n *node, id string) fsm.Result {
 	g.t.Helper()
 	r, err := n.Propose(soon(g.t), command(id))

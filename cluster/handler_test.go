@@ -71,7 +71,7 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-// Proposals wait through several elections, however long those are told to take.
+// Proposals wait for several election timeouts, however long those are configured to be.
 func TestHoldFollowsTheElection(t *testing.T) {
 	for election, want := range map[time.Duration]time.Duration{0: 5 * time.Second, time.Second: 5 * time.Second, 2 * time.Second: 8 * time.Second} {
 		if got := (Timing{Election: election}).withDefaults().Hold; got != want {

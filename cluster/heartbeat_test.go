@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A heartbeat that comes after the transport has ended stores nothing: the stores are closed next, and Raft panics when it
+// A heartbeat that arrives after the transport is closed is dropped. The stores are closed next, and Raft panics if it
 // cannot store a term.
 func TestNoHeartbeatIsHandledAfterTheTransportHasEnded(t *testing.T) {
 	var b beats

@@ -12,7 +12,8 @@ import (
 	"kontiki/errs"
 )
 
-// A check that runs as root before an upgrade left files that the node's user may not use, and used up what an operator had said.
+// A pre-upgrade check that runs as root must not create files that the node's user cannot access, or consume an
+// operator's confirmation.
 func TestAReviewOnlyReads(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(1)
@@ -40,7 +41,7 @@ func TestAReviewOnlyReads(t *testing.T) {
 		t.Errorf("there was\n%v\nand is\n%v", before, after)
 	}
 
-	unused := filepath.Join(t.TempDir(), "raft") // of a node that has joined and never started
+	unused := filepath.Join(t.TempDir(), "raft") // a node that has joined but never started
 	if machine, err := review(unused, false); err != nil || len(machine.state.IDs) != 0 {
 		t.Errorf("without a log it finds %v: %v", machine.state.IDs, err)
 	}
@@ -51,13 +52,13 @@ func TestAReviewOnlyReads(t *testing.T) {
 		t.Error("the review has made the folder")
 	}
 	g.must(os.Mkdir(unused, 0o700))
-	g.must(os.WriteFile(filepath.Join(unused, boltFile), nil, 0o600)) // the node ended right after it had made it
+	g.must(os.WriteFile(filepath.Join(unused, boltFile), nil, 0o600)) // the node crashed right after creating it
 	if _, err := review(unused, false); err != nil {
 		t.Errorf("an empty file: %v", err)
 	}
 }
 
-// Who belongs to the group is told by the log or, where a snapshot has taken the place of its beginning, by that.
+// The members are read from the log, or from the snapshot if the log has been compacted.
 func TestAReviewGivesTheMembers(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(1)
@@ -90,7 +91,7 @@ func TestAReviewGivesTheMembers(t *testing.T) {
 	check("n1", "n2")
 }
 
-// listing gives everything below a directory with its size and when it was changed.
+// listing returns the size and modification time of everything below a directory.
 func listing(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}

@@ -19,7 +19,7 @@ import (
 	"kontiki/errs"
 )
 
-// lone gives the configuration of a group of one on disk, on a network of its own.
+// lone returns the configuration of a single-node group on disk, with its own network.
 func lone(t *testing.T, dir string) Config {
 	t.Helper()
 	n := NewMemoryNetwork().Node("n1")
@@ -32,7 +32,7 @@ func lone(t *testing.T, dir string) Config {
 	return Config{NodeID: "n1", ClusterID: "c1", Dir: dir, Machine: newRecord(), Network: n, Timing: quick}
 }
 
-// fill makes a group of one in dir with a number of commands and gives their IDs.
+// fill creates a single-node group, commits the given number of commands, and returns their IDs.
 func fill(t *testing.T, cfg Config, commands int) []string {
 	t.Helper()
 	c, err := Open(cfg)
@@ -56,7 +56,7 @@ func fill(t *testing.T, cfg Config, commands int) []string {
 	return ids
 }
 
-// reopen opens dir and gives the commands the state machine has once it leads.
+// reopen opens dir and returns the state machine's commands once the node is the leader.
 func reopen(t *testing.T, dir string) ([]string, error) {
 	t.Helper()
 	cfg := lone(t, dir)
@@ -104,7 +104,7 @@ func TestOpensWhatItWrote(t *testing.T) {
 	}
 }
 
-// stored gives everything Raft would read from dir, or why it must not.
+// stored returns everything that Raft would read from dir, or the integrity error.
 func stored(dir string) (logs []raft.Log, values []string, err error) {
 	cfg, err := Config{NodeID: "n1", Dir: dir, Expect: true, Machine: newRecord(), Network: &MemoryNode{}}.withDefaults()
 	if err != nil {
@@ -122,7 +122,7 @@ func stored(dir string) (logs []raft.Log, values []string, err error) {
 		if err := c.store.GetLog(i, &l); err != nil {
 			return nil, nil, err
 		}
-		l.AppendedAt = time.Time{} // for people only
+		l.AppendedAt = time.Time{} // informational only
 		logs = append(logs, l)
 	}
 	for _, key := range boltKeys {
@@ -135,7 +135,7 @@ func stored(dir string) (logs []raft.Log, values []string, err error) {
 	return logs, values, nil
 }
 
-// A flipped bit is noticed, or it is one that means nothing: it never takes away or changes what was stored.
+// A flipped bit is either detected or harmless. It never removes or changes stored data.
 func TestFlippedBits(t *testing.T) {
 	dir := t.TempDir()
 	fill(t, lone(t, dir), 120)
@@ -156,7 +156,7 @@ func TestFlippedBits(t *testing.T) {
 	for _, at := range interestingBytes(whole) {
 		broken := slices.Clone(whole)
 		broken[at] ^= 1 << (at % 8)
-		// Opening writes: each flip begins with the same files.
+		// Opening modifies the files, so they are reset for each flip.
 		if err := errors.Join(os.WriteFile(path, broken, 0o600), os.WriteFile(filepath.Join(dir, highWaterFile), highWater, 0o600)); err != nil {
 			t.Fatal(err)
 		}
@@ -177,8 +177,8 @@ func TestFlippedBits(t *testing.T) {
 	t.Logf("%d flips refused, %d without meaning", refused, harmless)
 }
 
-// interestingBytes gives the offsets of all bytes of the meta pages and of every page's header and first elements,
-// and of some others.
+// interestingBytes returns the offsets of all bytes in the meta pages, each page's header and first elements, and a
+// sample of the rest.
 func interestingBytes(file []byte) (at []int) {
 	for page := 0; page*4096 < len(file); page++ {
 		if len(bytes.Trim(file[page*4096:(page+1)*4096], "\x00")) == 0 {
@@ -228,7 +228,7 @@ func remove(t *testing.T, path string) {
 	}
 }
 
-// older puts a log in place that is whole, but ends before the one it replaces.
+// older replaces the log with a valid but shorter one.
 func older(t *testing.T, dir string) {
 	t.Helper()
 	other := t.TempDir()
@@ -256,7 +256,7 @@ func TestANewNodeMayBeEmpty(t *testing.T) {
 	}
 }
 
-// snapshots gives the directories of the snapshots below dir, the oldest first.
+// snapshotDirs returns the snapshot directories below dir, oldest first.
 func snapshotDirs(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(dir, "snapshots"))
@@ -306,7 +306,7 @@ func withSnapshots(t *testing.T, dir string, trailing uint64) (want []string) {
 func TestTornSnapshot(t *testing.T) {
 	for name, c := range map[string]struct {
 		trailing uint64
-		spoil    func(dirs []string) []string // gives the snapshots to damage
+		spoil    func(dirs []string) []string // returns the snapshots to corrupt
 		whole    bool
 	}{
 		"newest, the log reaches back":   {500, func(d []string) []string { return d[len(d)-1:] }, true},

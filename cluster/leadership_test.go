@@ -11,13 +11,13 @@ import (
 	"kontiki/errs"
 )
 
-// roles runs the leader's role on a node and watches that there is never more than one at a time.
+// roles runs the leader's role on a node and checks that at most one runs at a time.
 type roles struct {
 	mu    sync.Mutex
 	terms []uint64
 	now   atomic.Int32
 	most  atomic.Int32
-	gate  chan struct{} // a role that has lost waits here before it returns; nil: it does not
+	gate  chan struct{} // if not nil, a cancelled role waits here before it returns
 }
 
 func (r *roles) role(ctx context.Context, term uint64) {
@@ -38,14 +38,14 @@ func (r *roles) begun() []uint64 {
 	return slices.Clone(r.terms)
 }
 
-// run starts the role on a node; the function it gives waits for the loop's end.
+// run starts the role on a node. The returned function waits for the loop to end.
 func run(ctx context.Context, n *node, r *roles) (wait func() error) {
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx, r.role) }()
 	return func() error { return <-done }
 }
 
-// handOver has the leader hand over, however often that takes: on a busy machine a target may not answer in time.
+// handOver transfers leadership, with retries because the target may not respond in time on a busy machine.
 func (g *group) handOver() {
 	g.t.Helper()
 	g.until("the leadership is handed over", func() bool { return g.leader().TransferLeadership(soon(g.t)) == nil })
@@ -92,8 +92,8 @@ func TestRoleFollowsTheLeadership(t *testing.T) {
 	}
 }
 
-// While the old role takes its time to end, the node loses and regains the leadership: that is a new term, which
-// begins after the old role has returned.
+// The node loses and regains leadership while the old role is slow to end. The role for the new term starts only after
+// the old one has returned.
 func TestLostThenRegained(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(2)

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A node that starts alone has its last committed state, with a snapshot and without, and goes on from there when there is a
-// majority again: nothing is applied twice, which the state machine of the tests would not survive.
+// A node that starts alone restores its last committed state, with or without a snapshot, and continues from there once
+// there is a quorum. No entry is applied twice, which the test state machine would detect.
 func TestRecall(t *testing.T) {
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot=%v", snapshot), func(t *testing.T) {
@@ -38,13 +38,13 @@ func TestRecall(t *testing.T) {
 			g.open("n3")
 			g.propose(g.leader(), "later")
 			g.until("n1 goes on", func() bool { return slices.Equal(alone.machine.ids(), append(want, "later")) })
-			g.must(alone.Recall(soon(t))) // it has nothing to add
+			g.must(alone.Recall(soon(t))) // a second call has no effect
 			g.until("n1 takes snapshots again", func() bool { return alone.Snapshot(soon(t)) == nil })
 		})
 	}
 }
 
-// What is not known to be committed is not recalled, nor is anything by a mark that is not of this log.
+// Only entries known to be committed are replayed, and a commit marker from another log is ignored.
 func TestRecallNeedsTheMarkOfThisLog(t *testing.T) {
 	for name, edit := range map[string]func([]byte) []byte{
 		"none":    func([]byte) []byte { return nil },

@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// record is a small state machine: it keeps the IDs of commands in the order of their application, each once.
+// record is a small state machine that stores each command ID once, in the order applied.
 type record struct {
 	mu      sync.Mutex
 	state   recordState
@@ -121,7 +121,7 @@ func (r *record) ids() []string {
 	return slices.Clone(r.state.IDs)
 }
 
-// next gives a channel that is closed when the next entry has been applied.
+// next returns a channel that is closed when the next entry has been applied.
 func (r *record) next() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()

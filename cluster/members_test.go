@@ -64,14 +64,14 @@ func TestNextStep(t *testing.T) {
 	}
 }
 
-// A removal that waits for others to come back says so, and holds up nothing that can be done meanwhile.
+// A removal that waits for other nodes to return reports why, and does not block other membership changes.
 func TestALeavingNodeThatIsNeededSaysWhy(t *testing.T) {
 	s := survey{self: "a", members: []Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}},
 		desired: []DesiredMember{{ID: "a"}, {ID: "b"}, {ID: "c", Leaving: true}}, silent: map[string]time.Duration{"b": 1}}
 	if got := nextStep(s); got.kind != stepNone || got.member.ID != "c" || got.why == "" {
 		t.Errorf("it is %+v", got)
 	}
-	s.members = append(s.members, Member{ID: "d"}) // which is wanted no more
+	s.members = append(s.members, Member{ID: "d"}) // no longer a desired member
 	if got := nextStep(s); got.kind != stepRemove || got.member.ID != "d" {
 		t.Errorf("beside another one it is %+v", got)
 	}
@@ -111,7 +111,7 @@ func TestJoinPromoteRemove(t *testing.T) {
 			t.Errorf("%s: a node that is no member yet: %v", id, err)
 		}
 	}
-	// 3 → 2 → 1, the leader first: it hands over and the next one removes it.
+	// 3 → 2 → 1, starting with the leader: it transfers leadership, and its successor removes it.
 	g.desired = []DesiredMember{{ID: "n2", Addr: g.nodes["n2"].addr}, {ID: "n3", Addr: g.nodes["n3"].addr}}
 	g.manage(func() bool { return !leader.IsLeader() })
 	g.manage(func() bool { return len(g.leader().Members()) == 2 })
@@ -125,7 +125,7 @@ func TestJoinPromoteRemove(t *testing.T) {
 	}
 }
 
-// Of two voters the one that leaves loses its vote first: when it ends, whatever was done by then, the other one goes on alone.
+// If one of two voters leaves, it is demoted first, so the other can continue alone whenever it stops.
 func TestTheOtherOfTwoLeaves(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(2)
@@ -152,7 +152,7 @@ func TestRemovalThatWouldLoseTheMajority(t *testing.T) {
 	g.kill(dead)
 	var leader *node
 	var wrong []string
-	g.until("one leader answers everything", func() bool { // a busy machine changes leaders meanwhile
+	g.until("one leader answers everything", func() bool { // on a busy machine, the leader can change in the meantime
 		leader, wrong = g.leader(), nil
 		_, _, term := leader.Leader()
 		g.until("its silence is noticed", func() bool { return leader.silences()[dead] > 0 || !leader.IsLeader() })
@@ -186,7 +186,7 @@ func TestRemovalThatWouldLoseTheMajority(t *testing.T) {
 }
 
 func TestSixthNodeReplacesALostVoter(t *testing.T) {
-	g := newGroup(t, true, func(c *Config) { c.Timing.Lost = time.Second }) // shorter, and a busy machine loses nodes that live
+	g := newGroup(t, true, func(c *Config) { c.Timing.Lost = time.Second }) // with a shorter timeout, a busy machine would mark live nodes as lost
 	for i := 1; i <= 6; i++ {
 		g.open(fmt.Sprintf("n%d", i))
 	}
@@ -219,7 +219,7 @@ func TestSixthNodeReplacesALostVoter(t *testing.T) {
 	}
 }
 
-// A removed node's ID is refused in both directions, and it is told why.
+// A removed node's ID is rejected in both directions, and the node is told why.
 func TestRemovedPeer(t *testing.T) {
 	ca, err := pki.NewCA("c1")
 	if err != nil {
@@ -256,12 +256,12 @@ func TestRemovedPeer(t *testing.T) {
 	if err := get(gone, "n1", n1); errs.CodeOf(err) != errs.RemovedPeer || errs.From(err).Hint != removed.Hint {
 		t.Errorf("it is told: %v", err)
 	}
-	// That is not the code of what this node itself refuses: it would look as if the other one had removed this one.
+	// A local rejection uses a different code. Otherwise it would look as if the peer had removed this node.
 	if err := get(n1, "n2", gone); errs.CodeOf(err) != errs.Unavailable || !errors.Is(err, removed) {
 		t.Errorf("nobody dials it: %v", err)
 	}
 	conn, err := gone.Raft().Dial(serverAddress("n1", n1.Addr()), patience)
-	if err == nil { // TLS 1.3: the client is done before the server has looked
+	if err == nil { // in TLS 1.3, the client finishes before the server verifies it
 		_, err = conn.Read(make([]byte, 1))
 	}
 	if err == nil {
@@ -316,7 +316,7 @@ func TestManageMembersStopsWithItsContext(t *testing.T) {
 	}
 }
 
-// Regression: a leader that had handed over looked at the members without a pause for as long as its role went on.
+// A leader that has transferred leadership does not check the members in a busy loop while its role winds down.
 func TestWhoHasHandedOverLooksNowAndThen(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		old, looks := g.leader(), 0
@@ -325,7 +325,7 @@ func TestWhoHasHandedOverLooksNowAndThen(t *testing.T) {
 		others := slices.DeleteFunc(slices.Clone(g.desired), func(d DesiredMember) bool { return d.ID == old.id })
 		old.ManageMembers(ctx, func() []DesiredMember {
 			if looks++; looks > 1000 {
-				cancel() // or virtual time would stand still
+				cancel() // otherwise virtual time would not advance
 			}
 			return others
 		}, func() <-chan struct{} { return nil })
@@ -335,8 +335,7 @@ func TestWhoHasHandedOverLooksNowAndThen(t *testing.T) {
 	})
 }
 
-// Regression: a node that was out of contact under the old leader was said to be in contact by a fresh one, which could
-// not have noticed its silence yet.
+// A new leader does not report nodes as reachable before it has had time to notice that they are silent.
 func TestAFreshLeaderCallsNobodyPresent(t *testing.T) {
 	c := &Cluster{cfg: Config{NodeID: "n1", Timing: Timing{Try: time.Second}}}
 	c.view.since = time.Now()

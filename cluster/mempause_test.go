@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// pair gives both ends of a connection from a to b.
+// pair returns both ends of a connection from a to b.
 func pair(t *testing.T, m *MemoryNetwork) (a, b *MemoryNode, here, far net.Conn) {
 	t.Helper()
 	a, b = m.Node("a"), m.Node("b")
@@ -31,7 +31,7 @@ func mustWrite(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-// wantRead reads what is to arrive within a second; "" is nothing.
+// wantRead checks what arrives within a second. "" means that nothing should arrive.
 func wantRead(t *testing.T, c net.Conn, want string) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Second)) // cannot fail
@@ -49,7 +49,7 @@ func TestAPausedNodeLosesNothing(t *testing.T) {
 		defer func() { _, _ = a.Close(), b.Close() }()
 		mustWrite(t, here, "before ")
 		m.Pause("a")
-		wantRead(t, far, "before ") // it had left the node
+		wantRead(t, far, "before ") // already sent before the pause
 		mustWrite(t, here, "in the ")
 		mustWrite(t, here, "pause")
 		_ = here.Close() // cannot fail
@@ -62,7 +62,7 @@ func TestAPausedNodeLosesNothing(t *testing.T) {
 	})
 }
 
-// What arrived in the pause is read after it, though the time for it was over long ago.
+// Data that arrives during a pause is read afterwards, even though the read deadline has passed.
 func TestAPausedReaderGetsWhatArrived(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMemoryNetwork()
@@ -93,8 +93,7 @@ func TestAPausedReaderGetsWhatArrived(t *testing.T) {
 	})
 }
 
-// A node that is killed while it is paused ends its connections without sending what it had not; what takes its place is
-// not paused.
+// Killing a paused node closes its connections and drops its unsent data. Its replacement is not paused.
 func TestAPausedNodeIsKilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMemoryNetwork()
@@ -120,7 +119,7 @@ func TestAPausedNodeIsKilled(t *testing.T) {
 	})
 }
 
-// Others' connections to a paused node are accepted, its own wait.
+// Connections to a paused node are accepted, but its own dials block.
 func TestDialingAndPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMemoryNetwork()
@@ -142,7 +141,7 @@ func TestDialingAndPauses(t *testing.T) {
 	})
 }
 
-// A leader that was paused hears on waking that another one leads, follows it, and takes nothing back.
+// A paused leader that resumes learns of the new leader and follows it, without undoing anything.
 func TestAPausedLeaderIsReplacedAndFollows(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		old := g.leader()

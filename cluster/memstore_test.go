@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A log that is emptied from 0 on is as good as new.
+// A log that is deleted from index 0 behaves like a new one.
 func TestMemoryLogIsEmptiedFromZero(t *testing.T) {
 	l := NewMemoryStore().log
 	if err := l.StoreLogs([]*raft.Log{{Index: 5}, {Index: 6}}); err != nil {

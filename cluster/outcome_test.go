@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// slowLog is a log on a disk that takes its time.
+// slowLog is a log on a slow disk.
 type slowLog struct {
 	raft.LogStore
 	takes time.Duration
@@ -26,7 +26,7 @@ func (l slowLog) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// With slow disks a write takes longer than a leader that does not answer is waited for. It is acknowledged all the same.
+// With slow disks, a write takes longer than the timeout for an unresponsive leader. It is still acknowledged.
 func TestSlowDisksAcknowledgeForwardedWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, true, func(c *Config) {
@@ -47,7 +47,8 @@ func TestSlowDisksAcknowledgeForwardedWrites(t *testing.T) {
 	})
 }
 
-// A write that a lost leader got into another node's log is committed from there: "no leader" would say that it was not.
+// A write that a lost leader replicated to another node is still committed, so a "no leader" error would wrongly imply
+// that it failed.
 func TestAWriteThatIsInALogIsNotRefused(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		leader := g.leader()
@@ -58,7 +59,7 @@ func TestAWriteThatIsInALogIsNotRefused(t *testing.T) {
 			}
 		}
 		g.memory.Isolate(others[1])
-		g.memory.Cut(others[0], leader.id) // it gets the entry, and its answer is lost
+		g.memory.Cut(others[0], leader.id) // it receives the entry, but its response is lost
 		if _, err := leader.Propose(soon(t), command("stored")); errs.CodeOf(err) != errs.Timeout || errs.From(err).Hint == "" {
 			t.Errorf("it is answered by %v", err)
 		}
@@ -70,7 +71,7 @@ func TestAWriteThatIsInALogIsNotRefused(t *testing.T) {
 	})
 }
 
-// halting is a state machine that cannot follow the log any more once it is told so.
+// halting is a state machine that can be made to stop applying the log.
 type halting struct {
 	*record
 	halted atomic.Bool
@@ -83,7 +84,7 @@ func (h *halting) Apply(index, term uint64, entry []byte) []fsm.Result {
 	return h.record.Apply(index, term, entry)
 }
 
-// What a leader of an old version cannot apply the others can: they tell what came of it.
+// If a leader on an old version cannot apply a command, the other nodes apply it and report the result.
 func TestAHaltedLeaderAnswersNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		machines := map[string]*halting{}
@@ -109,7 +110,7 @@ func TestAHaltedLeaderAnswersNothing(t *testing.T) {
 	})
 }
 
-// A node that belongs to the cluster and is away is asked from time to time, not whenever anything is written.
+// An unreachable member is polled periodically, not on every write.
 func TestWritesDoNotHaveAbsentNodesAsked(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		var asked atomic.Int32

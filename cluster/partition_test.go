@@ -26,7 +26,7 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 		old := g.leader()
 		g.propose(old, "before")
 		g.memory.Isolate(old.id)
-		// Nothing of what it is given from here on may be acknowledged on its side.
+		// From here on, the isolated leader must not acknowledge any write.
 		_, err := old.Propose(soon(t), command("cut off"))
 		if errs.CodeOf(err) != errs.Timeout {
 			t.Errorf("acknowledged, or another error: %v", err)
@@ -45,8 +45,8 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 	})
 }
 
-// A write that an isolated leader has taken in, and that its proposer goes on waiting for, is committed by the next
-// one after the partition heals.
+// If an isolated leader has accepted a write and its proposer keeps waiting, the next leader commits it after the
+// partition heals.
 func TestAWriteOutlivesAPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, true, func(c *Config) { c.Timing.Hold = time.Hour })
@@ -87,7 +87,7 @@ func TestReadIndexCoversEveryAcknowledgedWrite(t *testing.T) {
 					t.Errorf("%s reads at %d and misses %s", n.id, index, id)
 				}
 			}
-			// The deposed leader may not know yet; whatever it answers, it is not an index without that write.
+			// The deposed leader may not know yet, but it must not return an index that lacks that write.
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			if index, err := old.ReadIndex(ctx); err == nil {
 				t.Errorf("cut off, it gives index %d", index)
@@ -118,7 +118,7 @@ func TestOneWayCuts(t *testing.T) {
 			g.memory.Cut(cut[0], cut[1])
 			for _, n := range g.nodes {
 				if n.id == cut[0] || n.id == cut[1] {
-					continue // these may be on the wrong side of it
+					continue // these may be on the minority side
 				}
 				g.propose(n, fmt.Sprintf("cut-%d-%s", i, n.id))
 			}
@@ -136,8 +136,7 @@ func TestOneWayCuts(t *testing.T) {
 	})
 }
 
-// A leader that is stopped, not dead, keeps its connections open and answers nothing. A follower's write must not hang
-// on it.
+// A paused leader keeps its connections open but never responds. A follower's write must not hang on it.
 func TestForwardingSurvivesASilentLeader(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		follower, leader := g.follower(), g.leader()
@@ -152,7 +151,7 @@ func TestForwardingSurvivesASilentLeader(t *testing.T) {
 	})
 }
 
-// Followers that were away longer than the log reaches back are brought up by a snapshot.
+// A follower that is further behind than the log reaches catches up from a snapshot.
 func TestCatchUpBySnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, true, func(c *Config) { c.Snapshots = Snapshots{Threshold: 10, Trailing: 2, Interval: time.Second} })
@@ -162,7 +161,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 		for i := range 50 {
 			g.propose(g.leader(), fmt.Sprint("while-away-", i))
 		}
-		<-time.After(10 * time.Second) // of virtual time: snapshots are due
+		<-time.After(10 * time.Second) // virtual time, until snapshots are due
 		g.open(away.id)
 		g.agree([]string{"while-away-0", "while-away-49"})
 		if g.leader().Stats().SnapshotIndex == 0 {

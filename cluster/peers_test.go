@@ -10,7 +10,7 @@ import (
 	"kontiki/pki"
 )
 
-// servedPort is the port of a node n2 that answers HTTP with h, and n1's that asks it.
+// servedPort returns the port of a client n1, and of a node n2 that serves HTTP with h.
 func servedPort(t *testing.T, h http.HandlerFunc) (n1, n2 *Port, server *httptest.Server) {
 	t.Helper()
 	ca, err := pki.NewCA("c1")
@@ -38,7 +38,7 @@ func servedPort(t *testing.T, h http.HandlerFunc) (n1, n2 *Port, server *httptes
 	return ports[0], ports[1], server
 }
 
-// Regression: a user of an application whose name there was a node's ID was not logged in through other nodes.
+// An application's basic authentication header is forwarded between nodes, even if the username equals a node's ID.
 func TestAUsersLoginReachesTheNodeOfThatName(t *testing.T) {
 	var got string
 	n1, n2, _ := servedPort(t, func(_ http.ResponseWriter, r *http.Request) { got = r.Header.Get("Authorization") })
@@ -60,8 +60,8 @@ func TestAUsersLoginReachesTheNodeOfThatName(t *testing.T) {
 	}
 }
 
-// Regression: a node that was stopping took connections for requests that nobody there would read. Who sent one could not know
-// that, and did not send it to another node.
+// A node that has stopped serving HTTP rejects connections before a request is sent, so that the sender knows that it
+// can retry on another node.
 func TestAPortWithoutHTTPSaysSoBeforeARequestIsSent(t *testing.T) {
 	n1, n2, server := servedPort(t, func(http.ResponseWriter, *http.Request) {})
 	server.Close()

@@ -36,7 +36,7 @@ func TestProposeThroughEveryNode(t *testing.T) {
 	}
 }
 
-// load proposes through all running nodes at once until it is told to stop, and gives the IDs that were acknowledged.
+// load proposes concurrently through all running nodes until stop is called, which returns the acknowledged IDs.
 func (g *group) load(workers int) (stop func() []string) {
 	g.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -45,7 +45,7 @@ func (g *group) load(workers int) (stop func() []string) {
 	var done sync.WaitGroup
 	i := 0
 	for id, n := range g.nodes {
-		c := n.Cluster // the node may be killed meanwhile: then its errors do not count
+		c := n.Cluster // if the node is killed in the meantime, its errors are ignored
 		for w := range workers {
 			done.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
@@ -78,7 +78,8 @@ func (g *group) load(workers int) (stop func() []string) {
 	}
 }
 
-// agree waits until all running nodes have applied the same and checks that every acknowledged write is in it, once.
+// agree waits until all running nodes have applied the same entries, and checks that each acknowledged write appears
+// exactly once.
 func (g *group) agree(acknowledged []string) {
 	g.t.Helper()
 	leader := g.leader()
@@ -130,7 +131,7 @@ func TestHandOverUnderLoad(t *testing.T) {
 		if err := leader.TransferLeadership(soon(t)); err != nil {
 			t.Fatal(err)
 		}
-		if next := g.leader(); next == leader && next.raft.CurrentTerm() == term { // on a busy machine it may have it back by now
+		if next := g.leader(); next == leader && next.raft.CurrentTerm() == term { // on a busy machine, it may have regained leadership
 			t.Error("still the same leader")
 		}
 	}
@@ -140,7 +141,7 @@ func TestHandOverUnderLoad(t *testing.T) {
 	g.agree(stop())
 }
 
-// While one entry is being written everything that comes makes up the next ones.
+// Commands that arrive while an entry is being written are batched into the next entries.
 func TestCommandsAreGrouped(t *testing.T) {
 	gate := &gatedLog{}
 	g := newGroup(t, true, gate.install)
@@ -217,7 +218,7 @@ func TestGroupsAreBounded(t *testing.T) {
 
 func TestProposeRefuses(t *testing.T) {
 	g := newGroup(t, true, nil)
-	n := g.open("n1") // in no group: there is no leader
+	n := g.open("n1") // not in a group, so there is no leader
 	large := fsm.Command{ID: "large", Body: bytes.Repeat([]byte{1}, maxGroupBytes)}
 	if _, err := n.Propose(soon(t), large); errs.CodeOf(err) != errs.TooLarge {
 		t.Errorf("large: %v", err)
@@ -264,7 +265,7 @@ func TestNoLeaderWithinHold(t *testing.T) {
 			left = n
 		}
 	}
-	// The first may have been on its way; what comes later was not sent.
+	// The first may already have been sent, but later ones were not.
 	_, err := left.Propose(soon(t), command("one"))
 	if code := errs.CodeOf(err); code != errs.NoLeader && code != errs.Timeout {
 		t.Errorf("on its way: %v", err)

@@ -54,7 +54,7 @@ func TestAReadNeedsNoMoreThanAQuorum(t *testing.T) {
 			_, err := leader.ReadIndex(soon(t))
 			g.must(err)
 		}
-		if waited := time.Since(began); waited > 0 { // virtual time passes only when a timer is waited for
+		if waited := time.Since(began); waited > 0 { // virtual time advances only while waiting for a timer
 			t.Errorf("the reads waited %s for a timer", waited)
 		}
 	})

@@ -42,8 +42,8 @@ func TestRaftStillHasThePrivateFields(t *testing.T) {
 	})
 }
 
-// Raft has no way to change the lease while it runs, so its own field is changed. This fails when a version of Raft keeps it
-// elsewhere, or does not look at it anew.
+// Raft cannot change the lease at run time, so its private field is modified. This test fails if a version of Raft
+// moves the field or stops rereading it.
 func TestTheLeaseChangesWhileRaftRuns(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		pause := func(step int) (before, after uint64) {
@@ -54,7 +54,7 @@ func TestTheLeaseChangesWhileRaftRuns(t *testing.T) {
 			g.propose(leader, fmt.Sprint("step ", step))
 			before = leader.raft.CurrentTerm()
 			g.memory.Pause(leader.id)
-			time.Sleep(timeoutTiers[0].Heartbeat * 4) // its clock and that of the others go on
+			time.Sleep(timeoutTiers[0].Heartbeat * 4) // time passes for it and for the others
 			g.memory.Continue(leader.id)
 			time.Sleep(time.Second)
 			return before, g.leader().raft.CurrentTerm()
@@ -68,7 +68,7 @@ func TestTheLeaseChangesWhileRaftRuns(t *testing.T) {
 	})
 }
 
-// What stands in one of Raft's channels when its loops end is never answered: nobody waits for it beyond the end.
+// Requests that are left in Raft's channels at shutdown never get a response, so nothing may keep waiting for them.
 func TestNothingWaitsForARaftThatHasEnded(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	g := newGroup(t, true, func(c *Config) { c.Timing.Try = 10 * time.Millisecond })
@@ -76,8 +76,8 @@ func TestNothingWaitsForARaftThatHasEnded(t *testing.T) {
 	n := g.leader()
 	g.must(n.stopRaft().Error())
 	gone, cancel := context.WithCancel(context.Background())
-	cancel()       // the caller leaves at once, its wait on Raft stays
-	for range 32 { // Raft chooses by chance between the channel that nobody reads any more and the one that was closed
+	cancel()       // the caller returns at once, but its wait on Raft remains
+	for range 32 { // Raft selects randomly between the unread channel and the closed one
 		for _, f := range []raft.Future{n.raft.VerifyLeader(), n.raft.LeadershipTransfer()} {
 			if err := n.await(gone, f); err == nil {
 				t.Error("it was answered")

@@ -18,7 +18,7 @@ type fakeLeader struct {
 	last uint64
 }
 
-// leadFrom makes n2, which is no real node, the leader of n1, which has no vote and so lets it lead.
+// leadFrom makes the fake node n2 the leader of n1, which is not a voter and so never challenges it.
 func leadFrom(g *group) *fakeLeader {
 	l := &fakeLeader{t: g.t, tr: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: g.memory.Node("n2").Raft(), MaxPool: 1, MaxRPCsInFlight: 1, Timeout: patience})}
@@ -51,8 +51,8 @@ func note(id string) *raft.Log {
 	return &raft.Log{Type: raft.LogCommand, Data: fsm.EncodeEntry([][]byte{command(id).Encode()})}
 }
 
-// Regression: a follower applied an entry only after it had stored the next one, although the request that brings that
-// one says that the entry is committed.
+// If a request brings a new entry and commits the previous one, a follower applies the committed entry without waiting
+// to store the new one.
 func TestACommittedEntryIsAppliedBeforeTheNextIsStored(t *testing.T) {
 	gate := &gatedLog{}
 	g := newGroup(t, true, gate.install)
@@ -72,8 +72,8 @@ func TestACommittedEntryIsAppliedBeforeTheNextIsStored(t *testing.T) {
 	g.until("the leader's word is enough", func() bool { return slices.Equal(n.machine.ids(), []string{"a", "b"}) })
 }
 
-// Regression: what was written through a follower showed there only when the leader had told it of the commit, which it
-// does with the next entry or when it has had none for Timing.Commit.
+// A write through a follower is visible there as soon as it returns, without waiting for the next entry or for
+// Timing.Commit.
 func TestTheAnswerToAForwardedWriteShowsIt(t *testing.T) {
 	g := newGroup(t, true, func(c *Config) { c.Timing.Commit = 2 * patience })
 	g.form(3)
@@ -84,7 +84,7 @@ func TestTheAnswerToAForwardedWriteShowsIt(t *testing.T) {
 	}
 }
 
-// raftStub answers what a relay hands on, and keeps it.
+// raftStub records and responds to the requests that a relay forwards.
 type raftStub struct {
 	t     *testing.T
 	in    chan raft.RPC
@@ -99,7 +99,7 @@ func newRaftStub(t *testing.T) *raftStub {
 	return s
 }
 
-// take answers the next request.
+// take responds to the next request.
 func (s *raftStub) take(success bool) {
 	s.t.Helper()
 	select {
@@ -192,7 +192,7 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// A relay ends whatever it waits for: Raft answers nothing when it has ended.
+// A relay can stop whatever it is waiting for, because Raft never responds after shutdown.
 func TestRelayEnds(t *testing.T) {
 	for name, play := range map[string]func(s *raftStub){
 		"idle":               func(*raftStub) {},

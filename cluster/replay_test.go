@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-// What a node has stored gives a machine what the node's own had, up to any entry, from the log alone or from a snapshot on.
+// Replaying a node's stored data reproduces its state at any entry, from the log alone or from a snapshot.
 func TestReplay(t *testing.T) {
 	dir := t.TempDir()
 	cfg := lone(t, dir)

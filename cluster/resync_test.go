@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// Regression: a node forgot, when it began anew, what it had acknowledged after the order to do so.
+// A node that resyncs from a snapshot remembers the entries that it acknowledged after the resync was ordered.
 func TestALogThatBeginsAnewKnowsAllItHad(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
 	leader, follower := g.leader(), g.follower()
 	g.must(follower.BeginAnew())
-	for i := range 20 { // the node lets its users go meanwhile
+	for i := range 20 { // the node is draining its traffic in the meantime
 		g.propose(leader, fmt.Sprint(i))
 	}
 	g.until("the follower has them", func() bool { return follower.reach() == leader.reach() })

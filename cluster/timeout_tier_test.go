@@ -83,7 +83,7 @@ func TestTimingsOfOnesOwnHold(t *testing.T) {
 	}
 }
 
-// levelled is a machine of a cluster whose members all know the steps.
+// levelled is the state machine of a cluster whose members all support timeout tiers.
 type levelled struct{ *record }
 
 func (levelled) Level() fsm.Level { return fsm.Level2 }
@@ -99,7 +99,7 @@ func TestALeaderThatIsAnsweredLateProposesTheNextStep(t *testing.T) {
 			defer close(done)
 			leader.ManageTiming(ctx, leader.raft.CurrentTerm())
 		}()
-		time.Sleep(strainSpan*time.Second + time.Second/2) // between two looks
+		time.Sleep(strainSpan*time.Second + time.Second/2) // between two checks
 		if got := leader.machine.ids(); len(got) > 0 {
 			t.Errorf("while all answer in time it proposes %d steps", len(got))
 		}
@@ -111,14 +111,14 @@ func TestALeaderThatIsAnsweredLateProposesTheNextStep(t *testing.T) {
 		}
 		g.until("a step is committed", func() bool { return len(leader.machine.ids()) == 1 })
 		leader.SetStep(1)
-		leader.setFloor(2) // as a node does that has been without a leader, and late
+		leader.setFloor(2) // like a node that has had no leader and was running late
 		g.until("the step that it has taken by itself is committed too", func() bool { return len(leader.machine.ids()) == 2 })
 		cancel()
 		<-done
 	})
 }
 
-// What a node has taken by itself holds until something else is committed.
+// A tier that a node chose itself applies until another tier is committed.
 func TestTheFloorHoldsUntilAStepIsCommitted(t *testing.T) {
 	n := newGroup(t, true, nil).open("n1")
 	for i, c := range []struct {
@@ -132,7 +132,7 @@ func TestTheFloorHoldsUntilAStepIsCommitted(t *testing.T) {
 	}
 }
 
-// Who leads next has not seen what cost the others the leadership.
+// The next leader has not observed what caused its predecessors to lose leadership.
 func TestFlappingBringsTheNextStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, true, func(c *Config) { c.Machine = levelled{c.Machine.(*record)} })

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// refusingPeer is a stream layer of a peer that refuses connections for a while and then breaks them off.
+// refusingPeer is a stream layer whose peer refuses connections for a while and then drops them.
 type refusingPeer struct {
 	net.Listener
 	refusals int32
@@ -27,8 +27,7 @@ func (r *refusingPeer) Dial(raft.ServerAddress, time.Duration) (net.Conn, error)
 	return nil, io.ErrUnexpectedEOF
 }
 
-// Regression: a follower that was started again waited for the end of Raft's back-off, up to ten seconds, before it was
-// sent anything.
+// A restarted follower receives entries without waiting for Raft's backoff, which can take up to ten seconds.
 func TestEntriesAreOfferedUntilTheFollowerIsBack(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -54,7 +53,7 @@ func TestEntriesAreOfferedUntilTheFollowerIsBack(t *testing.T) {
 	}
 }
 
-// closingPeer accepts connections and closes each when a request has come.
+// closingPeer accepts connections and closes each when a request arrives.
 type closingPeer struct {
 	net.Listener
 	dialled atomic.Int32
@@ -70,7 +69,7 @@ func (p *closingPeer) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) 
 	return here, nil
 }
 
-// Regression: a follower that was started again was not sent anything until Raft's next look, for its old connection was closed.
+// If a restarted follower's old connection is closed, entries are resent at once instead of at Raft's next attempt.
 func TestEntriesAreSentAgainWhenTheConnectionWasClosed(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

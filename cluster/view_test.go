@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Regression: a heartbeat of an earlier leadership that failed when the node led again was taken for the follower's
-// silence in the present one, and never taken back: the follower was lost for as long as its leader led.
+// A heartbeat from an earlier term that fails after the node is re-elected is ignored. Otherwise the follower would
+// count as lost for the whole new term.
 func TestALateHeartbeatOfAnEarlierTermSaysNothing(t *testing.T) {
 	var v view
 	v.init()
@@ -19,7 +19,8 @@ func TestALateHeartbeatOfAnEarlierTermSaysNothing(t *testing.T) {
 	}
 }
 
-// Silence begins with the last heartbeat that was answered, or with the first of the term, and ends with the next one.
+// Silence is measured from the last acknowledged heartbeat, or the first of the term, and ends with the next
+// acknowledgement.
 func TestSilenceIsCountedFromTheLastAnswer(t *testing.T) {
 	var v view
 	v.init()

@@ -38,7 +38,7 @@ func TestWhoHasToAnswerBeforeANodeVotes(t *testing.T) {
 	}
 }
 
-// A node whose files were moved while the members changed learns from the leader whom there is to ask.
+// If a node's files were moved while the membership changed, it learns from the leader which members to ask.
 func TestAMovedLogAsksTheMembersOfNow(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
@@ -65,15 +65,15 @@ func TestAMovedLogAsksTheMembersOfNow(t *testing.T) {
 	g.until("it votes, though a member that it knew is gone", g.open(moved.id).voteGuard.isOpen)
 }
 
-// Only the candidate sees a vote. When it is away, a node whose files were moved learns from the others' terms that it may have voted in them,
-// and the cluster comes up in a later one, whatever terms its nodes had.
+// Only the candidate sees a vote. If the candidate is down, a node whose files were moved infers from the others' terms
+// that it may have voted in them. The cluster then starts in a later term, whatever terms its nodes had.
 func TestMovedLogsDoNotVoteTwiceInATerm(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
 	for id := range g.nodes {
 		g.until(id+" knows its file", g.nodes[id].voteGuard.isOpen)
 	}
-	behind := g.follower().id // its term is to be later than the others', and its log shorter
+	behind := g.follower().id // it will have a later term and a shorter log than the others
 	g.kill(behind)
 	g.propose(g.leader(), "before")
 	for id := range g.nodes {

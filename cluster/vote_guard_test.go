@@ -49,8 +49,7 @@ func TestANodeThatLacksEntriesVotesOnlyForThoseWhoHaveThem(t *testing.T) {
 	}
 }
 
-// restore puts the files of a copy in the place of those a node has, as a disk that goes back to a snapshot does: they are the same
-// files, with older content.
+// restore overwrites a node's files in place with an older copy, like a disk that is reverted to a snapshot.
 func restore(t *testing.T, from, to string) {
 	t.Helper()
 	for _, name := range []string{boltFile, highWaterFile, peerProgressFile} {
@@ -64,8 +63,8 @@ func restore(t *testing.T, from, to string) {
 	}
 }
 
-// Regression: a node with an older copy of its log helped another one, that had been away, to lead without writes that
-// it had acknowledged itself. Here the one that has them is slow to stand for election.
+// A node with an older copy of its log must not help elect a lagging node that lacks writes which it acknowledged.
+// Here, the node that has those writes is slow to start an election.
 func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
 	slow := ""
 	g := newGroup(t, false, func(cfg *Config) {
@@ -115,7 +114,7 @@ func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
 	g.until("the older copy votes again", func() bool { return g.nodes[older].voteGuard.mayStand(1 << 40) })
 }
 
-// A log whose file was copied may be an older one: it votes with the word of enough others only, or with that of an operator.
+// A copied log may be out of date, so the node votes only after enough peers, or an operator, confirm it.
 func TestACopiedLogWaitsForTheOthers(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
@@ -155,7 +154,7 @@ func TestACopiedLogWaitsForTheOthers(t *testing.T) {
 	}
 }
 
-// Regression: commit 112726b does not know the question, which must not keep anybody waiting.
+// Commit 112726b does not support this request, which must not block other nodes.
 func TestAnEarlierVersionHasSeenNothing(t *testing.T) {
 	g := newGroup(t, true, nil)
 	n := g.open("n1")
@@ -180,9 +179,9 @@ func TestWhatOthersHaveShownOutlivesAProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.saw("n2", nodeProgress{Last: logPos{3, 50}, Voted: 2})
-	first.saw("n2", nodeProgress{Last: logPos{3, 40}, Voted: 3}) // what it has shown does not go back
+	first.saw("n2", nodeProgress{Last: logPos{3, 40}, Voted: 3}) // recorded progress never decreases
 	first.saw("n3", nodeProgress{Last: logPos{2, 60}})
-	first.saw("n3", nodeProgress{Last: logPos{3, 55}}) // another leader cut its log
+	first.saw("n3", nodeProgress{Last: logPos{3, 55}}) // another leader truncated its log
 	if err := first.close(); err != nil {
 		t.Fatal(err)
 	}
@@ -204,8 +203,8 @@ func TestWhatOthersHaveShownOutlivesAProcess(t *testing.T) {
 	}
 }
 
-// A log that begins anew is filled by the leader's snapshot, keeps the term and the vote, and is kept aside, wherever the
-// node was cut off while it did that.
+// A resync refills the log from the leader's snapshot, keeps the term and the vote, and sets the old log aside,
+// wherever it is interrupted.
 func TestALogBeginsAnew(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)

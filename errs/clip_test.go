@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Texts are cut where a character ends.
+// Text is truncated at a character boundary.
 func TestClip(t *testing.T) {
 	for _, c := range []struct{ text, want string }{{"aß", "a…"}, {"a", "a"}, {"ab", "ab"}, {"ß", "ß"}, {"\xffa", "\xffa"}, {"", ""}} {
 		if got := ClipTo(c.text, 2); got != c.want {
@@ -14,7 +14,7 @@ func TestClip(t *testing.T) {
 	}
 }
 
-// Nothing in a line breaks it or turns its direction.
+// Line removes line breaks and characters that change the text direction.
 func TestLine(t *testing.T) {
 	for text, want := range map[string]string{
 		" no\nsuch\tfile \n": "no such file", "a\u202eb\xffc\u2028d": "a b c d", "the\x1b[31m end": "the [31m end", "": "",

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// ahead gives the report of a node's step with accounts of the n phases that follow.
+// ahead returns the report of a node's step, including results for the next n phases.
 func (m *machine) ahead(id, node string, n int) StepReport {
 	m.t.Helper()
 	r := m.report(id, node)
@@ -27,8 +27,8 @@ func (m *machine) ahead(id, node string, n int) StepReport {
 	return r
 }
 
-// What is done ahead shares entries: five reports of two targets in place of ten, and every phase is on the
-// timeline with its own line.
+// Work done ahead shares log entries: two targets send five reports instead of ten, and every phase still has its own
+// timeline event.
 func TestReportsWithTheNextPhase(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
@@ -67,7 +67,7 @@ func TestReportsWithTheNextPhase(t *testing.T) {
 	}
 }
 
-// What one target has done ahead completes nothing that another has before it, and does not fail with it.
+// Work that one target has done ahead does not complete a phase for another target, and is not lost if that one fails.
 func TestAheadWaitsForTheOthers(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
@@ -92,7 +92,7 @@ func TestAheadWaitsForTheOthers(t *testing.T) {
 	}
 }
 
-// A node that is taken off the deployment and comes back has done nothing ahead.
+// A node that is removed from a deployment and later reassigned loses the work that it did ahead.
 func TestReassignmentDropsWhatWasDoneAhead(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
@@ -157,7 +157,7 @@ func TestAheadRefusals(t *testing.T) {
 	m.ok(m.ahead(id, "n1", 3))
 }
 
-// What a builder found out ahead may end the deployment, in the phase it was found in.
+// A result that a builder reports ahead can fail the deployment, in the phase that it belongs to.
 func TestDeploymentEndsByWhatWasBuiltAhead(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
@@ -168,7 +168,7 @@ func TestDeploymentEndsByWhatWasBuiltAhead(t *testing.T) {
 	}
 }
 
-// then adds accounts of work done ahead, most of them right, to a report.
+// then adds mostly valid results of work done ahead to a report.
 func (w *world) then(d *Deployment, r *StepReport) {
 	d = d.clone()
 	for range rapid.SampledFrom([]int{0, 0, 0, 1, 1, 1, 2, 3}).Draw(w.T, "ahead") {
@@ -190,9 +190,8 @@ func (w *world) then(d *Deployment, r *StepReport) {
 	}
 }
 
-// Reports with work done ahead, of any node at any time, mixed with failures, retries and reassignments: a step is done
-// only when its node has said so, in that phase or ahead, since it was last given to it, and no phase is left over which
-// somebody is still at work.
+// Reports of work done ahead are mixed randomly with failures, retries and reassignments. A step is done only if its
+// node has reported it since it was last assigned, and no phase ends while a node is still working on it.
 func TestAheadNeverSpeaksForAnother(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := docked(t)
@@ -218,7 +217,7 @@ func TestAheadNeverSpeaksForAnother(t *testing.T) {
 			case 2:
 				targets := rapid.SliceOfN(rapid.SampledFrom([]string{"n1", "n2", "n3"}), 1, 3).Draw(rt, "targets")
 				if m.send(m.stamp(DeploymentAssign{ID: id, Phase: d.Phase, Builder: d.Builder, Targets: targets, Reason: "moved"}))[0].Err == nil {
-					for k := range said { // who left has said nothing of what is to come
+					for k := range said { // a removed node's reports for later phases no longer count
 						if k[1] != d.Builder && !slices.Contains(targets, k[1]) && Phase(k[0]).Order() >= d.Phase.Order() {
 							delete(said, k)
 						}

@@ -11,8 +11,8 @@ import (
 
 const benchGroup = 200
 
-// benchEntries gives entries of 200 project updates with bodies of 300 bytes, as node after node proposes them, with
-// or without clients' keys. IDs differ from entry to entry.
+// benchEntries returns entries of 200 project updates with 300-byte bodies, from alternating nodes, with or without
+// idempotency keys. IDs differ between entries.
 func benchEntries(n, projects int, request []byte) [][]byte {
 	entries := make([][]byte, n)
 	s := serial{1 << 20}
@@ -36,7 +36,7 @@ func benchMachine(projects int) *machine {
 	return m
 }
 
-// cpuTime is what the process has used of all cores: on a busy machine it says more than the clock.
+// cpuTime returns the process's CPU time, which is more reliable than wall time on a busy machine.
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -45,8 +45,8 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkApply is the cost of one command in a group of 200: decoding, the change, the remembered result and the
-// audit record.
+// BenchmarkApply measures one command in a batch of 200: decoding, applying, storing the result and writing the audit
+// record.
 func BenchmarkApply(b *testing.B) {
 	for _, c := range []struct {
 		name     string
@@ -70,7 +70,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkDeploymentCreate is the cost of queueing a deployment when many wait already.
+// BenchmarkDeploymentCreate measures queueing a deployment when many are already queued.
 func BenchmarkDeploymentCreate(b *testing.B) {
 	for _, waiting := range []int{0, 1000, 5000} {
 		b.Run(fmt.Sprint("waiting=", waiting), func(b *testing.B) {
@@ -89,7 +89,7 @@ func BenchmarkDeploymentCreate(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshot is the cost of taking a snapshot, which stops Apply, and of writing it, which does not.
+// BenchmarkSnapshot measures taking a snapshot, which blocks Apply, and writing it, which does not.
 func BenchmarkSnapshot(b *testing.B) {
 	m := benchMachine(1000)
 	for i, e := range benchEntries(50, 1000, nil) {

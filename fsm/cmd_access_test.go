@@ -37,7 +37,7 @@ func TestTheAuditNamesTheProject(t *testing.T) {
 	}{
 		{ProjectUpdate{Name: "shop", Metadata: map[string]string{"a": "b"}}, "shop"},
 		{DeploymentCancel{ID: d}, "shop"},
-		{CertificateRemove{Name: "shop.example.org"}, "shop"}, // refused, for there is none
+		{CertificateRemove{Name: "shop.example.org"}, "shop"}, // rejected, because it does not exist
 		{ProjectDelete{Name: "shop"}, "shop"},
 		{NodeDrain{ID: "n1"}, ""},
 	} {
@@ -48,7 +48,7 @@ func TestTheAuditNamesTheProject(t *testing.T) {
 	}
 }
 
-// What was made with a token ends with it, over any number of steps.
+// Revoking a token also revokes everything created with it, transitively.
 func TestWithATokenEndsWhatWasMadeWithIt(t *testing.T) {
 	m := atLevel(t, Level6)
 	limited := func(id, maker string) TokenCreate {

@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-// told gives the events that wait for a channel.
+// told returns the events that are queued for a channel.
 func (m *machine) told(channel string) string {
 	var events []string
 	for n := range m.state().Notices(channel) {
@@ -30,7 +30,7 @@ func TestAnAlertIsToldWhenItBeginsGetsWorseAndIsOver(t *testing.T) {
 	m.ok(chat("deploys", "", EventsFailed))
 	m.ok(AlertsNote{Alerts: []AlertNote{alert(1, SeverityWarning, "disk_low", "n1"), alert(2, SeverityWarning, "disk_low", "n1"), alert(3, SeverityInfo, "node_drained", "n2")}})
 	m.ok(AlertsNote{Alerts: []AlertNote{alert(1, SeverityWarning, "disk_low", "n1")}})
-	for range 3 { // it is told once that it is worse, however often it gets better in between
+	for range 3 { // an escalation is announced once, however often it improves in between
 		m.ok(AlertsNote{Alerts: []AlertNote{alert(1, SeverityCritical, "disk_low", "n1")}})
 		m.ok(AlertsNote{Alerts: []AlertNote{alert(1, SeverityWarning, "disk_low", "n1")}})
 	}
@@ -90,11 +90,11 @@ func TestSilencesAreBounded(t *testing.T) {
 	}
 	m.ok(silence("in the place of the one that is over", 24*60))
 	m.refuse(errs.Conflict, silence("one too many", 1))
-	m.ok(silence(nth(0), 1)) // it is there, and is changed
+	m.ok(silence(nth(0), 1)) // it already exists, and is updated
 	m.refuse(errs.Invalid, AlertSilence{Alert: "a/b", Until: m.lastTime() + 60_000, Reason: "it would be taken for a about b"})
 }
 
-// From level 7 on the audit names a silence of every object by its kind alone.
+// From level 7, the audit log identifies a silence for all objects by its kind alone.
 func TestTheAuditNamesWhatIsSilenced(t *testing.T) {
 	for level, want := range map[Level]string{Level6: "disk_low/", Level7: "disk_low"} {
 		m := atLevel(t, level)

@@ -11,7 +11,7 @@ import (
 
 const recipient = "age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq"
 
-// scheduled gives a cluster of three that makes a backup every day.
+// scheduled returns a three-node cluster with daily backups.
 func scheduled(t *testing.T) *machine {
 	m := three(t)
 	m.ok(ClusterLevel{Level: Level7})
@@ -65,7 +65,7 @@ func TestABackupIsOrderedMadeAndRemoved(t *testing.T) {
 	}
 }
 
-// A node that was given up may still finish its file, or remove it: the next one writes another.
+// A replaced node may still finish or remove its file, so its successor writes a different one.
 func TestEachNodeThatTakesABackupOverHasAFileOfItsOwn(t *testing.T) {
 	m := scheduled(t)
 	m.ok(BackupOrder{ID: nth(1), At: at("2026-12-24 02:30"), Node: "n1", Attempt: 1})
@@ -88,7 +88,8 @@ func TestEachNodeThatTakesABackupOverHasAFileOfItsOwn(t *testing.T) {
 	}
 }
 
-// Another S3 service is another place, though the bucket is called the same: the next backup is due there, and those of before stay.
+// Another S3 service is a new destination, even with the same bucket name. A backup is due there, and the earlier
+// backups are kept.
 func TestAnotherServiceIsAnotherPlace(t *testing.T) {
 	m := scheduled(t)
 	credential := CredentialSet{Name: "store", Type: CredentialS3, Server: "s3.example.org", Username: "key", Secret: box("x")}
@@ -153,7 +154,8 @@ func TestWhoAsksForABackupGetsTheOneThatIsUnderWay(t *testing.T) {
 	}
 }
 
-// The file that a cluster was restored from may be the very backup that was under way in it, and the cluster of before may still run.
+// A cluster may be restored from the very backup that its state shows as in progress, and the original cluster may
+// still be running.
 func TestARestoredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
 	m := scheduled(t)
 	m.ok(BackupOrder{ID: nth(1), At: 1, Node: "n1", Attempt: 1})
@@ -182,7 +184,7 @@ func TestWhenTheNextBackupIsDue(t *testing.T) {
 		{24 * hour, "02:30", "2026-12-24 11:00", "2026-12-25 02:30"},
 		{6 * hour, "02:30", "2026-12-24 08:31", "2026-12-24 14:30"},
 		{7 * 24 * hour, "02:30", "2026-12-24 08:31", "2026-12-27 02:30"}, // a Sunday
-		{24 * hour, "", "2027-12-24 11:00", "2026-12-24 13:00"},          // by a clock that was wrong: at once
+		{24 * hour, "", "2027-12-24 11:00", "2026-12-24 13:00"},          // recorded by a wrong clock, so due at once
 		{0, "", "2026-12-24 11:00", "1970-01-01 00:00"},
 	} {
 		m := three(t)
@@ -228,7 +230,8 @@ func TestSettingsForBackupsAreChecked(t *testing.T) {
 	}
 }
 
-// A schedule that somebody removes by mistake is missed; one that goes together with the place is not.
+// Backups are still expected if only the schedule is removed, which may be a mistake, but not if the destination is
+// removed too.
 func TestAScheduleIsRememberedUntilItsPlaceIsGone(t *testing.T) {
 	m := scheduled(t)
 	since := m.state().Cluster().Backups.Since

@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// issued gives a certificate for hosts that ends then, with nothing in it that anybody could use.
+// issued returns a dummy certificate for the hosts that expires at until.
 func issued(host string, until Time, more ...string) Issued {
 	return Issued{Chain: []byte("PEM of " + host), Key: box("key of " + host), Hosts: append([]string{host}, more...), Issuer: "Test CA", NotBefore: 1, NotAfter: until}
 }
@@ -91,7 +91,7 @@ func TestWhichCertificateServes(t *testing.T) {
 	set(9000, "*.shop.org", "*.shop.org", "shop.org")
 	order(5000, "www.shop.org")
 	set(4000, "api.shop.org", "api.shop.org")
-	set(3000, "set.shop.org", "*.shop.org") // one for all hosts, which a user wants for this one
+	set(3000, "set.shop.org", "*.shop.org") // a wildcard that a user uploads for this host
 	order(8000, "old.shop.org", "pay.shop.org")
 	set(2000, "new.shop.org", "new.shop.org", "pay.shop.org")
 	for _, tt := range []struct {
@@ -101,13 +101,13 @@ func TestWhichCertificateServes(t *testing.T) {
 	}{
 		{"x.shop.org", 1000, "*.shop.org"},
 		{"shop.org", 1000, "*.shop.org"},
-		{"www.shop.org", 1000, "www.shop.org"}, // an exact name goes first, whoever gave the certificate and however long it lasts
+		{"www.shop.org", 1000, "www.shop.org"}, // an exact name wins, regardless of origin and expiry
 		{"api.shop.org", 1000, "api.shop.org"},
 		{"set.shop.org", 1000, "set.shop.org"},
-		{"www.shop.org", 5000, "*.shop.org"}, // but not when it has ended
+		{"www.shop.org", 5000, "*.shop.org"}, // unless it has expired
 		{"api.shop.org", 4000, "*.shop.org"},
-		{"www.shop.org", 9000, "www.shop.org"}, // unless all have
-		{"pay.shop.org", 1000, "new.shop.org"}, // of two that name it, the one that a user gave
+		{"www.shop.org", 9000, "www.shop.org"}, // or all have expired
+		{"pay.shop.org", 1000, "new.shop.org"}, // of two exact matches, the uploaded one wins
 		{"pay.shop.org", 2000, "old.shop.org"},
 		{"a.b.shop.org", 1000, ""},
 		{"org", 1000, ""},
@@ -153,7 +153,7 @@ func TestACustomersHostLeadsToTheProjectThatKnowsIt(t *testing.T) {
 func TestHostsOfCustomersLeaveRoomForOthers(t *testing.T) {
 	m := atLevel(t, Level5)
 	m.ok(ProjectCreate{Name: "shop"})
-	txn := m.f.db.Txn(true) // commands for so many would take minutes
+	txn := m.f.db.Txn(true) // using commands would take minutes
 	for i := range maxCustomers {
 		if err := txn.Insert(tableCertificates, &Certificate{Name: fmt.Sprintf("c%d.example.net", i), Project: "shop"}); err != nil {
 			t.Fatal(err)

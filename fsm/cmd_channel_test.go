@@ -20,7 +20,7 @@ func TestADeploymentIsToldToThoseWhoWantIt(t *testing.T) {
 	m.ok(AlertsNote{Alerts: []AlertNote{alert(5, SeverityWarning, "restart_loop", "shop"), alert(6, SeverityWarning, "stuck", "shop")}})
 	for channel, want := range map[string]string{
 		"all":   "deployed:" + served + " deployment_failed:" + failed + " alert:shop alert:shop",
-		"shop":  "deployed:" + served + " alert:shop", // that it keeps failing belongs to what was told of it
+		"shop":  "deployed:" + served + " alert:shop", // a crash loop is a follow-up to the deployment notification
 		"blog":  "",
 		"fails": "deployment_failed:" + failed,
 	} {
@@ -34,7 +34,7 @@ func TestADeploymentIsToldToThoseWhoWantIt(t *testing.T) {
 	}
 }
 
-// Whoever was told that a version is deployed is told that it failed, whether it is rolled back or stays.
+// A channel that was notified of a deployment is also notified if it fails later, whether or not it is rolled back.
 func TestWhatFailsAfterItWasDeployedIsTold(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(ProjectCreate{Name: "shop"})
@@ -68,7 +68,7 @@ func TestWhatFailsAfterItWasDeployedIsTold(t *testing.T) {
 	}
 }
 
-// A new channel hears of what lasts, once, and so knows what the end is of that it is told later.
+// A new channel is notified once of each open alert, so that later resolutions make sense.
 func TestANewChannelIsToldOfWhatLasts(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(AlertSilence{Alert: "stuck", Until: 1_100_000_000, Reason: "it is known"})
@@ -94,7 +94,7 @@ func TestANewChannelIsToldOfWhatLasts(t *testing.T) {
 func TestWhatWasDeliveredIsForgottenAndNothingElse(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(chat("ops", "", EventsAlerts))
-	m.ok(chat("ops2", "", EventsAlerts)) // its name begins with that of the other one
+	m.ok(chat("ops2", "", EventsAlerts)) // the other channel's name is a prefix of this one
 	for i := range 3 {
 		m.ok(AlertsNote{Alerts: []AlertNote{alert(i, SeverityWarning, "disk_low", node(string(rune('a'+i))).ID)}})
 	}

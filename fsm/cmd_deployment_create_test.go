@@ -96,7 +96,7 @@ func TestQueueOfAll(t *testing.T) {
 	}
 }
 
-// Who is told to try again later must be able to do so under the same key.
+// A client that is told to retry later must be able to reuse its idempotency key.
 func TestTooManyIsNotRemembered(t *testing.T) {
 	m := three(t)
 	s := DefaultSettings()
@@ -140,8 +140,8 @@ func TestReplicas(t *testing.T) {
 	}
 }
 
-// A deployment has the place of those that it replaced in the queue, and keeps where it stood when it starts. What was started
-// before that was kept counts as started when it was made.
+// A deployment takes the queue position of those that it replaces, and keeps it when it starts. A deployment from
+// before positions were recorded counts as started when it was created.
 func TestPlaceInTheQueue(t *testing.T) {
 	m := three(t)
 	first := m.deployment(m.create(1, "blog")).CreateIndex

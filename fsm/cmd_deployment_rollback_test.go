@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// A rollback is the artifact and the spec of the time under a number of its own; nothing is pulled or built for it.
+// A rollback is a new deployment with the target's artifact and spec. Nothing is pulled or built.
 func TestRollback(t *testing.T) {
 	m := docked(t)
 	b := ofGit(1, "blog")
@@ -50,7 +50,7 @@ func TestRollbackRefusals(t *testing.T) {
 	m := docked(t)
 	m.refuse(errs.NotFound, DeploymentRollback{ID: nth(99), Project: "blog"})
 	first := m.serve(ofImage(1, "blog"), "n1")
-	m.refuse(errs.Conflict, DeploymentRollback{ID: nth(99), Project: "blog"}) // nothing came before
+	m.refuse(errs.Conflict, DeploymentRollback{ID: nth(99), Project: "blog"}) // there is no earlier deployment
 	second := m.serve(ofImage(2, "blog"), "n1")
 	third := m.serve(ofImage(3, "blog"), "n1")
 	failed := m.begin(ofImage(4, "blog"), "n1")
@@ -59,7 +59,7 @@ func TestRollbackRefusals(t *testing.T) {
 	other := m.serve(ofImage(5, "shop"), "n1")
 	running := m.begin(ofImage(6, "blog"), "n1")
 	cancelled := m.create(7, "blog")
-	queued := m.create(8, "blog") // and so number 7 is cancelled
+	queued := m.create(8, "blog") // this cancels #7
 	said := map[string]bool{}
 	for target, code := range map[string]errs.Code{nth(77): errs.NotFound, other: errs.NotFound, third: errs.Conflict, failed: errs.Conflict, first: errs.Conflict,
 		running: errs.Conflict, queued: errs.Conflict, cancelled: errs.Conflict} {
@@ -80,16 +80,16 @@ func TestRollbackRefusals(t *testing.T) {
 		}
 	}
 	m.refuse(errs.StaleReport, DeploymentRollback{ID: nth(99), Project: "blog", From: second})
-	m.refuse(errs.Conflict, DeploymentRollback{ID: nth(99), Project: "blog", From: third, Automatic: true}) // a newer one is on its way
+	m.refuse(errs.Conflict, DeploymentRollback{ID: nth(99), Project: "blog", From: third, Automatic: true}) // a newer one is in progress
 	m.ok(DeploymentCancel{ID: queued})
 	m.ok(DeploymentCancel{ID: running})
-	m.ok(DeploymentRollback{ID: nth(99), Project: "blog", From: third, Automatic: true, Missing: first}) // another's is no reason
+	m.ok(DeploymentRollback{ID: nth(99), Project: "blog", From: third, Automatic: true, Missing: first}) // another deployment's missing content does not matter
 	if d := m.deployment(nth(99)); !d.Automatic || d.RollbackOf != second {
 		t.Errorf("the rollback is %+v", d)
 	}
 }
 
-// With nothing named it is the last one that was active before and is still kept.
+// The default target is the most recent previously live deployment that is still retained.
 func TestRollbackTarget(t *testing.T) {
 	m := docked(t)
 	for n := 1; n <= 4; n++ {
@@ -112,7 +112,7 @@ func TestRollbackTarget(t *testing.T) {
 	}
 }
 
-// A static site whose files nobody has any more cannot be gone back to.
+// A site cannot be a rollback target if no node has its files.
 func TestRollbackNeedsItsBlobs(t *testing.T) {
 	for _, blob := range []string{digest("content"), digest("manifest")} {
 		m := three(t)
@@ -127,7 +127,7 @@ func TestRollbackNeedsItsBlobs(t *testing.T) {
 	}
 }
 
-// Retention takes a deployment once, by a decision that orders every node that may have something of it to clean up.
+// Retention collects a deployment once, and orders a cleanup on every node that may hold parts of it.
 func TestCollect(t *testing.T) {
 	m := docked(t)
 	m.ok(NodeStatus{ID: "n3", State: NodeReady, Reason: "test"})
@@ -135,7 +135,7 @@ func TestCollect(t *testing.T) {
 	first := m.serve(ofImage(1, "blog"), "n1")
 	second := m.serve(ofImage(2, "blog"), "n1")
 	m.mend("n1")
-	m.refuse(errs.Conflict, DeploymentCollect{ID: second, Reason: "test"}) // it is active
+	m.refuse(errs.Conflict, DeploymentCollect{ID: second, Reason: "test"}) // it is live
 	running := m.begin(ofImage(3, "blog"), "n1")
 	m.refuse(errs.Conflict, DeploymentCollect{ID: running, Reason: "test"})
 	m.ok(DeploymentCollect{ID: first, Reason: "more than 1 newer releases are kept"})
@@ -143,17 +143,17 @@ func TestCollect(t *testing.T) {
 	if !d.Collected || d.Status != StatusSuperseded || d.Routable() || !strings.Contains(m.lastEvent(first), "more than 1") {
 		t.Errorf("the deployment is %+v", d)
 	}
-	for _, n := range []string{"n1", "n2", "n3"} { // its container may have been moved, and its image be anywhere
+	for _, n := range []string{"n1", "n2", "n3"} { // its container may have moved, and any node may have its image
 		if got := m.orders(n); got != "cleanup:1" {
 			t.Errorf("%s is ordered %q", n, got)
 		}
 	}
 	m.refuse(errs.Exists, DeploymentCollect{ID: first, Reason: "test"})
 	m.ok(DeploymentCancel{ID: running})
-	m.refuse(errs.Conflict, DeploymentCollect{ID: running, Reason: "test"}) // what failed is removed already
+	m.refuse(errs.Conflict, DeploymentCollect{ID: running, Reason: "test"}) // a failed deployment is already cleaned up
 }
 
-// A site that was collected is no longer routed to, and is forgotten by those who had it.
+// A collected site is no longer routed, and its nodes remove it.
 func TestCollectASite(t *testing.T) {
 	m := three(t)
 	first := m.activate(1, "blog")

@@ -57,7 +57,7 @@ func TestBuilderIsReplaced(t *testing.T) {
 	if s := d.Steps[0]; s.Message != "n1 is lost" || s.FinishedAt != m.lastTime() {
 		t.Errorf("the abandoned step is %+v", s)
 	}
-	m.refuse(errs.StaleReport, StepReport{StepKey: StepKey{id, PhasePullingSource, 1, "n1"}}) // it had not heard of it
+	m.refuse(errs.StaleReport, StepReport{StepKey: StepKey{id, PhasePullingSource, 1, "n1"}}) // the node did not know yet
 	m.ok(m.report(id, "n3"))
 	if d := m.deployment(id); d.Phase != PhaseBuilding || d.Attempt != 1 {
 		t.Errorf("deployment is in %s, attempt %d", d.Phase, d.Attempt)
@@ -92,13 +92,13 @@ func TestTargetsAreReplaced(t *testing.T) {
 	}
 	m.ok(m.report(id, "n3"))
 	m.ok(m.report(id, "n4"))
-	// They had no part in updating_routes, and yet traffic has to find them: nobody else serves.
+	// They did not take part in updating_routes, but must get traffic because no other node serves.
 	if d := m.deployment(id); d.Status != StatusActive || instances(d) != "n3= n4=" {
 		t.Errorf("deployment is %s in %s with %v", d.Status, d.Phase, d.Instances)
 	}
 }
 
-// When everybody who is left has reported, taking the last one out that has not moves the deployment on.
+// If all remaining targets have reported, removing the last one that has not advances the deployment.
 func TestAssignCompletesThePhase(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
@@ -203,8 +203,7 @@ func TestDeploymentCancel(t *testing.T) {
 	m.refuse(errs.NotFound, DeploymentCancel{ID: nth(9)})
 }
 
-// Who was a target for a while and is none at the end is told to clean up when the deployment becomes active: nobody
-// would remember it later.
+// A former target is ordered to clean up when the deployment goes live, because there is no record of it afterwards.
 func TestLeftOutTargetsCleanUp(t *testing.T) {
 	m := three(t)
 	m.join("n4")

@@ -54,7 +54,7 @@ func TestHealthNoteRefusals(t *testing.T) {
 	}
 }
 
-// The health status of a deployment that is not active any more does not pass to the next one.
+// A replaced deployment's health does not carry over to the next one.
 func TestHealthOfTheNext(t *testing.T) {
 	m := three(t)
 	id := m.activate(1, "blog")
@@ -65,7 +65,7 @@ func TestHealthOfTheNext(t *testing.T) {
 	}
 }
 
-// How a preview is says nothing of its project.
+// A preview's health does not affect its project's.
 func TestHealthOfAPreview(t *testing.T) {
 	m := three(t)
 	m.activate(1, "blog")

@@ -12,7 +12,7 @@ func hook() Hook {
 	return Hook{Secret: box("hook"), Git: Git{URL: "https://git.example.org/team/app.git", Ref: "main"}}
 }
 
-// hooked gives a machine whose project blog has a webhook.
+// hooked returns a machine whose project blog has a webhook.
 func hooked(t *testing.T, change func(*Hook)) *machine {
 	m := three(t)
 	m.ok(ProjectCreate{Name: "blog"})
@@ -61,7 +61,7 @@ func TestHookPush(t *testing.T) {
 	}
 }
 
-// Pushes are deployed with the overlay of the project file that the webhook names.
+// Pushes are deployed with the project file environment that the webhook names.
 func TestHookPushInAnEnvironment(t *testing.T) {
 	m := hooked(t, func(h *Hook) { h.Environment = "production" })
 	m.pushed(push(1, "main", "one"))
@@ -70,7 +70,7 @@ func TestHookPushInAnEnvironment(t *testing.T) {
 	}
 }
 
-// A push that is told of twice, by delivery or by commit, is deployed once; what failed is deployed again.
+// A duplicate push, by delivery ID or by commit, is deployed once. A commit that failed is deployed again.
 func TestHookPushesAreDeduplicated(t *testing.T) {
 	m := hooked(t, nil)
 	m.pushed(push(1, "main", "one"))
@@ -131,7 +131,7 @@ func TestHookBranches(t *testing.T) {
 	}
 }
 
-// A preview of the commit, or an upload, does not make it the project's.
+// A preview of the commit, or an upload, does not count as a deployment of that commit.
 func TestHookPushAfterAPreviewOfTheCommit(t *testing.T) {
 	m := hooked(t, nil)
 	b := ofGit(1, "blog")

@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// Without the mirror history is kept as if there had never been one.
+// Once the mirror is forgotten, history is retained as if there had never been one.
 func TestMirrorForget(t *testing.T) {
 	m := three(t)
 	m.refuse(errs.NotFound, MirrorForget{})

@@ -13,7 +13,7 @@ func TestMirrorReport(t *testing.T) {
 	}
 	m.ok(MirrorReport{})
 	at := m.index
-	if got := m.state().Mirror(); got.Freed != at { // nothing waited until then
+	if got := m.state().Mirror(); got.Freed != at { // nothing was retained for the mirror before
 		t.Errorf("the first report makes %+v", got)
 	}
 	m.ok(MirrorReport{Applied: at})
@@ -23,14 +23,14 @@ func TestMirrorReport(t *testing.T) {
 	}
 	m.refuse(errs.StaleReport, MirrorReport{Applied: at - 1})
 	m.refuse(errs.BadCommand, MirrorReport{Applied: m.index + 1})
-	m.ok(MirrorReport{Applied: at}) // nothing new is no mistake
+	m.ok(MirrorReport{Applied: at}) // reporting no progress is not an error
 	m.ok(MirrorReport{Applied: 2, Reset: true})
 	if got := m.state().Mirror(); got.Applied != 2 || got.CreateIndex != at || got.Freed != at {
 		t.Errorf("a mirror that begins anew is %+v", got)
 	}
 }
 
-// A removed object's last state waits in its tombstone when the mirror does not have it, and goes when it has.
+// A tombstone holds a removed object's last state until the mirror has it.
 func TestTombstonesHoldWhatIsNotMirrored(t *testing.T) {
 	m := three(t)
 	m.activate(1, "old")
@@ -77,7 +77,8 @@ func TestTombstoneOfNoTable(t *testing.T) {
 	}
 }
 
-// A state of before it said what was freed: a mirror that was set back since lacks what is between.
+// This state predates the record of what was freed. A mirror that was since restored to an earlier index lacks the
+// entries in between.
 func TestAMirrorOfAnOlderStateThatWasSetBack(t *testing.T) {
 	m := three(t)
 	m.activate(1, "blog")

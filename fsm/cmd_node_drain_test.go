@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// steady gives a cluster of three whose nodes are all in contact.
+// steady returns a three-node cluster whose nodes are all ready.
 func steady(t *testing.T) *machine {
 	m := three(t)
 	m.ok(NodeStatus{ID: "n2", State: NodeReady})
@@ -52,7 +52,7 @@ func TestDrainAndUndrain(t *testing.T) {
 	}
 }
 
-// A drain is for as long as nobody takes it back, whatever becomes of the contact.
+// A drain lasts until it is cancelled, even if the node becomes unreachable.
 func TestDrainOutlastsAbsence(t *testing.T) {
 	for _, drained := range []bool{false, true} {
 		m := steady(t)
@@ -103,7 +103,7 @@ func TestDrainedNodesGetNoImages(t *testing.T) {
 	}
 }
 
-// How often a deployment was found stuck is counted with the decision that follows.
+// The count of how often a deployment was stuck is updated by the decision that follows.
 func TestStuckIsCounted(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")

@@ -17,8 +17,8 @@ func TestANodeMoves(t *testing.T) {
 	if n := m.state().Node("n2"); n.ClusterAddr != "10.0.0.9:7401" || n.APIAddr != "n2:7400" {
 		t.Errorf("it is %+v", n)
 	}
-	m.ok(move("n2", "10.0.0.9:7401")) // said twice
-	m.ok(move("n3", "n1:7401"))       // when all machines get others' addresses, somebody has to begin
+	m.ok(move("n2", "10.0.0.9:7401")) // repeated
+	m.ok(move("n3", "n1:7401"))       // if machines swap addresses, one has to go first
 	m.ok(move("n1", "n3:7401"))
 	m.refuse(errs.NotFound, move("n9", "10.0.0.9:7401"))
 	m.refuse(errs.IdentityMismatch, NodeMove{ID: "n2", Incarnation: "a copy", ClusterAddr: "10.0.0.8:7401"})

@@ -30,15 +30,15 @@ func TestJoinTokenAdmitsOneNodeOnce(t *testing.T) {
 	m.ok(JoinTokenCreate{ID: secret("x"), ExpiresAt: 2_000_000_000})
 	m.ok(NodeJoin{TokenID: secret("x"), Node: node("n4")})
 	before := m.objects()
-	m.ok(NodeJoin{TokenID: secret("x"), Node: node("n4")}) // its first answer was lost
+	m.ok(NodeJoin{TokenID: secret("x"), Node: node("n4")}) // the first response was lost
 	if m.objects() != before {
 		t.Error("asking again changed something")
 	}
 	m.refuse(errs.JoinToken, NodeJoin{TokenID: secret("x"), Node: node("n5")})
 }
 
-// The answer to a join was lost and with it all that the node had made: it may ask again as long as it has never been
-// in contact, whatever the leader says of it meanwhile.
+// If the response to a join is lost, along with the node's data, the node can join again as long as it has never been
+// in contact, whatever status the leader has given it.
 func TestLostJoinAnswerCanBeRepeated(t *testing.T) {
 	m := three(t)
 	m.ok(JoinTokenCreate{ID: secret("x"), ExpiresAt: 2_000_000_000})
@@ -51,7 +51,7 @@ func TestLostJoinAnswerCanBeRepeated(t *testing.T) {
 	if n := m.state().Node("n4"); n.Incarnation != "other data" || n.APIAddr != "n4:7500" || n.State != NodeAway || n.CreateIndex != made {
 		t.Errorf("node is %+v", n)
 	}
-	m.refuse(errs.IdentityMismatch, NodeUpdate{ID: "n4", Incarnation: "data of n4"}) // the first one, should it exist
+	m.refuse(errs.IdentityMismatch, NodeUpdate{ID: "n4", Incarnation: "data of n4"}) // the first incarnation, if it still exists
 	same := again
 	same.Incarnation, same.ClusterAddr = "third data", "n2:7401"
 	if err := m.refuse(errs.Conflict, NodeJoin{TokenID: secret("x"), Node: same}); !strings.Contains(err.Hint, "--cluster-addr") {
@@ -59,7 +59,7 @@ func TestLostJoinAnswerCanBeRepeated(t *testing.T) {
 	}
 }
 
-// A node that has been in contact and lost its data must not come back under its ID: it may have voted.
+// A node that has been in contact and lost its data must not rejoin under its ID, because it may have voted.
 func TestWipedNodeDoesNotComeBack(t *testing.T) {
 	for name, contact := range map[string]Body{
 		"seen by the leader": NodeStatus{ID: "n4", State: NodeReady},
@@ -77,7 +77,7 @@ func TestWipedNodeDoesNotComeBack(t *testing.T) {
 			m.refuse(errs.JoinToken, NodeJoin{TokenID: secret("x"), Node: wiped})
 			m.refuse(errs.IdentityMismatch, NodeJoin{TokenID: secret("y"), Node: wiped})
 			before := m.objects()
-			m.ok(NodeJoin{TokenID: secret("x"), Node: node("n4")}) // the request itself, once more
+			m.ok(NodeJoin{TokenID: secret("x"), Node: node("n4")}) // the same request, repeated
 			if m.objects() != before {
 				t.Error("asking again changed something")
 			}
@@ -135,7 +135,7 @@ func TestRemovedNodeIsNeverAcceptedAgain(t *testing.T) {
 	if err := m.refuse(errs.RemovedPeer, NodeJoin{TokenID: secret("x"), Node: node("n3")}); err.Hint == "" {
 		t.Error("no hint")
 	}
-	m.refuse(errs.RemovedPeer, NodeJoin{TokenID: secret("n3"), Node: node("n3")}) // nor with the token it came by
+	m.refuse(errs.RemovedPeer, NodeJoin{TokenID: secret("n3"), Node: node("n3")}) // nor with its original join token
 	m.refuse(errs.NotFound, NodeRemove{ID: "n3"})
 	m.refuse(errs.NotFound, NodeUpdate{ID: "n3", Incarnation: "data of n3"})
 	m.refuse(errs.NotFound, NodeStatus{ID: "n3", State: NodeReady})
@@ -143,7 +143,7 @@ func TestRemovedNodeIsNeverAcceptedAgain(t *testing.T) {
 	m.refuse(errs.QuorumLoss, NodeRemove{ID: "n1"})
 }
 
-// gone removes a node, both steps.
+// gone performs both steps of a node's removal.
 func (m *machine) gone(id string) {
 	m.t.Helper()
 	m.ok(NodeStatus{ID: id, State: NodeReady})
@@ -151,8 +151,8 @@ func (m *machine) gone(id string) {
 	m.ok(NodeLeft{ID: id})
 }
 
-// A node that is leaving serves until the leader says that it is not needed. Nothing stops its removal: neither its contact,
-// nor a second removal, nor a repeated join.
+// A leaving node serves until the leader reports that it is no longer needed. Renewed contact, a second removal or a
+// repeated join does not stop the removal.
 func TestNodeRemoveInTwoSteps(t *testing.T) {
 	m := three(t)
 	active := m.activate(1, "blog")
@@ -180,7 +180,7 @@ func TestNodeRemoveInTwoSteps(t *testing.T) {
 	m.refuse(errs.NotFound, NodeLeft{ID: "n2"})
 }
 
-// Who is out of contact serves nobody and goes at once; the last node that stays is not removed, though others are leaving.
+// An unreachable node serves nothing and is removed at once. The last node that is not leaving cannot be removed.
 func TestNodeRemoveOfWhoIsNotThere(t *testing.T) {
 	for _, state := range []NodeState{NodeAway, NodeLost} {
 		m := three(t)
@@ -195,7 +195,7 @@ func TestNodeRemoveOfWhoIsNotThere(t *testing.T) {
 	}
 }
 
-// A join that is repeated, because its answer was lost, does not bring back a node that is leaving by now.
+// A join that is retried after a lost response does not bring back a node that is now leaving.
 func TestRepeatedJoinOfANodeThatIsLeaving(t *testing.T) {
 	m := three(t)
 	m.ok(JoinTokenCreate{ID: secret("x"), ExpiresAt: 2_000_000_000})

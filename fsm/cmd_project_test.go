@@ -77,7 +77,7 @@ func TestProjectUpdate(t *testing.T) {
 	m.refuse(errs.NotFound, ProjectUpdate{Name: "none"})
 }
 
-// Whoever has a role for one project only is not told what others there are: not by a refusal, and not by what stands in the log.
+// A user with a role for one project cannot learn the names of others, either from an error or from the log.
 func TestADomainThatIsTakenDoesNotSayWhose(t *testing.T) {
 	for level, told := range map[Level]bool{Level5: true, Level6: false} {
 		m := atLevel(t, level)
@@ -90,7 +90,7 @@ func TestADomainThatIsTakenDoesNotSayWhose(t *testing.T) {
 	}
 }
 
-// The merged whole has to keep the limits, or a project would grow without end by small steps.
+// The limits apply to the merged metadata. Otherwise small updates could grow a project indefinitely.
 func TestProjectMetadataIsBoundedAsAWhole(t *testing.T) {
 	m := three(t)
 	m.ok(ProjectCreate{Name: "blog"})
@@ -101,7 +101,7 @@ func TestProjectMetadataIsBoundedAsAWhole(t *testing.T) {
 	m.ok(ProjectUpdate{Name: "blog", Metadata: map[string]string{"one": "instead", "k0": ""}})
 }
 
-// Which of several bad keys is named must not depend on the order of a map: the answer is part of the state.
+// The error must name the same invalid key regardless of map order, because the result is part of the state.
 func TestMetadataErrorIsTheSameEveryTime(t *testing.T) {
 	bad := map[string]string{}
 	for i := range 20 {

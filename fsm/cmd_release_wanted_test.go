@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// drained gives a machine with two versions of blog, of which the first was replaced and has stopped.
+// drained returns a machine with two deployments of blog. The first was replaced and has stopped.
 func drained(t testing.TB, change ...func(*DeploymentCreate)) (m *machine, old string) {
 	m = docked(t)
 	b := ofImage(1, "blog")
@@ -21,7 +21,7 @@ func drained(t testing.TB, change ...func(*DeploymentCreate)) (m *machine, old s
 	return m, old
 }
 
-// place has a node take a release up, as it was ordered to.
+// place orders a deployment to be placed on a node and completes the order.
 func (m *machine) place(id, node string) {
 	m.t.Helper()
 	m.ok(RepairOrder{Repair: RepairPlace, Node: node, Project: m.deployment(id).Project, Deployment: id, Reason: "test"})
@@ -29,7 +29,7 @@ func (m *machine) place(id, node string) {
 	m.ok(RepairReport{ID: r.ID, Node: node, Attempt: 1, Instance: Instance{Node: node, Container: "c"}})
 }
 
-// A replaced release runs again while it is requested. Its outcome and the project stay as they are.
+// A replaced deployment runs again while it is requested. Its status and the project are unchanged.
 func TestAReleaseOnDemand(t *testing.T) {
 	m, id := drained(t)
 	before, project := *m.deployment(id), *m.state().Project("blog")
@@ -62,8 +62,8 @@ func TestAReleaseOnDemand(t *testing.T) {
 	}
 }
 
-// Only a leader that has seen the last request stops the release. A node that reports late that it has started it is told to
-// stop it, and its image stays.
+// Only a leader that has seen the latest request can stop the deployment. A node that reports its start too late is
+// ordered to stop it, and keeps its image.
 func TestAReleaseOnDemandStops(t *testing.T) {
 	m, id := drained(t)
 	m.refuse(errs.StaleReport, ReleaseUnwanted{ID: id, Reason: "test"})
@@ -82,19 +82,19 @@ func TestAReleaseOnDemandStops(t *testing.T) {
 	if m.deployment(id).Serves("n2") || m.orders("n2") != "retire:1" {
 		t.Errorf("n2 is ordered %q", m.orders("n2"))
 	}
-	m.ok(ReleaseWanted{ID: id}) // though it drains on n1
+	m.ok(ReleaseWanted{ID: id}) // although it is draining on n1
 	m.mend("n1")
 	if d := m.deployment(id); !d.OnDemand() || len(d.Instances) != 0 {
 		t.Errorf("it is %+v", d)
 	}
 }
 
-// A release that retires ends up stopped, also when it is requested meanwhile: then it is placed again.
+// A retiring deployment always stops, even if it is requested in the meantime. It is then placed again.
 func TestAReleaseOnDemandThatWasStopped(t *testing.T) {
 	m, id := drained(t)
 	m.ok(ReleaseWanted{ID: id})
 	m.place(id, "n1")
-	m.refuse(errs.Conflict, RepairOrder{Repair: RepairRetire, Node: "n1", Project: "blog", Deployment: id, Reason: "test"}) // it serves alone
+	m.refuse(errs.Conflict, RepairOrder{Repair: RepairRetire, Node: "n1", Project: "blog", Deployment: id, Reason: "test"}) // it is the only replica
 	m.ok(NodeStatus{ID: "n2", State: NodeReady})
 	m.place(id, "n2")
 	m.ok(RepairOrder{Repair: RepairRetire, Node: "n1", Project: "blog", Deployment: id, Reason: "test"})
@@ -107,8 +107,8 @@ func TestAReleaseOnDemandThatWasStopped(t *testing.T) {
 	}
 }
 
-// A node that is lost may still have to stop the containers of a replaced version: they keep nobody from wanting it, and are
-// not what serves it.
+// A lost node may still have to stop a replaced deployment's containers. They neither block a request for it nor count
+// as serving it.
 func TestAReleaseOnDemandOfALostNode(t *testing.T) {
 	m := docked(t)
 	m.ok(NodeStatus{ID: "n2", State: NodeReady})
@@ -133,9 +133,9 @@ func TestWhatCannotStartOnDemand(t *testing.T) {
 	m := docked(t)
 	first := m.serve(ofImage(1, "blog"), "n1")
 	m.refuse(errs.NotFound, ReleaseWanted{ID: nth(77)})
-	m.refuse(errs.Conflict, ReleaseWanted{ID: first}) // it is active
+	m.refuse(errs.Conflict, ReleaseWanted{ID: first}) // it is live
 	site := m.activate(2, "blog")
-	m.refuse(errs.StaleReport, ReleaseWanted{ID: first}) // it drains
+	m.refuse(errs.StaleReport, ReleaseWanted{ID: first}) // it is draining
 	m.serve(ofImage(3, "blog"), "n1")
 	m.refuse(errs.Conflict, ReleaseWanted{ID: site})
 	b := ofImage(4, "blog")
@@ -158,7 +158,7 @@ func volumes(overlap bool) func(*DeploymentCreate) {
 	}
 }
 
-// One version at a time has volumes that do not overlap: the one that serves, whoever asks for others.
+// Only the live deployment may use exclusive volumes, even if others are requested.
 func TestVolumesKeepReleasesFromStartingOnDemand(t *testing.T) {
 	m, id := drained(t, volumes(false))
 	if err := m.refuse(errs.Conflict, ReleaseWanted{ID: id}); !strings.Contains(err.Message, "volumes") || !strings.Contains(err.Hint, "rollback") {
@@ -180,7 +180,7 @@ func TestVolumesKeepReleasesFromStartingOnDemand(t *testing.T) {
 	m.ok(ReleaseWanted{ID: id})
 }
 
-// A release on demand changes neither a rollback to it nor the removal of its project.
+// An on-demand deployment affects neither a rollback to it nor the deletion of its project.
 func TestReleasesOnDemandAreInNobodysWay(t *testing.T) {
 	m, id := drained(t)
 	m.ok(ReleaseWanted{ID: id})
@@ -198,7 +198,8 @@ func TestReleasesOnDemandAreInNobodysWay(t *testing.T) {
 	}
 }
 
-// What is live is routable on its way to its first node: that node asks for it under its own host before it is one that serves.
+// A deployment is routable while it is placed on its first node, because that node probes its host before it counts as
+// serving.
 func TestWhatIsLiveIsRoutableBeforeANodeHasIt(t *testing.T) {
 	m := docked(t)
 	b := ofImage(1, "blog")
@@ -211,7 +212,7 @@ func TestWhatIsLiveIsRoutableBeforeANodeHasIt(t *testing.T) {
 	}
 }
 
-// An operator has replaced versions stay away: nobody's asking starts one, nor keeps one that runs.
+// With on-demand starts disabled, a request neither starts a replaced deployment nor keeps one running.
 func TestNothingStartsOnDemandWhenThatIsOff(t *testing.T) {
 	m, id := drained(t)
 	m.ok(ReleaseWanted{ID: id})
@@ -228,7 +229,7 @@ func TestNothingStartsOnDemandWhenThatIsOff(t *testing.T) {
 	m.ok(ReleaseWanted{ID: id})
 }
 
-// Two releases of one project run on demand at a time, however many are requested. Others start after those have stopped.
+// At most two deployments of a project run on demand at a time. Others can start once those have stopped.
 func TestNoMoreThanSomeStartOnDemand(t *testing.T) {
 	m := docked(t)
 	var old []string
@@ -245,14 +246,14 @@ func TestNoMoreThanSomeStartOnDemand(t *testing.T) {
 	if err := m.refuse(errs.Unavailable, ReleaseWanted{ID: old[1]}); !strings.Contains(err.Message, "2 other versions") || !strings.Contains(err.Hint, "15m") {
 		t.Errorf("the reason is %q, %q", err.Message, err.Hint)
 	}
-	m.ok(ReleaseWanted{ID: other}) // that is another project's
+	m.ok(ReleaseWanted{ID: other}) // the limit is per project
 	m.ok(ReleaseWanted{ID: old[0]})
 	m.ok(ReleaseUnwanted{ID: old[2], WantedAt: m.deployment(old[2]).WantedAt, Reason: "test"})
 	m.ok(ReleaseWanted{ID: old[1]})
 }
 
-// A replaced site stays on its nodes. When all of those are lost it starts on demand like a container, and its new node keeps
-// it.
+// A replaced site stays on its nodes. If they are all lost, it starts on demand like a container, and stays on its new
+// node.
 func TestASiteWhoseNodesAreLostStartsOnDemand(t *testing.T) {
 	m := docked(t)
 	m.ok(NodeStatus{ID: "n2", State: NodeReady})
@@ -261,13 +262,13 @@ func TestASiteWhoseNodesAreLostStartsOnDemand(t *testing.T) {
 	m.activate(2, "blog")
 	m.refuse(errs.Conflict, ReleaseWanted{ID: id}) // it serves
 	m.ok(NodeStatus{ID: "n2", State: NodeAway})
-	m.refuse(errs.Conflict, ReleaseWanted{ID: id}) // it may be back in a moment
+	m.refuse(errs.Conflict, ReleaseWanted{ID: id}) // the node may be back soon
 	m.ok(NodeStatus{ID: "n2", State: NodeLost})
 	m.ok(ReleaseWanted{ID: id})
 	if d := m.deployment(id); !d.OnDemand() || !d.Live() || !d.Routable() || !d.Serves("n2") {
 		t.Fatalf("it is %+v", d)
 	}
-	m.ok(ReleaseWanted{ID: id}) // a second asking
+	m.ok(ReleaseWanted{ID: id}) // a second request
 	m.ok(ReleaseUnwanted{ID: id, WantedAt: m.deployment(id).WantedAt, Reason: "no node has room"})
 	if d := m.deployment(id); d.OnDemand() || !d.Serves("n2") || m.orders("n2") != "" {
 		t.Errorf("it is %+v, and n2 is ordered %q", d, m.orders("n2"))

@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// A confirmation is for the number that was seen, and for as many orders.
+// A confirmation must match the number of held removals, and allows that many orders.
 func TestRemovalsConfirm(t *testing.T) {
 	m := three(t)
 	m.refuse(errs.NotFound, RemovalsConfirm{Node: "n9", Count: 1})
@@ -19,7 +19,7 @@ func TestRemovalsConfirm(t *testing.T) {
 	m.refuse(errs.StaleReport, drop("a"))
 	m.ok(RemovalsConfirm{Node: "n1", Count: 2})
 	m.ok(drop("a"))
-	m.refuse(errs.Exists, drop("a")) // and uses nothing up
+	m.refuse(errs.Exists, drop("a")) // this does not consume the confirmation
 	m.ok(drop("b"))
 	m.refuse(errs.StaleReport, drop("c"))
 }

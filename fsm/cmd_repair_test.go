@@ -35,7 +35,7 @@ func TestRepairOrderRefusals(t *testing.T) {
 	}
 }
 
-// order orders a repair and gives its ID.
+// order orders a repair and returns its ID.
 func (m *machine) order(b RepairOrder) string {
 	m.t.Helper()
 	m.ok(b)
@@ -69,7 +69,7 @@ func TestRepairsChangeWhatANodeIsSaidToHave(t *testing.T) {
 	d := m.activate(1, "blog")
 	place := m.order(RepairOrder{Repair: RepairPlace, Node: "n3", Project: "blog", Deployment: d})
 	m.ok(RepairReport{ID: place, Node: "n3", Attempt: 1, Instance: Instance{Node: "n2", Endpoint: "here"}})
-	want := "n1=http://n1:80 n2=http://n2:80 n3=here" // the reporter speaks for itself only
+	want := "n1=http://n1:80 n2=http://n2:80 n3=here" // a node can report only its own replica
 	if got := instances(m.deployment(d)); got != want {
 		t.Errorf("instances are %s, want %s", got, want)
 	}
@@ -93,8 +93,8 @@ func instances(d *Deployment) string {
 	return strings.Join(out, " ")
 }
 
-// Regression: a report of a process that was killed came late, after the next one had found the deployment replaced and
-// removed what there was; the node was taken for one that serves what it did not have, and could never clean up again.
+// A killed process's report can arrive after its successor has removed the replaced deployment. The node must not then
+// count as serving it, and must still be able to clean up.
 func TestPlacedTooLateIsCleanedUp(t *testing.T) {
 	m := three(t)
 	old := m.activate(1, "blog")
@@ -125,7 +125,7 @@ func TestRepairReportAfterItsObjectIsGone(t *testing.T) {
 	m.ok(RepairReport{ID: id, Node: "n3", Attempt: 1})
 }
 
-// Finished repairs are kept for people, the newest thousand; open ones always.
+// The newest thousand finished repairs are kept for reference. Pending repairs are always kept.
 func TestRepairsArePruned(t *testing.T) {
 	m := three(t)
 	open := m.order(RepairOrder{Repair: RepairFetchBlob, Node: "n3", Digest: digest("open")})
@@ -146,7 +146,7 @@ func TestRepairsArePruned(t *testing.T) {
 	}
 }
 
-// A node that was ordered to place a release which was replaced meanwhile reports that it is done, with no instance.
+// If a release is replaced before a node places it, the node reports the order as done, without a replica.
 func TestPlacedNothing(t *testing.T) {
 	m := three(t)
 	d := m.activate(1, "blog")
@@ -158,7 +158,7 @@ func TestPlacedNothing(t *testing.T) {
 	}
 }
 
-// badObjects name no zombie; some would be paths, or names in place of IDs.
+// badObjects are invalid orphan references. Some are paths, or names instead of IDs.
 var badObjects = []string{"", "container", "container:", "container:../x", "container:web", "container:0123456789AB", "release:x", "release:../..",
 	"image:0123456789ab", "build:x", "volume:0123456789ab", ":0123456789ab", "deep"}
 
@@ -201,7 +201,7 @@ func TestRepairObjects(t *testing.T) {
 	}
 }
 
-// A restart changes what is known of the instance, and not since when it is placed.
+// A restart updates the replica's details, but not its placement time.
 func TestRestartReportsTheContainer(t *testing.T) {
 	m := docked(t)
 	id := m.serve(ofImage(1, "blog"), "n1")

@@ -10,7 +10,7 @@ import (
 
 func names(env map[string]Sealed) []string { return slices.Sorted(maps.Keys(env)) }
 
-// The project's environment is taken into the deployments made from then on, under their own.
+// New deployments inherit the project's variables, and their own variables take precedence.
 func TestProjectEnv(t *testing.T) {
 	m := three(t)
 	m.ok(ProjectCreate{Name: "blog"})
@@ -44,7 +44,7 @@ func TestProjectEnvRefusals(t *testing.T) {
 	m.refuse(errs.Invalid, ProjectEnv{Project: "blog", Set: manyOf(5, Sealed{Key: "k1", Box: make([]byte, maxEnvBox)})})
 	m.refuse(errs.BadCommand, ProjectEnv{Project: "blog", Set: map[string]Sealed{"A": {}}})
 	m.ok(ProjectEnv{Project: "blog", Set: manyOf(maxEnv, box("x"))})
-	more := creation(1, "blog") // the two together are too many
+	more := creation(1, "blog") // the two sets together exceed the limit
 	more.Spec.Env = map[string]Sealed{"ONE_MORE": box("x")}
 	m.refuse(errs.Invalid, more)
 }
@@ -69,7 +69,7 @@ func TestSecretKey(t *testing.T) {
 	empty(t).refuse(errs.BadCommand, bad)
 }
 
-// Everything that is sealed can be sealed anew; what was changed meanwhile stays as it is.
+// Every encrypted value can be re-encrypted. A value that has changed in the meantime is left alone.
 func TestSecretReseal(t *testing.T) {
 	m := three(t)
 	m.ok(SecretKey{Key: "k2"})
@@ -86,7 +86,7 @@ func TestSecretReseal(t *testing.T) {
 		{Object: "credential:git", Values: []Reseal{{Old: box("git"), New: anew("git")}}}, {Object: "hook:blog", Values: []Reseal{{Old: box("hook"), New: anew("hook")}}}} {
 		m.ok(b)
 		at := m.index
-		m.ok(b) // now nothing is the old one any more
+		m.ok(b) // none of the old values match anymore
 		if d := m.deployment(nth(1)); d.ModifyIndex > at {
 			t.Errorf("%s changes the deployment again", b.Object)
 		}
@@ -121,7 +121,8 @@ func TestSecretResealRefusals(t *testing.T) {
 	m.refuse(errs.StaleReport, SecretReseal{Object: "project:blog", Values: []Reseal{{Name: "A", New: box("under the old key")}}})
 }
 
-// What has sealed values from a level on is as unknown below it as it is to the version that stops there.
+// Below the level that introduces an object's encrypted values, they are unknown, as they are to a version that
+// supports only that level.
 func TestObjectsOfLaterLevelsHaveNoSealedValues(t *testing.T) {
 	m := docked(t)
 	for level := Level1; level <= LevelNewest; level++ {

@@ -20,7 +20,7 @@ func TestSettingsPut(t *testing.T) {
 	}
 }
 
-// Of two changes made from the same settings the second would undo the first: it is refused, also within one entry.
+// Of two changes based on the same settings, the second would undo the first, so it is rejected, even within one entry.
 func TestSettingsMadeFromOldOnesAreRefused(t *testing.T) {
 	m := three(t)
 	one, two := DefaultSettings(), DefaultSettings()
@@ -52,7 +52,7 @@ func TestLongestSettingsAreAccepted(t *testing.T) {
 	}
 }
 
-// What a version before these settings wrote, into the log or into a snapshot, goes by their defaults.
+// Settings that are missing from an earlier version's log or snapshot take their defaults.
 func TestSettingsOfAnEarlierVersion(t *testing.T) {
 	b := initial()
 	b.Settings.Sources, b.Settings.KeepLogs = SourceRules{}, 0
@@ -83,7 +83,7 @@ func TestSettingsOfAnEarlierVersion(t *testing.T) {
 	}
 }
 
-// restoredSettings gives the settings in force after a snapshot with the cluster object of an earlier version.
+// restoredSettings returns the effective settings after restoring a snapshot with an earlier version's cluster object.
 func restoredSettings(t *testing.T, s Settings) Settings {
 	t.Helper()
 	f := New()
@@ -94,7 +94,7 @@ func restoredSettings(t *testing.T, s Settings) Settings {
 	return f.State().Settings()
 }
 
-// The log's time is there for those who keep something for a while: it is the commands', and survives a snapshot.
+// The log's time, used for retention, comes from the commands and survives a snapshot.
 func TestLogTime(t *testing.T) {
 	m := three(t)
 	if got := m.state().LogTime; got != m.lastTime() {
@@ -164,7 +164,7 @@ func TestSettingsRefusals(t *testing.T) {
 	}
 }
 
-// Go's own parser takes other addresses with each version, and nodes are built with several.
+// The URLs that Go's parser accepts vary by Go version, and nodes may be built with different versions.
 func TestAnAuthoritysAddressIsReadAlikeByAllNodes(t *testing.T) {
 	for address, want := range map[string]bool{
 		"https://ca.example.org/dir": true, "https://127.0.0.1:14000/dir": true, "https://ca.example.org:8443/acme/acme/directory?x=1": true,

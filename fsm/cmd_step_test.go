@@ -40,7 +40,7 @@ func TestStepReportsBringADeploymentAllTheWay(t *testing.T) {
 	}
 }
 
-// The switch is one log entry: at its index the old one ends, the new one is active and the project points to it.
+// The switch is a single log entry: it ends the old deployment, makes the new one live and points the project to it.
 func TestActivationSwitchesInOneEntry(t *testing.T) {
 	m := three(t)
 	old := m.activate(1, "blog")
@@ -93,7 +93,7 @@ func TestStepReportRefusals(t *testing.T) {
 		})
 	}
 	m.ok(good)
-	m.refuse(errs.StaleReport, good) // once is enough
+	m.refuse(errs.StaleReport, good) // a duplicate is rejected
 }
 
 func TestBuilderReportRefusals(t *testing.T) {
@@ -231,7 +231,7 @@ func TestRoutable(t *testing.T) {
 	}
 }
 
-// A phase in which nobody works is recorded as skipped, not omitted.
+// A phase without any work is recorded as skipped, not omitted.
 func TestPhaseWithoutWorkIsSkipped(t *testing.T) {
 	m := three(t)
 	x := m.f.begin(99, 3)

@@ -69,13 +69,13 @@ func TestJoinTokenCreate(t *testing.T) {
 	m.refuse(errs.BadCommand, JoinTokenCreate{ID: "short", ExpiresAt: 2_000_000_000})
 }
 
-// A join token that comes twice must not be made usable again.
+// Creating a join token twice must not make it usable again.
 func TestJoinTokenCreateTwice(t *testing.T) {
 	m := three(t)
 	m.refuse(errs.Exists, JoinTokenCreate{ID: secret("n2"), ExpiresAt: 2_000_000_000})
 }
 
-// The clock of who makes the next join token may be ahead of that of who made this one.
+// The node that creates the next join token may have a clock that is ahead of this token's creator.
 func TestAnExpiredJoinTokenStaysForADay(t *testing.T) {
 	m := three(t)
 	m.ok(ClusterLevel{Level: Level2})

@@ -10,7 +10,7 @@ import (
 
 func hashed(secret string) []byte { s := sha256.Sum256([]byte(secret)); return s[:] }
 
-// person adds somebody who has a password.
+// person adds a user with a password.
 func (m *machine) person(name string, grants ...Grant) {
 	m.t.Helper()
 	m.ok(UserPut{Name: name, New: true, Grants: grants, Invite: hashed(name), InviteUntil: 2_000_000_000})
@@ -47,7 +47,7 @@ func TestALinkSetsAPasswordOnce(t *testing.T) {
 	m.ok(UserPassword{Name: "vera", Invite: hashed("1"), Password: "hash of vera"})
 	m.refuse(errs.Conflict, UserPassword{Name: "vera", Invite: hashed("1"), Password: "p"})
 	m.ok(session("vera", "s1"))
-	m.ok(UserPut{Name: "vera", Invite: hashed("3"), InviteUntil: 2_000_000_000}) // a new link leaves roles and password
+	m.ok(UserPut{Name: "vera", Invite: hashed("3"), InviteUntil: 2_000_000_000}) // a new invitation keeps the roles and password
 	if u := m.state().User("vera"); u.Grants[0].Role != Viewer || u.Password == "" || m.sessions("vera") != 1 {
 		t.Errorf("she is %+v", u)
 	}
@@ -70,7 +70,7 @@ func TestSessionsEnd(t *testing.T) {
 	if n := m.sessions("vera"); n != maxSessions {
 		t.Errorf("she has %d sessions", n)
 	}
-	m.refuse(errs.NotFound, SessionEnd{ID: "t1"}) // a token is no session
+	m.refuse(errs.NotFound, SessionEnd{ID: "t1"}) // a token is not a session
 	m.refuse(errs.NotFound, SessionEnd{ID: "s9", User: "otto"})
 	m.ok(SessionEnd{ID: "s9", User: "vera"})
 	if m.state().TokenByHash(hashed("s9")) != nil || m.state().TokenByHash(hashed("s8")) == nil {
@@ -94,7 +94,7 @@ func TestOneAdminIsAlwaysLeft(t *testing.T) {
 	m.refuse(errs.Conflict, UserRemove{Name: "otto"})
 	m.person("lena", Grant{Role: Admin})
 	m.ok(TokenCreate{Token: Token{ID: "t3", Name: "of-otto", Role: TokenLimited, Hash: hashed("o"), User: "otto"}})
-	m.refuse(errs.Conflict, UserRemove{Name: "otto", Had: []Grant{{Role: Viewer}}}) // his roles were changed since somebody looked
+	m.refuse(errs.Conflict, UserRemove{Name: "otto", Had: []Grant{{Role: Viewer}}}) // his roles have changed since they were read
 	m.ok(UserRemove{Name: "otto", Had: []Grant{{Role: Admin}}})
 	if _, err := m.state().RightsOf(m.state().TokenByHash(hashed("o")), 1); errs.CodeOf(err) != errs.Unauthorized {
 		t.Errorf("a token outlives its owner: %v", err)
@@ -121,7 +121,7 @@ func TestLimitsOfTokensAreChecked(t *testing.T) {
 	}
 }
 
-// A name is free again when its token has ended, so that a program's next token can have it, and each person has names of one's own.
+// A token's name can be reused once the token is no longer valid, and each user has a separate namespace.
 func TestNamesOfTokens(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.person("vera", Grant{Role: Viewer})

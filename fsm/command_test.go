@@ -43,7 +43,7 @@ func TestResultsRoundTrip(t *testing.T) {
 	}
 }
 
-// What could make the decoder work without bound, or read one value in two ways, is refused.
+// The decoder rejects input that could cause unbounded work or is ambiguous.
 func TestDecodeRefusals(t *testing.T) {
 	body := encode(ProjectCreate{Name: "blog"})
 	for name, b := range map[string][]byte{
@@ -87,7 +87,7 @@ func TestKinds(t *testing.T) {
 	}
 }
 
-// At Level1 the text of a refusal is part of the state, and with it the names of types.
+// At Level1, error messages are part of the state, including the type names in them.
 func TestTypesKeepTheirNamesInRefusals(t *testing.T) {
 	body := encode(map[string]any{"well": []string{"a"}})
 	if err := decode(body, new(HealthNote)); err == nil || !strings.HasSuffix(err.Error(), "fsm.HealthNote.well of type fsm.Well") {

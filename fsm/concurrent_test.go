@@ -9,8 +9,8 @@ import (
 	"kontiki/errs"
 )
 
-// Readers may look at any time: every view is whole, has one active deployment per project that says so, and what a
-// reader has seen once it sees from then on.
+// Readers can read at any time. Every view is consistent, has one live deployment per project, and never goes back in
+// time.
 func TestReadersWhileEntriesAreApplied(t *testing.T) {
 	m := three(t)
 	m.activate(1, "blog")
@@ -49,7 +49,7 @@ func TestReadersWhileEntriesAreApplied(t *testing.T) {
 	readers.Wait()
 }
 
-// A restore is a change like any other: who waits is woken, and views taken before stay as they were.
+// Like any other change, a restore wakes waiters and leaves earlier views unchanged.
 func TestRestoreWakesWhoWaits(t *testing.T) {
 	m, late := full(t), New()
 	before, changed := late.State(), late.Changed()

@@ -81,7 +81,7 @@ func TestIDsMustBeThere(t *testing.T) {
 	}
 }
 
-// A client's key is remembered for a day of log time, however many commands follow, and forgotten some time after.
+// A client's idempotency key is kept for a day of log time, however many commands follow, and dropped some time later.
 func TestClientResultsAreKeptForADay(t *testing.T) {
 	m := three(t)
 	at := func(key string, at Time) Result {
@@ -106,8 +106,8 @@ func TestClientResultsAreKeptForADay(t *testing.T) {
 	}
 }
 
-// One command of a clock that is far ahead ends nobody's day; and when such a clock has brought the log's time ahead,
-// keys that come after it are kept as long as any.
+// One command from a clock that is far ahead does not expire any keys. If such a clock has advanced the log's time,
+// later keys are still kept for the full period.
 func TestClockAheadDoesNotShortenRetention(t *testing.T) {
 	m := three(t)
 	n := 0
@@ -143,7 +143,7 @@ func TestClockAheadDoesNotShortenRetention(t *testing.T) {
 	}
 }
 
-// Nodes' many commands do not push out the clients' keys.
+// Commands from nodes do not evict clients' keys, however many there are.
 func TestNodeResultsDoNotPushOutClients(t *testing.T) {
 	m := newMemory()
 	m.remember(remembered{Key: keyOf("client"), Request: []byte("r"), Time: 1})

@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-// framed gives an entry with the right checksum around any bytes.
+// framed wraps any bytes in an entry with a valid checksum.
 func framed(rest []byte) []byte {
 	b := []byte{entryMagic, entryVersion, 0, 0, 0, 0}
 	binary.BigEndian.PutUint32(b[2:], crc32.Checksum(rest, castagnoli))
@@ -74,7 +74,7 @@ func TestEntryOfALaterFormatHalts(t *testing.T) {
 	}
 }
 
-// Whichever bit flips on disk, the entry is refused before a command is looked at.
+// An entry with any flipped bit is rejected before its commands are decoded.
 func TestEntryEveryFlippedBitIsNoticed(t *testing.T) {
 	m := three(t)
 	entry := EncodeEntry([][]byte{m.stamp(ProjectCreate{Name: "blog"}).Encode()})

@@ -6,7 +6,8 @@ import (
 	"kontiki/errs"
 )
 
-// Names with dots, as some images want them, came with Level3: below it the command is refused with the words of then.
+// Level3 allows variable names with dots, which some images need. Below it, the command is rejected with the original
+// message.
 func TestNamesWithDotsTakeTheirLevel(t *testing.T) {
 	set := ProjectEnv{Project: "blog", Set: map[string]Sealed{"discovery.type": {Key: "k1", Box: []byte("box")}}}
 	if n := NewCommand(set, "alice").Needs; n != Level3 {

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// mine is a command that blows up after it has changed something, as a defect would.
+// mine is a command that panics after it has changed the state, as a bug would.
 type mine struct {
 	Name string `cbor:"name"`
 }
@@ -31,7 +31,7 @@ func init() {
 	}, func(b mine) string { return b.Name })
 }
 
-// A command that panics is left out on every node alike: the others of its entry take effect as if it were not there.
+// Every node skips a command that panics. The other commands in its entry take effect as usual.
 func TestPanickingCommandIsLeftOut(t *testing.T) {
 	var hashes []string
 	for range 2 {
@@ -88,7 +88,7 @@ func TestUnknownCommand(t *testing.T) {
 	}
 }
 
-// A later version starts from the newest snapshot: there must be none that lacks what this version could not apply.
+// A later version starts from the newest snapshot, so no snapshot may omit an entry that this version could not apply.
 func TestNoSnapshotOfAHaltedState(t *testing.T) {
 	m := three(t)
 	whole := m.f.Snapshot()
@@ -105,7 +105,7 @@ func TestNoSnapshotOfAHaltedState(t *testing.T) {
 	}
 }
 
-// What the leader of a former term decided does nothing, and is not remembered either.
+// A command from the leader of an earlier term has no effect, and its result is not stored.
 func TestTermFence(t *testing.T) {
 	m := three(t)
 	m.term = 5
@@ -154,7 +154,7 @@ func TestAudit(t *testing.T) {
 	m := three(t)
 	m.ok(ProjectCreate{Name: "blog"})
 	m.send(m.stamp(ProjectCreate{Name: strings.Repeat("x", 5000)}))
-	m.ok(Checkpoint{}) // no change by a user
+	m.ok(Checkpoint{}) // not a user's change
 	a := m.f.Audit(2)
 	if len(a) != 2 || a[0].Refused != string(errs.Invalid) || len(a[0].Object) > 100 || a[1].Object != "blog" || a[1].Refused != "" ||
 		a[1].Actor != "alice" || a[1].Action != "project.create" || a[1].Index != m.index-2 || a[1].At == 0 {

@@ -8,9 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// FuzzApply feeds entries: the raw bytes, the same behind a right header and checksum, as the one command of an entry,
-// and as the body of a command of each kind. Nothing panics, an entry gives the same results everywhere, and one that
-// cannot be read changes nothing.
+// FuzzApply applies the input as a raw entry, behind a valid header and checksum, as an entry's only command, and as
+// the body of each kind of command. Nothing panics, results are deterministic, and an unreadable entry changes nothing.
 func FuzzApply(f *testing.F) {
 	m := docked(f)
 	id := m.start(1, "blog")
@@ -71,7 +70,7 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// ofEveryKind gives a command of each kind with the body.
+// ofEveryKind returns a command of each kind with the body.
 func ofEveryKind(body []byte) [][]byte {
 	var out [][]byte
 	for _, k := range Kinds() {
@@ -80,8 +79,8 @@ func ofEveryKind(body []byte) [][]byte {
 	return out
 }
 
-// FuzzRestore feeds snapshot streams, also with a right checksum at their end: nothing panics, an error is of code
-// StateCorrupt and leaves the state as it was, and what was taken in can be worked with.
+// FuzzRestore restores snapshot streams, with and without a valid checksum. Nothing panics, any error has the code
+// StateCorrupt and leaves the state unchanged, and an accepted state is usable.
 func FuzzRestore(f *testing.F) {
 	m := three(f)
 	m.activate(1, "blog")

@@ -43,7 +43,7 @@ type script struct {
 	out strings.Builder
 }
 
-// run gives the script as it reads with the output there is.
+// run executes the script and returns it with the actual output.
 func (s *script) run(text string) string {
 	var file strings.Builder
 	output := false
@@ -67,7 +67,7 @@ func (s *script) run(text string) string {
 
 func (s *script) printf(format string, args ...any) { fmt.Fprintf(&s.out, format, args...) }
 
-// line does one command. Deployments are known by numbers; a word such as builder=n1 is an argument by name.
+// line executes one command. Deployments are identified by number, and a word such as builder=n1 is a named argument.
 func (s *script) line(words []string) {
 	args := map[string]string{}
 	var plain []string
@@ -86,12 +86,12 @@ func (s *script) line(words []string) {
 		s.join(plain[1:]...)
 	case "engines":
 		s.engines(plain...)
-	case "dockerfile": // the deployment's tree turns out to have one
+	case "dockerfile": // the deployment's source turns out to have a Dockerfile
 		if s.dockerfile == nil {
 			s.dockerfile = map[string]bool{}
 		}
 		s.dockerfile[s.id(plain[0])] = true
-	case "mend": // the node carries out its orders
+	case "mend": // the node completes its repairs
 		s.mend(plain[0])
 	case "term":
 		fmt.Sscan(plain[0], &s.term)
@@ -127,7 +127,7 @@ func short(id string) string {
 	return strings.TrimLeft(id[len(id)-4:], "0")
 }
 
-// body makes a command; those of the leader are bound to the phase the deployment is in unless phase= says another.
+// body creates a command. The leader's commands refer to the deployment's current phase unless phase= is given.
 func (s *script) body(verb string, plain []string, args map[string]string) Body {
 	switch verb {
 	case "remove":
@@ -191,7 +191,7 @@ func (s *script) body(verb string, plain []string, args map[string]string) Body 
 	return nil
 }
 
-// app makes the commands of applications.
+// app creates the commands for applications.
 func (s *script) app(verb string, plain []string, args map[string]string) Body {
 	n := 0
 	fmt.Sscan(plain[0], &n)
@@ -226,7 +226,7 @@ func (s *script) app(verb string, plain []string, args map[string]string) Body {
 	return nil
 }
 
-// apply applies a command and says how every deployment is that it changed.
+// apply applies a command and prints every deployment that it changed.
 func (s *script) apply(b Body) {
 	r := s.send(s.stamp(b))[0]
 	var pushed HookPushed
@@ -258,7 +258,7 @@ func (s *script) timeline(d *Deployment) {
 	s.printf("serves: %s\n", instances(d))
 }
 
-// readable names deployments by their numbers.
+// readable replaces deployment IDs with their numbers.
 func readable(message string) string {
 	return strings.ReplaceAll(message, "01ARZ3NDEKTSV4RRFFQ69G", "#")
 }

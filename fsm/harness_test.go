@@ -18,8 +18,8 @@ type machine struct {
 	index uint64
 	term  uint64
 	serial
-	dockerfile map[string]bool // deployments whose tree makes an image
-	log        *recorded       // of its entries; nil for none
+	dockerfile map[string]bool // deployments whose source builds an image
+	log        *recorded       // records the entries; may be nil
 }
 
 // serial stamps commands: the n-th one has the ID "c<n>" and a time n seconds after second one million.
@@ -32,7 +32,7 @@ func (s *serial) stamp(b Body) Command {
 
 func empty(t testing.TB) *machine { return &machine{t: t, f: New(), term: 1, log: newRecorded(t)} }
 
-// three gives a machine with a cluster of the nodes n1, n2 and n3, of which n1 made it.
+// three returns a machine with a cluster of the nodes n1, n2 and n3, created by n1.
 func three(t testing.TB) *machine {
 	m := empty(t)
 	m.ok(initial())
@@ -57,14 +57,14 @@ func (m *machine) join(ids ...string) {
 	}
 }
 
-// secret, digest and nth name things by a short label.
+// secret, digest and nth derive identifiers from a short label.
 func secret(label string) string { s := sha256.Sum256([]byte(label)); return hex.EncodeToString(s[:]) }
 
 func digest(label string) string { return "sha256:" + secret(label) }
 
 func nth(n int) string { return fmt.Sprintf("01ARZ3NDEKTSV4RRFFQ69G%04d", n) }
 
-// send applies one entry of ready commands.
+// send applies the commands as one entry.
 func (m *machine) send(cmds ...Command) []Result {
 	encoded := make([][]byte, len(cmds))
 	for i, c := range cmds {
@@ -76,7 +76,7 @@ func (m *machine) send(cmds ...Command) []Result {
 	return m.f.Apply(m.index, m.term, entry)
 }
 
-// ok applies a command that must take effect.
+// ok applies a command that must succeed.
 func (m *machine) ok(b Body) Result {
 	m.t.Helper()
 	r := m.send(m.stamp(b))[0]
@@ -86,7 +86,7 @@ func (m *machine) ok(b Body) Result {
 	return r
 }
 
-// refuse applies a command that must be refused with the code and change no object.
+// refuse applies a command that must fail with the code and change no object.
 func (m *machine) refuse(code errs.Code, b Body) *errs.Error {
 	m.t.Helper()
 	before := m.objects()
@@ -103,7 +103,7 @@ func (m *machine) refuse(code errs.Code, b Body) *errs.Error {
 	return r.Err
 }
 
-// settings gives the command that replaces the settings in force.
+// settings returns the command that replaces the current settings.
 func (m *machine) settings(s Settings) SettingsPut {
 	return SettingsPut{From: m.state().Cluster().ModifyIndex, Settings: s}
 }
@@ -115,7 +115,7 @@ func errOf(r Result) error {
 	return r.Err
 }
 
-// objects gives a digest of all objects, without audit and remembered results.
+// objects returns a digest of all objects, excluding audit records and stored results.
 func (m *machine) objects() string {
 	s := m.f.snapshot(m.index)
 	s.client, s.node, s.audit = ring[remembered]{}, ring[remembered]{}, ring[Audit]{}
@@ -137,7 +137,7 @@ func (m *machine) deployment(id string) *Deployment {
 	return d
 }
 
-// create queues deployment n of a project that is made if need be.
+// create queues deployment n, creating the project if needed.
 func (m *machine) create(n int, project string) string {
 	m.t.Helper()
 	m.ok(creation(n, project))
@@ -149,7 +149,7 @@ func creation(n int, project string) DeploymentCreate {
 		Source: Source{Type: SourceUpload, Digest: digest(nth(n)), Size: 100, Format: "tar.gz"}}
 }
 
-// start queues a deployment and takes it out of the queue: n1 builds, n1 and n2 are its targets.
+// start queues and starts a deployment, with n1 as the builder and n1 and n2 as targets.
 func (m *machine) start(n int, project string) string {
 	m.t.Helper()
 	id := m.create(n, project)
@@ -157,7 +157,7 @@ func (m *machine) start(n int, project string) string {
 	return id
 }
 
-// report gives the report of a node's pending step in the phase at hand, with what belongs into it.
+// report returns a complete report for a node's pending step in the current phase.
 func (m *machine) report(id, node string) StepReport {
 	m.t.Helper()
 	d := m.deployment(id)
@@ -170,7 +170,7 @@ func (m *machine) report(id, node string) StepReport {
 	return r
 }
 
-// fill adds what belongs into the report of a step that is done; dockerfile says what the source's tree has.
+// fill adds the results that a completed step must report. dockerfile indicates whether the source has a Dockerfile.
 func fill(d *Deployment, dockerfile bool, r *StepReport) {
 	switch d.Phase {
 	case PhasePullingSource:
@@ -216,7 +216,7 @@ func (m *machine) until(id string, phase Phase) {
 	}
 }
 
-// activate brings a new deployment of the project all the way.
+// activate runs a new deployment of the project until it is live.
 func (m *machine) activate(n int, project string) string {
 	m.t.Helper()
 	id := m.start(n, project)
@@ -242,20 +242,20 @@ func ids[T any](seq func(yield func(*T) bool), id func(*T) string) string {
 	return strings.Join(out, " ")
 }
 
-// box gives a value under the key k1, credential the command that stores one.
+// box returns a value sealed under the key k1.
 func box(value string) Sealed { return Sealed{Key: "k1", Box: []byte("sealed " + value)} }
 
 func credential(name string, kind CredentialKind, server string) CredentialSet {
 	return CredentialSet{Name: name, Type: kind, Server: server, Username: "robot", Secret: box(name)}
 }
 
-// imageArtifact is what a Dockerfile makes: an image saved as a blob.
+// imageArtifact returns the result of a Dockerfile build: an image saved as a blob.
 func imageArtifact(id string) *Artifact {
 	return &Artifact{Kind: ArtifactImage, Content: digest("image of " + id), Format: FormatImage, Bytes: 500,
 		Image: &ImageRef{ID: digest("configuration of " + id), Bytes: 500}}
 }
 
-// ofGit and ofImage queue deployment n of a project from a repository and of an image.
+// ofGit returns the command that queues deployment n from a repository. ofImage does the same for an image.
 func ofGit(n int, project string) DeploymentCreate {
 	b := creation(n, project)
 	b.Nodes, b.Requested = nil, []byte("{}")
@@ -270,7 +270,7 @@ func ofImage(n int, project string) DeploymentCreate {
 	return b
 }
 
-// engines makes the nodes have Docker.
+// engines gives the nodes a Docker engine.
 func (m *machine) engines(nodes ...string) {
 	m.t.Helper()
 	for _, n := range nodes {
@@ -278,14 +278,14 @@ func (m *machine) engines(nodes ...string) {
 	}
 }
 
-// docked gives a machine whose three nodes have Docker.
+// docked returns a machine whose three nodes have Docker.
 func docked(t testing.TB) *machine {
 	m := three(t)
 	m.engines("n1", "n2", "n3")
 	return m
 }
 
-// begin queues a deployment and takes it out of the queue: n1 builds.
+// begin queues and starts a deployment, with n1 as the builder.
 func (m *machine) begin(b DeploymentCreate, targets ...string) string {
 	m.t.Helper()
 	m.ok(b)
@@ -293,7 +293,7 @@ func (m *machine) begin(b DeploymentCreate, targets ...string) string {
 	return b.ID
 }
 
-// serve brings a deployment all the way.
+// serve runs a deployment until it is live.
 func (m *machine) serve(b DeploymentCreate, targets ...string) string {
 	m.t.Helper()
 	id := m.begin(b, targets...)
@@ -301,12 +301,12 @@ func (m *machine) serve(b DeploymentCreate, targets ...string) string {
 	return id
 }
 
-// orders lists the open orders of a node.
+// orders lists a node's pending repairs.
 func (m *machine) orders(node string) string {
 	return ids(m.state().PendingRepairs(node), func(r *Repair) string { return string(r.Kind) + ":" + short(r.Deployment) })
 }
 
-// mend carries out the open orders of a node.
+// mend completes a node's pending repairs.
 func (m *machine) mend(node string) {
 	m.t.Helper()
 	for _, r := range collect(m.state().PendingRepairs(node)) {
@@ -314,7 +314,7 @@ func (m *machine) mend(node string) {
 	}
 }
 
-// lastEvent gives the newest line of a deployment's timeline.
+// lastEvent returns the newest message in a deployment's timeline.
 func (m *machine) lastEvent(id string) string {
 	m.t.Helper()
 	e := m.deployment(id).Events

@@ -10,13 +10,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// hostile is a world in which commands are also what no node of this version sends.
+// hostile is a world that also generates commands that no node of this version sends.
 type hostile struct {
 	world
-	supported Level // the highest level of the released version that applies the commands too
+	supported Level // highest level of the released version that also applies the commands
 }
 
-// entry gives a log entry of some commands; few are damaged.
+// entry returns a log entry with several commands. A few entries are corrupt.
 func (w *hostile) entry() []byte {
 	var group [][]byte
 	for range rapid.SampledFrom([]int{1, 1, 1, 2, 5}).Draw(w.T, "commands") {
@@ -24,12 +24,12 @@ func (w *hostile) entry() []byte {
 	}
 	entry := EncodeEntry(group)
 	if rapid.IntRange(0, 60).Draw(w.T, "damaged") == 0 {
-		entry[rapid.IntRange(2, len(entry)-1).Draw(w.T, "byte")] ^= 4 // what is before is the format
+		entry[rapid.IntRange(2, len(entry)-1).Draw(w.T, "byte")] ^= 4 // the first two bytes identify the format
 	}
 	return entry
 }
 
-// one gives an encoded command.
+// one returns an encoded command.
 func (w *hostile) one() []byte {
 	switch rapid.IntRange(0, 15).Draw(w.T, "hostile") {
 	case 0:
@@ -95,7 +95,7 @@ func (w *hostile) laterKind() Kind {
 	return rapid.SampledFrom(kinds).Draw(w.T, "later kind")
 }
 
-// unusual gives what the other worlds have no use for.
+// unusual returns commands that the other worlds do not generate.
 func (w *hostile) unusual() Body {
 	id := rapid.SampledFrom([]string{"t1", "t2", "", "t\x00"}).Draw(w.T, "token")
 	switch rapid.IntRange(0, 3).Draw(w.T, "unusual") {
@@ -108,8 +108,8 @@ func (w *hostile) unusual() Body {
 	return TokenCreate{Token: Token{ID: id, Name: "ci", Role: role, Hash: []byte("hash of " + id)}}
 }
 
-// changed encodes a body of which one field is another, is missing or is new. Fields of later levels stay out of it: they are
-// refused with a value of another type, which the released version does not look at.
+// changed encodes a body with one field changed, removed or added. It skips fields of later levels, because this
+// version rejects a value of the wrong type there, while the released version ignores it.
 func (w *hostile) changed(b Body) []byte {
 	var fields map[string]any
 	err := decode(encode(b), &fields)
@@ -146,7 +146,7 @@ func (w *hostile) later(b Body) Body {
 	return p.Elem().Interface().(Body)
 }
 
-// fillValue gives a value and what is in it, down to a depth, something other than zero.
+// fillValue sets a value and its contents to non-zero values, down to the given depth.
 func fillValue(v reflect.Value, depth int) {
 	if depth == 0 || !v.CanSet() {
 		return

@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// keeping brings a deployment of an image that declares the volumes to where its containers are made.
+// keeping runs a deployment of an image with the declared volumes up to the phase that creates its containers.
 func (m *machine) keeping(b DeploymentCreate, declared ...string) *Deployment {
 	m.t.Helper()
 	id := m.begin(b, "n1", "n2", "n3")
@@ -83,8 +83,8 @@ func TestVolumesOfImagesHaveNamesOfTheirOwn(t *testing.T) {
 	}
 }
 
-// The next version goes where the data are, and one with several replicas or without them begins anew: what there was is found
-// again by the next one that keeps them.
+// The next deployment is placed where the data is. One with several replicas or without the volumes starts empty, and
+// the next one that keeps the volumes finds the data again.
 func TestTheNextVersionHasTheDataOfTheImage(t *testing.T) {
 	m := atLevel(t, LevelNewest)
 	serve := func(b DeploymentCreate, nodes ...string) {
@@ -115,8 +115,9 @@ func TestTheNextVersionHasTheDataOfTheImage(t *testing.T) {
 	}
 }
 
-// What ran before level 4 has its data in a volume without a name. It is the project's once somebody has said what the image declares, or
-// with the next version, which has it too: so the old container stops first, and is brought back with it when the new one fails.
+// A container from before level 4 has its data in an anonymous volume. The project adopts it once the image's volumes
+// are reported, or with the next deployment that uses it. The old container therefore stops first, and is restored with
+// its data if the new one fails.
 func TestDataFromBeforeLevel4(t *testing.T) {
 	for _, described := range []bool{true, false} {
 		m := docked(t)
@@ -152,7 +153,8 @@ func TestDataFromBeforeLevel4(t *testing.T) {
 	}
 }
 
-// It stays the project's when the next version does not keep it: the one after that is given it again, on its node.
+// The project keeps the data even if the next deployment does not use it. The one after that gets it back, on the same
+// node.
 func TestDataFromBeforeLevel4OutliveAVersionWithoutThem(t *testing.T) {
 	for _, described := range []bool{true, false} {
 		for name, next := range map[string]func(m *machine) string{
@@ -192,7 +194,7 @@ func TestDataFromBeforeLevel4OutliveAVersionWithoutThem(t *testing.T) {
 	}
 }
 
-// A version that was under way while the cluster went to level 4 has its data for good as soon as it serves.
+// A deployment that is in progress when the cluster reaches level 4 keeps its data permanently once it is live.
 func TestAVersionThatLevel4ComesUpon(t *testing.T) {
 	m := docked(t)
 	m.ok(ofImage(1, "blog"))

@@ -8,8 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// The containers of what was replaced are drained and stopped by an order of the very entry that switches; the image
-// stays, so that there is a way back.
+// The entry that switches deployments also orders the old containers to be drained and stopped. The image is kept for
+// rollbacks.
 func TestReplacedContainersRetire(t *testing.T) {
 	m := docked(t)
 	b := ofImage(1, "blog")
@@ -34,8 +34,8 @@ func TestReplacedContainersRetire(t *testing.T) {
 	}
 }
 
-// An active deployment retires from a node only when another node that takes work serves it too. The node gets no requests for
-// it from the order on.
+// A live deployment is retired from a node only if another ready node serves it. The node gets no more requests for it
+// once the order is committed.
 func TestWhatIsActiveRetiresWhereOthersServe(t *testing.T) {
 	for _, kind := range []RepairKind{RepairRetire, RepairCleanup} {
 		m := docked(t)
@@ -58,7 +58,7 @@ func TestWhatIsActiveRetiresWhereOthersServe(t *testing.T) {
 	}
 }
 
-// A node that took up a container while it was being replaced puts it away again.
+// A node that started a container while its deployment was being replaced is ordered to stop it.
 func TestPlacedTooLate(t *testing.T) {
 	m := docked(t)
 	id := m.serve(ofImage(1, "blog"), "n1")
@@ -71,7 +71,7 @@ func TestPlacedTooLate(t *testing.T) {
 	}
 }
 
-// A preview works under its own host only: what serves the project stays.
+// A preview is served only under its own host, and the live deployment is unchanged.
 func TestPreview(t *testing.T) {
 	m := docked(t)
 	serving := m.serve(ofImage(1, "blog"), "n1")
@@ -103,7 +103,7 @@ func TestPreview(t *testing.T) {
 	}
 }
 
-// Previews stand in the queue for themselves.
+// Previews are queued independently of other deployments.
 func TestPreviewsReplaceNothingInTheQueue(t *testing.T) {
 	m := three(t)
 	m.start(1, "blog")
@@ -120,7 +120,7 @@ func TestPreviewsReplaceNothingInTheQueue(t *testing.T) {
 	}
 }
 
-// A domain that another project has got meanwhile is left out of the switch, and the timeline says so.
+// A domain that another project has taken in the meantime is skipped at the switch, and the timeline says so.
 func TestDomainTakenMeanwhile(t *testing.T) {
 	m := docked(t)
 	b := ofImage(1, "blog")
@@ -136,7 +136,7 @@ func TestDomainTakenMeanwhile(t *testing.T) {
 		t.Errorf("the timeline ends with %q", got)
 	}
 	m.ok(ProjectUpdate{Name: "blog", Domains: &[]string{"c.org"}})
-	m.serve(ofImage(2, "blog"), "n1") // says nothing of domains
+	m.serve(ofImage(2, "blog"), "n1") // does not set domains
 	if p := m.state().Project("blog"); !slices.Equal(p.Domains, []string{"c.org"}) {
 		t.Errorf("the domains are %v", p.Domains)
 	}
@@ -151,8 +151,8 @@ func exclusive(n int) DeploymentCreate {
 	return b
 }
 
-// A version that has to stop the one that serves first, and comes to nothing, leaves an order to bring that one back:
-// after the order to clean up, in the same entry.
+// If a deployment stops the live one and then fails, the same entry orders a cleanup and then a restore of the live
+// one.
 func TestExclusiveThatFails(t *testing.T) {
 	m := docked(t)
 	m.serve(exclusive(1), "n1")
@@ -165,7 +165,7 @@ func TestExclusiveThatFails(t *testing.T) {
 	m.ok(RepairOrder{Repair: RepairPlace, Node: "n1", Project: "blog", Deployment: nth(1), Reason: "test"})
 	late := m.begin(exclusive(3), "n1")
 	m.until(late, PhaseCopyingFiles)
-	if got := m.orders("n1"); got != "" { // or it would be brought back beside the new one
+	if got := m.orders("n1"); got != "" { // otherwise it would be restored alongside the new one
 		t.Fatalf("n1 is ordered %q", got)
 	}
 	m.ok(DeploymentFail{ID: late, Phase: PhaseCopyingFiles, Failure: Failure{Code: errs.Unhealthy, Message: "no"}})
@@ -174,7 +174,7 @@ func TestExclusiveThatFails(t *testing.T) {
 	}
 }
 
-// One that may overlap, or takes the place of a site, has stopped nothing.
+// A deployment that may overlap, or that replaces a site, stops nothing.
 func TestWhatMayOverlapStopsNothing(t *testing.T) {
 	m := docked(t)
 	m.activate(1, "blog")
@@ -229,7 +229,7 @@ func TestDeploymentsOfEverySource(t *testing.T) {
 	}
 }
 
-// What waits can be found hopeless.
+// A queued deployment can fail before it starts.
 func TestQueuedDeploymentFails(t *testing.T) {
 	m := three(t)
 	m.ok(ofImage(1, "blog"))
@@ -242,7 +242,7 @@ func TestQueuedDeploymentFails(t *testing.T) {
 	m.refuse(errs.StaleReport, DeploymentFail{ID: nth(1), Phase: PhaseQueued})
 }
 
-// Deployments that may be run again are not forgotten, however many came after, nor those that nodes still clean up.
+// Deployments that can run again, or that nodes are still cleaning up, are never pruned, however many follow.
 func TestWhatCanBeRunAgainIsNotForgotten(t *testing.T) {
 	m := docked(t)
 	first := m.serve(ofImage(1, "blog"), "n1")

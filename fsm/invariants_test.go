@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// outline says what there is, without indexes.
+// outline describes the state's objects, without log indexes.
 func outline(s *State) string {
 	var b bytes.Buffer
 	for p := range s.Projects("") {
@@ -29,7 +29,7 @@ func outline(s *State) string {
 	return b.String()
 }
 
-// unindexed gives instances without the log indexes, which a grouping changes.
+// unindexed returns the replicas without their log indexes, which depend on batching.
 func unindexed(instances []Instance) []Instance {
 	instances = slices.Clone(instances)
 	for i := range instances {
@@ -120,8 +120,8 @@ func checkDeployment(t *rapid.T, old, d *Deployment) {
 	}
 }
 
-// checkPhases: a running deployment has been in every phase up to its own, in order, and left none over which somebody was
-// still at work.
+// checkPhases checks that a running deployment has passed through every earlier phase in order, and left none while a
+// node was still working on it.
 func checkPhases(t *rapid.T, d *Deployment) {
 	at := 0
 	for _, s := range d.Steps {

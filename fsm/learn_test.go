@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// What a repository was resolved to is recorded, and it is like an upload from then on.
+// The commit that a repository resolves to is recorded. From then on, it is treated like an upload.
 func TestGitIsResolved(t *testing.T) {
 	m := three(t)
 	id := m.begin(ofGit(1, "blog"), "n1", "n2")
@@ -49,7 +49,7 @@ func TestImageIsPulled(t *testing.T) {
 	}
 }
 
-// What a report says must fit its phase, its source and itself.
+// A report must be consistent with its phase, its source and itself.
 func TestReportsThatCannotBe(t *testing.T) {
 	m := docked(t)
 	git, image, upload := m.begin(ofGit(1, "a"), "n1"), m.begin(ofImage(2, "b"), "n1"), m.begin(creation(3, "c"), "n1")
@@ -102,7 +102,7 @@ func TestReportsThatCannotBe(t *testing.T) {
 	}
 }
 
-// A version before there were images does not say what kind its artifact is.
+// Versions that predate image support do not report the kind of an artifact.
 func TestArtifactWithoutAKindIsASite(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
@@ -115,7 +115,8 @@ func TestArtifactWithoutAKindIsASite(t *testing.T) {
 	}
 }
 
-// The project file's spec replaces what was asked for, which is in it; its environment goes under the deployment's.
+// The project file's spec, which includes the requested options, replaces the requested spec. The deployment's
+// variables take precedence over the file's.
 func TestSpecOfTheTree(t *testing.T) {
 	m := docked(t)
 	b := ofGit(1, "blog")
@@ -145,8 +146,8 @@ func TestSpecOfTheTree(t *testing.T) {
 	}
 }
 
-// A project file that cannot be ends the deployment, with its mistake as the failure: it is the user's, and trying again
-// helps nobody.
+// An invalid project file fails the deployment with the validation error. It is a user error, so a retry would not
+// help.
 func TestBadSpecOfTheTree(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*Spec)
@@ -180,8 +181,8 @@ func TestBadSpecOfTheTree(t *testing.T) {
 	}
 }
 
-// On which nodes an image runs is decided when it is known to be one: where the project is served, else where it was
-// built, and where there is an engine in any case.
+// Targets are chosen once the artifact is known to be an image: the nodes that serve the project, or else the builder,
+// and always nodes with an engine.
 func TestTargetsOfAnImage(t *testing.T) {
 	for name, c := range map[string]struct {
 		engines, targets, serve []string
@@ -234,7 +235,7 @@ func TestImageWithoutAnEngine(t *testing.T) {
 	if d.Status != StatusFailed || d.Failure.Code != errs.NoEngine || !strings.Contains(d.Failure.Message, "n1, n2") || d.Failure.Hint == "" {
 		t.Errorf("it is %s: %+v", d.Status, d.Failure)
 	}
-	m.engines("n1") // and a rollback to what ran on an engine that is gone
+	m.engines("n1") // a rollback also fails once the engine is gone
 	m.serve(ofImage(2, "shop"), "n1")
 	m.serve(ofImage(3, "shop"), "n1")
 	m.ok(NodeUpdate{ID: "n1", Engine: EngineEmbedded, Incarnation: "data of n1"})

@@ -70,7 +70,7 @@ func TestRefusalsAreRememberedWithoutTheirWords(t *testing.T) {
 		if again := m.send(c)[0]; again.Err == nil || again.Err.Error() != first.Err.Error() || !again.Replayed {
 			t.Errorf("it is remembered as %v, and was %v", again.Err, first.Err)
 		}
-		first.Err.Message += words // the error that is remembered is the one that was answered
+		first.Err.Message += words // the stored error is the same value as the returned one
 		return m.f.snapshot(m.index).Hash()
 	}
 	if hash(Level1, "") == hash(Level1, "!") {
@@ -81,7 +81,7 @@ func TestRefusalsAreRememberedWithoutTheirWords(t *testing.T) {
 	}
 }
 
-// body stands for a command's body with fields of later levels.
+// leveledBody is a command body with fields of later levels.
 type leveledBody struct {
 	Plain string
 	Later string `level:"2"`

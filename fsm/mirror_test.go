@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// entry applies an entry that does what fn says.
+// entry applies an entry that runs fn.
 func (m *machine) entry(fn func(x *tx)) {
 	m.index++
 	m.f.mu.Lock()
@@ -17,7 +17,7 @@ func (m *machine) entry(fn func(x *tx)) {
 	m.f.publish(m.index)
 }
 
-// flood makes tombstones, some hundred an entry.
+// flood creates tombstones, several hundred per entry.
 func (m *machine) flood(n int) {
 	for ; n > 0; n -= 500 {
 		m.entry(func(x *tx) {
@@ -30,7 +30,7 @@ func (m *machine) flood(n int) {
 	}
 }
 
-// bulk makes an entry that drops a project of so many bytes, and gives its tombstone's size.
+// bulk applies an entry that drops a project of the given size, and returns the size of its tombstone.
 func (m *machine) bulk(name string, size int) int {
 	p := &Project{Name: name, Metadata: map[string]string{"x": strings.Repeat("x", size)}}
 	m.entry(func(x *tx) {
@@ -40,7 +40,7 @@ func (m *machine) bulk(name string, size int) int {
 	return len(encode(p))
 }
 
-// project makes a project of a new name.
+// project creates a project with a unique name.
 func (m *machine) project() string {
 	m.t.Helper()
 	name := fmt.Sprint("p", m.index)
@@ -48,7 +48,7 @@ func (m *machine) project() string {
 	return name
 }
 
-// A State has everything of its entry and nothing of later ones, also for those who look while entries are applied.
+// A State includes everything up to its index and nothing later, even while entries are being applied.
 func TestStateIsOfExactlyItsIndex(t *testing.T) {
 	m := three(t)
 	m.ok(ProjectCreate{Name: "blog"})
@@ -144,7 +144,7 @@ func TestTombstonesWaitForTheMirror(t *testing.T) {
 	}
 }
 
-// What tombstones hold is bounded in bytes.
+// The total size of the objects in tombstones is bounded.
 func TestRemovedObjectsWaitWithinBounds(t *testing.T) {
 	m := three(t)
 	m.ok(MirrorReport{Applied: m.index})
@@ -165,7 +165,7 @@ func TestRemovedObjectsWaitWithinBounds(t *testing.T) {
 	}
 }
 
-// held counts the tombstones that hold something, and the bytes.
+// held returns the number and total size of the tombstones that hold an object.
 func (m *machine) held() (y tally) {
 	for stone := range m.state().TombstonesSince(0) {
 		if len(stone.Last) > 0 {
@@ -175,7 +175,7 @@ func (m *machine) held() (y tally) {
 	return y
 }
 
-// A mirror that is back after long lets much go: no entry does that by itself.
+// When a mirror returns after a long outage, the backlog is freed over several entries.
 func TestWhatWasHeldGoesInPortions(t *testing.T) {
 	for name, end := range map[string]func(m *machine){
 		"the mirror has it": func(m *machine) { m.ok(MirrorReport{Applied: m.index}) },

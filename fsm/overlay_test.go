@@ -2,7 +2,7 @@ package fsm
 
 import "testing"
 
-// Commands of one entry see what those before them made, changed and dropped.
+// Each command in an entry sees what the earlier ones created, changed and deleted.
 func TestCommandsOfOneEntrySeeEachOther(t *testing.T) {
 	m := three(t)
 	r := m.send(m.stamp(ProjectCreate{Name: "blog"}), m.stamp(ProjectUpdate{Name: "blog", Metadata: map[string]string{"a": "1"}}),
@@ -25,7 +25,7 @@ func TestCommandsOfOneEntrySeeEachOther(t *testing.T) {
 	}
 }
 
-// Every table but the tombstones' is looked up by ID, and has to find there what the entry put.
+// A lookup by ID finds what the same entry wrote, in every table except the tombstones.
 func TestEveryTableIsInTheOverlay(t *testing.T) {
 	x := New().begin(1, 1)
 	defer x.txn.Abort()

@@ -7,8 +7,8 @@ import (
 	"kontiki/errs"
 )
 
-// A phase of a later level is one row of the table: below that level deployments, reports and settings go by the phases of
-// then, and one that is under way when the level is raised takes the new phase too.
+// A phase of a later level is just a row in the phase table. Below that level, deployments, reports and settings use
+// the old phases. A deployment that is in progress when the level is raised also runs the new phase.
 func TestAPhaseOfALaterLevel(t *testing.T) {
 	old := phases
 	t.Cleanup(func() { phases = old })

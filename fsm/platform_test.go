@@ -8,7 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// An image runs on nodes of its platforms; when there is none the failure names both.
+// An image runs on nodes that match its platforms. If there are none, the failure names the image's and the nodes'
+// platforms.
 func TestAnImageIsPlacedOnItsPlatform(t *testing.T) {
 	m := three(t)
 	m.ok(ClusterLevel{Level: Level4})

@@ -2,7 +2,7 @@ package fsm
 
 import "pgregory.net/rapid"
 
-// found adds what a builder has found out, right or wrong.
+// found adds a builder's results, which may be invalid.
 func (w *world) found(d *Deployment, r *StepReport) {
 	if rapid.IntRange(0, 9).Draw(w.T, "found") > 0 {
 		fill(d, rapid.Bool().Draw(w.T, "dockerfile"), r)
@@ -15,7 +15,7 @@ func (w *world) found(d *Deployment, r *StepReport) {
 	}
 }
 
-// secrets changes what is sealed, and what goes with it.
+// secrets returns a command that changes encrypted values or related objects.
 func (w *world) secrets() Body {
 	p := someProjects.Draw(w.T, "project")
 	switch rapid.IntRange(0, 6).Draw(w.T, "secrets") {
@@ -38,7 +38,7 @@ func (w *world) secrets() Body {
 	return ProjectHook{Project: p, Hook: &h}
 }
 
-// retention goes back, takes away, and hears of pushes.
+// retention returns a rollback, retention or push command.
 func (w *world) retention() Body {
 	p := someProjects.Draw(w.T, "project")
 	switch rapid.IntRange(0, 5).Draw(w.T, "retention") {
@@ -88,8 +88,8 @@ func (w *world) startOnDemand() Body {
 	return ReleaseWanted{ID: w.anyID()}
 }
 
-// checkRollback checks that what a rollback at work needs is there, that nothing serves that retention has taken, and that
-// nothing runs on demand that may not.
+// checkRollback checks that a running rollback has what it needs, that no collected deployment serves, and that only
+// eligible deployments run on demand.
 func checkRollback(t *rapid.T, s *State, d *Deployment) {
 	if d.Collected && d.Status != StatusSuperseded && d.Status != StatusPreview {
 		t.Fatalf("deployment %s is %s and collected", d.ID, d.Status)

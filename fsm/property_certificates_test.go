@@ -11,14 +11,14 @@ var (
 	someAttempts = rapid.SampledFrom([]uint64{0, 0, 0, 0, 1, 2})
 )
 
-// busyWithHTTPS is a busy machine that has gone on to the newest level meanwhile.
+// busyWithHTTPS returns a busy machine that has been raised to the newest level.
 func busyWithHTTPS(t *testing.T) *machine {
 	m := busy(t)
 	m.ok(ClusterLevel{Level: LevelNewest})
 	return m
 }
 
-// certificates orders, reports, stores and removes some, and has projects know their customers.
+// certificates returns a command that orders, reports, stores or removes a certificate, or approves a customer's host.
 func (w *world) certificates() Body {
 	name, node := someHosts.Draw(w.T, "host"), someNodes.Draw(w.T, "node")
 	var attempt uint64

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// rows is what somebody who follows the state has of the deployments that ever were.
+// rows is a simulated mirror's copy of all deployments that ever existed.
 type rows struct {
 	applied uint64
 	last    map[string]string   // by deployment
@@ -20,7 +20,7 @@ type rows struct {
 
 func newRows() *rows { return &rows{last: map[string]string{}, events: map[string][]string{}} }
 
-// follow takes up what the state has since the last time, and what was removed meanwhile.
+// follow copies the changes and removals since the last call.
 func (r *rows) follow(t *rapid.T, f *FSM) {
 	s := f.State()
 	if from := s.TombstonesFrom(); from > r.applied {
@@ -53,8 +53,8 @@ func (r *rows) take(d *Deployment) {
 	}
 }
 
-// Whatever happens between two looks of the mirror: it gets every event and the last state of every deployment there ever
-// was, as one does who looks after each entry.
+// Whatever happens between two polls, the mirror gets every event and the final state of every deployment, just like
+// one that polls after each entry.
 func TestTheMirrorMissesNothing(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := busy(t)
@@ -70,7 +70,7 @@ func TestTheMirrorMissesNothing(t *testing.T) {
 		for range rapid.SampledFrom([]int{20, 60, 120}).Draw(rt, "entries") {
 			c := w.command()
 			if strings.HasPrefix(string(c.Kind), "mirror.") {
-				continue // of a mirror that is another
+				continue // it refers to a different mirror
 			}
 			if c = w.often(c); rapid.IntRange(0, 9).Draw(rt, "look") == 0 {
 				look()
@@ -92,7 +92,7 @@ func TestTheMirrorMissesNothing(t *testing.T) {
 	})
 }
 
-// often makes some commands delete a project, which removes much at once.
+// often replaces some commands with a project deletion, which removes many objects at once.
 func (w *world) often(c Command) Command {
 	if rapid.IntRange(0, 14).Draw(w.T, "delete") > 0 {
 		return c

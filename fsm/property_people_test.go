@@ -12,7 +12,7 @@ var (
 	someAlerts = rapid.SampledFrom([]string{"disk_low", "restart_loop", "project_unhealthy"})
 )
 
-// people gives, changes and takes rights, raises alerts and delivers what channels are told.
+// people returns a command that grants, changes or revokes roles, raises an alert or delivers notifications.
 func (w *world) people() Body {
 	name, n := somePeople.Draw(w.T, "person"), rapid.IntRange(0, 20).Draw(w.T, "n")
 	var projects []string
@@ -54,7 +54,8 @@ func (w *world) people() Body {
 	return ChannelReport{Name: "ops", UpTo: upTo, Error: rapid.SampledFrom([]string{"", "", "refused"}).Draw(w.T, "error")}
 }
 
-// checkPeople holds what must be so whatever happens: somebody may do everything, and one alert of a kind about an object lasts.
+// checkPeople checks two invariants: there is always an administrator, and at most one alert is open per kind and
+// object.
 func checkPeople(t *rapid.T, s *State) {
 	admins := 0
 	for tok := range s.Tokens() {

@@ -9,8 +9,8 @@ import (
 	"kontiki/errs"
 )
 
-// world draws commands from a small set of names, so that they meet: most fit the state, some are stale, doubled or
-// nonsense.
+// world draws commands from a small set of names, so that they interact. Most are valid for the state, and some are
+// stale, duplicate or malformed.
 type world struct {
 	*rapid.T
 	f    *FSM // what the commands are drawn to fit
@@ -29,7 +29,7 @@ var (
 	someMetadata = rapid.SampledFrom([]map[string]string{nil, {"a": "1"}, {"a": "", "b": "2"}, {"": "x", "\x00": "y"}})
 )
 
-// busy gives a machine with two active deployments and one on its way.
+// busy returns a machine with two live deployments and one in progress.
 func busy(t *testing.T) *machine {
 	m := three(t)
 	m.engines("n1", "n2")
@@ -39,7 +39,7 @@ func busy(t *testing.T) *machine {
 	return m
 }
 
-// command gives the next command: a new one, one sent before, or one sent before with another request.
+// command returns a new command, a repeated one, or a repeated one with a different request.
 func (w *world) command() Command {
 	kind := rapid.IntRange(0, 19).Draw(w.T, "how")
 	if kind > 1 || len(w.sent) == 0 {
@@ -101,7 +101,7 @@ func (w *world) creation() Body {
 
 func (w *world) anyID() string { return nth(rapid.IntRange(1, w.created+1).Draw(w.T, "deployment")) }
 
-// progress does what a leader and the nodes do with the deployments there are.
+// progress advances existing deployments as the leader and the nodes would.
 func (w *world) progress() Body {
 	s := w.f.State()
 	if d := pick(w, "queued", s.DeploymentsIn(StatusQueued)); d != nil && rapid.Bool().Draw(w.T, "start") {
@@ -137,7 +137,7 @@ func (w *world) progress() Body {
 	return r
 }
 
-// decision may hit any deployment in any phase, and so is mostly stale.
+// decision returns a leader's decision for any deployment in any phase, so most are stale.
 func (w *world) decision() Body {
 	id, phase := w.anyID(), somePhases.Draw(w.T, "phase")
 	if d := w.f.State().Deployment(id); d != nil && rapid.Bool().Draw(w.T, "fresh") {
@@ -179,7 +179,7 @@ func (w *world) ofNodes() Body {
 	return NodeUpdate{ID: n, Incarnation: rapid.SampledFrom([]string{"data of " + n, "other"}).Draw(w.T, "incarnation")}
 }
 
-// health gives a deployment, mostly an active one, a health status.
+// health sets the health of a deployment, usually a live one.
 func (w *world) health(node string) Body {
 	note := HealthNote{Deployment: w.anyID(), Status: rapid.SampledFrom([]HealthStatus{HealthHealthy, HealthUnhealthy, HealthUnknown, "fine"}).Draw(w.T, "well")}
 	if d := pick(w, "active", w.f.State().DeploymentsIn(StatusActive)); d != nil {
@@ -233,8 +233,8 @@ func pick[T any](w *world, label string, seq func(yield func(*T) bool)) *T {
 	return some[rapid.IntRange(0, len(some)-1).Draw(w.T, label)]
 }
 
-// Any commands in any order and grouping keep the invariants; a second machine, restored from a snapshot midway, and a
-// third that gets the same commands one by one come to the same objects.
+// Any commands, in any order and batching, preserve the invariants. A second machine restored from a snapshot midway,
+// and a third that applies the commands one by one, reach the same objects.
 func TestAnyCommandsKeepTheInvariants(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) { keepInvariants(t, rt, busy, false) })
 }
@@ -275,7 +275,7 @@ func keepInvariants(t *testing.T, rt *rapid.T, begin func(*testing.T) *machine, 
 	}
 }
 
-// Grouping changes what index a command gets and nothing else: the same results in the same order.
+// Batching changes only the index that a command gets. The results and their order are the same.
 func TestGroupedAndUngroupedEntriesAgree(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		one, many := busy(t), busy(t)
@@ -285,7 +285,7 @@ func TestGroupedAndUngroupedEntriesAgree(t *testing.T) {
 		for range rapid.IntRange(1, 40).Draw(rt, "commands") {
 			c := w.command()
 			if c.Kind == "repair.report" || c.Kind == "settings.put" || c.Kind == "mirror.report" {
-				continue // they name a repair, the settings and the mirror by log indexes
+				continue // these refer to a repair, the settings or the mirror by log index
 			}
 			group = append(group, c)
 			codes = append(codes, errs.CodeOf(errOf(one.send(c)[0])))

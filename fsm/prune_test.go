@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The newest deployments of a project are kept, and of the older ones those that serve somewhere or are at work.
+// A project's newest deployments are kept, as are older ones that still serve or are in progress.
 func TestOldDeploymentsAreForgotten(t *testing.T) {
 	m := three(t)
 	kept, active := m.activate(1, "blog"), m.activate(2, "blog")
@@ -31,7 +31,7 @@ func TestOldDeploymentsAreForgotten(t *testing.T) {
 		t.Error("the oldest is kept, or the active one is not")
 	}
 	m.ok(DeploymentCollect{ID: kept, Reason: "test"})
-	for _, node := range []string{"n1", "n2"} { // the old release is removed: then nothing keeps it
+	for _, node := range []string{"n1", "n2"} { // once the old release is removed, nothing retains the deployment
 		for r := range m.state().PendingRepairs(node) {
 			if r.Deployment == kept {
 				m.ok(RepairReport{ID: r.ID, Node: node, Attempt: 1})
@@ -50,7 +50,7 @@ func (f *FSM) stones(index uint64, n int) {
 	t := f.begin(index, 1)
 	for i := range n {
 		b := &Blob{Digest: fmt.Sprint(index, "-", i)}
-		for range 2 { // dropped twice, it leaves one
+		for range 2 { // dropping an object twice leaves one tombstone
 			put(t, tableBlobs, b, &b.Indexes)
 			drop(t, tableBlobs, b.Digest, b)
 		}
@@ -60,7 +60,7 @@ func (f *FSM) stones(index uint64, n int) {
 	f.mu.Unlock()
 }
 
-// The newest tombstones are kept, whether the state was lived through or restored from a snapshot on the way.
+// The same newest tombstones are kept whether or not the state was restored from a snapshot along the way.
 func TestOldTombstonesAreForgotten(t *testing.T) {
 	f, g := New(), New()
 	f.stones(1, keepTombstones-10)

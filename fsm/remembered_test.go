@@ -2,7 +2,7 @@ package fsm
 
 import "testing"
 
-// The state remembers what it has known of, also when the deployment is forgotten.
+// The state remembers the blobs that it has referred to, even after their deployment is pruned.
 func TestRetiredBlobsAreRemembered(t *testing.T) {
 	m := three(t)
 	d := m.activate(1, "blog")

@@ -13,7 +13,7 @@ func items(r *ring[int]) []int {
 	return out
 }
 
-// A ring is the tail of all that was appended, and its views are what it was when they were taken.
+// A ring holds the tail of everything appended, and its views do not change after they are taken.
 func TestRingAgainstASlice(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r ring[int]

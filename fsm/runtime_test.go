@@ -28,7 +28,7 @@ func TestRuntimesThatNoContainerCouldHave(t *testing.T) {
 	}
 }
 
-// Below Level3 a spec has none of it, as the version of then drops what it does not know.
+// Below Level3, a spec's runtime options are dropped, because versions at that level ignore unknown fields.
 func TestRuntimesTakeTheirLevel(t *testing.T) {
 	m := three(t)
 	b := creation(1, "blog")
@@ -43,7 +43,8 @@ func TestRuntimesTakeTheirLevel(t *testing.T) {
 	}
 }
 
-// An engine keeps in memory what is written where a volume and a tmpfs are both mounted. What earlier levels took they go on taking.
+// If a volume and a tmpfs share a path, the engine keeps the data only in memory. Earlier levels still accept what they
+// accepted before.
 func TestAVolumeIsNotKeptInMemory(t *testing.T) {
 	spec := DefaultSpec()
 	spec.Container.Volumes = []Volume{{Name: "data", Path: "/data"}}

@@ -13,7 +13,7 @@ import (
 	"kontiki/errs"
 )
 
-// full gives a machine with something in every table and ring.
+// full returns a machine with something in every table and ring.
 func full(t testing.TB) *machine {
 	m := three(t)
 	m.ok(TokenCreate{Token: token("t2", "ci")})
@@ -96,7 +96,7 @@ func TestEmptySnapshot(t *testing.T) {
 	}
 }
 
-// checkRefused restores a bad stream and expects the state to stay as it was.
+// checkRefused restores an invalid stream and expects the state to be unchanged.
 func checkRefused(t *testing.T, m *machine, stream []byte, what string) {
 	t.Helper()
 	hash, applied := m.hash(), m.f.Applied()
@@ -125,7 +125,7 @@ func TestFlippedSnapshotIsRefused(t *testing.T) {
 	}
 }
 
-// sealed gives a stream of the records with a right checksum at its end.
+// sealed returns a stream of the records, followed by a valid checksum.
 func sealed(records ...[]byte) []byte {
 	body := bytes.Join(records, nil)
 	sum := sha256.Sum256(body)
@@ -158,7 +158,7 @@ func TestStrangeSnapshotsAreRefused(t *testing.T) {
 	}
 }
 
-// A snapshot stays what it was while entries are applied, though it is written only later or at the same time.
+// A snapshot is unaffected by entries that are applied before or while it is written.
 func TestSnapshotWhileEntriesAreApplied(t *testing.T) {
 	m := full(t)
 	s := m.f.Snapshot().(*Snapshot)
@@ -211,7 +211,7 @@ func TestSnapshotWriteErrorIsGiven(t *testing.T) {
 	}
 }
 
-// One log gives one hash, and another state another.
+// The same log produces the same hash, and a different state produces a different one.
 func TestHashTellsStatesApart(t *testing.T) {
 	a, b := full(t), full(t)
 	if a.hash() != b.hash() {
@@ -223,7 +223,7 @@ func TestHashTellsStatesApart(t *testing.T) {
 	}
 }
 
-// A snapshot of a later version is not damaged: whoever threw it away would lose a good one.
+// A snapshot from a later version is not reported as corrupt, so that nobody discards a valid snapshot.
 func TestASnapshotOfALaterVersionAsksForAnUpdate(t *testing.T) {
 	head := rec(recordHead, encode(snapshotHead{Version: 2}))
 	for name, stream := range map[string][]byte{

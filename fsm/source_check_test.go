@@ -34,7 +34,7 @@ func refused(t *testing.T, m *machine, src Source, code errs.Code, field string)
 	return err
 }
 
-// Credentials in a URL are refused and not repeated.
+// Credentials in a URL are rejected, and the error does not repeat them.
 func TestCredentialsInAURLAreNotRepeated(t *testing.T) {
 	m := three(t)
 	for _, url := range []string{"https://canary@git.example.org/app", "https://me:canary@git.example.org/app", "ssh://git:canary@git.example.org/app"} {
@@ -45,7 +45,7 @@ func TestCredentialsInAURLAreNotRepeated(t *testing.T) {
 	}
 }
 
-// Repositories on a node's own disk are for the operator to allow.
+// Repositories on a node's local disk must be allowed by the operator.
 func TestLocalRepositories(t *testing.T) {
 	m := three(t)
 	local := Source{Type: SourceGit, Git: &Git{URL: "/srv/git/app.git"}}
@@ -97,7 +97,7 @@ func TestImageSources(t *testing.T) {
 	refused(t, m, image(Image{Reference: "app", Digest: "sha256:x"}), errs.Invalid, "image.digest")
 }
 
-// A source says what its type needs and nothing else.
+// A source must have exactly the fields that its type requires.
 func TestMixedSources(t *testing.T) {
 	m := three(t)
 	git, image := &Git{URL: "https://git.example.org/app"}, &Image{Reference: "app"}
@@ -109,7 +109,7 @@ func TestMixedSources(t *testing.T) {
 	}
 }
 
-// A credential is shown to its own server only, and to the kind of source it is for.
+// A credential is used only for its own server and type of source.
 func TestCredentialsFitTheirServer(t *testing.T) {
 	m := three(t)
 	m.ok(credential("git", CredentialGit, "git.example.org"))

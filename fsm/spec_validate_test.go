@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-// What a spec must not say, by the field that is named.
+// badSpecs lists invalid specs with the field that the error names.
 var badSpecs = []struct {
 	field  string
 	change func(*Spec)
@@ -111,7 +111,7 @@ func TestSpecValidate(t *testing.T) {
 	}
 }
 
-// Values that are not sealed are nothing that a user could have sent: they must not get into the log.
+// Unencrypted values cannot come from a valid request, and must not enter the log.
 func TestUnsealedValuesAreRefused(t *testing.T) {
 	for _, v := range []Sealed{{}, {Key: "k1"}, {Box: []byte("x")}, {Key: "../k", Box: []byte("x")}} {
 		s := DefaultSpec()
@@ -122,7 +122,7 @@ func TestUnsealedValuesAreRefused(t *testing.T) {
 	}
 }
 
-// The same bad one of several is named, whatever order a map gives them in.
+// The error names the same invalid value regardless of map order.
 func TestTheSameErrorEveryTime(t *testing.T) {
 	s := DefaultSpec()
 	s.Env = manyOf(50, Sealed{Key: "k1", Box: make([]byte, maxEnvBox+1)})
@@ -134,7 +134,7 @@ func TestTheSameErrorEveryTime(t *testing.T) {
 	}
 }
 
-// Specs are kept in one order, and the caller's is left as it was.
+// Stored specs are sorted, and the caller's spec is not modified.
 func TestSpecsAreSorted(t *testing.T) {
 	s := DefaultSpec()
 	s.Container.Volumes = []Volume{{Name: "b", Path: "/b"}, {Name: "a", Path: "/a"}}

@@ -105,7 +105,7 @@ func TestLookups(t *testing.T) {
 	}
 }
 
-// Whatever names there are, a cursor walks all of them once and in order, and every page begins where the last ended.
+// For any names, a cursor visits each one once and in order, and each page starts where the previous one ended.
 func TestProjectsCursorWalksAll(t *testing.T) {
 	name := rapid.StringMatching(`[a-c]([a-c-]?[a-c])?`)
 	rapid.Check(t, func(rt *rapid.T) {

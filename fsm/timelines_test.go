@@ -27,7 +27,7 @@ func (m *machine) lengthen(id string, lines int, text string) {
 	})
 }
 
-// counted checks that what is counted along is what there is.
+// counted checks that the running totals match the actual timelines.
 func (m *machine) counted() tally {
 	m.t.Helper()
 	var y tally
@@ -62,7 +62,7 @@ func TestEventsWaitForTheMirror(t *testing.T) {
 			t.Errorf("event %d of entry %d is mirrored and still kept", i, e.Index)
 		}
 	}
-	if want := int(m.index - half - 1); waiting != want { // all entries but the report made one
+	if want := int(m.index - half - 1); waiting != want { // every entry except the report added one
 		t.Errorf("%d events wait for the mirror, want %d", waiting, want)
 	}
 	m.ok(MirrorReport{Applied: m.index})
@@ -93,8 +93,8 @@ func TestEventsWaitWithinBounds(t *testing.T) {
 	}
 }
 
-// Nothing is added any more to the timeline of a deployment that is over: what waited in it goes all the same, a few
-// deployments an entry, and nothing else of them changes.
+// A finished deployment's timeline gets no new events, but those retained for the mirror are still freed, a few
+// deployments per entry. Nothing else in the deployments changes.
 func TestEventsOfWhatIsOverGoWhenTheMirrorHasThem(t *testing.T) {
 	for name, end := range map[string]func(m *machine){
 		"the mirror has them": func(m *machine) { m.ok(MirrorReport{Applied: m.index}) },
@@ -133,8 +133,8 @@ func TestEventsOfWhatIsOverGoWhenTheMirrorHasThem(t *testing.T) {
 	}
 }
 
-// What timelines hold for the mirror is bounded in all, not only for each: what is beyond is dropped, of those first that were
-// changed longest ago, and counted.
+// The events retained for the mirror are limited in total, not only per timeline. Excess events are dropped and
+// counted, starting with the least recently changed timelines.
 func TestEventsOfAllDeploymentsWaitWithinBounds(t *testing.T) {
 	m := three(t)
 	m.ok(MirrorReport{Applied: m.index})
@@ -175,7 +175,8 @@ func TestEventsOfAllDeploymentsWaitWithinBounds(t *testing.T) {
 	m.counted()
 }
 
-// Whatever happens to long timelines, what waits is counted right, and nothing that the mirror lacks goes uncounted.
+// Whatever happens to long timelines, retained events are counted correctly, and so is every dropped event that the
+// mirror lacks.
 func TestLongTimelinesAreCountedRight(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := three(t)
@@ -186,7 +187,7 @@ func TestLongTimelinesAreCountedRight(t *testing.T) {
 			switch id := nth(n); rapid.IntRange(0, 9).Draw(rt, "what") {
 			case 0:
 				m.ok(MirrorReport{Applied: m.index - uint64(rapid.IntRange(0, min(9, int(m.index))).Draw(rt, "behind")), Reset: true})
-				had = map[string]map[uint64]int{} // it may have been told of more before
+				had = map[string]map[uint64]int{} // more may have been reported earlier
 			case 1:
 				if m.state().Project(fmt.Sprint("p", n)) != nil {
 					m.ok(DeploymentCancel{ID: id})

@@ -11,7 +11,7 @@ func TestAVersionRunsAgainWithTheVariablesAsTheyAreNow(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(ProjectCreate{Name: "shop"})
 	m.ok(ProjectEnv{Project: "shop", Set: map[string]Sealed{"A": box("1"), "B": box("1"), "OWN": box("1")}})
-	m.refuse(errs.Conflict, DeploymentRollback{ID: nth(9), Project: "shop", Variables: true}) // nothing serves
+	m.refuse(errs.Conflict, DeploymentRollback{ID: nth(9), Project: "shop", Variables: true}) // nothing is live
 	b := ofImage(1, "shop")
 	b.Spec.Env = map[string]Sealed{"OWN": box("of the version")}
 	first := m.serve(b, "n1")
@@ -46,7 +46,7 @@ func TestAVersionRunsAgainWithTheVariablesAsTheyAreNow(t *testing.T) {
 	lacks(next(4, DeploymentRollback{Target: again}))
 }
 
-// The clocks of the nodes that take the changes may be apart: which came first is the log's to say.
+// The nodes that accept the changes may have different clocks, so the log determines their order.
 func TestAChangeOfVariablesIsInForceByTheLog(t *testing.T) {
 	m := atLevel(t, Level6)
 	at := func(late Time, b Body) {

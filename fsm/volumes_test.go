@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A version goes on with the volumes of the last one that had them, wherever that ran, for as long as that node is a member.
+// A deployment uses the volumes of the last one that had them, on whichever node that ran, as long as the node is a
+// member.
 func TestVolumeNodes(t *testing.T) {
 	m := docked(t)
 	want := func(d *Deployment, nodes ...string) {
@@ -48,7 +49,7 @@ func TestVolumeNodes(t *testing.T) {
 	want(promoted, "n3")
 }
 
-// A volume that an earlier version had, and data that wait to be put back, are a project's too.
+// A project's volumes include those of earlier deployments, and data that is waiting to be restored.
 func TestWhatAProjectHasInVolumes(t *testing.T) {
 	m := docked(t)
 	on := func(want ...string) {
@@ -75,7 +76,8 @@ func TestWhatAProjectHasInVolumes(t *testing.T) {
 	on(exclusive(2).Spec.Container.Volumes[0].Name, "", "new old")
 }
 
-// That a version has volumes may be found only in its tree, when its targets are chosen: it is to run where they are all the same.
+// A deployment's volumes may be discovered in its source only after its targets are chosen. It must still run where the
+// volumes are.
 func TestATreeWithVolumesRunsWhereTheyAre(t *testing.T) {
 	m := docked(t)
 	m.serve(exclusive(1), "n3")

@@ -12,7 +12,7 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// seedEnv makes the logs be as they were before.
+// seedEnv names the variable that sets the random seed, to reproduce a run.
 const seedEnv = "KONTIKI_SEED"
 
 // Random logs mean the same to this version and the released ones, at every level that both support. They contain valid, stale,

@@ -27,10 +27,10 @@ type logEntry struct {
 type recorded struct {
 	test    string
 	entries []logEntry
-	size    int // bytes of them
+	size    int // total size of the entries in bytes
 }
 
-// A test that makes many machines, or large states, is recorded only at its beginning.
+// Only the beginning of a test that creates many machines or large states is recorded.
 const (
 	mostRecorded = 2        // machines of one test
 	mostLogged   = 16 << 10 // bytes of each one's log
@@ -41,7 +41,7 @@ var (
 	ofTest  = map[string]int{}
 )
 
-// newRecorded gives the log of a test's new machine, nil when enough is known of that test.
+// newRecorded returns the log for a test's new machine, or nil if the test has reached its limit.
 func newRecorded(t testing.TB) *recorded {
 	if ofTest[t.Name()]++; ofTest[t.Name()] > mostRecorded {
 		return nil
@@ -58,7 +58,7 @@ func (m *machine) record(e logEntry) {
 	}
 }
 
-// both are the two versions' state machines with the same log.
+// both holds the two versions' state machines, which apply the same log.
 type both struct {
 	t        testing.TB
 	version  released.Version
@@ -72,10 +72,10 @@ func newBoth(t testing.TB, v released.Version) *both {
 	return &both{t: t, version: v, f: New(), old: v.Replay(t), accepted: map[Kind]int{}, refused: map[Kind]int{}}
 }
 
-// again begins a new log.
+// again starts a new log.
 func (b *both) again() { b.f = New(); b.old.New() }
 
-// apply has both apply an entry and fails the test when they differ. what says which log it is.
+// apply applies an entry to both state machines and fails the test if they differ. what names the log.
 func (b *both) apply(what string, e logEntry) []Result {
 	b.t.Helper()
 	results := b.f.Apply(e.index, e.term, e.entry)
@@ -106,7 +106,7 @@ func described(entry []byte) string {
 	for _, e := range encoded {
 		c, err := DecodeCommand(e)
 		var body any
-		_ = decode(c.Body, &body) // what cannot be read is shown as nothing
+		_ = decode(c.Body, &body) // an unreadable body is shown as empty
 		text := fmt.Sprint(body)
 		fmt.Fprintf(&out, "  %s %s %s (%v)\n", c.Kind, c.ID, text[:min(len(text), 2000)], err)
 	}

@@ -18,7 +18,7 @@ func TestDerivedKeysAreTheSameOnEveryNodeAndInNoOtherCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	joined, err := ParseCA(ca.Cert, ca.Key) // as a node that joins gets it
+	joined, err := ParseCA(ca.Cert, ca.Key) // as a joining node receives it
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func issue(t *testing.T, ca *CA, node string) *Bundle {
 	return b
 }
 
-// shake runs one handshake over a real socket, a byte going to and fro, and gives what each end saw of the other.
+// shake runs a handshake over a real socket, exchanges a byte, and returns the peer identity that each end saw.
 func shake(t *testing.T, server, client *tls.Config) (seenByServer, seenByClient string, err error) {
 	t.Helper()
 	ln, err := tls.Listen("tcp", "127.0.0.1:0", server)
@@ -111,7 +111,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	}
 }
 
-// bare serves the leaf alone; borrowed serves it with a CA behind it that did not sign it.
+// bare serves only the leaf certificate, without its CA.
 func bare(b *Bundle) *tls.Config {
 	pair := b.pair
 	pair.Certificate = pair.Certificate[:1]

@@ -31,7 +31,8 @@ func renewed(t *testing.T, b *Bundle, w Wish) *Bundle {
 	return next
 }
 
-// A cluster lives for forty years. One node runs all the time, another is down for a while; a context has the first fingerprint only.
+// A cluster runs for forty years. One node is always up, another is down for a while, and a client context has only the
+// first CA's fingerprint.
 func TestAuthoritiesFollowEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := newCA(t, "c1")
@@ -87,7 +88,7 @@ func TestAuthoritiesFollowEachOther(t *testing.T) {
 	})
 }
 
-// A new authority at once: the one before signs no more, and then it is not trusted any more.
+// In an immediate CA replacement, the old CA first stops signing and is then no longer trusted.
 func TestAnAuthorityIsGivenUp(t *testing.T) {
 	old := newCA(t, "c1")
 	next := successor(t, old)
@@ -120,7 +121,7 @@ func TestNobodyMakesHimselfASuccessor(t *testing.T) {
 	}
 }
 
-// The files of the authorities are written one after the other: what there is between them is a whole bundle.
+// The CA files are written one at a time, and the bundle is valid after each write.
 func TestABundleIsWholeBetweenItsFiles(t *testing.T) {
 	a := newCA(t, "c1")
 	b := successor(t, a)
@@ -140,7 +141,7 @@ func TestABundleIsWholeBetweenItsFiles(t *testing.T) {
 	}
 }
 
-// A node was down when the authority ended, and had heard of the next one before.
+// A node was down when the CA expired, but had already received the next one.
 func TestANodeComesBackAfterItsCertificateHasEnded(t *testing.T) {
 	dir, late := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"kontiki/errs"
 )
 
-// shown is a connection on which the node shows its certificate with the CA's behind it.
+// shown returns the state of a connection on which the node presents its certificate and the CA's.
 func shown(t *testing.T, b *Bundle) (cs tls.ConnectionState) {
 	t.Helper()
 	for _, der := range b.pair.Certificate {
@@ -25,7 +25,7 @@ func shown(t *testing.T, b *Bundle) (cs tls.ConnectionState) {
 	return cs
 }
 
-// A machine whose clock is days behind takes a certificate that was made just now.
+// A machine whose clock is days behind accepts a newly issued certificate.
 func TestAClockThatIsDaysBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(6 * 24 * time.Hour)
@@ -37,8 +37,8 @@ func TestAClockThatIsDaysBehind(t *testing.T) {
 	})
 }
 
-// What is wrong with the time is said to be that: a joiner is not told to look for another server, nor a node that its keys are
-// damaged. A stranger's certificate stays a stranger's.
+// A wrong clock is reported as such, not as a wrong server for a joining node or as corrupt keys. A certificate from
+// another cluster is still reported as foreign.
 func TestAWrongClockIsSaidToBeOne(t *testing.T) {
 	ca, other := newCA(t, "c1"), newCA(t, "c1")
 	n1, n2, stranger := issue(t, ca, "n1"), issue(t, ca, "n2"), issue(t, other, "n2")
@@ -47,7 +47,7 @@ func TestAWrongClockIsSaidToBeOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	good, foreign := shown(t, n2), shown(t, stranger)
-	synctest.Test(t, func(t *testing.T) { // where it is the year 2000
+	synctest.Test(t, func(t *testing.T) { // the bubble's clock starts in the year 2000
 		_, loaded := Load(dir)
 		for what, err := range map[string]error{
 			"a joiner":               PinnedTLS(ca.Fingerprint(), errStranger).VerifyConnection(good),
