@@ -11,8 +11,8 @@ import (
 
 const benchGroup = 200
 
-// benchEntries returns entries of 200 project updates with 300-byte bodies, from alternating nodes, with or without
-// idempotency keys. IDs differ between entries.
+// benchEntries returns entries of 200 project updates with 300-byte bodies, with or without idempotency keys. IDs
+// differ between entries.
 func benchEntries(n, projects int, request []byte) [][]byte {
 	entries := make([][]byte, n)
 	s := serial{1 << 20}

@@ -121,8 +121,8 @@ func TestSecretResealRefusals(t *testing.T) {
 	m.refuse(errs.StaleReport, SecretReseal{Object: "project:blog", Values: []Reseal{{Name: "A", New: box("under the old key")}}})
 }
 
-// Below the level that introduces an object's encrypted values, they are unknown, as they are to a version that
-// supports only that level.
+// Below the level that introduces a kind of object, resealing it is a bad command, as it is for a version that supports
+// only that level.
 func TestObjectsOfLaterLevelsHaveNoSealedValues(t *testing.T) {
 	m := docked(t)
 	for level := Level1; level <= LevelNewest; level++ {

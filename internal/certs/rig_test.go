@@ -260,7 +260,7 @@ func (r *rig) await(what string, within time.Duration, check func(s *fsm.State) 
 	}
 }
 
-// issued waits until a certificate newer than after has been issued. Pass 0 for the first one.
+// issued waits until a certificate that expires later than after has been issued. Pass 0 for the first one.
 func (r *rig) issued(name string, after fsm.Time) *fsm.Certificate {
 	r.t.Helper()
 	var out *fsm.Certificate

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A file that was deleted from a release gets no response here, so that another node can be tried. A file that the site
-// never had is a 404.
+// A file that was deleted from a release is a 503, so that another node can be tried. A file that the site never had is
+// a 404.
 func TestWhatIsDeletedIsNotSaidToBeAbsent(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)

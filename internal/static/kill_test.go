@@ -17,7 +17,7 @@ var points = []string{
 	"static.webroot.before", "static.webroot.after", "static.remove.before", "static.remove.after",
 }
 
-// whole makes D1 and then D2 the current release of p, and removes D1. It displaces D2 once along the way.
+// whole makes D1 and then D2 the current release of p, and removes D1. It then removes and restores the current link.
 func whole(ctx context.Context, s *Sites) error {
 	for _, d := range []string{"D1", "D2"} {
 		if current, err := s.Current("p"); err == nil && current == "D2" {

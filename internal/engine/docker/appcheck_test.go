@@ -15,7 +15,8 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-// The deployer runs the container's health check. This test covers each type of check.
+// The deployer runs the HTTP check itself. This test covers which type of check applies, and the results of the other
+// types.
 func TestChecks(t *testing.T) {
 	t.Parallel()
 	e := open(t)
