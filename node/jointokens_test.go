@@ -45,7 +45,7 @@ func TestAJoinTokenThatHasExpiredSaysWhy(t *testing.T) {
 		"good, the clock here is ahead":     {time.Minute, true, made + 90*minute, made + minute, ""},
 		"good, the clock here is behind":    {time.Minute, true, made - 90*minute, made - 90*minute, ""},
 		"too old":                           {61 * time.Minute, true, made + 61*minute, 0, "was valid for 1h0m0s and was created 1h1m0s ago"},
-		"too old, the clock here is behind": {61 * time.Minute, true, made, 0, "was made 1h1m0s ago"},
+		"too old, the clock here is behind": {61 * time.Minute, true, made, 0, "was created 1h1m0s ago"},
 		"made before this process, good":    {0, false, made + 59*minute, made + 59*minute, ""},
 		"made before this process, too old": {0, false, made + 61*minute, 0, "until 2023-11-14 23:13:20 UTC by the clock of the node that created it, and the clock of node \"n2\" shows 2023-11-14 23:14:20 UTC"},
 	} {
