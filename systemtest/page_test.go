@@ -189,6 +189,7 @@ func TestAFolderIsDroppedAndGoneBackFrom(t *testing.T) {
 	p := newPerson(t, c.nodes[0].api)
 	p.signIn(c.token)
 	p.press("Deploy")
+	p.sees("Drop a folder or an archive here")
 	p.fill("Project", "shop")
 	p.drop(folder, "Drop a folder or an archive here")
 	p.sees("upload 2 files")
