@@ -2,6 +2,8 @@ package systemtest
 
 import (
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -30,8 +32,12 @@ func TestAVolumeHasOneVersionAtATime(t *testing.T) {
 	c.serves(t, host("store"), "/", "v2")
 	c.serves(t, host("store"), "/read?path=/data/file", "kept")
 	c.gone(t, first.ID)
-	if got, err := get(c.nodes[0], "d1--"+host("store"), "/"); err == nil || !strings.Contains(err.Error(), "409") || !strings.Contains(err.Error(), "volumes") {
+	if got, err := get(c.nodes[0], "d1--"+host("store"), "/"); err == nil || !strings.Contains(err.Error(), "409") {
 		t.Errorf("the version before answers %q beside it, %v", got, err)
+	}
+	// Visitors get a neutral page; the reason is in the node's log.
+	if log, err := os.ReadFile(c.nodes[0].logFile()); err != nil || !regexp.MustCompile(`"request rejected".*volumes`).Match(log) {
+		t.Errorf("the log does not name the volumes as the reason: %v", err)
 	}
 
 	spec.Command = []string{"crash", "1", "no such option"}
