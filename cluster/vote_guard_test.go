@@ -84,8 +84,9 @@ func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
 	g.propose(leader, "before")
 	g.kill(older)
 	copied := copyDir(t, filepath.Join(g.dir, older))
-	g.open(older)
 	g.kill(away)
+	slow = older // so that it does not take over when a busy machine delays heartbeats
+	g.open(older)
 	var want []string
 	for i := range 10 {
 		want = append(want, fmt.Sprintf("write %d", i))

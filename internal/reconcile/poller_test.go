@@ -90,8 +90,8 @@ func TestWhatIsNotWholeIsPlacedAgain(t *testing.T) {
 		if r.Kind != fsm.RepairPlace || r.Deployment != s.id("d1") || r.Reason != "the project's web server is stopped or unhealthy" {
 			t.Errorf("order %+v", r)
 		}
+		s.set(func() { s.says.holdings = nil }) // before the report, which makes the leader poll again
 		s.do(fsm.RepairReport{ID: r.ID, Node: "n2", Attempt: 1, Instance: fsm.Instance{Node: "n2"}})
-		s.set(func() { s.says.holdings = nil })
 		pass(10 * time.Minute)
 		s.wantOrders("n2", 0)
 	})
