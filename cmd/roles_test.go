@@ -71,7 +71,7 @@ func TestHelpSaysWhichRoleEachCommandTakes(t *testing.T) {
 
 // The role table in the documentation matches api.Rules.
 func TestTheManualSaysWhoMayDoWhat(t *testing.T) {
-	const manual = "../docs/OPERATIONS-GUIDE.md"
+	const manual = "../docs/operations/users.md"
 	text, err := os.ReadFile(manual)
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 
 // Level is a cluster's feature level, which determines what the log may contain and what its entries mean. It is part
 // of the state, and the cluster.level command raises it once every member supports the new level. An entry is
-// interpreted at the level in effect at its index, whichever version applies it. docs/OPERATIONS-GUIDE.md lists the
+// interpreted at the level in effect at its index, whichever version applies it. docs/operations/upgrade.md lists the
 // levels, and docs/DEVELOPMENT-WORKFLOW.md explains how to add one.
 //
 // Each addition is marked where it is defined: a new command with registerAt, a new field of a command's body with the

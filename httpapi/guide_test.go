@@ -17,7 +17,7 @@ import (
 
 // The operations guide lists exactly the metrics that exist. An alert rule with a wrong metric name would never fire.
 func TestTheGuideNamesEveryMetric(t *testing.T) {
-	guide, err := os.ReadFile("../docs/OPERATIONS-GUIDE.md")
+	guide, err := os.ReadFile("../docs/operations/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,12 +41,12 @@ func TestTheGuideNamesEveryMetric(t *testing.T) {
 	named := regexp.MustCompile(`kontiki_[a-z_]+`).FindAllString(string(guide), -1)
 	for _, name := range named {
 		if families[name] == nil && !slices.Contains(optional, name) {
-			t.Errorf("the guide names %s, which there is not", name)
+			t.Errorf("the guide names %s, which does not exist", name)
 		}
 	}
 	for name := range families {
-		told := slices.Contains(named, name) || strings.HasPrefix(name, "kontiki_ingress_") || name == "kontiki_build_info"
-		if strings.HasPrefix(name, "kontiki_") && !told {
+		documented := slices.Contains(named, name) || strings.HasPrefix(name, "kontiki_ingress_") || name == "kontiki_build_info"
+		if strings.HasPrefix(name, "kontiki_") && !documented {
 			t.Errorf("the guide does not name %s", name)
 		}
 	}

@@ -50,7 +50,7 @@ func TestTheTarballsUnit(t *testing.T) {
 	m := dockertest.NewMachine(t, "n1")
 	m.Copy(t, tarballs[0], "/root/kontiki.tar.gz")
 	m.Run(t, "tar -C /usr/local --strip-components=1 -xzf kontiki.tar.gz")
-	m.Run(t, strings.ReplaceAll(pageBlocks(t, "../docs/OPERATIONS-GUIDE.md", "tarball"), "10.0.0.1", m.Address))
+	m.Run(t, strings.ReplaceAll(pageBlocks(t, "../docs/operations/install.md", "tarball"), "10.0.0.1", m.Address))
 	awaitReady(t, m)
 	has(t, m.Run(t, "systemctl is-enabled kontiki; kontiki status"), "enabled")
 }

@@ -15,12 +15,12 @@ var (
 )
 
 // Every link within the manual points to an existing file and heading.
-func TestTheManualsLinksLeadSomewhere(t *testing.T) {
+func TestManualLinksResolve(t *testing.T) {
 	pages, err := filepath.Glob("../docs/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	notes, err := filepath.Glob("../docs/design/*.md")
+	notes, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestTheManualsLinksLeadSomewhere(t *testing.T) {
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s links to %s: %v", page, m[1], err)
 			} else if anchor != "" && !anchors[target][anchor] {
-				t.Errorf("%s links to %s, and not one heading has that name", page, m[1])
+				t.Errorf("%s links to %s, but no heading has that name", page, m[1])
 			}
 		}
 	}
