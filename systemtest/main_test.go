@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"kontiki/internal/base/scratch"
+	"kontiki/internal/base/testtier"
 )
 
 var (
@@ -56,6 +57,7 @@ func TestMain(m *testing.M) {
 // file creation for minutes, which would distort later measurements.
 func runDir(t testing.TB) string {
 	t.Helper()
+	testtier.Slow(t)
 	dir, err := newRunDir()
 	if err != nil {
 		t.Fatal(err)

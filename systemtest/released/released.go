@@ -18,6 +18,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // Version is a released version. Its clusters, scripts, project files and Go programs must keep working.
@@ -69,6 +71,7 @@ func (v Version) Source(t testing.TB) string {
 // File returns a file of the version's source tree.
 func (v Version) File(t testing.TB, name string) []byte {
 	t.Helper()
+	testtier.Slow(t)
 	root, err := v.repository()
 	if err != nil {
 		t.Fatal(err)
@@ -86,6 +89,7 @@ func (v Version) File(t testing.TB, name string) []byte {
 // source tree, at the relative path made.
 func (v Version) cached(t testing.TB, name string, build func(tree string) error, made string) string {
 	t.Helper()
+	testtier.Slow(t)
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatalf("find a folder for the released kontiki: %v", err)

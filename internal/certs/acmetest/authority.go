@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kontiki/internal/base/loopback"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/certs/testca"
 )
 
@@ -30,6 +31,7 @@ var pebble = sync.OnceValues(func() (string, error) {
 // Start runs a CA until the test ends.
 func Start(t testing.TB, o Options) *Authority {
 	t.Helper()
+	testtier.Slow(t)
 	var err error
 	if o.Program, err = pebble(); err != nil {
 		t.Fatalf("build pebble: %v", err)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"kontiki/internal/base/testtier"
 )
 
 // The name and base64 secret of the TSIG key that may update the test zone.
@@ -22,6 +24,7 @@ const (
 // StartBind runs BIND until the test ends, with a zone that BindKey may update, and returns its host:port.
 func StartBind(t testing.TB, zone string) string {
 	t.Helper()
+	testtier.Slow(t)
 	program, err := exec.LookPath("named")
 	if err != nil {
 		if program = "/usr/sbin/named"; !exists(program) {

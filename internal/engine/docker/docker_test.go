@@ -22,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
 )
 
@@ -87,6 +88,7 @@ func open(t *testing.T, edit ...func(*engine.Config)) *Engine {
 // ownBinary returns a copy of the server binary with mark appended, so that its image is unique to the test.
 func ownBinary(t *testing.T, mark string) string {
 	t.Helper()
+	testtier.Slow(t)
 	bin, err := testBinary()
 	if err != nil {
 		t.Fatal(err)

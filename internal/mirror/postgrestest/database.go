@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/mirror/pgserver"
 )
 
@@ -26,6 +27,7 @@ type Server struct{ *pgserver.Server }
 // Start starts a server that stops when the test ends.
 func Start(t testing.TB, o Options) *Server {
 	t.Helper()
+	testtier.Slow(t)
 	s, err := pgserver.New(o)
 	if err != nil {
 		t.Fatal(err)
@@ -54,6 +56,7 @@ func Main(m *testing.M) int {
 // restore it.
 func Shared(t testing.TB) *Server {
 	t.Helper()
+	testtier.Slow(t)
 	shared.once.Do(func() {
 		var s *pgserver.Server
 		s, shared.err = pgserver.New(Options{})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kontiki/internal/base/scratch"
+	"kontiki/internal/base/testtier"
 )
 
 // Daemon is a private Docker engine for one test.
@@ -53,6 +54,7 @@ func StartOf(t testing.TB, release string, containerd bool) *Daemon {
 // start starts an engine from the programs under the directory system, or the installed ones if that is "".
 func start(t testing.TB, root, system, config string) *Daemon {
 	t.Helper()
+	testtier.Slow(t)
 	if _, err := exec.LookPath("dockerd"); err != nil || os.Getuid() != 0 {
 		t.Fatal("this test starts an engine of its own: it needs root and dockerd, which scripts/setup installs")
 	}

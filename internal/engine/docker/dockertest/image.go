@@ -22,6 +22,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kontiki/internal/base/testtier"
 )
 
 //go:embed testdata/app.go.txt
@@ -33,6 +35,7 @@ const AppPort = 8080
 // App returns the path of a static program that serves HTTP and behaves as its arguments say; see testdata/app.go.txt.
 func App(t testing.TB) string {
 	t.Helper()
+	testtier.Slow(t)
 	path, err := app()
 	if err != nil {
 		t.Fatal(err)
@@ -87,6 +90,7 @@ type Image struct {
 // Archive returns the image in the format of docker save, and its ID. The result is deterministic.
 func (i Image) Archive(t testing.TB) (archive []byte, id string) {
 	t.Helper()
+	testtier.Slow(t)
 	if i.Program == "" {
 		i.Program = App(t)
 	}
@@ -179,6 +183,7 @@ func InContainerd(t testing.TB, host string) bool {
 // request sends a request that must succeed.
 func request(t testing.TB, host, method, path string, body []byte) []byte {
 	t.Helper()
+	testtier.Slow(t)
 	res, err := send(host, method, path, "application/x-tar", bytes.NewReader(body))
 	if err != nil {
 		t.Fatal(err)

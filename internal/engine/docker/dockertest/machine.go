@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"kontiki/internal/base/scratch"
+	"kontiki/internal/base/testtier"
 )
 
 // Machine is a minimal Debian system with systemd, in a container. Tests install packages and run services in it as on
@@ -42,6 +43,7 @@ const boot = `umount -R -l /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgro
 // It is removed after the test.
 func NewMachine(t testing.TB, name string) *Machine {
 	t.Helper()
+	testtier.Slow(t)
 	m := &Machine{}
 	image := m.image(t)
 	dir, err := scratch.New("/var/tmp", "kontiki-machine-", removeMachine)

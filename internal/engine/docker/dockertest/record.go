@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kontiki/internal/base/testtier"
 )
 
 // Recorder is a proxy for an engine that records mutating requests and can inject faults.
@@ -44,6 +46,7 @@ type Call struct {
 // Record starts a recorder in front of the engine at host ("" for the default engine). It stops when the test ends.
 func Record(t testing.TB, host string) *Recorder {
 	t.Helper()
+	testtier.Slow(t)
 	dir, err := os.MkdirTemp("/var/tmp", "kontiki-record-") // a socket path must be short
 	if err != nil {
 		t.Fatal(err)
