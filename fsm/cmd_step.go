@@ -27,6 +27,8 @@ type StepReport struct {
 	Spec     *Spec             `cbor:"spec,omitempty"`             // from building, with the source's project file applied; Env is added to the deployment's
 	SetBy    SetBy             `cbor:"set_by,omitempty" level:"8"` // where the settings in Spec came from
 	Then     *StepReport       `cbor:"then,omitempty"`             // the same node's report for the next phase, if it worked ahead
+	// Services, from building and instead of an artifact, makes the deployment a parent with these services.
+	Services []Service `cbor:"services,omitempty" level:"8"`
 }
 
 // Held is a blob and the nodes that are known to have it.

@@ -17,6 +17,7 @@ type Deployment struct {
 	Source  Source `json:"source"`
 	Spec    Spec   `json:"spec"`
 	Origin
+	Membership
 	Progress
 	Placement
 	History
@@ -310,5 +311,6 @@ func (d *Deployment) clone() *Deployment {
 	c.Targets = slices.Clone(d.Targets)
 	c.Instances = slices.Clone(d.Instances)
 	c.Steps = slices.Clone(d.Steps)
+	c.Members = slices.Clone(d.Members)
 	return &c
 }

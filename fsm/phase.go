@@ -113,6 +113,7 @@ const (
 	StatusPreview    Status = "preview"    // served only at its own host; never the project's active deployment
 	StatusFailed     Status = "failed"     // it never went live
 	StatusCancelled  Status = "cancelled"  // cancelled by a user, or replaced in the queue by a newer deployment
+	StatusCompleted  Status = "completed"  // a one-shot service of a deployment that succeeded
 )
 
 // Terminal reports whether the deployment has finished. That includes active, although it may still be superseded.

@@ -42,6 +42,8 @@ const (
 	byLong    = "long"
 	byHeld    = "held"
 	byHost    = "host"
+
+	byWorkload = "workload"
 )
 
 // key builds the key of a string index. Each part is terminated, so that a prefix search for "a" does not match "ab".
@@ -130,7 +132,8 @@ func schema() *memdb.DBSchema {
 		table(tableProjects, unique(byID, func(p *Project) []byte { return key(p.Name) }), many(byDomain, domainKeys)),
 		table(tableDeployments,
 			unique(byID, func(d *Deployment) []byte { return key(d.ID) }),
-			unique(byProject, func(d *Deployment) []byte { return ordered(key(d.Project), d.Number) }),
+			&memdb.IndexSchema{Name: byProject, Unique: true, AllowMissing: true, Indexer: index[Deployment]{key: numberKey}},
+			maybe(byWorkload, workloadKey),
 			maybe(byStatus, statusKey),
 			unique(byModify, modifyKey), maybe(byLong, longKey)),
 		table(tableNodes, unique(byID, func(n *Node) []byte { return key(n.ID) })),
@@ -167,18 +170,41 @@ func domainKeys(p *Project) [][]byte {
 	return keys
 }
 
+// numberKey indexes plain deployments and parents by number.
+func numberKey(d *Deployment) []byte {
+	if d.IsChild() {
+		return nil
+	}
+	return ordered(key(d.Project), d.Number)
+}
+
+// workloadKey indexes plain deployments and children by number.
+func workloadKey(d *Deployment) []byte {
+	if d.IsParent() {
+		return nil
+	}
+	return ordered(key(d.Project), d.Number)
+}
+
+// parentPrefix separates parents from workloads in the status index.
+const parentPrefix = "parent "
+
 // onDemand is the status under which superseded deployments that run on demand are indexed.
 const onDemand = "wanted"
 
 // statusKey orders deployments of one status by age, for queues. Superseded deployments that do not run on demand, failed,
 // cancelled and collected ones are not in that index.
 func statusKey(d *Deployment) []byte {
+	status := string(d.Status)
+	if d.IsParent() && d.Status != StatusQueued {
+		status = parentPrefix + status
+	}
 	switch d.Status {
 	case StatusQueued, StatusRunning, StatusActive:
-		return ordered(key(string(d.Status)), d.CreateIndex)
+		return ordered(key(status), d.CreateIndex)
 	case StatusPreview:
 		if !d.Collected {
-			return ordered(key(string(d.Status)), d.CreateIndex)
+			return ordered(key(status), d.CreateIndex)
 		}
 	case StatusSuperseded:
 		if d.OnDemand() {

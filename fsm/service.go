@@ -1,0 +1,122 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"slices"
+	"strings"
+)
+
+// MaxServices is the maximum number of services in a project.
+const MaxServices = 128
+
+// Service is a service as the builder declares it in StepReport.Services.
+type Service struct {
+	ServiceConfig
+	// Image is the image to pull. If it is nil, the image is built from the parent's source as Spec.Build describes.
+	Image *Image `json:"image,omitempty"`
+	// Spec is complete: Env holds only the variables that the service uses. Domains, Edge and RollbackWindow must be
+	// empty, because they belong to the parent.
+	Spec Spec `json:"spec"`
+	// Input identifies everything that the service's containers are created from: the image reference or the build
+	// context, the spec, the values of the variables and the mounted files. A service whose Input equals that of its
+	// live deployment keeps running. Apply only compares it. It must not reveal a secret or change with a key rotation.
+	Input string `json:"input"`
+}
+
+// ServiceConfig is the part of a service that is stored on the parent, and can change without restarting the service.
+type ServiceConfig struct {
+	Name      string       `json:"name"`
+	DependsOn []Dependency `json:"depends_on,omitempty"`
+	// OneShot services run to completion once per deployment, before the switch. A rollback does not run them.
+	OneShot bool `json:"one_shot,omitempty"`
+	// Routes send HTTP requests to the service's Spec.Container.Port.
+	Routes []Route `json:"routes,omitempty"`
+	// Networks lists the project's networks that the service joins; empty means the network named "default".
+	Networks []ServiceNetwork `json:"networks,omitempty"`
+}
+
+// Dependency delays the start of a service until another one meets a condition.
+type Dependency struct {
+	Service   string              `json:"service"`
+	Condition DependencyCondition `json:"condition"`
+	// Restart replaces the dependent service, even if it is unchanged, whenever Service is replaced.
+	Restart bool `json:"restart,omitempty"`
+}
+
+// DependencyCondition is a condition of depends_on.
+type DependencyCondition string
+
+// The conditions, named as in Compose.
+const (
+	ServiceStarted   DependencyCondition = "service_started"
+	ServiceHealthy   DependencyCondition = "service_healthy"
+	ServiceCompleted DependencyCondition = "service_completed_successfully" // requires a one-shot service
+)
+
+// Route selects the requests that go to a service. A route with a host wins over one without, and then the longest
+// path wins. The zero Route matches every request of the project.
+type Route struct {
+	Host string `json:"host,omitempty"` // one of the project's domains; "" for all of its hosts
+	Path string `json:"path,omitempty"` // a prefix of whole segments, such as /api; "" for all paths
+}
+
+// ServiceNetwork is a service's membership in one of the project's networks.
+type ServiceNetwork struct {
+	Name    string   `json:"name"`
+	Aliases []string `json:"aliases,omitempty"` // additional DNS names of the service in that network
+}
+
+// Member is a service of a parent deployment.
+type Member struct {
+	ServiceConfig
+	// Deployment is the ID of the child that runs the service. If the service was unchanged, an earlier parent created it.
+	Deployment string `json:"deployment"`
+}
+
+// Membership links the deployments of a multi-service project; from Level8 on. A parent has the number, the source and
+// the project's settings, and runs nothing. Each child runs one service. Plain deployments have none of these fields.
+type Membership struct {
+	Members []Member `json:"members,omitempty"` // of a parent, sorted by name
+	// Parent is the deployment that created the child, whose number it shares. The child may outlive it.
+	Parent  string `json:"parent,omitempty"`
+	Service string `json:"service,omitempty"`
+	OneShot bool   `json:"one_shot,omitempty"`
+	Input   string `json:"-" cbor:"input,omitempty"` // see Service
+	// WaitingFor says what a running child waits for after finishing its current phase, or is "".
+	WaitingFor string `json:"waiting_for,omitempty"`
+}
+
+// IsParent reports whether the deployment has services. It is false until the builder has declared them.
+func (d *Deployment) IsParent() bool { return len(d.Members) > 0 }
+
+// IsChild reports whether the deployment runs one service of a parent.
+func (d *Deployment) IsChild() bool { return d.Parent != "" }
+
+// Member returns the parent's member for a service, or nil.
+func (d *Deployment) Member(service string) *Member {
+	i, found := slices.BinarySearchFunc(d.Members, service, func(m Member, name string) int { return strings.Compare(m.Name, name) })
+	if !found {
+		return nil
+	}
+	return &d.Members[i]
+}
+
+// Includes reports whether w is d itself or one of its members. d may be nil.
+func (d *Deployment) Includes(w *Deployment) bool {
+	if d == nil {
+		return false
+	}
+	m := d.Member(w.Service)
+	return d.ID == w.ID || m != nil && m.Deployment == w.ID
+}
+
+// ChildID returns the ID of the child that a parent creates for a service: a ULID with the parent's timestamp.
+func ChildID(parent, service string) string {
+	const timestamp, alphabet = 10, "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+	id := []byte(parent)
+	sum := sha256.Sum256([]byte(parent + "/" + service))
+	for i := timestamp; i < len(id); i++ {
+		id[i] = alphabet[sum[i]%32]
+	}
+	return string(id)
+}

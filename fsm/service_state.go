@@ -1,0 +1,143 @@
+package fsm
+
+import "slices"
+
+// A workload is a deployment that runs something: a plain deployment or a child. Containers, steps, repairs and logs
+// belong to workloads. Numbers, the queue and Project.Active belong to plain deployments and parents.
+
+// Workloads returns the members of a parent, sorted by service, or else d itself. It returns nil if d is nil.
+func (s *State) Workloads(d *Deployment) []*Deployment {
+	if d == nil {
+		return nil
+	}
+	if !d.IsParent() {
+		return []*Deployment{d}
+	}
+	out := make([]*Deployment, 0, len(d.Members))
+	for _, m := range d.Members {
+		if w := s.Deployment(m.Deployment); w != nil {
+			out = append(out, w)
+		}
+	}
+	return out
+}
+
+// ActiveWorkloads returns the workloads of the project's active deployment, without one-shot services.
+func (s *State) ActiveWorkloads(p *Project) []*Deployment {
+	return slices.DeleteFunc(s.Workloads(s.ActiveOf(p)), func(w *Deployment) bool { return w.OneShot })
+}
+
+// Workload returns the workload of d that runs a service, or nil. A plain deployment runs the service "". d may be nil.
+func (s *State) Workload(d *Deployment, service string) *Deployment {
+	if d == nil {
+		return nil
+	}
+	if m := d.Member(service); m != nil {
+		return s.Deployment(m.Deployment)
+	}
+	if d.IsParent() || d.Service != service {
+		return nil
+	}
+	return d
+}
+
+// ActiveFor returns the active workload of the same project and service as w, which may be w itself, or nil.
+func (s *State) ActiveFor(w *Deployment) *Deployment {
+	active := s.Workload(s.ActiveOf(s.Project(w.Project)), w.Service)
+	if active == nil || active.OneShot {
+		return nil
+	}
+	return active
+}
+
+// WorkloadsOf iterates over a project's workloads, highest number first.
+func (s *State) WorkloadsOf(project string) func(yield func(*Deployment) bool) {
+	return walk[Deployment](s.txn.GetReverse(tableDeployments, byWorkload+"_prefix", key(project)))
+}
+
+// ParentsIn iterates over the parents that are running, active or retained previews, oldest first. DeploymentsIn returns
+// their children instead. A queued parent has no children yet, and is returned by DeploymentsIn.
+func (s *State) ParentsIn(status Status) func(yield func(*Deployment) bool) {
+	return walk[Deployment](s.txn.Get(tableDeployments, byStatus+"_prefix", key(parentPrefix+string(status))))
+}
+
+// Owner returns the deployment that a workload is part of now: the active parent if that includes it, otherwise the
+// newest parent that included it while it was active, otherwise the one that created it. A plain deployment is its own owner.
+func (s *State) Owner(w *Deployment) *Deployment {
+	if !w.IsChild() {
+		return w
+	}
+	if active := s.ActiveOf(s.Project(w.Project)); active.Includes(w) {
+		return active
+	}
+	if w.Status == StatusSuperseded {
+		for d := range s.DeploymentsOf(w.Project, 0) {
+			if d.Status == StatusSuperseded && d.Includes(w) {
+				return d
+			}
+		}
+	}
+	return s.Deployment(w.Parent)
+}
+
+// Peer is a service as the containers of one workload see it.
+type Peer struct {
+	ServiceConfig
+	Workload *Deployment
+}
+
+// View returns the services that w's containers can reach, including its own, sorted by name; nil for a plain
+// deployment. They are the members of its owner, so new services see each other before the switch and old ones do not
+// see them. There are two exceptions. A service that was stopped for its successor resolves to that successor once it
+// is healthy. And for a workload that is draining, a service that has already stopped resolves to the active one.
+func (s *State) View(w *Deployment) []Peer {
+	owner := s.Owner(w)
+	if owner == nil {
+		return nil
+	}
+	var next *Deployment
+	for d := range s.ParentsIn(StatusRunning) {
+		if d.Project == w.Project && !d.Preview && !w.Preview {
+			next = d
+		}
+	}
+	var out []Peer
+	for _, m := range owner.Members {
+		peer := s.Deployment(m.Deployment)
+		if peer == nil {
+			continue
+		}
+		if peer.Status == StatusSuperseded && (len(peer.Instances) == 0 || peer.Spec.Exclusive()) {
+			if active := s.ActiveFor(peer); active != nil {
+				peer = active
+			}
+		}
+		if n := s.Workload(next, m.Name); n != nil && n.Spec.Exclusive() && !n.OneShot && n.awaitsSwitch() {
+			peer = n
+		}
+		out = append(out, Peer{m.ServiceConfig, peer})
+	}
+	return out
+}
+
+// awaitsSwitch reports whether a child has passed its health check, or run to completion, and waits for the other services.
+func (d *Deployment) awaitsSwitch() bool {
+	return d.Status == StatusRunning && d.Phase == PhaseHealthCheck && d.WaitingFor != ""
+}
+
+// Displaced returns the active workloads that must stop before w starts, because w has exclusive volumes: the one that it
+// replaces, and those that share a volume with it and whose service its deployment removes. It never returns a service
+// that is carried over, and returns nothing for a one-shot service or for a child of a preview.
+func (s *State) Displaced(w *Deployment) (out []*Deployment) {
+	if !w.IsImage() || !w.Spec.Exclusive() || w.OneShot || w.IsChild() && w.Preview {
+		return nil
+	}
+	owner := s.Owner(w)
+	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
+		removed := owner == nil || owner.Member(old.Service) == nil
+		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || removed && old.Spec.SharesVolume(w.Spec)) {
+			out = append(out, old)
+		}
+	}
+	return out
+}
