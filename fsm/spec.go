@@ -42,6 +42,10 @@ type Container struct {
 	Runtime         Runtime `json:"runtime,omitzero" level:"3"`
 	// ImageVolumes is "" for the default behavior.
 	ImageVolumes ImageVolumes `json:"image_volumes,omitempty" level:"4"`
+	// Release lists the commands that run in order before the containers start. A rollback skips them.
+	Release []ReleaseCommand `json:"release,omitempty" level:"8"`
+	// Compose is set for a service of a compose file.
+	Compose *Compose `json:"compose,omitempty" level:"8"`
 }
 
 // Default timeouts for a container's requests.
