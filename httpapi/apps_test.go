@@ -14,7 +14,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/httpapi"
+	"kontiki/internal/logs"
 )
 
 // Fakes for the secret, docker and source dependencies in Deps.
@@ -77,19 +77,19 @@ func checkGit(url, ref string, rules fsm.SourceRules) (string, error) {
 // nodeLogs is a fake source of the nodes' log lines.
 type nodeLogs struct {
 	mu    sync.Mutex
-	of    map[string][]httpapi.NodeLine // node to lines
-	deaf  map[string]bool               // nodes that do not respond
+	of    map[string][]logs.NodeLine // node to lines
+	deaf  map[string]bool            // nodes that do not respond
 	asked int
 }
 
 func (l *nodeLogs) write(node, stream, place string, at fsm.Time, text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.of[node] = append(l.of[node], httpapi.NodeLine{Stream: stream, Place: place,
+	l.of[node] = append(l.of[node], logs.NodeLine{Stream: stream, Place: place,
 		LogLine: api.LogLine{At: at, Line: text, Deployment: stream, Stream: api.StreamStdout}})
 }
 
-func (r *replica) ReadLogs(_ context.Context, node string, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+func (r *replica) ReadLogs(_ context.Context, node string, q logs.Query) ([]logs.NodeLine, error) {
 	l := &r.group.replicas[0].written
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,7 +97,7 @@ func (r *replica) ReadLogs(_ context.Context, node string, q httpapi.LogQuery) (
 	if l.deaf[node] {
 		return nil, errs.New(errs.Unavailable, "node %q does not answer", node)
 	}
-	var out []httpapi.NodeLine
+	var out []logs.NodeLine
 	past := map[string]bool{}
 	for _, line := range l.of[node] {
 		after, known := q.After[line.Stream]
@@ -109,7 +109,7 @@ func (r *replica) ReadLogs(_ context.Context, node string, q httpapi.LogQuery) (
 			out = append(out, line)
 		}
 	}
-	slices.SortStableFunc(out, func(a, b httpapi.NodeLine) int { return int(a.At - b.At) })
+	slices.SortStableFunc(out, func(a, b logs.NodeLine) int { return int(a.At - b.At) })
 	return out[:min(len(out), q.Limit)], nil
 }
 

@@ -21,6 +21,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/httpapi"
+	"kontiki/internal/logs"
 )
 
 const adminSecret = fsmtest.Secret
@@ -61,7 +62,7 @@ func newGroup(t testing.TB, n int, change func(*httpapi.Deps)) *group {
 		if i > 0 {
 			f = fsm.New()
 		}
-		r := &replica{FSM: f, written: nodeLogs{of: map[string][]httpapi.NodeLine{}}, id: "n" + string(rune('1'+i)), group: g, waits: make(chan uint64, 1000), blobs: map[string][]byte{}}
+		r := &replica{FSM: f, written: nodeLogs{of: map[string][]logs.NodeLine{}}, id: "n" + string(rune('1'+i)), group: g, waits: make(chan uint64, 1000), blobs: map[string][]byte{}}
 		first := "n1"
 		r.leads.Store(&first)
 		g.replicas = append(g.replicas, r)

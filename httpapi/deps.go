@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/base/deadline"
+	"kontiki/internal/logs"
 	"kontiki/internal/monitor"
 )
 
@@ -157,24 +158,7 @@ type ProjectLogs interface {
 	// ReadLogs returns at most q.Limit log lines from a node. A stream is the output of one deployment's containers, or
 	// of its steps, on that node. Lines within a stream are in order and their timestamps never decrease; streams are
 	// merged by time. It fails with errs.Unavailable if the node is unreachable.
-	ReadLogs(ctx context.Context, node string, q LogQuery) ([]NodeLine, error)
-}
-
-// LogQuery selects lines of a project's logs on one node.
-type LogQuery struct {
-	Project    string
-	Deployment string            // limits the query to one deployment; "" for all
-	Build      bool              // include the output of deployment steps
-	Since      fsm.Time          // for streams that are not in After
-	After      map[string]string // position of the last line already read, by stream
-	Limit      int
-}
-
-// NodeLine is a log line with its position. Passing Stream and Place in LogQuery.After resumes at the next line. Both
-// are opaque values of at most 80 bytes that the node chooses.
-type NodeLine struct {
-	api.LogLine
-	Stream, Place string
+	ReadLogs(ctx context.Context, node string, q logs.Query) ([]logs.NodeLine, error)
 }
 
 // Request limits.

@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/logs"
 )
 
 // logCursor is a client's position in a project's logs. For each node it holds the position of the last line of each
@@ -60,7 +61,7 @@ func parseLogCursor(project, text string) (*logCursor, error) {
 }
 
 // pass advances the cursor past a line.
-func (k *logCursor) pass(line NodeLine, now time.Time) {
+func (k *logCursor) pass(line logs.NodeLine, now time.Time) {
 	n := k.Nodes[line.Node]
 	if n == nil {
 		n = &nodeCursor{From: k.Since}

@@ -10,6 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/logs"
 )
 
 // A node's streams, spanning days, are read in pages of any size, serializing the cursor between pages. Each line
@@ -19,7 +20,7 @@ func TestCursorsStaySmallAndLoseNothing(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		all := linesOf(rng, 80)
 		k := &logCursor{Project: "app", Since: fsm.Time(rng.IntN(2)) * all[0].At}
-		var told []NodeLine
+		var told []logs.NodeLine
 		longest := 0
 		for {
 			since, after := k.after("n1")
@@ -47,23 +48,23 @@ func TestCursorsStaySmallAndLoseNothing(t *testing.T) {
 }
 
 // linesOf generates consecutive streams, each overlapping the next few, with many lines that share a timestamp.
-func linesOf(rng *rand.Rand, streams int) []NodeLine {
-	var all []NodeLine
+func linesOf(rng *rand.Rand, streams int) []logs.NodeLine {
+	var all []logs.NodeLine
 	for i := range streams {
 		at := fsm.Time(1_700_000_000_000 + i*5*60_000)
 		for j := range 1 + rng.IntN(40) {
 			at += fsm.Time(rng.IntN(3) * rng.IntN(60_000))
-			all = append(all, NodeLine{Stream: fmt.Sprintf("s:%026d", i), Place: fmt.Sprint(j + 1),
+			all = append(all, logs.NodeLine{Stream: fmt.Sprintf("s:%026d", i), Place: fmt.Sprint(j + 1),
 				LogLine: api.LogLine{Node: "n1", At: at, Line: fmt.Sprint(i, j)}})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b NodeLine) int { return int(a.At - b.At) })
+	slices.SortStableFunc(all, func(a, b logs.NodeLine) int { return int(a.At - b.At) })
 	return all
 }
 
 // readAfter returns lines as a node would.
-func readAfter(all []NodeLine, since fsm.Time, after map[string]string, limit int) []NodeLine {
-	var out []NodeLine
+func readAfter(all []logs.NodeLine, since fsm.Time, after map[string]string, limit int) []logs.NodeLine {
+	var out []logs.NodeLine
 	past := map[string]bool{}
 	for _, line := range all {
 		place, known := after[line.Stream]
@@ -79,7 +80,7 @@ func readAfter(all []NodeLine, since fsm.Time, after map[string]string, limit in
 func TestClockThatWasAhead(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	k := &logCursor{Project: "app"}
-	k.pass(NodeLine{Stream: "a", Place: "1", LogLine: api.LogLine{Node: "n1", At: fsm.Time(now.UnixMilli()) + 3_600_000}}, now)
+	k.pass(logs.NodeLine{Stream: "a", Place: "1", LogLine: api.LogLine{Node: "n1", At: fsm.Time(now.UnixMilli()) + 3_600_000}}, now)
 	if since, after := k.after("n1"); since > fsm.Time(now.UnixMilli())-logMargin || after["a"] != "1" {
 		t.Errorf("from %s, after %v", since.Std(), after)
 	}

@@ -12,6 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/logs"
 )
 
 const (
@@ -22,13 +23,13 @@ const (
 // logReader reads a project's logs from all nodes.
 type logReader struct {
 	server *server
-	query  LogQuery
+	query  logs.Query
 	cursor *logCursor
 }
 
 // logPart is the result of one read.
 type logPart struct {
-	lines  []NodeLine // merged by time
+	lines  []logs.NodeLine // merged by time
 	silent map[string]string
 	more   bool // more lines are available now
 }
@@ -65,7 +66,7 @@ func (s *server) projectLogs(c *call) error {
 
 // logReader creates a reader from the request's parameters.
 func (s *server) logReader(c *call) (r *logReader, follow bool, err error) {
-	r = &logReader{server: s, query: LogQuery{Project: c.Param("project"), Deployment: c.query["deployment"], Build: true}}
+	r = &logReader{server: s, query: logs.Query{Project: c.Param("project"), Deployment: c.query["deployment"], Build: true}}
 	if follow, err = c.query.flag("follow"); err != nil {
 		return nil, false, err
 	}
@@ -109,7 +110,7 @@ func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
 	ctx, cancel := context.WithTimeout(ctx, askForLogs)
 	defer cancel()
 	part := logPart{silent: map[string]string{}}
-	lines := map[string][]NodeLine{}
+	lines := map[string][]logs.NodeLine{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for n := range state.Nodes() {
@@ -140,7 +141,7 @@ func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
 
 // mergeLines merges at most limit lines by time. A node that returned limit lines may have more, so merging stops when
 // its lines run out.
-func mergeLines(nodes map[string][]NodeLine, limit int) (merged []NodeLine, more bool) {
+func mergeLines(nodes map[string][]logs.NodeLine, limit int) (merged []logs.NodeLine, more bool) {
 	at := map[string]int{}
 	for {
 		next := ""
@@ -253,7 +254,7 @@ func (r *logReader) ended(state *fsm.State) bool {
 }
 
 // lines sends the lines and advances the cursor past each one.
-func (w *eventWriter) lines(cursor *logCursor, lines []NodeLine) error {
+func (w *eventWriter) lines(cursor *logCursor, lines []logs.NodeLine) error {
 	if len(lines) == 0 {
 		return nil
 	}

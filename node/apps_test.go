@@ -16,10 +16,10 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/secret/credential"
 	"kontiki/internal/source"
 )
 
@@ -272,7 +272,7 @@ func TestCloneAsksTheRulesOfTheMoment(t *testing.T) {
 	rules := fsm.SourceRules{Limit: 1 << 20}
 	s := sources{dir: filepath.Join(t.TempDir(), "clones"), rules: func() fsm.SourceRules { return rules }}
 	for _, code := range []errs.Code{errs.Policy, errs.GitFailed} {
-		_, err := s.Clone(t.Context(), fsm.Git{URL: filepath.Join(t.TempDir(), "none")}, agent.Credential{}, func(string, int) {})
+		_, err := s.Clone(t.Context(), fsm.Git{URL: filepath.Join(t.TempDir(), "none")}, credential.Credential{}, func(string, int) {})
 		if errs.CodeOf(err) != code {
 			t.Errorf("%v, want %s", err, code)
 		}

@@ -6,7 +6,7 @@ import (
 )
 
 // checkDomains applies the API's checks to the domains of a project file.
-func (s sources) checkDomains(found agent.Found, d *fsm.Deployment) error {
+func (s sources) checkDomains(found agent.Inspection, d *fsm.Deployment) error {
 	if found.Spec == nil || s.state == nil {
 		return nil
 	}

@@ -47,7 +47,7 @@ func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Re
 
 // served is an engine the ingress can serve sites from.
 type served interface {
-	agent.SiteServers
+	engine.SiteServers
 	ingress.Local
 }
 
@@ -85,7 +85,7 @@ func (n *Node) rememberEngine() error {
 
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
-		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, Keep: n.logs.KeepOutput, Later: n.identity.Docker,
+		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker,
 		Probe: func(ctx context.Context, d *fsm.Deployment, addr string) error {
 			return n.traffic.ProbeAt(ctx, d, addr)
 		}})
@@ -99,7 +99,7 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 
 // agentApps returns the agent's dependencies for containers and for git and image sources.
 func (n *Node) agentApps() agent.Apps {
-	none := agent.NoEngine{Hint: n.cfg.EngineHint}
+	none := engine.None{Hint: n.cfg.EngineHint}
 	apps := agent.Apps{Sources: sources{dir: n.cfg.path(clonesDir), state: n.fsm.State, rules: func() fsm.SourceRules { return n.fsm.State().Settings().Sources },
 		approved: n.approvedFor, level: n.fsm.Level},
 		Images: none, Containers: none, Output: none, Secrets: n.secrets, Peers: peerImages{n},
@@ -220,6 +220,6 @@ func (n *Node) sweepCopies(ctx context.Context) {
 // tidyEngine removes the leftovers of interrupted builds and pulls, until ctx is cancelled.
 func (n *Node) tidyEngine(ctx context.Context) {
 	if n.containers != nil {
-		n.containers.Tidy(ctx, n.agent.NeedsImage)
+		n.containers.CollectGarbage(ctx, n.agent.NeedsImage)
 	}
 }

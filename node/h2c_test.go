@@ -146,8 +146,8 @@ func TestAPortMayBeAnotherContainersByNow(t *testing.T) {
 	}
 	ours, others := answers("ours"), answers("another project's")
 	for name, change := range map[string]engine.Change{
-		"the container": {Project: "shop", Deployment: "D", What: "die"},
-		"the engine":    {All: true, Back: true},
+		"the container": {Project: "shop", Deployment: "D", Description: "die"},
+		"the engine":    {All: true, Recovered: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := changing{&oneContainer{}, []engine.Change{{Project: "shop", Deployment: "E"}, change}}

@@ -147,14 +147,14 @@ func (n *Node) watchEngine(ctx context.Context) {
 		return
 	}
 	n.containers.Watch(ctx, func(c engine.Change) {
-		if c.Back {
+		if c.Recovered {
 			n.agent.EngineAnswers()
 		}
 		switch {
 		case c.All:
-			n.hints.tell("", c.What)
+			n.hints.tell("", c.Description)
 		case c.Deployment == "" && n.servesSite(c.Project), c.Deployment != "" && n.agent.Settled(c.Project, c.Deployment):
-			n.hints.tell(c.Project, "container: "+c.What)
+			n.hints.tell(c.Project, "container: "+c.Description)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/engine"
 	"kontiki/internal/peer"
 )
 
@@ -23,7 +24,7 @@ const (
 	headerImage  = "Kontiki-Image" // ID of the image in the response
 	headerSame   = "Kontiki-Image-Identity"
 	headerFor    = "Kontiki-Image-Platform"   // one value per available platform
-	headerFrom   = "Kontiki-Image-Provenance" // agent.Provenance as JSON
+	headerFrom   = "Kontiki-Image-Provenance" // engine.Provenance as JSON
 	imageBegins  = 10 * time.Second
 	imageStaged  = 3 * time.Minute // timeout for the first byte: the engine exports the whole image first, and has a shorter timeout
 	imageStalled = time.Minute     // idle timeout after the first byte
@@ -70,7 +71,7 @@ func (n *Node) serveImage(w http.ResponseWriter, r *http.Request) {
 type peerImages struct{ n *Node }
 
 // FetchImage implements agent.Peers. It tries each ready node that has a Docker engine in turn.
-func (p peerImages) FetchImage(ctx context.Context, reference string) (agent.Image, io.ReadCloser, error) {
+func (p peerImages) FetchImage(ctx context.Context, reference string) (engine.Image, io.ReadCloser, error) {
 	var failed []error
 	asked := false
 	for node := range p.n.fsm.State().Nodes() {
@@ -82,7 +83,7 @@ func (p peerImages) FetchImage(ctx context.Context, reference string) (agent.Ima
 			return img, archive, nil
 		}
 		if ctx.Err() != nil {
-			return agent.Image{}, nil, fmt.Errorf("ask node %s for an image: %w", node.ID, ctx.Err())
+			return engine.Image{}, nil, fmt.Errorf("ask node %s for an image: %w", node.ID, ctx.Err())
 		}
 		if asked = true; errs.CodeOf(err) != errs.ImageMissing {
 			failed = append(failed, fmt.Errorf("node %s: %w", node.ID, err))
@@ -90,15 +91,15 @@ func (p peerImages) FetchImage(ctx context.Context, reference string) (agent.Ima
 	}
 	switch {
 	case !asked:
-		return agent.Image{}, nil, errs.New(errs.ImageMissing, "no other node has a Docker engine")
+		return engine.Image{}, nil, errs.New(errs.ImageMissing, "no other node has a Docker engine")
 	case len(failed) > 0:
-		return agent.Image{}, nil, errs.New(errs.Unavailable, "no other reachable node has the image: %w", errs.Join(failed...))
+		return engine.Image{}, nil, errs.New(errs.Unavailable, "no other reachable node has the image: %w", errs.Join(failed...))
 	}
-	return agent.Image{}, nil, errs.New(errs.ImageMissing, "no other node's engine has the image")
+	return engine.Image{}, nil, errs.New(errs.ImageMissing, "no other node's engine has the image")
 }
 
 // fetch requests an image from one node. It times out if the response does not start promptly, or stalls.
-func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string) (agent.Image, io.ReadCloser, error) {
+func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string) (engine.Image, io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	late := time.AfterFunc(imageBegins, cancel)
 	resp, err := p.n.peers().Open(ctx, cluster.PeerURL(node.ID, node.ClusterAddr, ""), peer.Call{Path: "/images?ref=" + url.QueryEscape(reference)})
@@ -109,20 +110,20 @@ func (p peerImages) fetch(ctx context.Context, node *fsm.Node, reference string)
 		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) { // release 112726b sends no error code
 			err = errs.New(errs.ImageMissing, "%w", err)
 		}
-		return agent.Image{}, nil, err
+		return engine.Image{}, nil, err
 	}
 	late.Reset(imageStaged)
 	img := fsm.ImageRef{ID: resp.Header.Get(headerImage), Identity: resp.Header.Get(headerSame), Platforms: resp.Header.Values(headerFor)}
 	archive := &steady{ReadCloser: resp.Body, cancel: cancel, late: late}
 	// An earlier version sends no provenance. Only the state can then tell that the image is private.
-	from := agent.Provenance{Managed: true, Tagged: true}
+	from := engine.Provenance{Managed: true, Tagged: true}
 	if text := resp.Header.Get(headerFrom); text != "" {
-		from = agent.Provenance{}
+		from = engine.Provenance{}
 		if err := json.Unmarshal([]byte(text), &from); err != nil {
-			return agent.Image{}, nil, errors.Join(fmt.Errorf("read the image's provenance: %w", err), archive.Close())
+			return engine.Image{}, nil, errors.Join(fmt.Errorf("read the image's provenance: %w", err), archive.Close())
 		}
 	}
-	return agent.Image{ImageRef: img, Provenance: from}, archive, nil
+	return engine.Image{ImageRef: img, Provenance: from}, archive, nil
 }
 
 // steady is a response body with an idle timeout.

@@ -125,8 +125,8 @@ func (n *Node) leaveEngines(ctx context.Context) {
 
 // leaveEngine removes this node's containers from the engine at host. It spares those that are also on the present
 // engine, which may be the same engine under another address. Volumes are kept and logged.
-func (n *Node) leaveEngine(ctx context.Context, host string, present engine.Engine, keep func(context.Context, engine.Ending) error) error {
-	e, err := openContainerEngine(ctx, engine.Config{Host: host, ClusterID: n.identity.ClusterID, NodeID: n.ID(), Leave: true, Logger: n.cfg.Logger, Keep: keep})
+func (n *Node) leaveEngine(ctx context.Context, host string, present engine.Engine, keep func(context.Context, engine.FinalOutput) error) error {
+	e, err := openContainerEngine(ctx, engine.Config{Host: host, ClusterID: n.identity.ClusterID, NodeID: n.ID(), Leave: true, Logger: n.cfg.Logger, SaveOutput: keep})
 	if err != nil {
 		return err
 	}

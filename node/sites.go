@@ -12,15 +12,16 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/engine"
 	"kontiki/internal/source"
 	"kontiki/internal/static"
 	"kontiki/inventory"
 )
 
 var (
-	_ agent.Sites       = sites{}
-	_ agent.Inspector   = sites{}
-	_ agent.SiteServers = embedded{}
+	_ agent.Sites        = sites{}
+	_ agent.Inspector    = sites{}
+	_ engine.SiteServers = embedded{}
 )
 
 // maxManifest bounds a manifest that is read back; 20,000 files with the longest names stay below it.
@@ -168,21 +169,21 @@ func (s sites) Releases(ctx context.Context) (map[string][]string, error) {
 // embedded is the engine without Docker, in which the node serves static sites itself.
 type embedded struct{ server *static.Server }
 
-// EnsureServer implements agent.SiteServers. The node itself is the server, so there is nothing to start.
-func (embedded) EnsureServer(context.Context, string, fsm.Health, agent.ProgressFunc) (string, error) {
+// EnsureServer implements engine.SiteServers. The node itself is the server, so there is nothing to start.
+func (embedded) EnsureServer(context.Context, string, fsm.Health, engine.ProgressFunc) (string, error) {
 	return "embedded", nil
 }
 
-// RemoveServer implements agent.SiteServers.
+// RemoveServer implements engine.SiteServers.
 func (embedded) RemoveServer(context.Context, string) error { return nil }
 
-// Servers implements agent.SiteServers: the node itself is the server.
+// Servers implements engine.SiteServers: the node itself is the server.
 func (embedded) Servers(context.Context, ...string) ([]inventory.ContainerState, bool, error) {
 	return nil, true, nil
 }
 
-// ServerOrder implements agent.SiteServers.
-func (embedded) ServerOrder(string, fsm.Health) (inventory.ContainerOrder, error) {
+// ExpectedServer implements engine.SiteServers.
+func (embedded) ExpectedServer(string, fsm.Health) (inventory.ContainerOrder, error) {
 	return inventory.ContainerOrder{}, nil
 }
 

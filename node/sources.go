@@ -13,7 +13,9 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	projectfile "kontiki/internal/config" // the tests of this package have a config of their own
+	"kontiki/internal/engine"
 	"kontiki/internal/plantext"
+	"kontiki/internal/secret/credential"
 	"kontiki/internal/source"
 )
 
@@ -41,7 +43,7 @@ func (n *Node) approvedFor(project, credential string) bool {
 }
 
 // Clone implements agent.Sources.
-func (s sources) Clone(ctx context.Context, g fsm.Git, c agent.Credential, say agent.ProgressFunc) (agent.Tree, error) {
+func (s sources) Clone(ctx context.Context, g fsm.Git, c credential.Credential, say engine.ProgressFunc) (agent.Tree, error) {
 	rules := s.rules()
 	tree, err := source.Clone(ctx, source.CloneRequest{URL: g.URL, Ref: cmp.Or(g.Commit, g.Ref), Submodules: g.Submodules, LFS: g.LFS,
 		Credential: source.GitCredential{Server: c.Server, Username: c.Username, Secret: c.Secret, KnownHosts: c.KnownHosts},
@@ -64,18 +66,18 @@ func outputOf(text []byte) string {
 }
 
 // Inspect implements agent.Sources. One pass over the archive both decides its kind and builds a site's manifest.
-func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (agent.Found, error) {
+func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (agent.Inspection, error) {
 	survey, err := source.LookThrough(ctx, archive, source.Format(d.Source.Format), source.DefaultLimits)
 	if err != nil {
-		return agent.Found{}, err
+		return agent.Inspection{}, err
 	}
-	found, build := agent.Found{}, d.Spec.Build
+	found, build := agent.Inspection{}, d.Spec.Build
 	if len(d.Requested) > 0 {
 		if found, err = s.withProject(survey.Project, d); err == nil {
 			err = cmp.Or(s.checkCredential(found, d), s.checkDomains(found, d))
 		}
 		if err != nil {
-			return agent.Found{}, err
+			return agent.Inspection{}, err
 		}
 		if found.Spec != nil {
 			build = found.Spec.Build
@@ -83,7 +85,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	}
 	kind, err := survey.Decide(build.Dockerfile, build.Output)
 	if err != nil {
-		return agent.Found{}, err
+		return agent.Inspection{}, err
 	}
 	if kind == source.KindImage {
 		found.Kind, found.Requires = fsm.ArtifactImage, laterOf(survey.Later())
@@ -92,7 +94,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	}
 	site, err := survey.Site(ctx, build.Output)
 	if err != nil {
-		return agent.Found{}, err
+		return agent.Inspection{}, err
 	}
 	found.Kind, found.Site = fsm.ArtifactStatic, manifestOf(site)
 	found.Warnings = append(s.removals(found, d), warnings(survey, &site, d)...)
@@ -102,7 +104,7 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	if found.Site.Rules && s.level != nil && s.level() >= fsm.Level5 {
 		unread, err := unreadRules(ctx, archive, source.Format(d.Source.Format), site)
 		if err != nil {
-			return agent.Found{}, err
+			return agent.Inspection{}, err
 		}
 		found.Warnings = append(found.Warnings, unread...)
 	}
@@ -123,27 +125,27 @@ func warnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (a
 
 // withProject resolves the spec from the source's project file, which is nil if there is none. In increasing
 // precedence: the defaults or inherited settings, the file with its environment overlay, and the request.
-func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Found, error) {
+func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, error) {
 	if file == nil {
 		if d.Environment == "" {
-			return agent.Found{}, nil
+			return agent.Inspection{}, nil
 		}
-		return agent.Found{}, errs.New(errs.Invalid, "the environment %q does not exist, because the source has no %s", d.Environment, source.ProjectFile).
+		return agent.Inspection{}, errs.New(errs.Invalid, "the environment %q does not exist, because the source has no %s", d.Environment, source.ProjectFile).
 			WithField("environment").WithHint("omit the environment, or add the file to the root of the source")
 	}
 	p, err := projectfile.ReadProject(file, projectfile.Reading{File: source.ProjectFile, Environment: d.Environment})
 	if err != nil {
-		return agent.Found{}, err
+		return agent.Inspection{}, err
 	}
 	var asked api.Spec
 	if err := json.Unmarshal(d.Requested, &asked); err != nil {
-		return agent.Found{}, errs.New(errs.Internal, "decode the requested spec of deployment %s: %w", d.ID, err)
+		return agent.Inspection{}, errs.New(errs.Internal, "decode the requested spec of deployment %s: %w", d.ID, err)
 	}
 	spec, setBy := asked.OverFile(p.Spec, d) // excludes env, which Apply merges
 	if err := spec.Validate(); err != nil {
-		return agent.Found{}, err
+		return agent.Inspection{}, err
 	}
-	found := agent.Found{Spec: &spec, Env: p.Spec.Env}
+	found := agent.Inspection{Spec: &spec, Env: p.Spec.Env}
 	if s.level != nil && s.level() >= fsm.Level8 {
 		found.SetBy = setBy
 	}
@@ -151,7 +153,7 @@ func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Found, error
 }
 
 // removals returns warnings about what the deployment removes from its project, now that its project file has been read.
-func (s sources) removals(found agent.Found, d *fsm.Deployment) []string {
+func (s sources) removals(found agent.Inspection, d *fsm.Deployment) []string {
 	if s.state == nil || len(d.Requested) == 0 {
 		return nil
 	}
@@ -173,7 +175,7 @@ func (s sources) removals(found agent.Found, d *fsm.Deployment) []string {
 // checkCredential prevents a project file from choosing a stored credential for its build, because anyone who can push
 // to the repository could then extract it. The deployment request must name the credential, or the live deployment must
 // have been built with it.
-func (s sources) checkCredential(found agent.Found, d *fsm.Deployment) error {
+func (s sources) checkCredential(found agent.Inspection, d *fsm.Deployment) error {
 	if found.Spec == nil {
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/secret/credential"
 )
 
 // treeOf returns an archive of a source tree.
@@ -78,12 +79,12 @@ environments:
 	want := fsm.DefaultSpec()
 	want.Container.Port, want.Replicas = 9000, 3
 	want.Health.Path, want.Health.Retries, want.Health.Timeout = "/file", 8, 1000
-	if diff := cmp.Diff(agent.Found{Kind: fsm.ArtifactImage, Spec: &want, Env: map[string]string{"A": "file", "B": "live"}}, found); diff != "" {
+	if diff := cmp.Diff(agent.Inspection{Kind: fsm.ArtifactImage, Spec: &want, Env: map[string]string{"A": "file", "B": "live"}}, found); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	// With a complete spec, the project file is not read.
 	complete, err := sources{}.Inspect(t.Context(), treeOf(t, map[string]string{"Dockerfile": "x", "kontiki.yaml": "nonsense: ["}), asking(t, "", nil))
-	if diff := cmp.Diff(agent.Found{Kind: fsm.ArtifactImage}, complete); err != nil || diff != "" {
+	if diff := cmp.Diff(agent.Inspection{Kind: fsm.ArtifactImage}, complete); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
 	}
 }
@@ -173,19 +174,19 @@ func TestACloneIsUnderTheRulesOfTheMoment(t *testing.T) {
 	s := sources{dir: clones, rules: func() fsm.SourceRules { return rules }}
 	var said []string
 	say := func(line string, _ int) { said = append(said, line) }
-	if _, err := s.Clone(t.Context(), fsm.Git{URL: dir}, agent.Credential{}, say); errs.CodeOf(err) != errs.Policy {
+	if _, err := s.Clone(t.Context(), fsm.Git{URL: dir}, credential.Credential{}, say); errs.CodeOf(err) != errs.Policy {
 		t.Errorf("before it is allowed: %v", err)
 	}
 	rules.Local = true
-	tree, err := s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "gone"}, agent.Credential{}, say)
+	tree, err := s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "gone"}, credential.Credential{}, say)
 	if errs.CodeOf(err) != errs.GitFailed {
 		t.Errorf("a branch that is not there: %v, %v", tree, err)
 	}
-	if tree, err = s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "main"}, agent.Credential{}, say); err != nil {
+	if tree, err = s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "main"}, credential.Credential{}, say); err != nil {
 		t.Fatal(err)
 	}
 	// Once resolved, the same commit is fetched regardless of later changes to the branch.
-	again, err := s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "gone", Commit: tree.Commit}, agent.Credential{}, say)
+	again, err := s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "gone", Commit: tree.Commit}, credential.Credential{}, say)
 	if err != nil || again.Commit != tree.Commit {
 		t.Fatalf("%+v, %v", again, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/lock"
+	"kontiki/internal/engine"
 )
 
 // Config configures an Agent.
@@ -20,7 +21,7 @@ type Config struct {
 	Proposer    Proposer
 	Blobs       Blobs
 	Sites       Sites
-	SiteServers SiteServers
+	SiteServers engine.SiteServers
 	Prober      Prober
 	Logs        Logs
 	Inspector   Inspector
@@ -37,9 +38,9 @@ type Config struct {
 // Apps holds the dependencies for running containers and for deploying from git or an image.
 type Apps struct {
 	Sources    Sources
-	Images     Images
-	Containers Containers
-	Output     Output
+	Images     engine.Images
+	Containers engine.Containers
+	Output     engine.Output
 	Secrets    Secrets
 	Peers      Peers
 	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It

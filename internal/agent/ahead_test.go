@@ -142,7 +142,7 @@ func TestAheadWaitsForTheOtherTargets(t *testing.T) {
 // Builds are slow, so the node reports that it has the source before it starts to build.
 func TestABuildIsNotDoneAhead(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
-		s.disk.set(func() { s.disk.found = Found{Kind: fsm.ArtifactImage} })
+		s.disk.set(func() { s.disk.found = Inspection{Kind: fsm.ArtifactImage} })
 		s.disk.on(hanging("Images.Build"))
 		s.deploy(1, "blog")
 		if d := s.get(1); d.Phase != fsm.PhaseBuilding || s.disk.count("Images.Build") != 1 {

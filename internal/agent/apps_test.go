@@ -126,7 +126,7 @@ func TestDockerfileDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		spec := appSpec(func(s *fsm.Spec) { s.Build.Target = "release"; s.Container.Port = 9000 })
 		s.disk.set(func() {
-			s.disk.found = Found{Kind: fsm.ArtifactImage, Spec: &spec, Env: map[string]string{"TOKEN": "hunter3"}}
+			s.disk.found = Inspection{Kind: fsm.ArtifactImage, Spec: &spec, Env: map[string]string{"TOKEN": "hunter3"}}
 			s.disk.told = []string{"Step 1/2 : FROM scratch"}
 		})
 		src := ofGit()
@@ -284,7 +284,7 @@ func TestPreview(t *testing.T) {
 			s.must(fsm.DeploymentStart{ID: id(n), Builder: "n1", Targets: []string{"n1"}})
 		}
 		spec := appSpec(withVolume) // set by the project file, which is not known when the request arrives
-		s.disk.set(func() { s.disk.found = Found{Kind: fsm.ArtifactImage, Spec: &spec} })
+		s.disk.set(func() { s.disk.found = Inspection{Kind: fsm.ArtifactImage, Spec: &spec} })
 		s.must(fsm.DeploymentCreate{ID: id(2), Project: "shop", Preview: true, Spec: appSpec(), Source: ofGit(), Requested: []byte("{}")})
 		s.must(fsm.DeploymentStart{ID: id(2), Builder: "n1", Targets: []string{"n1"}})
 		if d := s.get(2); d.Status == fsm.StatusRunning {

@@ -12,6 +12,8 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+	"kontiki/internal/secret/credential"
 )
 
 // maxWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024.
@@ -70,7 +72,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 }
 
 // sealed returns the spec from the source, with its environment encrypted for the log.
-func (st *step) sealed(ctx context.Context, found Found) (*fsm.Spec, error) {
+func (st *step) sealed(ctx context.Context, found Inspection) (*fsm.Spec, error) {
 	spec := *found.Spec
 	if len(found.Env) == 0 {
 		return &spec, nil
@@ -140,15 +142,17 @@ func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, en
 		return fsm.ImageRef{}, err
 	}
 	src := st.d.Source
-	b := Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
+	b := engine.Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
 		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, src.Format, w) }}
 	if p := st.a.cfg.Replica.State().Project(st.d.Project); p != nil {
 		b.ProjectIndex = p.CreateIndex
 	}
 	if st.restricted() {
-		b.Authorize = func(ctx context.Context, name string, img Image) error { return st.authorizeImage(ctx, name, img, c) }
+		b.Authorize = func(ctx context.Context, name string, img engine.Image) error {
+			return st.authorizeImage(ctx, name, img, c)
+		}
 	}
-	ref, err := st.a.cfg.Apps.Images.Build(ctx, b, st.log.say)
+	ref, err := st.a.cfg.Apps.Images.Build(ctx, b, st.log.progress)
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}
@@ -157,9 +161,9 @@ func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, en
 
 // baseCredential decrypts the registry credential for base images. The API checked it when this or an earlier
 // deployment was submitted, but it may have changed since, so it is checked again.
-func (st *step) baseCredential(ctx context.Context, build fsm.Build) (Credential, error) {
+func (st *step) baseCredential(ctx context.Context, build fsm.Build) (credential.Credential, error) {
 	if err := st.a.cfg.Replica.State().CheckBuild(st.d.Project, build); err != nil {
-		return Credential{}, err
+		return credential.Credential{}, err
 	}
 	return st.a.credential(ctx, st.d.Project, build.Credential, st.log)
 }

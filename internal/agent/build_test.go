@@ -23,7 +23,7 @@ func TestABuildShowsItsCredential(t *testing.T) {
 			spec := appSpec()
 			spec.Build.Credential = name
 			s.disk.set(func() {
-				s.disk.found, s.disk.told = Found{Kind: fsm.ArtifactImage, Spec: &spec}, []string{"logged in with hunter2-base"}
+				s.disk.found, s.disk.told = Inspection{Kind: fsm.ArtifactImage, Spec: &spec}, []string{"logged in with hunter2-base"}
 			})
 		}
 		from := func(n int) {
@@ -75,7 +75,7 @@ func TestACredentialThatIsForOthersNowIsNotUsed(t *testing.T) {
 func TestATreeWithLinksWaitsForTheUpgrade(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() {
-			s.disk.found = Found{Kind: fsm.ArtifactImage, Requires: RequiredLevel{What: "symbolic links", Level: fsm.Level3}}
+			s.disk.found = Inspection{Kind: fsm.ArtifactImage, Requires: RequiredLevel{What: "symbolic links", Level: fsm.Level3}}
 		})
 		from := func(n int) {
 			s.must(fsm.DeploymentCreate{ID: id(n), Project: "shop", Create: true, Spec: appSpec(), Source: ofGit()})

@@ -11,7 +11,7 @@ import (
 
 // buildSite writes the manifest and stores it on a majority of nodes. The source archive serves as the content:
 // together with the manifest, it produces the same release on every node.
-func (st *step) buildSite(ctx context.Context, archive *os.File, found Found, root string, report *fsm.StepReport) error {
+func (st *step) buildSite(ctx context.Context, archive *os.File, found Inspection, root string, report *fsm.StepReport) error {
 	src, m := st.d.Source, found.Site
 	if m == nil {
 		read, err := st.a.cfg.Sites.Manifest(ctx, archive, src.Format, root)

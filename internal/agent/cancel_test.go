@@ -234,8 +234,8 @@ func TestLogsAreBounded(t *testing.T) {
 	if len(b.String()) > maxLog+maxLog/10 || len(lines[0]) > maxLine+100 || !strings.Contains(lines[len(lines)-1], "log truncated") {
 		t.Errorf("%d bytes in %d lines, the last one is %.100s", b.Len(), len(lines), lines[len(lines)-1])
 	}
-	l.say("", 40)
-	l.say("half", 120)
+	l.progress("", 40)
+	l.progress("half", 120)
 	if l.percent.Load() != 100 || l.lines()[tailLines-1] != "half" {
 		t.Errorf("%d per cent, tail %q", l.percent.Load(), l.lines()[tailLines-1])
 	}

@@ -75,7 +75,7 @@ func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 	if d.Status != fsm.StatusRunning || d.RollbackOf != "" || active == nil || !active.Listens() {
 		return nil
 	}
-	o, err := a.cfg.Apps.Containers.ContainerOrder(ctx, d)
+	o, err := a.cfg.Apps.Containers.ExpectedContainer(ctx, d)
 	if err != nil || o.Listens {
 		return err
 	}

@@ -82,7 +82,7 @@ func compareContainer(c *inventory.ContainerState, o inventory.ContainerOrder) *
 
 // serverHealth returns the health of the project's web server container.
 func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) *inventory.Container {
-	o, err := a.cfg.SiteServers.ServerOrder(d.Project, d.Spec.Health)
+	o, err := a.cfg.SiteServers.ExpectedServer(d.Project, d.Spec.Health)
 	if err != nil {
 		a.cfg.Logger.Warn("cannot determine the expected state of a site server", "project", d.Project, "error", err)
 	}
@@ -104,7 +104,7 @@ func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inven
 // volumes are copied. A container that fails its checks within the start period, and has not passed one since it
 // started, is starting.
 func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) (*inventory.Container, bool) {
-	o, err := a.cfg.Apps.Containers.ContainerOrder(ctx, d)
+	o, err := a.cfg.Apps.Containers.ExpectedContainer(ctx, d)
 	if err != nil && errs.CodeOf(err) != errs.ImageMissing {
 		a.cfg.Logger.Warn("cannot determine the expected state of a container", "project", d.Project, "deployment", d.ID, "error", err)
 	}

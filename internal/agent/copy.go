@@ -36,7 +36,7 @@ func (a *Agent) ensureSite(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	if err := a.ensureRelease(ctx, d, a.cfg.Sites.EnsureRelease); err != nil {
 		return inst, nil, err
 	}
-	inst.Endpoint, err = a.cfg.SiteServers.EnsureServer(ctx, d.Project, d.Spec.Health, log.say)
+	inst.Endpoint, err = a.cfg.SiteServers.EnsureServer(ctx, d.Project, d.Spec.Health, log.progress)
 	if err != nil {
 		return inst, nil, fmt.Errorf("start the server of project %s: %w", d.Project, err)
 	}

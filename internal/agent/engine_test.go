@@ -13,35 +13,37 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/secret/credential"
 	"kontiki/inventory"
 )
 
-// engine is the part of the fake disk that holds images and containers and simulates their sources. The disk's lock
+// fakeEngine is the part of the fake disk that holds images and containers and simulates their sources. The disk's lock
 // guards it.
-type engine struct {
-	images     map[string]bool             // IDs the engine has
-	tags       map[string]string           // project/deployment → ID
-	names      map[string]fsm.ImageRef     // references the engine has
-	provenance map[string]Provenance       // by ID
-	registry   map[string]fsm.ImageRef     // references available in a registry
-	peers      map[string]string           // reference or ID → ID, of images other nodes' engines have
-	containers map[string]*appContainer    // by project/deployment
-	overlapped map[string]bool             // projects that ran two containers at once
-	found      Found                       // result of Inspect
-	builds     int                         // builds in progress
-	most       int                         // peak number of concurrent builds
-	output     []string                    // container output
-	check      func(c *appContainer) error // the engine's part of a check
-	http       bool                        // CheckContainer defers to the prober
-	shown      map[string]Credential       // reference or URL → credential sent
-	told       []string                    // progress messages to emit
-	context    string                      // build context that was read
-	secrets    map[string]string           // of the last build
-	stops      []string                    // project/deployment grace, in order
-	doubles    []inventory.ContainerState  // additional, duplicate containers
-	remains    []inventory.Zombie          // orphans other than containers and servers
-	busy       map[string]time.Time        // deployment → when its in-flight requests end
-	volumes    []Volume
+type fakeEngine struct {
+	images     map[string]bool                  // IDs the engine has
+	tags       map[string]string                // project/deployment → ID
+	names      map[string]fsm.ImageRef          // references the engine has
+	provenance map[string]engine.Provenance     // by ID
+	registry   map[string]fsm.ImageRef          // references available in a registry
+	peers      map[string]string                // reference or ID → ID, of images other nodes' engines have
+	containers map[string]*appContainer         // by project/deployment
+	overlapped map[string]bool                  // projects that ran two containers at once
+	found      Inspection                       // result of Inspect
+	builds     int                              // builds in progress
+	most       int                              // peak number of concurrent builds
+	output     []string                         // container output
+	check      func(c *appContainer) error      // the engine's part of a check
+	http       bool                             // CheckContainer defers to the prober
+	shown      map[string]credential.Credential // reference or URL → credential sent
+	told       []string                         // progress messages to emit
+	context    string                           // build context that was read
+	secrets    map[string]string                // of the last build
+	stops      []string                         // project/deployment grace, in order
+	doubles    []inventory.ContainerState       // additional, duplicate containers
+	remains    []inventory.Zombie               // orphans other than containers and servers
+	busy       map[string]time.Time             // deployment → when its in-flight requests end
+	volumes    []engine.Volume
 	deaf       map[string]bool // deployments that have no port
 	declares   []string        // paths that every image declares as VOLUME
 	platforms  []string        // platforms available in the registry
@@ -54,13 +56,13 @@ type appContainer struct {
 	answers string // error that the application responds with
 }
 
-func newEngine() engine {
-	return engine{images: map[string]bool{}, tags: map[string]string{}, names: map[string]fsm.ImageRef{}, registry: map[string]fsm.ImageRef{}, peers: map[string]string{},
-		containers: map[string]*appContainer{}, overlapped: map[string]bool{}, found: Found{Kind: fsm.ArtifactStatic}, shown: map[string]Credential{},
-		provenance: map[string]Provenance{}}
+func newFakeEngine() fakeEngine {
+	return fakeEngine{images: map[string]bool{}, tags: map[string]string{}, names: map[string]fsm.ImageRef{}, registry: map[string]fsm.ImageRef{}, peers: map[string]string{},
+		containers: map[string]*appContainer{}, overlapped: map[string]bool{}, found: Inspection{Kind: fsm.ArtifactStatic}, shown: map[string]credential.Credential{},
+		provenance: map[string]engine.Provenance{}}
 }
 
-func (e *engine) has() (all []string) {
+func (e *fakeEngine) has() (all []string) {
 	for _, key := range slices.Sorted(maps.Keys(e.containers)) {
 		state := "container "
 		if !e.containers[key].Running {
@@ -88,19 +90,19 @@ func (d *disk) apps() Apps {
 	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1, FindVolumes: d.findVolumes}
 }
 
-func (d *disk) tell(say ProgressFunc) {
+func (d *disk) tell(progress engine.ProgressFunc) {
 	d.mu.Lock()
 	told := d.told
 	d.mu.Unlock()
 	for i, line := range told {
-		say(line, 10*i)
+		progress(line, 10*i)
 	}
 }
 
 // Clone implements Sources.
-func (a apps) Clone(ctx context.Context, g fsm.Git, c Credential, say ProgressFunc) (t Tree, err error) {
+func (a apps) Clone(ctx context.Context, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (t Tree, err error) {
 	d := a.d
-	d.tell(say)
+	d.tell(progress)
 	err = d.call(ctx, "Sources.Clone", func() {
 		d.shown[g.URL] = c
 		t = Tree{Archive: io.NopCloser(strings.NewReader("tree of " + g.URL)), Format: "tar", Commit: strings.Repeat("c0", 20)}
@@ -109,7 +111,7 @@ func (a apps) Clone(ctx context.Context, g fsm.Git, c Credential, say ProgressFu
 }
 
 // Inspect implements Sources.
-func (a apps) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (f Found, err error) {
+func (a apps) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (f Inspection, err error) {
 	err = a.d.call(ctx, "Sources.Inspect", func() { f = a.d.found })
 	return f, err
 }
@@ -127,8 +129,8 @@ func (a apps) Context(ctx context.Context, archive *os.File, _ string, w io.Writ
 }
 
 // Pull implements Images.
-func (d *disk) Pull(ctx context.Context, src fsm.Image, c Credential, say ProgressFunc) (ref fsm.ImageRef, err error) {
-	d.tell(say)
+func (d *disk) Pull(ctx context.Context, src fsm.Image, c credential.Credential, progress engine.ProgressFunc) (ref fsm.ImageRef, err error) {
+	d.tell(progress)
 	failed := d.call(ctx, "Images.Pull", func() {
 		var ok bool
 		if ref, ok = d.names[src.Reference]; ok && src.Pull != fsm.PullAlways {
@@ -144,9 +146,9 @@ func (d *disk) Pull(ctx context.Context, src fsm.Image, c Credential, say Progre
 	return ref, errors.Join(failed, err)
 }
 
-// AskRegistry implements Images.
-func (d *disk) AskRegistry(ctx context.Context, reference string, c Credential) (platforms []string, err error) {
-	failed := d.call(ctx, "Images.AskRegistry", func() {
+// CheckRegistry implements Images.
+func (d *disk) CheckRegistry(ctx context.Context, reference string, c credential.Credential) (platforms []string, err error) {
+	failed := d.call(ctx, "Images.CheckRegistry", func() {
 		platforms = d.platforms
 		d.shown[reference] = c
 		if _, ok := d.registry[reference]; !ok {
@@ -157,14 +159,14 @@ func (d *disk) AskRegistry(ctx context.Context, reference string, c Credential) 
 }
 
 // Build implements Images. The image ID is derived from the source.
-func (d *disk) Build(ctx context.Context, b Build, say ProgressFunc) (ref fsm.ImageRef, err error) {
+func (d *disk) Build(ctx context.Context, b engine.Build, progress engine.ProgressFunc) (ref fsm.ImageRef, err error) {
 	d.set(func() { d.builds++; d.most = max(d.most, d.builds) })
 	defer d.set(func() { d.builds-- })
 	var text strings.Builder
 	if err := b.Context(&text); err != nil {
 		return ref, err
 	}
-	d.tell(say)
+	d.tell(progress)
 	err = d.call(ctx, "Images.Build", func() {
 		d.context = text.String()
 		d.shown["build"] = b.Credential
@@ -182,7 +184,7 @@ func (d *disk) Has(ctx context.Context, img fsm.ImageRef) (there bool, err error
 }
 
 // Provenance implements Images.
-func (d *disk) Provenance(ctx context.Context, img fsm.ImageRef) (p Provenance, err error) {
+func (d *disk) Provenance(ctx context.Context, img fsm.ImageRef) (p engine.Provenance, err error) {
 	err = d.call(ctx, "Images.Provenance", func() { p = d.provenance[img.ID] })
 	return p, err
 }
@@ -253,8 +255,8 @@ func (a apps) EnsureContainer(ctx context.Context, dep *fsm.Deployment, env map[
 			Container: "c-" + dep.ID, Name: dep.ID, State: "running", Config: "as ordered", Started: time.Now()}
 		c.env = env
 		for _, v := range dep.Spec.Container.Volumes {
-			if !slices.ContainsFunc(d.volumes, func(o Volume) bool { return o.Project == dep.Project && o.Name == v.Name }) {
-				d.volumes = append(d.volumes, Volume{dep.Project, dep.ID, dep.CreateIndex, v.Name})
+			if !slices.ContainsFunc(d.volumes, func(o engine.Volume) bool { return o.Project == dep.Project && o.Name == v.Name }) {
+				d.volumes = append(d.volumes, engine.Volume{dep.Project, dep.ID, dep.CreateIndex, v.Name})
 			}
 		}
 		if inst.Container = "c-" + dep.ID; !d.deaf[dep.ID] {
@@ -264,12 +266,12 @@ func (a apps) EnsureContainer(ctx context.Context, dep *fsm.Deployment, env map[
 	return inst, errors.Join(failed, err)
 }
 
-// KeepData implements Containers.
-func (a apps) KeepData(ctx context.Context, dep *fsm.Deployment) error {
-	return a.d.call(ctx, "Containers.KeepData", func() {
+// AdoptImageVolumes implements Containers.
+func (a apps) AdoptImageVolumes(ctx context.Context, dep *fsm.Deployment) error {
+	return a.d.call(ctx, "Containers.AdoptImageVolumes", func() {
 		for _, v := range dep.Spec.Container.ImageData() {
-			if a.d.containers[dep.Project+"/"+dep.ID] != nil && !slices.ContainsFunc(a.d.volumes, func(o Volume) bool { return o.Project == dep.Project && o.Name == v.Name }) {
-				a.d.volumes = append(a.d.volumes, Volume{dep.Project, dep.ID, dep.CreateIndex, v.Name})
+			if a.d.containers[dep.Project+"/"+dep.ID] != nil && !slices.ContainsFunc(a.d.volumes, func(o engine.Volume) bool { return o.Project == dep.Project && o.Name == v.Name }) {
+				a.d.volumes = append(a.d.volumes, engine.Volume{dep.Project, dep.ID, dep.CreateIndex, v.Name})
 			}
 		}
 	})
@@ -312,7 +314,7 @@ func (a apps) StopContainer(ctx context.Context, project, deployment string, gra
 		key := project + "/" + deployment
 		if a.d.containers[key] != nil {
 			a.d.stops = append(a.d.stops, fmt.Sprint(key, " ", grace))
-			if kept := func(v Volume) bool { return v.Project == project && strings.HasPrefix(v.Name, "image.") }; len(a.d.declares) > 0 && !slices.ContainsFunc(a.d.volumes, kept) {
+			if kept := func(v engine.Volume) bool { return v.Project == project && strings.HasPrefix(v.Name, "image.") }; len(a.d.declares) > 0 && !slices.ContainsFunc(a.d.volumes, kept) {
 				a.d.lost = append(a.d.lost, key)
 			}
 		}
@@ -338,9 +340,9 @@ func (a apps) RemoveImages(ctx context.Context, dep *fsm.Deployment, keep func([
 }
 
 // RemoveVolumes implements Containers.
-func (a apps) RemoveVolumes(ctx context.Context, project string, keep func(Volume) bool) error {
+func (a apps) RemoveVolumes(ctx context.Context, project string, keep func(engine.Volume) bool) error {
 	return a.d.call(ctx, "Containers.RemoveVolumes", func() {
-		a.d.volumes = slices.DeleteFunc(a.d.volumes, func(v Volume) bool { return v.Project == project && !keep(v) })
+		a.d.volumes = slices.DeleteFunc(a.d.volumes, func(v engine.Volume) bool { return v.Project == project && !keep(v) })
 	})
 }
 
@@ -357,17 +359,17 @@ func (a apps) Containers(ctx context.Context, projects ...string) (all []invento
 	return all, err
 }
 
-// ContainerOrder implements Containers.
-func (a apps) ContainerOrder(ctx context.Context, dep *fsm.Deployment) (o inventory.ContainerOrder, err error) {
+// ExpectedContainer implements Containers.
+func (a apps) ExpectedContainer(ctx context.Context, dep *fsm.Deployment) (o inventory.ContainerOrder, err error) {
 	err = a.d.call(ctx, "Containers.ContainerOrder", func() {
 		o = inventory.ContainerOrder{Name: dep.ID, Config: "as ordered", Image: dep.Artifact.Image.ID, Listens: !a.d.deaf[dep.ID]}
 	})
 	return o, err
 }
 
-// Remains implements Containers.
-func (a apps) Remains(ctx context.Context) (all []inventory.Zombie, err error) {
-	err = a.d.call(ctx, "Containers.Remains", func() {
+// ListOwned implements Containers.
+func (a apps) ListOwned(ctx context.Context) (all []inventory.Zombie, err error) {
+	err = a.d.call(ctx, "Containers.ListOwned", func() {
 		for _, c := range a.d.containers {
 			all = append(all, inventory.Zombie{Kind: inventory.ZombieContainer, ID: c.Container, Project: c.Project, Deployment: c.Deployment})
 		}
@@ -419,12 +421,12 @@ func sealed(env map[string]string) map[string]fsm.Sealed {
 }
 
 // Credential implements Secrets.
-func (d *disk) Credential(ctx context.Context, name string) (Credential, error) {
-	return Credential{Server: "example.org", Username: "bot", Secret: "hunter2-" + name}, d.call(ctx, "Secrets.Credential", func() {})
+func (d *disk) Credential(ctx context.Context, name string) (credential.Credential, error) {
+	return credential.Credential{Server: "example.org", Username: "bot", Secret: "hunter2-" + name}, d.call(ctx, "Secrets.Credential", func() {})
 }
 
 // FetchImage implements Peers.
-func (d *disk) FetchImage(ctx context.Context, reference string) (img Image, archive io.ReadCloser, err error) {
+func (d *disk) FetchImage(ctx context.Context, reference string) (img engine.Image, archive io.ReadCloser, err error) {
 	failed := d.call(ctx, "Peers.FetchImage", func() {
 		if img.ID = d.peers[reference]; img.ID == "" {
 			err = errs.New(errs.ImageMissing, "no node's engine has %s", reference)

@@ -19,6 +19,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 	"kontiki/inventory"
 )
 
@@ -41,13 +42,13 @@ type disk struct {
 	roots    []string          // roots passed to Manifest
 	altered  map[string]string // deployment → the check (quick or deep) that detects the change
 	damaged  map[string]bool   // blobs
-	engine
+	fakeEngine
 }
 
 func newDisk(t *testing.T) *disk {
 	return &disk{dir: t.TempDir(), blobs: map[string]bool{}, remote: map[string]bool{}, releases: map[string]bool{},
 		current: map[string]string{}, webroots: map[string]bool{}, servers: map[string]bool{}, logs: map[string]*bytes.Buffer{},
-		altered: map[string]string{}, damaged: map[string]bool{}, engine: newEngine()}
+		altered: map[string]string{}, damaged: map[string]bool{}, fakeEngine: newFakeEngine()}
 }
 
 // call records a call, runs the hook, and then runs do under the lock.
@@ -125,7 +126,7 @@ func (d *disk) has() string {
 	for p := range d.servers {
 		all = append(all, "server "+p)
 	}
-	all = append(all, d.engine.has()...)
+	all = append(all, d.fakeEngine.has()...)
 	slices.Sort(all)
 	return strings.Join(all, "\n")
 }
@@ -288,7 +289,7 @@ func (d *disk) Prune(ctx context.Context, project string, keep func(string) bool
 }
 
 // EnsureServer implements SiteServers.
-func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ ProgressFunc) (string, error) {
+func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ engine.ProgressFunc) (string, error) {
 	return "fake:80", d.call(ctx, "SiteServers.EnsureServer", func() { d.servers[project] = true })
 }
 
@@ -310,8 +311,8 @@ func (d *disk) Servers(ctx context.Context, projects ...string) (all []inventory
 	return all, false, err
 }
 
-// ServerOrder implements SiteServers.
-func (d *disk) ServerOrder(project string, _ fsm.Health) (inventory.ContainerOrder, error) {
+// ExpectedServer implements SiteServers.
+func (d *disk) ExpectedServer(project string, _ fsm.Health) (inventory.ContainerOrder, error) {
 	return inventory.ContainerOrder{Name: project}, nil
 }
 

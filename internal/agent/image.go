@@ -11,6 +11,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/secret/credential"
 )
 
 // keepsArtifact reports whether the deployment may still go live or be the target of a rollback.
@@ -87,13 +88,13 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 	if img.Reference == "" {
 		return errs.New(errs.ImageMissing, "the Docker engine of node %q does not have image %s", a.cfg.Node, img.ID)
 	}
-	var c Credential
+	var c credential.Credential
 	if src := d.Source.Image; src != nil && src.Credential != "" {
 		if c, err = a.cfg.Apps.Secrets.Credential(ctx, src.Credential); err != nil {
 			return uncertain(fmt.Errorf("read the credential %s: %w", src.Credential, err))
 		}
 	}
-	_, err = a.cfg.Apps.Images.AskRegistry(ctx, img.Reference, c)
+	_, err = a.cfg.Apps.Images.CheckRegistry(ctx, img.Reference, c)
 	if errs.CodeOf(err) == errs.ImageMissing && ctx.Err() == nil && !isUnreachable(err) {
 		if c.Secret == "" {
 			return err
@@ -126,7 +127,7 @@ func (a *Agent) pullExact(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if err := fault.Point("agent.fetch.before"); err != nil {
 		return err
 	}
-	got, err := a.cfg.Apps.Images.Pull(ctx, src, c, log.say)
+	got, err := a.cfg.Apps.Images.Pull(ctx, src, c, log.progress)
 	if err != nil {
 		return err
 	}

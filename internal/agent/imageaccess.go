@@ -3,34 +3,14 @@ package agent
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/secret/credential"
 )
-
-// Provenance describes how an image got onto an engine. The zero value describes an image that an operator put there.
-type Provenance struct {
-	Names    []string `json:"names,omitempty"`     // all its names and IDs; see fsm.ImageRef.Is
-	Digests  []string `json:"digests,omitempty"`   // repository@digest of each repository it was pulled from
-	BuiltFor string   `json:"built_for,omitempty"` // project that this cluster built it for
-	BuiltBy  string   `json:"built_by,omitempty"`  // deployment that built it
-	Managed  bool     `json:"managed,omitempty"`   // Kontiki brought it to the engine
-	Tagged   bool     `json:"tagged,omitempty"`    // it has a tag that Kontiki did not create
-
-	// BuildOnly is set for a base image that is in the builder's cache and not in the image store. Resolved is set if the
-	// builder has just looked up its tag in the registry.
-	BuildOnly bool `json:"-"`
-	Resolved  bool `json:"-"`
-}
-
-// Image is an image with its provenance.
-type Image struct {
-	fsm.ImageRef
-	Provenance
-}
 
 // metadataPrivate marks a deployment that uses a private image without naming a credential, so that the image stays private after
 // the deployment that built or pulled it is pruned.
@@ -46,7 +26,7 @@ type imageUsers struct {
 	registries []string // where it is private
 }
 
-func usersOf(s *fsm.State, project string, img Image) (u imageUsers) {
+func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
 	names := append([]string{img.ID, img.Identity, img.Reference}, img.Names...)
 	for d := range s.Deployments("") {
 		if d.Artifact == nil || d.Artifact.Image == nil || !slices.ContainsFunc(names, d.Artifact.Image.Is) {
@@ -75,7 +55,7 @@ func usersOf(s *fsm.State, project string, img Image) (u imageUsers) {
 // authorizeImage is the access rule for images. It applies to the image that a name resolved to, so the spelling of the name does
 // not matter. A project may use its own images, images that an operator put on an engine, and images that it could pull itself with
 // the credential c. Any other image is errs.Policy, or errs.Unavailable while the registry that decides cannot be reached.
-func (st *step) authorizeImage(ctx context.Context, name string, img Image, c Credential) error {
+func (st *step) authorizeImage(ctx context.Context, name string, img engine.Image, c credential.Credential) error {
 	s, project := st.a.cfg.Replica.State(), st.d.Project
 	u := usersOf(s, project, img)
 	if u.own || !u.built && (!img.Managed || img.Tagged && !u.private) {
@@ -96,7 +76,7 @@ func (st *step) authorizeImage(ctx context.Context, name string, img Image, c Cr
 		if !u.trusts(registryOf(ref), c) {
 			continue
 		}
-		_, err := st.a.cfg.Apps.Images.AskRegistry(ctx, ref, c)
+		_, err := st.a.cfg.Apps.Images.CheckRegistry(ctx, ref, c)
 		if err == nil {
 			return nil
 		}
@@ -119,15 +99,15 @@ func (st *step) authorizeImage(ctx context.Context, name string, img Image, c Cr
 
 // trusts reports whether a registry's answer proves access to the image. An engine does not download content that it already has, so
 // a registry run by the requesting user could claim to have any private image. Only an operator can store a credential.
-func (u imageUsers) trusts(registry string, c Credential) bool {
-	return !u.private || c.IsFor(registry) || !u.built && (registry == dockerHub || slices.Contains(u.registries, registry))
+func (u imageUsers) trusts(registry string, c credential.Credential) bool {
+	return !u.private || c.IsFor(registry) || !u.built && (registry == credential.DockerHub || slices.Contains(u.registries, registry))
 }
 
 // closedRegistries returns the registries that have a stored credential which the project may not use.
 func closedRegistries(s *fsm.State, project string) (hosts []string) {
 	for c := range s.Credentials() {
 		if c.Kind == fsm.CredentialRegistry && !c.Serves(project) {
-			hosts = append(hosts, registryHost(c.Server))
+			hosts = append(hosts, credential.RegistryHost(c.Server))
 		}
 	}
 	return hosts
@@ -137,7 +117,7 @@ func closedRegistries(s *fsm.State, project string) (hosts []string) {
 func (st *step) restricted() bool { return !st.a.cfg.Replica.State().ClusterWide(st.d) }
 
 // authorizeLocal applies the access rule to the deployment's image on this node's engine.
-func (st *step) authorizeLocal(ctx context.Context, ref fsm.ImageRef, c Credential) error {
+func (st *step) authorizeLocal(ctx context.Context, ref fsm.ImageRef, c credential.Credential) error {
 	if !st.restricted() {
 		return nil
 	}
@@ -145,31 +125,11 @@ func (st *step) authorizeLocal(ctx context.Context, ref fsm.ImageRef, c Credenti
 	if err != nil {
 		return fmt.Errorf("check access to the image %s: %w", st.d.Source.Image.Reference, err)
 	}
-	return st.authorizeImage(ctx, st.d.Source.Image.Reference, Image{ref, from}, c)
-}
-
-const dockerHub = "docker.io"
-
-// IsFor reports whether the credential may be sent to the registry.
-func (c Credential) IsFor(registry string) bool {
-	return c != Credential{} && registryHost(c.Server) == registryHost(registry)
+	return st.authorizeImage(ctx, st.d.Source.Image.Reference, engine.Image{ImageRef: ref, Provenance: from}, c)
 }
 
 // registryOf returns the registry of a normalized reference.
 func registryOf(reference string) string {
 	host, _, _ := strings.Cut(reference, "/")
-	return registryHost(host)
-}
-
-// registryHost normalizes the name or URL of a registry to the form used in references.
-func registryHost(name string) string {
-	if u, err := url.Parse(name); err == nil && u.Host != "" {
-		name = u.Host
-	}
-	name = strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(name), "/"), ":443") // the default port of HTTPS
-	switch name {
-	case "index.docker.io", "registry-1.docker.io", "hub.docker.com":
-		return dockerHub
-	}
-	return name
+	return credential.RegistryHost(host)
 }

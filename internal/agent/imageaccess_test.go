@@ -6,6 +6,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 )
 
 func TestImageAccess(t *testing.T) {
@@ -14,7 +15,7 @@ func TestImageAccess(t *testing.T) {
 		manifest = "@" + digestOf([]byte("manifest"))
 		private  = "example.org/shop/app" + manifest // the credentials of the stage are for example.org
 		public   = "public.example.org/app" + manifest
-		pulled   = Provenance{Managed: true, Digests: []string{private}}
+		pulled   = engine.Provenance{Managed: true, Digests: []string{private}}
 		down     = errs.New(errs.ImageMissing, "cannot be reached: %w", errs.New(errs.Unavailable, "refused"))
 	)
 	deployed := func(project, reference, credential string) *fsm.Deployment {
@@ -22,7 +23,7 @@ func TestImageAccess(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		before     *fsm.Deployment // of the same image
-		from       Provenance
+		from       engine.Provenance
 		reference  string // that the requested name resolves to
 		credential bool   // the project has one for example.org
 		pullable   string // what a registry lets the project pull
@@ -30,25 +31,25 @@ func TestImageAccess(t *testing.T) {
 		want       errs.Code
 	}{
 		"an operator's":                        {},
-		"an operator's, also copied here":      {from: Provenance{Managed: true, Tagged: true}},
-		"a copy of an operator's":              {before: deployed("shop", "", ""), from: Provenance{Managed: true}},
-		"built for the project":                {from: Provenance{Managed: true, BuiltFor: "blog"}},
-		"built for the project, since pruned":  {from: Provenance{Managed: true, BuiltFor: "blog", BuiltBy: "7ZZZZZZZZZ0000000000000000"}},
-		"built for a deleted namesake":         {from: Provenance{Managed: true, BuiltFor: "blog", BuiltBy: "0000000000ZZZZZZZZZZZZZZZZ"}, want: errs.Policy},
-		"built for another project":            {from: Provenance{Managed: true, BuiltFor: "shop"}, want: errs.Policy},
-		"built for another, and tagged":        {from: Provenance{Managed: true, Tagged: true, BuiltFor: "shop"}, want: errs.Policy},
-		"built for another, listed elsewhere":  {from: Provenance{Managed: true, BuiltFor: "shop"}, reference: public, pullable: public, want: errs.Policy},
+		"an operator's, also copied here":      {from: engine.Provenance{Managed: true, Tagged: true}},
+		"a copy of an operator's":              {before: deployed("shop", "", ""), from: engine.Provenance{Managed: true}},
+		"built for the project":                {from: engine.Provenance{Managed: true, BuiltFor: "blog"}},
+		"built for the project, since pruned":  {from: engine.Provenance{Managed: true, BuiltFor: "blog", BuiltBy: "7ZZZZZZZZZ0000000000000000"}},
+		"built for a deleted namesake":         {from: engine.Provenance{Managed: true, BuiltFor: "blog", BuiltBy: "0000000000ZZZZZZZZZZZZZZZZ"}, want: errs.Policy},
+		"built for another project":            {from: engine.Provenance{Managed: true, BuiltFor: "shop"}, want: errs.Policy},
+		"built for another, and tagged":        {from: engine.Provenance{Managed: true, Tagged: true, BuiltFor: "shop"}, want: errs.Policy},
+		"built for another, listed elsewhere":  {from: engine.Provenance{Managed: true, BuiltFor: "shop"}, reference: public, pullable: public, want: errs.Policy},
 		"private":                              {before: deployed("shop", private, "hub"), from: pulled, reference: private, want: errs.Policy},
 		"private, by ID":                       {before: deployed("shop", private, "hub"), from: pulled, want: errs.Policy},
-		"private, a copy":                      {before: deployed("shop", private, "hub"), from: Provenance{Managed: true}, want: errs.Policy},
+		"private, a copy":                      {before: deployed("shop", private, "hub"), from: engine.Provenance{Managed: true}, want: errs.Policy},
 		"private, listed by another registry":  {before: deployed("shop", private, "hub"), from: pulled, reference: public, pullable: public, want: errs.Policy},
 		"private, with a credential":           {before: deployed("shop", private, "hub"), from: pulled, credential: true, pullable: private},
 		"private, registry down":               {before: deployed("shop", private, "hub"), from: pulled, registry: down, want: errs.Unavailable},
 		"private and its own, registry down":   {before: deployed("blog", private, "own"), from: pulled, registry: down},
 		"private, left behind":                 {from: pulled, want: errs.Policy},
 		"private, its first deployment pruned": {before: deployed("shop", private, ""), from: pulled, want: errs.Policy},
-		"public":                               {from: Provenance{Managed: true}, reference: public, pullable: public},
-		"public and shared, registry down":     {before: deployed("shop", public, ""), from: Provenance{Managed: true}, reference: public, registry: down},
+		"public":                               {from: engine.Provenance{Managed: true}, reference: public, pullable: public},
+		"public and shared, registry down":     {before: deployed("shop", public, ""), from: engine.Provenance{Managed: true}, reference: public, registry: down},
 		"public, pulled with a credential":     {before: deployed("shop", private, "hub"), from: pulled, reference: private, pullable: private},
 	} {
 		for _, where := range []string{"on this engine", "on another engine"} {
@@ -82,7 +83,7 @@ func TestImageAccess(t *testing.T) {
 						s.disk.names[requested], s.disk.images[image] = fsm.ImageRef{ID: image, Reference: c.reference}, true
 					})
 					if c.registry != nil {
-						s.disk.failing("Images.AskRegistry", 1000, c.registry)
+						s.disk.failing("Images.CheckRegistry", 1000, c.registry)
 					}
 					src := ofImage(requested)
 					if c.credential {
@@ -112,7 +113,7 @@ func TestAClusterWideDeployerSharesAnImageWithOneProject(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
 		reference, ref := s.version(1, true)
-		s.disk.set(func() { s.disk.provenance[ref.ID] = Provenance{Managed: true, BuiltFor: "staging"} })
+		s.disk.set(func() { s.disk.provenance[ref.ID] = engine.Provenance{Managed: true, BuiltFor: "staging"} })
 		s.must(fsm.DeploymentCreate{ID: id(1), Project: "shop", Create: true, Spec: appSpec(), Source: ofImage(reference), ClusterWide: true})
 		s.must(fsm.DeploymentStart{ID: id(1), Builder: "n1", Targets: []string{"n1"}})
 		s.want(1, fsm.StatusActive)

@@ -169,7 +169,7 @@ func (a *Agent) keepDataOf(ctx context.Context, d *fsm.Deployment) error {
 	}
 	d, err := a.told(ctx, d)
 	if err == nil && len(d.Spec.Container.ImageData()) > 0 {
-		err = a.cfg.Apps.Containers.KeepData(ctx, d)
+		err = a.cfg.Apps.Containers.AdoptImageVolumes(ctx, d)
 	}
 	if err != nil {
 		return fmt.Errorf("preserve the data in the image's volumes: %w", err)

@@ -67,7 +67,7 @@ func TestTheDataOfWhatServesAreTakenOver(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.declares = []string{"/data"} })
 		s.run(1)
-		s.disk.failing("Containers.KeepData", 2, errs.New(errs.DockerError, "it is busy"))
+		s.disk.failing("Containers.AdoptImageVolumes", 2, errs.New(errs.DockerError, "it is busy"))
 		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
 		pass(time.Minute)
 		s.wantVolumes("shop/image.data of " + id(1))

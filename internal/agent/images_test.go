@@ -176,13 +176,13 @@ func TestObtainable(t *testing.T) {
 		if peek(s.disk, s.disk.images, ref.ID) {
 			t.Error("it was pulled")
 		}
-		s.disk.failing("Images.AskRegistry", 1, errs.New(errs.ImageMissing, "it cannot be reached: %w", errs.New(errs.Unavailable, "refused")))
+		s.disk.failing("Images.CheckRegistry", 1, errs.New(errs.ImageMissing, "it cannot be reached: %w", errs.New(errs.Unavailable, "refused")))
 		ask("the registry is out of reach", errs.Unavailable)
 		s.disk.failing("Images.Has", 1, errs.New(errs.NoEngine, "there is no engine"))
 		ask("the engine does not answer", errs.Unavailable)
 		s.disk.set(func() { clear(s.disk.registry) })
 		ask("it is nowhere", errs.ImageMissing)
-		s.disk.failing("Images.AskRegistry", 1, errs.New(errs.ImageMissing, "it was shown hunter2-reg"))
+		s.disk.failing("Images.CheckRegistry", 1, errs.New(errs.ImageMissing, "it was shown hunter2-reg"))
 		if err := s.agent.Obtainable(t.Context(), d); errs.CodeOf(err) != errs.ImageMissing || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("the registry repeats what it was shown: %v", err)
 		}
@@ -226,7 +226,7 @@ func TestThePlatformsOfAnImageThatWasHere(t *testing.T) {
 		want(2, "linux/amd64")
 		s.disk.set(func() { s.disk.platforms = []string{"linux/amd64", "linux/arm64"} })
 		want(3, "linux/amd64", "linux/arm64")
-		s.disk.failing("Images.AskRegistry", 1, errs.New(errs.Unavailable, "refused"))
+		s.disk.failing("Images.CheckRegistry", 1, errs.New(errs.Unavailable, "refused"))
 		want(4, "linux/amd64")
 	})
 }

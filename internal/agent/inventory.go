@@ -136,7 +136,7 @@ func (a *Agent) queryEngine(ctx context.Context, projects []string, seen *snapsh
 		seen.apps, seen.engine = a.cfg.Apps.Containers.Containers(ctx, projects...)
 	}
 	if seen.engine == nil && a.hasEngine() && len(projects) == 0 {
-		seen.remains, seen.engine = a.cfg.Apps.Containers.Remains(ctx)
+		seen.remains, seen.engine = a.cfg.Apps.Containers.ListOwned(ctx)
 	}
 }
 

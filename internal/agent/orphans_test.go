@@ -144,7 +144,7 @@ func TestNoZombiesOfAnEmptyStateOrAnEngineThatFails(t *testing.T) {
 		s.run(1)
 		s.wantZombies()
 		pass(time.Minute)
-		s.disk.failing("Containers.Remains", 2, errs.New(errs.DockerTimeout, "no answer"))
+		s.disk.failing("Containers.ListOwned", 2, errs.New(errs.DockerTimeout, "no answer"))
 		s.disk.set(func() { delete(s.disk.releases, "blog/"+id(8)) })
 		if r := s.look(inventory.Query{}); len(r.Zombies) != 0 || r.Engine == "" || len(r.Holdings) != 0 {
 			t.Errorf("the report is %+v", r)

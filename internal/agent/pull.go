@@ -12,6 +12,8 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+	"kontiki/internal/secret/credential"
 )
 
 // ensurePulled fetches the source: it stores a tree's archive on a majority of nodes, or pulls an image to the
@@ -59,7 +61,7 @@ func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
 	if err := fault.Point("agent.clone.before"); err != nil {
 		return fsm.StepReport{}, err
 	}
-	tree, err := st.a.cfg.Apps.Sources.Clone(ctx, *src.Git, c, st.log.say)
+	tree, err := st.a.cfg.Apps.Sources.Clone(ctx, *src.Git, c, st.log.progress)
 	if err != nil {
 		return fsm.StepReport{}, fmt.Errorf("clone %s: %w", src.Git.URL, err)
 	}
@@ -88,7 +90,7 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 	if digest != "" {
 		report.Metadata["image_digest"] = digest
 	}
-	if usersOf(st.a.cfg.Replica.State(), st.d.Project, Image{ImageRef: img.ImageRef}).private {
+	if usersOf(st.a.cfg.Replica.State(), st.d.Project, engine.Image{ImageRef: img.ImageRef}).private {
 		report.Metadata[metadataPrivate] = "true"
 	}
 	art := img.artifact(st.a.cfg.Replica.State().Level())
@@ -130,7 +132,7 @@ func (st *step) obtain(ctx context.Context) (obtained, error) {
 	if err := fault.Point("agent.pull.before"); err != nil {
 		return obtained{}, err
 	}
-	ref, err := st.a.cfg.Apps.Images.Pull(ctx, src, c, st.log.say)
+	ref, err := st.a.cfg.Apps.Images.Pull(ctx, src, c, st.log.progress)
 	if errs.CodeOf(err) == errs.ImageMissing && src.Pull != fsm.PullAlways {
 		return st.obtainFromPeer(ctx, src.Reference, c, err)
 	}
@@ -152,7 +154,7 @@ func (st *step) obtain(ctx context.Context) (obtained, error) {
 
 // platforms returns the platforms that a registry image is available for. In a mixed-platform cluster it asks the
 // registry even if the engine already had the image. Without a prompt response it returns this node's platform.
-func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c Credential) []string {
+func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c credential.Credential) []string {
 	s := st.a.cfg.Replica.State()
 	own := s.Node(st.a.cfg.Node)
 	other := func(n *fsm.Node) bool { return n.Platform != "" && n.Platform != own.Platform }
@@ -161,7 +163,7 @@ func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c Credential) [
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	found, err := st.a.cfg.Apps.Images.AskRegistry(ctx, ref.Reference, c)
+	found, err := st.a.cfg.Apps.Images.CheckRegistry(ctx, ref.Reference, c)
 	if err != nil || len(found) == 0 {
 		return []string{own.Platform}
 	}
@@ -169,7 +171,7 @@ func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c Credential) [
 }
 
 // obtainFromPeer fetches an image from another node's engine. pulled is the error of the failed pull.
-func (st *step) obtainFromPeer(ctx context.Context, reference string, c Credential, pulled error) (obtained, error) {
+func (st *step) obtainFromPeer(ctx context.Context, reference string, c credential.Credential, pulled error) (obtained, error) {
 	st.log.line("info", fmt.Sprintf("%s; looking for it on other nodes", errs.From(pulled).Message))
 	found, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)
 	if errs.CodeOf(err) == errs.ImageMissing {

@@ -27,7 +27,7 @@ var sources = map[string]func(s *stage){
 // dockerfile deploys a source that turns out to be an image to build.
 func (s *stage) dockerfile(src fsm.Source) {
 	spec := appSpec()
-	s.disk.set(func() { s.disk.found = Found{Kind: fsm.ArtifactImage, Spec: &spec} })
+	s.disk.set(func() { s.disk.found = Inspection{Kind: fsm.ArtifactImage, Spec: &spec} })
 	s.create(1, "shop", src, fsm.DefaultSpec())
 }
 

@@ -9,6 +9,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 // graceOf returns the stop grace period of a deployment's container, or the default if d is nil.
@@ -79,7 +80,7 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 
 // hasEngine reports whether this node has a Docker engine. Without one it has no containers or images.
 func (a *Agent) hasEngine() bool {
-	_, without := a.cfg.Apps.Containers.(NoEngine)
+	_, without := a.cfg.Apps.Containers.(engine.None)
 	return !without
 }
 

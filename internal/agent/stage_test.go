@@ -14,6 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/engine"
 )
 
 // stage is a real state machine with the agent of node n1 over fakes, in virtual time. Commands are applied at once.
@@ -71,7 +72,7 @@ func (s *stage) start() {
 	done := make(chan struct{})
 	apps := s.disk.apps()
 	if s.without {
-		apps.Images, apps.Containers, apps.Output = NoEngine{}, NoEngine{}, NoEngine{}
+		apps.Images, apps.Containers, apps.Output = engine.None{}, engine.None{}, engine.None{}
 	}
 	s.agent = New(Config{Node: "n1", Replica: s.f, Proposer: s, Blobs: store{s.disk}, Sites: s.disk, SiteServers: s.disk, Prober: s.disk, Logs: s.disk, Inspector: s.disk,
 		Apps:   apps,

@@ -42,8 +42,8 @@ func openStepLog(logs Logs, key fsm.StepKey, logger *slog.Logger) *stepLog {
 	return &stepLog{w: w, logger: logger}
 }
 
-// say implements ProgressFunc for this log. An empty line only updates the progress.
-func (l *stepLog) say(line string, percent int) {
+// progress implements ProgressFunc for this log. An empty line only updates the progress.
+func (l *stepLog) progress(line string, percent int) {
 	if percent >= 0 {
 		l.percent.Store(int32(min(percent, 100)))
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 )
 
 // removeVolumes removes the volumes created for a failed or canceled deployment, and those that earlier such
@@ -14,14 +15,14 @@ func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if len(d.Spec.Container.Volumes) == 0 {
 		return nil
 	}
-	return a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(v Volume) bool {
+	return a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(v engine.Volume) bool {
 		return v.Deployment != d.ID && !a.fromFailedDeployment(v) || a.inUse(v)
 	})
 }
 
 // fromFailedDeployment reports whether the volume was created for a failed or canceled deployment, recently enough that all later
 // deployments, which may also have used it, are still in the state.
-func (a *Agent) fromFailedDeployment(v Volume) bool {
+func (a *Agent) fromFailedDeployment(v engine.Volume) bool {
 	s := a.cfg.Replica.State()
 	p, maker := s.Project(v.Project), s.Deployment(v.Deployment)
 	return p != nil && maker != nil && maker.Status.InVain() && maker.Number+fsm.KeepDeployments >= p.NextNumber
@@ -29,7 +30,7 @@ func (a *Agent) fromFailedDeployment(v Volume) bool {
 
 // inUse reports whether a deployment of the project may have data in the volume: one that lists it and is live, was
 // live or has started on this node.
-func (a *Agent) inUse(v Volume) bool {
+func (a *Agent) inUse(v engine.Volume) bool {
 	for d := range a.cfg.Replica.State().DeploymentsOf(v.Project, 0) {
 		under := d.Status == fsm.StatusQueued || d.Status == fsm.StatusRunning
 		if !d.Status.InVain() && (!under || a.prepares(d)) &&
@@ -44,7 +45,7 @@ func (a *Agent) inUse(v Volume) bool {
 // project with the same name. Deployment IDs cannot, because old deployments are pruned while their volumes are still
 // in use.
 func (a *Agent) removeVolumesBefore(ctx context.Context, project string, index uint64) error {
-	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v Volume) bool { return v.Index >= index })
+	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v engine.Volume) bool { return v.Index >= index })
 	if err != nil {
 		return fmt.Errorf("remove the volumes of the deleted project %s: %w", project, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"kontiki/fsm/fsmtest"
 	"kontiki/httpapi"
 	"kontiki/internal/dashboard"
+	"kontiki/internal/logs"
 	"kontiki/inventory"
 )
 
@@ -27,7 +28,7 @@ type cluster struct {
 	back   bool   // n2 responds with its own log lines
 	apart  string // an unreachable node
 	stale  time.Duration
-	lines  []httpapi.NodeLine
+	lines  []logs.NodeLine
 	blobs  uploads
 	used   map[string]api.Usage // by node; a missing node reports no usage
 	has    inventory.Belongings
@@ -99,11 +100,11 @@ func (c *cluster) Logs(context.Context, string) ([]api.LogLine, error) {
 	return out, nil
 }
 
-func (c *cluster) ReadLogs(_ context.Context, node string, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+func (c *cluster) ReadLogs(_ context.Context, node string, q logs.Query) ([]logs.NodeLine, error) {
 	if node != "n1" && !c.back {
 		return nil, errs.New(errs.Unavailable, "node %q does not answer", node)
 	}
-	var out []httpapi.NodeLine
+	var out []logs.NodeLine
 	for _, l := range c.lines {
 		if l.Node == node && l.At >= q.Since && l.Place > q.After[l.Stream] && len(out) < q.Limit {
 			out = append(out, l)

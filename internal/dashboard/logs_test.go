@@ -8,7 +8,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
-	"kontiki/httpapi"
+	"kontiki/internal/logs"
 )
 
 func TestWhatIsFarBehindInALineIsShownWhenItIsSearchedFor(t *testing.T) {
@@ -30,7 +30,7 @@ func TestLogsOfOneVersionNodeOrWriter(t *testing.T) {
 	at := fsm.Now()
 	for i, l := range []api.LogLine{{Node: "n1", Line: "of a container"}, {Node: "n1", Line: "info of a build", Phase: fsm.PhaseBuilding, Attempt: 1}} {
 		l.At, l.Deployment = at, first
-		c.lines = append(c.lines, httpapi.NodeLine{LogLine: l, Stream: "a", Place: string(rune('a' + i))})
+		c.lines = append(c.lines, logs.NodeLine{LogLine: l, Stream: "a", Place: string(rune('a' + i))})
 	}
 	for query, want := range map[string][2]bool{"": {true, true}, "by=builds": {false, true}, "node=n1": {true, true}, "node=n2": {}, "version=" + first: {true, true}} {
 		res, body := c.get(t, "/projects/shop/logs?"+query)
@@ -54,7 +54,7 @@ func TestLinesOfANodeThatWasAwayComeWhenItIsBack(t *testing.T) {
 	c := newCluster(t)
 	c.image(t, "shop")
 	c.write("n1", "of n1")
-	c.lines = append(c.lines, httpapi.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: "n2", Line: "of n2"}, Stream: "b", Place: "1"})
+	c.lines = append(c.lines, logs.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: "n2", Line: "of n2"}, Stream: "b", Place: "1"})
 	_, body := c.get(t, "/projects/shop/logs")
 	cursor := regexp.MustCompile(`data-cursor="([^"]+)"`).FindStringSubmatch(body)
 	if cursor == nil || !strings.Contains(body, "of n1") || strings.Contains(body, "of n2") || !strings.Contains(body, "n2 is unreachable") {

@@ -20,8 +20,8 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
-	"kontiki/httpapi"
 	"kontiki/internal/dashboard"
+	"kontiki/internal/logs"
 )
 
 // hostile is markup that a user could enter in any free-text field.
@@ -78,7 +78,7 @@ func (c *cluster) fill(t *testing.T) (failed, running string) {
 // write adds log lines from a container of shop, with the current time.
 func (c *cluster) write(_ string, lines ...string) {
 	for _, l := range lines {
-		c.lines = append(c.lines, httpapi.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: "n1", Line: l, Stream: api.StreamStdout}, Stream: "a", Place: fmt.Sprintf("%06d", len(c.lines)+1)})
+		c.lines = append(c.lines, logs.NodeLine{LogLine: api.LogLine{At: fsm.Now(), Node: "n1", Line: l, Stream: api.StreamStdout}, Stream: "a", Place: fmt.Sprintf("%06d", len(c.lines)+1)})
 	}
 }
 

@@ -21,17 +21,16 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/inventory"
 )
 
 // Engine runs one node's containers and manages its images. The embedded interfaces are used by the agent, and the
 // other methods by the node itself.
 type Engine interface {
-	agent.SiteServers // servers of static sites
-	agent.Images      // pull, build, save and load
-	agent.Containers  // applications, with their volumes
-	agent.Output      // the last lines of an application
+	SiteServers // servers of static sites
+	Images      // pull, build, save and load
+	Containers  // applications, with their volumes
+	Output      // the last lines of an application
 
 	// ServeRelease serves the request from exactly that release of a static site, through the project's server. It
 	// returns an error only if it has written nothing.
@@ -43,17 +42,17 @@ type Engine interface {
 
 	// FindImage returns the image with the given name or ID, or errs.ImageMissing.
 	FindImage(ctx context.Context, name string) (fsm.ImageRef, error)
-	// OutputOf calls fn for each line that a container has written since the given time. It returns errs.NotFound for a
+	// ReadOutput calls fn for each line that a container has written since the given time. It returns errs.NotFound for a
 	// missing container.
-	OutputOf(ctx context.Context, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error
+	ReadOutput(ctx context.Context, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error
 
 	// SweepPulls cleans up the pulls of a killed process, before the agent starts. needed is called with all names of
 	// an image and reports whether a deployment needs it.
 	SweepPulls(ctx context.Context, needed func(names []string) bool) error
 	// Tidy periodically cleans up after interrupted builds and pulls, until ctx is done.
-	Tidy(ctx context.Context, needed func(names []string) bool)
-	// Watch calls tell for each change, one at a time, until ctx is done.
-	Watch(ctx context.Context, tell func(Change))
+	CollectGarbage(ctx context.Context, needed func(names []string) bool)
+	// Watch calls notify for each change, one at a time, until ctx is done.
+	Watch(ctx context.Context, notify func(Change))
 
 	// Usage returns the engine's version and the resource usage of the node's running containers, each sampled once.
 	Usage(ctx context.Context) (Usage, error)
@@ -97,31 +96,31 @@ type Config struct {
 	BuildMemory int64 // memory limit of a build step in bytes; 0 for 2 GiB
 	BuildCache  int64 // size limit of the build cache in bytes; 0 for 10 GiB
 
-	// Keep receives the last output of an application's container, after it is stopped and before it is removed. It is
+	// SaveOutput receives the last output of an application's container, after it is stopped and before it is removed. It is
 	// called again if the removal is retried. It may be nil.
-	Keep func(ctx context.Context, last Ending) error
+	SaveOutput func(ctx context.Context, last FinalOutput) error
 	// Probe runs an HTTP health check of a deployment's container at a local host:port, before it replaces another
 	// container. It may be nil.
 	Probe func(ctx context.Context, d *fsm.Deployment, addr string) error
 
-	Later bool // do not require the engine to respond yet; operations fail until it does
+	Lazy  bool // do not require the engine to respond yet; operations fail until it does
 	Leave bool // open only to remove the node's objects; DataDir and Binary are not needed
 }
 
 // Change is an event of one of the node's containers or of the engine itself.
 type Change struct {
 	// All means that anything may have changed, because the engine became unreachable or recovered.
-	All        bool
-	Back       bool // the engine has recovered
-	Project    string
-	Deployment string // "" for a project's server
-	What       string // description for logs
+	All         bool
+	Recovered   bool // the engine has recovered
+	Project     string
+	Deployment  string // "" for a project's server
+	Description string // description for logs
 }
 
 // Limits for the saved output of a removed container.
 const (
-	KeptLines = 2000
-	KeptBytes = 1 << 20
+	MaxSavedLines = 2000
+	MaxSavedBytes = 1 << 20
 )
 
 // Line is a line of a container's output.
@@ -131,9 +130,9 @@ type Line struct {
 	Text   string
 }
 
-// Ending is the last output of an application's container.
-type Ending struct {
+// FinalOutput is the last output of an application's container.
+type FinalOutput struct {
 	Project, Deployment string
 	Container           string // ID
-	Lines               []Line // the last lines, at most KeptLines and KeptBytes
+	Lines               []Line // the last lines, at most MaxSavedLines and MaxSavedBytes
 }

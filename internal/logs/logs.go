@@ -14,16 +14,8 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
-	"kontiki/httpapi"
-	"kontiki/internal/agent"
 	"kontiki/internal/peer"
 	"kontiki/inventory"
-)
-
-var (
-	_ agent.Logs          = (*Logs)(nil)
-	_ httpapi.Logs        = (*Logs)(nil)
-	_ httpapi.ProjectLogs = (*Logs)(nil)
 )
 
 // Config holds the dependencies of Logs.
@@ -41,7 +33,7 @@ type Config struct {
 // Engine provides the output of existing containers.
 type Engine interface {
 	Containers(ctx context.Context, projects ...string) ([]inventory.ContainerState, error)
-	OutputOf(ctx context.Context, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error
+	ReadOutput(ctx context.Context, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error
 }
 
 // Logs stores one node's logs and reads those of other nodes.
@@ -56,7 +48,7 @@ func New(cfg Config) *Logs { return &Logs{cfg: cfg} }
 // Serve registers the handlers through which other nodes read this node's logs.
 func (l *Logs) Serve(mux *http.ServeMux) {
 	mux.HandleFunc("GET /logs/{deployment}", peer.Serve(func(r *http.Request) ([]api.LogLine, error) { return l.read(r.PathValue("deployment")) }))
-	mux.HandleFunc("POST /project-logs", peer.Take(1<<20, func(r *http.Request, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+	mux.HandleFunc("POST /project-logs", peer.Take(1<<20, func(r *http.Request, q Query) ([]NodeLine, error) {
 		return l.own(r.Context(), q)
 	}))
 }

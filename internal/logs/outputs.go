@@ -31,7 +31,7 @@ func outputName(container string) string { return container[:min(12, len(contain
 
 // KeepOutput saves the last output of a container that is about to be removed. It atomically replaces any earlier copy,
 // so an interrupted removal can be retried.
-func (l *Logs) KeepOutput(ctx context.Context, last engine.Ending) error {
+func (l *Logs) KeepOutput(ctx context.Context, last engine.FinalOutput) error {
 	d := l.cfg.State().Deployment(last.Deployment)
 	if d == nil {
 		return nil // the deployment's logs are being deleted too
@@ -46,7 +46,7 @@ func (l *Logs) KeepOutput(ctx context.Context, last engine.Ending) error {
 	return l.keepOutput(last)
 }
 
-func (l *Logs) keepOutput(last engine.Ending) error {
+func (l *Logs) keepOutput(last engine.FinalOutput) error {
 	dir, err := l.outputs(last.Deployment)
 	if err != nil {
 		return err
@@ -144,7 +144,7 @@ func dropOutputs(dir string) error {
 	return nil
 }
 
-// readOutput calls fn for each saved line of a container, like Engine.OutputOf.
+// readOutput calls fn for each saved line of a container, like Engine.ReadOutput.
 func readOutput(dir, container string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
 	f, err := os.Open(filepath.Join(dir, container))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -159,7 +159,7 @@ func readOutput(dir, container string, since time.Time, fn func(at time.Time, st
 		return err
 	}
 	in := bufio.NewScanner(f)
-	in.Buffer(nil, 2*engine.KeptBytes) // a mask may be longer than what it hides
+	in.Buffer(nil, 2*engine.MaxSavedBytes) // a mask may be longer than what it hides
 	for in.Scan() {
 		line, ok := parseKept(in.Text())
 		if !ok || line.At.Before(since) {

@@ -17,7 +17,6 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
-	"kontiki/httpapi"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/secret"
@@ -39,7 +38,7 @@ func (w *wrote) Containers(context.Context, ...string) ([]inventory.ContainerSta
 	return all, nil
 }
 
-func (w *wrote) OutputOf(_ context.Context, id string, since time.Time, fn func(time.Time, bool, string) error) error {
+func (w *wrote) ReadOutput(_ context.Context, id string, since time.Time, fn func(time.Time, bool, string) error) error {
 	if w.lines[id] == nil {
 		return errs.New(errs.NotFound, "it is gone")
 	}
@@ -57,7 +56,7 @@ func (w *wrote) OutputOf(_ context.Context, id string, since time.Time, fn func(
 // reader follows a deployment's logs as a cursor does.
 type reader struct {
 	logs  *Logs
-	query httpapi.LogQuery
+	query Query
 	told  []string
 }
 
@@ -97,11 +96,11 @@ func TestOutputOfContainersThatAreGone(t *testing.T) {
 			return map[string]string{"PASSWORD": "kanarienvogel"}, nil
 		},
 		Mask: func(values []string) func(string) string { return secret.NewMasker(values).Mask }})
-	r := &reader{logs: l, query: httpapi.LogQuery{Project: "shop", After: map[string]string{}, Limit: 2}}
+	r := &reader{logs: l, query: Query{Project: "shop", After: map[string]string{}, Limit: 2}}
 	r.want(t, "one", "two ***")
 
 	e.lines[first] = append(e.lines[first], engine.Line{At: at.Add(time.Second), Text: "the end"})
-	ending := engine.Ending{Project: "shop", Deployment: d, Container: first, Lines: slices.Clone(e.lines[first])}
+	ending := engine.FinalOutput{Project: "shop", Deployment: d, Container: first, Lines: slices.Clone(e.lines[first])}
 	for _, point := range []string{"logs.output.before", "logs.output.after"} {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
@@ -116,7 +115,7 @@ func TestOutputOfContainersThatAreGone(t *testing.T) {
 	if err := l.KeepOutput(t.Context(), ending); err != nil {
 		t.Fatal(err)
 	}
-	fresh := &reader{logs: l, query: httpapi.LogQuery{Project: "shop", After: map[string]string{}}}
+	fresh := &reader{logs: l, query: Query{Project: "shop", After: map[string]string{}}}
 	fresh.want(t, "one", "two ***", "three", "the end") // saved, and the container still exists
 
 	delete(e.lines, first) // removed after it was listed
@@ -126,7 +125,7 @@ func TestOutputOfContainersThatAreGone(t *testing.T) {
 	r.want(t, "one", "two ***", "three", "beside it", "the end")
 	e.listed = []string{second}
 	r.want(t, "one", "two ***", "three", "beside it", "the end")
-	since := &reader{logs: l, query: httpapi.LogQuery{Project: "shop", Deployment: d, After: map[string]string{}, Since: fsm.Time(at.Add(time.Second).UnixMilli())}}
+	since := &reader{logs: l, query: Query{Project: "shop", Deployment: d, After: map[string]string{}, Since: fsm.Time(at.Add(time.Second).UnixMilli())}}
 	since.want(t, "the end")
 	if found, err := filepath.Glob(filepath.Join(l.cfg.Dir, d+".out", "*")); err != nil || len(found) != 1 {
 		t.Errorf("kept are %q, %v", found, err)
@@ -134,7 +133,7 @@ func TestOutputOfContainersThatAreGone(t *testing.T) {
 		t.Errorf("kept is %s, %v", b, err)
 	}
 	var streams []api.LogStream
-	lines, err := l.own(t.Context(), httpapi.LogQuery{Project: "shop"})
+	lines, err := l.own(t.Context(), Query{Project: "shop"})
 	for _, l := range lines {
 		streams = append(streams, l.LogLine.Stream)
 	}
@@ -154,7 +153,7 @@ func TestOutputOfManyContainers(t *testing.T) {
 	}
 	for i := range maxOutputs + 2 {
 		id := fmt.Sprint("container", 9-i)
-		if err := l.keepOutput(engine.Ending{Deployment: d, Container: id, Lines: []engine.Line{{At: began, Text: "x"}}}); err != nil {
+		if err := l.keepOutput(engine.FinalOutput{Deployment: d, Container: id, Lines: []engine.Line{{At: began, Text: "x"}}}); err != nil {
 			t.Fatal(err)
 		}
 		written := began.Add(time.Duration(i) * time.Minute)
@@ -185,7 +184,7 @@ func TestOutputsOfContainersRemovedAtOnce(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range 8 * maxOutputs {
 		all.Go(func() {
-			if err := l.keepOutput(engine.Ending{Deployment: d, Container: fmt.Sprint("c", i), Lines: []engine.Line{{Text: "x"}}}); err != nil {
+			if err := l.keepOutput(engine.FinalOutput{Deployment: d, Container: fmt.Sprint("c", i), Lines: []engine.Line{{Text: "x"}}}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -213,7 +212,7 @@ func TestHalvesOfOutputsGo(t *testing.T) {
 	if err := os.Chtimes(old, yesterday, yesterday); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.keepOutput(engine.Ending{Deployment: d, Container: "c", Lines: []engine.Line{{Text: "x"}}}); err != nil {
+	if err := l.keepOutput(engine.FinalOutput{Deployment: d, Container: "c", Lines: []engine.Line{{Text: "x"}}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(old); !errors.Is(err, fs.ErrNotExist) {
@@ -230,7 +229,7 @@ func TestOutputGoesAfterAWhile(t *testing.T) {
 	known := fsm.NewID()
 	state := knowing(t, known)
 	for _, d := range []string{known, fsm.NewID()} {
-		if err := l.keepOutput(engine.Ending{Deployment: d, Container: "c", Lines: []engine.Line{{At: time.Now(), Text: "x"}}}); err != nil {
+		if err := l.keepOutput(engine.FinalOutput{Deployment: d, Container: "c", Lines: []engine.Line{{At: time.Now(), Text: "x"}}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,31 +14,30 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/httpapi"
-	"kontiki/internal/agent"
 	"kontiki/internal/peer"
+	"kontiki/internal/secret"
 )
 
 // maxLogLines is the maximum number of lines in one response.
 const maxLogLines = 5000
 
-// ReadLogs returns a project's log lines from one node; see httpapi.ProjectLogs.
-func (l *Logs) ReadLogs(ctx context.Context, node string, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+// ReadLogs returns a project's log lines from one node.
+func (l *Logs) ReadLogs(ctx context.Context, node string, q Query) ([]NodeLine, error) {
 	if node == l.cfg.Node {
 		return l.own(ctx, q)
 	}
-	var lines []httpapi.NodeLine
+	var lines []NodeLine
 	return lines, l.cfg.Ask(ctx, node, peer.Call{Method: http.MethodPost, Path: "/project-logs", In: q, Within: 5 * time.Second}, &lines)
 }
 
 // own merges this node's streams by time.
-func (l *Logs) own(ctx context.Context, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 	q.Limit = min(cmp.Or(q.Limit, maxLogLines), maxLogLines)
 	there, err := l.withContainer(ctx, q.Project)
 	if err != nil {
 		return nil, err
 	}
-	all := []httpapi.NodeLine{}
+	all := []NodeLine{}
 	for d := range l.cfg.State().DeploymentsOf(q.Project, 0) {
 		if q.Deployment != "" && d.ID != q.Deployment {
 			continue
@@ -59,7 +58,7 @@ func (l *Logs) own(ctx context.Context, q httpapi.LogQuery) ([]httpapi.NodeLine,
 		}
 		all = append(all, lines...)
 	}
-	slices.SortStableFunc(all, func(a, b httpapi.NodeLine) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(all, func(a, b NodeLine) int { return cmp.Compare(a.At, b.At) })
 	return all[:min(len(all), q.Limit)], nil
 }
 
@@ -82,7 +81,7 @@ func (l *Logs) withContainer(ctx context.Context, project string) (map[string][]
 
 // stepLines returns the deployment's step log on this node. A line's cursor is its end offset in the file, so earlier
 // lines are not read again.
-func (l *Logs) stepLines(d *fsm.Deployment, q httpapi.LogQuery) ([]httpapi.NodeLine, error) {
+func (l *Logs) stepLines(d *fsm.Deployment, q Query) ([]NodeLine, error) {
 	stream := "s:" + d.ID
 	place, known := q.After[stream]
 	from := int64(0)
@@ -96,7 +95,7 @@ func (l *Logs) stepLines(d *fsm.Deployment, q httpapi.LogQuery) ([]httpapi.NodeL
 	if known {
 		since = 0
 	}
-	var lines []httpapi.NodeLine
+	var lines []NodeLine
 	newest := fsm.Time(0)
 	err := l.readFrom(d.ID, from, since, func(l api.LogLine, end int64) bool {
 		newest = max(newest, l.At) // concurrent steps may write slightly out of order
@@ -105,7 +104,7 @@ func (l *Logs) stepLines(d *fsm.Deployment, q httpapi.LogQuery) ([]httpapi.NodeL
 			return true
 		}
 		l.Deployment, l.Stream = d.ID, api.StreamBuild
-		lines = append(lines, httpapi.NodeLine{LogLine: l, Stream: stream, Place: strconv.FormatInt(end, 10)})
+		lines = append(lines, NodeLine{LogLine: l, Stream: stream, Place: strconv.FormatInt(end, 10)})
 		return len(lines) < q.Limit
 	})
 	return lines, err
@@ -115,12 +114,12 @@ var errEnoughLines = errors.New("enough lines")
 
 // outputLines returns the output of the deployment's containers on this node, both existing and removed. A container
 // that is removed during the call has already been saved.
-func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q httpapi.LogQuery, there []string) ([]httpapi.NodeLine, error) {
+func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q Query, there []string) ([]NodeLine, error) {
 	dir, err := l.outputs(d.ID)
 	if err != nil {
 		return nil, err
 	}
-	var all []httpapi.NodeLine
+	var all []NodeLine
 	live := map[string]bool{}
 	for _, id := range there {
 		mask, err := l.maskFor(ctx, d)
@@ -128,7 +127,7 @@ func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q httpapi.Log
 			return nil, err
 		}
 		lines, err := l.containerLines(d, q, id, func(since time.Time, fn lineFunc) error {
-			return l.cfg.Engine().OutputOf(ctx, id, since, func(at time.Time, stderr bool, text string) error { return fn(at, stderr, mask(text)) })
+			return l.cfg.Engine().ReadOutput(ctx, id, since, func(at time.Time, stderr bool, text string) error { return fn(at, stderr, mask(text)) })
 		})
 		if errs.CodeOf(err) == errs.NotFound {
 			continue
@@ -161,7 +160,7 @@ type lineFunc func(at time.Time, stderr bool, text string) error
 
 // containerLines returns a container's output, obtained through read. A line's cursor is its time and its index among
 // the lines with that time, so it stays valid after the container is removed.
-func (l *Logs) containerLines(d *fsm.Deployment, q httpapi.LogQuery, container string, read func(since time.Time, fn lineFunc) error) ([]httpapi.NodeLine, error) {
+func (l *Logs) containerLines(d *fsm.Deployment, q Query, container string, read func(since time.Time, fn lineFunc) error) ([]NodeLine, error) {
 	stream := "c:" + d.ID + ":" + outputName(container)
 	since, skip := q.Since.Std(), 0
 	if place, known := q.After[stream]; known {
@@ -171,7 +170,7 @@ func (l *Logs) containerLines(d *fsm.Deployment, q httpapi.LogQuery, container s
 		}
 	}
 	at, nth := time.Time{}, 0
-	var lines []httpapi.NodeLine
+	var lines []NodeLine
 	err := read(since, func(t time.Time, stderr bool, text string) error {
 		if nth++; !t.Equal(at) {
 			at, nth = t, 1
@@ -183,7 +182,7 @@ func (l *Logs) containerLines(d *fsm.Deployment, q httpapi.LogQuery, container s
 		if stderr {
 			l.Stream = api.StreamStderr
 		}
-		lines = append(lines, httpapi.NodeLine{LogLine: l, Stream: stream, Place: fmt.Sprintf("%d.%d", t.UnixNano(), nth)})
+		lines = append(lines, NodeLine{LogLine: l, Stream: stream, Place: fmt.Sprintf("%d.%d", t.UnixNano(), nth)})
 		if len(lines) == q.Limit {
 			return errEnoughLines
 		}
@@ -219,7 +218,7 @@ func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) str
 	if err != nil {
 		return nil, fmt.Errorf("read the output of deployment %s: %w", d.ID, err)
 	}
-	mask := l.cfg.Mask(agent.SecretsOf(env))
+	mask := l.cfg.Mask(secret.SensitiveValues(env))
 	l.masks.Store(d.ID, mask)
 	return mask, nil
 }

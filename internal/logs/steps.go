@@ -43,7 +43,7 @@ func (w stepWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Create implements agent.Logs; each write must be one line that begins with a time and a space.
+// Create opens the log of one attempt of a phase for appending. Each write must be one line that begins with a time and a space.
 func (l *Logs) Create(deployment string, phase fsm.Phase, attempt int) (io.WriteCloser, error) {
 	path, err := l.path(deployment)
 	if err != nil {

@@ -10,11 +10,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/peer"
+	"kontiki/internal/secret/credential"
 )
-
-var _ agent.Secrets = (*Sealer)(nil)
 
 // Config holds the dependencies of a Sealer. NewSealer does not call the functions.
 type Config struct {
@@ -105,7 +103,7 @@ func (s *Sealer) OpenSecret(ctx context.Context, scope string, sealed fsm.Sealed
 	return string(plain), nil
 }
 
-// Env implements agent.Secrets.
+// Env decrypts variables. It returns errs.KeyMissing if no reachable node has the key.
 func (s *Sealer) Env(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) {
 	out := make(map[string]string, len(sealed))
 	for _, name := range slices.Sorted(maps.Keys(sealed)) {
@@ -118,21 +116,21 @@ func (s *Sealer) Env(ctx context.Context, sealed map[string]fsm.Sealed) (map[str
 	return out, nil
 }
 
-// Credential implements agent.Secrets.
-func (s *Sealer) Credential(ctx context.Context, name string) (agent.Credential, error) {
+// Credential decrypts a stored credential. It returns the zero value for the name "", and errs.NotFound for an unknown name.
+func (s *Sealer) Credential(ctx context.Context, name string) (credential.Credential, error) {
 	if name == "" {
-		return agent.Credential{}, nil
+		return credential.Credential{}, nil
 	}
 	c := s.cfg.State().Credential(name)
 	if c == nil {
-		return agent.Credential{}, errs.New(errs.NotFound, "credential %q not found", name).WithField("credential").
+		return credential.Credential{}, errs.New(errs.NotFound, "credential %q not found", name).WithField("credential").
 			WithHint("list credentials: kontiki credential list; or store it: kontiki credential set")
 	}
 	value, err := s.OpenSecret(ctx, scopeCredential(name), c.Secret)
 	if err != nil {
-		return agent.Credential{}, err
+		return credential.Credential{}, err
 	}
-	return agent.Credential{Server: c.Server, Username: c.Username, Secret: value, KnownHosts: c.KnownHosts}, nil
+	return credential.Credential{Server: c.Server, Username: c.Username, Secret: value, KnownHosts: c.KnownHosts}, nil
 }
 
 // present returns the ID of the current key and ensures that this node has it.

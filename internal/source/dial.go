@@ -13,26 +13,14 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/netguard"
 )
 
 // connectTimeout is the timeout for connecting, and again for the TLS or SSH handshake.
 const connectTimeout = 15 * time.Second
 
 func checkAllowed(host string, ip netip.Addr, private bool) *errs.Error {
-	return CheckAddress("git server "+host, ip, private)
-}
-
-// CheckAddress rejects an address that the node must not connect to on behalf of a user. what names the target in the
-// error, such as "git server x". Private networks can be allowed; link-local and cloud metadata addresses cannot.
-func CheckAddress(what string, ip netip.Addr, private bool) *errs.Error {
-	why, hint := forbiddenReason(ip), "no setting allows this address; use a server with a private or public address"
-	if why == "" && !private {
-		why, hint = notPublic(ip), "an administrator can allow such servers: kontiki settings set sources.private=true"
-	}
-	if why == "" {
-		return nil
-	}
-	return errs.New(errs.Policy, "%s has the address %s, which is %s", what, ip, why).WithHint("%s", hint)
+	return netguard.CheckAddress("git server "+host, ip, private)
 }
 
 // network is how a clone reaches servers. The zero value uses the real network.

@@ -8,11 +8,13 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/engine"
+	"kontiki/internal/secret/credential"
 )
 
 // apps returns the capabilities of a node without a Docker engine: only uploads, all of which are static sites.
 func (d *disk) apps() agent.Apps {
-	return agent.Apps{Sources: uploads{d}, Images: agent.NoEngine{}, Containers: agent.NoEngine{}, Output: agent.NoEngine{}}
+	return agent.Apps{Sources: uploads{d}, Images: engine.None{}, Containers: engine.None{}, Output: engine.None{}}
 }
 
 type uploads struct{ d *disk }
@@ -20,13 +22,13 @@ type uploads struct{ d *disk }
 var errNoSuchSource = errors.New("the simulation deploys uploads only")
 
 // Clone implements agent.Sources.
-func (uploads) Clone(context.Context, fsm.Git, agent.Credential, agent.ProgressFunc) (agent.Tree, error) {
+func (uploads) Clone(context.Context, fsm.Git, credential.Credential, engine.ProgressFunc) (agent.Tree, error) {
 	return agent.Tree{}, errNoSuchSource
 }
 
 // Inspect implements agent.Sources.
-func (u uploads) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (agent.Found, error) {
-	return agent.Found{Kind: fsm.ArtifactStatic}, u.d.do(ctx, func() error { return nil })
+func (u uploads) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (agent.Inspection, error) {
+	return agent.Inspection{Kind: fsm.ArtifactStatic}, u.d.do(ctx, func() error { return nil })
 }
 
 // Context implements agent.Sources.

@@ -15,6 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/engine"
 	"kontiki/inventory"
 )
 
@@ -166,17 +167,17 @@ func (d *disk) Prune(ctx context.Context, project string, keep func(string) bool
 	})
 }
 
-// EnsureServer implements agent.SiteServers.
-func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ agent.ProgressFunc) (string, error) {
+// EnsureServer implements engine.SiteServers.
+func (d *disk) EnsureServer(ctx context.Context, project string, _ fsm.Health, _ engine.ProgressFunc) (string, error) {
 	return "sim", d.do(ctx, func() error { d.servers[project] = true; return nil })
 }
 
-// RemoveServer implements agent.SiteServers.
+// RemoveServer implements engine.SiteServers.
 func (d *disk) RemoveServer(ctx context.Context, project string) error {
 	return d.do(ctx, func() error { delete(d.servers, project); return nil })
 }
 
-// Servers implements agent.SiteServers.
+// Servers implements engine.SiteServers.
 func (d *disk) Servers(ctx context.Context, projects ...string) (found []inventory.ContainerState, itself bool, err error) {
 	err = d.do(ctx, func() error {
 		for p := range d.servers {
@@ -189,8 +190,8 @@ func (d *disk) Servers(ctx context.Context, projects ...string) (found []invento
 	return found, false, err
 }
 
-// ServerOrder implements agent.SiteServers.
-func (d *disk) ServerOrder(string, fsm.Health) (inventory.ContainerOrder, error) {
+// ExpectedServer implements engine.SiteServers.
+func (d *disk) ExpectedServer(string, fsm.Health) (inventory.ContainerOrder, error) {
 	return inventory.ContainerOrder{}, nil
 }
 

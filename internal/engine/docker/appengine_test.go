@@ -16,9 +16,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/secret/credential"
 )
 
 func TestAReplyThatIsLostMakesNoSecondApplication(t *testing.T) {
@@ -95,11 +95,11 @@ func everyAppCall(ctx context.Context, e *Engine, d *fsm.Deployment) map[string]
 	_, out["serve"] = e.get(d, "/")
 	_, out["find"] = e.FindImage(ctx, "app:1")
 	_, out["has"] = e.Has(ctx, *d.Artifact.Image)
-	_, out["pull"] = e.Pull(ctx, fsm.Image{Reference: "app:1"}, agent.Credential{}, quiet)
-	_, out["pull always"] = e.Pull(ctx, fsm.Image{Reference: "app:1", Pull: fsm.PullAlways}, agent.Credential{}, quiet)
+	_, out["pull"] = e.Pull(ctx, fsm.Image{Reference: "app:1"}, credential.Credential{}, quiet)
+	_, out["pull always"] = e.Pull(ctx, fsm.Image{Reference: "app:1", Pull: fsm.PullAlways}, credential.Credential{}, quiet)
 	out["save"] = e.Save(ctx, *d.Artifact.Image, io.Discard)
 	out["load"] = e.Load(ctx, strings.NewReader("x"), *d.Artifact.Image)
-	_, out["build"] = e.Build(ctx, agent.Build{Project: "shop", Deployment: d.ID, Context: func(io.Writer) error { return nil }}, quiet)
+	_, out["build"] = e.Build(ctx, engine.Build{Project: "shop", Deployment: d.ID, Context: func(io.Writer) error { return nil }}, quiet)
 	out["sweep"] = e.SweepBuilds(ctx)
 	out["logs"] = e.containerLogs(ctx, d.Project, d.ID, time.Time{}, false, func(time.Time, bool, string) error { return nil })
 	return out

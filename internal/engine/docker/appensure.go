@@ -34,7 +34,7 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 	if err != nil {
 		return fsm.Instance{}, err
 	}
-	if err := e.KeepData(ctx, d); err != nil {
+	if err := e.AdoptImageVolumes(ctx, d); err != nil {
 		return fsm.Instance{}, err
 	}
 	c, err := e.run(ctx, t, goal{blueprint: b, grace: d.Spec.Container.StopGrace.Std(), alone: d.Spec.Exclusive(),

@@ -16,8 +16,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 // Labels of a built image, in addition to cluster, project and deployment.
@@ -32,9 +32,9 @@ const (
 )
 
 // Build builds the image with the engine's BuildKit, unless it is already built, and reports output and progress to
-// say. A failed build is errs.BuildFailed, and an unavailable base image is errs.ImageMissing. Canceling ctx stops the
+// progress. A failed build is errs.BuildFailed, and an unavailable base image is errs.ImageMissing. Canceling ctx stops the
 // build, which leaves only cache entries behind.
-func (e *Engine) Build(ctx context.Context, b agent.Build, say agent.ProgressFunc) (fsm.ImageRef, error) {
+func (e *Engine) Build(ctx context.Context, b engine.Build, progress engine.ProgressFunc) (fsm.ImageRef, error) {
 	p := part{role: roleBuild, project: b.Project}
 	t, err := e.hold(ctx, p)
 	if err != nil {
@@ -50,7 +50,7 @@ func (e *Engine) Build(ctx context.Context, b agent.Build, say agent.ProgressFun
 	if err != nil || there {
 		return ref, err
 	}
-	err = e.build(ctx, b, labels, say)
+	err = e.build(ctx, b, labels, progress)
 	if ref, there, lookErr := e.built(ctx, b, labels); lookErr == nil && there { // also if only the response was lost
 		return ref, e.removeStages(ctx, b.Project)
 	}
@@ -82,7 +82,7 @@ func labelLine(labels map[string]string) string {
 }
 
 // resultLabels returns the labels that record what an image was built from.
-func (e *Engine) resultLabels(b agent.Build) (map[string]string, error) {
+func (e *Engine) resultLabels(b engine.Build) (map[string]string, error) {
 	text, err := json.Marshal([]any{dockerfilePath(b.Spec), b.Spec.Target, b.Spec.Args})
 	if err != nil {
 		return nil, fmt.Errorf("encode the build's parameters: %w", err)
@@ -92,7 +92,7 @@ func (e *Engine) resultLabels(b agent.Build) (map[string]string, error) {
 }
 
 // built returns the image of an earlier build with the same inputs, if there is one.
-func (e *Engine) built(ctx context.Context, b agent.Build, labels map[string]string) (ref fsm.ImageRef, there bool, err error) {
+func (e *Engine) built(ctx context.Context, b engine.Build, labels map[string]string) (ref fsm.ImageRef, there bool, err error) {
 	img, err := e.inspectImage(ctx, e.appTag(b.Project, b.Deployment))
 	if cerrdefs.IsNotFound(err) {
 		return ref, false, nil
@@ -110,7 +110,7 @@ func (e *Engine) built(ctx context.Context, b agent.Build, labels map[string]str
 }
 
 // build runs the build.
-func (e *Engine) build(ctx context.Context, b agent.Build, labels map[string]string, say func(line string, percent int)) error {
+func (e *Engine) build(ctx context.Context, b engine.Build, labels map[string]string, progress func(line string, percent int)) error {
 	if err := fault.Point("docker.build.before"); err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (e *Engine) build(ctx context.Context, b agent.Build, labels map[string]str
 	if err != nil {
 		return err
 	}
-	output := &buildOutput{say: say, began: steps.add, steps: map[string]*buildStep{}, lines: map[string]string{}, commands: map[string]string{}}
+	output := &buildOutput{progress: progress, began: steps.add, steps: map[string]*buildStep{}, lines: map[string]string{}, commands: map[string]string{}}
 	err = e.solve(ctx, b, labels, tree, output)
 	listed := e.endSteps(steps)
 	e.cache.later(func(ctx context.Context) {

@@ -20,14 +20,14 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/secret/credential"
 )
 
 // tree returns a build with the given Dockerfile and files, plus the test application as app.
-func tree(t *testing.T, dockerfile string, files map[string]string) agent.Build {
+func tree(t *testing.T, dockerfile string, files map[string]string) engine.Build {
 	t.Helper()
 	app, err := os.ReadFile(dockertest.App(t))
 	if err != nil {
@@ -41,7 +41,7 @@ func tree(t *testing.T, dockerfile string, files map[string]string) agent.Build 
 		all["Dockerfile"] = []byte(dockerfile)
 	}
 	packed := dockertest.Tree(t, all)
-	return agent.Build{Project: "shop", Deployment: fsm.NewID(), Source: "sha256:" + fsm.NewID(),
+	return engine.Build{Project: "shop", Deployment: fsm.NewID(), Source: "sha256:" + fsm.NewID(),
 		Context: func(w io.Writer) error { _, err := w.Write(packed); return err }}
 }
 
@@ -52,7 +52,7 @@ type lines struct {
 	percents []int
 }
 
-func (l *lines) say(line string, percent int) {
+func (l *lines) progress(line string, percent int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.text, l.percents = append(l.text, line), append(l.percents, percent)
@@ -84,7 +84,7 @@ FROM second AS third
 RUN ["/app", "crash", "1", "not this stage"]
 `, map[string]string{"sub/Containerfile": "FROM nothing-like-this"})
 	b.Spec = fsm.Build{Args: map[string]string{"text": "from the argument"}, Target: "second"}
-	ref, err := e.Build(t.Context(), b, said.say)
+	ref, err := e.Build(t.Context(), b, said.progress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func TestACancelledBuildEnds(t *testing.T) {
 	var build sync.WaitGroup
 	build.Go(func() {
 		_, err := e.Build(ctx, b, func(line string, percent int) {
-			said.say(line, percent)
+			said.progress(line, percent)
 			if line == "asleep" {
 				close(asleep)
 			}
@@ -165,7 +165,7 @@ func TestWhatDoesNotBuild(t *testing.T) {
 	for name, c := range map[string]struct {
 		dockerfile string
 		files      map[string]string
-		edit       func(*agent.Build)
+		edit       func(*engine.Build)
 		code       errs.Code
 		text       string
 	}{
@@ -178,11 +178,11 @@ func TestWhatDoesNotBuild(t *testing.T) {
 		"a secret not there":     {dockerfile: "FROM scratch\nCOPY app /\nRUN --mount=type=secret,id=NONE,required=true [\"/app\"]\n", code: errs.BuildFailed, text: "NONE"},
 		"an empty file":          {dockerfile: "\n", code: errs.BuildFailed},
 		"no Dockerfile":          {code: errs.BuildFailed, text: "no file Dockerfile"},
-		"another Dockerfile":     {dockerfile: "FROM scratch\n", edit: func(b *agent.Build) { b.Spec.Dockerfile = "sub/Dockerfile" }, code: errs.BuildFailed, text: "sub/Dockerfile"},
-		"no such target":         {dockerfile: "FROM scratch\nCOPY app /\n", edit: func(b *agent.Build) { b.Spec.Target = "x" }, code: errs.BuildFailed, text: "target"},
+		"another Dockerfile":     {dockerfile: "FROM scratch\n", edit: func(b *engine.Build) { b.Spec.Dockerfile = "sub/Dockerfile" }, code: errs.BuildFailed, text: "sub/Dockerfile"},
+		"no such target":         {dockerfile: "FROM scratch\nCOPY app /\n", edit: func(b *engine.Build) { b.Spec.Target = "x" }, code: errs.BuildFailed, text: "target"},
 		"no such base":           {dockerfile: "FROM 127.0.0.1:1/no/such:image\n", code: errs.ImageMissing, text: "127.0.0.1:1"},
 		"a bad pattern":          {dockerfile: "FROM scratch\n", files: map[string]string{".dockerignore": "[\n"}, code: errs.BuildFailed, text: ".dockerignore"},
-		"the tree is broken":     {dockerfile: "FROM scratch\n", edit: func(b *agent.Build) { b.Context = func(io.Writer) error { return broken } }, code: errs.Internal, text: "the archive is broken"},
+		"the tree is broken":     {dockerfile: "FROM scratch\n", edit: func(b *engine.Build) { b.Context = func(io.Writer) error { return broken } }, code: errs.Internal, text: "the archive is broken"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := tree(t, c.dockerfile, c.files)
@@ -190,7 +190,7 @@ func TestWhatDoesNotBuild(t *testing.T) {
 				c.edit(&b)
 			}
 			var said lines
-			_, err := e.Build(t.Context(), b, said.say)
+			_, err := e.Build(t.Context(), b, said.progress)
 			if errs.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.text) {
 				t.Errorf("error is %s: %v: %s", errs.CodeOf(err), err, said.String())
 			}
@@ -208,7 +208,7 @@ func TestADockerfileElsewhereAndWhatIsIgnored(t *testing.T) {
 		".dockerignore": "# secrets\n*.key\n!public.key\nnode_modules\nsub/Dockerfile\n", "private.key": "x", "public.key": "public",
 		"node_modules/a/b.js": "x", "src/main.js": "main"})
 	b.Spec.Dockerfile = "./sub/../sub/Dockerfile"
-	ref, err := e.Build(t.Context(), b, (&lines{}).say)
+	ref, err := e.Build(t.Context(), b, (&lines{}).progress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,14 +231,14 @@ func TestBuildCutOffAtEveryPointAndRunAgain(t *testing.T) {
 		if err := fault.Arm(point+"=error", dir); err != nil {
 			t.Fatal(err)
 		}
-		ref, err := e.Build(t.Context(), b, (&lines{}).say)
+		ref, err := e.Build(t.Context(), b, (&lines{}).progress)
 		if point == "docker.build.before" && !errors.Is(err, fault.ErrInjected) {
 			t.Errorf("%s: %v", point, err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, point+".fired")); err != nil {
 			t.Errorf("the fault did not fire: %v", err)
 		}
-		again, err := e.Build(t.Context(), b, (&lines{}).say)
+		again, err := e.Build(t.Context(), b, (&lines{}).progress)
 		if err != nil || ref.ID != "" && !reflect.DeepEqual(ref, again) {
 			t.Errorf("%s: %+v, %+v, %v", point, ref, again, err)
 		}
@@ -265,10 +265,10 @@ func TestABaseImageOfAPrivateRegistry(t *testing.T) {
 	e.forget(t, id)
 	b := tree(t, "FROM "+r.Host+"/team/base:1\nCOPY app /app\n", nil)
 	var said lines
-	for name, auth := range map[string]agent.Credential{"none": {}, "wrong": {Username: "alice", Secret: "wr0ng", Server: r.Host},
+	for name, auth := range map[string]credential.Credential{"none": {}, "wrong": {Username: "alice", Secret: "wr0ng", Server: r.Host},
 		"of another registry": {Username: "alice", Secret: "s3cret", Server: "registry.example.com"}} {
 		b.Credential = auth
-		_, err := e.Build(t.Context(), b, said.say)
+		_, err := e.Build(t.Context(), b, said.progress)
 		if errs.CodeOf(err) != errs.ImageMissing || !strings.Contains(errs.From(err).Hint, "build.credential") || strings.Contains(err.Error(), "wr0ng") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -278,8 +278,8 @@ func TestABaseImageOfAPrivateRegistry(t *testing.T) {
 	}) {
 		t.Errorf("shown were %q", shown)
 	}
-	b.Credential = agent.Credential{Username: "alice", Secret: "s3cret", Server: "http://" + r.Host + "/"}
-	ref, err := e.Build(t.Context(), b, said.say)
+	b.Credential = credential.Credential{Username: "alice", Secret: "s3cret", Server: "http://" + r.Host + "/"}
+	ref, err := e.Build(t.Context(), b, said.progress)
 	if err != nil {
 		t.Fatal(err)
 	}

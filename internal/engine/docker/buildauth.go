@@ -6,21 +6,21 @@ import (
 	"github.com/moby/buildkit/session/auth"
 	"google.golang.org/grpc"
 
-	"kontiki/internal/agent"
+	"kontiki/internal/secret/credential"
 )
 
 // registryAuth provides a credential to the engine, only for the registry that it belongs to. The engine fetches
 // registry tokens itself.
-type registryAuth agent.Credential
+type registryAuth credential.Credential
 
 // Register implements session.Attachable.
 func (a registryAuth) Register(server *grpc.Server) {
-	auth.RegisterAuthServer(server, authServer{auth: agent.Credential(a)})
+	auth.RegisterAuthServer(server, authServer{auth: credential.Credential(a)})
 }
 
 type authServer struct {
 	auth.UnimplementedAuthServer
-	auth agent.Credential
+	auth credential.Credential
 }
 
 // Credentials implements auth.AuthServer.

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kontiki/errs"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 )
 
@@ -32,7 +31,7 @@ var (
 )
 
 // buildFailed converts a build error, separating what the user can fix from engine failures.
-func buildFailed(ctx context.Context, b agent.Build, output *buildOutput, err error) error {
+func buildFailed(ctx context.Context, b engine.Build, output *buildOutput, err error) error {
 	action := fmt.Sprintf("build the image of project %q", b.Project)
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", action, context.Cause(ctx))

@@ -22,7 +22,6 @@ import (
 	"google.golang.org/grpc"
 
 	"kontiki/errs"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 )
 
@@ -42,12 +41,12 @@ type frontend struct {
 }
 
 // cacheScope names the project's part of the build cache. A new project does not share it with a deleted one of the same name.
-func (e *Engine) cacheScope(b agent.Build) string {
+func (e *Engine) cacheScope(b engine.Build) string {
 	return fmt.Sprintf("%s@%d", e.buildMark(b.Project), b.ProjectIndex)
 }
 
 // frontendOptions returns the options that docker build would pass to a frontend.
-func (e *Engine) frontendOptions(b agent.Build) map[string]string {
+func (e *Engine) frontendOptions(b engine.Build) map[string]string {
 	opts := map[string]string{"filename": dockerfilePath(b.Spec)}
 	for k, v := range b.Spec.Args {
 		opts["build-arg:"+k] = v

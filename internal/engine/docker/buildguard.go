@@ -6,7 +6,6 @@ import (
 	"github.com/moby/buildkit/client/llb/sourceresolver"
 	"github.com/opencontainers/go-digest"
 
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 )
 
@@ -15,7 +14,7 @@ import (
 type imageGuard struct {
 	sourceresolver.ImageMetaResolver
 	engine    *Engine
-	authorize func(ctx context.Context, name string, img agent.Image) error
+	authorize func(ctx context.Context, name string, img engine.Image) error
 }
 
 // resolver returns next behind the build's guard, if it has one.
@@ -35,7 +34,7 @@ func (g imageGuard) ResolveImageConfig(ctx context.Context, name string, opt sou
 		return "", "", nil, err
 	}
 	named, err := engine.ParseImageName(resolved)
-	var img agent.Image
+	var img engine.Image
 	if err == nil {
 		img, err = g.engine.baseImage(ctx, named, manifest.String(), digest.FromBytes(config).String())
 	}

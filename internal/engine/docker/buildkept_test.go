@@ -15,7 +15,7 @@ func TestAChangedFileOfTheSameSizeAndTimeIsBuilt(t *testing.T) {
 	for _, text := range []string{own + "A", own + "B"} {
 		b := tree(t, "FROM scratch\nCOPY app /app\nCOPY text /text\nRUN [\"/app\", \"cat\", \"/text\"]\n", map[string]string{"text": text})
 		var said lines
-		if _, err := e.Build(t.Context(), b, said.say); err != nil || !strings.Contains(said.String(), text) {
+		if _, err := e.Build(t.Context(), b, said.progress); err != nil || !strings.Contains(said.String(), text) {
 			t.Errorf("nobody said %q, %v: %s", text, err, said.String())
 		}
 	}
@@ -30,7 +30,7 @@ func TestAStepWithASecretIsDoneForEachProject(t *testing.T) {
 	for _, project := range []string{"shop", "blog"} {
 		b.Project, b.Deployment, b.Secrets = project, fsm.NewID(), map[string]string{"TOKEN": "of the " + project}
 		var said lines
-		if _, err := e.Build(t.Context(), b, said.say); err != nil || !strings.Contains(said.String(), "of the "+project) {
+		if _, err := e.Build(t.Context(), b, said.progress); err != nil || !strings.Contains(said.String(), "of the "+project) {
 			t.Errorf("%s: %v: %s", project, err, said.String())
 		}
 	}

@@ -25,7 +25,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"kontiki/errs"
-	"kontiki/internal/agent"
+	"kontiki/internal/engine"
 )
 
 const (
@@ -52,7 +52,7 @@ func (e *Engine) buildKit(id string) (*grpc.ClientConn, error) {
 
 // solve runs the build in BuildKit. The Dockerfile is interpreted in this process, regardless of the engine's version;
 // the engine only provides files and images and runs the steps.
-func (e *Engine) solve(ctx context.Context, b agent.Build, labels map[string]string, tree *buildTree, output *buildOutput) error {
+func (e *Engine) solve(ctx context.Context, b engine.Build, labels map[string]string, tree *buildTree, output *buildOutput) error {
 	id := identity.NewID()
 	conn, err := e.buildKit(id)
 	if err != nil {
@@ -132,7 +132,7 @@ func (h *hangs) Error() string {
 func (h *hangs) Unwrap() error { return h.err }
 
 // offer returns the session through which the engine requests source files, secrets and credentials during a build.
-func (e *Engine) offer(ctx context.Context, b agent.Build, tree *buildTree) (*session.Session, error) {
+func (e *Engine) offer(ctx context.Context, b engine.Build, tree *buildTree) (*session.Session, error) {
 	// BuildKit caches files by session key and fetches only those whose size, mode or time differs, so each source
 	// needs its own key.
 	s, err := session.NewSession(ctx, e.buildMark(b.Project)+"/"+b.Source)

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kontiki/internal/agent"
+	"kontiki/internal/engine"
 )
 
 const (
@@ -41,7 +41,7 @@ func (e *Engine) bounds() bounds {
 }
 
 // stepHost returns the hostname of a project's build steps. It starts with the prefix that bounds looks for.
-func (e *Engine) stepHost(b agent.Build) string {
+func (e *Engine) stepHost(b engine.Build) string {
 	sum := sha256.Sum256([]byte(e.cacheScope(b)))
 	return e.bounds().host + "-" + hex.EncodeToString(sum[:8])
 }

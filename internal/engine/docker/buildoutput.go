@@ -31,7 +31,7 @@ var (
 // buildOutput turns BuildKit's status updates into log lines. Steps run in parallel, so a step's title is repeated
 // whenever the output switches to it.
 type buildOutput struct {
-	say func(line string, percent int)
+	progress func(line string, percent int)
 
 	mu       sync.Mutex
 	steps    map[string]*buildStep
@@ -98,7 +98,7 @@ func (o *buildOutput) status(s *control.StatusResponse) {
 		o.ended(v)
 	}
 	for _, w := range s.Warnings {
-		o.say("warning: "+string(w.Short), o.percent)
+		o.progress("warning: "+string(w.Short), o.percent)
 	}
 }
 
@@ -140,7 +140,7 @@ func (o *buildOutput) places(file string, def *llb.Definition) {
 func (o *buildOutput) note(line string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.say(line, o.percent)
+	o.progress(line, o.percent)
 }
 
 func (o *buildOutput) started(v *control.Vertex) {
@@ -170,13 +170,13 @@ func (o *buildOutput) ended(v *control.Vertex) {
 		o.began(o.span(v))
 	}
 	o.flush(step)
-	o.progress()
+	o.updatePercent()
 	switch took := took(v); {
 	case internalStep.MatchString(step.name), v.Error != "":
 	case v.Cached: // the CLI recognizes this suffix
-		o.say(step.title+" CACHED", o.percent)
+		o.progress(step.title+" CACHED", o.percent)
 	case took >= time.Second:
-		o.say(fmt.Sprintf("%s: took %s", step.title, took.Round(100*time.Millisecond)), o.percent)
+		o.progress(fmt.Sprintf("%s: took %s", step.title, took.Round(100*time.Millisecond)), o.percent)
 	}
 }
 
@@ -199,13 +199,13 @@ func took(v *control.Vertex) time.Duration {
 func (o *buildOutput) begin(step *buildStep) {
 	if o.present != step && !internalStep.MatchString(step.name) {
 		o.present = step
-		o.say(step.title, o.percent)
+		o.progress(step.title, o.percent)
 	}
 }
 
-// progress updates the percentage of finished steps. It never decreases, although more steps become known during the
+// updatePercent updates the percentage of finished steps. It never decreases, although more steps become known during the
 // build.
-func (o *buildOutput) progress() {
+func (o *buildOutput) updatePercent() {
 	done, all := 0, 0
 	for _, s := range o.steps {
 		if internalStep.MatchString(s.name) {
@@ -227,7 +227,7 @@ func (o *buildOutput) transfer(s *control.VertexStatus) {
 	}
 	step.pulls[s.ID] = true
 	o.begin(step)
-	o.say(s.ID, o.percent)
+	o.progress(s.ID, o.percent)
 }
 
 func (o *buildOutput) output(step *buildStep, stream int, text string) {
@@ -264,7 +264,7 @@ func (o *buildOutput) line(step *buildStep, l outputLine) {
 	l.text = strings.TrimRight(colour.ReplaceAllString(l.text, ""), "\r")
 	l.text = l.text[strings.LastIndexByte(l.text, '\r')+1:] // what a terminal would show
 	o.begin(step)
-	o.say(l.text, o.percent)
+	o.progress(l.text, o.percent)
 	if strings.TrimSpace(l.text) == "" {
 		return
 	}

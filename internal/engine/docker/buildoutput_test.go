@@ -18,7 +18,7 @@ func TestBuildOutputBecomesLines(t *testing.T) {
 	}
 	var said lines
 	ran := map[string]span{}
-	o := &buildOutput{say: said.say, began: func(s span) { ran[s.Name] = s }, steps: map[string]*buildStep{}, lines: map[string]string{"[2/2] RUN make": "Dockerfile:3: "}}
+	o := &buildOutput{progress: said.progress, began: func(s span) { ran[s.Name] = s }, steps: map[string]*buildStep{}, lines: map[string]string{"[2/2] RUN make": "Dockerfile:3: "}}
 	for _, s := range []*control.StatusResponse{
 		{Vertexes: []*control.Vertex{{Digest: "i", Name: "[internal] load build context", Started: at(0), Completed: at(0.1)}, {Digest: "a", Name: "[1/2] FROM a"},
 			{Digest: "b", Name: "[2/2] RUN make"}, {Digest: "c", Name: "[other 1/1] COPY a /"}}},
@@ -46,7 +46,7 @@ func TestBuildOutputBecomesLines(t *testing.T) {
 func TestBothStreamsOfAFailedStepAreTold(t *testing.T) {
 	t.Parallel()
 	var said lines
-	o := &buildOutput{say: said.say, began: func(span) {}, steps: map[string]*buildStep{}}
+	o := &buildOutput{progress: said.progress, began: func(span) {}, steps: map[string]*buildStep{}}
 	now := timestamppb.Now()
 	name := "[2/2] RUN set -e;     make " + strings.Repeat("all ", 100)
 	log := func(stream int64, text string) *control.VertexLog {
@@ -72,7 +72,7 @@ func TestSilenceMeansNothingOnceABuildHasBegun(t *testing.T) {
 	now := timestamppb.Now()
 	for name, begun := range map[string]bool{"[internal] load build definition from Dockerfile": false, "[internal] load .dockerignore": false, "[internal] load build context": false,
 		"[internal] load metadata for registry.example.org/base:1": true, "[1/2] FROM registry.example.org/base:1": true, "[2/2] RUN make": true} {
-		o := &buildOutput{say: (&lines{}).say, began: func(span) {}, steps: map[string]*buildStep{}}
+		o := &buildOutput{progress: (&lines{}).progress, began: func(span) {}, steps: map[string]*buildStep{}}
 		for _, v := range []*control.Vertex{{Digest: "a", Name: name, Started: now}, {Digest: "a", Name: name, Started: now, Completed: now}} {
 			if o.status(&control.StatusResponse{Vertexes: []*control.Vertex{v}}); o.begun() != begun {
 				t.Errorf("%s, completed %v: begun is %v", name, v.Completed != nil, o.begun())

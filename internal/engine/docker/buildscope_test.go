@@ -14,7 +14,7 @@ func TestARecreatedProjectDoesNotInheritTheBuildCache(t *testing.T) {
 	build := func(index uint64, command string) error {
 		b := tree(t, "FROM scratch\nCOPY app /app\nRUN --mount=type=cache,target=/cache [\"/app\", "+command+"]\n", nil)
 		b.ProjectIndex = index
-		_, err := e.Build(t.Context(), b, (&lines{}).say)
+		_, err := e.Build(t.Context(), b, (&lines{}).progress)
 		return err
 	}
 	const read = `"cat", "/cache/secret"`

@@ -71,7 +71,7 @@ func TestTheCacheOfABuildThatWasCutOffIsBounded(t *testing.T) {
 	}
 	others := open(t)
 	theirs := tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \"theirs "+own+"\"]\n", nil)
-	if _, err := others.Build(t.Context(), theirs, (&lines{}).say); err != nil {
+	if _, err := others.Build(t.Context(), theirs, (&lines{}).progress); err != nil {
 		t.Fatal(err)
 	}
 	again, err := Open(t.Context(), engine.Config{ClusterID: dying.cfg.ClusterID, NodeID: "n1", DataDir: dying.cfg.DataDir, Binary: dying.cfg.Binary, BuildCache: 1}) // as after a restart

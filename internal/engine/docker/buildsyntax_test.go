@@ -46,7 +46,7 @@ ENTRYPOINT ["/app"]
 `, map[string]string{"docs/a.md": "bound", "docs/b.txt": "excluded", "src/deep/file": "deep", "src/other": "not asked for"})
 	b.Secrets, b.Key = map[string]string{"TOKEN": "t0ken"}, privateKey(t)
 	var said lines
-	ref, err := e.Build(t.Context(), b, said.say)
+	ref, err := e.Build(t.Context(), b, said.progress)
 	if err != nil {
 		t.Fatalf("%v: %s", err, said.String())
 	}
@@ -85,7 +85,7 @@ func TestAnotherSyntaxIsUsedWhereItCanBeHad(t *testing.T) {
 	e := open(t)
 	var said lines
 	b := tree(t, "# syntax=127.0.0.1:1/no/frontend:1\nFROM scratch\nCOPY app /app\n", nil)
-	if _, err := e.Build(t.Context(), b, said.say); err != nil || !strings.Contains(said.String(), "# syntax=127.0.0.1:1/no/frontend:1 cannot be pulled") {
+	if _, err := e.Build(t.Context(), b, said.progress); err != nil || !strings.Contains(said.String(), "# syntax=127.0.0.1:1/no/frontend:1 cannot be pulled") {
 		t.Errorf("%v: %s", err, said.String())
 	}
 }
@@ -98,7 +98,7 @@ func TestAGreedyStepIsBounded(t *testing.T) {
 	b := tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"bounds\"]\nRUN [\"/app\", \"eat\", \"1024\"]\n", nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	_, err := e.Build(ctx, b, said.say)
+	_, err := e.Build(ctx, b, said.progress)
 	if errs.CodeOf(err) != errs.BuildFailed || !strings.Contains(errs.From(err).Hint, "more memory") || !strings.Contains(err.Error(), "Dockerfile:4: ") {
 		t.Errorf("error is %v: %s", err, said.String())
 	}

@@ -23,27 +23,27 @@ func TestABuildIsAdoptedAndLayersAreFoundAgain(t *testing.T) {
 	const dockerfile = "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \"x\"]\nENTRYPOINT [\"/app\"]\n"
 	b := tree(t, dockerfile, nil)
 	var said lines
-	first, err := e.Build(t.Context(), b, said.say)
+	first, err := e.Build(t.Context(), b, said.progress)
 	if err != nil {
 		t.Fatal(err)
 	}
 	said = lines{}
-	again, err := e.Build(t.Context(), b, said.say)
+	again, err := e.Build(t.Context(), b, said.progress)
 	if err != nil || !reflect.DeepEqual(again, first) || len(said.text) != 0 {
 		t.Errorf("again: %+v, not %+v, %v: %s", again, first, err, said.String())
 	}
 	next := tree(t, dockerfile, nil)
-	if ref, err := e.Build(t.Context(), next, said.say); err != nil || ref.ID == first.ID || strings.Count(said.String(), " CACHED") < 2 {
+	if ref, err := e.Build(t.Context(), next, said.progress); err != nil || ref.ID == first.ID || strings.Count(said.String(), " CACHED") < 2 {
 		t.Errorf("the next deployment: %+v, %v: %s", ref, err, said.String())
 	}
 	b.Spec.Args = map[string]string{"other": "x"} // unused
 	said = lines{}
-	if _, err := e.Build(t.Context(), b, said.say); err != nil || len(said.text) == 0 {
+	if _, err := e.Build(t.Context(), b, said.progress); err != nil || len(said.text) == 0 {
 		t.Errorf("other parameters: %v: %s", err, said.String())
 	}
 	b.Spec.NoCache, b.Deployment = true, fsm.NewID()
 	said = lines{}
-	if _, err := e.Build(t.Context(), b, said.say); err != nil || strings.Contains(said.String(), " CACHED") {
+	if _, err := e.Build(t.Context(), b, said.progress); err != nil || strings.Contains(said.String(), " CACHED") {
 		t.Errorf("without cache: %v: %s", err, said.String())
 	}
 }
@@ -105,7 +105,7 @@ func TestTheBuildCacheIsBoundedAndOthersPartStays(t *testing.T) {
 	build := func(e *Engine, text string) {
 		t.Helper()
 		b := tree(t, "FROM scratch\nCOPY app /app\nCOPY text /text\nRUN [\"/app\", \"write\", \"/made\", \""+text+"\"]\nRUN [\"/app\", \"crash\", \"1\", \"x\"]\n", map[string]string{"text": text})
-		if _, err := e.Build(t.Context(), b, (&lines{}).say); errs.CodeOf(err) != errs.BuildFailed {
+		if _, err := e.Build(t.Context(), b, (&lines{}).progress); errs.CodeOf(err) != errs.BuildFailed {
 			t.Fatal(err)
 		}
 		e.cache.work.Wait()
@@ -151,7 +151,7 @@ func TestTheBuildCacheIsBoundedAndOthersPartStays(t *testing.T) {
 func TestAnImageIsWholeWithoutTheBuildCache(t *testing.T) {
 	e := open(t, func(c *engine.Config) { c.BuildCache = 1 })
 	text := fsm.NewID()
-	ref, err := e.Build(t.Context(), tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \""+text+"\"]\nENTRYPOINT [\"/app\"]\n", nil), (&lines{}).say)
+	ref, err := e.Build(t.Context(), tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \""+text+"\"]\nENTRYPOINT [\"/app\"]\n", nil), (&lines{}).progress)
 	if err != nil {
 		t.Fatal(err)
 	}

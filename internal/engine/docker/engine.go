@@ -119,7 +119,7 @@ func local(host string) bool {
 	return at.Scheme == "unix" || at.Hostname() == "localhost" || ip.IsLoopback()
 }
 
-// Open connects to the engine, which must respond within ten seconds unless cfg.Later is set.
+// Open connects to the engine, which must respond within ten seconds unless cfg.Lazy is set.
 func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	if cfg.ClusterID == "" || cfg.NodeID == "" || cfg.DataDir == "" && !cfg.Leave {
 		return nil, errs.New(errs.Invalid, "opening the Docker engine requires a cluster ID, a node ID and a data directory")
@@ -144,7 +144,7 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	cfg.BuildMemory = cmp.Or(cfg.BuildMemory, 2<<30)
 	cfg.BuildCache = cmp.Or(cfg.BuildCache, 10<<30)
 	api, err := newClient(cfg.Host)
-	if err == nil && !cfg.Later {
+	if err == nil && !cfg.Lazy {
 		err = negotiate(ctx, api, defaultLimits.start)
 	}
 	if err != nil {

@@ -78,7 +78,7 @@ func everything(ctx context.Context, e *Engine) map[string]error {
 	out["remove"] = e.RemoveServer(ctx, "shop")
 	_, _, out["list"] = e.Servers(ctx)
 	_, _, out["look"] = e.Servers(ctx, "shop")
-	_, out["remains"] = e.Remains(ctx)
+	_, out["remains"] = e.ListOwned(ctx)
 	_, out["usage"] = e.Usage(ctx)
 	out["stray"] = e.RemoveZombie(ctx, inventory.Zombie{Kind: inventory.ZombieServer, ID: "x", Project: "shop"}, 0)
 	_, out["serve"] = e.ask("shop", "r1")
@@ -312,7 +312,7 @@ func TestOpenAsksTheEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	openHost := func(ctx context.Context, host string, later bool) (*Engine, error) {
-		e, err := Open(ctx, engine.Config{Host: host, ClusterID: "c", NodeID: "n1", DataDir: t.TempDir(), Binary: bin, Later: later})
+		e, err := Open(ctx, engine.Config{Host: host, ClusterID: "c", NodeID: "n1", DataDir: t.TempDir(), Binary: bin, Lazy: later})
 		if err == nil {
 			t.Cleanup(func() { _ = e.Close() })
 		}
@@ -354,7 +354,7 @@ func TestAnEngineThatComesLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e, err := Open(t.Context(), engine.Config{Host: "unix://" + socket, ClusterID: "c", NodeID: "n1", DataDir: t.TempDir(), Binary: bin, Later: true})
+	e, err := Open(t.Context(), engine.Config{Host: "unix://" + socket, ClusterID: "c", NodeID: "n1", DataDir: t.TempDir(), Binary: bin, Lazy: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,9 +10,9 @@ import (
 // maxOrders is the size limit of the cache of expected container states.
 const maxOrders = 8192
 
-// ContainerOrder returns the expected state of a deployment's container. That depends on the image, so it returns
+// ExpectedContainer returns the expected state of a deployment's container. That depends on the image, so it returns
 // errs.ImageMissing if the image is absent.
-func (e *Engine) ContainerOrder(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error) {
+func (e *Engine) ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error) {
 	e.mu.Lock()
 	o, ok := e.orders[d.ID]
 	e.mu.Unlock()
@@ -41,8 +41,8 @@ func (e *Engine) ContainerOrder(ctx context.Context, d *fsm.Deployment) (invento
 	return o, nil
 }
 
-// ServerOrder returns the expected state of a project's server.
-func (e *Engine) ServerOrder(project string, health fsm.Health) (inventory.ContainerOrder, error) {
+// ExpectedServer returns the expected state of a project's server.
+func (e *Engine) ExpectedServer(project string, health fsm.Health) (inventory.ContainerOrder, error) {
 	want, err := e.wantServer(project, health)
 	if err != nil {
 		return inventory.ContainerOrder{}, err

@@ -19,10 +19,10 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/secret/credential"
 )
 
 // own returns an image with a unique ID and layer.
@@ -208,7 +208,7 @@ func TestAUsersImageKeepsItsNames(t *testing.T) {
 	if found, err := e.FindImage(t.Context(), user.Tag); err != nil || found.ID != id {
 		t.Fatalf("found %+v, %v", found, err)
 	}
-	ref, err := e.Pull(t.Context(), fsm.Image{Reference: user.Tag, Pull: fsm.PullNever}, agent.Credential{}, (&lines{}).say)
+	ref, err := e.Pull(t.Context(), fsm.Image{Reference: user.Tag, Pull: fsm.PullNever}, credential.Credential{}, (&lines{}).progress)
 	if err != nil || ref.ID != id || ref.Reference != "" || ref.Bytes <= 0 {
 		t.Errorf("pulled %+v, %v", ref, err)
 	}
@@ -239,7 +239,7 @@ func TestFindImage(t *testing.T) {
 		if found, err := e.FindImage(t.Context(), ref); found.ID != "" || errs.CodeOf(err) != code {
 			t.Errorf("%s: %s, %v", ref, found.ID, err)
 		}
-		if _, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullNever}, agent.Credential{}, (&lines{}).say); errs.CodeOf(err) != code {
+		if _, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullNever}, credential.Credential{}, (&lines{}).progress); errs.CodeOf(err) != code {
 			t.Errorf("pull %s: %v", ref, err)
 		}
 	}
@@ -253,7 +253,7 @@ func TestFindImage(t *testing.T) {
 		if found, err := e.FindImage(t.Context(), named); found.ID != id || err != nil {
 			t.Errorf("found %+v by %s, %v", found, named, err)
 		}
-		if got, err := e.Pull(t.Context(), fsm.Image{Reference: named, Pull: fsm.PullMissing}, agent.Credential{}, (&lines{}).say); got.ID != id || err != nil {
+		if got, err := e.Pull(t.Context(), fsm.Image{Reference: named, Pull: fsm.PullMissing}, credential.Credential{}, (&lines{}).progress); got.ID != id || err != nil {
 			t.Errorf("pulled %+v by %s, %v", got, named, err)
 		}
 	}
@@ -285,7 +285,7 @@ func TestATransferOfWhichNothingMovesIsGivenUp(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, agent.Credential{}, (&lines{}).say); errs.CodeOf(err) != errs.DockerTimeout && errs.CodeOf(err) != errs.ImageMissing {
+	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, credential.Credential{}, (&lines{}).progress); errs.CodeOf(err) != errs.DockerTimeout && errs.CodeOf(err) != errs.ImageMissing {
 		t.Errorf("pull: %v", err)
 	}
 	if n := stuck.Load(); n != 3 {
@@ -339,7 +339,7 @@ func TestAnImageThatGotAnotherNameStays(t *testing.T) {
 	var deployments []*fsm.Deployment
 	for range 2 {
 		b := tree(t, dockerfile, nil)
-		ref, err := e.Build(t.Context(), b, (&lines{}).say)
+		ref, err := e.Build(t.Context(), b, (&lines{}).progress)
 		if err != nil {
 			t.Fatal(err)
 		}

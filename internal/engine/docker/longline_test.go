@@ -26,7 +26,7 @@ func TestALongLineIsNotBrokenInAWord(t *testing.T) {
 		t.Errorf("a container's line is broken before %q", got[len(got)-1])
 	}
 	var said lines
-	o := &buildOutput{say: said.say, began: func(span) {}, steps: map[string]*buildStep{}}
+	o := &buildOutput{progress: said.progress, began: func(span) {}, steps: map[string]*buildStep{}}
 	o.status(&control.StatusResponse{Vertexes: []*control.Vertex{{Digest: "a", Name: "RUN a", Started: timestamppb.Now()}},
 		Logs: []*control.VertexLog{{Vertex: "a", Msg: []byte(begin + "e")}, {Vertex: "a", Msg: []byte(end[1:] + "\n")}}})
 	if !slices.Equal(said.text[1:], want) {

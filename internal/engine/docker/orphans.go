@@ -15,9 +15,9 @@ import (
 	"kontiki/inventory"
 )
 
-// Remains lists this node's objects in the engine: containers by their labels, images by their deployment tags (once
+// ListOwned lists this node's objects in the engine: containers by their labels, images by their deployment tags (once
 // per project), and unused build leftovers. Only the state can tell which of them are orphans.
-func (e *Engine) Remains(ctx context.Context) ([]inventory.Zombie, error) {
+func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, kind := range []struct {
 		p    part

@@ -34,7 +34,7 @@ func TestRemainsAndTheirRemoval(t *testing.T) {
 		{Kind: inventory.ZombieContainer, ID: inst.Container, Project: "shop", Deployment: d.ID},
 		{Kind: inventory.ZombieServer, ID: serverID, Project: "blog"},
 	}
-	got, err := e.Remains(t.Context())
+	got, err := e.ListOwned(t.Context())
 	if err != nil || !reflect.DeepEqual(got[:min(2, len(got))], want) {
 		t.Fatalf("there is %+v, %v", got, err)
 	}
@@ -62,7 +62,7 @@ func TestRemainsAndTheirRemoval(t *testing.T) {
 			t.Errorf("a foreign one is gone: %v", err)
 		}
 	}
-	if got, err := e.Remains(t.Context()); err != nil || slices.ContainsFunc(got, func(x inventory.Zombie) bool { return x.Kind != inventory.ZombieImage }) {
+	if got, err := e.ListOwned(t.Context()); err != nil || slices.ContainsFunc(got, func(x inventory.Zombie) bool { return x.Kind != inventory.ZombieImage }) {
 		t.Errorf("there still is %+v, %v", got, err)
 	}
 }

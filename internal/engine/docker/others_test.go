@@ -81,7 +81,7 @@ func TestACopyOfAContainerIsNotOurs(t *testing.T) {
 	if e.onlyApp(t).ID != app.ID || e.only(t).ID != site.ID {
 		t.Error("the copies are taken for ours")
 	}
-	remains, err := e.Remains(t.Context())
+	remains, err := e.ListOwned(t.Context())
 	if err != nil || slices.ContainsFunc(remains, func(s inventory.Zombie) bool { return slices.Contains(copies, s.ID) }) {
 		t.Errorf("there is %+v, %v", remains, err)
 	}
@@ -113,7 +113,7 @@ func TestWhatOthersMakeOfABuiltImageStays(t *testing.T) {
 	build := func(version string) *fsm.Deployment {
 		t.Helper()
 		b := tree(t, "FROM scratch\nCOPY app /app\nENV VERSION="+version+"\nENTRYPOINT [\"/app\"]\nEXPOSE 8080\n", nil)
-		ref, err := e.Build(t.Context(), b, (&lines{}).say)
+		ref, err := e.Build(t.Context(), b, (&lines{}).progress)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +142,7 @@ func TestANamelessBaseImageStays(t *testing.T) {
 	name := "users-base-" + strings.ToLower(e.cfg.ClusterID) + ":1"
 	base := e.buildAs(t, "FROM scratch\nCOPY app /app\n", name)
 	b := tree(t, "FROM "+name+"\nENV A=b\nENTRYPOINT [\"/app\"]\n", nil)
-	ref, err := e.Build(t.Context(), b, (&lines{}).say)
+	ref, err := e.Build(t.Context(), b, (&lines{}).progress)
 	if err != nil {
 		t.Fatal(err)
 	}

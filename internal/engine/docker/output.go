@@ -13,8 +13,8 @@ import (
 	"kontiki/internal/engine"
 )
 
-// OutputOf is like containerLogs without follow, for one container by ID.
-func (e *Engine) OutputOf(ctx context.Context, id string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
+// ReadOutput is like containerLogs without follow, for one container by ID.
+func (e *Engine) ReadOutput(ctx context.Context, id string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
 	err := e.readLogs(ctx, id, logsOptions(since), &logLines{since: since, fn: fn})
 	if cerrdefs.IsNotFound(err) {
 		return errs.New(errs.NotFound, "container %s does not exist: %w", id, err)
@@ -22,10 +22,10 @@ func (e *Engine) OutputOf(ctx context.Context, id string, since time.Time, fn fu
 	return err
 }
 
-// keepOutput passes the last output of a stopped container to Config.Keep. It is safe to repeat, and delays the removal
+// keepOutput passes the last output of a stopped container to Config.SaveOutput. It is safe to repeat, and delays the removal
 // only briefly: a failing engine or disk is no reason to keep the container.
 func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.Duration) {
-	if e.cfg.Keep == nil || p.role != roleApp {
+	if e.cfg.SaveOutput == nil || p.role != roleApp {
 		return
 	}
 	limit := e.limits.output
@@ -36,13 +36,13 @@ func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.D
 	defer cancel()
 	var last lastLines
 	opts := logsOptions(time.Time{})
-	opts.Tail = strconv.Itoa(engine.KeptLines)
+	opts.Tail = strconv.Itoa(engine.MaxSavedLines)
 	err := e.readLogs(ctx, id, opts, &logLines{fn: last.add})
 	if cerrdefs.IsNotFound(err) {
 		return
 	}
 	if err == nil && len(last.lines) > 0 {
-		err = e.cfg.Keep(ctx, engine.Ending{Project: p.project, Deployment: p.deployment, Container: id, Lines: last.lines})
+		err = e.cfg.SaveOutput(ctx, engine.FinalOutput{Project: p.project, Deployment: p.deployment, Container: id, Lines: last.lines})
 	}
 	if err != nil {
 		e.cfg.Logger.Warn("cannot save the last output of a removed container", p.attrs(e, "container", id, "error", err)...)
@@ -57,7 +57,7 @@ type lastLines struct {
 
 func (l *lastLines) add(at time.Time, stderr bool, text string) error {
 	l.lines, l.bytes = append(l.lines, engine.Line{At: at, Stderr: stderr, Text: text}), l.bytes+len(text)
-	for len(l.lines) > engine.KeptLines || l.bytes > engine.KeptBytes {
+	for len(l.lines) > engine.MaxSavedLines || l.bytes > engine.MaxSavedBytes {
 		l.bytes -= len(l.lines[0].Text)
 		l.lines[0].Text = ""
 		l.lines = l.lines[1:]

@@ -17,11 +17,11 @@ import (
 // A container's final output is passed on before it is removed, and again if the removal is repeated.
 func TestTheEndOfTheOutputIsKept(t *testing.T) {
 	t.Parallel()
-	var kept []engine.Ending
+	var kept []engine.FinalOutput
 	there := 0
 	var e *Engine
 	e = open(t, func(c *engine.Config) {
-		c.Keep = func(ctx context.Context, last engine.Ending) error {
+		c.SaveOutput = func(ctx context.Context, last engine.FinalOutput) error {
 			if c, err := e.inspect(ctx, last.Container); err == nil && !c.State.Running {
 				there++
 			}
@@ -58,7 +58,7 @@ func TestAContainerGoesWhoseOutputCannotBeKept(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := open(t, func(c *engine.Config) {
-				c.Keep = func(ctx context.Context, _ engine.Ending) error { return keep(ctx) }
+				c.SaveOutput = func(ctx context.Context, _ engine.FinalOutput) error { return keep(ctx) }
 			})
 			e.limits.output = 100 * time.Millisecond
 			d := e.deploy(t, serving)
@@ -81,7 +81,7 @@ func TestACancelDoesNotWaitLongForTheOutput(t *testing.T) {
 	for grace, want := range map[time.Duration]time.Duration{0: hasty, time.Second: usual} {
 		var given time.Duration
 		e := open(t, func(c *engine.Config) {
-			c.Keep = func(ctx context.Context, _ engine.Ending) error {
+			c.SaveOutput = func(ctx context.Context, _ engine.FinalOutput) error {
 				end, _ := ctx.Deadline()
 				given = time.Until(end)
 				return nil
@@ -107,7 +107,7 @@ func TestOutputOfOneContainer(t *testing.T) {
 	e.ensureApp(t, d, nil)
 	id := e.onlyApp(t).ID
 	read := func() (lines []string, err error) {
-		return lines, e.OutputOf(t.Context(), id, time.Time{}, func(_ time.Time, _ bool, line string) error {
+		return lines, e.ReadOutput(t.Context(), id, time.Time{}, func(_ time.Time, _ bool, line string) error {
 			lines = append(lines, line)
 			return nil
 		})
@@ -126,16 +126,16 @@ func TestOutputOfOneContainer(t *testing.T) {
 
 func TestOnlyTheLastLinesAreKept(t *testing.T) {
 	var l lastLines
-	for i := range engine.KeptLines + 5 {
+	for i := range engine.MaxSavedLines + 5 {
 		_ = l.add(time.Time{}, false, fmt.Sprint(i)) // never fails
 	}
-	if len(l.lines) != engine.KeptLines || l.lines[0].Text != "5" {
+	if len(l.lines) != engine.MaxSavedLines || l.lines[0].Text != "5" {
 		t.Errorf("%d lines, the first one %+v", len(l.lines), l.lines[0])
 	}
 	for range 20 {
 		_ = l.add(time.Time{}, false, strings.Repeat("x", maxLine))
 	}
-	if len(l.lines) != engine.KeptBytes/maxLine || l.bytes > engine.KeptBytes {
+	if len(l.lines) != engine.MaxSavedBytes/maxLine || l.bytes > engine.MaxSavedBytes {
 		t.Errorf("%d lines with %d bytes", len(l.lines), l.bytes)
 	}
 }

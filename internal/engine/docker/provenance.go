@@ -10,23 +10,22 @@ import (
 	"github.com/docker/docker/api/types/image"
 
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 )
 
 // clusterTag matches the tags that any cluster on the engine creates, and captures their kind: see imagename.go.
 var clusterTag = regexp.MustCompile(`^kontiki/(app|pulled|own)-[0-9a-z]{1,6}[-:]`)
 
-// Provenance implements agent.Images. It reads only tags and labels that earlier versions wrote too.
-func (e *Engine) Provenance(ctx context.Context, ref fsm.ImageRef) (agent.Provenance, error) {
+// Provenance implements engine.Images. It reads only tags and labels that earlier versions wrote too.
+func (e *Engine) Provenance(ctx context.Context, ref fsm.ImageRef) (engine.Provenance, error) {
 	img, err := e.needImage(ctx, ref)
 	if err != nil {
-		return agent.Provenance{}, err
+		return engine.Provenance{}, err
 	}
 	return e.provenance(ctx, img)
 }
 
-func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p agent.Provenance, err error) {
+func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p engine.Provenance, err error) {
 	// An image that another project is pulling has no tag of ours yet, and would pass for an operator's.
 	if err := e.endPulls(ctx, img); err != nil {
 		return p, err
@@ -67,7 +66,7 @@ func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p a
 
 // baseImage describes the image that BuildKit resolved a name to. digest is that of its manifest, or "" if BuildKit found the name
 // in the classic image store; configDigest is its ID in that store.
-func (e *Engine) baseImage(ctx context.Context, named engine.ImageName, digest, configDigest string) (base agent.Image, err error) {
+func (e *Engine) baseImage(ctx context.Context, named engine.ImageName, digest, configDigest string) (base engine.Image, err error) {
 	if digest != "" {
 		base.Reference = named.Repository() + "@" + digest
 	}
@@ -89,6 +88,6 @@ func (e *Engine) baseImage(ctx context.Context, named engine.ImageName, digest, 
 		return base, err
 	}
 	base.ID = configDigest
-	base.Provenance = agent.Provenance{Names: []string{digest}, Managed: true, BuildOnly: true, Resolved: digest != "" && named.Digest() == ""}
+	base.Provenance = engine.Provenance{Names: []string{digest}, Managed: true, BuildOnly: true, Resolved: digest != "" && named.Digest() == ""}
 	return base, nil
 }

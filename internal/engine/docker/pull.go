@@ -14,15 +14,15 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
+	"kontiki/internal/secret/credential"
 )
 
-// Pull pulls the image according to its pull policy and reports progress to say. It resolves a tag to a digest and
+// Pull pulls the image according to its pull policy and reports its progress. It resolves a tag to a digest and
 // pulls by that, so that the machine's own tags do not change. An unavailable image is errs.ImageMissing, which wraps
 // errs.Unavailable if the registry is unreachable and a retry may help.
-func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential, say agent.ProgressFunc) (fsm.ImageRef, error) {
+func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Credential, progress engine.ProgressFunc) (fsm.ImageRef, error) {
 	if engine.IsImageID(src.Reference) {
 		return e.FindImage(ctx, src.Reference)
 	}
@@ -33,14 +33,14 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential,
 	if src.Pull != fsm.PullAlways {
 		img, err := e.findImage(ctx, named.String())
 		if err == nil {
-			say("the engine already has "+named.String(), 100)
+			progress("the engine already has "+named.String(), 100)
 			return refTo(img, byDigest(img, named))
 		}
 		if errs.CodeOf(err) != errs.ImageMissing || src.Pull == fsm.PullNever {
 			return fsm.ImageRef{}, err
 		}
 	}
-	shown, err := encodeAuth(auth, named, say)
+	shown, err := encodeAuth(auth, named, progress)
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}
@@ -59,9 +59,9 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth agent.Credential,
 	img, err := e.inspectImage(ctx, exact)
 	switch {
 	case cerrdefs.IsNotFound(err) || err == nil && e.intent(exact).open():
-		img, err = e.pull(ctx, named, exact, shown, say)
+		img, err = e.pull(ctx, named, exact, shown, progress)
 	case err == nil:
-		say(fmt.Sprintf("the engine already has %s, which is %s", named, exact), 100)
+		progress(fmt.Sprintf("the engine already has %s, which is %s", named, exact), 100)
 	}
 	if err != nil {
 		return fsm.ImageRef{}, err
@@ -83,13 +83,13 @@ func refTo(img image.InspectResponse, exact string) (fsm.ImageRef, error) {
 }
 
 // encodeAuth returns the encoded credential for the image's registry, or "" if the credential is for another registry.
-func encodeAuth(auth agent.Credential, named engine.ImageName, say func(string, int)) (string, error) {
-	if auth == (agent.Credential{}) {
+func encodeAuth(auth credential.Credential, named engine.ImageName, progress func(string, int)) (string, error) {
+	if auth == (credential.Credential{}) {
 		return "", nil
 	}
 	at := named.Registry()
 	if !auth.IsFor(at) {
-		say(fmt.Sprintf("the credential is for %s and is not sent to %s", auth.Server, at), -1)
+		progress(fmt.Sprintf("the credential is for %s and is not sent to %s", auth.Server, at), -1)
 		return "", nil
 	}
 	text, err := registry.EncodeAuthConfig(registry.AuthConfig{Username: auth.Username, Password: auth.Secret, ServerAddress: at})
@@ -135,9 +135,9 @@ func (e *Engine) askRegistry(ctx context.Context, named engine.ImageName, shown 
 	return r, nil
 }
 
-// AskRegistry checks that the registry has the image, without pulling it, and returns the same errors as Pull.
+// CheckRegistry checks that the registry has the image, without pulling it, and returns the same errors as Pull.
 // platforms lists the platforms that it is available for, and is nil if they are unknown.
-func (e *Engine) AskRegistry(ctx context.Context, image string, auth agent.Credential) (platforms []string, err error) {
+func (e *Engine) CheckRegistry(ctx context.Context, image string, auth credential.Credential) (platforms []string, err error) {
 	named, err := engine.ParseImageName(image)
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func (e *Engine) AskRegistry(ctx context.Context, image string, auth agent.Crede
 }
 
 // pull pulls the image by digest.
-func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown string, say func(string, int)) (img image.InspectResponse, err error) {
+func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown string, progress func(string, int)) (img image.InspectResponse, err error) {
 	before, err := e.imageIDs(ctx)
 	if err != nil {
 		return img, err
@@ -169,7 +169,7 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 			return err
 		}
 		defer r.Close()
-		return messages(dog.reader(r), (&pulling{say: say}).message)
+		return messages(dog.reader(r), (&pulling{progress: progress}).message)
 	})
 	if err != nil { // the engine may still finish the pull, so the marker is kept for a while; see settlePulls
 		return img, errors.Join(registryError(named, err), intent.touch())

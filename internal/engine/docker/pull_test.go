@@ -17,10 +17,10 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/secret/credential"
 )
 
 func TestPull(t *testing.T) {
@@ -32,7 +32,7 @@ func TestPull(t *testing.T) {
 	ref := r.Host + "/team/app:1"
 	exact := r.Host + "/team/app@" + digest
 	var said lines
-	got, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, agent.Credential{}, said.say)
+	got, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, credential.Credential{}, said.progress)
 	if err != nil || got.ID != id || got.Reference != exact || got.Bytes <= 0 {
 		t.Fatalf("pulled %+v, %v: %s", got, err, said.String())
 	}
@@ -48,16 +48,16 @@ func TestPull(t *testing.T) {
 	_, before := r.Shown()
 	newer, newID := r.Push(t, "team/app", "1", own())
 	e.forget(t, newID)
-	if again, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullMissing}, agent.Credential{}, said.say); err != nil || again.ID != got.ID || again.Reference != exact {
+	if again, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullMissing}, credential.Credential{}, said.progress); err != nil || again.ID != got.ID || again.Reference != exact {
 		t.Errorf("missing: %+v, %v", again, err)
 	}
-	if again, err := e.Pull(t.Context(), fsm.Image{Reference: exact}, agent.Credential{}, said.say); err != nil || again.ID != got.ID || again.Reference != exact {
+	if again, err := e.Pull(t.Context(), fsm.Image{Reference: exact}, credential.Credential{}, said.progress); err != nil || again.ID != got.ID || again.Reference != exact {
 		t.Errorf("by digest: %+v, %v", again, err)
 	}
 	if _, after := r.Shown(); after != before {
 		t.Errorf("%d blobs were fetched for what was there", after-before)
 	}
-	next, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullAlways}, agent.Credential{}, said.say)
+	next, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullAlways}, credential.Credential{}, said.progress)
 	if err != nil || next.ID != newID || next.Reference != r.Host+"/team/app@"+newer {
 		t.Errorf("always: %+v, %v", next, err)
 	}
@@ -105,7 +105,7 @@ func TestAnImageThatWasThereIsNotOursAfterAPull(t *testing.T) {
 	_, id := r.Push(t, "team/app", "1", img)
 	img.Tag = "users-own-" + strings.ToLower(e.cfg.ClusterID) + ":1"
 	e.usersOwn(t, r, img)
-	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, agent.Credential{}, (&lines{}).say); err != nil {
+	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, credential.Credential{}, (&lines{}).progress); err != nil {
 		t.Fatal(err)
 	}
 	d := of(id)
@@ -126,7 +126,7 @@ func TestAnImageThatWasPulledAndNotReportedIsRemoved(t *testing.T) {
 	src := fsm.Image{Reference: r.Host + "/team/app:1"}
 	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Source: fsm.Source{Type: fsm.SourceImage, Image: &src}}
 	for _, claim := range []bool{false, true} {
-		if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); err != nil {
+		if _, err := e.Pull(t.Context(), src, credential.Credential{}, (&lines{}).progress); err != nil {
 			t.Fatal(err)
 		}
 		if claim {
@@ -169,7 +169,7 @@ func TestOneImageIsPulledByManyAtATime(t *testing.T) {
 	var all sync.WaitGroup
 	for range 6 {
 		all.Go(func() {
-			got, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}, agent.Credential{}, (&lines{}).say)
+			got, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}, credential.Credential{}, (&lines{}).progress)
 			if err != nil || got.ID != id {
 				t.Errorf("pulled %+v, %v", got, err)
 			}
@@ -197,11 +197,11 @@ func TestTheUsualPortOfARegistryNeedNotBeNamed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if shown, err := encodeAuth(agent.Credential{Username: "u", Secret: "s", Server: server}, named, (&lines{}).say); err != nil || shown == "" {
+		if shown, err := encodeAuth(credential.Credential{Username: "u", Secret: "s", Server: server}, named, (&lines{}).progress); err != nil || shown == "" {
 			t.Errorf("%s is not shown the credential for %s: %v", at, server, err)
 		}
 		for _, other := range []string{"registry.example.org:5000", "other.example.org"} {
-			if shown, err := encodeAuth(agent.Credential{Username: "u", Secret: "s", Server: other}, named, (&lines{}).say); err != nil || shown != "" {
+			if shown, err := encodeAuth(credential.Credential{Username: "u", Secret: "s", Server: other}, named, (&lines{}).progress); err != nil || shown != "" {
 				t.Errorf("%s is shown the credential for %s: %v", at, other, err)
 			}
 		}
@@ -216,9 +216,9 @@ func TestCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
 	_, id := r.Push(t, "team/app", "1", own())
 	e.forget(t, id)
 	ref := r.Host + "/team/app:1"
-	for name, auth := range map[string]agent.Credential{"none": {}, "wrong": {Username: "alice", Secret: "wr0ng", Server: r.Host},
+	for name, auth := range map[string]credential.Credential{"none": {}, "wrong": {Username: "alice", Secret: "wr0ng", Server: r.Host},
 		"of another registry": {Username: "alice", Secret: "s3cret", Server: "registry.example.com"}} {
-		_, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, auth, (&lines{}).say)
+		_, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, auth, (&lines{}).progress)
 		if errs.CodeOf(err) != errs.ImageMissing || !strings.Contains(err.Error(), "store a credential") || errors.Is(err, errs.New(errs.Unavailable, "")) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -230,7 +230,7 @@ func TestCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
 	if shown, _ := r.Shown(); slices.ContainsFunc(shown, func(h string) bool { return strings.Contains(h, secret) }) {
 		t.Errorf("shown were %q", shown)
 	}
-	got, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, agent.Credential{Username: "alice", Secret: "s3cret", Server: "http://" + r.Host + "/"}, (&lines{}).say)
+	got, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, credential.Credential{Username: "alice", Secret: "s3cret", Server: "http://" + r.Host + "/"}, (&lines{}).progress)
 	if err != nil || got.ID != id {
 		t.Errorf("the right one: %+v, %v", got, err)
 	}
@@ -252,7 +252,7 @@ func TestWhatCannotBePulled(t *testing.T) {
 		r.Host + "/team/torn:1":  {text: "does not have"},
 		"127.0.0.1:1/team/app:1": {text: "cannot be reached", transient: true},
 	} {
-		_, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, agent.Credential{}, (&lines{}).say)
+		_, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, credential.Credential{}, (&lines{}).progress)
 		if errs.CodeOf(err) != errs.ImageMissing || !strings.Contains(err.Error(), c.text) || errs.From(err).Hint == "" ||
 			errors.Is(err, errs.New(errs.Unavailable, "")) != c.transient {
 			t.Errorf("%s: %v", ref, err)
@@ -272,13 +272,13 @@ func TestPullCutOffAtEveryPointAndRunAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		src := fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}
-		if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+		if _, err := e.Pull(t.Context(), src, credential.Credential{}, (&lines{}).progress); !errors.Is(err, fault.ErrInjected) {
 			t.Errorf("%s: %v", point, err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, point+".fired")); err != nil {
 			t.Errorf("the fault did not fire: %v", err)
 		}
-		got, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say)
+		got, err := e.Pull(t.Context(), src, credential.Credential{}, (&lines{}).progress)
 		if err != nil || got.ID != id || got.Reference != r.Host+"/team/app@"+digest {
 			t.Errorf("%s: %+v, %v", point, got, err)
 		}
@@ -300,7 +300,7 @@ func TestAPullThatWasCutOffIsKontikis(t *testing.T) {
 		if err := fault.Arm("docker.pull.after=error", t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+		if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}, credential.Credential{}, (&lines{}).progress); !errors.Is(err, fault.ErrInjected) {
 			t.Fatalf("the pull ends with %v", err)
 		}
 		if err := fault.Arm("", ""); err != nil {
@@ -377,7 +377,7 @@ func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
 	}
 }
 
-// AskRegistry checks whether a registry has an image without pulling it.
+// CheckRegistry checks whether a registry has an image without pulling it.
 func TestAskRegistry(t *testing.T) {
 	t.Parallel()
 	e := open(t)
@@ -385,9 +385,9 @@ func TestAskRegistry(t *testing.T) {
 	digest, id := r.Push(t, "team/app", "1", own())
 	e.forget(t, id)
 	exact := r.Host + "/team/app@" + digest
-	ask := func(name, reference string, auth agent.Credential, missing, outOfReach bool) {
+	ask := func(name, reference string, auth credential.Credential, missing, outOfReach bool) {
 		t.Helper()
-		platforms, err := e.AskRegistry(t.Context(), reference, auth)
+		platforms, err := e.CheckRegistry(t.Context(), reference, auth)
 		if !missing && !slices.Equal(platforms, []string{"linux/amd64"}) {
 			t.Errorf("%s: it is for %q", name, platforms)
 		}
@@ -395,23 +395,23 @@ func TestAskRegistry(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	ask("there", exact, agent.Credential{}, false, false)
-	ask("by its tag", r.Host+"/team/app:1", agent.Credential{}, false, false)
-	ask("another digest", r.Host+"/team/app@sha256:"+strings.Repeat("1", 64), agent.Credential{}, true, false)
+	ask("there", exact, credential.Credential{}, false, false)
+	ask("by its tag", r.Host+"/team/app:1", credential.Credential{}, false, false)
+	ask("another digest", r.Host+"/team/app@sha256:"+strings.Repeat("1", 64), credential.Credential{}, true, false)
 	r.Require("robot", "hunter2")
-	ask("nothing shown", exact, agent.Credential{}, true, false)
-	ask("shown to another registry", exact, agent.Credential{Username: "robot", Secret: "hunter2", Server: "example.org"}, true, false)
-	ask("shown", exact, agent.Credential{Username: "robot", Secret: "hunter2", Server: r.Host}, false, false)
+	ask("nothing shown", exact, credential.Credential{}, true, false)
+	ask("shown to another registry", exact, credential.Credential{Username: "robot", Secret: "hunter2", Server: "example.org"}, true, false)
+	ask("shown", exact, credential.Credential{Username: "robot", Secret: "hunter2", Server: r.Host}, false, false)
 	r.Require("", "")
 	r.Down(true)
-	ask("down", exact, agent.Credential{}, true, true)
+	ask("down", exact, credential.Credential{}, true, true)
 	r.Down(false)
 	r.Forget("team/app", "1")
-	ask("gone", exact, agent.Credential{}, true, false)
+	ask("gone", exact, credential.Credential{}, true, false)
 	if there, err := e.Has(t.Context(), fsm.ImageRef{ID: id}); err != nil || there {
 		t.Errorf("it was pulled: %v, %v", there, err)
 	}
-	if _, err := e.AskRegistry(t.Context(), "not a reference", agent.Credential{}); errs.CodeOf(err) != errs.Invalid {
+	if _, err := e.CheckRegistry(t.Context(), "not a reference", credential.Credential{}); errs.CodeOf(err) != errs.Invalid {
 		t.Errorf("no reference: %v", err)
 	}
 }
@@ -440,7 +440,7 @@ func TestACancelledPullEnds(t *testing.T) {
 		from = time.Now()
 		cancel()
 	}()
-	_, err := e.Pull(ctx, fsm.Image{Reference: r.Host + "/team/app:1"}, agent.Credential{}, (&lines{}).say)
+	_, err := e.Pull(ctx, fsm.Image{Reference: r.Host + "/team/app:1"}, credential.Credential{}, (&lines{}).progress)
 	if err == nil || ctx.Err() == nil {
 		t.Fatalf("error is %v", err)
 	}
@@ -454,7 +454,7 @@ func TestACancelledPullEnds(t *testing.T) {
 func TestThePercentOfAPull(t *testing.T) {
 	t.Parallel()
 	var said lines
-	p := &pulling{say: said.say}
+	p := &pulling{progress: said.progress}
 	step := func(id, status string, done, total int64) int {
 		m := message{ID: id, Status: status}
 		m.Progress.Current, m.Progress.Total = done, total

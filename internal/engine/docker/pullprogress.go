@@ -7,10 +7,10 @@ import (
 
 // pulling turns the engine's per-layer pull messages into log lines and an overall percentage.
 type pulling struct {
-	say    func(line string, percent int)
-	layers map[string]*layer
-	told   int  // the last percentage that was logged
-	done   bool // the pull has finished; the containerd store may not report that for each layer
+	progress func(line string, percent int)
+	layers   map[string]*layer
+	told     int  // the last percentage that was logged
+	done     bool // the pull has finished; the containerd store may not report that for each layer
 }
 
 type layer struct {
@@ -26,7 +26,7 @@ func (p *pulling) message(m message) {
 	}
 	if m.ID == "" || strings.HasPrefix(m.Status, "Pulling from ") { // a message about the whole image
 		p.done = p.done || strings.HasPrefix(m.Status, "Status: ")
-		p.say(m.Status, p.percent())
+		p.progress(m.Status, p.percent())
 		return
 	}
 	if p.layers == nil {
@@ -42,9 +42,9 @@ func (p *pulling) message(m message) {
 	switch {
 	case l.status != m.Status:
 		l.status = m.Status
-		p.say(m.ID+": "+m.Status, percent)
+		p.progress(m.ID+": "+m.Status, percent)
 	case percent >= p.told+10:
-		p.say(fmt.Sprintf("%d%% pulled", percent), percent)
+		p.progress(fmt.Sprintf("%d%% pulled", percent), percent)
 	default:
 		return
 	}

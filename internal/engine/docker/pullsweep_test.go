@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/secret/credential"
 )
 
 // pullCutOff starts a pull that stops at the fault point, as if the process were killed. It returns the image's ID and
@@ -22,7 +22,7 @@ func (e *Engine) pullCutOff(t *testing.T, r *dockertest.Registry, point string) 
 	if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, credential.Credential{}, (&lines{}).progress); !errors.Is(err, fault.ErrInjected) {
 		t.Fatalf("%s: %v", point, err)
 	}
 	return id, r.Host + "/team/app@" + digest
@@ -139,13 +139,13 @@ func TestAPullThatIsMadeAgainClaimsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	src := fsm.Image{Reference: r.Host + "/team/app:1", Pull: fsm.PullAlways}
-	if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); !errors.Is(err, fault.ErrInjected) {
+	if _, err := e.Pull(t.Context(), src, credential.Credential{}, (&lines{}).progress); !errors.Is(err, fault.ErrInjected) {
 		t.Fatal(err)
 	}
 	if err := fault.Arm("", ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.Pull(t.Context(), src, agent.Credential{}, (&lines{}).say); err != nil {
+	if _, err := e.Pull(t.Context(), src, credential.Credential{}, (&lines{}).progress); err != nil {
 		t.Fatal(err)
 	}
 	if names := e.names(t, id); slices.Contains(names, e.ownTag(id)) || e.intent(r.Host+"/team/app@"+digest).open() {
@@ -161,7 +161,7 @@ func TestABuildThatWasGivenToAnotherNodeGoes(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	b := tree(t, "FROM scratch\nCOPY app /app\nENV VERSION=mine\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n", nil)
-	mine, err := e.Build(t.Context(), b, (&lines{}).say)
+	mine, err := e.Build(t.Context(), b, (&lines{}).progress)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
+	"kontiki/internal/engine"
 )
 
 // labelSite is the device and inode of the mounted directory. A re-created directory of the same name is not visible
@@ -41,7 +41,7 @@ const (
 
 // EnsureServer ensures that the project's server is running, waits until it responds and returns its local URL; see
 // run.
-func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.Health, say agent.ProgressFunc) (string, error) {
+func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.Health, progress engine.ProgressFunc) (string, error) {
 	t, err := e.hold(ctx, server(project))
 	if err != nil {
 		return "", err
@@ -53,7 +53,7 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 	}
 	want := goal{blueprint: b, grace: e.limits.grace, limit: e.limits.ready, late: errs.DockerTimeout,
 		prepare: func(ctx context.Context) (err error) {
-			b.config.Image, err = e.ensureImage(ctx, say)
+			b.config.Image, err = e.ensureImage(ctx, progress)
 			return err
 		},
 		ready: func(ctx context.Context, c container.InspectResponse) error {

@@ -19,8 +19,8 @@ import (
 	"github.com/docker/docker/api/types/image"
 
 	"kontiki/errs"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 const (
@@ -74,9 +74,9 @@ func discardProgress(string, int) {}
 
 // ensureImage ensures that the engine has this binary's image under its tag, and returns its ID. An image with
 // different content loses the tag.
-func (e *Engine) ensureImage(ctx context.Context, say agent.ProgressFunc) (id string, err error) {
+func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) (id string, err error) {
 	if e.making.Load() {
-		say(making, -1) // another project is creating it
+		progress(making, -1) // another project is creating it
 	}
 	if err := acquire(ctx, e.image); err != nil {
 		return "", err
@@ -90,16 +90,16 @@ func (e *Engine) ensureImage(ctx context.Context, say agent.ProgressFunc) (id st
 	}
 	e.making.Store(true)
 	defer e.making.Store(false)
-	say(making, 0)
+	progress(making, 0)
 	began := time.Now()
-	err = call(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, say) })
+	err = call(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, progress) })
 	if err == nil {
 		err = e.dropUntagged(ctx)
 	}
 	if err != nil {
 		return "", err
 	}
-	say(fmt.Sprintf("%s: took %s", making, time.Since(began).Round(100*time.Millisecond)), 100)
+	progress(fmt.Sprintf("%s: took %s", making, time.Since(began).Round(100*time.Millisecond)), 100)
 	e.cfg.Logger.Info("server image created", "image", e.binary.tag(), "node", e.cfg.NodeID)
 	if err := fault.Point("docker.image.after"); err != nil {
 		return "", err
@@ -149,12 +149,12 @@ func (e *Engine) dropUntagged(ctx context.Context) error {
 }
 
 // importImage imports a file system that contains only the binary, and reports the progress.
-func (e *Engine) importImage(ctx context.Context, say agent.ProgressFunc) error {
+func (e *Engine) importImage(ctx context.Context, progress engine.ProgressFunc) error {
 	r, w := io.Pipe()
 	packed := make(chan struct{})
 	go func() {
 		defer close(packed)
-		_ = w.CloseWithError(pack(w, e.binary.path, say)) // never fails for a pipe
+		_ = w.CloseWithError(pack(w, e.binary.path, progress)) // never fails for a pipe
 	}()
 	defer func() { <-packed }()
 	defer r.CloseWithError(errors.New("the engine stopped reading"))
@@ -168,7 +168,7 @@ func (e *Engine) importImage(ctx context.Context, say agent.ProgressFunc) error 
 }
 
 // pack writes a tar archive with the file as /kontiki.
-func pack(w io.Writer, path string, say agent.ProgressFunc) error {
+func pack(w io.Writer, path string, progress engine.ProgressFunc) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("open the server's binary: %w", err)
@@ -182,7 +182,7 @@ func pack(w io.Writer, path string, say agent.ProgressFunc) error {
 	if err := t.WriteHeader(&tar.Header{Name: binaryPath[1:], Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
 		return fmt.Errorf("pack the server's binary: %w", err)
 	}
-	if _, err := io.Copy(t, &told{r: f, size: info.Size(), say: say}); err != nil {
+	if _, err := io.Copy(t, &told{r: f, size: info.Size(), progress: progress}); err != nil {
 		return fmt.Errorf("pack the server's binary: %w", err)
 	}
 	return t.Close()
@@ -192,12 +192,12 @@ func pack(w io.Writer, path string, say agent.ProgressFunc) error {
 type told struct {
 	r          io.Reader
 	read, size int64
-	say        agent.ProgressFunc
+	progress   engine.ProgressFunc
 }
 
 func (t *told) Read(b []byte) (int, error) {
 	n, err := t.r.Read(b)
 	t.read += int64(n)
-	t.say("", int(t.read*100/max(t.size, 1)))
+	t.progress("", int(t.read*100/max(t.size, 1)))
 	return n, err
 }

@@ -74,7 +74,7 @@ func TestMakingTheServersImageIsSaid(t *testing.T) {
 	e := open(t, func(c *engine.Config) { c.Binary = ownBinary(t, c.ClusterID) })
 	var lines []string
 	percent := -1
-	say := func(line string, at int) {
+	progress := func(line string, at int) {
 		if line != "" {
 			lines = append(lines, line)
 		}
@@ -84,7 +84,7 @@ func TestMakingTheServersImageIsSaid(t *testing.T) {
 		percent = at
 	}
 	for range 2 {
-		if _, err := e.ensureImage(t.Context(), say); err != nil {
+		if _, err := e.ensureImage(t.Context(), progress); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -13,9 +13,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/secret/credential"
 )
 
 // An image can be transferred between the two stores and keeps its identity, whatever ID the engine assigns. It is
@@ -29,7 +29,7 @@ func TestAnImageIsTheSameInBothStores(t *testing.T) {
 		user := own()
 		user.Tag = "users-own-" + strings.ToLower(fsm.NewID()) + ":1"
 		dockertest.Load(t, from.cfg.Host, user)
-		ref, err := from.Pull(t.Context(), fsm.Image{Reference: user.Tag, Pull: fsm.PullMissing}, agent.Credential{}, (&lines{}).say)
+		ref, err := from.Pull(t.Context(), fsm.Image{Reference: user.Tag, Pull: fsm.PullMissing}, credential.Credential{}, (&lines{}).progress)
 		if err != nil || ref.Reference != "" || ref.Identity == "" || !slices.Equal(ref.Platforms, []string{"linux/amd64"}) {
 			t.Fatalf("an image that no registry has is %+v, %v", ref, err)
 		}

@@ -149,8 +149,8 @@ func (e *Engine) removeStage(ctx context.Context, id string) (gone bool, err err
 // tidying is the interval for cleaning up interrupted pulls.
 const tidying = 5 * time.Second
 
-// Tidy removes the leftovers of interrupted builds, then periodically cleans up interrupted pulls until ctx is done.
-func (e *Engine) Tidy(ctx context.Context, needed func(names []string) bool) {
+// CollectGarbage removes the leftovers of interrupted builds, then periodically cleans up interrupted pulls until ctx is done.
+func (e *Engine) CollectGarbage(ctx context.Context, needed func(names []string) bool) {
 	if err := e.SweepBuilds(ctx); err != nil && ctx.Err() == nil {
 		e.cfg.Logger.Warn("cannot clean up interrupted builds", "error", err)
 	}

@@ -36,7 +36,7 @@ func TestABuildIsCancelledWhileTheEngineIsSilent(t *testing.T) {
 			defer cancel()
 			ended := make(chan error, 1)
 			go func() {
-				_, err := e.Build(ctx, tree(t, "FROM scratch\nCOPY app /app\n", nil), (&lines{}).say)
+				_, err := e.Build(ctx, tree(t, "FROM scratch\nCOPY app /app\n", nil), (&lines{}).progress)
 				ended <- err
 			}()
 			<-asked
@@ -71,7 +71,7 @@ func TestABuildWhoseBuildKitHangsIsGivenUp(t *testing.T) {
 	})
 	e := open(t, func(c *engine.Config) { c.Host = f.host() })
 	e.limits.idle = time.Second
-	_, err := e.Build(t.Context(), tree(t, "FROM scratch\nCOPY app /app\n", nil), (&lines{}).say)
+	_, err := e.Build(t.Context(), tree(t, "FROM scratch\nCOPY app /app\n", nil), (&lines{}).progress)
 	if errs.CodeOf(err) != errs.DockerTimeout || !strings.Contains(err.Error(), "BuildKit made no progress for 1s") {
 		t.Errorf("error is %v", err)
 	}

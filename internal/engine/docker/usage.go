@@ -34,7 +34,7 @@ func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 	}
 	for _, c := range listed {
 		if c.State == container.StateRunning || c.State == container.StateRestarting {
-			out.Containers = append(out.Containers, engine.Use{Project: c.Labels[labelProject], Deployment: c.Labels[labelDeployment], Container: c.ID})
+			out.Containers = append(out.Containers, engine.ContainerUsage{Project: c.Labels[labelProject], Deployment: c.Labels[labelDeployment], Container: c.ID})
 		}
 	}
 	byID := map[string]container.Summary{}
@@ -55,7 +55,7 @@ func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 }
 
 // measure fills in a container's usage, or leaves it unchanged if the engine does not report it.
-func (e *Engine) measure(ctx context.Context, listed container.Summary, use *engine.Use) {
+func (e *Engine) measure(ctx context.Context, listed container.Summary, use *engine.ContainerUsage) {
 	ctx, cancel := context.WithTimeout(ctx, e.limits.stats)
 	defer cancel()
 	looked, err := e.inspectAll(ctx, []container.Summary{listed})

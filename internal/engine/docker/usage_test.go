@@ -25,7 +25,7 @@ func TestWhatContainersUse(t *testing.T) {
 	e.ensureApp(t, busy, nil)
 	e.ensureApp(t, full, nil)
 	other.ensureApp(t, other.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}), nil)
-	look := func() (burns, holds engine.Use) {
+	look := func() (burns, holds engine.ContainerUsage) {
 		told, err := e.Usage(t.Context())
 		if err != nil || len(told.Containers) != 2 || !strings.HasPrefix(told.Engine, "docker ") {
 			t.Fatalf("%+v, %v", told, err)

@@ -10,8 +10,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 // Volume labels, in addition to those of the project and of the deployment that created the volume.
@@ -26,7 +26,7 @@ func (e *Engine) volumeLabels(project string) map[string]string {
 
 // RemoveVolumes removes the project's volumes on this node for which keep returns false, including their data. Volumes
 // without an origin label are kept. A volume in use is errs.Unavailable. A missing volume is not an error.
-func (e *Engine) RemoveVolumes(ctx context.Context, project string, keep func(v agent.Volume) bool) error {
+func (e *Engine) RemoveVolumes(ctx context.Context, project string, keep func(v engine.Volume) bool) error {
 	if err := fsm.CheckName("project", project); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (e *Engine) RemoveVolumes(ctx context.Context, project string, keep func(v 
 	for _, l := range all {
 		name := l.Labels[labelVolume]
 		index, err := strconv.ParseUint(l.Labels[labelIndex], 10, 64)
-		if err != nil || l.Name != e.volumeName(project, name) || keep(agent.Volume{Project: project, Deployment: l.Labels[labelDeployment], Index: index, Name: name}) {
+		if err != nil || l.Name != e.volumeName(project, name) || keep(engine.Volume{Project: project, Deployment: l.Labels[labelDeployment], Index: index, Name: name}) {
 			continue
 		}
 		if err := e.removeVolume(ctx, project, l.Name); err != nil {

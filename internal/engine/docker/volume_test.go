@@ -9,8 +9,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 )
 
 func TestVolumesAreRemovedByProject(t *testing.T) {
@@ -32,7 +32,7 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 	if _, err := e.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: foreign, Labels: e.volumeLabels("shop")}); err != nil {
 		t.Fatal(err)
 	}
-	all := func(agent.Volume) bool { return false }
+	all := func(engine.Volume) bool { return false }
 	if err := e.RemoveVolumes(t.Context(), "shop", all); errs.CodeOf(err) != errs.Unavailable {
 		t.Errorf("a volume that is in use: %v", err)
 	}
@@ -42,7 +42,7 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 	if _, err := e.createVolume(t.Context(), d, "cache", ""); err != nil {
 		t.Fatal(err)
 	}
-	err := e.RemoveVolumes(t.Context(), "shop", func(v agent.Volume) bool {
+	err := e.RemoveVolumes(t.Context(), "shop", func(v engine.Volume) bool {
 		if v.Project != "shop" || v.Deployment != d.ID || v.Index != 7 {
 			t.Errorf("volume %+v", v)
 		}
@@ -66,7 +66,7 @@ func TestARemovalOfVolumesThatIsCutOff(t *testing.T) {
 	e := open(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop"}
-	all := func(agent.Volume) bool { return false }
+	all := func(engine.Volume) bool { return false }
 	for _, point := range []string{"docker.discard.before", "docker.discard.after"} {
 		for _, name := range []string{"data", "cache"} {
 			if _, err := e.createVolume(t.Context(), d, name, ""); err != nil {

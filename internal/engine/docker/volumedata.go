@@ -32,9 +32,9 @@ func (e *Engine) Volumes(ctx context.Context, ref fsm.ImageRef) ([]string, error
 	return paths, nil
 }
 
-// KeepData adopts the anonymous volumes of the deployment's containers as project volumes, for the image volumes listed
+// AdoptImageVolumes adopts the anonymous volumes of the deployment's containers as project volumes, for the image volumes listed
 // in the spec. It must run before the old container stops and before a new one is created.
-func (e *Engine) KeepData(ctx context.Context, d *fsm.Deployment) error {
+func (e *Engine) AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if len(d.Spec.Container.ImageData()) == 0 {
 		return nil
 	}

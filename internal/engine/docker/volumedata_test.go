@@ -10,8 +10,8 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/inventory"
 )
@@ -90,7 +90,7 @@ func TestNamelessDataAreTakenOver(t *testing.T) {
 			t.Fatalf("its volumes are %v", nameless)
 		}
 		replace := func() error {
-			if err := e.KeepData(t.Context(), kept); err != nil {
+			if err := e.AdoptImageVolumes(t.Context(), kept); err != nil {
 				return err
 			}
 			if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
@@ -116,7 +116,7 @@ func TestNamelessDataAreTakenOver(t *testing.T) {
 		e.ensureApp(t, kept, nil) // the container is restored
 		e.reads(t, kept, "/data/x", "one")
 		e.stopApp(t, kept)
-		if err := e.RemoveVolumes(t.Context(), "shop", func(agent.Volume) bool { return false }); err != nil {
+		if err := e.RemoveVolumes(t.Context(), "shop", func(engine.Volume) bool { return false }); err != nil {
 			t.Error(err)
 		}
 		for _, name := range nameless {
@@ -134,7 +134,7 @@ func TestNamelessDataAreAmongTheBelongings(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, declaring)
 	e.ensureApp(t, d, nil)
-	if err := e.KeepData(t.Context(), e.keeps(t, d)); err != nil {
+	if err := e.AdoptImageVolumes(t.Context(), e.keeps(t, d)); err != nil {
 		t.Fatal(err)
 	}
 	mounts := e.onlyApp(t).Mounts

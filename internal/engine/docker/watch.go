@@ -21,16 +21,16 @@ const (
 
 // Watch calls tell for each change, one at a time, until ctx is done. It also invalidates cached endpoints, so that no
 // request goes to a port that another container has taken over.
-func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
+func (e *Engine) Watch(ctx context.Context, notify func(engine.Change)) {
 	lost := "" // why the event stream failed
 	for pause := firstReconnect; ctx.Err() == nil; pause = min(2*pause, maxReconnect) {
 		err := e.listen(ctx, func() {
 			pause = firstReconnect
 			if lost != "" {
-				tell(engine.Change{All: true, Back: true, What: "the Docker engine has recovered"})
+				notify(engine.Change{All: true, Recovered: true, Description: "the Docker engine has recovered"})
 			}
 			lost = ""
-		}, tell)
+		}, notify)
 		if ctx.Err() != nil {
 			break
 		}
@@ -38,7 +38,7 @@ func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
 		if lost == "" {
 			lost = err.Error()
 			e.cfg.Logger.Warn("lost the Docker engine's event stream", "node", e.cfg.NodeID, "error", err)
-			tell(engine.Change{All: true, What: "the Docker engine is unreachable: " + lost})
+			notify(engine.Change{All: true, Description: "the Docker engine is unreachable: " + lost})
 		}
 		select {
 		case <-time.After(pause):
@@ -49,7 +49,7 @@ func (e *Engine) Watch(ctx context.Context, tell func(engine.Change)) {
 }
 
 // listen forwards events until the stream fails. It calls began once the stream is connected.
-func (e *Engine) listen(ctx context.Context, began func(), tell func(engine.Change)) error {
+func (e *Engine) listen(ctx context.Context, began func(), notify func(engine.Change)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	args := filters.NewArgs(filters.Arg("type", string(events.ContainerEventType)), filters.Arg("type", string(events.NetworkEventType)))
@@ -73,7 +73,7 @@ func (e *Engine) listen(ctx context.Context, began func(), tell func(engine.Chan
 		select {
 		case m := <-messages:
 			if c, ok := e.changed(ctx, m); ok {
-				tell(c)
+				notify(c)
 			}
 		case err := <-failed:
 			if err == nil {
@@ -124,7 +124,7 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	case events.ActionDie, events.ActionStop, events.ActionDestroy, events.ActionDisconnect:
 		e.invalidateEndpoint(p)
 	}
-	return engine.Change{Project: p.project, Deployment: p.deployment, What: strings.TrimSpace(action)}, true
+	return engine.Change{Project: p.project, Deployment: p.deployment, Description: strings.TrimSpace(action)}, true
 }
 
 // partOf returns the server or application with these labels and image, and whether this node owns it.

@@ -23,7 +23,7 @@ type heard struct {
 	all []engine.Change
 }
 
-func (h *heard) tell(c engine.Change) {
+func (h *heard) notify(c engine.Change) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.all = append(h.all, c)
@@ -45,7 +45,7 @@ func (e *Engine) watchAll(t *testing.T) *heard {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done, h := make(chan struct{}), &heard{}
-	go func() { defer close(done); e.Watch(ctx, h.tell) }()
+	go func() { defer close(done); e.Watch(ctx, h.notify) }()
 	t.Cleanup(func() { cancel(); <-done })
 	eventually(t, "the events come", func() bool {
 		e.looks.mu.Lock()
@@ -79,7 +79,9 @@ func TestWatchTellsWhatHappensToContainers(t *testing.T) {
 		h.has(func(engine.Change) bool { return true })
 		harm()
 		eventually(t, what+" is told", func() bool {
-			return h.has(func(c engine.Change) bool { return c.Project == "shop" && c.Deployment == d.ID && c.What == what })
+			return h.has(func(c engine.Change) bool {
+				return c.Project == "shop" && c.Deployment == d.ID && c.Description == what
+			})
 		})
 		if what == "die" {
 			if states, err := e.Containers(t.Context()); err != nil || len(states) != 1 || states[0].Running {
@@ -113,7 +115,7 @@ func TestWatchOfAnEngineThatRestarts(t *testing.T) {
 	daemon.Stop()
 	eventually(t, "the engine's end is told", func() bool {
 		return h.has(func(c engine.Change) bool {
-			return c.All && !c.Back && strings.Contains(c.What, "is unreachable")
+			return c.All && !c.Recovered && strings.Contains(c.Description, "is unreachable")
 		})
 	})
 	if tr, err := e.tracked(application(d.Project, d.ID)); err != nil || tr.cached.endpoint() != "" {
@@ -127,7 +129,9 @@ func TestWatchOfAnEngineThatRestarts(t *testing.T) {
 	}
 	daemon.Again(t)
 	eventually(t, "its return is told", func() bool {
-		return h.has(func(c engine.Change) bool { return c.All && c.Back && strings.Contains(c.What, "has recovered") })
+		return h.has(func(c engine.Change) bool {
+			return c.All && c.Recovered && strings.Contains(c.Description, "has recovered")
+		})
 	})
 	_, err := e.CheckContainer(t.Context(), d) // it stopped with the engine, without an error
 	if stopped := new(interruptedError); !errors.As(err, stopped) || !errs.Transient(err) {

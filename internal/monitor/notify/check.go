@@ -6,7 +6,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/source"
+	"kontiki/internal/base/netguard"
 )
 
 // mostURL is the maximum length of a channel URL in bytes.
@@ -27,7 +27,7 @@ func (n *Notifier) CheckURL(kind fsm.ChannelKind, raw, project string) (string, 
 		return "", errs.New(errs.Invalid, "invalid webhook URL").WithField("url").WithHint("use a URL such as https://hooks.example.org/kontiki")
 	}
 	if ip, err := netip.ParseAddr(u.Hostname()); err == nil && project != "" {
-		if refused := source.CheckAddress("the webhook", ip, n.cfg.State().Settings().Sources.Private); refused != nil {
+		if refused := netguard.CheckAddress("the webhook", ip, n.cfg.State().Settings().Sources.Private); refused != nil {
 			return "", refused.WithField("url")
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/source"
+	"kontiki/internal/base/netguard"
 )
 
 const (
@@ -57,7 +57,7 @@ func (n *Notifier) admit(_, resolved string, _ syscall.RawConn) error {
 	if err != nil {
 		return err
 	}
-	if refused := source.CheckAddress("the channel's server", at.Addr(), n.cfg.State().Settings().Sources.Private); refused != nil {
+	if refused := netguard.CheckAddress("the channel's server", at.Addr(), n.cfg.State().Settings().Sources.Private); refused != nil {
 		return refused
 	}
 	return nil

@@ -57,9 +57,9 @@ type Meter struct {
 
 // box is a container and its samples of the last hour.
 type box struct {
-	last        engine.Use // last sample
-	runs        bool       // running at the engine's last response
-	seen        int64      // last minute in which it was running
+	last        engine.ContainerUsage // last sample
+	runs        bool                  // running at the engine's last response
+	seen        int64                 // last minute in which it was running
 	cpu, memory series
 }
 

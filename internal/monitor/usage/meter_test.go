@@ -43,7 +43,7 @@ func (e *fakeEngine) Usage(ctx context.Context) (engine.Usage, error) {
 	}
 	out := engine.Usage{Engine: "docker 28.5"}
 	for i, name := range e.names {
-		u := engine.Use{Project: "shop", Deployment: "D" + name, Container: name}
+		u := engine.ContainerUsage{Project: "shop", Deployment: "D" + name, Container: name}
 		if !e.mute[name] {
 			u.Started, u.Read, u.CPU, u.Memory, u.Cores, u.MemoryLimit = e.began, time.Now(), time.Since(e.began)/2, int64(i+1)<<20, 2, 512<<20
 		}

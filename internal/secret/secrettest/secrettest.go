@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"kontiki/fsm"
-	"kontiki/internal/agent"
+	"kontiki/internal/secret/credential"
 )
 
 // Sealer is a secret.Sealer.
 type Sealer interface {
-	agent.Secrets
+	Env(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
+	SealEnv(ctx context.Context, env map[string]string) (map[string]fsm.Sealed, error)
+	Credential(ctx context.Context, name string) (credential.Credential, error)
 	SealSecret(ctx context.Context, scope, value string) (fsm.Sealed, error)
 	OpenSecret(ctx context.Context, scope string, sealed fsm.Sealed) (string, error)
 }

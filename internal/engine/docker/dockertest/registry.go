@@ -86,12 +86,12 @@ func (r *Registry) Down(down bool) {
 	r.down = down
 }
 
-// Slow makes the registry send the second half of each layer one byte at a time, which takes hours. It calls say with 1
+// Slow makes the registry send the second half of each layer one byte at a time, which takes hours. It calls progress with 1
 // when such a download starts and with -1 when the client disconnects. nil restores normal speed.
-func (r *Registry) Slow(say func(downloads int)) {
+func (r *Registry) Slow(progress func(downloads int)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.slow = say
+	r.slow = progress
 }
 
 // Shown returns the Authorization headers received and the number of blobs fetched.
@@ -180,12 +180,12 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	if _, name, found := strings.Cut(path, "/blobs/"); found {
 		r.fetches++
-		if b, say := r.blobs[name], r.slow; say != nil && len(b) > 64<<10 { // a layer, not a configuration
+		if b, progress := r.blobs[name], r.slow; progress != nil && len(b) > 64<<10 { // a layer, not a configuration
 			r.mu.Unlock() // serve other requests meanwhile
 			defer r.mu.Lock()
-			say(1)
+			progress(1)
 			trickle(w, req, b)
-			say(-1)
+			progress(-1)
 			return
 		}
 		r.give(w, name, "application/octet-stream", "BLOB_UNKNOWN")

@@ -5,11 +5,11 @@ import "time"
 // Usage describes an engine and the resource usage of the node's running containers.
 type Usage struct {
 	Engine     string // its name and version, such as "docker 28.5.1"
-	Containers []Use
+	Containers []ContainerUsage
 }
 
-// Use is one container's resource usage. Read is zero if the engine did not report it in time.
-type Use struct {
+// ContainerUsage is one container's resource usage. Read is zero if the engine did not report it in time.
+type ContainerUsage struct {
 	Project, Deployment string // a project's server has no deployment
 	Container           string // ID
 	Started             time.Time

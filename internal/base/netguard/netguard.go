@@ -1,11 +1,30 @@
-package source
+// Package netguard protects against server-side request forgery (SSRF): it decides which addresses a node may connect
+// to on behalf of a user.
+package netguard
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"kontiki/errs"
+)
+
+// CheckAddress rejects an address that the node must not connect to on behalf of a user. what names the target in the
+// error, such as "git server x". Private networks can be allowed; link-local and cloud metadata addresses cannot.
+func CheckAddress(what string, ip netip.Addr, private bool) *errs.Error {
+	reason, hint := forbiddenReason(ip), "no setting allows this address; use a server with a private or public address"
+	if reason == "" && !private {
+		reason, hint = nonPublicReason(ip), "an administrator can allow such servers: kontiki settings set sources.private=true"
+	}
+	if reason == "" {
+		return nil
+	}
+	return errs.New(errs.Policy, "%s has the address %s, which is %s", what, ip, reason).WithHint("%s", hint)
+}
 
 // privateRanges lists the non-public ranges that netip has no predicate for.
 var privateRanges = func() map[netip.Prefix]string {
 	ranges := map[netip.Prefix]string{}
-	for text, why := range map[string]string{
+	for text, reason := range map[string]string{
 		"0.0.0.0/8": "in the \"this network\" range", "100.64.0.0/10": "shared (carrier-grade NAT)", "192.0.0.0/24": "reserved",
 		"192.0.2.0/24": "reserved for documentation", "198.18.0.0/15": "reserved for benchmarking", "198.51.100.0/24": "reserved for documentation",
 		"203.0.113.0/24": "reserved for documentation", "192.88.99.0/24": "a relay", "240.0.0.0/4": "reserved",
@@ -13,16 +32,16 @@ var privateRanges = func() map[netip.Prefix]string {
 		"2001:db8::/32": "reserved for documentation", "2002::/16": "a tunnel", "fec0::/10": "private", "3fff::/20": "reserved for documentation",
 		"5f00::/16": "reserved for segment routing", "::/96": "reserved",
 	} {
-		ranges[netip.MustParsePrefix(text)] = why
+		ranges[netip.MustParsePrefix(text)] = reason
 	}
 	return ranges
 }()
 
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// notPublic returns why an address is not public, or "" if it is. Cloud metadata services, which hand out instance
+// nonPublicReason returns why an address is not public, or "" if it is. Cloud metadata services, which hand out instance
 // credentials, use link-local, private and shared addresses, so those count as non-public.
-func notPublic(ip netip.Addr) string {
+func nonPublicReason(ip netip.Addr) string {
 	ip = ip.Unmap().WithZone("")
 	if nat64.Contains(ip) {
 		b := ip.As16()
@@ -40,9 +59,9 @@ func notPublic(ip netip.Addr) string {
 	case ip.IsUnspecified():
 		return "unspecified"
 	}
-	for prefix, why := range privateRanges {
+	for prefix, reason := range privateRanges {
 		if prefix.Contains(ip) {
-			return why
+			return reason
 		}
 	}
 	return ""

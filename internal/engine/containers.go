@@ -1,0 +1,78 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/inventory"
+)
+
+// Containers runs applications on this node. Without an engine, every method returns errs.NoEngine.
+type Containers interface {
+	// EnsureContainer ensures that the deployment's container exists, matches its spec and is running. The image must
+	// be present.
+	EnsureContainer(ctx context.Context, d *fsm.Deployment, env map[string]string) (fsm.Instance, error)
+	// AdoptImageVolumes turns the container's anonymous volumes into project volumes, for the image volumes listed in the spec.
+	AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) error
+	// CheckContainer checks once that the container is running and, depending on the spec, runs the image's health
+	// check, a command or a TCP check. http is true if the spec requires an HTTP check, which the caller must run.
+	//
+	// A failed check is errs.Unhealthy. An error in its chain has an Ended method that returns true if the container
+	// has exited, or a Young method if it started too recently to be judged. If the container was stopped by an engine
+	// shutdown, the error is an engine error with an Interrupted method.
+	CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error)
+	// Busy reports whether the deployment's container on this node has requests in flight.
+	Busy(project, deployment string) bool
+	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
+	// container is not an error.
+	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
+	// RemoveImages removes a deployment's unused images: its build results, and the image itself unless keep, called
+	// with all the image's names, returns true. A deployment without an ID means all deployments of its project. A
+	// missing image is not an error.
+	RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(names []string) bool) error
+	// RemoveVolumes removes the project's volumes on this node for which keep returns false, including their data and
+	// any of the project's containers that use them. A missing volume is not an error.
+	RemoveVolumes(ctx context.Context, project string, keep func(v Volume) bool) error
+	// Containers returns the state of this node's application containers, for the given projects or for all. After an
+	// error their state is unknown.
+	Containers(ctx context.Context, projects ...string) ([]inventory.ContainerState, error)
+	// ExpectedContainer returns the expected state of the deployment's container. It returns errs.ImageMissing if the
+	// image is absent.
+	ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error)
+	// ListOwned lists all objects in the engine that this node owns, whether needed or not. An image is listed once for
+	// each project that has tagged it.
+	ListOwned(ctx context.Context) ([]inventory.Zombie, error)
+	// RemoveZombie removes a container or build leftover listed by ListOwned. It returns errs.Conflict if this node no
+	// longer owns the object. A missing object is not an error.
+	RemoveZombie(ctx context.Context, s inventory.Zombie, grace time.Duration) error
+}
+
+// Volume is a volume of a project on this node.
+type Volume struct {
+	Project    string
+	Deployment string // ID of the deployment that it was created for
+	Index      uint64 // log index at which that deployment was created
+	Name       string // its name in the spec
+}
+
+// Output reads the output of applications.
+type Output interface {
+	// Tail returns the last output lines of a deployment's container on this node, oldest first, or none if there is no
+	// container.
+	Tail(ctx context.Context, project, deployment string, lines int) ([]string, error)
+}
+
+// SiteServers runs the servers of static sites on this node.
+type SiteServers interface {
+	// EnsureServer ensures that the project's server is running and returns its local address, for display. It reports
+	// the progress of slow operations.
+	EnsureServer(ctx context.Context, project string, health fsm.Health, progress ProgressFunc) (endpoint string, err error)
+	// RemoveServer removes the project's server. A missing server is not an error.
+	RemoveServer(ctx context.Context, project string) error
+	// Servers returns the state of the given projects' servers, or of all servers. direct is true if there are none
+	// because the node serves sites directly. After an error their state is unknown.
+	Servers(ctx context.Context, projects ...string) (found []inventory.ContainerState, direct bool, err error)
+	// ExpectedServer returns the expected state of the project's server.
+	ExpectedServer(project string, health fsm.Health) (inventory.ContainerOrder, error)
+}

@@ -1,0 +1,74 @@
+package engine
+
+import (
+	"context"
+	"io"
+
+	"kontiki/fsm"
+	"kontiki/internal/secret/credential"
+)
+
+// Images manages the images of this node's engine. Without an engine, every method returns errs.NoEngine.
+type Images interface {
+	// Pull pulls the image according to its pull policy. It returns errs.ImageMissing if the image is unavailable.
+	Pull(ctx context.Context, src fsm.Image, c credential.Credential, progress ProgressFunc) (fsm.ImageRef, error)
+	// CheckRegistry checks that the registry has the image, without pulling it, and returns the same errors as Pull.
+	// platforms lists the platforms that it is available for, and is empty if they are unknown.
+	CheckRegistry(ctx context.Context, reference string, c credential.Credential) (platforms []string, err error)
+	// Build builds the image unless it is already built. It returns errs.BuildFailed if the build fails, and cleans up
+	// after a failed or canceled build.
+	Build(ctx context.Context, b Build, progress ProgressFunc) (fsm.ImageRef, error)
+	// Has reports whether the engine has the image under any name.
+	Has(ctx context.Context, img fsm.ImageRef) (bool, error)
+	// Provenance reports how the image got onto the engine. It returns errs.ImageMissing if the image is absent.
+	Provenance(ctx context.Context, img fsm.ImageRef) (Provenance, error)
+	// Volumes returns the paths that an image declares with VOLUME. It returns errs.ImageMissing if the image is
+	// absent.
+	Volumes(ctx context.Context, img fsm.ImageRef) ([]string, error)
+	// Save writes the image as an archive of the format FormatImage.
+	Save(ctx context.Context, img fsm.ImageRef, w io.Writer) error
+	// Tag tags an image for the deployment, so that RemoveImages can find it.
+	Tag(ctx context.Context, project, deployment string, img fsm.ImageRef) error
+	// Load reads an archive written by Save. It returns errs.Digest if the archive does not contain the image.
+	Load(ctx context.Context, r io.Reader, img fsm.ImageRef) error
+}
+
+// ProgressFunc receives a line for the step's log and the progress in percent, or -1 if the progress is unknown.
+type ProgressFunc func(line string, percent int)
+
+// Build describes an image build.
+type Build struct {
+	Project, Deployment string
+	ProjectIndex        uint64 // log index at which the project was created, which distinguishes projects that reuse a name
+	Source              string // digest of the tree's archive
+	Spec                fsm.Build
+	Credential          credential.Credential // for the registry of its base images
+	Key                 string                // private SSH key for build steps, or ""
+	Secrets             map[string]string     // build secrets by ID: the deployment's variables
+	// Authorize is called for each image that the build reads, and fails the build with its error. It is nil for a build that may
+	// read any image. Only such a build may run a custom frontend, whose use of images and cache mounts cannot be checked.
+	Authorize func(ctx context.Context, name string, img Image) error
+	// Context writes the build context as a plain tar, each time it is called.
+	Context func(w io.Writer) error
+}
+
+// Image is an image with its provenance.
+type Image struct {
+	fsm.ImageRef
+	Provenance
+}
+
+// Provenance describes how an image got onto an engine. The zero value describes an image that an operator put there.
+type Provenance struct {
+	Names    []string `json:"names,omitempty"`     // all its names and IDs; see fsm.ImageRef.Is
+	Digests  []string `json:"digests,omitempty"`   // repository@digest of each repository it was pulled from
+	BuiltFor string   `json:"built_for,omitempty"` // project that this cluster built it for
+	BuiltBy  string   `json:"built_by,omitempty"`  // deployment that built it
+	Managed  bool     `json:"managed,omitempty"`   // Kontiki brought it to the engine
+	Tagged   bool     `json:"tagged,omitempty"`    // it has a tag that Kontiki did not create
+
+	// BuildOnly is set for a base image that is in the builder's cache and not in the image store. Resolved is set if the
+	// builder has just looked up its tag in the registry.
+	BuildOnly bool `json:"-"`
+	Resolved  bool `json:"-"`
+}
