@@ -1,17 +1,19 @@
 # Everything that can be made here; `make help` lists it.
 SHELL   := /bin/bash -o pipefail
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-ENGINE   = env=$$(scripts/setup compiler git docker engines newer debian postgres bind prometheus haproxy $(ALSO)) && eval "$$env" &&
+ENGINE   = env=$$(scripts/setup compiler git docker engines postgres bind prometheus $(ALSO)) && eval "$$env" &&
 .DEFAULT_GOAL := help
 PREFIX  ?= /usr/local
 BIN     := bin/kontiki
-# The quick tests are those of the packages that start no nodes, Docker engines, databases or ACME servers.
-QUICK    = $(shell go list ./... | grep -vE '^kontiki/(systemtest|node|cmd|scripts|internal/(engine/docker|mirror|certs))(/|$$)')
+# The race detector slows password hashing down many times, so those packages are not instrumented. It also sleeps for a
+# second when a process exits, which adds up in tests that start processes.
+RACE     = GORACE=atexit_sleep_ms=0 go test -race $(foreach p,scrypt argon2 blowfish,-gcflags=golang.org/x/crypto/$(p)=-race=false)
+SYSTEM  := ^TestSystem[A-Z]
 COUNT   ?= 30
-.PHONY: help build install package test flakes demo screenshots bench faults sim cover lint fmt clean
+.PHONY: help build install package test test-system flakes demo screenshots bench faults sim cover lint fmt clean
 
 help: ## list the targets
-	@sed -nE 's/^([a-z]+):.*## (.*)/\1\t\2/p' Makefile | expand -t 13
+	@sed -nE 's/^([a-z-]+):.*## (.*)/\1\t\2/p' Makefile | expand -t 13
 
 build: ## build bin/kontiki, one static binary
 	@command -v go >/dev/null || { echo "Kontiki is built with Go 1.26, and there is none in PATH: see https://go.dev/doc/install"; exit 1; }
@@ -28,12 +30,17 @@ package: build ## make a Debian package and a tarball for amd64 and one for arm6
 	GOARCH=arm64 $(MAKE) --no-print-directory build BIN=bin/package/arm64/kontiki
 	packaging/package $(VERSION) bin/kontiki bin amd64 arm64
 
+# The slowest packages are listed first, so that they start first. make lint runs the test in systemtest/apidiff.
 test: ALSO := chromium
-test: ## the tests with the race detector, on real processes, a real Docker engine and PostgreSQL; `make faults` has more
-	$(ENGINE) go test -race -count=1 -p 2 -timeout 60m ./systemtest ./node ./internal/engine/docker ./...
+test: ## the quick and slow tests with the race detector, including an end-to-end test of each feature
+	$(ENGINE) $(RACE) -count=1 -p 2 -timeout 30m -skip '$(SYSTEM)|^TestPublicPackagesStayCompatible$$' ./systemtest ./node ./internal/engine/docker ./...
+
+test-system: ALSO := chromium newer debian haproxy
+test-system: ## the system tests with the race detector: crashes, partitions, upgrades, packages and the manual
+	$(ENGINE) $(RACE) -count=1 -p 2 -timeout 60m -run '$(SYSTEM)' ./systemtest $$(grep -rl --include='*_test.go' '^func TestSystem[A-Z]' . | xargs dirname)
 
 flakes: ## repeat the quick tests 30 times (COUNT=n), shuffled, with the race detector
-	env=$$(scripts/setup compiler git prometheus) && eval "$$env" && go test -race -shuffle=on -count=$(COUNT) -timeout 0 -skip '^TestTheReleasedVersion' $(QUICK)
+	scripts/setup compiler && $(RACE) -short -shuffle=on -count=$(COUNT) -timeout 0 ./...
 
 demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, containers; no failed request (KEEP=1 leaves it running)
 	@go build -o bin/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
@@ -46,8 +53,8 @@ bench: ALSO := web chromium
 bench: ## the measured targets, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 60m -v -run '^TestBench' ./...
 
-faults: ALSO := chromium emulator
-faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test` has a sample
+faults: ALSO := chromium newer debian haproxy emulator
+faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
 	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^TestTheReleasedVersion'
 	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestImagesOnNewerEngines'
 	$(ENGINE) KONTIKI_FAULTS=all go test -tags faults -count=1 -timeout 150m -v ./systemtest

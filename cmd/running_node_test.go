@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // devNode runs `kontiki server --dev` in this process and returns the environment for connecting to it.
@@ -34,6 +35,7 @@ func devNode(t *testing.T) (env map[string]string, ingress string) {
 // startDev runs `kontiki server --dev` in this process, until the test ends or it is stopped.
 func startDev(t *testing.T, env map[string]string, args ...string) (at serverAnswer, stop func()) {
 	t.Helper()
+	testtier.Slow(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	read, write := io.Pipe()
 	var log bytes.Buffer // server output only; read after it exits

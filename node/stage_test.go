@@ -15,6 +15,7 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/base/loopback"
+	"kontiki/internal/base/testtier"
 )
 
 // started is a node that runs in this process.
@@ -56,6 +57,7 @@ func start(t *testing.T, cfg Config) *started {
 // begin is like start but does not wait for the node, which may depend on other nodes.
 func begin(t *testing.T, cfg Config) *started {
 	t.Helper()
+	testtier.Slow(t)
 	n, err := Open(context.Background(), cfg)
 	if err != nil {
 		t.Fatal(err)

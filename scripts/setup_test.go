@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kontiki/internal/base/testtier"
 )
 
 // TestMain makes the test binary act as dockerd when it is invoked by that name.
@@ -73,6 +75,7 @@ done
 
 func newMachine(t *testing.T, uid string, has ...string) *machine {
 	t.Helper()
+	testtier.Slow(t)
 	dir, err := os.MkdirTemp("/var/tmp", "kontiki-setup-") // the path of a socket has to be short
 	if err != nil {
 		t.Fatal(err)

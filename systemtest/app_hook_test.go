@@ -43,7 +43,7 @@ func deliver(t *testing.T, n *node, project, secret, body string) (status int, a
 
 // A webhook deploys the pushed commit, using the project file environment configured for the webhook. An event
 // delivered twice, through different nodes, creates one deployment.
-func TestAPushIsDeployed(t *testing.T) {
+func TestPushIsDeployed(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{settings: map[string]any{"sources": map[string]any{"local": true}}})
 	r := newRepository(t)

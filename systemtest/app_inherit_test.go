@@ -13,7 +13,7 @@ import (
 
 // A push keeps previously set access rules and a manually added domain, and reports the domain that its project file
 // removes.
-func TestAPushChangesOnlyWhatItsProjectFileNames(t *testing.T) {
+func TestSystemPushChangesOnlyProjectFileSettings(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{settings: map[string]any{"sources": map[string]any{"local": true}}})
 	cl, r := c.client(t), newRepository(t)

@@ -88,7 +88,7 @@ func (f *followed) hears(t *testing.T, n *node, what string) (last api.LogLine) 
 
 // A client follows a project's logs from all nodes through one node, and fails over when that node is killed. It
 // receives each line once. The killed node's lines arrive after it restarts.
-func TestLogsOfAllNodes(t *testing.T) {
+func TestSystemLogsFromAllNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine})
 	d := c.ends(t, c.image(t, "shop", appImage(t, "one"), api.Spec{Replicas: everywhere(), Health: quick()}), fsm.StatusActive)

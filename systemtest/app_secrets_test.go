@@ -24,7 +24,7 @@ import (
 
 // Secrets appear only in containers: not on disk, in snapshots, logs, responses, errors, the mirror database or process
 // arguments. This also holds after a key rotation, and when a container prints a secret before crashing.
-func TestSecretsAreFoundNowhere(t *testing.T) {
+func TestSystemSecretsDoNotLeak(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Start(t, postgrestest.Options{Settings: []string{"log_statement=all"}})
 	db := server.Database(t)

@@ -17,7 +17,7 @@ import (
 
 // Two deployments of a service with a volume never run at the same time. The volume keeps its files, and the old
 // deployment is restored if the new one fails.
-func TestAVolumeHasOneVersionAtATime(t *testing.T) {
+func TestVolumeHasOneDeploymentAtATime(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: machine[:1], settings: map[string]any{"max_attempts": 1}})
 	name := appImage(t, "one")

@@ -283,7 +283,7 @@ func slowly(ctx context.Context, n *node, host string, begun chan<- struct{}) er
 
 // An image that exists on only one node's engine is copied to another engine, which keeps serving it after the first
 // node is gone.
-func TestAnImageGoesFromEngineToEngine(t *testing.T) {
+func TestSystemImageIsCopiedBetweenEngines(t *testing.T) {
 	t.Parallel()
 	one, two := dockertest.Start(t), dockertest.Start(t)
 	c := startCluster(t, 2, options{engines: []string{one.Host, two.Host}})

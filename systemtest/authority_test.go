@@ -20,7 +20,7 @@ const certificateLife = time.Minute
 
 // The cluster keeps working when its CA expires after one minute. No user request fails, a client that pins the first
 // CA's fingerprint keeps working, and a node that was down when the new CA was created receives it.
-func TestAClusterOutlivesItsAuthority(t *testing.T) {
+func TestSystemClusterSurvivesCAExpiry(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{env: func(*node) []string {
 		return []string{"KONTIKI_TEST_CERTIFICATE_LIFETIME=" + certificateLife.String()}

@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestABackupFailsWhileAVolumesNodeIsDown(t *testing.T) {
+func TestSystemBackupFailsWhileVolumeNodeIsDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": "2s"}})
 	spec := api.Spec{Health: quick(), StopGrace: ptr(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}

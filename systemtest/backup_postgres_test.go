@@ -26,7 +26,7 @@ import (
 
 // PostgreSQL is deployed with defaults, backed up under writes and restored on a new cluster. It also keeps accepting writes when its
 // node is killed during a second backup.
-func TestPostgreSQLIsBackedUpUnderWritesAndRestored(t *testing.T) {
+func TestSystemPostgreSQLBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	const paused = "docker.volumes.read"
 	c := startCluster(t, 1, options{engines: machine[:1], env: func(n *node) []string { return n.faultEnv(t, map[string]string{paused: "kill"}) }})
@@ -76,7 +76,7 @@ func TestPostgreSQLIsBackedUpUnderWritesAndRestored(t *testing.T) {
 }
 
 // Commit 95c9a5f wrote backups with image volumes that it could not restore, and kept a byte order mark in the passphrase.
-func TestABackupOfTheLatestReleaseIsRestored(t *testing.T) {
+func TestSystemRestoreBackupOfLatestRelease(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{binary: released.Latest.Binary(t), engines: machine[:1]})
 	n := c.nodes[0]

@@ -17,7 +17,7 @@ import (
 // A scheduled backup includes volume data, even if the node writing it is killed. The backup is restored on a node
 // without a Docker engine. When a node with an engine joins, the data is restored before the container starts, even if
 // that node is killed too.
-func TestTheClustersOwnBackupBringsVolumesBack(t *testing.T) {
+func TestScheduledBackupRestoresVolumes(t *testing.T) {
 	t.Parallel()
 	const written, before, after = "backup.file.written", "restore.volumes.before", "restore.volumes.after"
 	c := startCluster(t, 1, options{engines: machine[:1], env: func(n *node) []string { return n.faultEnv(t, map[string]string{written: "kill"}) }})

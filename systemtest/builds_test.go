@@ -14,7 +14,7 @@ import (
 
 // Building a directory produces the same image as docker build. This covers current Dockerfile syntax on any engine,
 // links, empty directories, times, modes, build secrets and .dockerignore.
-func TestAFolderIsBuiltAsDockerBuildsIt(t *testing.T) {
+func TestSystemBuildMatchesDockerBuild(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: machine})
 	dir, token := t.TempDir(), canary.New("token")

@@ -11,7 +11,7 @@ import (
 )
 
 // A program written for a released version compiles with this version's packages, and prints the same as with its own.
-func TestProgramsOfTheReleasedVersionsWork(t *testing.T) {
+func TestSystemReleasedClientProgramsWork(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{})
 	archive := filepath.Join(t.TempDir(), "site.tar")

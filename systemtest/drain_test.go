@@ -36,6 +36,7 @@ func firstCall(r *dockertest.Recorder, suffix, deployment string, since time.Tim
 // The drained node has one application's only replica, a replica of another application, and a site. Each serves from
 // another node before it stops here, and no request fails. After undrain, the node serves again.
 func TestADrainedNodeServesNothing(t *testing.T) {
+	t.Parallel()
 	recorders := map[string]*dockertest.Recorder{}
 	var o options
 	for _, name := range []string{"n1", "n2", "n3"} {

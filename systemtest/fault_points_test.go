@@ -52,7 +52,7 @@ var covered = map[string]string{
 	"restore.before":    "node.TestARestoredClusterServesAsBefore",
 	"restore.stage.":    "node.TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt",
 	"volume.report.":    "internal/agent.TestAFailedVolumeReportIsRepeated",
-	"restore.volumes.":  "systemtest.TestTheClustersOwnBackupBringsVolumesBack",
+	"restore.volumes.":  "systemtest.TestScheduledBackupRestoresVolumes",
 	"secret.drop.":      "internal/secret.TestFaultsLeaveNothingHalfDone",
 	"secret.key.":       "internal/secret.TestRotationCutOffAtEveryPoint",
 	"secret.reseal.":    "internal/secret.TestRotationCutOffAtEveryPoint",
@@ -116,9 +116,9 @@ func TestEveryFaultPointIsReachedOrCovered(t *testing.T) {
 var incidental = []string{"cluster.", "artifact.fetch.", "artifact.put.", "agent.report.", "agent.repair.", "agent.switch.",
 	"agent.creating_symlinks.", "agent.app.", "artifact.remove.", "docker.untag.", "docker.remove.", "logs.output.", "static.remove."}
 
-// TestEveryScenarioReachesItsFaultPoints runs every scenario without a fault. The executor reaches all of the scenario's
+// TestSystemScenariosReachTheirFaultPoints runs every scenario without a fault. The executor reaches all of the scenario's
 // points, and no others when the scenario is marked as whole. Scenarios with engines take minutes and run in make faults only.
-func TestEveryScenarioReachesItsFaultPoints(t *testing.T) {
+func TestSystemScenariosReachTheirFaultPoints(t *testing.T) {
 	for _, k := range testbedKinds {
 		if k.engines && !fullRun() {
 			continue

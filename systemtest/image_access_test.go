@@ -14,7 +14,7 @@ import (
 )
 
 // A token that is limited to one project can neither run nor build from another project's images, and can use every other image.
-func TestAProjectCannotUseAnotherProjectsImages(t *testing.T) {
+func TestSystemImagesAreIsolatedByProject(t *testing.T) {
 	t.Parallel()
 	checkImageAccess(t, dockertest.Start(t).Host, "")
 }

@@ -14,7 +14,7 @@ import (
 
 // Engines with different image stores run the same image, whether it was loaded or built on one of them. The only
 // replica of a lost node is restarted on another node. Deleting a project removes its images from every engine.
-func TestEnginesWithDifferentStores(t *testing.T) {
+func TestSystemEnginesWithDifferentStores(t *testing.T) {
 	t.Parallel()
 	newest, installed := dockertest.StartOf(t, dockertest.Forky, true), dockertest.Start(t)
 	hosts := []string{newest.Host, installed.Host, installed.Host}

@@ -12,7 +12,7 @@ import (
 
 // An image without a port does not replace a deployment that serves users. A worker that fails at startup never becomes
 // active.
-func TestImagesWithoutPort(t *testing.T) {
+func TestSystemImagesWithoutPort(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: machine[:1], settings: map[string]any{"max_attempts": 1}})
 	bare := func(version string, cmd ...string) string {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -43,7 +44,8 @@ var debianPackage = sync.OnceValues(func() (string, error) {
 })
 
 // The same binary produces identical packages at any time and in any directory.
-func TestPackagesAreReproducible(t *testing.T) {
+func TestSystemPackagesAreReproducible(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	kontiki, err := binary()
 	if err != nil {
@@ -81,6 +83,7 @@ func TestPackagesAreReproducible(t *testing.T) {
 // installed returns a machine with the package installed and a user with sudo rights.
 func installed(t testing.TB, name string) *dockertest.Machine {
 	t.Helper()
+	testtier.Slow(t)
 	deb, err := debianPackage()
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +140,7 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 
 // The README's three commands fully install the package. An upgrade restarts the node, removing the package keeps its
 // data, and purging it reports what is left.
-func TestPackageOnACleanDebian(t *testing.T) {
+func TestSystemPackageOnCleanDebian(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
 	startsNothing(t, m)

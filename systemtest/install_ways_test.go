@@ -10,7 +10,7 @@ import (
 
 // The installed binary works for an ordinary user in an empty directory. The packaged node is moved by editing its
 // configuration file, because a command run as root would write files that the service cannot read.
-func TestThePackagesNodeMoves(t *testing.T) {
+func TestSystemPackagedNodeChangesAddress(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
 	m.Run(t, `cat > /home/admin/try <<'END'
@@ -37,7 +37,7 @@ timeout 300 sh -c 'until curl -fs http://127.0.0.1:7410/readyz; do sleep 0.1; do
 }
 
 // The guide's commands install the tarball as a node that starts at boot.
-func TestTheTarballsUnit(t *testing.T) {
+func TestSystemTarballInstallsService(t *testing.T) {
 	t.Parallel()
 	deb, err := debianPackage()
 	if err != nil {

@@ -95,7 +95,7 @@ func (s *typed) run(t *testing.T, dir string, env ...string) string {
 
 // The documented commands work in order: creating the first cluster, deploying each kind of source, using the API,
 // restoring a backup and cleaning up.
-func TestManual(t *testing.T) {
+func TestSystemManual(t *testing.T) {
 	t.Parallel()
 	dir := runDir(t)
 	path, err := binary()

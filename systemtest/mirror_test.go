@@ -239,6 +239,7 @@ func (c *mirroredCluster) faultOrder() []int {
 // killed and paused, in random order. It then replays a node's log up to the mirror's index and compares every column
 // of every row. KONTIKI_FAULTS=all adds more faults and rounds.
 func TestKillPostgresAndTheLeader(t *testing.T) {
+	t.Parallel()
 	c := startMirrored(t, 2)
 	c.awaitLooks(1, 1)
 	rounds := 1

@@ -78,7 +78,7 @@ func writeFileIn(t *testing.T, n *node, project, path, text string) {
 }
 
 // A volume is lost three times. The service stays stopped until it is restored from a backup, restored manually, and given up.
-func TestAMissingVolumeStopsItsService(t *testing.T) {
+func TestSystemMissingVolumeStopsService(t *testing.T) {
 	t.Parallel()
 	const staged, reported = "restore.stage.after", "volume.report.before"
 	c := startCluster(t, 1, options{engines: machine[:1], env: func(n *node) []string {
@@ -163,7 +163,7 @@ func TestAMissingVolumeStopsItsService(t *testing.T) {
 
 // An image moves its VOLUME, as postgres 18 does. The old container keeps running until the change is accepted, and a rollback returns to
 // its data.
-func TestAMovedImageVolumeStopsTheDeployment(t *testing.T) {
+func TestSystemMovedImageVolumeStopsDeployment(t *testing.T) {
 	t.Parallel()
 	const before, after = "/var/lib/db/data", "/var/lib/db"
 	c := startCluster(t, 1, options{engines: machine[:1]})

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kontiki/internal/base/testtier"
 )
 
 // lan is a set of machines with separate addresses, connected by a wire. Each machine is a network namespace. Clients
@@ -47,6 +49,7 @@ func inNetwork(t *testing.T, test func(t *testing.T, n *lan)) {
 
 func inProcess(t *testing.T) {
 	t.Helper()
+	testtier.Slow(t)
 	path, err := binary()
 	if err != nil {
 		t.Fatal(err)

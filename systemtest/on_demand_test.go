@@ -18,6 +18,7 @@ import (
 // A request to a superseded deployment's own host, through any node, restarts its container, even if the leader is
 // killed right after committing that. The container stops when idle. The project's users are not affected.
 func TestAReplacedContainerIsStartedOnDemand(t *testing.T) {
+	t.Parallel()
 	shared := t.TempDir() // shared by the nodes, so that only one of them is killed
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"wanted_idle": "15s"}, env: func(*node) []string {
 		return []string{"KONTIKI_FAULT=ingress.want.after=kill", "KONTIKI_FAULT_DIR=" + shared}
@@ -96,6 +97,7 @@ func long(t *testing.T, n *node, host string, takes time.Duration) ([]byte, erro
 // A superseded deployment whose node is drained starts on another node's engine, which fetches the image first. When
 // that node is drained too, the container moves back before it is stopped.
 func TestAReplacedContainerComesUpOnAnotherEngine(t *testing.T) {
+	t.Parallel()
 	one, two := dockertest.Start(t), dockertest.Start(t)
 	c := startCluster(t, 2, options{engines: []string{one.Host, two.Host}})
 	name := appImage(t, "one", one.Host)

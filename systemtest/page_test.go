@@ -40,7 +40,7 @@ func (r *repository) served(goOn <-chan struct{}) (url string, env []string) {
 	return server.URL + "/.git", []string{"SSL_CERT_FILE=" + roots}
 }
 
-func TestADeploymentIsWatchedWhileItsLeaderDies(t *testing.T) {
+func TestSystemDashboardFollowsDeploymentAcrossFailover(t *testing.T) {
 	t.Parallel()
 	r, goOn := newRepository(t), make(chan struct{})
 	r.commit(map[string]string{"index.html": "two"})
@@ -122,7 +122,7 @@ func TestEveryPageInABrowser(t *testing.T) {
 	}
 }
 
-func TestLogsGoOnInABrowser(t *testing.T) {
+func TestSystemDashboardLogsResume(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	c.publish(t, "shop", "one")
@@ -142,7 +142,7 @@ func TestLogsGoOnInABrowser(t *testing.T) {
 	}
 }
 
-func TestFocusStaysWhenPartsChange(t *testing.T) {
+func TestSystemDashboardKeepsFocusOnUpdate(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{})
 	for _, name := range []string{"alpha", "beta", "gamma"} {
@@ -166,7 +166,7 @@ func TestFocusStaysWhenPartsChange(t *testing.T) {
 	p.sees("gamma")
 }
 
-func TestAFolderIsDroppedAndGoneBackFrom(t *testing.T) {
+func TestDashboardUploadAndRollback(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{})
 	c.publish(t, "shop", "one")
@@ -211,7 +211,7 @@ func TestAFolderIsDroppedAndGoneBackFrom(t *testing.T) {
 	}
 }
 
-func TestAViewerMayLook(t *testing.T) {
+func TestSystemDashboardViewerIsReadOnly(t *testing.T) {
 	t.Parallel()
 	const password = "four words in a row"
 	c := startCluster(t, 1, options{})

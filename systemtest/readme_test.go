@@ -3,10 +3,13 @@ package systemtest
 import (
 	"path/filepath"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // The README's quick start takes a new user from the repository to a running site.
 func TestReadme(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	kontiki, err := binary()
 	if err != nil {

@@ -113,7 +113,7 @@ func checkLinearizable(t *testing.T, history []porcupine.Operation) {
 }
 
 // Each history covers one project and lists the request times, response times and responses.
-func TestHistoriesThatMustNotBe(t *testing.T) {
+func TestInvalidHistoriesAreRejected(t *testing.T) {
 	op := func(call, end int64, kind, value string, out registerAnswer) porcupine.Operation {
 		return porcupine.Operation{Input: registerCall{kind, "p", value}, Output: out, Call: call, Return: end}
 	}

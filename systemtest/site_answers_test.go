@@ -16,7 +16,7 @@ import (
 // A site configures its response for missing paths. The response is the same from the embedded server and from
 // containers, directly and through another node, and clients cannot override it. Compressed responses are identical
 // across nodes.
-func TestSitesAnswerAlikeOnEveryEngine(t *testing.T) {
+func TestSystemSiteResponsesMatchAcrossEngines(t *testing.T) {
 	t.Parallel()
 	for name, hosts := range map[string][]string{"embedded": nil, "docker": {"own", "own"}} {
 		t.Run(name, func(t *testing.T) {

@@ -60,7 +60,7 @@ func TestStatusOfACrashLoop(t *testing.T) {
 	}
 }
 
-func TestALostNodeHasNoCurrentFigures(t *testing.T) {
+func TestSystemLostNodeReportsNoUsage(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{settings: map[string]any{"node_away": "1s", "node_lost": "2s"}})
 	leader := c.leader(t)
@@ -90,7 +90,7 @@ func TestALostNodeHasNoCurrentFigures(t *testing.T) {
 }
 
 // The first request after /readyz succeeds, for a site and for an application that starts slowly.
-func TestARestoredNodeIsReadyWhenItServes(t *testing.T) {
+func TestSystemRestoredNodeReadiness(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: machine[:1]})
 	first := c.nodes[0]

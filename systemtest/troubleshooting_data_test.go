@@ -17,7 +17,7 @@ const missesAnEntry = "cluster.apply.before"
 
 // The Troubleshooting page is correct for problems where a mistake can lose data. Its commands print the documented
 // output, and no data is lost.
-func TestTroubleshootingOfData(t *testing.T) {
+func TestSystemTroubleshootingDataLoss(t *testing.T) {
 	t.Parallel()
 	const mends = "cluster.members.before"
 	c := startCluster(t, 3, options{settings: map[string]any{"full_pass": "1s"},

@@ -13,7 +13,7 @@ import (
 
 // The Troubleshooting page is correct for a series of problems, ending with loss of quorum. Its commands print the
 // documented output, and its advice works.
-func TestTroubleshooting(t *testing.T) {
+func TestSystemTroubleshooting(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{engines: []string{""}, settings: map[string]any{
 		"node_away": "1s", "node_lost": "3s", "max_attempts": 2, "retry_backoff": "100ms"}})

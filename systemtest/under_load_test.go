@@ -66,7 +66,7 @@ func TestTheSameRequestAHundredTimesIsOneDeployment(t *testing.T) {
 	}
 }
 
-func TestStatesAreEqualUnderLoad(t *testing.T) {
+func TestSystemStatesAreEqualUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	ws := c.write(t, 4, c.nodes...)

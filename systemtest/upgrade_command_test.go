@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/systemtest/released"
 )
 
@@ -135,6 +136,7 @@ func main() {
 // the new one fails to serve. It refuses a binary that does not support the cluster's level, before restarting the
 // node.
 func TestANodeIsUpgradedInPlace(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	tested, err := binary()
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"kontiki/api"
 	"kontiki/cmd"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -75,6 +76,7 @@ var clusterID = regexp.MustCompile(`cluster ([0-9A-Z]{26}): 3 voting`)
 // program builds kontiki as make does, and the test CA next to it.
 func program(t *testing.T) string {
 	t.Helper()
+	testtier.Slow(t)
 	dir := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", dir+"/", "kontiki/cmd/kontiki", "github.com/letsencrypt/pebble/v2/cmd/pebble")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -99,6 +101,7 @@ func demo(ctx context.Context, out, said io.Writer, flags ...string) int {
 }
 
 func TestDemoWithoutDockerAndPostgres(t *testing.T) {
+	testtier.Slow(t)
 	t.Setenv(asKontiki, "1")
 	t.Setenv("KONTIKI_PG_BIN", filepath.Join(t.TempDir(), "none"))
 	t.Setenv("TMPDIR", t.TempDir())
@@ -124,6 +127,7 @@ func TestDemoWithoutDockerAndPostgres(t *testing.T) {
 }
 
 func TestTheDemoCleansUpWhenItIsInterrupted(t *testing.T) {
+	testtier.Slow(t)
 	t.Setenv(asKontiki, "1")
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())

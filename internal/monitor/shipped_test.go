@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write docs/monitoring anew from the table of metrics")
@@ -239,6 +241,7 @@ func TestEveryMetricIsShownOrLeftOutOnPurpose(t *testing.T) {
 // promtool runs Prometheus's rule checker.
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
+	testtier.Slow(t)
 	program := cmp.Or(os.Getenv("KONTIKI_PROMTOOL"), "promtool")
 	if _, err := exec.LookPath(program); err != nil {
 		found, _ := filepath.Glob("/var/tmp/kontiki-setup-*/prometheus/usr/bin/promtool")

@@ -28,11 +28,13 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // runGit runs the real git, ignoring the user's configuration.
 func runGit(t *testing.T, dir string, args ...string) string {
 	t.Helper()
+	testtier.Slow(t)
 	c := exec.Command("git", args...)
 	c.Dir = dir
 	c.Env = gitEnv()

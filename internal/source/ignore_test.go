@@ -12,10 +12,13 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"kontiki/internal/base/testtier"
 )
 
 // The results are compared with git's, for random patterns built from the special characters.
 func TestIgnoreFilesMeanWhatGitMakesOfThem(t *testing.T) {
+	testtier.Slow(t)
 	dir := t.TempDir()
 	run := func(input string, args ...string) []byte {
 		c := exec.Command("git", args...)

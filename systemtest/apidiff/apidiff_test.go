@@ -12,6 +12,7 @@ import (
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/systemtest/released"
 )
 
@@ -20,6 +21,7 @@ var public = []string{"kontiki/api", "kontiki/client", "kontiki/errs", "kontiki/
 
 // The only incompatible changes since a released version are those listed in testdata/<commit>.txt.
 func TestPublicPackagesStayCompatible(t *testing.T) {
+	testtier.Slow(t)
 	current := load(t, ".")
 	for _, v := range released.All {
 		t.Run(v.Commit, func(t *testing.T) {

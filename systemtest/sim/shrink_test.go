@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // Nodes are removed one at a time, including the leader, and the leader is killed during removals. The last node must
 // keep working alone and have every acknowledged write.
 func TestSimulationOfRemovals(t *testing.T) {
+	testtier.Slow(t)
 	for _, seed := range list(*seeds / 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { play(t, seed, shrink) })
 	}

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"kontiki/internal/base/testtier"
 )
 
 var (
@@ -39,6 +41,7 @@ func list(count int) (all []uint64) {
 }
 
 func TestSimulation(t *testing.T) {
+	testtier.Slow(t)
 	total, all := newTally(), list(*seeds)
 	t.Run("seeds", func(t *testing.T) {
 		for _, seed := range all {
@@ -80,6 +83,7 @@ func simulate(t *testing.T, seed uint64) (p played) {
 
 // Running a seed again reproduces the same run.
 func TestASeedReplaysItsRun(t *testing.T) {
+	testtier.Slow(t)
 	first, again := playApart(t, "TestSimulation/seeds/1", 1), playApart(t, "TestSimulation/seeds/1", 1)
 	one, two := first.Story, again.Story
 	if !first.exact || !again.exact {

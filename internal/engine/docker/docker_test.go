@@ -29,12 +29,16 @@ import (
 //go:embed testdata/server.go.txt
 var serverSource []byte
 
+// testBinaryDir is the directory of testBinary, or "" if no test has used it.
+var testBinaryDir string
+
 // testBinary is the server program, built once.
 var testBinary = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "kontiki-docker-test")
 	if err != nil {
 		return "", err
 	}
+	testBinaryDir = dir
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), serverSource, 0o600); err != nil {
 		return "", err
 	}
@@ -52,9 +56,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		code = max(code, 1)
 	}
-	if bin, err := testBinary(); err == nil {
-		_ = os.RemoveAll(filepath.Dir(bin))
-	}
+	_ = os.RemoveAll(testBinaryDir)
 	os.Exit(code)
 }
 
