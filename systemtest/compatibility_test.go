@@ -27,7 +27,7 @@ func releasedFile(v released.Version, name string) string {
 }
 
 // Everything in the interface of each released version is still there, with the same types and defaults.
-func TestWhatIsUsedOfTheReleasedVersionIsThere(t *testing.T) {
+func TestReleasedInterfaceIsPreserved(t *testing.T) {
 	t.Parallel()
 	n := startQueried(t, "")
 	commands, keys, is := n.commands(t), n.keys(t), readDocument(t, n.answered(t, "/api/openapi.json"))

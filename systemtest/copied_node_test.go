@@ -21,7 +21,7 @@ func (n *node) copyOf(t *testing.T) *node {
 
 // While a node runs, a second process cannot start with its data or a copy of it, on any ports. A copy started while
 // the node is down takes over its identity at the new address, and the original exits when restarted. No write is lost.
-func TestTwoNodesWithOneID(t *testing.T) {
+func TestSystemDuplicateNodeID(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	n := c.others(c.leader(t))[0]

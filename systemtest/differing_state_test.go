@@ -34,7 +34,7 @@ func (c *cluster) alerts(t *testing.T, severity, kind, object string) error {
 
 // The leader compares node states and raises a critical alert for a node that missed an entry. That node resyncs from
 // the others and becomes a voter again. Its old data is kept, and no write is lost.
-func TestANodeWithAnotherStateIsGivenTheirs(t *testing.T) {
+func TestSystemDivergedNodeResyncs(t *testing.T) {
 	t.Parallel()
 	const point = "cluster.apply.before"
 	c := startCluster(t, 3, options{settings: map[string]any{"full_pass": "1s"},
@@ -70,7 +70,7 @@ func TestANodeWithAnotherStateIsGivenTheirs(t *testing.T) {
 
 // A node's data is replaced by an older copy while another node is down. Those two form a quorum that lacks the latest
 // acknowledged writes. They must not elect a leader until the third node, which has the writes, is back.
-func TestAnOlderCopyOfANodesDataLosesNothing(t *testing.T) {
+func TestSystemStaleDataDirectoryLosesNoWrite(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	leader := c.leader(t)

@@ -56,7 +56,7 @@ func (c *cluster) wantWrite(t *testing.T, n *node, project string, want errs.Cod
 	}
 }
 
-func TestOldNodesAreFencedAfterARecovery(t *testing.T) {
+func TestSystemOldNodesAreFencedAfterRecovery(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	c.publish(t, "hello", "v1")
@@ -129,7 +129,7 @@ func TestOldNodesAreFencedAfterARecovery(t *testing.T) {
 }
 
 // The recovered cluster is at level 7, and its leader is a node that joined after the recovery.
-func TestOldNodesOfAnEarlierVersionAreReportedUntilTheyCanBeFenced(t *testing.T) {
+func TestSystemFencingNodesOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	recovered, old := startCluster(t, 3, options{binary: released.Latest.Binary(t)}).split(t)
 	n1 := recovered.nodes[0]

@@ -72,7 +72,7 @@ func throughHAProxy(t *testing.T, backend, caFile string, n *node, project strin
 }
 
 // The cluster is created by 95c9a5f, whose manual had operators copy ca.crt for HAProxy, and whose CA allows no intermediate certificates.
-func TestHAProxySurvivesCAReplacements(t *testing.T) {
+func TestSystemHAProxySurvivesCAReplacements(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../docs/operations/load-balancers.md")
 	if err != nil {

@@ -42,7 +42,7 @@ func wantText(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func TestAWipedNodeIsRefusedUnderItsOldName(t *testing.T) {
+func TestSystemWipedNodeCannotReuseItsName(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	n := c.nodes[2]
@@ -79,7 +79,7 @@ func TestAWipedNodeIsRefusedUnderItsOldName(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-func TestARemovedNodeStaysOutside(t *testing.T) {
+func TestSystemRemovedNodeCannotRejoin(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	n := c.nodes[2]
@@ -106,7 +106,7 @@ func TestARemovedNodeStaysOutside(t *testing.T) {
 	c.awaitEqual(t)
 }
 
-func TestADamagedLogIsRefused(t *testing.T) {
+func TestSystemCorruptLogIsRejected(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	n := c.nodes[2]
@@ -152,7 +152,7 @@ func TestADamagedLogIsRefused(t *testing.T) {
 }
 
 // A killed init leaves a node that cannot start. The next init explains how to remove the leftovers.
-func TestAnInitThatIsCutOff(t *testing.T) {
+func TestSystemInterruptedInit(t *testing.T) {
 	t.Parallel()
 	for _, point := range []string{"pki.save.before", "pki.save.after", "secret.save.before", "secret.save.after"} {
 		t.Run(point, func(t *testing.T) {

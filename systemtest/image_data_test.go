@@ -16,7 +16,7 @@ import (
 // A container deployed by the released version writes data to an image VOLUME. The data survives the upgrade, the
 // replacement of an unhealthy container, a redeploy (unless it requests fresh volumes), a failed deployment and a
 // rollback. It is deleted with the project.
-func TestTheDataOfAnImageOutliveItsContainers(t *testing.T) {
+func TestSystemImageVolumeOutlivesContainers(t *testing.T) {
 	t.Parallel()
 	old := released.First.Binary(t)
 	c := startCluster(t, 1, options{binary: old, engines: machine[:1], settings: map[string]any{"max_attempts": 1}})

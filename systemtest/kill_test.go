@@ -49,11 +49,11 @@ func casesOf(t *testing.T, s scenario, sample []string) (cases []faultCase) {
 // injector creates the fault for a case.
 type injector func(t *testing.T, b *testbed, executor *node, point string) fault
 
-// TestKillAtEveryFaultPoint runs every scenario twice for each fault point it reaches: once killing the executor at the
+// TestSystemKillAtEveryFaultPoint runs every scenario twice for each fault point it reaches: once killing the executor at the
 // point, and once killing the leader while the executor is held there. Users send requests throughout, and the cluster
 // must recover completely. Without KONTIKI_FAULTS=all only a sample runs, which does not kill the leader during
 // container creation.
-func TestKillAtEveryFaultPoint(t *testing.T) {
+func TestSystemKillAtEveryFaultPoint(t *testing.T) {
 	var tried, parts atomic.Int64
 	t.Cleanup(func() {
 		t.Logf("%d cases", tried.Load())
@@ -187,7 +187,7 @@ func killWhileAt(t *testing.T, executor, leader *node, point string) fault {
 }
 
 // The leader dies, and so does a voter while it stores its vote for the next one.
-func TestKillAVoterInTheElection(t *testing.T) {
+func TestSystemKillVoterDuringElection(t *testing.T) {
 	t.Parallel()
 	b := newKillableTestbed(t)
 	b.users.asks(3) // two of three are dead for a while
@@ -207,7 +207,7 @@ func TestKillAVoterInTheElection(t *testing.T) {
 }
 
 // The leader dies while it adds a new node. The next leader completes that.
-func TestKillTheLeaderWhileANodeJoins(t *testing.T) {
+func TestSystemKillLeaderDuringJoin(t *testing.T) {
 	t.Parallel()
 	b := newKillableTestbed(t)
 	for i, point := range []string{"cluster.members.before", "cluster.members.after"} {
@@ -231,7 +231,7 @@ func TestKillTheLeaderWhileANodeJoins(t *testing.T) {
 }
 
 // All nodes are killed during a deployment. The deployment resumes when they restart.
-func TestKillAllNodesAtOnce(t *testing.T) {
+func TestSystemKillAllNodesAtOnce(t *testing.T) {
 	t.Parallel()
 	b := newKillableTestbed(t)
 	for _, point := range []string{"agent.building.after", "agent.copying_files.before", "agent.health_check.before", "static.current.flip"} {

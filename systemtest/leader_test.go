@@ -160,7 +160,7 @@ func (c *cluster) awaitProgress(t *testing.T, more uint64) {
 	})
 }
 
-func TestALeaderThatStopsHandsOver(t *testing.T) {
+func TestStoppedLeaderTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	leader := c.leader(t)
@@ -205,7 +205,7 @@ func TestAKilledLeaderLosesNoWrite(t *testing.T) {
 
 // Another node takes over while the leader is paused. When the old leader resumes, none of its pending decisions take
 // effect.
-func TestAPausedLeaderDoesNothingOfItsOldTerm(t *testing.T) {
+func TestSystemPausedLeaderDiscardsOldDecisions(t *testing.T) {
 	t.Parallel()
 	const point = "reconcile.commit.before"
 	b := newTestbed(t, options{env: func(n *node) []string { return n.faultEnv(t, map[string]string{point: "hold"}) }})
@@ -259,7 +259,7 @@ func (b *testbed) settledAmong(t *testing.T, ws *writers) {
 	b.check(t)
 }
 
-func TestANodeWithoutMajoritySaysSo(t *testing.T) {
+func TestSystemQuorumLossIsReported(t *testing.T) {
 	t.Parallel()
 	b := newTestbed(t, options{})
 	alone, others := b.nodes[0], b.nodes[1:]

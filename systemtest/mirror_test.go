@@ -235,10 +235,10 @@ func (c *mirroredCluster) faultOrder() []int {
 	return order
 }
 
-// TestKillPostgresAndTheLeader deploys continuously while the database is killed, paused and wiped and the leader is
+// TestSystemKillPostgresAndLeader deploys continuously while the database is killed, paused and wiped and the leader is
 // killed and paused, in random order. It then replays a node's log up to the mirror's index and compares every column
 // of every row. KONTIKI_FAULTS=all adds more faults and rounds.
-func TestKillPostgresAndTheLeader(t *testing.T) {
+func TestSystemKillPostgresAndLeader(t *testing.T) {
 	t.Parallel()
 	c := startMirrored(t, 2)
 	c.awaitLooks(1, 1)

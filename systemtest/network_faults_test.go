@@ -10,7 +10,7 @@ import (
 // The leader is partitioned from the other nodes, first in both directions and then only outbound. Clients and users
 // can still reach all nodes. The others elect a leader and accept writes; the old leader rejects writes but serves
 // users.
-func TestTheLeaderIsCutOff(t *testing.T) {
+func TestSystemLeaderIsPartitioned(t *testing.T) {
 	t.Parallel()
 	inNetwork(t, func(t *testing.T, n *lan) {
 		b := newTestbed(t, options{network: n})

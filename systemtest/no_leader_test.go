@@ -17,7 +17,7 @@ import (
 
 // Nodes serve users during elections, without a quorum, and when started alone. Meanwhile they report that they are not
 // ready for writes.
-func TestUsersAreServedWhateverBecomesOfTheLeader(t *testing.T) {
+func TestSystemIngressServesWithoutLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	c.publish(t, "site", "first")

@@ -17,7 +17,7 @@ import (
 
 // A request to a superseded deployment's own host, through any node, restarts its container, even if the leader is
 // killed right after committing that. The container stops when idle. The project's users are not affected.
-func TestAReplacedContainerIsStartedOnDemand(t *testing.T) {
+func TestSupersededContainerStartsOnDemand(t *testing.T) {
 	t.Parallel()
 	shared := t.TempDir() // shared by the nodes, so that only one of them is killed
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"wanted_idle": "15s"}, env: func(*node) []string {
@@ -96,7 +96,7 @@ func long(t *testing.T, n *node, host string, takes time.Duration) ([]byte, erro
 
 // A superseded deployment whose node is drained starts on another node's engine, which fetches the image first. When
 // that node is drained too, the container moves back before it is stopped.
-func TestAReplacedContainerComesUpOnAnotherEngine(t *testing.T) {
+func TestSystemOnDemandStartOnAnotherEngine(t *testing.T) {
 	t.Parallel()
 	one, two := dockertest.Start(t), dockertest.Start(t)
 	c := startCluster(t, 2, options{engines: []string{one.Host, two.Host}})
@@ -146,7 +146,7 @@ func (c *cluster) servedBy(t *testing.T, id, node string) {
 
 // A superseded site is served at its own host even if the only node that had it is lost. Another node recreates it on
 // the first request and keeps it.
-func TestAReplacedSiteWhoseNodeIsLost(t *testing.T) {
+func TestSystemOnDemandSiteAfterNodeLoss(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{settings: map[string]any{"node_away": "1s", "node_lost": "2s", "full_pass": "2s"}})
 	alone := api.Deploy{Spec: api.Spec{Replicas: ptr(fsm.Replicas(1))}}

@@ -12,7 +12,7 @@ import (
 
 // Recovery is refused for a node that was merely stopped. When the other two nodes are permanently lost, one of them
 // with a project's volume, the operator is warned before anything changes.
-func TestARecoveryIsRefusedOrSaysWhatIsLost(t *testing.T) {
+func TestRecoveryReportsLostData(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine})
 	spec := api.Spec{Health: quick(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}

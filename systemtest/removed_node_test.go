@@ -32,7 +32,7 @@ func (c *cluster) servesOn(t *testing.T, through *node, project, count string) {
 
 // One node is removed while lost and one while serving. For the lost node, the response includes a command that removes
 // its containers. The serving node removes its own containers and lists the remaining volumes. No request fails.
-func TestARemovedNodeLeavesNoContainer(t *testing.T) {
+func TestSystemRemovedNodeLeavesNoContainer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": "1s", "node_lost": "2s"}})
 	image := c.slowImage(t, "")
@@ -97,7 +97,7 @@ func (c *cluster) checkVolumes(t *testing.T, gone *node) {
 
 // A node is restarted without Docker. Its containers are removed, and another node serves their project. That node is then
 // restarted with another address of the same engine, and keeps its containers.
-func TestANodeThatChangesItsEngine(t *testing.T) {
+func TestSystemNodeChangesEngine(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2, options{engines: machine[:2]})
 	image := c.slowImage(t, "")

@@ -61,7 +61,7 @@ func median(all []time.Duration) time.Duration {
 
 // A repair restores a container that was killed, stopped, removed, paused, renamed or disconnected. An unrelated
 // container with some of Kontiki's labels is left alone.
-func TestWhatIsDoneToContainersByHandIsMended(t *testing.T) {
+func TestSystemContainersAreRepaired(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine})
 	image := c.slowImage(t, "")
@@ -134,7 +134,7 @@ func (c *cluster) countRepairs(t *testing.T, kind fsm.RepairKind) (n int) {
 
 // On every node, a site's current link is restored when it is deleted or dangling. So are its webroot link, its release
 // and the release's top-level files.
-func TestFilesThatAreDeletedComeBack(t *testing.T) {
+func TestDeletedFilesAreRepaired(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	made := map[string]string{} // each instance is damaged once, as repeated repairs are delayed
@@ -207,7 +207,7 @@ func tempLink(t *testing.T, target, beside string) string {
 
 // An engine is stopped or killed and then restarted. Its node finds the container again, even on a new port, and
 // removes nothing while the engine is down. An image that is removed with its container is reloaded.
-func TestTheEngineRestarts(t *testing.T) {
+func TestSystemEngineRestarts(t *testing.T) {
 	t.Parallel()
 	e := dockertest.Start(t)
 	c := startCluster(t, 1, options{engines: []string{e.Host}})
@@ -246,7 +246,7 @@ func TestTheEngineRestarts(t *testing.T) {
 
 // At boot, an engine may start after its node. A node that has used the engine waits for it. A node that has not used
 // it serves sites itself, reports that, and finds the engine at its next start.
-func TestTheEngineComesAfterTheNode(t *testing.T) {
+func TestSystemEngineStartsAfterNode(t *testing.T) {
 	t.Parallel()
 	e := dockertest.Start(t)
 	c := startCluster(t, 1, options{})

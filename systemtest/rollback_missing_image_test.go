@@ -16,7 +16,7 @@ import (
 // A rollback is refused if the image was deleted from the registry and all engines. While the registry is unreachable,
 // the rollback is accepted and then fails with the reason. The active deployment serves throughout. Once the registry
 // has the image again, the rollback succeeds.
-func TestARollbackToAnImageThatIsGoneFromItsRegistry(t *testing.T) {
+func TestSystemRollbackToDeletedImage(t *testing.T) {
 	t.Parallel()
 	hosts := []string{dockertest.Start(t).Host, dockertest.Start(t).Host}
 	c := startCluster(t, 2, options{engines: hosts})

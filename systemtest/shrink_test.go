@@ -10,7 +10,7 @@ import (
 
 // The leader of three nodes is removed, and then one of the other two, while users read and write. No acknowledged
 // write is lost, writes continue, no site request fails, and the removed nodes exit.
-func TestARemovedNodeLeavesUsersWithTheRest(t *testing.T) {
+func TestNodeRemovalUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	blog := c.ends(t, c.upload(t, "blog", site(t, "blog"), api.Deploy{}), fsm.StatusActive)
@@ -51,7 +51,7 @@ func TestARemovedNodeLeavesUsersWithTheRest(t *testing.T) {
 
 // One of two nodes is removed, and the leader is killed while demoting it. After a restart, the leader completes the
 // removal and continues alone.
-func TestKillTheLeaderWhileANodeLeaves(t *testing.T) {
+func TestSystemKillLeaderDuringNodeRemoval(t *testing.T) {
 	t.Parallel()
 	for _, point := range []string{"cluster.members.before", "cluster.members.after"} {
 		t.Run(point, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 // A follower whose disk hangs still receives heartbeats but cannot store new entries. It reports that to load
 // balancers, readers and operators, and becomes ready again when the disk recovers.
-func TestANodeWhoseDiskHangsSaysSo(t *testing.T) {
+func TestSystemStalledDiskIsReported(t *testing.T) {
 	t.Parallel()
 	const point = "cluster.store.before"
 	c := startCluster(t, 3, options{env: func(n *node) []string { return n.faultEnv(t, map[string]string{point: "hold"}) }})

@@ -18,7 +18,7 @@ import (
 )
 
 // An application with one replica crashes until the engine gives up, is repaired, and does so again.
-func TestStatusOfACrashLoop(t *testing.T) {
+func TestSystemCrashLoopStatus(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"full_pass": "5s"}})
 	d := c.ends(t, c.image(t, "shop", appImage(t, "v1"), api.Spec{Health: quick()}), fsm.StatusActive)
@@ -171,7 +171,7 @@ func (p *unreliableProxy) copy(to io.Writer, from io.Reader) {
 	}
 }
 
-func TestADashboardWithoutAConnectionIsNotGreen(t *testing.T) {
+func TestSystemDashboardShowsLostConnection(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{})
 	c.publish(t, "shop", "one")

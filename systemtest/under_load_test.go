@@ -17,7 +17,7 @@ import (
 
 // A hundred clients send the same upload with the same idempotency key through all nodes while the leader is killed.
 // Exactly one deployment is created.
-func TestTheSameRequestAHundredTimesIsOneDeployment(t *testing.T) {
+func TestSystemDuplicateRequestsCreateOneDeployment(t *testing.T) {
 	t.Parallel()
 	const key = "the-only-one"
 	c := startCluster(t, 3, options{})
@@ -145,7 +145,7 @@ func (r *slowReader) read(t *testing.T, most int64) {
 
 // Switching deployments drops no request, even if the leader is killed. This holds for many keep-alive clients, and for
 // a client that is still reading the old deployment's page.
-func TestASwitchDropsNoRequest(t *testing.T) {
+func TestSystemSwitchDropsNoRequest(t *testing.T) {
 	t.Parallel()
 	b := newTestbed(t, options{settings: fastNodeAway, large: largeSize})
 	more := probe(t, b.cluster, mainProject, 4, 20*time.Millisecond) // 200 requests per second, in addition to the testbed's 130

@@ -13,9 +13,9 @@ import (
 	"kontiki/errs"
 )
 
-// TestFilesOfAnotherUser starts a node as a user who cannot read one of its data files. The error names the file and
+// TestSystemUnreadableDataFiles starts a node as a user who cannot read one of its data files. The error names the file and
 // its owner, does not report corruption, and gives advice that works.
-func TestFilesOfAnotherUser(t *testing.T) {
+func TestSystemUnreadableDataFiles(t *testing.T) {
 	t.Parallel()
 	n := (&cluster{}).addNode(t, runDir(t), "n1")
 	n.run(t, append([]string{"init", "--no-context"}, n.flags()...)...)

@@ -102,7 +102,7 @@ func (r *rollout) works(t *testing.T, when string) {
 // A cluster of each released version gets a rolling upgrade while users and scripts use it. Nodes of each version lead
 // a mixed cluster, and one node is downgraded and upgraded again. No object is lost or changed. Both versions compute
 // the same state from the log until `kontiki upgrade --finish`, after which the old version refuses to start.
-func TestAClusterIsUpdatedWhileItWorks(t *testing.T) {
+func TestSystemRollingUpgradeUnderLoad(t *testing.T) {
 	t.Parallel()
 	for _, from := range released.All {
 		t.Run(from.Commit, func(t *testing.T) {
