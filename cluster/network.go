@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"kontiki/internal/peer"
 )
 
 // Network connects a node to its peers. It carries Raft and node-to-node HTTP on one address. Port is the real
@@ -30,12 +32,7 @@ var (
 
 // PeerURL returns the URL of a path on a peer, for use with Network.Client. An empty nodeID accepts any node at that
 // address.
-func PeerURL(nodeID, addr, path string) string {
-	if nodeID == "" {
-		return "https://" + addr + path
-	}
-	return "https://" + nodeID + "@" + addr + path
-}
+func PeerURL(nodeID, addr, path string) string { return peer.URL(nodeID, addr) + path }
 
 // serverAddress returns the address that Raft stores: <node ID>@<host:port>. Raft dials by address only, and the ID
 // ensures that a connection reaches the intended node even if another node now has that address.

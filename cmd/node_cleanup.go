@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/errs"
+	"kontiki/internal/engine/teardown"
 	"kontiki/node"
 )
 
@@ -45,10 +46,10 @@ Volumes are listed and kept. --volumes deletes them too, with all their data.`,
 
 // cleaned is what the command prints with --json.
 type cleaned struct {
-	Cluster string         `json:"cluster"`
-	Node    string         `json:"node"`
-	Engines []node.Remains `json:"engines"` // what was found
-	Volumes bool           `json:"volumes"` // whether volumes were removed too
+	Cluster string               `json:"cluster"`
+	Node    string               `json:"node"`
+	Engines []teardown.Resources `json:"engines"` // what was found
+	Volumes bool                 `json:"volumes"` // whether volumes were removed too
 }
 
 func (x *cleanupCmd) run(ctx context.Context) (err error) {
@@ -80,7 +81,7 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 }
 
 // show prints what will be removed or kept, and returns the counts.
-func (x *cleanupCmd) show(found *node.Cleanup) (containers, volumes int) {
+func (x *cleanupCmd) show(found *teardown.Cleanup) (containers, volumes int) {
 	for _, r := range found.Found {
 		for _, c := range r.Containers {
 			x.app.say("- container %s of project %s", c.Name, c.Project)

@@ -3,10 +3,13 @@ package node
 import (
 	"context"
 	"io"
+	"os"
 	"time"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/build"
 	"kontiki/internal/source"
 )
 
@@ -24,17 +27,13 @@ func (r replica) ReadIndex(ctx context.Context) (uint64, error) { return r.n.clu
 
 // StoreUpload stores and replicates an uploaded archive. It returns once a majority of the nodes has it.
 func (n *Node) StoreUpload(ctx context.Context, body io.Reader, limit int64) (httpapi.Stored, error) {
-	held, err := n.blobs.keep(ctx, body, limit)
+	held, err := n.blobs.PutLimited(ctx, body, limit)
 	return httpapi.Stored{Digest: held.Digest, Size: held.Size, Nodes: held.Nodes}, err
 }
 
 // CheckHead rejects content that does not start like an archive.
 func (n *Node) CheckHead(head []byte, contentType string) error {
-	format, err := source.DetectHead(head, contentType)
-	if has := n.fsm.Level(); err == nil && has < fsm.Level4 && (format == source.TarXz || format == source.TarBzip2) {
-		return fsm.UpgradePending(fsm.Level4, has, nil).WithHint("use tar.gz until all nodes are updated: older versions cannot read %s", format)
-	}
-	return err
+	return build.CheckHead(head, contentType, n.fsm.Level())
 }
 
 // DetectFormat detects a stored archive's format from its first bytes.
@@ -73,3 +72,8 @@ func (n *Node) Leader() (string, time.Duration) {
 
 // Audit returns the newest audit records, newest first.
 func (n *Node) Audit(most int) []fsm.Audit { return n.fsm.Audit(most) }
+
+// CheckArchive validates an archive before it is uploaded; see build.CheckArchive.
+func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
+	return build.CheckArchive(ctx, archive, in)
+}

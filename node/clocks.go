@@ -68,7 +68,7 @@ func (n *Node) compareClocks(ctx context.Context) {
 		for node := range n.fsm.State().Nodes() {
 			if node.ID != n.ID() {
 				wg.Go(func() {
-					_ = n.askPeer(ctx, node.ID, peer.Call{Path: "/cluster/status", Within: peerTimeout}, nil) // an unreachable node has no reading
+					_ = n.askPeer(ctx, node.ID, peer.Call{Path: "/cluster/status", Within: peer.Timeout}, nil) // an unreachable node has no reading
 				})
 			}
 		}

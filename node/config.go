@@ -15,6 +15,12 @@ import (
 	"kontiki/internal/base/disk"
 )
 
+// Directories below the data directory.
+const (
+	clonesDir  = "clones"       // clones of repositories
+	stagingDir = "kept-volumes" // volume data from a backup, until it has been restored to the volumes
+)
+
 // Version is the version of this build, set by the linker.
 var Version = "dev"
 

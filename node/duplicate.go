@@ -44,7 +44,7 @@ const dialPeers = time.Second
 // may have moved since this node last ran. Each peer probes the addresses that it knows, and responds with
 // errs.IdentityMismatch if it finds one. Slow peers are skipped, because the check is repeated while the node runs.
 func (n *Node) checkDuplicateAtPeers(ctx context.Context, keys *pki.Bundle) error {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()
 	client := cluster.Visitor(keys, dialPeers)
 	defer client.CloseIdleConnections()

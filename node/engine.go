@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/build"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker"
 	"kontiki/internal/ingress"
@@ -100,12 +101,11 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 // agentApps returns the agent's dependencies for containers and for git and image sources.
 func (n *Node) agentApps() agent.Apps {
 	none := engine.None{Hint: n.cfg.EngineHint}
-	apps := agent.Apps{Sources: sources{dir: n.cfg.path(clonesDir), state: n.fsm.State, rules: func() fsm.SourceRules { return n.fsm.State().Settings().Sources },
-		approved: n.approvedFor, level: n.fsm.Level},
-		Images: none, Containers: none, Output: none, Secrets: n.secrets, Peers: peerImages{n},
+	apps := agent.Apps{Sources: build.NewSources(n.cfg.path(clonesDir), n.fsm.State),
+		Images: none, Containers: none, Output: none, Secrets: n.secrets, Peers: n.images,
 		Mask: maskSecrets, Builds: n.cfg.Builds}
 	if n.containers != nil {
-		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.putBack
+		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.volumes.Restore
 		apps.FindVolumes = n.containers.FindVolumes
 	}
 	return apps

@@ -11,6 +11,8 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/backup/create"
+	"kontiki/internal/engine/teardown"
 	"kontiki/internal/ingress"
 	"kontiki/internal/monitor"
 	"kontiki/internal/peer"
@@ -21,8 +23,8 @@ var _ httpapi.Monitor = viaLeader{}
 
 // apiOperations returns the API's dependencies for cluster administration.
 func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
-	return httpapi.Operations{Monitor: viaLeader{n}, SetLogLevel: n.setLogLevel, Usage: n.usageOf, Elsewhere: elsewhere, Backup: n.Backup, Authority: n.authorities, ReplaceAuthority: n.ReplaceAuthority, CheckRecipients: checkRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
-		VolumeData: n.kept, Belongings: n.ownedResourcesOf, CleanupLine: CleanupLine,
+	return httpapi.Operations{Monitor: viaLeader{n}, SetLogLevel: n.setLogLevel, Usage: n.usageOf, Elsewhere: elsewhere, Backup: n.backupCreator.Backup, Authority: n.authorities, ReplaceAuthority: n.ReplaceAuthority, CheckRecipients: create.CheckRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
+		VolumeData: volumeData{n.staging}, Belongings: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,
 		Ingress: func() monitor.IngressStats { return monitor.IngressStats(in.Stats()) }, Raft: func() monitor.RaftStats {
 			_, _, term := n.cluster.Leader()
 			stats := n.cluster.Stats()

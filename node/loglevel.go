@@ -74,7 +74,7 @@ func (n *Node) setLogLevel(ctx context.Context, node string, level api.LogLevel)
 	if node == n.ID() {
 		return n.changeLogLevel(level)
 	}
-	return out, n.askPeer(ctx, node, peer.Call{Method: http.MethodPut, Path: "/log-level", In: level, Within: peerTimeout}, &out)
+	return out, n.askPeer(ctx, node, peer.Call{Method: http.MethodPut, Path: "/log-level", In: level, Within: peer.Timeout}, &out)
 }
 
 func (n *Node) changeLogLevel(level api.LogLevel) (api.LogLevel, error) {

@@ -13,6 +13,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/teardown"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -85,7 +86,7 @@ func (n *Node) authorize(nodeID string) error {
 	if n.fence.Removed(nodeID) {
 		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster by kontiki recover", nodeID).WithField(fieldRecovery).
 			WithHint("save any data you need from its containers, remove them with `%s`, then join under a new ID, on an empty data directory",
-				CleanupLine(n.identity.ClusterID, nodeID))
+				teardown.CleanupLine(n.identity.ClusterID, nodeID))
 	}
 	if n.fsm.State().Removed(nodeID) {
 		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster", nodeID).WithHint("join under a new ID, on an empty data directory")
@@ -241,7 +242,7 @@ func (n *Node) answerHash(r *http.Request) (string, error) {
 	if err != nil {
 		return "", errs.New(errs.Invalid, "%q is not a log index", r.PathValue("index"))
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), peer.Timeout)
 	defer cancel()
 	return n.fsm.HashAt(ctx, index)
 }

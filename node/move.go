@@ -218,7 +218,7 @@ func (n *Node) report(ctx context.Context) (reached bool, err error) {
 	for i, m := range members {
 		wg.Go(func() {
 			a := &answers[i]
-			a.err = n.peers().Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Method: http.MethodPost, Path: pathWhereabouts, In: me, Within: 2 * peerTimeout}, &a.places)
+			a.err = n.peers().Client.Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Method: http.MethodPost, Path: pathWhereabouts, In: me, Within: 2 * peer.Timeout}, &a.places)
 			if refusesCertificate(a.err) {
 				a.err = errs.New(errs.Unauthorized, "node %q rejects this node's certificate: %w", m.ID, a.err).
 					WithHint("if the cluster replaced its CA while this node was down, run `kontiki peers remove %s` on another node, and join again under a new ID", n.ID())
@@ -316,7 +316,7 @@ func (n *Node) lookAt(ctx context.Context, id string, addrs []string) map[string
 	for _, addr := range addrs {
 		wg.Go(func() {
 			var s cluster.Status
-			err := exactly.Ask(ctx, cluster.PeerURL(id, addr, ""), peer.Call{Path: "/cluster/status", Within: peerTimeout}, &s)
+			err := exactly.Ask(ctx, cluster.PeerURL(id, addr, ""), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &s)
 			if err != nil || s.NodeID != id {
 				return
 			}

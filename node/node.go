@@ -15,12 +15,16 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi"
 	"kontiki/internal/agent"
+	"kontiki/internal/backup/create"
 	"kontiki/internal/backup/schedule"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/blob"
+	"kontiki/internal/blob/replicate"
 	"kontiki/internal/certs"
 	"kontiki/internal/dashboard"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/teardown"
+	imagetransfer "kontiki/internal/engine/transfer"
 	"kontiki/internal/fence"
 	"kontiki/internal/ingress"
 	"kontiki/internal/logs"
@@ -30,8 +34,8 @@ import (
 	"kontiki/internal/peer"
 	"kontiki/internal/reconcile"
 	"kontiki/internal/secret"
-	"kontiki/internal/source"
 	"kontiki/internal/static"
+	volumetransfer "kontiki/internal/volume/transfer"
 	"kontiki/pki"
 )
 
@@ -47,7 +51,10 @@ type Node struct {
 	fsm           *fsm.FSM
 	port          *cluster.Port
 	cluster       *cluster.Cluster
-	blobs         *blobs
+	blobs         *replicate.Store
+	images        *imagetransfer.Images
+	volumes       *volumetransfer.Volumes
+	backupCreator *create.Creator
 	containers    engine.Engine // nil if the node serves only static sites
 	keys          *secret.Keyring
 	secrets       *secret.Sealer
@@ -56,7 +63,7 @@ type Node struct {
 	notify        *notify.Notifier
 	fence         *fence.Service
 	backups       *schedule.Schedule
-	kept          *keptStore // volume data that is waiting to be restored
+	staging       *volumetransfer.Staging // volume data that is waiting to be restored
 	logs          *logs.Logs
 	agent         *agent.Agent
 	local         *static.Sites
@@ -135,39 +142,21 @@ func (n *Node) open(ctx context.Context) error {
 	}
 	n.logs = logs.New(logs.Config{Node: n.ID(), Dir: n.cfg.path("logs"), State: n.fsm.State, Engine: n.output, Env: n.secrets.Env,
 		Mask: maskSecrets, Ask: n.askPeer, Logger: n.cfg.Logger})
-	store, err := blob.Open(n.cfg.path("blobs"))
-	if err != nil {
-		return fmt.Errorf("open the blobs: %w", err)
-	}
-	n.blobs = &blobs{self: n.ID(), store: store, state: n.fsm.State, voters: n.voters, client: n.port.Client(), logger: n.cfg.Logger}
-	syncer, err := blob.NewSyncer(n.cfg.DataDir)
-	if err != nil {
-		return fmt.Errorf("open the data directory for syncing: %w", err)
-	}
-	n.onClose(func() { n.warn("close the syncer", syncer.Close()) })
-	store.ShareSyncs(syncer)
-	if n.kept, err = openKeptStore(n.cfg.path(keptDir), n.ID()); err != nil {
+	if err := n.openStorage(); err != nil {
 		return err
 	}
-	local, err := static.Open(n.cfg.DataDir, syncer)
-	if err != nil {
-		return fmt.Errorf("open the releases: %w", err)
-	}
-	n.local = local
-	n.onClose(local.Close)
 	n.onClose(n.level.close)
-	if err := source.CleanClones(n.cfg.path(clonesDir)); err != nil {
-		return err
-	}
-	engine, err := n.openEngine(ctx, local)
+	engine, err := n.openEngine(ctx, n.local)
 	if err != nil {
 		return err
 	}
 	n.openUsage()
+	n.openTransfers()
+	n.openBackups()
 	if err := n.bind(); err != nil {
 		return err
 	}
-	return n.listen(engine, sites{local})
+	return n.listen(engine, sites{n.local})
 }
 
 // output returns the engine to read container logs from, or nil.
@@ -206,7 +195,6 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return err
 	}
 	n.openNotify()
-	n.openBackups()
 	if bundle, err = bundle.Renewed(pki.Wish{Hosts: hosts(n.cfg)}); err != nil { // the node may have moved
 		return fmt.Errorf("renew the node's certificate: %w", err)
 	}
@@ -277,18 +265,16 @@ func (n *Node) httpServer(h http.Handler) *http.Server {
 func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/cluster/", n.cluster.Handler())
-	mux.Handle("/blobs/", blob.Handler(n.blobs.store))
+	mux.Handle("/blobs/", blob.Handler(n.blobs.Local))
 	n.logs.Serve(mux)
 	mux.HandleFunc("POST "+pathWhereabouts, peer.Take(10_000, n.takeWhereabouts))
-	mux.HandleFunc("GET /images", n.serveImage)
-	mux.HandleFunc("GET /volumes/{project}", n.serveVolumes)
-	mux.Handle("GET /kept/", http.StripPrefix("/kept", n.kept))
-	mux.HandleFunc("GET /images/obtainable", peer.Serve(n.answerObtainable))
+	n.images.Serve(mux)
+	n.volumes.Serve(mux)
 	mux.HandleFunc("GET /hash/{index}", peer.Serve(n.answerHash))
 	mux.HandleFunc("POST /anew", led(n, n.handleResync))
 	mux.HandleFunc("POST /astray", led(n, n.handleDiverged))
 	mux.HandleFunc("GET /inventory", peer.Serve(n.answerInventory))
-	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (held, error) { return n.ownedResources(r.Context()) }))
+	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (teardown.Resources, error) { return n.ownedResources(r.Context()) }))
 	mux.HandleFunc("GET /usage", peer.Serve(n.answerUsage))
 	mux.HandleFunc("GET /standing", peer.Serve(n.answerStanding))
 	mux.HandleFunc("POST /hint", peer.Take(1<<20, n.takeHints))
@@ -383,7 +369,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.stop()
 	wg.Wait()
 	if n.removed(context.Cause(run)) {
-		n.removeOwnContainers(ctx)
+		n.cfg.owner(n.identity.ClusterID, n.ID()).RemoveContainers(ctx)
 	}
 	n.close()
 	if ctx.Err() != nil {

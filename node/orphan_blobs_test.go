@@ -12,7 +12,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestContentThatTheStateDoesNotKnowIsTold(t *testing.T) {
+func TestOrphanBlobsAreReportedInOneBatch(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, made.Token, n1)
@@ -28,8 +28,8 @@ func TestContentThatTheStateDoesNotKnowIsTold(t *testing.T) {
 		}
 		digests = append(digests, held.Digest)
 	}
-	if err := n1.reportUnknownOnce(t.Context()); err != nil || n1.fsm.State().Blob(digests[0]) != nil {
-		t.Fatalf("what was stored a moment ago is told: %v", err)
+	if err := n1.blobs.ReportOrphansOnce(t.Context()); err != nil || n1.fsm.State().Blob(digests[0]) != nil {
+		t.Fatalf("a new blob was reported: %v", err)
 	}
 	old := time.Now().Add(-time.Hour)
 	for _, d := range digests {
@@ -38,7 +38,7 @@ func TestContentThatTheStateDoesNotKnowIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := n1.reportUnknownOnce(t.Context()); err != nil {
+	if err := n1.blobs.ReportOrphansOnce(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	// The blobs must be recorded together. If the leader saw only the first, it would remove them without the

@@ -3,33 +3,29 @@ package node
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"kontiki/cluster"
-	"kontiki/errs"
 	"kontiki/internal/peer"
 )
 
-// peerTimeout is the timeout for a peer request that needs no real work.
-const peerTimeout = 2 * time.Second
-
-// peers returns the client for other nodes. Their responses are also used to measure clock skew.
-func (n *Node) peers() peer.Client {
-	return peer.Client{HTTP: n.port.Client(), Answered: n.clocks.note}
+// peers returns the client for other members. Their responses are also used to measure clock skew.
+func (n *Node) peers() peer.Members {
+	return peer.Members{Client: peer.Client{HTTP: n.port.Client(), Answered: n.clocks.note}, Addr: func(id string) (string, bool) {
+		if node := n.fsm.State().Node(id); node != nil {
+			return node.ClusterAddr, true
+		}
+		return "", false
+	}}
 }
 
-// askPeer sends a request to another member; see peer.Client.
+// askPeer sends a request to another member. Components that are opened before the cluster port use it.
 func (n *Node) askPeer(ctx context.Context, id string, q peer.Call, out any) error {
-	node := n.fsm.State().Node(id)
-	if node == nil {
-		return errs.New(errs.NotFound, "node %q is no longer a member of the cluster", id)
-	}
-	return n.peers().Ask(ctx, cluster.PeerURL(id, node.ClusterAddr, ""), q, out)
+	return n.peers().Ask(ctx, id, q, out)
 }
 
 // askStatus requests the Raft status from a member's address.
 func (n *Node) askStatus(ctx context.Context, m cluster.Member) (out cluster.Status, err error) {
-	return out, n.peers().Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: "/cluster/status", Within: peerTimeout}, &out)
+	return out, n.peers().Client.Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &out)
 }
 
 // led wraps a handler so that only this node's leader may call it.

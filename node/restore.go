@@ -89,7 +89,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 			return err
 		},
 		Data: func(d backup.VolumeData, r io.Reader) error {
-			kept, err := blob.Open(o.path(keptDir))
+			kept, err := blob.Open(o.path(stagingDir))
 			if err == nil {
 				_, err = kept.PutExpect(ctx, d.Digest, d.Size, r)
 			}
@@ -173,6 +173,19 @@ func leaveBehind(s *fsm.State, but, reason string) (out []fsm.Body) {
 		default:
 			out = append(out, fsm.NodeStatus{ID: n.ID, State: fsm.NodeLost, Reason: reason}, fsm.NodeRemove{ID: n.ID})
 		}
+	}
+	return out
+}
+
+// keepVolumes returns the commands that record which volume data is waiting on a restored cluster's first node.
+func keepVolumes(holder string, data []backup.VolumeData) (out []fsm.Body) {
+	for _, d := range data {
+		kept := fsm.KeptVolumes{Digest: d.Digest, Size: d.Size, Names: d.Names, From: d.Node, Holder: holder}
+		if last := len(out) - 1; last >= 0 && out[last].(fsm.VolumesKeep).Project == d.Project {
+			out[last] = fsm.VolumesKeep{Project: d.Project, Kept: append(out[last].(fsm.VolumesKeep).Kept, kept)}
+			continue
+		}
+		out = append(out, fsm.VolumesKeep{Project: d.Project, Kept: []fsm.KeptVolumes{kept}})
 	}
 	return out
 }

@@ -224,7 +224,7 @@ func compareFiles(t *testing.T, source *randomCluster, s *fsm.State, cfg Config)
 		if len(names) == 0 && len(p.Kept) == 0 {
 			continue
 		}
-		if len(p.Kept) != 1 || !slices.Equal(p.Kept[0].Names, names) || !bytes.Equal(read(keptDir, p.Kept[0].Digest), archive) {
+		if len(p.Kept) != 1 || !slices.Equal(p.Kept[0].Names, names) || !bytes.Equal(read(stagingDir, p.Kept[0].Digest), archive) {
 			t.Errorf("project %s had the volumes %v, and keeps %+v", p.Name, names, p.Kept)
 		}
 		for _, r := range s.Volumes(p) {

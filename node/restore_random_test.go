@@ -16,10 +16,12 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/backup"
+	"kontiki/internal/backup/create"
 	"kontiki/internal/blob"
 	"kontiki/internal/engine"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume"
+	"kontiki/internal/volume/transfer"
 	"kontiki/pki"
 )
 
@@ -203,7 +205,7 @@ func (c *randomCluster) content(t *testing.T) backup.Content {
 	must(t, err)
 	bundle, err := ca.Issue("n1", []string{"127.0.0.1"})
 	must(t, err)
-	content, err := backupContent(c.Snapshot().(*fsm.Snapshot), 1, bundle, map[string][]byte{c.keyID: c.key})
+	content, err := create.ContentOf(c.Snapshot().(*fsm.Snapshot), 1, Version, bundle, map[string][]byte{c.keyID: c.key})
 	must(t, err)
 	held, err := c.store.Hold()
 	must(t, err)
@@ -211,10 +213,10 @@ func (c *randomCluster) content(t *testing.T) backup.Content {
 	must(t, held.Add(c.blob.Digest))
 	content.Blobs = []backup.Blob{{Digest: c.blob.Digest, Size: c.blob.Size}}
 	content.Blob = func(b backup.Blob) (io.ReadCloser, error) { return held.Get(b.Digest) }
-	n := &Node{identity: Identity{NodeID: "n1"}, containers: c.engine}
-	must(t, n.collectVolumes(t.Context(), c.State(), held, &content, func() {}))
+	volumes := &transfer.Volumes{Node: "n1", Engine: c.engine}
+	must(t, create.AddVolumes(t.Context(), volumes, c.State(), held, &content, func() {}))
 	if content.Incomplete() {
-		t.Fatalf("the backup lacks %s", lacks(content.Manifest))
+		t.Fatalf("the backup lacks %s", create.DescribeMissing(content.Manifest))
 	}
 	return content
 }

@@ -47,7 +47,7 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := first.Backup(t.Context(), api.Backup{Passphrase: passphrase}); !errors.Is(err, fault.ErrInjected) {
+		if _, _, err := first.backupCreator.Backup(t.Context(), api.Backup{Passphrase: passphrase}); !errors.Is(err, fault.ErrInjected) {
 			t.Errorf("%s did not fire: %v", point, err)
 		}
 	}

@@ -5,18 +5,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
-	"os"
-	"path"
 	"sync"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/lock"
 	"kontiki/internal/ingress"
 	"kontiki/internal/ingress/rules"
-	"kontiki/internal/source"
 )
 
 const (
@@ -136,43 +132,4 @@ func (f *fileText) Write(b []byte) (int, error) {
 	f.WriteHeader(http.StatusOK)
 	f.text.Write(b[:min(len(b), rules.MostFileBytes+1-f.text.Len())])
 	return len(b), nil
-}
-
-// ruleFiles maps the names of a site's rules files to their archive entries.
-func ruleFiles(site source.Manifest) map[string]string {
-	var found map[string]string
-	for _, f := range site.Files {
-		if f.Path == rules.RedirectsFile || f.Path == rules.HeadersFile {
-			if found == nil {
-				found = map[string]string{}
-			}
-			found[f.Path] = cmp.Or(f.From, path.Join(site.Root, f.Path))
-		}
-	}
-	return found
-}
-
-// unreadRules returns a warning for each invalid line in a site's rules.
-func unreadRules(ctx context.Context, archive *os.File, format source.Format, site source.Manifest) ([]string, error) {
-	entries, texts := ruleFiles(site), map[string]string{}
-	limits := source.DefaultLimits
-	limits.Links = true // as when the site was inspected
-	err := source.Walk(ctx, archive, format, limits, func(e source.Entry, r io.Reader) error {
-		for name, entry := range entries {
-			if e.Name != entry {
-				continue
-			}
-			text, err := io.ReadAll(io.LimitReader(r, rules.MostFileBytes+1))
-			if err != nil {
-				return err
-			}
-			texts[name] = string(text)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	_, notes := rules.ReadSite(texts[rules.RedirectsFile], texts[rules.HeadersFile])
-	return notes, nil
 }

@@ -180,14 +180,3 @@ func (c counted) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 	*c.asked++
 	return c.Server.ServeRelease(w, r, project, deployment)
 }
-
-// Below the level that supports rules, they have no effect, and unsupported lines produce no warning.
-func TestLinesOfRulesAreSpokenOfFromTheirLevelOn(t *testing.T) {
-	files := map[string]string{"site/index.html": "x", "site/_redirects": "/a /b Country=at"}
-	for level, want := range map[fsm.Level]int{fsm.Level4: 0, fsm.Level5: 1} {
-		found, err := sources{level: func() fsm.Level { return level }}.Inspect(t.Context(), treeOf(t, files), asking(t, "", nil))
-		if err != nil || !found.Site.Rules || len(found.Warnings) != want {
-			t.Errorf("level %d: %+v, %v", level, found, err)
-		}
-	}
-}

@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/build"
 	"kontiki/internal/engine"
 	"kontiki/internal/source"
 	"kontiki/internal/static"
@@ -24,9 +24,6 @@ var (
 	_ engine.SiteServers = embedded{}
 )
 
-// maxManifest bounds a manifest that is read back; 20,000 files with the longest names stay below it.
-const maxManifest = 64 << 20
-
 // sites is the agent's view of static releases.
 type sites struct{ *static.Sites }
 
@@ -36,22 +33,7 @@ func (s sites) Manifest(ctx context.Context, archive *os.File, format, root stri
 	if err != nil {
 		return agent.Manifest{}, err
 	}
-	return *manifestOf(m), nil
-}
-
-func manifestOf(m source.Manifest) *agent.Manifest {
-	return &agent.Manifest{Encoded: m.Undated().Encode(), Files: len(m.Files), Bytes: m.Bytes(), Requires: laterOf(m.Later), Rules: len(ruleFiles(m)) > 0,
-		Dated: func(before *os.File, made time.Time) []byte {
-			old := source.Manifest{}
-			if before != nil {
-				old, _ = readManifest(before) // on failure each file keeps its own modification time
-			}
-			return m.After(old, made).Encode()
-		}}
-}
-
-func laterOf(l source.Later) agent.RequiredLevel {
-	return agent.RequiredLevel{What: l.What, Level: fsm.Level(l.Level)}
+	return *build.ManifestOf(m), nil
 }
 
 // EnsureRelease implements agent.Sites.
@@ -66,21 +48,13 @@ func (s sites) RepairRelease(ctx context.Context, d *fsm.Deployment, archive, ma
 
 func release(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File,
 	ensure func(ctx context.Context, project, deployment string, m source.Manifest, extract func(dst string) error) error) error {
-	m, err := readManifest(manifest)
+	m, err := build.ReadManifest(manifest)
 	if err != nil {
 		return err
 	}
 	return ensure(ctx, d.Project, d.ID, m, func(dst string) error {
 		return source.Extract(ctx, archive, source.Format(d.Artifact.Format), m, dst)
 	})
-}
-
-func readManifest(f *os.File) (source.Manifest, error) {
-	b, err := io.ReadAll(io.LimitReader(f, maxManifest))
-	if err != nil {
-		return source.Manifest{}, fmt.Errorf("read the manifest: %w", err)
-	}
-	return source.DecodeManifest(b)
 }
 
 // Prune implements agent.Sites.
@@ -121,7 +95,7 @@ func (s sites) Inspect(_ context.Context, project, deployment string) (inventory
 
 // Verify implements agent.Inspector.
 func (s sites) Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace agent.Pace) error {
-	m, err := readManifest(manifest)
+	m, err := build.ReadManifest(manifest)
 	if err != nil {
 		return err
 	}

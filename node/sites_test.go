@@ -1,10 +1,15 @@
 package node
 
 import (
+	"archive/tar"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"testing"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/static"
 )
@@ -31,4 +36,38 @@ func TestWhatASiteIsAskedWith(t *testing.T) {
 			t.Errorf("%+v: the ingress has %v now", row.edge, r.Header)
 		}
 	}
+}
+
+func TestASiteOfAnOutputDirectory(t *testing.T) {
+	tree := treeOf(t, map[string]string{"dist/index.html": "x", "dist/a.css": "y", "kontiki.yaml": "z"})
+	m, err := sites{}.Manifest(t.Context(), tree, "tar", "dist")
+	if err != nil || m.Files != 2 || m.Bytes != 2 {
+		t.Errorf("%+v, %v", m, err)
+	}
+	if _, err := (sites{}).Manifest(t.Context(), tree, "tar", ""); errs.CodeOf(err) != errs.NoIndex {
+		t.Errorf("without: %v", err)
+	}
+}
+
+// treeOf returns an archive of a source tree.
+func treeOf(t *testing.T, files map[string]string) *os.File {
+	t.Helper()
+	f, err := os.Create(filepath.Join(t.TempDir(), "tree.tar"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = f.Close() })
+	w := tar.NewWriter(f)
+	for name, content := range files {
+		if err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: int64(len(content))}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.WriteString(w, content); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return f
 }

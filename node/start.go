@@ -113,17 +113,19 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 		n.agent.Run(ctx)
 	})
 	wg.Go(func() { n.tidyEngine(ctx) })
-	wg.Go(func() { n.leaveEngines(ctx) })
+	wg.Go(func() {
+		n.cfg.owner(n.identity.ClusterID, n.ID()).CleanFormerEngines(ctx, n.containers, n.logs.KeepOutput)
+	})
 	wg.Go(func() { n.traffic.Run(ctx) })
 	wg.Go(func() { n.hints.run(ctx) })
 	wg.Go(func() { n.watchSites(ctx) })
 	wg.Go(func() { n.watchEngine(ctx) })
 	wg.Go(func() { n.logs.Sweep(ctx) })
-	wg.Go(func() { n.reportUnknown(ctx) })
+	wg.Go(func() { n.blobs.ReportOrphans(ctx) })
 	wg.Go(func() { n.secrets.Keep(ctx, n.fsm.Changed) })
 	wg.Go(func() { n.certs.Run(ctx) })
 	wg.Go(func() { n.backups.Run(ctx) })
-	wg.Go(func() { n.dropKept(ctx) })
+	wg.Go(func() { n.volumes.PruneStaged(ctx) })
 }
 
 // follow closes caughtUp when a leader has confirmed that this node has everything.

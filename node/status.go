@@ -87,7 +87,7 @@ func visit(dataDir string) (v visitor, err error) {
 	if err != nil {
 		return v, fmt.Errorf("load the node's keys: %w", err)
 	}
-	v.HTTP = cluster.Visitor(keys, peerTimeout)
+	v.HTTP = cluster.Visitor(keys, peer.Timeout)
 	return v, nil
 }
 
@@ -113,7 +113,7 @@ func (v visitor) running(ctx context.Context) (Standing, error) {
 }
 
 func (v visitor) ask(ctx context.Context, m cluster.Member, path string, out any) error {
-	return v.Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: path, Within: peerTimeout}, out)
+	return v.Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: path, Within: peer.Timeout}, out)
 }
 
 // offline fills in the status of a stopped node from its log and from the other nodes.

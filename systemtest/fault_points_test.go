@@ -50,7 +50,7 @@ var covered = map[string]string{
 	"recover.":          "node.TestASurvivorBecomesAClusterOfItsOwn",
 	"restore.after":     "node.TestARestoredClusterServesAsBefore",
 	"restore.before":    "node.TestARestoredClusterServesAsBefore",
-	"restore.stage.":    "node.TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt",
+	"restore.stage.":    "internal/volume/transfer.TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt",
 	"volume.report.":    "internal/agent.TestAFailedVolumeReportIsRepeated",
 	"restore.volumes.":  "systemtest.TestScheduledBackupRestoresVolumes",
 	"secret.drop.":      "internal/secret.TestFaultsLeaveNothingHalfDone",

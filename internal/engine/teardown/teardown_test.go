@@ -1,4 +1,4 @@
-package node
+package teardown
 
 import (
 	"context"
@@ -11,33 +11,33 @@ import (
 // A removed node waits for containers that may take up to an hour to stop.
 func TestARemovedNodeWaitsForItsContainers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		told, tell := context.WithCancel(t.Context())
-		ctx, cancel := outlast(told, vacateLimit)
+		shutdown, stop := context.WithCancel(t.Context())
+		ctx, cancel := withCancelDelay(shutdown, shutdownGrace)
 		defer cancel()
 		time.Sleep(2 * time.Hour)
-		tell()
-		time.Sleep(vacateLimit / 2)
+		stop()
+		time.Sleep(shutdownGrace / 2)
 		if ctx.Err() != nil {
-			t.Error("it gives up before its time")
+			t.Error("the context was cancelled too early")
 		}
 		<-ctx.Done()
 	})
 }
 
-func TestANodeRemembersTheEnginesThatItHasLeft(t *testing.T) {
-	cfg := Config{DataDir: t.TempDir()}
-	var known engines
+func TestHistoryKeepsFormerEngines(t *testing.T) {
+	dir := t.TempDir()
+	var known History
 	for _, step := range []struct {
-		host string
-		left []string
+		host   string
+		former []string
 	}{
 		{"a", nil}, {"a", nil}, {"b", []string{"a"}}, {"", []string{"a", "b"}}, {"", []string{"a", "b"}}, {"a", []string{"b"}}, {"c", []string{"a", "b"}},
 	} {
-		if err := cfg.saveEngines(known.moved(step.host)); err != nil {
+		if err := known.switchedTo(step.host).save(dir); err != nil {
 			t.Fatal(err)
 		}
 		var err error
-		if known, err = cfg.loadEngines(); err != nil || known.Host != step.host || !slices.Equal(known.Left, step.left) {
+		if known, err = LoadHistory(dir); err != nil || known.Host != step.host || !slices.Equal(known.Former, step.former) {
 			t.Fatalf("on %q: %+v, %v", step.host, known, err)
 		}
 	}

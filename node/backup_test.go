@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
@@ -51,22 +53,6 @@ func TestABackupOfTheClustersOwnIsRestored(t *testing.T) {
 		t.Errorf("the backup that it was restored from: %v", err)
 	}
 	await(t, "the site to be served", func() error { return wantPage(second, "shop", "as it was") })
-}
-
-// A backup without volume data is valid but reports what it lacks. Otherwise users would only find out when restoring
-// it.
-func TestWhatABackupLacks(t *testing.T) {
-	volumes := []backup.Volume{{Project: "shop", Path: "/a"}, {Project: "shop", Path: "/b"}, {Project: "docs", Path: "/a"}}
-	for want, m := range map[string]backup.Manifest{
-		"":                                      {Volumes: volumes, Data: []backup.VolumeData{{Project: "shop"}, {Project: "docs"}}},
-		"the data of the volumes of shop, docs": {Volumes: volumes},
-		"the volumes of project docs on node n1: gone; the blob abc": {Volumes: volumes, Data: []backup.VolumeData{{Project: "shop"}},
-			DataMissing: []string{"project docs on node n1: gone"}, Missing: []string{"abc"}},
-	} {
-		if got := lacks(m); got != want {
-			t.Errorf("it lacks %q, should be %q", got, want)
-		}
-	}
 }
 
 // awaitBackup waits for a backup other than but, and returns the newest one.
@@ -186,5 +172,37 @@ func TestNoNodeWritesToAnUnmountedBackupFolder(t *testing.T) {
 	}
 	if files, err := os.ReadDir(to); err != nil || len(files) > 0 || len(refused) != 2 {
 		t.Errorf("nodes %v refused the folder, and it contains %v: %v", refused, files, err)
+	}
+}
+
+func TestABackupWithoutABlobIsRefusedUnlessAllowed(t *testing.T) {
+	cfg, made := initNode(t, "n1")
+	n := start(t, cfg)
+	c := dial(t, made.Token, n)
+	deploy(t, c, "shop", "text")
+	for b := range n.fsm.State().Blobs() {
+		if err := n.blobs.Local.Remove(b.Digest); err != nil {
+			t.Fatal(err)
+		}
+	}
+	public, private, err := backup.NewKey(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := api.Backup{Recipients: []string{public}}
+	if _, _, err := n.backupCreator.Backup(t.Context(), in); errs.CodeOf(err) != errs.Conflict || !strings.Contains(errs.From(err).Hint, "--allow-incomplete") {
+		t.Errorf("without allow_incomplete: %v", err)
+	}
+	var file bytes.Buffer
+	in.AllowIncomplete = true
+	if _, lacks, err := c.Backup(t.Context(), in, &file); err != nil || !strings.Contains(lacks, "the blob ") {
+		t.Fatalf("with allow_incomplete it lacks %q: %v", lacks, err)
+	}
+	with, err := backup.With("", private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m, err := VerifyBackup(&file, with); err != nil || !m.Incomplete() {
+		t.Errorf("verify returns %+v: %v", m, err)
 	}
 }

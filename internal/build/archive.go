@@ -1,4 +1,4 @@
-package node
+package build
 
 import (
 	"context"
@@ -24,6 +24,15 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 		return fmt.Errorf("encode the spec: %w", err)
 	}
 	// Only the cluster can decide which credentials a project file may use.
-	_, err = sources{approved: func(string, string) bool { return true }}.Inspect(ctx, archive, d)
+	_, err = Sources{approved: func(string, string) bool { return true }}.Inspect(ctx, archive, d)
+	return err
+}
+
+// CheckHead rejects an upload that does not start like an archive in a format that every node at the level can read.
+func CheckHead(head []byte, contentType string, level fsm.Level) error {
+	format, err := source.DetectHead(head, contentType)
+	if err == nil && level < fsm.Level4 && (format == source.TarXz || format == source.TarBzip2) {
+		return fsm.UpgradePending(fsm.Level4, level, nil).WithHint("use tar.gz until all nodes are updated: older versions cannot read %s", format)
+	}
 	return err
 }

@@ -1,4 +1,6 @@
-package node
+// Package build turns a deployment's source into something to deploy. It clones repositories, reads the project file,
+// decides whether the source is a static site or needs an image build, and creates a site's manifest.
+package build
 
 import (
 	"cmp"
@@ -19,36 +21,40 @@ import (
 	"kontiki/internal/source"
 )
 
-var _ agent.Sources = sources{}
+var _ agent.Sources = Sources{}
 
-// clonesDir is where repositories are cloned to, below the data directory.
-const clonesDir = "clones"
-
-// sources clones and inspects deployment sources, under the cluster's current source rules.
-type sources struct {
+// Sources clones and inspects deployment sources under the cluster's current source rules. It is safe for concurrent use.
+type Sources struct {
 	dir   string // for clones
 	rules func() fsm.SourceRules
 	// approved reports whether the project's live deployment was built with the credential. If nil, none is approved.
 	approved func(project, credential string) bool
 	level    func() fsm.Level  // the cluster's level; nil disables the warnings that need it
-	state    func() *fsm.State // nil disables the warnings that need it
+	state    func() *fsm.State // nil disables the checks and warnings that need it
 }
 
-// approvedFor reports whether the project's live deployment was built with the credential, which means that its
+// NewSources returns Sources that clone into dir.
+func NewSources(dir string, state func() *fsm.State) Sources {
+	return Sources{dir: dir, state: state,
+		rules:    func() fsm.SourceRules { return state().Settings().Sources },
+		level:    func() fsm.Level { return state().Level() },
+		approved: func(project, credential string) bool { return builtWith(state(), project, credential) }}
+}
+
+// builtWith reports whether the project's live deployment was built with the credential, which means that its
 // request, or an earlier one, allowed it.
-func (n *Node) approvedFor(project, credential string) bool {
-	s := n.fsm.State()
+func builtWith(s *fsm.State, project, credential string) bool {
 	active := s.ActiveOf(s.Project(project))
 	return active != nil && slices.Contains([]string{active.Spec.Build.Credential, active.Spec.Build.SSH}, credential)
 }
 
 // Clone implements agent.Sources.
-func (s sources) Clone(ctx context.Context, g fsm.Git, c credential.Credential, say engine.ProgressFunc) (agent.Tree, error) {
+func (s Sources) Clone(ctx context.Context, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (agent.Tree, error) {
 	rules := s.rules()
 	tree, err := source.Clone(ctx, source.CloneRequest{URL: g.URL, Ref: cmp.Or(g.Commit, g.Ref), Submodules: g.Submodules, LFS: g.LFS,
 		Credential: source.GitCredential{Server: c.Server, Username: c.Username, Secret: c.Secret, KnownHosts: c.KnownHosts},
 		Rules:      source.GitRules{Local: rules.Local, Private: rules.Private, Limit: rules.Limit},
-		Dir:        s.dir, Say: func(line string) { say(line, -1) }, Output: outputOf})
+		Dir:        s.dir, Say: func(line string) { progress(line, -1) }, Output: outputOf})
 	if err != nil {
 		return agent.Tree{}, err
 	}
@@ -66,7 +72,7 @@ func outputOf(text []byte) string {
 }
 
 // Inspect implements agent.Sources. One pass over the archive both decides its kind and builds a site's manifest.
-func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (agent.Inspection, error) {
+func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (agent.Inspection, error) {
 	survey, err := source.LookThrough(ctx, archive, source.Format(d.Source.Format), source.DefaultLimits)
 	if err != nil {
 		return agent.Inspection{}, err
@@ -88,36 +94,36 @@ func (s sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 		return agent.Inspection{}, err
 	}
 	if kind == source.KindImage {
-		found.Kind, found.Requires = fsm.ArtifactImage, laterOf(survey.Later())
-		found.Warnings = append(s.removals(found, d), warnings(survey, nil, d)...)
+		found.Kind, found.Requires = fsm.ArtifactImage, requiredLevel(survey.Later())
+		found.Warnings = append(s.removals(found, d), lfsWarnings(survey, nil, d)...)
 		return found, nil
 	}
 	site, err := survey.Site(ctx, build.Output)
 	if err != nil {
 		return agent.Inspection{}, err
 	}
-	found.Kind, found.Site = fsm.ArtifactStatic, manifestOf(site)
-	found.Warnings = append(s.removals(found, d), warnings(survey, &site, d)...)
-	if said := survey.Unbuilt(build.Output); said != "" {
-		found.Warnings = append(found.Warnings, said)
+	found.Kind, found.Site = fsm.ArtifactStatic, ManifestOf(site)
+	found.Warnings = append(s.removals(found, d), lfsWarnings(survey, &site, d)...)
+	if message := survey.Unbuilt(build.Output); message != "" {
+		found.Warnings = append(found.Warnings, message)
 	}
 	if found.Site.Rules && s.level != nil && s.level() >= fsm.Level5 {
-		unread, err := unreadRules(ctx, archive, source.Format(d.Source.Format), site)
+		invalid, err := ruleWarnings(ctx, archive, source.Format(d.Source.Format), site)
 		if err != nil {
 			return agent.Inspection{}, err
 		}
-		found.Warnings = append(found.Warnings, unread...)
+		found.Warnings = append(found.Warnings, invalid...)
 	}
 	return found, nil
 }
 
-// warnings returns warnings about Git LFS pointers whose content is missing.
-func warnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (all []string) {
-	instead := source.PullPointers
+// lfsWarnings returns warnings about Git LFS pointers whose content is missing.
+func lfsWarnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (all []string) {
+	fix := source.PullPointers
 	if d.Source.Git != nil {
-		instead = "deploy with --lfs to fetch it, and set any webhook with --lfs too"
+		fix = "deploy with --lfs to fetch it, and set any webhook with --lfs too"
 	}
-	if about := source.AboutPointers(survey.Pointers(site), instead); about != "" {
+	if about := source.AboutPointers(survey.Pointers(site), fix); about != "" {
 		all = append(all, about)
 	}
 	return all
@@ -125,7 +131,7 @@ func warnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (a
 
 // withProject resolves the spec from the source's project file, which is nil if there is none. In increasing
 // precedence: the defaults or inherited settings, the file with its environment overlay, and the request.
-func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, error) {
+func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, error) {
 	if file == nil {
 		if d.Environment == "" {
 			return agent.Inspection{}, nil
@@ -137,11 +143,11 @@ func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, 
 	if err != nil {
 		return agent.Inspection{}, err
 	}
-	var asked api.Spec
-	if err := json.Unmarshal(d.Requested, &asked); err != nil {
+	var requested api.Spec
+	if err := json.Unmarshal(d.Requested, &requested); err != nil {
 		return agent.Inspection{}, errs.New(errs.Internal, "decode the requested spec of deployment %s: %w", d.ID, err)
 	}
-	spec, setBy := asked.OverFile(p.Spec, d) // excludes env, which Apply merges
+	spec, setBy := requested.OverFile(p.Spec, d) // excludes env, which Apply merges
 	if err := spec.Validate(); err != nil {
 		return agent.Inspection{}, err
 	}
@@ -153,7 +159,7 @@ func (s sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, 
 }
 
 // removals returns warnings about what the deployment removes from its project, now that its project file has been read.
-func (s sources) removals(found agent.Inspection, d *fsm.Deployment) []string {
+func (s Sources) removals(found agent.Inspection, d *fsm.Deployment) []string {
 	if s.state == nil || len(d.Requested) == 0 {
 		return nil
 	}
@@ -175,7 +181,7 @@ func (s sources) removals(found agent.Inspection, d *fsm.Deployment) []string {
 // checkCredential prevents a project file from choosing a stored credential for its build, because anyone who can push
 // to the repository could then extract it. The deployment request must name the credential, or the live deployment must
 // have been built with it.
-func (s sources) checkCredential(found agent.Inspection, d *fsm.Deployment) error {
+func (s Sources) checkCredential(found agent.Inspection, d *fsm.Deployment) error {
 	if found.Spec == nil {
 		return nil
 	}
@@ -190,6 +196,20 @@ func (s sources) checkCredential(found agent.Inspection, d *fsm.Deployment) erro
 }
 
 // Context implements agent.Sources.
-func (s sources) Context(ctx context.Context, archive *os.File, format string, w io.Writer) error {
+func (s Sources) Context(ctx context.Context, archive *os.File, format string, w io.Writer) error {
 	return source.Context(ctx, archive, source.Format(format), w)
+}
+
+// checkDomains applies the API's checks to the domains of a project file.
+func (s Sources) checkDomains(found agent.Inspection, d *fsm.Deployment) error {
+	if found.Spec == nil || s.state == nil {
+		return nil
+	}
+	state := s.state()
+	return state.CheckNewDomains(d.Project, found.Spec.Domains, state.ClusterWide(d))
+}
+
+// CheckGit validates a repository against the cluster's source rules and returns the URL to store.
+func CheckGit(url, ref string, rules fsm.SourceRules) (string, error) {
+	return source.PlainURL(url), source.CheckGit(url, ref, source.GitRules{Local: rules.Local, Private: rules.Private})
 }

@@ -1,4 +1,4 @@
-package node
+package transfer
 
 import (
 	"context"
@@ -12,21 +12,21 @@ import (
 )
 
 // An image is definitely unavailable only if every node has responded that it is.
-func TestSomeNodeObtains(t *testing.T) {
+func TestImageIsMissingOnlyIfAllNodesSaySo(t *testing.T) {
 	gone := errs.New(errs.ImageMissing, "it is not there")
 	unknown := errs.New(errs.Unavailable, "it does not answer")
 	type node struct {
 		state  fsm.NodeState
-		answer error
+		result error
 		engine string
 	}
-	with := func(state fsm.NodeState, answer error) node { return node{state, answer, EngineDocker} }
+	with := func(state fsm.NodeState, result error) node { return node{state, result, fsm.EngineDocker} }
 	for name, c := range map[string]struct {
 		nodes []node
 		gone  int // nodes that report it missing; 0 if uncertain
 	}{
-		"no node has an engine":        {nodes: []node{{fsm.NodeReady, gone, EngineEmbedded}}},
-		"all say no":                   {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeDraining, gone), {fsm.NodeReady, nil, EngineEmbedded}}, gone: 2},
+		"no node has an engine":        {nodes: []node{{fsm.NodeReady, gone, "embedded"}}},
+		"all say no":                   {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeDraining, gone), {fsm.NodeReady, nil, "embedded"}}, gone: 2},
 		"one has it":                   {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeReady, nil)}},
 		"one does not answer":          {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeReady, unknown)}},
 		"one is away":                  {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeAway, nil)}},
@@ -34,12 +34,12 @@ func TestSomeNodeObtains(t *testing.T) {
 		"only lost nodes have engines": {nodes: []node{with(fsm.NodeLost, nil)}},
 	} {
 		var nodes []*fsm.Node
-		answers := map[*fsm.Node]error{}
+		results := map[*fsm.Node]error{}
 		for _, n := range c.nodes {
 			x := &fsm.Node{ID: "n", State: n.state, Engine: n.engine}
-			nodes, answers[x] = append(nodes, x), n.answer
+			nodes, results[x] = append(nodes, x), n.result
 		}
-		err := someObtains(t.Context(), nodes, func(_ context.Context, n *fsm.Node) error { return answers[n] })
+		err := checkAny(t.Context(), nodes, func(_ context.Context, n *fsm.Node) error { return results[n] })
 		if c.gone == 0 && err != nil || c.gone > 0 && (errs.CodeOf(err) != errs.ImageMissing || strings.Count(err.Error(), "it is not there") != c.gone) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -47,14 +47,14 @@ func TestSomeNodeObtains(t *testing.T) {
 }
 
 // The check times out after three seconds and leaves no work running.
-func TestANodeThatHangsIsNotWaitedFor(t *testing.T) {
+func TestAvailabilityCheckTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		err := someObtains(t.Context(), []*fsm.Node{{State: fsm.NodeReady, Engine: EngineDocker}}, func(ctx context.Context, _ *fsm.Node) error {
+		err := checkAny(t.Context(), []*fsm.Node{{State: fsm.NodeReady, Engine: fsm.EngineDocker}}, func(ctx context.Context, _ *fsm.Node) error {
 			<-ctx.Done()
 			return errs.New(errs.Unavailable, "it did not answer")
 		})
-		if took := time.Since(began); err != nil || took != obtainableWithin {
+		if took := time.Since(began); err != nil || took != availableTimeout {
 			t.Errorf("%v after %s", err, took)
 		}
 	})

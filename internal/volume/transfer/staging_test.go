@@ -1,4 +1,4 @@
-package node
+package transfer
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ func TestStagedVolumeDataIsRemovedUnlessTheStateNeedsIt(t *testing.T) {
 	if err := errors.Join(os.Mkdir(filepath.Join(root, "data"), 0o700), volume.Pack(root, &archive)); err != nil {
 		t.Fatal(err)
 	}
-	k, err := openKeptStore(filepath.Join(t.TempDir(), keptDir), "n1")
+	k, err := OpenStaging(filepath.Join(t.TempDir(), "staging"), "n1")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package node
+package create
 
 import (
 	"cmp"
@@ -6,29 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
-	"time"
 
-	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
 	"kontiki/internal/blob"
-	"kontiki/internal/peer"
 )
 
-// headerVolumes is the HTTP trailer that lists the volumes in a response.
-const headerVolumes = "Kontiki-Volumes"
+// Volumes reads volume data on any node; see transfer.Volumes.
+type Volumes interface {
+	Open(ctx context.Context, node, project string) (r io.ReadCloser, names func() []string, err error)
+	OpenStaged(ctx context.Context, staged fsm.KeptVolumes) (io.ReadCloser, error)
+}
 
-// volumesWrite is how long a reader of volume data may stall. It is short because containers are paused during the
-// copy.
-const volumesWrite = 30 * time.Second
-
-// collectVolumes copies the data of all volumes from their nodes into the backup's hold. Containers are thus paused
+// AddVolumes copies the data of all volumes from their nodes into the backup's hold. Containers are thus paused
 // only for this copy, not for the whole download. Data that cannot be read is listed as missing in the backup.
-func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *blob.Hold, c *backup.Content, alive func()) error {
+func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.Hold, c *backup.Content, progress func()) error {
 	add := func(data backup.VolumeData, err error) error {
 		switch {
 		case ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull:
@@ -47,7 +42,7 @@ func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *blob.Hold
 			data := backup.VolumeData{Project: p.Name, Node: node}
 			var err error
 			if s.Node(node) != nil {
-				err = n.readVolumes(ctx, &data, held, alive)
+				err = readVolumes(ctx, volumes, &data, hold, progress)
 			}
 			if err == nil {
 				err = checkExpected(p, expected, &data)
@@ -62,7 +57,7 @@ func (n *Node) collectVolumes(ctx context.Context, s *fsm.State, held *blob.Hold
 				continue
 			}
 			data := backup.VolumeData{Project: p.Name, Node: k.From, Names: k.Names, Digest: k.Digest, Size: k.Size}
-			err := n.holdKept(ctx, k, held, alive)
+			err := readStaged(ctx, volumes, k, hold, progress)
 			if err != nil {
 				data.Digest = ""
 			}
@@ -113,14 +108,14 @@ func missingUnused(p *fsm.Project, expected []fsm.VolumeRecord) (out []string) {
 	return out
 }
 
-// holdKept copies volume data that is still waiting from an earlier restore.
-func (n *Node) holdKept(ctx context.Context, k fsm.KeptVolumes, held *blob.Hold, alive func()) error {
-	r, err := n.openKeptData(ctx, k)
+// readStaged copies volume data that is still waiting from an earlier restore.
+func readStaged(ctx context.Context, volumes Volumes, k fsm.KeptVolumes, hold *blob.Hold, progress func()) error {
+	r, err := volumes.OpenStaged(ctx, k)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	_, err = held.PutExpect(ctx, k.Digest, k.Size, &progressReader{r, alive})
+	_, err = hold.PutExpect(ctx, k.Digest, k.Size, &progressReader{r, progress})
 	return err
 }
 
@@ -145,8 +140,8 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 }
 
 // readVolumes copies a project's volume data from one node and fills in data. It does nothing if there is none.
-func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *blob.Hold, alive func()) error {
-	r, names, err := n.openVolumes(ctx, data.Node, data.Project)
+func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, hold *blob.Hold, progress func()) error {
+	r, names, err := volumes.Open(ctx, data.Node, data.Project)
 	if err != nil {
 		return err
 	}
@@ -157,7 +152,7 @@ func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *b
 	} else if err != nil {
 		return err
 	}
-	ref, err := held.Put(ctx, io.MultiReader(strings.NewReader(string(first)), &progressReader{r, alive}), 0)
+	ref, err := hold.Put(ctx, io.MultiReader(strings.NewReader(string(first)), &progressReader{r, progress}), 0)
 	if err != nil {
 		return err
 	}
@@ -165,65 +160,13 @@ func (n *Node) readVolumes(ctx context.Context, data *backup.VolumeData, held *b
 	return nil
 }
 
-// progressReader is a reader that calls alive on every read.
+// progressReader is a reader that calls progress on every read.
 type progressReader struct {
-	r     io.Reader
-	alive func()
+	r        io.Reader
+	progress func()
 }
 
 func (l *progressReader) Read(b []byte) (int, error) {
-	l.alive()
+	l.progress()
 	return l.r.Read(b)
-}
-
-// openVolumes opens a project's volume data on any node. names is valid once r has been read to the end.
-func (n *Node) openVolumes(ctx context.Context, node, project string) (r io.ReadCloser, names func() []string, err error) {
-	if node != n.ID() {
-		other := n.fsm.State().Node(node)
-		if other == nil {
-			return nil, nil, errs.New(errs.NotFound, "the node is no longer a member of the cluster")
-		}
-		res, err := peer.Client{HTTP: n.port.Client()}.Open(ctx, cluster.PeerURL(node, other.ClusterAddr, ""), peer.Call{Path: "/volumes/" + project})
-		if err != nil {
-			return nil, nil, err
-		}
-		return res.Body, func() []string { return strings.Fields(res.Trailer.Get(headerVolumes)) }, nil
-	}
-	if n.containers == nil {
-		return nil, nil, errs.New(errs.NoEngine, "node %q has no Docker engine", n.ID())
-	}
-	var found []string
-	r, w := io.Pipe()
-	go func() {
-		var err error
-		found, err = n.containers.ReadVolumes(ctx, project, w)
-		w.CloseWithError(err)
-	}()
-	return r, func() []string { return found }, nil
-}
-
-// serveVolumes streams a project's local volume data to another node.
-func (n *Node) serveVolumes(w http.ResponseWriter, r *http.Request) {
-	if n.containers == nil {
-		peer.Refuse(w, errs.New(errs.NoEngine, "node %q has no Docker engine", n.ID()))
-		return
-	}
-	w.Header().Set("Trailer", headerVolumes)
-	names, err := n.containers.ReadVolumes(r.Context(), r.PathValue("project"), deadlineWriter{w, http.NewResponseController(w)})
-	if err != nil {
-		n.cfg.Logger.Warn("failed to read volume data", "project", r.PathValue("project"), "error", err)
-		panic(http.ErrAbortHandler) // a clean end would make the data look complete
-	}
-	w.Header().Set(headerVolumes, strings.Join(names, " "))
-}
-
-// deadlineWriter extends the write deadline before each write, so that a stalled reader times out.
-type deadlineWriter struct {
-	w http.ResponseWriter
-	c *http.ResponseController
-}
-
-func (h deadlineWriter) Write(b []byte) (int, error) {
-	_ = h.c.SetWriteDeadline(time.Now().Add(volumesWrite)) // fails only if the connection does not support deadlines
-	return h.w.Write(b)
 }

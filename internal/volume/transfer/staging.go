@@ -1,4 +1,4 @@
-package node
+package transfer
 
 import (
 	"context"
@@ -18,18 +18,18 @@ import (
 	"kontiki/internal/volume"
 )
 
-// keptStore holds volume data from backups until a node has written it to the volumes. Its directory exists only while it has data.
-type keptStore struct {
+// Staging holds volume data from backups until a node has written it to the volumes. Its directory exists only while it has data.
+type Staging struct {
 	dir, node string
 
 	mu      sync.Mutex
 	store   *blob.Store // nil while the directory does not exist
-	staging int         // uploads that the state may not refer to yet
+	uploads int         // uploads that the state may not refer to yet
 }
 
-// openKeptStore opens the store in dir, without creating it.
-func openKeptStore(dir, node string) (*keptStore, error) {
-	k := &keptStore{dir: dir, node: node}
+// OpenStaging opens the store in dir, without creating it.
+func OpenStaging(dir, node string) (*Staging, error) {
+	k := &Staging{dir: dir, node: node}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return k, nil
 	}
@@ -40,17 +40,17 @@ func openKeptStore(dir, node string) (*keptStore, error) {
 	return k, nil
 }
 
-func (k *keptStore) existing() (*blob.Store, error) {
+func (k *Staging) existing() (*blob.Store, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.store == nil {
-		return nil, errs.New(errs.NotFound, "the directory %s on node %s is gone", k.dir, k.node).WithHint("put it back, or restore from the backup again")
+		return nil, errs.New(errs.NotFound, "the directory %s on node %s does not exist", k.dir, k.node).WithHint("restore the directory, or restore from the backup again")
 	}
 	return k.store, nil
 }
 
 // ServeHTTP serves the data to other nodes.
-func (k *keptStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (k *Staging) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	store, err := k.existing()
 	if err != nil {
 		peer.Refuse(w, err)
@@ -60,7 +60,7 @@ func (k *keptStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // hold creates the store if necessary, and suspends prune until release is called.
-func (k *keptStore) hold() (store *blob.Store, release func(), err error) {
+func (k *Staging) hold() (store *blob.Store, release func(), err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.store == nil {
@@ -68,16 +68,16 @@ func (k *keptStore) hold() (store *blob.Store, release func(), err error) {
 			return nil, nil, err
 		}
 	}
-	k.staging++
+	k.uploads++
 	return k.store, func() {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		k.staging--
+		k.uploads--
 	}, nil
 }
 
 // Stage implements httpapi.VolumeData.
-func (k *keptStore) Stage(ctx context.Context, archive io.Reader, names []string) (fsm.KeptVolumes, func(), error) {
+func (k *Staging) Stage(ctx context.Context, archive io.Reader, names []string) (fsm.KeptVolumes, func(), error) {
 	store, release, err := k.hold()
 	if err != nil {
 		return fsm.KeptVolumes{}, nil, err
@@ -117,16 +117,11 @@ func stageVolumes(ctx context.Context, store *blob.Store, archive io.Reader, nam
 	return data, fault.Point("restore.stage.after")
 }
 
-// Manual implements httpapi.VolumeData.
-func (*keptStore) Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
-	return manualVolume(cluster, node, p, r)
-}
-
 // prune removes the data that the state no longer refers to, and the directory once it is empty.
-func (k *keptStore) prune(state func() *fsm.State) error {
+func (k *Staging) prune(state func() *fsm.State) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.store == nil || k.staging > 0 {
+	if k.store == nil || k.uploads > 0 {
 		return nil
 	}
 	needed := map[string]bool{}

@@ -1,0 +1,91 @@
+package create
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/backup"
+	"kontiki/internal/engine"
+	"kontiki/internal/volume/transfer"
+)
+
+// A backup without volume data is valid but reports what it lacks. Otherwise users would only find out when restoring
+// it.
+func TestDescribeMissing(t *testing.T) {
+	volumes := []backup.Volume{{Project: "shop", Path: "/a"}, {Project: "shop", Path: "/b"}, {Project: "docs", Path: "/a"}}
+	for want, m := range map[string]backup.Manifest{
+		"":                                      {Volumes: volumes, Data: []backup.VolumeData{{Project: "shop"}, {Project: "docs"}}},
+		"the data of the volumes of shop, docs": {Volumes: volumes},
+		"the volumes of project docs on node n1: gone; the blob abc": {Volumes: volumes, Data: []backup.VolumeData{{Project: "shop"}},
+			DataMissing: []string{"project docs on node n1: gone"}, Missing: []string{"abc"}},
+	} {
+		if got := DescribeMissing(m); got != want {
+			t.Errorf("it lacks %q, should be %q", got, want)
+		}
+	}
+}
+
+func TestABackupIsComparedWithTheRecordedVolumes(t *testing.T) {
+	present, missing := fsm.VolumeRecord{Name: "b", Node: "n1"}, fsm.VolumeRecord{Name: "b", Node: "n1", Missing: "gone"}
+	for name, tt := range map[string]struct {
+		record  fsm.VolumeRecord
+		kept    []fsm.KeptVolumes
+		read    []string
+		problem string
+		dropped bool
+	}{
+		"complete":             {record: present, read: []string{"a", "b"}},
+		"on another node":      {record: fsm.VolumeRecord{Name: "b", Node: "n2"}, read: []string{"a"}},
+		"not yet reported":     {record: present, read: []string{"a"}, problem: "its Docker engine does not have volume b"},
+		"missing":              {record: missing, read: []string{"a"}, problem: "volume b is missing: gone"},
+		"replaced":             {record: missing, read: []string{"a", "b"}, problem: "volume b is missing: gone", dropped: true},
+		"waiting for its data": {record: missing, kept: []fsm.KeptVolumes{{From: "n1", Names: []string{"b"}}}},
+	} {
+		data, problem := backup.VolumeData{Node: "n1", Names: tt.read, Digest: "digest"}, ""
+		if err := checkExpected(&fsm.Project{Kept: tt.kept}, []fsm.VolumeRecord{tt.record}, &data); err != nil {
+			problem = errs.From(err).Message
+		}
+		if problem != tt.problem || (data.Digest == "") != tt.dropped {
+			t.Errorf("%s: problem %q, data %+v", name, problem, data)
+		}
+	}
+}
+
+// A rollback to a deployment without the missing volume must not let a backup replace the last one that has its data.
+func TestAMissingVolumeThatIsNotMountedMakesABackupIncomplete(t *testing.T) {
+	mounted := fsm.VolumeRecord{Name: "mounted", Node: "n1", Missing: "gone"}
+	p := &fsm.Project{Name: "db", Kept: []fsm.KeptVolumes{{From: "n1", Names: []string{"restoring"}}}, Volumes: []fsm.VolumeRecord{
+		mounted, {Name: "old", Node: "n1", Missing: "gone"}, {Name: "present", Node: "n1"}, {Name: "restoring", Node: "n1", Missing: "gone"}}}
+	got := missingUnused(p, []fsm.VolumeRecord{mounted})
+	if len(got) != 1 || !strings.Contains(got[0], "project db on node n1: unused volume old is missing") {
+		t.Errorf("the backup lacks %q", got)
+	}
+}
+
+// bareEngine is an engine without volumes, as after a change of docker_host.
+type bareEngine struct{ engine.Engine }
+
+func (bareEngine) ReadVolumes(context.Context, string, io.Writer) ([]string, error) { return nil, nil }
+
+// An engine that has none of a container's volumes has either lost them or is a different engine.
+func TestVolumesThatTheEngineDoesNotHaveAreMissing(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1", Engine: fsm.EngineDocker})
+	for project, volumes := range map[string][]fsm.Volume{"plain": nil, "shop": {{Name: "data", Path: "/data"}}} {
+		spec := fsm.DefaultSpec()
+		spec.Container.Volumes = volumes
+		log.DeployImage(t, project, "n1", spec)
+	}
+	volumes := &transfer.Volumes{Node: "n1", Engine: bareEngine{}}
+	var c backup.Content
+	if err := AddVolumes(t.Context(), volumes, log.State(), nil, &c, func() {}); err != nil {
+		t.Fatal(err)
+	}
+	if missing := DescribeMissing(c.Manifest); len(c.DataMissing) != 1 || !strings.Contains(missing, "the volumes of project shop on node n1: its Docker engine has none") {
+		t.Errorf("it lacks %q", missing)
+	}
+}

@@ -1,0 +1,142 @@
+package create
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/backup"
+	"kontiki/internal/backup/schedule"
+	"kontiki/internal/backup/store"
+)
+
+// openDestination opens the destination of a backup.
+func (c *Creator) openDestination(ctx context.Context, b *fsm.Backup, progress func()) (store.Store, error) {
+	p := store.Place{To: b.To, Alive: progress}
+	if fsm.BucketOf(b.To) == "" {
+		for other := range c.Replica.State().Backups() {
+			switch {
+			case !other.Made() || other.To != b.To:
+			case other.Node == c.Node: // includes backups from before a recovery
+				p.Known = append(p.Known, other.Name)
+			default:
+				p.Others = append(p.Others, other.Name)
+			}
+		}
+		return store.Open(p)
+	}
+	key, err := c.Secrets.Credential(ctx, c.Replica.State().Settings().BackupCredential)
+	if err != nil {
+		return nil, fmt.Errorf("decrypt the backup credential: %w", err)
+	}
+	p.Endpoint, p.AccessKey, p.Secret = b.Service, key.Username, key.Secret
+	return store.Open(p)
+}
+
+// Create writes a scheduled backup to its destination; see schedule.Config.Make.
+func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size int64), commit func() error) (schedule.Made, error) {
+	to, err := c.openDestination(ctx, b, func() { progress(0) })
+	if err != nil {
+		return schedule.Made{}, err
+	}
+	if err := c.removePartial(ctx, to, b); err != nil {
+		return schedule.Made{}, err
+	}
+	settings := c.Replica.State().Settings()
+	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes}, func() { progress(0) })
+	if err != nil {
+		return schedule.Made{}, err
+	}
+	file, err := to.Put(ctx, b.Name, p.size(), func(w io.Writer) error {
+		if err := p.write(&progressWriter{w: w, report: progress}); err != nil {
+			return err
+		}
+		return commit()
+	})
+	return schedule.Made{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), Lacks: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
+}
+
+// DescribeMissing describes what a backup does not contain, volumes first, including those that were not requested. Retention in package schedule
+// reads this text from backups of all versions, so its format must not change.
+func DescribeMissing(m backup.Manifest) string {
+	var parts []string
+	for _, volumes := range m.DataMissing {
+		parts = append(parts, "the volumes of "+volumes)
+	}
+	if len(m.DataMissing) == 0 && len(m.Data) == 0 {
+		var omitted []string
+		for _, v := range m.Volumes {
+			if !slices.Contains(omitted, v.Project) {
+				omitted = append(omitted, v.Project)
+			}
+		}
+		if len(omitted) > 0 {
+			parts = append(parts, "the data of the volumes of "+strings.Join(omitted, ", "))
+		}
+	}
+	for _, digest := range m.Missing {
+		parts = append(parts, "the blob "+digest)
+	}
+	return strings.Join(parts, "; ")
+}
+
+// removePartial removes the partial files that abandoned attempts left at a backup's destination. It includes those of
+// other backups, because a directory may be local to this node.
+func (c *Creator) removePartial(ctx context.Context, at store.Store, b *fsm.Backup) error {
+	for other := range c.Replica.State().Backups() {
+		if other.Former || other.To != b.To || other.Service != b.Service {
+			continue
+		}
+		for _, name := range other.Left {
+			if err := at.Remove(ctx, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// progressWriter is a writer that reports the number of bytes written so far.
+type progressWriter struct {
+	w      io.Writer
+	n      int64
+	report func(int64)
+}
+
+func (t *progressWriter) Write(b []byte) (int, error) {
+	n, err := t.w.Write(b)
+	t.n += int64(n)
+	t.report(t.n)
+	return n, err
+}
+
+// Remove deletes a scheduled backup and the partial files of its abandoned attempts.
+func (c *Creator) Remove(ctx context.Context, b *fsm.Backup) error {
+	from, err := c.openDestination(ctx, b, nil)
+	if err != nil {
+		return err
+	}
+	for _, name := range append(slices.Clone(b.Left), b.Name) {
+		if err := from.Remove(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckRecipients rejects keys that are not valid age recipients.
+func CheckRecipients(keys []string) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	if _, err := backup.For("", keys); err != nil {
+		return errs.From(err).WithField("backup_recipients").WithHint("use age public keys (age1…); create one with: kontiki backup key")
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+package replicate
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// An upload is stored before its deployment is committed, so a rejected or abandoned upload leaves an orphan blob. The
+// node reports such blobs, and the leader removes them like any other unused blob.
+const (
+	orphanInterval = time.Hour
+	minOrphanAge   = 10 * time.Minute // a younger blob may belong to an upload in progress
+	maxOrphans     = 1000             // per report
+)
+
+// ReportOrphans periodically reports local blobs that are not in the state, until ctx is cancelled.
+func (b *Store) ReportOrphans(ctx context.Context) {
+	for {
+		if err := b.ReportOrphansOnce(ctx); err != nil && ctx.Err() == nil {
+			b.Logger.Warn("failed to report orphan blobs", "error", err)
+		}
+		select {
+		case <-time.After(orphanInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// ReportOrphansOnce reports the blobs in one batch. If the leader saw only a few of many, it would stay below its
+// removal limit and delete them without confirmation.
+func (b *Store) ReportOrphansOnce(ctx context.Context) error {
+	refs, err := b.Local.List()
+	if err != nil {
+		return err
+	}
+	var cmds []fsm.Command
+	for _, ref := range refs {
+		if known := b.State().Blob(ref.Digest); known != nil && slices.Contains(known.Nodes, b.Node) {
+			continue
+		}
+		at, err := b.Local.Stored(ref.Digest)
+		if errs.CodeOf(err) == errs.NotFound || err == nil && time.Since(at) < minOrphanAge {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		cmds = append(cmds, fsm.NewCommand(fsm.BlobHeld{Digest: ref.Digest, Size: ref.Size, Node: b.Node}, fsm.NodeActor(b.Node)))
+		if len(cmds) == maxOrphans {
+			break
+		}
+	}
+	return b.ProposeAll(ctx, cmds)
+}

@@ -1,0 +1,210 @@
+// Package replicate stores blobs on a majority of the nodes, fetches missing ones from other nodes, and reports blobs
+// that the state does not know.
+package replicate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/blob"
+	"kontiki/internal/peer"
+	"kontiki/internal/reconcile"
+)
+
+var _ agent.Blobs = (*Store)(nil)
+
+// Store combines the local blob store with replication to and from other nodes. All fields are required. It is safe for
+// concurrent use.
+type Store struct {
+	Node   string // ID
+	Local  *blob.Store
+	State  func() *fsm.State
+	Voters func() int
+	Client *http.Client // for other nodes
+	// ProposeAll commits the commands in one log entry.
+	ProposeAll func(ctx context.Context, cmds []fsm.Command) error
+	Logger     *slog.Logger
+}
+
+const (
+	pushTimeout = 2 * time.Minute  // timeout for pushing a blob to another node
+	minDropAge  = 15 * time.Second // longer than an upload waits for its deployment to be committed
+)
+
+// Ensure implements agent.Blobs. It tries the nodes known to hold the blob first.
+func (b *Store) Ensure(ctx context.Context, digest string) error {
+	_, err := b.Local.Stat(digest)
+	if err == nil || errs.CodeOf(err) != errs.NotFound {
+		return err
+	}
+	return b.fetchFromPeers(ctx, digest, func(url string) error {
+		_, err := b.Local.Fetch(ctx, b.Client, url, digest)
+		return err
+	})
+}
+
+// Replace implements agent.Blobs.
+func (b *Store) Replace(ctx context.Context, digest string) error {
+	return b.fetchFromPeers(ctx, digest, func(url string) error { return b.Local.Refetch(ctx, b.Client, url, digest) })
+}
+
+// Verify implements agent.Blobs.
+func (b *Store) Verify(ctx context.Context, digest string, pace agent.Pace) error {
+	return b.Local.Verify(ctx, digest, pace)
+}
+
+// fetchFromPeers fetches a blob from the first node that has it.
+func (b *Store) fetchFromPeers(ctx context.Context, digest string, fetch func(url string) error) error {
+	var tried []error
+	for _, n := range b.peers(digest) {
+		url := peer.URL(n.ID, n.ClusterAddr)
+		if _, err := blob.Size(ctx, b.Client, url, digest); err != nil {
+			tried = append(tried, fmt.Errorf("node %s: %w", n.ID, err))
+			continue
+		}
+		if err := fetch(url); err != nil {
+			if errs.CodeOf(err) == errs.DiskFull || ctx.Err() != nil {
+				return err
+			}
+			tried = append(tried, fmt.Errorf("node %s: %w", n.ID, err))
+			continue
+		}
+		return nil
+	}
+	return errs.New(errs.BlobMissing, "no reachable node has %s: %w", digest, errs.Join(tried...)).
+		WithHint("start a node that had it, or redeploy")
+}
+
+// peers lists the other nodes: ready ones that hold the digest first, then ready ones, then the rest.
+func (b *Store) peers(digest string) []*fsm.Node {
+	s := b.State()
+	var holders []string
+	if known := s.Blob(digest); known != nil {
+		holders = known.Nodes
+	}
+	var nodes []*fsm.Node
+	for n := range s.Nodes() {
+		if n.ID != b.Node {
+			nodes = append(nodes, n)
+		}
+	}
+	reconcile.Rank(nodes, reconcile.Prefer(func(n *fsm.Node) bool { return n.State == fsm.NodeReady }), reconcile.In(holders))
+	return nodes
+}
+
+// Open implements agent.Blobs.
+func (b *Store) Open(digest string) (*os.File, error) { return b.Local.Get(digest) }
+
+// Drop implements agent.Blobs. It refuses to remove a blob that was just stored: an upload is stored before its
+// deployment is committed, and may have the same content as an unused blob.
+func (b *Store) Drop(_ context.Context, digest string) error {
+	at, err := b.Local.Stored(digest)
+	if errs.CodeOf(err) == errs.NotFound {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if age := time.Since(at); age < minDropAge {
+		return errs.New(errs.Conflict, "%s was stored %s ago and may be needed", digest, age.Round(time.Second))
+	}
+	return b.Local.Remove(digest)
+}
+
+// Put implements agent.Blobs.
+func (b *Store) Put(ctx context.Context, r io.Reader) (fsm.Held, error) {
+	return b.PutLimited(ctx, r, 0)
+}
+
+// PutLimited stores and replicates the content of r, and returns once a majority has it. A limit of 0 means no limit.
+func (b *Store) PutLimited(ctx context.Context, r io.Reader, limit int64) (fsm.Held, error) {
+	ref, err := b.Local.Put(ctx, r, limit)
+	if err != nil {
+		return fsm.Held{}, err
+	}
+	nodes, err := b.replicate(ctx, ref.Digest)
+	return fsm.Held{Digest: ref.Digest, Size: ref.Size, Nodes: nodes}, err
+}
+
+// replicate pushes a blob to the other nodes concurrently and returns once a majority of the voters has it (all of them,
+// if there are fewer than three). Slower pushes continue in the background for up to pushTimeout.
+func (b *Store) replicate(ctx context.Context, digest string) ([]string, error) {
+	held, need := []string{b.Node}, fsm.Majority(b.Voters())
+	peers := b.peers(digest)
+	type outcome struct {
+		node string
+		err  error
+	}
+	results := make(chan outcome, len(peers))
+	for _, n := range peers {
+		go func() {
+			push, cancel := context.WithTimeout(context.WithoutCancel(ctx), pushTimeout)
+			defer cancel()
+			results <- outcome{n.ID, b.Local.Push(push, b.Client, peer.URL(n.ID, n.ClusterAddr), digest)}
+		}()
+	}
+	var failed []error
+	for range peers {
+		if len(held) >= need {
+			break
+		}
+		select {
+		case r := <-results:
+			if r.err == nil {
+				held = append(held, r.node)
+				continue
+			}
+			failed = append(failed, fmt.Errorf("node %s: %w", r.node, r.err))
+		case <-ctx.Done():
+			return nil, errs.New(errs.Timeout, "store %s on a majority: %w", digest, ctx.Err())
+		}
+	}
+	if len(held) < need {
+		return nil, errs.New(errs.Unavailable, "%s was stored on only %d of the %d required nodes: %w", digest, len(held), need, errors.Join(failed...)).
+			WithHint("retry when more nodes are reachable")
+	}
+	slices.Sort(held)
+	return held, nil
+}
+
+// Pin adds a verified local blob to the hold, or else a copy fetched from another node, and calls progress whenever it
+// makes progress. It fails with errs.BlobMissing if no node has the blob.
+func (b *Store) Pin(ctx context.Context, held *blob.Hold, digest string, progress func()) (blob.Ref, error) {
+	progress()
+	err := held.Add(digest)
+	if err == nil {
+		err = held.Verify(ctx, digest, func(context.Context, int) error { progress(); return nil })
+	}
+	if err == nil {
+		return held.Stat(digest)
+	}
+	if err := held.Remove(digest); err != nil && errs.CodeOf(err) != errs.NotFound { // it may be corrupt
+		return blob.Ref{}, err
+	}
+	err = b.fetchFromPeers(ctx, digest, func(url string) error {
+		progress()
+		_, err := held.Fetch(ctx, b.Client, url, digest)
+		return err
+	})
+	if errs.CodeOf(err) == errs.DiskFull {
+		return blob.Ref{}, errs.New(errs.DiskFull, "node %s does not have enough disk space to copy %s from another node: %w", b.Node, digest, err).
+			WithHint("free disk space on it, or use --server to create the backup on another node")
+	}
+	if err != nil {
+		return blob.Ref{}, err
+	}
+	return held.Stat(digest)
+}
+
+// Hold returns an empty hold on the local store, for Pin.
+func (b *Store) Hold() (*blob.Hold, error) { return b.Local.Hold() }

@@ -1,0 +1,112 @@
+package transfer
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/blob"
+	"kontiki/internal/peer"
+)
+
+// Restore restores a deployment's volume data, for agent.Apps. The node claims the data in the state before it writes
+// any, and marks it as done only afterwards, so an interrupted restore is repeated.
+func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
+	p := t.Replica.State().Project(d.Project)
+	if p == nil || len(p.Kept) == 0 {
+		return nil
+	}
+	owned, err := t.Engine.Belongings(ctx)
+	if err != nil {
+		return err
+	}
+	claim := fsm.VolumesClaim{Project: d.Project, Node: t.Node, Fresh: true}
+	for _, v := range owned.Volumes {
+		pending := func(k fsm.KeptVolumes) bool { return !k.Done && slices.Contains(k.Names, v.Name) }
+		claim.Fresh = claim.Fresh && (v.Project != d.Project || !slices.ContainsFunc(p.Kept, pending))
+	}
+	result, err := t.Propose(ctx, fsm.NewCommand(claim, fsm.NodeActor(t.Node)))
+	if err != nil {
+		return err
+	}
+	var kept fsm.KeptVolumes
+	if err := result.Decode(&kept); err != nil {
+		return fmt.Errorf("decode the volume data claim: %w", err)
+	}
+	if kept.Digest == "" || kept.Done {
+		return t.Replica.Wait(ctx, result.Index)
+	}
+	if err := fault.Point("restore.volumes.before"); err != nil {
+		return err
+	}
+	if err := t.fillVolumes(ctx, d, kept); err != nil {
+		return err
+	}
+	if err := fault.Point("restore.volumes.after"); err != nil {
+		return err
+	}
+	result, err = t.Propose(ctx, fsm.NewCommand(fsm.VolumesBack{Project: d.Project, Node: t.Node}, fsm.NodeActor(t.Node)))
+	if err != nil && errs.CodeOf(err) != errs.StaleReport {
+		return err
+	}
+	t.Logger.Info("volume data restored", "project", d.Project, "deployment", d.ID, "of_node", kept.From, "bytes", kept.Size)
+	return t.Replica.Wait(ctx, result.Index) // the agent checks the records next
+}
+
+func (t *Volumes) fillVolumes(ctx context.Context, d *fsm.Deployment, kept fsm.KeptVolumes) error {
+	r, err := t.OpenStaged(ctx, kept)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	sum := sha256.New()
+	if err := t.Engine.FillVolumes(ctx, d, kept.Names, io.TeeReader(r, sum)); err != nil {
+		return err
+	}
+	if got := "sha256:" + hex.EncodeToString(sum.Sum(nil)); got != kept.Digest {
+		return errs.New(errs.Digest, "the volume data has the digest %s, expected %s", got, kept.Digest).WithHint("check the disk of node %s; the restore will be retried", kept.Holder)
+	}
+	return nil
+}
+
+// OpenStaged opens volume data that is waiting to be restored, on any node.
+func (t *Volumes) OpenStaged(ctx context.Context, kept fsm.KeptVolumes) (io.ReadCloser, error) {
+	if kept.Holder == t.Node {
+		store, err := t.Staging.existing()
+		if err != nil {
+			return nil, err
+		}
+		return store.Get(kept.Digest)
+	}
+	holder := t.Replica.State().Node(kept.Holder)
+	if holder == nil {
+		return nil, errs.New(errs.NodeLost, "node %s held the volume data, but is no longer a member of the cluster", kept.Holder).WithHint("restore the cluster from its backup again, or delete the project and redeploy it")
+	}
+	return blob.Read(ctx, t.Peers.Client.HTTP, peer.URL(holder.ID, holder.ClusterAddr)+"/kept", kept.Digest)
+}
+
+// pruneInterval is how often a node checks whether its staged volume data is still needed.
+const pruneInterval = 2 * time.Second
+
+// PruneStaged removes volume data once it has been restored, until ctx ends.
+func (t *Volumes) PruneStaged(ctx context.Context) {
+	tick := time.NewTicker(pruneInterval)
+	defer tick.Stop()
+	for {
+		if err := t.Staging.prune(t.Replica.State); err != nil {
+			t.Logger.Warn("failed to remove volume data that was restored", "error", err)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

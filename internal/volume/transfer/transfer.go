@@ -1,0 +1,99 @@
+// Package transfer copies volume data between nodes. It reads a project's volumes on any node for a backup, and stages
+// data from a backup until it has been restored to the volumes.
+package transfer
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/peer"
+	"kontiki/inventory"
+)
+
+// Engine is the part of a container engine that reads and writes volumes.
+type Engine interface {
+	Belongings(ctx context.Context) (inventory.Belongings, error)
+	ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error)
+	FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error
+}
+
+// Volumes is one node's part in copying volume data. It is safe for concurrent use.
+type Volumes struct {
+	Node    string // ID
+	Replica *fsm.FSM
+	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	Peers   peer.Members
+	Engine  Engine // nil if the node has none
+	Staging *Staging
+	Logger  *slog.Logger
+}
+
+// Serve registers the handlers for other nodes' requests.
+func (t *Volumes) Serve(mux *http.ServeMux) {
+	mux.HandleFunc("GET /volumes/{project}", t.serveVolumes)
+	mux.Handle("GET /kept/", http.StripPrefix("/kept", t.Staging))
+}
+
+// headerVolumes is the HTTP trailer that lists the volumes in a response.
+const headerVolumes = "Kontiki-Volumes"
+
+// writeTimeout is how long a reader of volume data may stall. It is short because containers are paused during the
+// copy.
+const writeTimeout = 30 * time.Second
+
+// Open opens a project's volume data on any node. names is valid once r has been read to the end.
+func (t *Volumes) Open(ctx context.Context, node, project string) (r io.ReadCloser, names func() []string, err error) {
+	if node != t.Node {
+		if t.Replica.State().Node(node) == nil {
+			return nil, nil, errs.New(errs.NotFound, "the node is no longer a member of the cluster")
+		}
+		res, err := t.Peers.Open(ctx, node, peer.Call{Path: "/volumes/" + project})
+		if err != nil {
+			return nil, nil, err
+		}
+		return res.Body, func() []string { return strings.Fields(res.Trailer.Get(headerVolumes)) }, nil
+	}
+	if t.Engine == nil {
+		return nil, nil, errs.New(errs.NoEngine, "node %q has no Docker engine", t.Node)
+	}
+	var found []string
+	r, w := io.Pipe()
+	go func() {
+		var err error
+		found, err = t.Engine.ReadVolumes(ctx, project, w)
+		w.CloseWithError(err)
+	}()
+	return r, func() []string { return found }, nil
+}
+
+// serveVolumes streams a project's local volume data to another node.
+func (t *Volumes) serveVolumes(w http.ResponseWriter, r *http.Request) {
+	if t.Engine == nil {
+		peer.Refuse(w, errs.New(errs.NoEngine, "node %q has no Docker engine", t.Node))
+		return
+	}
+	w.Header().Set("Trailer", headerVolumes)
+	names, err := t.Engine.ReadVolumes(r.Context(), r.PathValue("project"), deadlineWriter{w, http.NewResponseController(w)})
+	if err != nil {
+		t.Logger.Warn("failed to read volume data", "project", r.PathValue("project"), "error", err)
+		panic(http.ErrAbortHandler) // a clean end would make the data look complete
+	}
+	w.Header().Set(headerVolumes, strings.Join(names, " "))
+}
+
+// deadlineWriter extends the write deadline before each write, so that a stalled reader times out.
+type deadlineWriter struct {
+	w http.ResponseWriter
+	c *http.ResponseController
+}
+
+func (h deadlineWriter) Write(b []byte) (int, error) {
+	_ = h.c.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only if the connection does not support deadlines
+	return h.w.Write(b)
+}

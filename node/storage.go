@@ -1,0 +1,66 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"kontiki/fsm"
+	"kontiki/internal/backup/create"
+	"kontiki/internal/backup/schedule"
+	"kontiki/internal/blob"
+	"kontiki/internal/blob/replicate"
+	imagetransfer "kontiki/internal/engine/transfer"
+	"kontiki/internal/source"
+	"kontiki/internal/static"
+	volumetransfer "kontiki/internal/volume/transfer"
+)
+
+// openStorage opens the stores in the data directory.
+func (n *Node) openStorage() error {
+	store, err := blob.Open(n.cfg.path("blobs"))
+	if err != nil {
+		return fmt.Errorf("open the blobs: %w", err)
+	}
+	n.blobs = &replicate.Store{Node: n.ID(), Local: store, State: n.fsm.State, Voters: n.voters, Client: n.port.Client(),
+		ProposeAll: n.cluster.ProposeAll, Logger: n.cfg.Logger}
+	syncer, err := blob.NewSyncer(n.cfg.DataDir)
+	if err != nil {
+		return fmt.Errorf("open the data directory for syncing: %w", err)
+	}
+	n.onClose(func() { n.warn("close the syncer", syncer.Close()) })
+	store.ShareSyncs(syncer)
+	if n.staging, err = volumetransfer.OpenStaging(n.cfg.path(stagingDir), n.ID()); err != nil {
+		return err
+	}
+	if n.local, err = static.Open(n.cfg.DataDir, syncer); err != nil {
+		return fmt.Errorf("open the releases: %w", err)
+	}
+	n.onClose(n.local.Close)
+	return source.CleanClones(n.cfg.path(clonesDir))
+}
+
+// openTransfers sets up the copying of images and volume data between nodes. The engine must be open.
+func (n *Node) openTransfers() {
+	n.images = &imagetransfer.Images{Node: n.ID(), State: n.fsm.State, Peers: n.peers(), Engine: n.containers, Logger: n.cfg.Logger,
+		CheckLocal: func(ctx context.Context, d *fsm.Deployment) error { return n.agent.Obtainable(ctx, d) }}
+	n.volumes = &volumetransfer.Volumes{Node: n.ID(), Replica: n.fsm, Propose: n.cluster.Propose, Peers: n.peers(), Engine: n.containers,
+		Staging: n.staging, Logger: n.cfg.Logger}
+}
+
+// openBackups sets up backups on request and on a schedule.
+func (n *Node) openBackups() {
+	n.backupCreator = &create.Creator{Node: n.ID(), Version: Version, Replica: n.fsm, CatchUp: n.catchUp, Bundle: n.bundle,
+		Secrets: n.secrets, Blobs: n.blobs, Volumes: n.volumes, Term: func() uint64 {
+			_, _, term := n.cluster.Leader()
+			return term
+		}}
+	n.backups = schedule.New(schedule.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Renew: n.Renew, Propose: n.cluster.Propose,
+		Make: n.backupCreator.Create, Remove: n.backupCreator.Remove, Logger: n.cfg.Logger})
+}
+
+// volumeData implements httpapi.VolumeData.
+type volumeData struct{ *volumetransfer.Staging }
+
+func (volumeData) Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
+	return manualVolume(cluster, node, p, r)
+}

@@ -1,0 +1,106 @@
+package node
+
+import (
+	"context"
+
+	"kontiki/errs"
+	"kontiki/internal/engine/teardown"
+	"kontiki/internal/peer"
+	"kontiki/inventory"
+	"kontiki/pki"
+)
+
+// owner returns the remover of a node's containers.
+func (c Config) owner(clusterID, nodeID string) teardown.Owner {
+	return teardown.Owner{ClusterID: clusterID, NodeID: nodeID, DataDir: c.DataDir, Open: openContainerEngine, VolumeCommands: VolumeCommands, Logger: c.Logger}
+}
+
+// noteEngine records the engine that the node uses now. hadDocker means that it used one before; if the node no longer
+// has an engine and an older version did not record which, the configured one is assumed.
+func (n *Node) noteEngine(hadDocker bool) error {
+	switch {
+	case n.containers != nil:
+		return teardown.RecordEngine(n.cfg.DataDir, n.containers.Host(), nil)
+	case hadDocker:
+		return teardown.RecordEngine(n.cfg.DataDir, "", func() (string, error) { return engineHost(n.cfg.DockerHost) })
+	}
+	return teardown.RecordEngine(n.cfg.DataDir, "", nil)
+}
+
+// removed reports whether the node ended because it was removed from the cluster. A node that a recovery removed keeps
+// its containers: nothing was moved off it, and the operator may still choose the old cluster.
+func (n *Node) removed(cause error) bool {
+	return errs.CodeOf(cause) == errs.RemovedPeer && errs.From(cause).Field != fieldRecovery || n.fsm.State().Removed(n.ID())
+}
+
+// ownedResources returns the containers and volumes that this node owns.
+func (n *Node) ownedResources(ctx context.Context) (out teardown.Resources, err error) {
+	if n.containers == nil {
+		return out, nil
+	}
+	out.Engine = n.containers.Host()
+	out.Belongings, err = n.containers.Belongings(ctx)
+	return out, err
+}
+
+// ownedResourcesOf returns the engine address and the owned containers and volumes of any node.
+func (n *Node) ownedResourcesOf(ctx context.Context, id string) (string, inventory.Belongings, error) {
+	var out teardown.Resources
+	var err error
+	if id == n.ID() {
+		out, err = n.ownedResources(ctx)
+	} else {
+		err = n.askPeer(ctx, id, peer.Call{Path: "/belongings", Within: peer.Timeout}, &out)
+	}
+	return out.Engine, out.Belongings, err
+}
+
+// CleanupOptions identifies the node whose containers to remove from this machine, without contacting the cluster. Set
+// either the data directory or the cluster and node IDs.
+type CleanupOptions struct {
+	Config            // DataDir, DockerHost and Logger
+	ClusterID, NodeID string
+}
+
+// OpenCleanup finds the node's resources and changes nothing. It fails with errs.Conflict if the node is running, and
+// also fails if an engine is unreachable.
+func OpenCleanup(ctx context.Context, o CleanupOptions) (*teardown.Cleanup, error) {
+	o.Config = o.Config.withDefaults()
+	hosts := []string{o.DockerHost}
+	if o.DataDir != "" {
+		used, err := o.identify()
+		if err != nil {
+			return nil, err
+		}
+		if o.DockerHost == "" {
+			hosts = used
+		}
+	}
+	if o.ClusterID == "" || o.NodeID == "" {
+		return nil, errs.New(errs.Invalid, "no node is specified").
+			WithHint("pass the node's data directory with --data; if it is lost, pass --cluster and --node as printed by kontiki peers remove")
+	}
+	return o.owner(o.ClusterID, o.NodeID).OpenCleanup(ctx, hosts)
+}
+
+// identify sets the IDs from the data directory and returns the engines that the node has used.
+func (o *CleanupOptions) identify() ([]string, error) {
+	id, err := LoadIdentity(o.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	if o.NodeID != "" && o.NodeID != id.NodeID || o.ClusterID != "" && o.ClusterID != id.ClusterID {
+		return nil, errs.New(errs.IdentityMismatch, "%s is the data directory of node %q of cluster %s", o.DataDir, id.NodeID, id.ClusterID).
+			WithHint("omit either --cluster and --node, or --data")
+	}
+	o.ClusterID, o.NodeID = id.ClusterID, id.NodeID
+	if keys, err := pki.Load(o.path("tls")); err == nil && alone(id, keys) != nil { // without keys it cannot run
+		return nil, errs.New(errs.Conflict, "node %q is running and would restart its containers", id.NodeID).
+			WithHint("stop it first; to remove it from the cluster: kontiki peers remove %s", id.NodeID)
+	}
+	used, err := teardown.LoadHistory(o.DataDir)
+	if used.Host != "" || id.Docker && len(used.Former) == 0 { // older versions did not record the engine
+		return append(used.Former, used.Host), err
+	}
+	return used.Former, err
+}
