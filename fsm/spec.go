@@ -17,6 +17,7 @@ type Spec struct {
 	Build          Build     `json:"build,omitzero"`
 	RollbackWindow Millis    `json:"rollback_window,omitempty"` // measured from going live; 0 disables automatic rollback
 	Edge           Edge      `json:"edge,omitzero" level:"5"`
+	Network        Network   `json:"network,omitzero" level:"8"`
 }
 
 // Sealed is a value encrypted with the key named by Key, which every node holds. The value is omitted from JSON.

@@ -77,7 +77,7 @@ func (s Spec) Validate() error { return s.validateAt(LevelNewest) }
 
 // validateAt is like Validate, with the rules of the given level.
 func (s Spec) validateAt(level Level) error {
-	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.Edge.validate, s.validateRelease, s.validateCompose,
+	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.Edge.validate, s.validateRelease, s.validateCompose, s.Network.Validate,
 		func() error { return checkEnv(s.Env, level) }, func() error { return checkDomains(s.Domains) }, func() error { return s.Container.checkMemory(level) }} {
 		if err := check(); err != nil {
 			return err
