@@ -6,7 +6,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
-	"kontiki/internal/reconcile"
+	"kontiki/internal/reconcile/placement"
 )
 
 var (
@@ -32,7 +32,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 		in.exclusive, plan.StopGrace = true, live.Spec.Container.StopGrace
 	}
 	in.exclusive = in.exclusive || d.Keeping().Spec.Exclusive()
-	certain, possible := reconcile.Placement(state, s.hosts(c), in.queued, in.outcomes(live, plan.ImageData)...)
+	certain, possible := placement.Predict(state, s.hosts(c), in.queued, in.outcomes(live, plan.ImageData)...)
 	plan.Nodes = possible // any of them may have to stop a container
 	if project != nil {
 		plan.Number, plan.Domains = project.NextNumber, project.Domains
@@ -47,11 +47,11 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 }
 
 // hosts returns what the leader knows about disks and engines; nothing if it cannot be reached.
-func (s *server) hosts(c *call) map[string]reconcile.Host {
-	hosts := map[string]reconcile.Host{}
+func (s *server) hosts(c *call) map[string]placement.Host {
+	hosts := map[string]placement.Host{}
 	if leader, _ := s.leaderStatus(c.Request.Context()); leader != nil {
 		for id, n := range leader.Nodes {
-			hosts[id] = reconcile.Host{Disk: n.Disk, Engine: n.Engine}
+			hosts[id] = placement.Host{Disk: n.Disk, Engine: n.Engine}
 		}
 	}
 	return hosts

@@ -17,6 +17,7 @@ import (
 	"kontiki/internal/monitor"
 	"kontiki/internal/peer"
 	"kontiki/internal/reconcile"
+	"kontiki/internal/reconcile/placement"
 )
 
 var _ httpapi.Monitor = viaLeader{}
@@ -34,9 +35,9 @@ func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 
 // elsewhere returns where a drain would move a node's replicas, using the leader's placement function.
 func elsewhere(s *fsm.State, node string, known map[string]api.NodeSummary) map[string][]string {
-	hosts := map[string]reconcile.Host{}
+	hosts := map[string]placement.Host{}
 	for id, n := range known {
-		hosts[id] = reconcile.Host{Disk: n.Disk, Engine: n.Engine, Down: n.EngineDown.Std()}
+		hosts[id] = placement.Host{Disk: n.Disk, Engine: n.Engine, Down: n.EngineDown.Std()}
 	}
 	return reconcile.Elsewhere(s, node, hosts)
 }

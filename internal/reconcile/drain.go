@@ -4,12 +4,13 @@ import (
 	"slices"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 )
 
 // counts reports whether the node's instances count as replicas. They do not if the node is lost, leaving or draining,
 // or if its Docker engine has been down for the node-lost timeout.
 func (p *planner) counts(n *fsm.Node) bool {
-	return stays(n) && n.Drain == "" && !p.o.Hosts[n.ID].dead(p.settings.NodeLost.Std())
+	return placement.Retained(n) && n.Drain == "" && !p.o.Hosts[n.ID].EngineDownFor(p.settings.NodeLost.Std())
 }
 
 // planDrains retires the instances of draining nodes once other nodes have taken over, and marks empty nodes as
@@ -41,7 +42,7 @@ func (p *planner) planEngines(r *removals) {
 		}
 		for _, i := range d.Instances {
 			n := p.node(i.Node)
-			if n == nil || n.Engine != fsm.EngineEmbedded || !p.ready(n.ID) || bound(d, n) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
+			if n == nil || n.Engine != fsm.EngineEmbedded || !p.ready(n.ID) || placement.Pinned(d, n) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 				continue
 			}
 			r.add(n.ID, fsm.RepairOrder{Repair: fsm.RepairCleanup, Node: n.ID, Project: d.Project, Deployment: d.ID,
@@ -53,7 +54,7 @@ func (p *planner) planEngines(r *removals) {
 // Elsewhere predicts where a node's replicas would move if it were drained now. For each live deployment it returns the
 // sorted nodes that would take over, including those already starting a replica. The list is empty if there are enough
 // other replicas or no node can take over. Nodes that are not in hosts count as having disk space and a working engine.
-func Elsewhere(s *fsm.State, node string, hosts map[string]Host) map[string][]string {
+func Elsewhere(s *fsm.State, node string, hosts map[string]placement.Host) map[string][]string {
 	p := &planner{s: s, settings: s.Settings(), o: Observation{Known: Known{Hosts: hosts}}}
 	for n := range s.Nodes() {
 		if n.ID == node && n.Drain == "" {
@@ -108,7 +109,7 @@ func (p *planner) works(node string) bool {
 
 // keeps reports whether the deployment's instance on the node counts as a replica.
 func (p *planner) keeps(d *fsm.Deployment, n *fsm.Node) bool {
-	return n != nil && (p.counts(n) && fits(d, n) || bound(d, n))
+	return n != nil && (p.counts(n) && placement.Fits(d, n) || placement.Pinned(d, n))
 }
 
 // replicas returns the number of the deployment's instances that count as replicas.
@@ -125,7 +126,7 @@ func (p *planner) replicas(d *fsm.Deployment) int {
 // move retires the deployment from a draining node once all possible replacements are serving. An instance with volumes
 // stays.
 func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
-	if bound(d, n) || p.displaced(d.Project) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
+	if placement.Pinned(d, n) || p.displaced(d.Project) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 		return
 	}
 	if p.replicas(d) >= want || len(p.placing(d)) == 0 && len(p.free(d)) == 0 {

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -36,7 +37,7 @@ func TestElsewhereSaysWhereADrainLeads(t *testing.T) {
 	}
 	active("d6", "other", 1, "n2")
 	best := (&planner{s: w.f.State(), nodes: slices.Collect(w.f.State().Nodes())}).free(w.deployment("d1"))[0]
-	check := func(what string, hosts map[string]Host, want map[string][]string) {
+	check := func(what string, hosts map[string]placement.Host, want map[string][]string) {
 		t.Helper()
 		got := map[string][]string{}
 		for id, nodes := range Elsewhere(w.f.State(), "n1", hosts) {
@@ -47,13 +48,13 @@ func TestElsewhereSaysWhereADrainLeads(t *testing.T) {
 		}
 	}
 	check("all is well", nil, map[string][]string{"d1": {best}, "d2": {"n3"}, "d3": nil, "d4": {"n2"}, "d5": {"n2"}})
-	check("an engine is down", map[string]Host{"n2": {Engine: "no answer"}}, map[string][]string{"d1": {"n3"}, "d2": {"n3"}, "d3": nil, "d4": nil, "d5": nil})
-	full := Host{Disk: inventory.Disk{Total: 100 << 30, Free: 1}}
-	check("disks are full", map[string]Host{"n2": full, "n3": full}, map[string][]string{"d1": nil, "d2": nil, "d3": nil, "d4": nil, "d5": nil})
+	check("an engine is down", map[string]placement.Host{"n2": {Engine: "no answer"}}, map[string][]string{"d1": {"n3"}, "d2": {"n3"}, "d3": nil, "d4": nil, "d5": nil})
+	full := placement.Host{Disk: inventory.Disk{Total: 100 << 30, Free: 1}}
+	check("disks are full", map[string]placement.Host{"n2": full, "n3": full}, map[string][]string{"d1": nil, "d2": nil, "d3": nil, "d4": nil, "d5": nil})
 	w.must(fsm.NodeDrain{ID: "n1"})
 	w.must(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: "n3", Project: "one", Deployment: w.id("d1")})
 	check("it is on its way", nil, map[string][]string{"d1": {"n3"}, "d2": {"n3"}, "d3": nil, "d4": {"n2"}, "d5": {"n2"}})
-	check("where it is on its way to is no room", map[string]Host{"n3": full}, map[string][]string{"d1": {"n2"}, "d2": nil, "d3": nil, "d4": {"n2"}, "d5": {"n2"}})
+	check("where it is on its way to is no room", map[string]placement.Host{"n3": full}, map[string][]string{"d1": {"n2"}, "d2": nil, "d3": nil, "d4": {"n2"}, "d5": {"n2"}})
 }
 
 // The leader measures how long a node has been draining, and stops once it is drained or back in service.

@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -135,7 +136,7 @@ func (p *planner) examine() []*fsm.Deployment {
 // updateInstance sets the instance's current health status.
 func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventory.Holding) {
 	n := p.node(x.Node)
-	if n != nil && bound(d, n) {
+	if n != nil && placement.Pinned(d, n) {
 		if words, status := p.trouble(n); words != "" { // no other node can take over
 			x.Status, x.Reason = status, fmt.Sprintf("node %s has the volumes and %s: %s", x.Node, words, recoveryHint(x.Node))
 			return

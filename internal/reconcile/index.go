@@ -68,7 +68,7 @@ const manyAttempts = 8
 // the repair has failed repeatedly. Such a repair stays pending, and its result is surplus if it does succeed.
 func (p *planner) coming(node string, kind fsm.RepairKind, deployment, digest string) bool {
 	attempt := p.orders().orders[order{node, kind, deployment, digest}]
-	return attempt > 0 && attempt <= manyAttempts && !p.o.Hosts[node].full()
+	return attempt > 0 && attempt <= manyAttempts && !p.o.Hosts[node].Full()
 }
 
 // running returns the running deployments by project.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 )
 
 // leaveTime is the minimum time that a node stays in the cluster after its removal begins. Other nodes stop relaying
@@ -51,7 +52,7 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 // placeable reports whether any ready node could run the deployment.
 func (p *planner) placeable(d *fsm.Deployment) bool {
 	for _, n := range p.nodes {
-		if p.takes(n) && fits(d, n) && p.s.CheckVolumePlacement(d, n.ID) == nil {
+		if p.scheduler().Eligible(d, n) && p.s.CheckVolumePlacement(d, n.ID) == nil {
 			return true
 		}
 	}
@@ -78,7 +79,7 @@ func (p *planner) holdsAlone(n *fsm.Node) bool {
 		holds, others := false, false
 		for _, holder := range b.Nodes {
 			holds = holds || holder == n.ID
-			others = others || stays(p.node(holder))
+			others = others || placement.Retained(p.node(holder))
 		}
 		if holds && !others {
 			return true

@@ -229,7 +229,7 @@ func (l *Loop) scope(s *fsm.State, now time.Time) (scope map[string]bool, everyt
 		h := l.watch.hosts[n.ID]
 		nodes += fmt.Sprintln(n.ID, n.State, n.Drain)
 		since, failing := l.watch.failing[n.ID]
-		hosts += fmt.Sprintln(n.ID, h.full(), h.Engine != "", h.dead(lost), failing && now.Sub(since) >= lost)
+		hosts += fmt.Sprintln(n.ID, h.Full(), h.Engine != "", h.EngineDownFor(lost), failing && now.Sub(since) >= lost)
 	}
 	first := l.seen == 0
 	scope = map[string]bool{}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -55,7 +56,7 @@ type Known struct {
 	// Zombies holds each node's orphans whose removal has not been ordered yet. Hosts holds each node's disk and engine
 	// status.
 	Zombies map[string][]inventory.Zombie
-	Hosts   map[string]Host
+	Hosts   map[string]placement.Host
 }
 
 // InstanceID identifies a deployment on a node.
@@ -66,17 +67,6 @@ type Failures struct {
 	Count int           // repairs and restarts by the engine, without ten healthy minutes in between
 	Row   int           // consecutive failures, which determine the repair backoff
 	Since time.Duration // since the last repair was ordered
-}
-
-// Host is a node's disk and engine status.
-type Host struct {
-	Disk   inventory.Disk
-	Engine string        // why its engine cannot be used
-	Down   time.Duration // how long the engine had been down at the last report; reset when the node is unreachable
-	Tight  bool          // whether the disk was full at the previous report
-	since  time.Time     // when Down started
-	back   time.Time     // when the engine last recovered
-	asked  time.Time     // when the last report was requested
 }
 
 // StepID identifies one attempt of a step in one state.

@@ -41,11 +41,11 @@ func awaitsRetry(step *fsm.Step) bool {
 // history, so it restarts the attempt count of a step whose last failure was an engine error.
 func (w *Watch) outage(d *fsm.Deployment, step *fsm.Step, failed, now time.Time, limit time.Duration) Outage {
 	x, h := w.outages[stepOf(d, step)], w.hosts[step.Node]
-	x.Unclear = awaitsRetry(step) && ofEngine(step) && h.asked.Before(failed.Add(engineShutdown)) && now.Sub(failed) < pollTimeout
+	x.Unclear = awaitsRetry(step) && ofEngine(step) && h.Polled.Before(failed.Add(engineShutdown)) && now.Sub(failed) < pollTimeout
 	if w.outages == nil && ofEngine(step) {
 		x.Lost, x.since = step.Attempt-1, now
 	}
-	if x.Lost == step.Attempt || !awaitsRetry(step) || !h.unsteady(now) {
+	if x.Lost == step.Attempt || !awaitsRetry(step) || !h.Unstable(now, engineWarmUp) {
 		return x
 	}
 	if x.since.IsZero() {
@@ -55,11 +55,6 @@ func (w *Watch) outage(d *fsm.Deployment, step *fsm.Step, failed, now time.Time,
 		x.Lost = step.Attempt
 	}
 	return x
-}
-
-// unsteady reports whether the engine is down or has just recovered.
-func (h Host) unsteady(now time.Time) bool {
-	return h.Engine != "" || !h.back.IsZero() && now.Sub(h.back) < engineWarmUp
 }
 
 // pollEngines schedules a poll of the nodes where an attempt failed, because the next action depends on whether their
@@ -99,5 +94,5 @@ func (p *planner) waitsForEngine(step *fsm.Step) bool {
 // that has been down for the node-lost timeout.
 func (p *planner) able(d *fsm.Deployment, node string) bool {
 	step := d.Step(d.Phase, node)
-	return p.ready(node) && (step == nil || !p.waitsForEngine(step) || !p.o.Hosts[node].dead(p.settings.NodeLost.Std()))
+	return p.ready(node) && (step == nil || !p.waitsForEngine(step) || !p.o.Hosts[node].EngineDownFor(p.settings.NodeLost.Std()))
 }

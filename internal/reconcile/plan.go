@@ -8,6 +8,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/reconcile/placement"
 )
 
 // Plan returns the commands that move the cluster toward its desired state. It is deterministic, and once the commands
@@ -56,15 +57,11 @@ func (p *planner) orphansReported() bool {
 // Targets returns the sorted nodes on which a new deployment of the project would run now. image is whether it runs
 // containers. That may be unknown until the source is inspected, and the final placement is decided then.
 func Targets(s *fsm.State, project string, spec fsm.Spec, image bool) []string {
-	p := &planner{s: s}
-	for n := range s.Nodes() {
-		p.nodes = append(p.nodes, n)
-	}
 	d := &fsm.Deployment{Project: project, Spec: spec}
 	if image {
 		d.Source.Type = fsm.SourceImage
 	}
-	return p.pickTargets(d)
+	return placement.Scheduler{State: s, Nodes: slices.Collect(s.Nodes())}.Targets(d)
 }
 
 type planner struct {
@@ -180,7 +177,7 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 		return true
 	}
 	if len(targets) == 0 {
-		targets = p.pickTargets(d)
+		targets = p.scheduler().Targets(d)
 	}
 	if failure := p.volumesUnavailable(d); failure != nil && len(targets) == 0 {
 		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
@@ -322,31 +319,11 @@ func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	if len(room) == 0 {
 		return ""
 	}
-	Rank(room, In(held), func(n *fsm.Node) uint64 { return uint64(p.load[n.ID]) })
+	placement.Rank(room, placement.In(held), func(n *fsm.Node) uint64 { return uint64(p.load[n.ID]) })
 	return room[0].ID
 }
 
 // withRoom returns the builders with a free build slot.
 func (p *planner) withRoom(d *fsm.Deployment) []*fsm.Node {
-	return slices.DeleteFunc(p.builders(d), func(n *fsm.Node) bool { return p.load[n.ID] >= p.settings.Builds })
-}
-
-// pickTargets returns the sorted ready nodes for a deployment, one per desired replica. It prefers nodes that have its
-// volumes or already serve the project, then spreads projects over the others. It returns nil while all nodes with its
-// volumes are unavailable.
-func (p *planner) pickTargets(d *fsm.Deployment) []string {
-	stay := p.s.VolumeNodes(d)
-	if active := p.s.ActiveOf(p.s.Project(d.Project)); active != nil && len(stay) == 0 {
-		for _, i := range active.Instances {
-			stay = append(stay, i.Node)
-		}
-	}
-	ready := slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool { return !p.takes(n) || !fits(d, n) })
-	Rank(ready, In(stay), turnOf(d.Project))
-	targets := idsOf(ready[:min(len(ready), wants(d, len(ready)))])
-	slices.Sort(targets)
-	if p.s.Parted(d, targets...) {
-		return nil
-	}
-	return targets
+	return slices.DeleteFunc(p.scheduler().Builders(d), func(n *fsm.Node) bool { return p.load[n.ID] >= p.settings.Builds })
 }

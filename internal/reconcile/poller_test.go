@@ -259,7 +259,7 @@ func TestADiskThatWasFullHasToHaveSomeMoreRoom(t *testing.T) {
 		full bool
 	}{{6, false}, {4, true}, {5, true}, {6, true}, {7, false}, {6, false}, {4, true}, {50, false}} {
 		w.answered("n1", inventory.Report{Disk: inventory.Disk{Total: 100 << 30, Free: c.free << 30}}, at, at)
-		if got := w.hosts["n1"].full(); got != c.full {
+		if got := w.hosts["n1"].Full(); got != c.full {
 			t.Errorf("answer %d, %d %% free: full is %t", i, c.free, got)
 		}
 	}

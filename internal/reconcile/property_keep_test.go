@@ -9,12 +9,13 @@ import (
 	"pgregory.net/rapid"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
 // reports generates node inventories, both accurate and wrong, including objects that the state does not account for.
 func (g *history) reports(o *Observation) {
-	o.Inventories, o.Zombies, o.Failures, o.Hosts = map[string]inventory.Report{}, map[string][]inventory.Zombie{}, map[InstanceID]map[string]Failures{}, map[string]Host{}
+	o.Inventories, o.Zombies, o.Failures, o.Hosts = map[string]inventory.Report{}, map[string][]inventory.Zombie{}, map[InstanceID]map[string]Failures{}, map[string]placement.Host{}
 	o.Whole = map[string]map[string]bool{}
 	for _, n := range g.nodes {
 		if g.seldom("says nothing", 2) {
@@ -48,7 +49,7 @@ func (g *history) reports(o *Observation) {
 			delete(o.Whole, n)
 		}
 		o.Inventories[n], o.Zombies[n] = r, r.Zombies
-		o.Hosts[n] = Host{Engine: r.Engine, Down: down, Disk: inventory.Disk{Total: 100 << 30, Free: rapid.SampledFrom([]int64{50, 50, 1}).Draw(g.rt, "free") << 30}}
+		o.Hosts[n] = placement.Host{Engine: r.Engine, Down: down, Disk: inventory.Disk{Total: 100 << 30, Free: rapid.SampledFrom([]int64{50, 50, 1}).Draw(g.rt, "free") << 30}}
 	}
 }
 

@@ -17,7 +17,7 @@ func (p *planner) startQueued() {
 		if d.RollbackOf == "" && len(p.withRoom(d)) == 0 {
 			continue // keeps the rest of a long queue cheap to skip
 		}
-		targets := p.pickTargets(d)
+		targets := p.scheduler().Targets(d)
 		builder := p.pickBuilder(d, targets)
 		if len(targets) > 0 && d.RollbackOf != "" {
 			builder = targets[0] // there is nothing to build

@@ -22,7 +22,7 @@ func TestProjectsSpread(t *testing.T) {
 }
 
 // When a node joins, a project either moves to it or stays. Nothing moves between the other nodes.
-func TestProjectsStayWhereTheyAre(t *testing.T) {
+func TestJoiningNodeMovesProjectsOnlyToItself(t *testing.T) {
 	three := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3").f.State()
 	four := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3", "n4").f.State()
 	moved := 0
@@ -38,12 +38,5 @@ func TestProjectsStayWhereTheyAre(t *testing.T) {
 	}
 	if moved == 0 {
 		t.Error("n4 gets nothing")
-	}
-}
-
-// The API returns null if no node accepts work.
-func TestNoTargetsAreNil(t *testing.T) {
-	if got := idsOf(nil); got != nil {
-		t.Errorf("got %v", got)
 	}
 }

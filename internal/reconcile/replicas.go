@@ -4,13 +4,8 @@ import (
 	"slices"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 )
-
-// stays reports whether the node's replicas and blobs still count. They do while it is away, but not once it is lost or
-// leaving.
-func stays(n *fsm.Node) bool {
-	return n != nil && n.State != fsm.NodeLost && n.State != fsm.NodeLeaving
-}
 
 // members counts the nodes that are not leaving.
 func (p *planner) members() int {
@@ -28,7 +23,7 @@ func (p *planner) members() int {
 func (p *planner) membersFor(d *fsm.Deployment) int {
 	n := 0
 	for _, node := range p.nodes {
-		if node.State != fsm.NodeLeaving && node.Drain == "" && fits(d, node) || bound(d, node) {
+		if node.State != fsm.NodeLeaving && node.Drain == "" && placement.Fits(d, node) || placement.Pinned(d, node) {
 			n++
 		}
 	}
@@ -55,7 +50,7 @@ func (p *planner) desired(d *fsm.Deployment) int {
 	if d.Status != fsm.StatusActive {
 		return 1
 	}
-	return wants(d, p.membersFor(d))
+	return placement.DesiredReplicas(d, p.membersFor(d))
 }
 
 // replenish places the deployment's missing replicas.
@@ -72,7 +67,7 @@ func (p *planner) replenish(d *fsm.Deployment) {
 // for an on-demand deployment, so for those a node that cannot accept new work does not count.
 func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 	for _, n := range p.nodes {
-		if d.Serves(n.ID) || !p.counts(n) || d.OnDemand() && !p.takes(n) {
+		if d.Serves(n.ID) || !p.counts(n) || d.OnDemand() && !p.scheduler().Schedulable(n) {
 			continue
 		}
 		if p.coming(n.ID, fsm.RepairPlace, d.ID, "") {
@@ -86,11 +81,11 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 // excluded, because the two repairs would undo each other. The first replica goes to the node with its volumes.
 func (p *planner) free(d *fsm.Deployment) []string {
 	free := slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
-		return !p.takes(n) || !fits(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
+		return !p.scheduler().Eligible(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
 			p.s.CheckVolumePlacement(d, n.ID) != nil
 	})
-	Rank(free, In(p.s.RecordedNodes(d)), turnOf(d.Project))
-	return idsOf(free)
+	placement.Rank(free, placement.In(p.s.RecordedNodes(d)), placement.Spread(d.Project))
+	return placement.IDs(free)
 }
 
 // place orders up to n more nodes to serve the deployment.
@@ -139,7 +134,7 @@ func (p *planner) planBlobs(r *removals) {
 func (p *planner) copies(b *fsm.Blob) {
 	have := 0
 	for _, n := range b.Nodes {
-		if stays(p.node(n)) {
+		if placement.Retained(p.node(n)) {
 			have++
 		}
 	}
@@ -157,7 +152,7 @@ func (p *planner) copies(b *fsm.Blob) {
 		if have >= want {
 			return
 		}
-		if holds(n.ID) || n.State != fsm.NodeReady || p.o.Hosts[n.ID].full() || p.open(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
+		if holds(n.ID) || n.State != fsm.NodeReady || p.o.Hosts[n.ID].Full() || p.open(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
 			continue
 		}
 		have++

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -53,13 +54,13 @@ func (s *script) keepVerbs() map[string]func(args []string) error {
 		"disk": func(a []string) error { // disk <node> <MiB free> <MiB total>
 			free, _ := strconv.Atoi(a[1])
 			total, err := strconv.Atoi(a[2])
-			s.host(a[0], func(h *Host) { h.Disk = inventory.Disk{Free: int64(free) << 20, Total: int64(total) << 20} })
+			s.host(a[0], func(h *placement.Host) { h.Disk = inventory.Disk{Free: int64(free) << 20, Total: int64(total) << 20} })
 			return err
 		},
 		"down": func(a []string) error { // down <node> <duration> <words>…: its engine is down
 			long, err := time.ParseDuration(a[1])
 			words := strings.Join(a[2:], " ")
-			s.host(a[0], func(h *Host) { h.Engine, h.Down = words, long })
+			s.host(a[0], func(h *placement.Host) { h.Engine, h.Down = words, long })
 			s.says(a[0], func(r *inventory.Report) { r.Engine = words })
 			return err
 		},
@@ -86,9 +87,9 @@ func (s *script) keepVerbs() map[string]func(args []string) error {
 	}
 }
 
-func (s *script) host(node string, change func(*Host)) {
+func (s *script) host(node string, change func(*placement.Host)) {
 	if s.o.Hosts == nil {
-		s.o.Hosts = map[string]Host{}
+		s.o.Hosts = map[string]placement.Host{}
 	}
 	h := s.o.Hosts[node]
 	change(&h)

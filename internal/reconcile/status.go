@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -26,7 +27,7 @@ type Status struct {
 	Idle map[string]time.Duration
 	// Draining is how long this leader has seen each node draining.
 	Draining map[string]time.Duration
-	Hosts    map[string]Host // disk and engine status used for scheduling, by node
+	Hosts    map[string]placement.Host // disk and engine status used for scheduling, by node
 }
 
 // Latest is a node's last full report, updated with its later reports on single projects.

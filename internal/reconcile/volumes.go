@@ -7,12 +7,6 @@ import (
 	"kontiki/fsm"
 )
 
-// bound reports whether the deployment has volumes on the node. Volumes do not move, so the instance stays for as long
-// as the node is a member, even if it is lost or drained. On any other node it would start with empty volumes.
-func bound(d *fsm.Deployment, n *fsm.Node) bool {
-	return d.HasVolumes() && d.Serves(n.ID) && n.State != fsm.NodeLeaving
-}
-
 // trouble returns the lasting problem that keeps the node from running containers, and the health of its containers. It
 // returns "" if there is none.
 func (p *planner) trouble(n *fsm.Node) (string, fsm.HealthStatus) {
@@ -21,7 +15,7 @@ func (p *planner) trouble(n *fsm.Node) (string, fsm.HealthStatus) {
 		return "is lost", fsm.HealthUnhealthy
 	case n.Engine == fsm.EngineEmbedded:
 		return "was started without Docker", fsm.HealthUnhealthy
-	case p.o.Hosts[n.ID].dead(p.settings.NodeLost.Std()):
+	case p.o.Hosts[n.ID].EngineDownFor(p.settings.NodeLost.Std()):
 		return "its Docker engine is not responding", fsm.HealthUnknown // the containers may still be running
 	}
 	return "", ""

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
@@ -21,7 +22,7 @@ type Watch struct {
 	failing  map[string]time.Time // by node: when its inventory requests started to fail
 	whole    map[string]map[string]bool
 	zombies  map[string][]inventory.Zombie
-	hosts    map[string]Host
+	hosts    map[string]placement.Host
 	drains   map[string]time.Time
 	leaves   map[string]time.Time
 	requests map[string]request
@@ -75,7 +76,7 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 			delete(w.whole, n.ID)
 			delete(w.failing, n.ID)
 			if h, known := w.hosts[n.ID]; known {
-				h.Down, h.since = 0, time.Time{}
+				h.ResetDowntime()
 				w.hosts[n.ID] = h
 			}
 		}
@@ -255,9 +256,9 @@ func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) 
 		})
 	}
 	if w.hosts == nil {
-		w.hosts, w.whole, w.zombies = map[string]Host{}, map[string]map[string]bool{}, map[string][]inventory.Zombie{}
+		w.hosts, w.whole, w.zombies = map[string]placement.Host{}, map[string]map[string]bool{}, map[string][]inventory.Zombie{}
 	}
-	w.hosts[node] = w.hosts[node].next(r, asked, now)
+	w.hosts[node] = w.hosts[node].Next(r, asked, now)
 	w.zombies[node] = append(slices.DeleteFunc(slices.Clone(w.zombies[node]), func(x inventory.Zombie) bool {
 		return len(r.Projects) == 0 || slices.Contains(r.Projects, x.Project)
 	}), r.Zombies...)
@@ -322,7 +323,7 @@ func (w *Watch) forget(s *fsm.State) {
 // copy returns a deep copy of the watch.
 func (w *Watch) copy() *Watch {
 	c := &Watch{progress: maps.Clone(w.progress), steps: maps.Clone(w.steps), outages: maps.Clone(w.outages), failures: map[InstanceID]*record{},
-		whole: map[string]map[string]bool{}, zombies: map[string][]inventory.Zombie{}, hosts: map[string]Host{}}
+		whole: map[string]map[string]bool{}, zombies: map[string][]inventory.Zombie{}, hosts: map[string]placement.Host{}}
 	for id, f := range w.failures {
 		one := *f
 		one.parts = map[string]*part{}

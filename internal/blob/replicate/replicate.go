@@ -18,7 +18,7 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/blob"
 	"kontiki/internal/peer"
-	"kontiki/internal/reconcile"
+	"kontiki/internal/reconcile/placement"
 )
 
 var _ agent.Blobs = (*Store)(nil)
@@ -98,7 +98,7 @@ func (b *Store) peers(digest string) []*fsm.Node {
 			nodes = append(nodes, n)
 		}
 	}
-	reconcile.Rank(nodes, reconcile.Prefer(func(n *fsm.Node) bool { return n.State == fsm.NodeReady }), reconcile.In(holders))
+	placement.Rank(nodes, placement.Prefer(func(n *fsm.Node) bool { return n.State == fsm.NodeReady }), placement.In(holders))
 	return nodes
 }
 

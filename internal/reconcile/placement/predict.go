@@ -1,4 +1,4 @@
-package reconcile
+package placement
 
 import (
 	"slices"
@@ -6,21 +6,18 @@ import (
 	"kontiki/fsm"
 )
 
-// Placement predicts where a deployment would run if it started now, using the same code as the leader and Apply.
+// Predict returns where a deployment would run if it started now, using the same code as the leader and Apply.
 // outcomes are the forms that the deployment may take once its artifact is known. Each has an Artifact, and an unknown
 // image may be for the platform of any builder. certain lists the nodes used in every case, and possible those used in
 // at least one; both are sorted. Nodes that are not in hosts count as having disk space and a working engine.
-func Placement(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcomes ...*fsm.Deployment) (certain, possible []string) {
-	p := &planner{s: s, settings: s.Settings(), o: Observation{Known: Known{Hosts: hosts}}}
-	for n := range s.Nodes() {
-		p.nodes = append(p.nodes, n)
-	}
-	targets := p.pickTargets(queued)
+func Predict(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcomes ...*fsm.Deployment) (certain, possible []string) {
+	scheduler := Scheduler{State: s, Nodes: slices.Collect(s.Nodes()), Hosts: hosts}
+	targets := scheduler.Targets(queued)
 	if len(targets) == 0 { // it waits for the nodes that have its volumes, if any
 		nodes := s.VolumeNodes(queued)
 		return nodes, nodes
 	}
-	builders := p.builders(queued)
+	builders := scheduler.Builders(queued)
 	if queued.RollbackOf != "" {
 		builders = []*fsm.Node{s.Node(targets[0])}
 	}

@@ -1,0 +1,54 @@
+package placement
+
+import (
+	"time"
+
+	"kontiki/inventory"
+)
+
+// Host is a node's disk and engine status.
+type Host struct {
+	Disk      inventory.Disk
+	Engine    string        // why its engine cannot be used
+	Down      time.Duration // how long the engine had been down at the last report; reset when the node is unreachable
+	WasFull   bool          // whether the disk was full at the previous report
+	downSince time.Time     // when Down started
+	recovered time.Time     // when the engine last recovered
+	Polled    time.Time     // when the last report was requested
+}
+
+// Next returns the host's status after report r, which was requested at polled and received at now.
+func (h Host) Next(r inventory.Report, polled, now time.Time) Host {
+	next := Host{Disk: r.Disk, Engine: r.Engine, WasFull: h.Full(), recovered: h.recovered, Polled: polled}
+	if h.Engine != "" && r.Engine == "" {
+		next.recovered = now
+	}
+	if r.Engine != "" {
+		if next.downSince = h.downSince; next.downSince.IsZero() {
+			next.downSince = now
+		}
+		next.Down = now.Sub(next.downSince)
+	}
+	return next
+}
+
+// EngineDownFor reports whether the engine has been down for at least the given duration.
+func (h Host) EngineDownFor(d time.Duration) bool { return h.Engine != "" && h.Down >= d }
+
+// Full reports whether the node has too little disk space for new work: less than 5%. A full node needs 7% to recover,
+// so that its status does not flap. A host with unknown disk space is not full.
+func (h Host) Full() bool {
+	minFree, percent := int64(1<<30), int64(5)
+	if h.WasFull {
+		minFree, percent = minFree*7/5, 7
+	}
+	return h.Disk.Total > 0 && h.Disk.Free < max(minFree, h.Disk.Total/100*percent)
+}
+
+// ResetDowntime restarts the measurement of the engine's downtime.
+func (h *Host) ResetDowntime() { h.Down, h.downSince = 0, time.Time{} }
+
+// Unstable reports whether the engine is down, or recovered less than warmUp ago.
+func (h Host) Unstable(now time.Time, warmUp time.Duration) bool {
+	return h.Engine != "" || !h.recovered.IsZero() && now.Sub(h.recovered) < warmUp
+}

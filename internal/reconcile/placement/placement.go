@@ -1,0 +1,93 @@
+// Package placement decides which nodes run a deployment: it filters the eligible nodes and ranks them. Its functions
+// are pure and deterministic.
+package placement
+
+import (
+	"slices"
+
+	"kontiki/fsm"
+)
+
+// Scheduler selects nodes from one view of the cluster.
+type Scheduler struct {
+	State *fsm.State
+	Nodes []*fsm.Node     // all members, sorted by ID
+	Hosts map[string]Host // by node ID; a missing node counts as having disk space and a working engine
+}
+
+// Schedulable reports whether the node can accept new work: it is reachable, not drained, and has disk space and a
+// working engine.
+func (s Scheduler) Schedulable(n *fsm.Node) bool {
+	h := s.Hosts[n.ID]
+	return n.TakesWork() && !h.Full() && h.Engine == ""
+}
+
+// Eligible reports whether a new replica of the deployment may start on the node.
+func (s Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
+	return s.Schedulable(n) && Fits(d, n)
+}
+
+// Fits reports whether the node meets the deployment's requirements, regardless of its current status.
+func Fits(d *fsm.Deployment, n *fsm.Node) bool { return n.Runs(d) }
+
+// Builders returns the ready nodes that may build a deployment. Whether a source needs Docker is unknown until it is
+// inspected, so nodes with an engine are used whenever there are any.
+func (s Scheduler) Builders(d *fsm.Deployment) []*fsm.Node {
+	var all, withEngine []*fsm.Node
+	for _, n := range s.Nodes {
+		if !s.Schedulable(n) {
+			continue
+		}
+		all = append(all, n)
+		if n.HasDocker() {
+			withEngine = append(withEngine, n)
+		}
+	}
+	if len(withEngine) > 0 || d.IsImage() {
+		return withEngine
+	}
+	return all
+}
+
+// Targets returns the sorted ready nodes for a deployment, one per desired replica. It prefers nodes that have its
+// volumes or already serve the project, then spreads projects over the others. It returns nil while all nodes with its
+// volumes are unavailable.
+func (s Scheduler) Targets(d *fsm.Deployment) []string {
+	preferred := s.State.VolumeNodes(d)
+	if active := s.State.ActiveOf(s.State.Project(d.Project)); active != nil && len(preferred) == 0 {
+		for _, i := range active.Instances {
+			preferred = append(preferred, i.Node)
+		}
+	}
+	ready := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *fsm.Node) bool { return !s.Eligible(d, n) })
+	Rank(ready, In(preferred), Spread(d.Project))
+	targets := IDs(ready[:min(len(ready), DesiredReplicas(d, len(ready)))])
+	slices.Sort(targets)
+	if s.State.Parted(d, targets...) {
+		return nil
+	}
+	return targets
+}
+
+// DesiredReplicas returns the deployment's desired number of replicas, given the number of eligible nodes.
+func DesiredReplicas(d *fsm.Deployment, nodes int) int {
+	switch {
+	case d.Spec.Replicas > 0:
+		return int(d.Spec.Replicas)
+	case d.Spec.Replicas == fsm.ReplicasAuto && d.IsImage():
+		return 1
+	}
+	return nodes
+}
+
+// Retained reports whether the node's replicas and blobs still count. They do while it is away, but not once it is lost or
+// leaving.
+func Retained(n *fsm.Node) bool {
+	return n != nil && n.State != fsm.NodeLost && n.State != fsm.NodeLeaving
+}
+
+// Pinned reports whether the deployment has volumes on the node. Volumes do not move, so the instance stays for as long
+// as the node is a member, even if it is lost or drained. On any other node it would start with empty volumes.
+func Pinned(d *fsm.Deployment, n *fsm.Node) bool {
+	return d.HasVolumes() && d.Serves(n.ID) && n.State != fsm.NodeLeaving
+}
