@@ -23,6 +23,8 @@ type DeploymentRollback struct {
 	Because string `cbor:"because,omitempty"`
 	// Variables redeploys the live deployment with the project's current variables. Target must then be "".
 	Variables bool `cbor:"variables,omitempty" level:"6"`
+	// ConfirmStateful allows the rollback to change the images of stateful services; see State.StatefulChanges.
+	ConfirmStateful bool `cbor:"confirm_stateful,omitempty" level:"8"`
 }
 
 // Kind implements Body.
@@ -51,9 +53,12 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	if err != nil {
 		return nil, err
 	}
-	target := s.Deployment(d.RollbackOf)
-	if target.ID == b.Missing {
+	target := s.Deployment(cmp.Or(d.RollbackOf, d.Rebuilds))
+	if missing := s.Deployment(b.Missing); missing != nil && target.Includes(missing) {
 		return nil, ImageGone(target, b.Because)
+	}
+	if err := s.CheckStateful(d); err != nil {
+		return nil, err
 	}
 	older, err := t.room(p.Name)
 	if err != nil {
@@ -112,6 +117,8 @@ func (s *State) RollbackTo(p *Project, id string) (*Deployment, error) {
 		return refuse(errs.NotFound, "there is no deployment %q", clip(id))
 	case d.Project != p.Name:
 		return refuse(errs.NotFound, "deployment %s is none of project %q", id, p.Name)
+	case d.IsChild():
+		return refuse(errs.Conflict, "%s is one service of deployment #%d: a rollback applies to all services", id, d.Number)
 	case d.ID == p.Active:
 		return refuse(errs.Conflict, "deployment %d is the active one already", d.Number)
 	case d.Status == StatusQueued || d.Status == StatusRunning:
@@ -149,6 +156,12 @@ func (s *State) RollbackTarget(p *Project) *Deployment {
 // runnable reports whether a successful deployment can be run again: its artifact has not been garbage collected and,
 // for a static site, some node holds its content.
 func (s *State) runnable(d *Deployment) bool {
+	if d.IsParent() {
+		return !d.Collected && !slices.ContainsFunc(d.Members, func(m Member) bool {
+			w := s.Deployment(m.Deployment)
+			return !m.OneShot && (w == nil || !s.runnable(w))
+		})
+	}
 	a := d.Artifact
 	if d.Collected || a == nil {
 		return false
@@ -167,6 +180,11 @@ func (s *State) RollbackInto(id string) *Deployment {
 			if d.RollbackOf == id {
 				return d
 			}
+		}
+	}
+	for d := range s.ParentsIn(StatusRunning) {
+		if d.RollbackOf == id {
+			return d
 		}
 	}
 	return nil
@@ -193,12 +211,19 @@ func applyDeploymentCollect(t *tx, _ Command, b DeploymentCollect) (any, error) 
 	if err := d.collectable(t.state()); err != nil {
 		return nil, err
 	}
+	t.collect(d, b.Reason)
+	return nil, nil
+}
+
+func (t *tx) collect(d *Deployment, reason string) {
 	c := d.clone()
 	c.Collected, c.WantedAt = true, 0
-	t.event(c, "", "collected: "+b.Reason)
+	t.event(c, "", "collected: "+reason)
 	put(t, tableDeployments, c, &c.Indexes)
-	t.orderCleanups(c, t.havingOf(c), b.Reason)
-	return nil, nil
+	t.orderCleanups(c, t.havingOf(c), reason)
+	if c.IsParent() {
+		t.collectMembers(c, reason)
+	}
 }
 
 // collectable returns nil if the deployment may be garbage collected, and otherwise the reason.
@@ -206,6 +231,8 @@ func (d *Deployment) collectable(s *State) error {
 	switch {
 	case d.Collected:
 		return errs.New(errs.Exists, "deployment %s is collected already", d.ID)
+	case d.IsChild():
+		return errs.New(errs.Conflict, "%s is a service, which is collected with the last deployment that includes it", d.ID)
 	case d.Status != StatusSuperseded && d.Status != StatusPreview:
 		return errs.New(errs.Conflict, "deployment %s is %s and not to be collected", d.ID, d.Status)
 	}

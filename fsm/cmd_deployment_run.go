@@ -74,6 +74,9 @@ func (t *tx) running(id string, phase Phase) (*Deployment, error) {
 	if d == nil {
 		return nil, notFound("deployment", id)
 	}
+	if d.IsParent() {
+		return nil, errs.New(errs.StaleReport, "the steps of deployment %s now belong to its services", id)
+	}
 	if d.Status != StatusRunning || d.Phase != phase {
 		return nil, errs.New(errs.StaleReport, "deployment %s is %s in %s, no longer running in %s", id, d.Status, d.Phase, phase)
 	}
@@ -118,12 +121,16 @@ func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
 	}
 	c := d.clone()
 	c.Status, c.StartedAt, c.StartedIndex, c.Builder, c.Targets = StatusRunning, t.now, t.index, b.Builder, targets
-	if err := t.fixTargets(c); err != nil { // a rollback's artifact is known from the start
+	if err := s.CheckStateful(c); err != nil { // the live deployment may have changed since it was queued
+		t.giveUp(c, "", errs.From(err))
+	} else if c.IsParent() {
+		t.startRollback(c)
+	} else if err := t.fixTargets(c); err != nil { // a rollback's artifact is known from the start
 		t.giveUp(c, "", err)
 	} else {
 		t.enter(c, t.level().Next(PhaseQueued))
 	}
-	put(t, tableDeployments, c, &c.Indexes)
+	t.store(c)
 	return nil, nil
 }
 
@@ -135,6 +142,9 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	targets, err := t.crew(b.Builder, b.Targets)
 	if err != nil {
 		return nil, err
+	}
+	if d.awaitsStart() || d.OneShot && d.pinned() { // on another node, a one-shot service would run twice
+		return nil, errs.New(errs.StaleReport, "service %s of deployment %s cannot be reassigned in %s", d.Service, d.Parent, d.Phase)
 	}
 	d.Builder, d.Targets = b.Builder, targets
 	d.Instances = slices.DeleteFunc(d.Instances, func(i Instance) bool { return !slices.Contains(targets, i.Node) })
@@ -162,7 +172,7 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	d.PhaseUpdatedAt = t.now
 	t.event(d, "", "reassigned: "+b.Reason)
 	t.advance(d)
-	put(t, tableDeployments, d, &d.Indexes)
+	t.store(d)
 	return nil, nil
 }
 
@@ -198,7 +208,7 @@ func applyDeploymentFail(t *tx, _ Command, b DeploymentFail) (any, error) {
 	d.Failure = &f
 	d.found(f.Code)
 	t.abort(d, StatusFailed, "failed in "+string(b.Phase)+": "+f.Message)
-	put(t, tableDeployments, d, &d.Indexes)
+	t.store(d)
 	return nil, nil
 }
 
@@ -219,6 +229,6 @@ func applyDeploymentCancel(t *tx, cmd Command, b DeploymentCancel) (any, error) 
 	}
 	c := d.clone()
 	t.abort(c, StatusCancelled, "cancelled by "+cmd.Actor)
-	put(t, tableDeployments, c, &c.Indexes)
+	t.store(c)
 	return nil, nil
 }

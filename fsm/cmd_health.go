@@ -100,7 +100,7 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 	if d == nil {
 		return nil, notFound("deployment", b.Deployment)
 	}
-	if !d.Live() {
+	if !d.Live() || d.IsParent() {
 		return nil, errs.New(errs.StaleReport, "deployment %s is %s, and serves no longer", d.ID, d.Status)
 	}
 	if err := b.check(d); err != nil {
@@ -114,12 +114,19 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 			}
 		}
 	}
+	if c.IsChild() {
+		c.Health = c.Health.become(b.Status, b.Reason, t.now)
+	}
 	put(t, tableDeployments, c, &c.Indexes)
 	if d.Status != StatusActive {
 		return nil, nil
 	}
 	p := *t.state().Project(d.Project)
-	if health := p.Health.become(b.Status, b.Reason, t.now); health.Status != p.Health.Status || health.Reason != p.Health.Reason {
+	status, reason := b.Status, b.Reason
+	if d.IsChild() {
+		status, reason = t.state().servicesHealth(t.state().ActiveOf(&p))
+	}
+	if health := p.Health.become(status, reason, t.now); health.Status != p.Health.Status || health.Reason != p.Health.Reason {
 		p.Health = health
 		put(t, tableProjects, &p, &p.Indexes)
 	}

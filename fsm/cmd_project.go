@@ -163,6 +163,7 @@ func applyProjectDelete(t *tx, _ Command, b ProjectDelete) (any, error) {
 		}
 		gone = append(gone, d)
 	}
+	gone = append(gone, slices.DeleteFunc(collect(s.WorkloadsOf(b.Name)), func(w *Deployment) bool { return !w.IsChild() })...)
 	for _, c := range collect(s.Channels()) {
 		if c.Project == b.Name {
 			t.dropChannel(c)

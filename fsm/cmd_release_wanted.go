@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"kontiki/errs"
@@ -95,6 +96,9 @@ func (t *tx) stopOnDemandFor(d *Deployment) {
 // Those are not stopped to make room, because alternating requests would then restart them constantly.
 func (s *State) CheckOnDemand(d *Deployment) error {
 	switch {
+	case d.IsParent() || d.IsChild():
+		return errs.New(errs.Conflict, "deployment #%d of project %q has several services and is not started on demand: old code would use the live data",
+			d.Number, d.Project).WithHint("roll back to it with: kontiki rollback %s", cmp.Or(d.Parent, d.ID))
 	case d.Status != StatusSuperseded || !d.IsImage() && !d.OnDemand() && !s.Stranded(d):
 		return errs.New(errs.Conflict, "deployment %s is %s: what is started again on demand is a container that was replaced, or a site whose nodes are lost",
 			d.ID, d.Status)
@@ -146,7 +150,7 @@ func (s *State) rival(d *Deployment) *Deployment {
 	if len(d.Spec.Container.Volumes) == 0 {
 		return nil
 	}
-	for o := range s.DeploymentsOf(d.Project, 0) {
+	for o := range s.WorkloadsOf(d.Project) {
 		there := o.Live() || o.Status == StatusRunning && o.Phase.Order() >= PhaseCopyingFiles.Order()
 		if o.ID != d.ID && there && o.IsImage() && o.Spec.Exclusive() && o.Spec.SharesVolume(d.Spec) {
 			return o

@@ -29,6 +29,8 @@ type StepReport struct {
 	Then     *StepReport       `cbor:"then,omitempty"`             // the same node's report for the next phase, if it worked ahead
 	// Services, from building and instead of an artifact, makes the deployment a parent with these services.
 	Services []Service `cbor:"services,omitempty" level:"8"`
+	// Generated holds new variables that the services use. They are added to the project.
+	Generated map[string]Sealed `cbor:"generated,omitempty" level:"8"`
 }
 
 // Held is a blob and the nodes that are known to have it.
@@ -87,6 +89,9 @@ func (b StepReport) check(d *Deployment) error {
 			return errs.New(errs.BadCommand, "a held blob needs a digest and a size, not %q and %d", clip(h.Digest), h.Size)
 		}
 	}
+	if err := b.checkServices(d); err != nil {
+		return err
+	}
 	if b.Failure != nil {
 		if b.Artifact != nil || b.Instance != nil || b.Resolved != nil || b.Spec != nil {
 			return errs.New(errs.BadCommand, "a failed step has nothing to show")
@@ -124,7 +129,7 @@ func applyStepReport(t *tx, _ Command, b StepReport) (any, error) {
 		}
 	}
 	t.reported(d, s, b)
-	put(t, tableDeployments, d, &d.Indexes)
+	t.store(d)
 	return nil, nil
 }
 
@@ -142,6 +147,12 @@ func (t *tx) reported(d *Deployment, s *Step, b StepReport) {
 	}
 	if err := t.learn(d, b); err != nil {
 		t.giveUp(d, b.Node, err)
+		return
+	}
+	if len(b.Services) > 0 {
+		if err := t.declare(d, b); err != nil {
+			t.giveUp(d, b.Node, errs.From(err))
+		}
 		return
 	}
 	if b.Instance != nil {

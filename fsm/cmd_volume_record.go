@@ -68,7 +68,7 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 		return nil, errs.New(errs.BadCommand, "the volume report for project %q is not valid", b.Project)
 	}
 	t.editVolumes(b.Project, func(p *Project) {
-		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) {
+		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) { // services are newer than ImageDescribe
 			for _, v := range d.Spec.Container.ImageData() { // ImageDescribe may have added it since the deployment went live
 				if slices.ContainsFunc(b.Volumes, func(f FoundVolume) bool { return f.Name == v.Name && f.ID != "" }) {
 					p.record(v.Name, b.Node).Path = v.Path
@@ -206,7 +206,7 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 // retryPlacement makes the live deployments that were stopped by these volumes start without further delay. Open orders are replaced,
 // because they are in back-off.
 func (t *tx) retryPlacement(project string, records []VolumeRecord, reason string) {
-	for _, d := range collect(t.state().DeploymentsOf(project, 0)) {
+	for _, d := range collect(t.state().WorkloadsOf(project)) {
 		nodes := []string{}
 		for _, r := range records {
 			if d.Live() && d.mounts(r.Name) {

@@ -118,7 +118,7 @@ func TestImageVolumesAreKeptFromLevel8(t *testing.T) {
 	}
 	m.refuse(errs.BadCommand, keep("image.data"))
 	m.ok(ClusterLevel{Level: Level8})
-	m.ok(keep("data", imageVolumeAt("/var/lib/postgresql/data").Name))
+	m.ok(keep("data", imageVolumeAt("", "/var/lib/postgresql/data").Name))
 	for _, name := range []string{"image.", "image./..", "image.a/b", "other.data", ".."} {
 		m.refuse(errs.BadCommand, keep(name))
 	}
@@ -129,7 +129,7 @@ func FuzzImageVolumeNamesAreValid(f *testing.F) {
 		f.Add(path)
 	}
 	f.Fuzz(func(t *testing.T, path string) {
-		if err := CheckVolumeName(imageVolumeAt(path).Name); err != nil {
+		if err := CheckVolumeName(imageVolumeAt("", path).Name); err != nil {
 			t.Errorf("VOLUME %q: %v", path, err)
 		}
 	})

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"path"
 	"regexp"
 	"slices"
@@ -62,13 +60,13 @@ const imageVolume = "image."
 
 var plainPath = regexp.MustCompile(`^(/[a-z0-9]+)+$`)
 
-// imageVolumeAt returns the volume for a path. Its name is stable across deployments and unique to the path.
-func imageVolumeAt(at string) Volume {
-	words := strings.FieldsFunc(strings.ToLower(at), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
+// imageVolumeAt returns the volume for a path of a service, which is "" for a plain deployment. Its name is stable across
+// deployments and unique to the service and the path.
+func imageVolumeAt(service, at string) Volume {
+	words := strings.FieldsFunc(strings.ToLower(service+at), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
 	name := imageVolume + strings.Join(words, "-")
-	if !plainPath.MatchString(at) || len(name) > 63 {
-		sum := sha256.Sum256([]byte(at))
-		name = name[:min(len(name), 50)] + "." + hex.EncodeToString(sum[:6])
+	if !plainPath.MatchString(service+at) || len(name) > 63 {
+		name = hashedName(name, service+at)
 	}
 	return Volume{Name: name, Path: at}
 }
@@ -84,7 +82,7 @@ func (c Container) ImageData() []Volume {
 // KeepsImageData reports whether data at the image's VOLUME paths, if it has any, outlives the containers.
 func (d *Deployment) KeepsImageData() bool {
 	one := d.Spec.Replicas == 1 || d.Spec.Replicas == ReplicasAuto
-	return one && !d.Preview && d.Spec.Container.ImageVolumes != ImageVolumesFresh
+	return one && !d.Preview && !d.OneShot && d.Spec.Container.ImageVolumes != ImageVolumesFresh
 }
 
 // WithImageData returns a copy of the deployment with its generated volumes replaced by volumes for the declared paths,
@@ -93,9 +91,10 @@ func (d *Deployment) WithImageData(declared []string) *Deployment {
 	c := d.clone()
 	volumes := slices.DeleteFunc(slices.Clone(d.Spec.Container.Volumes), Volume.OfImage)
 	for _, p := range declared {
-		taken := slices.Contains(pathsOf(volumes), p) || slices.Contains(d.Spec.Container.Runtime.Tmpfs, p)
+		taken := slices.Contains(pathsOf(volumes), p) || slices.Contains(d.Spec.Container.Runtime.Tmpfs, p) ||
+			d.Spec.Container.Compose != nil && slices.ContainsFunc(d.Spec.Container.Compose.Mounts, func(m Mount) bool { return m.Target == p })
 		if d.KeepsImageData() && !taken {
-			volumes = append(volumes, imageVolumeAt(p))
+			volumes = append(volumes, imageVolumeAt(d.Service, p))
 		}
 	}
 	if len(volumes) == 0 {
@@ -129,7 +128,7 @@ func (d *Deployment) Keeping() *Deployment {
 // its image has not been described, it is assumed to declare the same paths. Its data then outlives its container, even
 // if the new deployment does not keep it.
 func (t *tx) keepImageData(d *Deployment) {
-	active := t.state().ActiveOf(t.state().Project(d.Project))
+	active := t.state().ActiveFor(d)
 	paths, known := d.declared()
 	if !known && active != nil {
 		paths = pathsOf(active.Spec.Container.ImageData())

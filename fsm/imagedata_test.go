@@ -75,7 +75,7 @@ func TestVolumesOfImagesHaveNamesOfTheirOwn(t *testing.T) {
 	seen := map[string]string{}
 	long := "/" + strings.Repeat("long/", 60)
 	for _, p := range []string{"/data", "/Data", "/da-ta", "/da/ta", "/da_ta", "/da.ta", "/données", "/é", "/è", long + "a", long + "b"} {
-		name := imageVolumeAt(p).Name
+		name := imageVolumeAt("", p).Name
 		if was, there := seen[name]; there || CheckName("volume", name) == nil || len(name) > 63 || strings.Contains(name, "_") || strings.ToLower(name) != name {
 			t.Errorf("the volume for %q is called %q, as that for %q", p, name, was)
 		}

@@ -192,7 +192,7 @@ func (s *State) withEngine(d *Deployment) (fit, unfit []string) {
 			fit = append(fit, n.ID)
 		}
 	}
-	active, have := s.ActiveOf(s.Project(d.Project)), s.VolumeNodes(d)
+	active, have := s.ActiveFor(d), s.VolumeNodes(d)
 	first := func(id string) int {
 		switch {
 		case slices.Contains(have, id):

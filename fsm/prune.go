@@ -30,6 +30,7 @@ func (t *tx) pruneDeployments(project string) {
 			gone = append(gone, d)
 		}
 	}
+	gone = append(gone, s.prunableChildren(p)...)
 	if len(gone) == 0 {
 		return
 	}
@@ -40,6 +41,20 @@ func (t *tx) pruneDeployments(project string) {
 			drop(t, tableDeployments, d.ID, d)
 		}
 	}
+}
+
+// prunableChildren returns the oldest children that are over and were created before the project's newest KeepDeployments.
+// A child that is carried over is not over, whatever its age.
+func (s *State) prunableChildren(p *Project) (out []*Deployment) {
+	for w := range walk[Deployment](s.txn.Get(tableDeployments, byWorkload+"_prefix", key(p.Name))) {
+		if w.Number >= p.NextNumber-KeepDeployments || len(out) == 2*MaxServices {
+			break
+		}
+		if w.IsChild() && w.over() {
+			out = append(out, w)
+		}
+	}
+	return out
 }
 
 // over reports whether nothing is left of the deployment but its history.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -13,8 +14,12 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if err != nil {
 		return nil, err
 	}
+	if target.IsParent() && (b.Variables || target.Preview) {
+		return s.rebuild(p, target, b.ID)
+	}
 	d := &Deployment{ID: b.ID, Project: p.Name, Source: target.Source, Spec: target.Spec}
 	d.RollbackOf, d.Automatic, d.Environment, d.Artifact = target.ID, b.Automatic, target.Environment, target.Artifact
+	d.Members, d.ConfirmStateful = target.Members, b.ConfirmStateful
 	if s.Level() >= Level8 {
 		d.Requested, d.Inherits, d.SetBy = target.Requested, target.Inherits, target.SetBy
 	}
@@ -52,7 +57,7 @@ func (s *State) redeployTarget(p *Project, b DeploymentRollback) (*Deployment, e
 
 // Promotes reports whether d makes a preview live.
 func (s *State) Promotes(d *Deployment) bool {
-	of := s.Deployment(d.RollbackOf)
+	of := s.Deployment(cmp.Or(d.RollbackOf, d.Rebuilds))
 	return of != nil && of.Preview
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"slices"
 	"strings"
@@ -31,8 +32,6 @@ type ServiceConfig struct {
 	OneShot bool `json:"one_shot,omitempty"`
 	// Routes send HTTP requests to the service's Spec.Container.Port.
 	Routes []Route `json:"routes,omitempty"`
-	// Networks lists the project's networks that the service joins; empty means the network named "default".
-	Networks []ServiceNetwork `json:"networks,omitempty"`
 }
 
 // Dependency delays the start of a service until another one meets a condition.
@@ -60,11 +59,8 @@ type Route struct {
 	Path string `json:"path,omitempty"` // a prefix of whole segments, such as /api; "" for all paths
 }
 
-// ServiceNetwork is a service's membership in one of the project's networks.
-type ServiceNetwork struct {
-	Name    string   `json:"name"`
-	Aliases []string `json:"aliases,omitempty"` // additional DNS names of the service in that network
-}
+// String returns the host and path, with * for any host.
+func (r Route) String() string { return cmp.Or(r.Host, "*") + cmp.Or(r.Path, "/") }
 
 // Member is a service of a parent deployment.
 type Member struct {
@@ -84,6 +80,12 @@ type Membership struct {
 	Input   string `json:"-" cbor:"input,omitempty"` // see Service
 	// WaitingFor says what a running child waits for after finishing its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`
+	// Health is the health of a live child as a whole.
+	Health Condition `json:"health,omitzero"`
+	// Rebuilds is the parent whose source is deployed again, to promote it or to apply changed variables.
+	Rebuilds string `json:"rebuilds,omitempty"`
+	// ConfirmStateful is set on a rollback that may change the images of stateful services.
+	ConfirmStateful bool `json:"confirm_stateful,omitempty"`
 }
 
 // IsParent reports whether the deployment has services. It is false until the builder has declared them.
@@ -91,6 +93,14 @@ func (d *Deployment) IsParent() bool { return len(d.Members) > 0 }
 
 // IsChild reports whether the deployment runs one service of a parent.
 func (d *Deployment) IsChild() bool { return d.Parent != "" }
+
+// DisplayName returns "service <name>" for a child, and otherwise "project <name>".
+func (d *Deployment) DisplayName() string {
+	if d.IsChild() {
+		return "service " + d.Service
+	}
+	return "project " + d.Project
+}
 
 // Member returns the parent's member for a service, or nil.
 func (d *Deployment) Member(service string) *Member {

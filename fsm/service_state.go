@@ -126,16 +126,17 @@ func (d *Deployment) awaitsSwitch() bool {
 }
 
 // Displaced returns the active workloads that must stop before w starts, because w has exclusive volumes: the one that it
-// replaces, and those that share a volume with it and whose service its deployment removes. It never returns a service
-// that is carried over, and returns nothing for a one-shot service or for a child of a preview.
+// replaces, and those that share a volume with it that their services no longer mount in its deployment. It never returns
+// a service that is carried over, and returns nothing for a one-shot service or for a child of a preview.
 func (s *State) Displaced(w *Deployment) (out []*Deployment) {
 	if !w.IsImage() || !w.Spec.Exclusive() || w.OneShot || w.IsChild() && w.Preview {
 		return nil
 	}
 	owner := s.Owner(w)
 	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
-		removed := owner == nil || owner.Member(old.Service) == nil
-		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || removed && old.Spec.SharesVolume(w.Spec)) {
+		next := s.Workload(owner, old.Service)
+		handsOver := old.Spec.SharesVolume(w.Spec) && (next == nil || !next.Spec.SharesVolume(w.Spec))
+		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || handsOver) {
 			out = append(out, old)
 		}
 	}

@@ -142,6 +142,8 @@ func (d *Deployment) RoleIn(p Phase) Role {
 	role := p.row().role
 	switch {
 	case role == RoleBuilder && d.RollbackOf != "",
+		p == PhasePullingSource && d.IsChild() && d.Source.Type != SourceImage, // its parent has pulled the source
+		role == RoleTarget && d.IsParent(),
 		p == PhaseBuilding && d.Source.Type == SourceImage,
 		p == PhaseCreatingSymlinks && d.IsImage():
 		return RoleNone

@@ -40,8 +40,11 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 // the active deployment's data, or nil.
 func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	active := s.ActiveOf(p)
-	for d := range s.DeploymentsOf(p.Name, 0) {
-		if active != nil && d.Number > active.Number && d.Status == StatusFailed && d.RollbackOf == "" && VolumeChange(active, d) != "" {
+	for d := range s.WorkloadsOf(p.Name) {
+		if active == nil || d.Number <= active.Number || d.Status != StatusFailed || d.RollbackOf != "" {
+			continue
+		}
+		if live := s.Predecessor(d); live != nil && VolumeChange(live, d) != "" {
 			return d
 		}
 	}
@@ -52,15 +55,19 @@ func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 // unless an operator has accepted these paths. A rollback is always allowed: it returns to volumes that it had before.
 func (s *State) CheckVolumeChange(d *Deployment) error {
 	p := s.Project(d.Project)
-	active := s.ActiveOf(p)
-	if active == nil || d.RollbackOf != "" {
+	active, live := s.ActiveOf(p), s.Predecessor(d)
+	if live == nil || d.RollbackOf != "" {
 		return nil
 	}
-	change := VolumeChange(active, d)
+	change := VolumeChange(live, d)
 	if change == "" {
 		return nil
 	}
-	if ok := s.Deployment(p.VolumeChange); ok != nil && ok.Number > active.Number && slices.Equal(ok.Spec.Container.Volumes, d.Spec.Container.Volumes) {
+	ok := s.Deployment(p.VolumeChange)
+	if ok != nil { // the acceptance covers all services of the refused deployment
+		ok = s.Workload(s.Owner(ok), d.Service)
+	}
+	if ok != nil && ok.Number > active.Number && slices.Equal(ok.Spec.Container.Volumes, d.Spec.Container.Volumes) {
 		return nil
 	}
 	return errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes").

@@ -56,12 +56,14 @@ func (s *State) Volumes(p *Project) []VolumeRecord {
 // ExpectedVolumes returns the volumes that a complete backup of the project contains: those that its active deployment mounts on the
 // nodes that run it, and those that it needs and that are missing.
 func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
-	d := s.ActiveOf(p)
-	if d == nil {
+	active := s.Workloads(s.ActiveOf(p))
+	if len(active) == 0 {
 		return nil
 	}
 	for _, r := range s.Volumes(p) {
-		if d.mounts(r.Name) && (d.Serves(r.Node) || r.Missing != "" || len(d.Instances) == 0) {
+		if slices.ContainsFunc(active, func(d *Deployment) bool {
+			return d.mounts(r.Name) && (d.Serves(r.Node) || r.Missing != "" || len(d.Instances) == 0)
+		}) {
 			out = append(out, r)
 		}
 	}
@@ -70,7 +72,7 @@ func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
 
 // VolumeInUse reports whether a live deployment of the project mounts a volume of that name.
 func (s *State) VolumeInUse(project, name string) bool {
-	for d := range s.DeploymentsOf(project, 0) {
+	for d := range s.WorkloadsOf(project) {
 		if d.Live() && d.mounts(name) {
 			return true
 		}
@@ -80,7 +82,7 @@ func (s *State) VolumeInUse(project, name string) bool {
 
 // VolumeMounted reports whether a live deployment of the project mounts the volume on its node.
 func (s *State) VolumeMounted(project string, r VolumeRecord) bool {
-	for d := range s.DeploymentsOf(project, 0) {
+	for d := range s.WorkloadsOf(project) {
 		if d.Live() && d.mounts(r.Name) && d.Serves(r.Node) {
 			return true
 		}
@@ -198,7 +200,7 @@ func (p *Project) record(name, node string) *VolumeRecord {
 func (s *State) inferVolumes(p *Project) []VolumeRecord {
 	var out Project
 	seen := map[string]bool{}
-	for d := range s.DeploymentsOf(p.Name, 0) {
+	for d := range s.WorkloadsOf(p.Name) {
 		if !d.HasVolumes() {
 			continue
 		}

@@ -8,7 +8,16 @@ func (d *Deployment) HasVolumes() bool { return d.IsImage() && len(d.Spec.Contai
 // VolumeNodes returns the sorted members that have the deployment's volume data, or none if it starts with empty
 // volumes. These are the nodes of the project's last successful deployment that shared a volume with it, excluding
 // nodes that are leaving. If history names no node, they are the nodes on which its volumes are recorded.
-func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
+// A service that has started stays on its node, because it may share new volumes with other services there.
+func (s *State) VolumeNodes(d *Deployment) []string {
+	if d.HasVolumes() && d.pinned() {
+		return slices.DeleteFunc(slices.Clone(d.Targets), func(n string) bool { return !s.staying(n) })
+	}
+	return s.dataNodes(d)
+}
+
+// dataNodes is like VolumeNodes, but considers only deployments that went live.
+func (s *State) dataNodes(d *Deployment) (nodes []string) {
 	if len(d.Spec.Container.Volumes) == 0 || d.Artifact != nil && !d.IsImage() {
 		return nil
 	}
@@ -20,7 +29,12 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 
 // lastNodes returns the members that ran the project's last working deployment with one of d's volumes, sorted.
 func (s *State) lastNodes(d *Deployment) (nodes []string) {
-	for last := range s.DeploymentsOf(d.Project, 0) {
+	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // a carried-over service may be older than superseded ones
+		if live.IsChild() && len(live.Instances) > 0 && live.Spec.SharesVolume(d.Spec) {
+			return live.nodes()
+		}
+	}
+	for last := range s.WorkloadsOf(d.Project) {
 		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // the rollback target may be a preview
 		if !worked || !last.HasVolumes() || !last.Spec.SharesVolume(d.Spec) {
 			continue
@@ -48,7 +62,7 @@ func (s *State) Parted(d *Deployment, nodes ...string) bool {
 // may reuse, and those waiting there to be restored.
 func (s *State) VolumesOn(node string, p *Project) (names []string) {
 	looked := map[string]bool{}
-	for d := range s.DeploymentsOf(p.Name, 0) {
+	for d := range s.WorkloadsOf(p.Name) {
 		for _, v := range d.Spec.Container.Volumes {
 			next := &Deployment{Project: p.Name, Spec: Spec{Container: Container{Volumes: []Volume{v}}}}
 			if !looked[v.Name] && slices.Contains(s.VolumeNodes(next), node) {

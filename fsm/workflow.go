@@ -52,9 +52,13 @@ func (t *tx) makeWay(d *Deployment) {
 		return
 	}
 	t.stopOnDemandFor(d)
+	displaced := t.state().Displaced(d)
 	for _, n := range d.Targets {
 		for _, r := range collect(t.state().PendingRepairs(n)) {
 			other := t.state().Deployment(r.Deployment)
+			if other != nil && (other.IsChild() || d.IsChild() && !other.OwnHostOnly()) && !slices.Contains(displaced, other) {
+				continue // it keeps running
+			}
 			if r.Kind == RepairPlace && r.Project == d.Project && (other == nil || !other.OwnHostOnly() || d.Spec.SharesVolume(other.Spec)) {
 				c := *r
 				c.State, c.FinishedAt, c.Message = StepAbandoned, t.now, "deployment "+d.ID+" takes its place"
@@ -77,12 +81,15 @@ func (t *tx) participants(d *Deployment, phase Phase) []string {
 
 // advance moves the deployment to the next phase once every participant has reported success.
 func (t *tx) advance(d *Deployment) {
+	d.WaitingFor = ""
 	for i := range d.Steps {
 		if s := &d.Steps[i]; s.Phase == d.Phase && (s.State == StepPending || s.State == StepFailed) {
 			return
 		}
 	}
-	t.enter(d, t.level().Next(d.Phase))
+	if !d.hold() {
+		t.enter(d, t.level().Next(d.Phase))
+	}
 }
 
 // activate makes the deployment live. From this log entry on, every node routes the project's requests to it.
@@ -100,24 +107,18 @@ func (t *tx) activate(d *Deployment) {
 	}
 	p := *t.state().Project(d.Project)
 	if old := t.state().Deployment(p.Active); old != nil && old.ID != d.ID {
-		c := old.clone()
-		t.finish(c, StatusSuperseded, "replaced by deployment "+d.ID)
-		if c.HasVolumes() && len(c.Instances) > 0 { // it may have moved, and VolumeNodes relies on its targets from now on
-			c.Targets = c.nodes()
-		}
-		put(t, tableDeployments, c, &c.Indexes)
+		t.supersede(old, d)
 		d.Replaced = old.ID
-		if c.IsImage() {
-			for _, i := range c.Instances {
-				t.retireOn(i.Node, c)
-			}
-		}
 	}
 	if t.level() >= Level4 { // its image may have been recorded below that level
 		d.Spec = d.Keeping().Spec
 	}
 	t.replacePreviews(d)
-	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.become(HealthHealthy, "", t.now)
+	health, reason := HealthHealthy, ""
+	if d.IsParent() { // a service that is carried over may be unhealthy
+		health, reason = t.state().servicesHealth(d)
+	}
+	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.become(health, reason, t.now)
 	d.Status = StatusActive
 	t.event(d, "", "active on "+strings.Join(d.Targets, ", "))
 	t.tellDeployment(d, NoticeDeployed)
@@ -126,6 +127,26 @@ func (t *tx) activate(d *Deployment) {
 	}
 	put(t, tableProjects, &p, &p.Indexes)
 	t.clearLeftOut(d)
+}
+
+// supersede retires an active deployment and those of its services that next does not carry over, dependents first.
+func (t *tx) supersede(old, next *Deployment) {
+	c := old.clone()
+	t.finish(c, StatusSuperseded, "replaced by deployment "+next.ID)
+	if c.HasVolumes() && len(c.Instances) > 0 { // it may have moved, and VolumeNodes relies on its targets from now on
+		c.Targets = c.nodes()
+	}
+	put(t, tableDeployments, c, &c.Indexes)
+	if c.IsImage() {
+		for _, i := range c.Instances {
+			t.retireOn(i.Node, c)
+		}
+	}
+	for _, m := range slices.Backward(StartOrder(old.Members)) {
+		if w := t.state().Deployment(m.Deployment); w != nil && w.Status == StatusActive && !next.Includes(w) {
+			t.supersede(w, next)
+		}
+	}
 }
 
 // replacePreviews garbage collects the previews that were stopped for an exclusive deployment, because they cannot run
@@ -194,7 +215,7 @@ func (t *tx) clearLeftOut(d *Deployment) {
 
 // finish sets a final status. A superseded deployment keeps the phase active; all others end in the phase failed.
 func (t *tx) finish(d *Deployment, status Status, message string) {
-	d.Status, d.FinishedAt, d.PhaseUpdatedAt = status, t.now, t.now
+	d.Status, d.FinishedAt, d.PhaseUpdatedAt, d.WaitingFor = status, t.now, t.now, ""
 	if status != StatusSuperseded {
 		d.Phase, d.PhaseProgress = PhaseFailed, PhaseFailed.Progress()
 	}
@@ -215,7 +236,7 @@ func (t *tx) abort(d *Deployment, status Status, message string) {
 	}
 	d.Instances = nil
 	t.finish(d, status, message)
-	if status == StatusFailed {
+	if status == StatusFailed && !d.IsChild() {
 		t.tellDeployment(d, NoticeFailed)
 	}
 	t.orderCleanups(d, nodes, "the deployment "+string(status))
@@ -234,11 +255,7 @@ func (t *tx) bringBack(d *Deployment) {
 			nodes = with(nodes, s.Node)
 		}
 	}
-	stopped := t.stoppedPreviews(d, nodes)
-	if active := t.state().ActiveOf(t.state().Project(d.Project)); active != nil && active.IsImage() {
-		stopped = append(stopped, active)
-	}
-	for _, was := range stopped {
+	for _, was := range append(t.stoppedPreviews(d, nodes), t.state().Displaced(d)...) {
 		for _, n := range nodes {
 			if was.Serves(n) {
 				t.orderOnce(&Repair{Kind: RepairPlace, Node: n, Project: d.Project, Deployment: was.ID,

@@ -1,0 +1,169 @@
+package fsm
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// checkServices rejects services in a report that cannot declare them.
+func (b StepReport) checkServices(d *Deployment) error {
+	switch {
+	case len(b.Services) == 0 && len(b.Generated) > 0:
+		return errs.New(errs.BadCommand, "generated variables require services")
+	case len(b.Services) > 0 && (b.Phase != PhaseBuilding || b.Failure != nil || b.Artifact != nil || d.IsChild()):
+		return errs.New(errs.BadCommand, "services are declared by a successful build of a parent, without an artifact")
+	case d.IsChild() && (b.Spec != nil || b.Artifact != nil && b.Artifact.Kind != ArtifactImage):
+		return errs.New(errs.BadCommand, "the builder of a service reports only an image")
+	}
+	return nil
+}
+
+// declare makes d a parent. It creates a child for each service that is not carried over.
+func (t *tx) declare(d *Deployment, b StepReport) error {
+	s := t.state()
+	if err := CheckServices(b.Services); err != nil {
+		return err
+	}
+	children := make(map[string]*Deployment, len(b.Services))
+	members := make([]Member, len(b.Services))
+	for i, service := range b.Services {
+		c := d.newChild(service)
+		err := cmp.Or(checkNewID(s, c.ID), s.CheckBuild(d.Project, c.Spec.Build))
+		if service.Image != nil {
+			err = cmp.Or(err, s.CheckSource(d.Project, c.Source))
+		}
+		if err != nil {
+			return inService(service.Name, err)
+		}
+		children[service.Name], members[i] = c, Member{ServiceConfig: service.ServiceConfig}
+	}
+	if err := t.addGenerated(d, b.Generated); err != nil {
+		return err
+	}
+	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
+	d.Members = members
+	t.startChildren(d, children)
+	return nil
+}
+
+// newChild returns the child of d for a service, not yet started.
+func (d *Deployment) newChild(service Service) *Deployment {
+	c := &Deployment{ID: ChildID(d.ID, service.Name), Project: d.Project, Number: d.Number, Source: d.Source, Spec: service.Spec.sorted()}
+	c.Parent, c.Service, c.OneShot, c.Input = d.ID, service.Name, service.OneShot, service.Input
+	c.Preview, c.Environment, c.ClusterWide, c.Actor = d.Preview, d.Environment, d.ClusterWide, d.Actor
+	if service.Image != nil {
+		c.Source = Source{Type: SourceImage, Image: service.Image}
+	}
+	if c.OneShot { // it runs beside the services whose volumes it mounts
+		c.Spec.Container.Overlap = true
+	}
+	if c.Preview {
+		for i, v := range c.Spec.Container.Volumes {
+			c.Spec.Container.Volumes[i].Name = previewVolumeName(d.Number, v.Name)
+		}
+	}
+	return c
+}
+
+// addGenerated stores the variables that the builder generated, so that later deployments use the same values.
+func (t *tx) addGenerated(d *Deployment, generated map[string]Sealed) error {
+	if len(generated) == 0 {
+		return nil
+	}
+	p := *t.state().Project(d.Project)
+	for _, name := range slices.Sorted(maps.Keys(generated)) {
+		if _, exists := p.Env[name]; exists {
+			return errs.New(errs.Conflict, "variable %s was set after the deployment was queued", clip(name)).WithHint("deploy again to use its value")
+		}
+	}
+	p.Env = envOver(p.Env, generated)
+	if err := checkEnv(p.Env, t.level()); err != nil {
+		return err
+	}
+	d.Spec.Env = envOver(d.Spec.Env, generated)
+	put(t, tableProjects, &p, &p.Indexes)
+	return nil
+}
+
+// startChildren completes the members of a parent. children holds a candidate for each service that may have to start. A
+// candidate is discarded if the live child of its service can be carried over.
+func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
+	for _, m := range StartOrder(d.Members) {
+		c := children[m.Name]
+		if c == nil {
+			continue
+		}
+		if live := t.state().unchanged(c); live != nil {
+			if !d.restarts(m) {
+				t.carryOver(d, live)
+				continue
+			}
+			c.Source, c.Artifact, c.RollbackOf = live.Source, live.Artifact, live.ID
+		}
+		d.Member(m.Name).Deployment = c.ID
+		c.Status, c.CreatedAt, c.StartedAt, c.StartedIndex = StatusRunning, t.now, t.now, t.index
+		c.Builder, c.Targets = d.Builder, d.Targets
+		if err := t.fixTargets(c); err != nil {
+			c.Phase = PhaseBuilding
+			t.giveUp(c, "", err)
+		} else {
+			t.enter(c, t.level().Next(PhaseQueued))
+		}
+		put(t, tableDeployments, c, &c.Indexes)
+	}
+}
+
+// carryOver makes a live child a member of d.
+func (t *tx) carryOver(d, live *Deployment) {
+	d.Member(live.Service).Deployment = live.ID
+	t.event(d, "", "service "+live.Service+" is unchanged")
+}
+
+// unchanged returns the live child that runs exactly what c would run, or nil. It also returns nil if that depends on an
+// image that c has not pulled yet.
+func (s *State) unchanged(c *Deployment) *Deployment {
+	live := s.ActiveFor(c)
+	switch {
+	case live == nil || c.Preview || c.OneShot || live.Input != c.Input:
+		return nil
+	case c.Source.Image == nil: // the inputs of the build are the same
+		return live
+	case c.Artifact == nil && c.Source.Image.Pull != PullAlways, sameImage(c, live):
+		return live
+	}
+	return nil
+}
+
+// sameImage reports whether two workloads are known to run the same image.
+func sameImage(a, b *Deployment) bool {
+	if a.Artifact == nil || a.Artifact.Image == nil || b.Artifact == nil || b.Artifact.Image == nil {
+		return false
+	}
+	x, y := a.Artifact.Image, b.Artifact.Image
+	return x.ID == y.ID || x.Identity != "" && x.Identity == y.Identity || x.Reference != "" && x.Reference == y.Reference
+}
+
+// restarts reports whether d replaces a long-running service whose replacement also replaces m.
+func (d *Deployment) restarts(m Member) bool {
+	return slices.ContainsFunc(m.DependsOn, func(dep Dependency) bool {
+		other := d.Member(dep.Service)
+		return dep.Restart && !other.OneShot && d.Replaces(*other)
+	})
+}
+
+// Replaces reports whether d created the member's child, rather than carrying it over.
+func (d *Deployment) Replaces(m Member) bool { return m.Deployment == ChildID(d.ID, m.Name) }
+
+// children returns the members that d created, in start order.
+func (s *State) children(d *Deployment) (out []*Deployment) {
+	for _, m := range StartOrder(d.Members) {
+		if c := s.Deployment(m.Deployment); c != nil && c.Parent == d.ID {
+			out = append(out, c)
+		}
+	}
+	return out
+}

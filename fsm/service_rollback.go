@@ -1,0 +1,114 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"kontiki/errs"
+)
+
+// rebuild returns a deployment of the source of the parent target, with the project's current variables. Its services are
+// declared again, because any value in a compose file may depend on a variable.
+func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment, error) {
+	if s.Blob(target.Source.Digest) == nil {
+		return nil, errs.New(errs.Conflict, "the source of deployment #%d is no longer available", target.Number).WithHint("deploy it again")
+	}
+	d := &Deployment{ID: id, Project: p.Name, Source: target.Source, Spec: target.Spec}
+	d.Environment, d.Requested, d.Inherits, d.SetBy = target.Environment, target.Requested, target.Inherits, target.SetBy
+	d.Rebuilds = target.ID
+	if g := target.Source.Git; g != nil {
+		pinned := *g
+		pinned.Ref, d.Source.Git = g.Commit, &pinned
+	}
+	d.Spec.Env = maps.Clone(p.Env)
+	if live := s.ActiveOf(p); live != nil { // for a promotion, the preview's own variables are dropped
+		d.Spec.Env = s.CurrentEnv(p, live)
+		maps.DeleteFunc(d.Spec.Env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
+		if !d.Spec.Edge.Access.Restricted() {
+			d.Spec.Edge.Access = live.Spec.Edge.Access
+		}
+	}
+	return d, checkEnv(d.Spec.Env, s.Level())
+}
+
+// StatefulChanges returns the live services with exclusive volumes whose data the rollback d would open with a different
+// image. It returns nil if neither d nor the live deployment has services.
+func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
+	p, target := s.Project(d.Project), s.Deployment(d.RollbackOf)
+	if active := s.ActiveOf(p); target == nil || active == nil || !target.IsParent() && !active.IsParent() {
+		return nil
+	}
+	for _, live := range s.ActiveWorkloads(p) {
+		takesOver := func(w *Deployment) bool {
+			heir := w.Service == live.Service || s.Workload(target, live.Service) == nil
+			return heir && !w.OneShot && w.Spec.SharesVolume(live.Spec) && !sameImage(w, live) && s.unchanged(w) == nil
+		}
+		if live.Spec.Exclusive() && slices.ContainsFunc(s.Workloads(target), takesOver) {
+			out = append(out, live)
+		}
+	}
+	return out
+}
+
+// CheckStateful returns an error if the rollback d would change the image of a stateful service without confirmation. An
+// automatic rollback leaves such services running instead, if its target has them.
+func (s *State) CheckStateful(d *Deployment) error {
+	var names []string
+	for _, live := range s.StatefulChanges(d) {
+		if m := d.Member(live.Service); !d.ConfirmStateful && (!d.Automatic || m == nil || m.OneShot) {
+			names = append(names, live.DisplayName())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the rollback would change the image of %s, and the older image may not be able to read the current data", join(names)).
+		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", d.RollbackOf)
+}
+
+// startRollback starts a parent whose members are still those of its target. One-shot services keep their completed children.
+func (t *tx) startRollback(d *Deployment) {
+	s := t.state()
+	keep := s.StatefulChanges(d)
+	t.follow(d, PhaseBuilding)
+	children := map[string]*Deployment{}
+	for _, old := range s.Workloads(d) {
+		if old.OneShot {
+			continue
+		}
+		if live := s.ActiveFor(old); d.Automatic && slices.Contains(keep, live) {
+			d.Member(old.Service).Deployment = live.ID
+			t.event(d, "", "service "+old.Service+" keeps its current image, because it has data")
+			continue
+		}
+		c := d.newChild(Service{ServiceConfig: d.Member(old.Service).ServiceConfig, Spec: old.Spec, Input: old.Input})
+		c.Source, c.Artifact, c.RollbackOf = old.Source, old.Artifact, old.ID
+		children[old.Service] = c
+	}
+	t.startChildren(d, children)
+}
+
+// collectMembers garbage collects the members of a collected parent that no other retained or unfinished parent names.
+func (t *tx) collectMembers(d *Deployment, reason string) {
+	s := t.state()
+	needed := map[string]bool{}
+	for other := range s.DeploymentsOf(d.Project, 0) {
+		for _, m := range other.Members {
+			needed[m.Deployment] = needed[m.Deployment] || !other.GivenUp()
+		}
+	}
+	for _, w := range s.Workloads(d) {
+		if !needed[w.ID] && !w.Collected && w.Status != StatusActive {
+			t.collect(w, reason)
+		}
+	}
+	if !d.Preview {
+		return
+	}
+	members := s.Workloads(d)
+	t.editVolumes(d.Project, func(p *Project) {
+		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool {
+			return slices.ContainsFunc(members, func(w *Deployment) bool { return w.mounts(r.Name) })
+		})
+	})
+}

@@ -1,0 +1,126 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// previewVolume is the name prefix of the volumes of a multi-service preview.
+const previewVolume = "preview."
+
+// previewVolumeName returns the name under which the preview with the given number has its own copy of a volume.
+func previewVolumeName(number uint64, name string) string {
+	full := previewVolume + strconv.FormatUint(number, 10) + "." + name
+	if len(full) > 63 {
+		return hashedName(full, name)
+	}
+	return full
+}
+
+// hashedName shortens a volume name to at most 63 bytes, with a suffix that is unique to key.
+func hashedName(name, key string) string {
+	sum := sha256.Sum256([]byte(key))
+	return name[:min(len(name), 50)] + "." + hex.EncodeToString(sum[:6])
+}
+
+// OfPreview reports whether the volume belongs to one multi-service preview, and is deleted with it.
+func (v Volume) OfPreview() bool { return strings.HasPrefix(v.Name, previewVolume) }
+
+// placeChildren puts the services of d that share volumes, directly or through other services, on one node: the node that
+// has the data or, for new volumes, the target of the first of them.
+func (t *tx) placeChildren(d *Deployment) *errs.Error {
+	s := t.state()
+	for _, group := range volumeGroups(s.Workloads(d)) {
+		node, err := s.groupNode(d, group)
+		if err != nil {
+			return err
+		}
+		for _, c := range group {
+			if c.Parent != d.ID {
+				continue
+			}
+			if n := s.Node(node); n == nil || !n.Runs(c) {
+				return errs.New(errs.NoEngine, "service %s must run on node %s, which has its volumes but cannot run its image", c.Service, node).
+					WithHint("use an image for the platform of that node")
+			}
+			c = c.clone()
+			c.Targets = []string{node}
+			put(t, tableDeployments, c, &c.Indexes)
+		}
+	}
+	return nil
+}
+
+// groupNode returns the node for a group of d's members that share volumes.
+func (s *State) groupNode(d *Deployment, group []*Deployment) (string, *errs.Error) {
+	var nodes, names []string // the nodes that have the data of all members so far
+	for _, w := range group {
+		have := s.dataNodes(w)
+		if len(have) == 0 {
+			continue
+		}
+		if nodes == nil {
+			nodes = have
+		}
+		names = append(names, w.Service+" on "+strings.Join(have, ", "))
+		if nodes = slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return !slices.Contains(have, n) }); len(nodes) == 0 {
+			return "", errs.New(errs.Conflict, "services that share a volume have their data on different nodes: %s", strings.Join(names, "; ")).
+				WithField("volumes").WithHint("a container can only mount volumes of one node; give these services separate volumes")
+		}
+	}
+	for _, w := range group {
+		if w.Parent == d.ID && (nodes == nil || slices.Contains(nodes, w.Targets[0])) {
+			return w.Targets[0], nil
+		}
+	}
+	if nodes == nil {
+		return "", nil // the group has no new child
+	}
+	return nodes[0], nil
+}
+
+// volumeGroups partitions the workloads that have volumes, so that no two groups share one. It omits one-shot services
+// that have already completed.
+func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
+	for _, w := range workloads {
+		if !w.HasVolumes() || w.Status == StatusCompleted {
+			continue
+		}
+		var merged []*Deployment
+		groups = slices.DeleteFunc(groups, func(group []*Deployment) bool {
+			shares := slices.ContainsFunc(group, func(o *Deployment) bool { return o.Spec.SharesVolume(w.Spec) })
+			if shares {
+				merged = append(merged, group...)
+			}
+			return shares
+		})
+		groups = append(groups, append(merged, w))
+	}
+	return groups
+}
+
+// pinned reports whether d is a running child that placeChildren has already placed.
+func (d *Deployment) pinned() bool {
+	return d.IsChild() && d.Status == StatusRunning && d.Phase.Order() > PhaseBuilding.Order()
+}
+
+// Predecessor returns the active workload whose data w is expected to find, or nil: that of the same service or else, if w
+// takes the place of a service that its deployment removes, one that keeps an image's data at a path that w mounts.
+func (s *State) Predecessor(w *Deployment) *Deployment {
+	if active := s.ActiveFor(w); active != nil {
+		return active
+	}
+	owner := s.Owner(w)
+	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
+		samePath := func(v Volume) bool { return slices.Contains(pathsOf(w.Spec.Container.Volumes), v.Path) }
+		if s.Workload(owner, old.Service) == nil && slices.ContainsFunc(old.Spec.Container.ImageData(), samePath) {
+			return old
+		}
+	}
+	return nil
+}

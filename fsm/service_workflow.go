@@ -1,0 +1,253 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Values of WaitingFor that do not name a dependency.
+const (
+	waitingForImages = "the images of the other services"
+	waitingForSwitch = "the other services"
+)
+
+// store saves a deployment that was queued or running, and lets its parent and the parent's children react to the change.
+func (t *tx) store(d *Deployment) {
+	put(t, tableDeployments, d, &d.Indexes)
+	switch {
+	case d.IsChild():
+		t.coordinate(t.state().Deployment(d.Parent).clone())
+	case d.IsParent():
+		t.coordinate(d.clone())
+	}
+}
+
+// hold stops a child that has finished its phase at a gate, and reports whether it did. Only coordinate opens gates.
+func (d *Deployment) hold() bool {
+	switch {
+	case d.IsChild() && d.Phase == PhaseBuilding:
+		d.WaitingFor = waitingForImages
+	case d.IsChild() && d.Phase == PhaseHealthCheck:
+		d.WaitingFor = waitingForSwitch
+	}
+	return d.WaitingFor != ""
+}
+
+// awaitsStart reports whether a child has its image and has not started yet.
+func (d *Deployment) awaitsStart() bool {
+	return d.Status == StatusRunning && d.Phase == PhaseBuilding && d.WaitingFor != ""
+}
+
+// coordinate moves a parent on after a change to it or to one of its children. d must be a copy.
+func (t *tx) coordinate(d *Deployment) {
+	s := t.state()
+	if d.Status == StatusRunning {
+		t.failWithChild(d)
+	}
+	if d.Status == StatusRunning && d.Phase.Order() <= PhaseBuilding.Order() && every(s.children(d), (*Deployment).awaitsStart) {
+		t.dropUnchanged(d)
+		if err := t.placeChildren(d); err != nil {
+			t.giveUp(d, "", err)
+		} else {
+			t.follow(d, PhaseCopyingFiles)
+		}
+	}
+	switch {
+	case d.Status.InVain():
+		t.abortChildren(d)
+	case d.Phase.Order() < PhaseCopyingFiles.Order():
+	case every(s.children(d), (*Deployment).awaitsSwitch):
+		t.switchServices(d)
+	default:
+		t.openGates(d)
+		t.followChildren(d)
+	}
+	if d.Status == StatusRunning {
+		d.PhaseUpdatedAt = t.now
+	}
+	put(t, tableDeployments, d, &d.Indexes)
+}
+
+func every(children []*Deployment, is func(*Deployment) bool) bool {
+	return !slices.ContainsFunc(children, func(c *Deployment) bool { return !is(c) })
+}
+
+// failWithChild ends a parent if one of its children has failed or was cancelled.
+func (t *tx) failWithChild(d *Deployment) {
+	for _, c := range t.state().children(d) {
+		if !c.Status.InVain() {
+			continue
+		}
+		if c.Failure != nil {
+			f := *c.Failure
+			f.Message = "service " + c.Service + ": " + f.Message
+			d.Failure = &f
+		}
+		d.Stuck += c.Stuck
+		t.abort(d, c.Status, "service "+c.Service+" "+c.Events[len(c.Events)-1].Message)
+		return
+	}
+}
+
+// abortChildren cancels the children of a parent that has ended, dependents first. Carried-over members are not its children.
+func (t *tx) abortChildren(d *Deployment) {
+	for _, c := range slices.Backward(t.state().children(d)) {
+		if c.Status == StatusRunning {
+			c = c.clone()
+			t.abort(c, StatusCancelled, "cancelled because the deployment ended: "+string(d.Status))
+			put(t, tableDeployments, c, &c.Indexes)
+		}
+	}
+}
+
+// dropUnchanged carries over the services whose pulled image turned out to be the live one.
+func (t *tx) dropUnchanged(d *Deployment) {
+	for _, c := range t.state().children(d) {
+		if live := t.state().unchanged(c); live != nil && !d.restarts(*d.Member(c.Service)) {
+			c = c.clone()
+			t.finish(c, StatusCancelled, "not needed: the service is unchanged")
+			put(t, tableDeployments, c, &c.Indexes)
+			t.carryOver(d, live)
+		}
+	}
+}
+
+// openGates starts the children whose dependencies are met. A service that is carried over meets every condition once its
+// own dependencies do.
+func (t *tx) openGates(d *Deployment) {
+	s := t.state()
+	blocked := map[string]string{} // what each service waits for
+	for _, m := range StartOrder(d.Members) {
+		for _, dep := range m.DependsOn {
+			blocked[m.Name] = cmp.Or(blocked[m.Name], s.unmet(d, dep), blocked[dep.Service])
+		}
+		c := s.Deployment(m.Deployment)
+		if !d.Replaces(m) {
+			continue
+		}
+		if !c.awaitsStart() {
+			delete(blocked, m.Name)
+			continue
+		}
+		if c.WaitingFor == blocked[m.Name] {
+			continue
+		}
+		c = c.clone()
+		if c.WaitingFor = blocked[m.Name]; c.WaitingFor == "" {
+			t.event(d, "", "starting service "+m.Name+" on "+strings.Join(c.Targets, ", "))
+			t.enter(c, t.level().Next(PhaseBuilding))
+		} else {
+			t.event(c, "", "waiting for "+c.WaitingFor)
+		}
+		put(t, tableDeployments, c, &c.Indexes)
+	}
+}
+
+// unmet returns what a dependency in the parent d still waits for, or "".
+func (s *State) unmet(d *Deployment, dep Dependency) string {
+	c := s.Workload(d, dep.Service)
+	switch {
+	case c == nil || c.Parent != d.ID || c.awaitsSwitch():
+		return ""
+	case c.OneShot:
+		return dep.Service + " to complete"
+	case dep.Condition != ServiceStarted:
+		return dep.Service + " to be healthy"
+	case c.Phase.Order() <= PhaseCopyingFiles.Order():
+		return dep.Service + " to start"
+	}
+	return ""
+}
+
+// followChildren gives a parent the phase of its slowest child.
+func (t *tx) followChildren(d *Deployment) {
+	slowest := PhaseHealthCheck
+	for _, c := range t.state().children(d) {
+		if c.Phase.Order() < slowest.Order() {
+			slowest = c.Phase
+		}
+	}
+	t.follow(d, slowest)
+}
+
+// follow moves a parent forward through the phases up to the given one. A parent has no steps of its own in them.
+func (t *tx) follow(d *Deployment, to Phase) {
+	for d.Phase.Order() < to.Order() {
+		d.Phase, d.Attempt = t.level().Next(d.Phase), 1
+		d.PhaseProgress = d.Phase.Progress()
+		t.event(d, "", "entered "+string(d.Phase))
+	}
+}
+
+// switchServices makes a parent and all of its children live in this log entry.
+func (t *tx) switchServices(d *Deployment) {
+	t.follow(d, PhaseHealthCheck)
+	d.Targets = nil
+	for _, c := range t.state().children(d) {
+		c = c.clone()
+		t.activateChild(c)
+		put(t, tableDeployments, c, &c.Indexes)
+	}
+	for _, w := range t.state().Workloads(d) {
+		for _, node := range w.nodes() {
+			d.Targets = with(d.Targets, node)
+		}
+	}
+	t.enter(d, PhaseActive)
+}
+
+// activateChild gives a child that awaits the switch its final status.
+func (t *tx) activateChild(c *Deployment) {
+	c.Phase, c.PhaseProgress, c.PhaseUpdatedAt, c.FinishedAt, c.WaitingFor = PhaseActive, PhaseActive.Progress(), t.now, t.now, ""
+	t.recordVolumes(c, c.nodes()...)
+	t.clearLeftOut(c)
+	if c.OneShot {
+		for _, node := range c.Targets {
+			t.orderOnce(&Repair{Kind: RepairRetire, Node: node, Project: c.Project, Deployment: c.ID, Reason: "the one-shot service completed"})
+		}
+		c.Status, c.Instances = StatusCompleted, nil
+		t.event(c, "", "completed on "+strings.Join(c.Targets, ", "))
+		return
+	}
+	for i := range c.Instances {
+		c.Instances[i].Condition = c.Instances[i].become(HealthHealthy, "", t.now)
+	}
+	c.Status, c.Health = StatusActive, c.Health.become(HealthHealthy, "", t.now)
+	if c.Preview {
+		c.Status = StatusPreview
+	} else if old := t.state().ActiveFor(c); old != nil {
+		c.Replaced = old.ID
+	}
+	t.replacePreviews(c)
+	t.event(c, "", "ready on "+strings.Join(c.Targets, ", "))
+}
+
+// servicesHealth returns the health of a parent: the worst of its services. A service that handles no requests, directly
+// or as a dependency, can only make it degraded, unless no service does.
+func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
+	essential := map[string]bool{}
+	for _, m := range slices.Backward(StartOrder(d.Members)) {
+		if len(m.Routes) > 0 || essential[m.Name] {
+			essential[m.Name] = true
+			for _, dep := range m.DependsOn {
+				essential[dep.Service] = true
+			}
+		}
+	}
+	bySeverity := []HealthStatus{HealthHealthy, HealthDegraded, HealthStarting, HealthUnknown, HealthUnhealthy}
+	worst, reason := HealthHealthy, ""
+	for _, w := range s.Workloads(d) {
+		status := w.Health.Status
+		if w.OneShot || status == HealthHealthy {
+			continue
+		}
+		if len(essential) > 0 && !essential[w.Service] {
+			status = HealthDegraded
+		}
+		if slices.Index(bySeverity, status) > slices.Index(bySeverity, worst) {
+			worst, reason = status, "service "+w.Service+": "+w.Health.Reason
+		}
+	}
+	return worst, reason
+}
