@@ -5,19 +5,15 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"maps"
-	"path"
 	"slices"
-	"strings"
 
 	cerrdefs "github.com/containerd/errdefs"
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/buildkit"
 )
 
 // Labels of a built image, in addition to cluster, project and deployment.
@@ -50,7 +46,7 @@ func (e *Engine) Build(ctx context.Context, b engine.Build, progress engine.Prog
 	if err != nil || there {
 		return ref, err
 	}
-	err = e.build(ctx, b, labels, progress)
+	err = e.builder.Build(ctx, buildkit.Request{Build: b, Tag: e.appTag(b.Project, b.Deployment), Labels: labels, IdleTimeout: e.limits.idle}, progress)
 	if ref, there, lookErr := e.built(ctx, b, labels); lookErr == nil && there { // also if only the response was lost
 		return ref, e.removeStages(ctx, b.Project)
 	}
@@ -60,30 +56,14 @@ func (e *Engine) Build(ctx context.Context, b engine.Build, progress engine.Prog
 	return fsm.ImageRef{}, err
 }
 
-func dockerfilePath(s fsm.Build) string {
-	if s.Dockerfile == "" {
-		return "Dockerfile"
-	}
-	return strings.TrimPrefix(path.Clean("/"+s.Dockerfile), "/")
-}
-
 // buildMark returns the value of labelBuild.
 func (e *Engine) buildMark(project string) string {
 	return e.cfg.ClusterID + "/" + e.cfg.NodeID + "/" + project
 }
 
-// labelLine returns the LABEL instruction that sets the labels. None of the values needs quoting.
-func labelLine(labels map[string]string) string {
-	line := "LABEL"
-	for _, k := range slices.Sorted(maps.Keys(labels)) {
-		line += " " + k + "=" + labels[k]
-	}
-	return line
-}
-
 // resultLabels returns the labels that record what an image was built from.
 func (e *Engine) resultLabels(b engine.Build) (map[string]string, error) {
-	text, err := json.Marshal([]any{dockerfilePath(b.Spec), b.Spec.Target, b.Spec.Args})
+	text, err := json.Marshal([]any{buildkit.DockerfilePath(b.Spec), b.Spec.Target, b.Spec.Args})
 	if err != nil {
 		return nil, fmt.Errorf("encode the build's parameters: %w", err)
 	}
@@ -109,34 +89,21 @@ func (e *Engine) built(ctx context.Context, b engine.Build, labels map[string]st
 	return ref, err == nil, err
 }
 
-// build runs the build.
-func (e *Engine) build(ctx context.Context, b engine.Build, labels map[string]string, progress func(line string, percent int)) error {
-	if err := fault.Point("docker.build.before"); err != nil {
-		return err
-	}
-	tree, err := readTree(e.cfg.DataDir, b.Context)
-	if err != nil {
-		return err
-	}
-	defer tree.Close()
-	if file := dockerfilePath(b.Spec); !tree.has(file) && !tree.has(path.Join(path.Dir(file), strings.ToLower(path.Base(file)))) {
-		return errs.New(errs.BuildFailed, "the source has no file %s", file).WithField("build.dockerfile").
-			WithHint("set build.dockerfile to the Dockerfile's path, relative to the source root")
-	}
-	steps, err := e.beginSteps(b.Project)
-	if err != nil {
-		return err
-	}
-	output := &buildOutput{progress: progress, began: steps.add, steps: map[string]*buildStep{}, lines: map[string]string{}, commands: map[string]string{}}
-	err = e.solve(ctx, b, labels, tree, output)
-	listed := e.endSteps(steps)
-	e.cache.later(func(ctx context.Context) {
-		if err := errors.Join(listed, e.noteCache(ctx)); err != nil && ctx.Err() == nil {
-			e.cfg.Logger.Warn("cannot clean up the build cache", "project", b.Project, "deployment", b.Deployment, "error", err)
-		}
+// copiesLayers reports whether the engine uses the containerd image store. There, an image has its own copy of its
+// layers, so it survives without the cache, and even entries that BuildKit calls shared use extra space.
+func (e *Engine) copiesLayers(ctx context.Context) (bool, error) {
+	info, err := e.api.Info(ctx)
+	return slices.Contains(info.DriverStatus, [2]string{"driver-type", "io.containerd.snapshotter.v1"}), err
+}
+
+// newBuilder returns a builder that uses this engine's BuildKit.
+func (e *Engine) newBuilder() *buildkit.Builder {
+	return buildkit.New(buildkit.Config{
+		DataDir: e.cfg.DataDir, Owner: e.cfg.ClusterID + "/" + e.cfg.NodeID, HostPrefix: "build-" + e.clusterMark(),
+		MemoryLimit: e.cfg.BuildMemory, CacheLimit: e.cfg.BuildCache, Logger: e.cfg.Logger,
+		Dial: e.upgrade, WrapError: engineFailed, BaseImage: e.baseImage, CopiesLayers: e.copiesLayers,
+		Call: func(ctx context.Context, action string, f func(context.Context) error) error {
+			return call(ctx, e.limits.image, action, f)
+		},
 	})
-	if err != nil {
-		return buildFailed(ctx, b, output, err)
-	}
-	return fault.Point("docker.build.after")
 }

@@ -10,11 +10,10 @@
 //
 // Images have no owner, so Kontiki marks its own with tags, and never removes a user's image or tag.
 //
-// Images are built by the engine's BuildKit. The Dockerfile is interpreted here (buildfrontend.go), so it behaves the
-// same on every engine. Kontiki tracks its own build cache entries and limits their size (buildcache.go).
+// Package buildkit builds the images.
 //
-// File names start with their subject: server* for site servers, app* for applications, and volume*, image*, pull* and
-// build*. ensure.go has the sequence that starts every container.
+// File names start with their subject: server* for site servers, app* for applications, and volume*, image* and pull*.
+// ensure.go has the sequence that starts every container.
 //
 // All exported functions and methods are safe for concurrent use. Operations on the same server or application are
 // serialized.

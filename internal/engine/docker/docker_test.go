@@ -76,9 +76,9 @@ func open(t *testing.T, edit ...func(*engine.Config)) *Engine {
 	e.limits.grace = 2 * time.Second
 	t.Cleanup(func() { sweep(t, cfg.Host, cfg.ClusterID, e.binary.tag()) })
 	t.Cleanup(func() {
-		e.cache.work.Wait()
+		e.builder.Wait()
 		for _, project := range []string{"shop", "blog"} { // what builds of the test have left for others
-			if err := e.dropCache(context.Background(), project); err != nil {
+			if err := e.builder.DropCache(context.Background(), project); err != nil {
 				t.Log(err)
 			}
 		}
@@ -137,6 +137,7 @@ func sweep(t *testing.T, host, cluster, tag string) {
 	}
 	tags := []string{tag}
 	e := &Engine{cfg: engine.Config{ClusterID: cluster, NodeID: "n1"}, api: api, limits: defaultLimits}
+	e.builder = e.newBuilder()
 	images, err := e.listImages(ctx, image.ListOptions{})
 	if err != nil {
 		t.Error(err)

@@ -22,6 +22,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/buildkit"
 	"kontiki/inventory"
 )
 
@@ -66,11 +67,11 @@ type Engine struct {
 	http   *http.Transport // to the servers
 	apps   *http.Transport // to the applications
 
-	image  chan struct{} // held while the server image is created
-	making atomic.Bool   // whether the server image is being created, which is slow
-	cache  buildCache
-	looks  looks
-	exits  exits
+	image   chan struct{} // held while the server image is created
+	making  atomic.Bool   // whether the server image is being created, which is slow
+	builder *buildkit.Builder
+	looks   looks
+	exits   exits
 	// naming is held while an image is tagged for a deployment, and while a pulled image is removed for lack of such a
 	// tag.
 	naming chan struct{}
@@ -157,8 +158,10 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	if err != nil {
 		return nil, errors.Join(err, api.Close())
 	}
-	return &Engine{cfg: cfg, api: api, binary: bin, limits: defaultLimits, http: newTransport(10 * time.Second), apps: newTransport(0),
-		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, orders: map[string]inventory.ContainerOrder{}}, nil
+	e := &Engine{cfg: cfg, api: api, binary: bin, limits: defaultLimits, http: newTransport(10 * time.Second), apps: newTransport(0),
+		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, orders: map[string]inventory.ContainerOrder{}}
+	e.builder = e.newBuilder()
+	return e, nil
 }
 
 // Platform returns the engine's platform, such as linux/arm64.
@@ -173,7 +176,7 @@ func (e *Engine) Platform(ctx context.Context) (platform string, err error) {
 
 // Close closes the connections to the engine and the containers, which keep running.
 func (e *Engine) Close() error {
-	e.cache.close()
+	e.builder.Close()
 	e.http.CloseIdleConnections()
 	e.apps.CloseIdleConnections()
 	if err := e.api.Close(); err != nil {

@@ -110,7 +110,7 @@ func (e *Engine) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 		return err
 	}
 	var written error // an error from w is not an engine error
-	err = e.transfer(ctx, "save image "+id, func(ctx context.Context, dog *watchdog) error {
+	err = e.transfer(ctx, "save image "+id, func(ctx context.Context, dog *engine.Watchdog) error {
 		r, err := e.api.ImageSave(ctx, []string{id})
 		if err != nil {
 			return err
@@ -120,7 +120,7 @@ func (e *Engine) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 			n, err := w.Write(b)
 			written = err
 			return n, err
-		}), dog.reader(r))
+		}), dog.Reader(r))
 		return err
 	})
 	if written != nil {
@@ -190,13 +190,13 @@ func (e *Engine) load(ctx context.Context, archive io.Reader, name string) (load
 		}
 		return n, err
 	})
-	err = e.transfer(ctx, "load an image", func(ctx context.Context, dog *watchdog) error {
-		res, err := e.api.ImageLoad(ctx, dog.reader(source), client.ImageLoadWithQuiet(true))
+	err = e.transfer(ctx, "load an image", func(ctx context.Context, dog *engine.Watchdog) error {
+		res, err := e.api.ImageLoad(ctx, dog.Reader(source), client.ImageLoadWithQuiet(true))
 		if err != nil {
 			return err
 		}
 		defer res.Body.Close()
-		return messages(dog.reader(res.Body), func(m message) {
+		return messages(dog.Reader(res.Body), func(m message) {
 			for _, prefix := range []string{"Loaded image ID: ", "Loaded image: "} {
 				if name, ok := strings.CutPrefix(strings.TrimSpace(m.Stream), prefix); ok {
 					loaded = append(loaded, name)

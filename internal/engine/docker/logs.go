@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"kontiki/errs"
+	"kontiki/internal/engine"
 )
 
 // containerLogs calls fn for each line that the deployment's container has written since the given time. Lines come in
@@ -112,25 +112,15 @@ func (s *logStream) Write(b []byte) (int, error) {
 	if bytes.HasSuffix(text, []byte("\n")) {
 		return len(b), s.flush()
 	}
-	if len(s.text) < maxLine {
+	if len(s.text) < engine.MaxLineBytes {
 		return len(b), nil
 	}
-	cut := breakAt(string(s.text))
+	cut := engine.SplitPoint(string(s.text))
 	rest := s.text[cut:]
 	s.text = s.text[:cut]
 	err = s.flush()
 	s.at, s.text = at, append(s.text, rest...)
 	return len(b), err
-}
-
-// breakAt returns where to split an overlong line. It prefers a word boundary, because each part is masked separately
-// and half a secret would not be recognized.
-func breakAt(line string) int {
-	from := len(line) / 2
-	if at := strings.LastIndexAny(line[from:], " \t\",;&"); at >= 0 {
-		return from + at + 1
-	}
-	return len(line)
 }
 
 // flush emits the buffered line.

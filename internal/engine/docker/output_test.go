@@ -133,9 +133,9 @@ func TestOnlyTheLastLinesAreKept(t *testing.T) {
 		t.Errorf("%d lines, the first one %+v", len(l.lines), l.lines[0])
 	}
 	for range 20 {
-		_ = l.add(time.Time{}, false, strings.Repeat("x", maxLine))
+		_ = l.add(time.Time{}, false, strings.Repeat("x", engine.MaxLineBytes))
 	}
-	if len(l.lines) != engine.MaxSavedBytes/maxLine || l.bytes > engine.MaxSavedBytes {
+	if len(l.lines) != engine.MaxSavedBytes/engine.MaxLineBytes || l.bytes > engine.MaxSavedBytes {
 		t.Errorf("%d lines with %d bytes", len(l.lines), l.bytes)
 	}
 }

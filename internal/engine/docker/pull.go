@@ -163,13 +163,13 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 	if err := fault.Point("docker.pull.before"); err != nil {
 		return img, err
 	}
-	err = e.transfer(ctx, "pull "+exact, func(ctx context.Context, dog *watchdog) error {
+	err = e.transfer(ctx, "pull "+exact, func(ctx context.Context, dog *engine.Watchdog) error {
 		r, err := e.api.ImagePull(ctx, exact, image.PullOptions{RegistryAuth: shown})
 		if err != nil {
 			return err
 		}
 		defer r.Close()
-		return messages(dog.reader(r), (&pulling{progress: progress}).message)
+		return messages(dog.Reader(r), (&pulling{progress: progress}).message)
 	})
 	if err != nil { // the engine may still finish the pull, so the marker is kept for a while; see settlePulls
 		return img, errors.Join(registryError(named, err), intent.touch())

@@ -6,10 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
-	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/engine"
 )
 
 // message is one line of the engine's response to a pull, load, import or build.
@@ -45,58 +44,16 @@ type engineError string
 
 func (e engineError) Error() string { return string(e) }
 
-// watch returns a context that is canceled if the watchdog's moved method is not called within the limit. stalled
-// reports whether that happened.
-func watch(ctx context.Context, limit time.Duration) (watched context.Context, w *watchdog) {
-	watched, cancel := context.WithCancel(ctx)
-	w = &watchdog{limit: limit, cancel: cancel}
-	w.timer = time.AfterFunc(limit, func() {
-		w.stalled.Store(true)
-		cancel()
-	})
-	return watched, w
-}
-
-type watchdog struct {
-	limit   time.Duration
-	timer   *time.Timer
-	cancel  context.CancelFunc
-	stalled atomic.Bool
-}
-
-func (w *watchdog) moved() {
-	if !w.stalled.Load() {
-		w.timer.Reset(w.limit)
-	}
-}
-
-// rest suspends the watchdog until the next call of moved.
-func (w *watchdog) rest() { w.timer.Stop() }
-
-func (w *watchdog) stop() {
-	w.timer.Stop()
-	w.cancel()
-}
-
-// reader returns a reader that resets the watchdog on every read.
-func (w *watchdog) reader(r io.Reader) io.Reader {
-	return readFunc(func(b []byte) (int, error) {
-		n, err := r.Read(b)
-		w.moved()
-		return n, err
-	})
-}
-
 type readFunc func([]byte) (int, error)
 
 func (f readFunc) Read(b []byte) (int, error) { return f(b) }
 
 // transfer runs a call that times out only if it stops making progress. It returns the same error codes as call.
-func (e *Engine) transfer(ctx context.Context, action string, f func(context.Context, *watchdog) error) error {
-	watched, dog := watch(ctx, e.limits.idle)
-	defer dog.stop()
+func (e *Engine) transfer(ctx context.Context, action string, f func(context.Context, *engine.Watchdog) error) error {
+	watched, dog := engine.NewWatchdog(ctx, e.limits.idle)
+	defer dog.Stop()
 	err := f(watched, dog)
-	if err != nil && dog.stalled.Load() {
+	if err != nil && dog.Expired() {
 		return errs.New(errs.DockerTimeout, "%s: no progress for %s: %w", action, e.limits.idle, err).
 			WithHint("check that Docker is working: docker info")
 	}

@@ -37,7 +37,7 @@ func (e *Engine) SweepBuilds(ctx context.Context) error {
 			return err
 		}
 	}
-	return e.noteCache(ctx)
+	return e.builder.TrimCache(ctx)
 }
 
 // removeStepContainers removes the build step containers that a killed version before BuildKit left behind. Containers
@@ -60,7 +60,7 @@ func (e *Engine) removeStepContainers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if h := c.HostConfig; h == nil || h.LogConfig.Type != "none" || h.CPUPeriod != buildPeriod || h.CPUQuota <= 0 {
+		if h := c.HostConfig; h == nil || h.LogConfig.Type != "none" || h.CPUPeriod != legacyStepPeriod || h.CPUQuota <= 0 {
 			continue
 		}
 		err = call(ctx, e.limits.call, "remove build step container "+l.ID, func(ctx context.Context) error {
@@ -99,7 +99,7 @@ func (e *Engine) sweepStages(ctx context.Context, project string) error {
 	if err != nil || len(images) > 0 {
 		return err
 	}
-	return e.ifIdle(project, func() error { return errors.Join(e.removeStages(ctx, project), e.dropCache(ctx, project)) })
+	return e.ifIdle(project, func() error { return errors.Join(e.removeStages(ctx, project), e.builder.DropCache(ctx, project)) })
 }
 
 // removeStages removes the project's dangling images repeatedly, until no more can be removed.
@@ -167,3 +167,6 @@ func (e *Engine) CollectGarbage(ctx context.Context, needed func(names []string)
 		}
 	}
 }
+
+// legacyStepPeriod is the CPU quota period, in microseconds, of step containers from before BuildKit.
+const legacyStepPeriod = 100_000

@@ -70,7 +70,7 @@ func TestStepsOfEarlierVersionsAreSwept(t *testing.T) {
 		}
 		return c.ID
 	}
-	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{CPUPeriod: buildPeriod, CPUQuota: buildPeriod}})
+	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{CPUPeriod: legacyStepPeriod, CPUQuota: legacyStepPeriod}})
 	other := made(&container.HostConfig{})
 	if err := e.SweepBuilds(t.Context()); err != nil {
 		t.Error(err)

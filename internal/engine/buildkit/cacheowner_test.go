@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"maps"
@@ -11,7 +11,7 @@ import (
 )
 
 // Cache records that concurrent builds by others created, or might have created, are not counted as ours.
-func TestWhatABuildHasLeftInTheCacheIsToldFromOthers(t *testing.T) {
+func TestCacheAttributionIgnoresOtherBuilds(t *testing.T) {
 	at := func(seconds int) time.Time { return time.Unix(1_700_000_000+int64(seconds), 0) }
 	steps := []span{
 		{From: at(0), To: at(2), Name: "[internal] load build context"},
@@ -21,9 +21,9 @@ func TestWhatABuildHasLeftInTheCacheIsToldFromOthers(t *testing.T) {
 		{From: at(100), To: at(102), Name: "[3/5] WORKDIR /a"},
 		{From: at(110), To: at(111), Name: "[4/5] COPY gone /", Failed: true},
 	}
-	var there []*control.UsageRecord
+	var records []*control.UsageRecord
 	add := func(id string, when int, description string) {
-		there = append(there, &control.UsageRecord{ID: id, CreatedAt: timestamppb.New(at(when)), Description: description})
+		records = append(records, &control.UsageRecord{ID: id, CreatedAt: timestamppb.New(at(when)), Description: description})
 	}
 	add("context", 1, "local source for context")
 	add("their Dockerfile", 1, "local source for dockerfile")
@@ -40,24 +40,24 @@ func TestWhatABuildHasLeftInTheCacheIsToldFromOthers(t *testing.T) {
 	add("the other", 101, "fileop target")
 	add("beside a failure", 110, "fileop target")
 	add("of nobody", 50, "")
-	if got, want := slices.Sorted(maps.Keys(made(steps, there))), []string{"a", "b", "cache", "cache of a newer engine", "context", "make"}; !slices.Equal(got, want) {
+	if got, want := slices.Sorted(maps.Keys(createdBy(steps, records))), []string{"a", "b", "cache", "cache of a newer engine", "context", "make"}; !slices.Equal(got, want) {
 		t.Errorf("ours are %q, not %q", got, want)
 	}
 }
 
 // With concurrent builds, the records that one build used last stay ours when another finishes first.
-func TestWhatABuildUnderWayUsesStaysOurs(t *testing.T) {
+func TestRunningBuildKeepsItsCacheEntries(t *testing.T) {
 	t.Parallel()
 	at := func(seconds int) time.Time { return time.Unix(1_700_000_000+int64(seconds), 0).UTC() }
 	record := func(id string, used int) *control.UsageRecord {
 		return &control.UsageRecord{ID: id, CreatedAt: timestamppb.New(at(0)), LastUsedAt: timestamppb.New(at(used))}
 	}
-	ours := map[string]cached{"shared": {Project: "shop", Used: at(1)}, "used by others": {Project: "shop", Used: at(1)}, "idle": {Project: "shop", Used: at(1)}}
-	noteBuilds(ours, []*control.UsageRecord{record("shared", 105), record("used by others", 300), record("idle", 1)}, []builtSteps{
+	owned := map[string]cacheEntry{"shared": {Project: "shop", Used: at(1)}, "used by others": {Project: "shop", Used: at(1)}, "idle": {Project: "shop", Used: at(1)}}
+	attribute(owned, []*control.UsageRecord{record("shared", 105), record("used by others", 300), record("idle", 1)}, []buildRecord{
 		{project: "shop", steps: []span{{From: at(200), To: at(210), Name: "[1/1] RUN a"}}},
-		{project: "blog", underWay: true, steps: []span{{From: at(100), To: at(110), Name: "[1/1] RUN b"}}},
+		{project: "blog", running: true, steps: []span{{From: at(100), To: at(110), Name: "[1/1] RUN b"}}},
 	})
-	if want := map[string]cached{"shared": {Project: "blog", Used: at(105)}, "idle": {Project: "shop", Used: at(1)}}; !maps.Equal(ours, want) {
-		t.Errorf("ours are %+v, not %+v", ours, want)
+	if want := map[string]cacheEntry{"shared": {Project: "blog", Used: at(105)}, "idle": {Project: "shop", Used: at(1)}}; !maps.Equal(owned, want) {
+		t.Errorf("ours are %+v, not %+v", owned, want)
 	}
 }

@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"context"
@@ -33,7 +33,7 @@ func (p *pruned) Recv() (*control.UsageRecord, error) {
 func (p *pruner) Prune(_ context.Context, in *control.PruneRequest, _ ...grpc.CallOption) (control.Control_PruneClient, error) {
 	p.asked = append(p.asked, in.Filter)
 	for id, child := range p.children {
-		if _, there := p.children[child]; !there && slices.Contains(in.Filter, "id=="+id) {
+		if _, found := p.children[child]; !found && slices.Contains(in.Filter, "id=="+id) {
 			delete(p.children, id)
 			return &pruned{left: 1}, nil
 		}
@@ -42,7 +42,7 @@ func (p *pruner) Prune(_ context.Context, in *control.PruneRequest, _ ...grpc.Ca
 }
 
 // BuildKit can hang permanently if a client disconnects while it prunes several records.
-func TestTheCacheIsPrunedOneByOne(t *testing.T) {
+func TestPruneRemovesOneEntryPerRequest(t *testing.T) {
 	t.Parallel()
 	p := &pruner{children: map[string]string{"a": "b", "b": "c", "c": "", "used": "in use", "in use": ""}}
 	if err := prune(t.Context(), p, []string{"a", "b", "c", "used"}, false); err != nil || len(p.children) != 2 {

@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	buildkit "github.com/moby/buildkit/solver/errdefs"
+	"github.com/moby/buildkit/solver/errdefs"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -25,50 +25,50 @@ var (
 	// command.
 	commandFailed = regexp.MustCompile(`(?s)^(?:executor failed running \[.*\]|process ".*" did not complete successfully): (exit code: \d+.*)$`)
 	fileNotFound  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKits write a colon
-	stepPlace     = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
+	stepPrefix    = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
 	// wrappers matches the prefixes that BuildKit adds to the cause.
 	wrappers = regexp.MustCompile(`^(rpc error: code = \w+ desc = |failed to solve: |failed to solve with frontend [^:]+: |failed to run Build function: |failed to compute cache key: |failed to calculate checksum of ref \S+: |dockerfile parse error on line \d+: )`)
 )
 
-// buildFailed converts a build error, separating what the user can fix from engine failures.
-func buildFailed(ctx context.Context, b engine.Build, output *buildOutput, err error) error {
-	action := fmt.Sprintf("build the image of project %q", b.Project)
+// buildError converts a build error, separating what the user can fix from engine failures.
+func (b *Builder) buildError(ctx context.Context, req Request, output *buildOutput, err error) error {
+	action := fmt.Sprintf("build the image of project %q", req.Project)
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", action, context.Cause(ctx))
 	}
-	var hung *hangs
-	if errors.As(err, &hung) {
+	var stalled *stalledError
+	if errors.As(err, &stalled) {
 		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("restart the Docker engine on this node: systemctl restart docker")
 	}
-	var refused refusedError
+	var refused accessError
 	if errors.As(err, &refused) {
-		return fmt.Errorf("%s%w", placeOf(err), refused.error)
+		return fmt.Errorf("%s%w", locationOf(err), refused.error)
 	}
 	text := cause(err)
 	if strings.Contains(text, "syntax error in pattern") {
 		text = ".dockerignore cannot be read: " + text
 	}
 	step, at, last := output.failed()
-	if place := placeOf(err); place != "" {
-		at = place
+	if location := locationOf(err); location != "" {
+		at = location
 	}
 	if missing := fileNotFound.FindStringSubmatch(text); missing != nil { // BuildKit may blame another COPY that runs in parallel
 		text = fmt.Sprintf("%q not found", "/"+missing[1])
-		if place := output.placeOfFile(missing[1]); place != "" {
-			at = place
+		if location := output.locationOfFile(missing[1]); location != "" {
+			at = location
 		}
 	}
 	switch {
 	case strings.Contains(text, "no space left on device"):
-		return engineFailed(action, err)
+		return b.cfg.WrapError(action, err)
 	case isPullFailure(text) && (step == "" || fromLine.MatchString(step) || internalStep.MatchString(step)):
 		return errs.New(errs.ImageMissing, "%s%s", at, text).
 			WithHint("check the base image's name and that this machine can reach its registry; for a private registry, set build.credential to a stored credential")
-	case ofEngine(err):
-		return engineFailed(action, err)
+	case isEngineError(err):
+		return b.cfg.WrapError(action, err)
 	}
 	if ran := commandFailed.FindStringSubmatch(text); ran != nil && step != "" {
-		text = stepPlace.ReplaceAllString(step, "") + ": " + ran[1]
+		text = stepPrefix.ReplaceAllString(step, "") + ": " + ran[1]
 	}
 	if len(last) > 0 {
 		text += "; last output: " + strings.Join(last, " | ")
@@ -92,13 +92,13 @@ func cause(err error) string {
 	}
 }
 
-// placeOf returns the "file:line: " prefix of the instruction that caused an error, or "".
-func placeOf(err error) string {
-	var wrong *engine.DockerfileError
-	if errors.As(err, &wrong) {
-		return wrong.Place
+// locationOf returns the "file:line: " prefix of the instruction that caused an error, or "".
+func locationOf(err error) string {
+	var invalid *engine.DockerfileError
+	if errors.As(err, &invalid) {
+		return invalid.Place
 	}
-	for _, s := range buildkit.Sources(err) {
+	for _, s := range errdefs.Sources(err) {
 		if s.Info != nil && len(s.Ranges) > 0 {
 			return fmt.Sprintf("%s:%d: ", s.Info.Filename, s.Ranges[0].Start.Line)
 		}
@@ -106,10 +106,10 @@ func placeOf(err error) string {
 	return ""
 }
 
-// ofEngine reports whether the connection to the engine failed, rather than the build.
-func ofEngine(err error) bool {
-	var wrong *engine.DockerfileError
-	if errors.As(err, &wrong) {
+// isEngineError reports whether the connection to the engine failed, rather than the build.
+func isEngineError(err error) bool {
+	var invalid *engine.DockerfileError
+	if errors.As(err, &invalid) {
 		return false
 	}
 	var s interface{ GRPCStatus() *status.Status }

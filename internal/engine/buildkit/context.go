@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"archive/tar"
@@ -20,27 +20,27 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// buildTree serves a source tree to BuildKit, which first lists it and then reads the files that it needs. The contents
+// buildContext serves a source tree to BuildKit, which first lists it and then reads the files that it needs. The contents
 // are stored in one unlinked file, so a crash leaves nothing to clean up.
-type buildTree struct {
+type buildContext struct {
 	content *os.File
-	entries []treeEntry // sorted, each directory before its contents
+	entries []contextEntry // sorted, each directory before its contents
 }
 
-type treeEntry struct {
+type contextEntry struct {
 	stat *types.Stat
 	at   int64 // offset in content
 }
 
-var _ fsutil.FS = (*buildTree)(nil)
+var _ fsutil.FS = (*buildContext)(nil)
 
-// readTree reads the uncompressed tar that write produces. Errors from write are returned unchanged.
-func readTree(dir string, write func(io.Writer) error) (*buildTree, error) {
+// readContext reads the uncompressed tar that write produces. Errors from write are returned unchanged.
+func readContext(dir string, write func(io.Writer) error) (*buildContext, error) {
 	content, err := os.CreateTemp(dir, ".build-")
 	if err != nil {
 		return nil, fmt.Errorf("create a temporary file for the build context: %w", err)
 	}
-	t := &buildTree{content: content}
+	t := &buildContext{content: content}
 	if err := os.Remove(content.Name()); err != nil {
 		return nil, errors.Join(fmt.Errorf("create a temporary file for the build context: %w", err), t.Close())
 	}
@@ -67,8 +67,8 @@ func readTree(dir string, write func(io.Writer) error) (*buildTree, error) {
 var errStopped = errors.New("the build context is no longer needed")
 
 // read stores the archive's files, as long as dir keeps its reserve of free space.
-func (t *buildTree) read(r io.Reader, dir string) error {
-	known, places := map[string]*types.Stat{}, map[string]int64{}
+func (t *buildContext) read(r io.Reader, dir string) error {
+	known, offsets := map[string]*types.Stat{}, map[string]int64{}
 	in, at := tar.NewReader(r), int64(0)
 	for {
 		h, err := in.Next()
@@ -97,52 +97,52 @@ func (t *buildTree) read(r io.Reader, dir string) error {
 		} else if err != nil {
 			return fmt.Errorf("read the build context: %w", err)
 		}
-		place := at
+		offset := at
 		if of := known[path.Clean(h.Linkname)]; h.Typeflag == tar.TypeLink && of != nil { // a hard link
-			s.Size, place = of.Size, places[of.Path]
+			s.Size, offset = of.Size, offsets[of.Path]
 		} else {
 			at += s.Size
 		}
-		places[name] = place
-		t.add(known, s, place)
+		offsets[name] = offset
+		t.add(known, s, offset)
 	}
-	slices.SortFunc(t.entries, func(a, b treeEntry) int { return fsutil.ComparePath(a.stat.Path, b.stat.Path) })
+	slices.SortFunc(t.entries, func(a, b contextEntry) int { return fsutil.ComparePath(a.stat.Path, b.stat.Path) })
 	_, err := io.Copy(io.Discard, r) // the archive's padding
 	return err
 }
 
 // add adds an entry. If it was already added as an implicit parent directory, add updates its mode and time.
-func (t *buildTree) add(known map[string]*types.Stat, s *types.Stat, at int64) {
+func (t *buildContext) add(known map[string]*types.Stat, s *types.Stat, at int64) {
 	if before := known[s.Path]; before != nil {
 		before.Mode, before.ModTime = s.Mode, s.ModTime
 		return
 	}
 	known[s.Path] = s
-	t.entries = append(t.entries, treeEntry{s, at})
+	t.entries = append(t.entries, contextEntry{s, at})
 }
 
-func (t *buildTree) find(name string) (treeEntry, bool) {
-	i, found := slices.BinarySearchFunc(t.entries, name, func(e treeEntry, name string) int { return fsutil.ComparePath(e.stat.Path, name) })
+func (t *buildContext) find(name string) (contextEntry, bool) {
+	i, found := slices.BinarySearchFunc(t.entries, name, func(e contextEntry, name string) int { return fsutil.ComparePath(e.stat.Path, name) })
 	if !found {
-		return treeEntry{}, false
+		return contextEntry{}, false
 	}
 	return t.entries[i], true
 }
 
-func (t *buildTree) has(name string) bool {
+func (t *buildContext) has(name string) bool {
 	_, found := t.find(name)
 	return found
 }
 
-func (t *buildTree) isDir(name string) bool {
+func (t *buildContext) isDir(name string) bool {
 	e, found := t.find(name)
 	return name == "" || found && fs.FileMode(e.stat.Mode).IsDir()
 }
 
 // Walk implements fsutil.FS.
-func (t *buildTree) Walk(ctx context.Context, target string, fn fs.WalkDirFunc) error {
+func (t *buildContext) Walk(ctx context.Context, target string, fn fs.WalkDirFunc) error {
 	target = strings.TrimPrefix(path.Clean("/"+target), "/")
-	if _, there := t.find(target); target != "" && !there {
+	if _, found := t.find(target); target != "" && !found {
 		err := fn(target, nil, &fs.PathError{Op: "lstat", Path: target, Err: fs.ErrNotExist})
 		if errors.Is(err, fs.SkipDir) || errors.Is(err, fs.SkipAll) || errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -176,7 +176,7 @@ func (t *buildTree) Walk(ctx context.Context, target string, fn fs.WalkDirFunc) 
 }
 
 // Open implements fsutil.FS.
-func (t *buildTree) Open(name string) (io.ReadCloser, error) {
+func (t *buildContext) Open(name string) (io.ReadCloser, error) {
 	e, found := t.find(path.Clean(name))
 	if !found {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
@@ -185,4 +185,4 @@ func (t *buildTree) Open(name string) (io.ReadCloser, error) {
 }
 
 // Close frees the disk space of the files.
-func (t *buildTree) Close() error { return t.content.Close() }
+func (t *buildContext) Close() error { return t.content.Close() }

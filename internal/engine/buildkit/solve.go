@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"context"
@@ -29,21 +29,21 @@ import (
 )
 
 const (
-	largestMessage = 64 << 20        // maximum size of a BuildKit message, in bytes
-	outputDelay    = 5 * time.Second // how long a build's output may lag behind its end
+	maxMessageBytes = 64 << 20        // maximum size of a BuildKit message, in bytes
+	outputDelay     = 5 * time.Second // how long a build's output may lag behind its end
 )
 
-// buildKit returns a connection to the engine's BuildKit. Its requests belong to the build with the given ID.
-func (e *Engine) buildKit(id string) (*grpc.ClientConn, error) {
-	named := func(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// connect returns a connection to the engine's BuildKit. Its requests belong to the build with the given ID.
+func (b *Builder) connect(id string) (*grpc.ClientConn, error) {
+	withBuildID := func(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		return invoke(buildid.AppendToOutgoingContext(ctx, id), method, req, reply, c, opts...)
 	}
 	c, err := grpc.NewClient("passthrough:///buildkit", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return e.upgrade(ctx, "/grpc", "h2c", nil)
+			return b.cfg.Dial(ctx, "/grpc", "h2c", nil)
 		}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(largestMessage), grpc.MaxCallSendMsgSize(largestMessage)),
-		grpc.WithChainUnaryInterceptor(grpcerrors.UnaryClientInterceptor, named), grpc.WithStreamInterceptor(grpcerrors.StreamClientInterceptor))
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
+		grpc.WithChainUnaryInterceptor(grpcerrors.UnaryClientInterceptor, withBuildID), grpc.WithStreamInterceptor(grpcerrors.StreamClientInterceptor))
 	if err != nil {
 		return nil, fmt.Errorf("create a BuildKit client: %w", err)
 	}
@@ -52,103 +52,103 @@ func (e *Engine) buildKit(id string) (*grpc.ClientConn, error) {
 
 // solve runs the build in BuildKit. The Dockerfile is interpreted in this process, regardless of the engine's version;
 // the engine only provides files and images and runs the steps.
-func (e *Engine) solve(ctx context.Context, b engine.Build, labels map[string]string, tree *buildTree, output *buildOutput) error {
+func (b *Builder) solve(ctx context.Context, req Request, tree *buildContext, output *buildOutput) error {
 	id := identity.NewID()
-	conn, err := e.buildKit(id)
+	conn, err := b.connect(id)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	asked := ctx
-	ctx, dog := watch(ctx, e.limits.idle)
-	stop := dog.stop
+	parent := ctx
+	ctx, dog := engine.NewWatchdog(ctx, req.IdleTimeout)
+	stop := dog.Stop
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer stop()
-	offer, err := e.offer(ctx, b, tree)
+	sess, err := b.newSession(ctx, req, tree)
 	if err != nil {
 		return err
 	}
 	work.Go(func() {
-		if err := offer.Run(ctx, func(ctx context.Context, proto string, meta map[string][]string) (net.Conn, error) {
-			return e.upgrade(ctx, "/session", proto, meta)
+		if err := sess.Run(ctx, func(ctx context.Context, proto string, meta map[string][]string) (net.Conn, error) {
+			return b.cfg.Dial(ctx, "/session", proto, meta)
 		}); err != nil {
 			stop() // the build cannot continue without the session, and the engine's own error would come too late
 		}
 	})
-	defer offer.Close()
+	defer sess.Close()
 
-	said, hush := context.WithCancel(context.WithoutCancel(ctx))
-	defer hush()
+	statusCtx, stopStatus := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopStatus()
 	followed := make(chan struct{})
 	work.Go(func() {
 		defer close(followed)
-		follow(said, conn, id, output, dog)
+		follow(statusCtx, conn, id, output, dog)
 	})
 
-	var failed error // the frontend's error
+	var frontendErr error // the frontend's error
 	built := make(chan struct{})
 	work.Go(func() {
 		defer close(built)
-		f := frontend{conn: conn, session: offer.ID(), opts: e.frontendOptions(b), labels: labels, output: output, isDir: tree.isDir, bounds: e.bounds(),
+		f := frontend{conn: conn, session: sess.ID(), opts: b.frontendOptions(req), labels: req.Labels, output: output, isDir: tree.isDir, stepLimits: b.stepLimits(),
 			work: func(f func(context.Context)) { work.Go(func() { f(ctx) }) }}
-		if b.Authorize != nil {
-			f.guard = &imageGuard{engine: e, authorize: b.Authorize}
+		if req.Authorize != nil {
+			f.guard = &imageGuard{describe: b.cfg.BaseImage, authorize: req.Authorize}
 		}
-		if failed = f.run(ctx); failed != nil {
+		if frontendErr = f.run(ctx); frontendErr != nil {
 			time.AfterFunc(outputDelay, stop) // BuildKit was sent the error but may not have received it
 		}
 	})
-	_, err = control.NewControlClient(conn).Solve(ctx, &control.SolveRequest{Ref: id, Session: offer.ID(), Cache: &control.CacheOptions{},
-		ExporterDeprecated: "moby", ExporterAttrsDeprecated: map[string]string{"name": e.appTag(b.Project, b.Deployment)},
-		Exporters: []*control.Exporter{{Type: "moby", Attrs: map[string]string{"name": e.appTag(b.Project, b.Deployment)}}}})
+	_, err = control.NewControlClient(conn).Solve(ctx, &control.SolveRequest{Ref: id, Session: sess.ID(), Cache: &control.CacheOptions{},
+		ExporterDeprecated: "moby", ExporterAttrsDeprecated: map[string]string{"name": req.Tag},
+		Exporters: []*control.Exporter{{Type: "moby", Attrs: map[string]string{"name": req.Tag}}}})
 	select { // a step's last output arrives after it ends
 	case <-followed:
-	case <-asked.Done():
+	case <-parent.Done():
 	case <-time.After(outputDelay):
 	}
 	if err != nil {
 		stop()
 	}
 	<-built
-	if failed != nil {
-		err = failed
+	if frontendErr != nil {
+		err = frontendErr
 	}
-	if err != nil && dog.stalled.Load() {
-		return &hangs{after: e.limits.idle, err: err}
+	if err != nil && dog.Expired() {
+		return &stalledError{after: req.IdleTimeout, err: err}
 	}
 	return err
 }
 
-// hangs is the error of a build on which BuildKit stopped making progress.
-type hangs struct {
+// stalledError is the error of a build on which BuildKit stopped making progress.
+type stalledError struct {
 	after time.Duration
 	err   error
 }
 
-func (h *hangs) Error() string {
+func (h *stalledError) Error() string {
 	return fmt.Sprintf("BuildKit made no progress for %s: %s", h.after, h.err)
 }
-func (h *hangs) Unwrap() error { return h.err }
+func (h *stalledError) Unwrap() error { return h.err }
 
-// offer returns the session through which the engine requests source files, secrets and credentials during a build.
-func (e *Engine) offer(ctx context.Context, b engine.Build, tree *buildTree) (*session.Session, error) {
+// newSession returns the session through which the engine requests source files, secrets and credentials during a build.
+func (b *Builder) newSession(ctx context.Context, req Request, tree *buildContext) (*session.Session, error) {
 	// BuildKit caches files by session key and fetches only those whose size, mode or time differs, so each source
 	// needs its own key.
-	s, err := session.NewSession(ctx, e.buildMark(b.Project)+"/"+b.Source)
+	s, err := session.NewSession(ctx, b.projectKey(req.Project)+"/"+req.Source)
 	if err != nil {
 		return nil, fmt.Errorf("start a BuildKit session: %w", err)
 	}
 	secrets := map[string][]byte{}
-	for k, v := range b.Secrets {
+	for k, v := range req.Secrets {
 		secrets[k] = []byte(v)
 	}
 	for _, a := range []session.Attachable{filesync.NewFSSyncProvider(filesync.StaticDirSource{dockerui.DefaultLocalNameContext: tree, dockerui.DefaultLocalNameDockerfile: tree}),
-		registryAuth(b.Credential), secretsprovider.FromMap(secrets)} {
+		registryAuth(req.Credential), secretsprovider.FromMap(secrets)} {
 		s.Allow(a)
 	}
-	if b.Key != "" {
-		key, err := sshKey(b.Key)
+	if req.Key != "" {
+		key, err := sshKey(req.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -167,37 +167,39 @@ func sshKey(key string) (session.Attachable, error) {
 	f := os.NewFile(uintptr(fd), "key")
 	defer f.Close()
 	_, err = f.WriteString(key)
-	var offered session.Attachable
+	var provider session.Attachable
 	if err == nil {
-		offered, err = sshprovider.NewSSHAgentProvider([]sshprovider.AgentConfig{{Paths: []string{fmt.Sprintf("/proc/self/fd/%d", fd)}}})
+		provider, err = sshprovider.NewSSHAgentProvider([]sshprovider.AgentConfig{{Paths: []string{fmt.Sprintf("/proc/self/fd/%d", fd)}}})
 	}
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "the key of build.ssh cannot be used: %w", err).WithField("build.ssh").
 			WithHint("store a key without a passphrase: kontiki credential set")
 	}
-	return offered, nil
+	return provider, nil
 }
 
 // follow forwards the build's status until it ends. The watchdog runs only while the engine loads files, when it
 // reports progress continuously.
-func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *buildOutput, dog *watchdog) {
+func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *buildOutput, dog *engine.Watchdog) {
 	for {
 		stream, err := control.NewControlClient(conn).Status(ctx, &control.StatusRequest{Ref: id})
 		for err == nil {
 			var s *control.StatusResponse
 			if s, err = stream.Recv(); err == nil {
 				output.status(s)
-				if dog.moved(); output.begun() {
-					dog.rest()
+				if dog.Reset(); output.pastLoading() {
+					dog.Pause()
 				}
 			}
 		}
-		if errors.Is(err, io.EOF) || ctx.Err() != nil || !notYet(err) {
+		if errors.Is(err, io.EOF) || ctx.Err() != nil || !isUnknownBuild(err) {
 			return
 		}
 	}
 }
 
-// notYet reports whether the engine does not know a build that was started concurrently. The engine waits several
+// isUnknownBuild reports whether the engine does not know a build that was started concurrently. The engine waits several
 // seconds before it returns this error.
-func notYet(err error) bool { return err != nil && strings.Contains(err.Error(), "no such job") }
+func isUnknownBuild(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "no such job")
+}

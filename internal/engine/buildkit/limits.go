@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"bytes"
@@ -16,18 +16,16 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"kontiki/internal/engine"
 )
 
 const (
-	buildPeriod = 100_000               // CPU quota period in microseconds
-	boundsEvery = 20 * time.Millisecond // polling interval for steps without limits
+	buildPeriod  = 100_000               // CPU quota period in microseconds
+	pollInterval = 20 * time.Millisecond // polling interval for steps without limits
 )
 
-// bounds are the resource limits of a build step. BuildKit versions from 2026 enforce them. With older ones, the node
+// stepLimits holds the resource limits of a build step. BuildKit versions from 2026 enforce them. With older ones, the node
 // sets them in the cgroup that the engine creates for each step, and recognizes its own steps by their hostname prefix.
-type bounds struct {
+type stepLimits struct {
 	root   string // cgroup root, usually /sys/fs/cgroup
 	proc   string // usually /proc
 	host   string // hostname prefix of this cluster's steps
@@ -35,25 +33,25 @@ type bounds struct {
 	quota  int64  // microseconds of CPU time per buildPeriod
 }
 
-func (e *Engine) bounds() bounds {
+func (b *Builder) stepLimits() stepLimits {
 	// A build leaves half of the CPUs for serving.
-	return bounds{root: "/sys/fs/cgroup", proc: "/proc", host: "build-" + e.clusterMark(), memory: e.cfg.BuildMemory, quota: buildPeriod * int64(runtime.NumCPU()) / 2}
+	return stepLimits{root: "/sys/fs/cgroup", proc: "/proc", host: b.cfg.HostPrefix, memory: b.cfg.MemoryLimit, quota: buildPeriod * int64(runtime.NumCPU()) / 2}
 }
 
-// stepHost returns the hostname of a project's build steps. It starts with the prefix that bounds looks for.
-func (e *Engine) stepHost(b engine.Build) string {
-	sum := sha256.Sum256([]byte(e.cacheScope(b)))
-	return e.bounds().host + "-" + hex.EncodeToString(sum[:8])
+// stepHost returns the hostname of a project's build steps. It starts with the prefix that stepLimits looks for.
+func (b *Builder) stepHost(req Request) string {
+	sum := sha256.Sum256([]byte(b.cacheScope(req)))
+	return b.stepLimits().host + "-" + hex.EncodeToString(sum[:8])
 }
 
 // options returns the limits as frontend options, for a BuildKit that supports them.
-func (b bounds) options() map[string]string {
+func (b stepLimits) options() map[string]string {
 	return map[string]string{"memory": fmt.Sprint(b.memory), "memswap": fmt.Sprint(b.memory),
 		"cpuperiod": fmt.Sprint(buildPeriod), "cpuquota": fmt.Sprint(b.quota)}
 }
 
-// possible returns an error if this process cannot set the limits.
-func (b bounds) possible() error {
+// checkWritable returns an error if this process cannot set the limits.
+func (b stepLimits) checkWritable() error {
 	_, memory, _ := b.hierarchies()
 	if err := unix.Access(memory, unix.W_OK); err != nil {
 		return fmt.Errorf("write to %s: %w", memory, err)
@@ -62,20 +60,20 @@ func (b bounds) possible() error {
 }
 
 // hierarchies returns the cgroup directories for memory and CPU, which differ only in cgroup v1.
-func (b bounds) hierarchies() (unified bool, memory, cpu string) {
+func (b stepLimits) hierarchies() (unified bool, memory, cpu string) {
 	if _, err := os.Stat(filepath.Join(b.root, "cgroup.controllers")); err == nil {
 		return true, b.root, b.root
 	}
 	return false, filepath.Join(b.root, "memory"), filepath.Join(b.root, "cpu")
 }
 
-// keep applies the limits to every new step until ctx is done.
-func (b bounds) keep(ctx context.Context) {
-	tick := time.NewTicker(boundsEvery)
+// enforce applies the limits to every new step until ctx is done.
+func (b stepLimits) enforce(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	done := map[string]bool{} // by cgroup path
 	for {
-		b.look(done)
+		b.scan(done)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -84,8 +82,8 @@ func (b bounds) keep(ctx context.Context) {
 	}
 }
 
-// look scans the cgroups of build steps. The engine creates them under its own parent or, with systemd, side by side.
-func (b bounds) look(done map[string]bool) {
+// scan scans the cgroups of build steps. The engine creates them under its own parent or, with systemd, side by side.
+func (b stepLimits) scan(done map[string]bool) {
 	_, memory, _ := b.hierarchies()
 	for _, pattern := range []string{"buildkit/*", "*/buildkit/*", "*.slice:docker:*"} {
 		found, _ := filepath.Glob(filepath.Join(memory, pattern)) // the patterns are valid
@@ -94,15 +92,15 @@ func (b bounds) look(done map[string]bool) {
 			if err != nil || done[rel] {
 				continue
 			}
-			if ours, known := b.ours(dir); known && !ours || ours && b.set(rel) {
+			if owned, known := b.owned(dir); known && !owned || owned && b.set(rel) {
 				done[rel] = true
 			}
 		}
 	}
 }
 
-// ours reports whether the cgroup runs one of this cluster's steps. known is false while the step is being set up.
-func (b bounds) ours(dir string) (ours, known bool) {
+// owned reports whether the cgroup runs one of this cluster's steps. known is false while the step is being set up.
+func (b stepLimits) owned(dir string) (owned, known bool) {
 	procs, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if err != nil {
 		return false, false
@@ -121,7 +119,7 @@ func (b bounds) ours(dir string) (ours, known bool) {
 }
 
 // set applies the limits to a step and reports whether it succeeded. A step that already exceeds them is killed.
-func (b bounds) set(group string) bool {
+func (b stepLimits) set(group string) bool {
 	unified, memory, cpu := b.hierarchies()
 	values := []struct{ file, value string }{
 		{filepath.Join(cpu, group, "cpu.cfs_period_us"), strconv.Itoa(buildPeriod)},
@@ -139,10 +137,10 @@ func (b bounds) set(group string) bool {
 	}
 	all := true
 	for _, v := range values {
-		switch err := write(v.file, v.value); {
+		switch err := writeCgroupFile(v.file, v.value); {
 		case errors.Is(err, unix.EBUSY):
-			_ = write(filepath.Join(memory, group, "cgroup.kill"), "1") // absent in cgroup v1
-			b.end(filepath.Join(memory, group))
+			_ = writeCgroupFile(filepath.Join(memory, group, "cgroup.kill"), "1") // absent in cgroup v1
+			b.kill(filepath.Join(memory, group))
 		case errors.Is(err, fs.ErrNotExist) && strings.Contains(filepath.Base(v.file), "sw"):
 		case err != nil:
 			all = false
@@ -152,21 +150,21 @@ func (b bounds) set(group string) bool {
 }
 
 // enable enables the CPU and memory controllers in a cgroup's ancestors.
-func (b bounds) enable(group string) {
+func (b stepLimits) enable(group string) {
 	dir := b.root
 	for part := range strings.SplitSeq(filepath.Dir(group), "/") {
 		for _, controller := range []string{"+cpu", "+memory"} {
-			_ = write(filepath.Join(dir, "cgroup.subtree_control"), controller) // set detects a failure
+			_ = writeCgroupFile(filepath.Join(dir, "cgroup.subtree_control"), controller) // set detects a failure
 		}
 		dir = filepath.Join(dir, part)
 	}
 	for _, controller := range []string{"+cpu", "+memory"} {
-		_ = write(filepath.Join(dir, "cgroup.subtree_control"), controller)
+		_ = writeCgroupFile(filepath.Join(dir, "cgroup.subtree_control"), controller)
 	}
 }
 
-// end kills the processes in a cgroup.
-func (b bounds) end(dir string) {
+// kill kills the processes in a cgroup.
+func (b stepLimits) kill(dir string) {
 	procs, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs")) // an error means that the step has ended
 	for id := range bytes.FieldsSeq(procs) {
 		if n, err := strconv.Atoi(string(id)); err == nil && n > 1 {
@@ -175,8 +173,8 @@ func (b bounds) end(dir string) {
 	}
 }
 
-// write writes to an existing file.
-func write(file, value string) error {
+// writeCgroupFile writes to an existing file.
+func writeCgroupFile(file, value string) error {
 	f, err := os.OpenFile(file, os.O_WRONLY, 0)
 	if err != nil {
 		return err

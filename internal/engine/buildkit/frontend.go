@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/containerd/platforms"
@@ -29,39 +30,42 @@ const syntaxArgument = "build-arg:BUILDKIT_SYNTAX"
 
 // frontend translates a Dockerfile into build steps, as the docker/dockerfile image does for docker build.
 type frontend struct {
-	conn    *grpc.ClientConn
-	session string
-	opts    map[string]string
-	labels  map[string]string      // of the result
-	isDir   func(name string) bool // in the build context
-	bounds  bounds
-	work    func(f func(context.Context)) // runs f in the background until the build ends
-	output  *buildOutput
-	guard   *imageGuard // nil for a build that may read any image
+	conn       *grpc.ClientConn
+	session    string
+	opts       map[string]string
+	labels     map[string]string      // of the result
+	isDir      func(name string) bool // in the build context
+	stepLimits stepLimits
+	work       func(f func(context.Context)) // runs f in the background until the build ends
+	output     *buildOutput
+	guard      *imageGuard // nil for a build that may read any image
 }
 
+// projectKey identifies a project on this node.
+func (b *Builder) projectKey(project string) string { return b.cfg.Owner + "/" + project }
+
 // cacheScope names the project's part of the build cache. A new project does not share it with a deleted one of the same name.
-func (e *Engine) cacheScope(b engine.Build) string {
-	return fmt.Sprintf("%s@%d", e.buildMark(b.Project), b.ProjectIndex)
+func (b *Builder) cacheScope(req Request) string {
+	return fmt.Sprintf("%s@%d", b.projectKey(req.Project), req.ProjectIndex)
 }
 
 // frontendOptions returns the options that docker build would pass to a frontend.
-func (e *Engine) frontendOptions(b engine.Build) map[string]string {
-	opts := map[string]string{"filename": dockerfilePath(b.Spec)}
-	for k, v := range b.Spec.Args {
+func (b *Builder) frontendOptions(req Request) map[string]string {
+	opts := map[string]string{"filename": DockerfilePath(req.Spec)}
+	for k, v := range req.Spec.Args {
 		opts["build-arg:"+k] = v
 	}
-	opts["build-arg:BUILDKIT_CACHE_MOUNT_NS"] = e.cacheScope(b) // isolates the cache mounts of projects
-	if b.Spec.Target != "" {
-		opts["target"] = b.Spec.Target
+	opts["build-arg:BUILDKIT_CACHE_MOUNT_NS"] = b.cacheScope(req) // isolates the cache mounts of projects
+	if req.Spec.Target != "" {
+		opts["target"] = req.Spec.Target
 	}
-	if b.Spec.NoCache {
+	if req.Spec.NoCache {
 		opts["no-cache"] = ""
 	}
-	maps.Copy(opts, e.bounds().options())
+	maps.Copy(opts, b.stepLimits().options())
 	// The hostname is part of a step's cache key, so a result that was built with one project's secrets is never reused
 	// by another.
-	opts["hostname"] = e.stepHost(b)
+	opts["hostname"] = b.stepHost(req)
 	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // would override the hostname
 	return opts
 }
@@ -82,7 +86,7 @@ func (f frontend) run(ctx context.Context) error {
 	}
 	for {
 		c, err := grpcclient.New(ctx, f.opts, f.session, "kontiki", bridge.NewLLBBridgeClient(f.conn), workers)
-		if notYet(err) && ctx.Err() == nil {
+		if isUnknownBuild(err) && ctx.Err() == nil {
 			continue
 		}
 		if err != nil {
@@ -101,32 +105,32 @@ func (f frontend) build(ctx context.Context, c client.Client) (*client.Result, e
 	if err != nil {
 		return nil, err
 	}
-	f.bound(c)
-	res, err := f.other(ctx, c, src.Data)
+	f.applyLimits(c)
+	res, err := f.buildCustom(ctx, c, src.Data)
 	if res == nil && err == nil {
-		res, err = f.own(ctx, c, ui, src)
+		res, err = f.buildBuiltin(ctx, c, ui, src)
 	}
 	if err != nil {
 		return nil, engine.LocateInDockerfile(src.Filename, err)
 	}
-	return res, label(res, f.labels)
+	return res, setLabels(res, f.labels)
 }
 
-// bound makes this process enforce the build's resource limits if the engine cannot.
-func (f frontend) bound(c client.Client) {
+// applyLimits makes this process enforce the build's resource limits if the engine cannot.
+func (f frontend) applyLimits(c client.Client) {
 	caps := c.BuildOpts().LLBCaps
 	if caps.Supports(pb.CapExecMetaLinuxResources) == nil {
 		return
 	}
-	if err := f.bounds.possible(); err != nil {
+	if err := f.stepLimits.checkWritable(); err != nil {
 		f.output.note(fmt.Sprintf("warning: this build has no memory or CPU limit: the Docker engine does not support build limits, and the node lacks permission to set them: %s", err))
 		return
 	}
-	f.work(f.bounds.keep)
+	f.work(f.stepLimits.enforce)
 }
 
-// own builds with the built-in Dockerfile frontend.
-func (f frontend) own(ctx context.Context, c client.Client, ui *dockerui.Client, src *dockerui.Source) (*client.Result, error) {
+// buildBuiltin builds with the built-in Dockerfile frontend.
+func (f frontend) buildBuiltin(ctx context.Context, c client.Client, ui *dockerui.Client, src *dockerui.Source) (*client.Result, error) {
 	convert := dockerfile2llb.ConvertOpt{Config: ui.Config, Client: ui, SourceMap: src.SourceMap, MetaResolver: f.resolver(c),
 		Warn: engine.DockerfileWarnings(src.Filename, func(warning string) { f.output.note("warning: " + warning) })}
 	built, err := ui.Build(ctx, func(ctx context.Context, platform *ocispecs.Platform, _ int) (*dockerui.BuildResult, error) {
@@ -141,7 +145,7 @@ func (f frontend) own(ctx context.Context, c client.Client, ui *dockerui.Client,
 		if err != nil {
 			return nil, fmt.Errorf("encode the build's steps: %w", err)
 		}
-		f.output.places(src.Filename, def)
+		f.output.recordDefinition(src.Filename, def)
 		todo := def.ToPB()
 		if caps := c.BuildOpts().LLBCaps; caps.Supports(pb.CapFileCopyIncludeExcludePatterns) != nil {
 			if err := filterContext(todo, f.isDir); err != nil {
@@ -161,9 +165,9 @@ func (f frontend) own(ctx context.Context, c client.Client, ui *dockerui.Client,
 	return built.Finalize()
 }
 
-// other builds with the frontend that the Dockerfile names with # syntax=. It returns nil if that is the built-in
+// buildCustom builds with the frontend that the Dockerfile names with # syntax=. It returns nil if that is the built-in
 // frontend or is unavailable.
-func (f frontend) other(ctx context.Context, c client.Client, dockerfile []byte) (*client.Result, error) {
+func (f frontend) buildCustom(ctx context.Context, c client.Client, dockerfile []byte) (*client.Result, error) {
 	name, command, found := engine.DockerfileSyntax(dockerfile)
 	if arg := f.opts[syntaxArgument]; arg != "" {
 		command, found = arg, true
@@ -178,14 +182,14 @@ func (f frontend) other(ctx context.Context, c client.Client, dockerfile []byte)
 	}
 	platform := platforms.DefaultSpec()
 	if _, _, _, err := f.resolver(c).ResolveImageConfig(ctx, name, sourceresolver.Opt{ImageOpt: &sourceresolver.ResolveImageOpt{Platform: &platform}}); err != nil {
-		if ctx.Err() != nil || errors.As(err, new(refusedError)) {
+		if ctx.Err() != nil || errors.As(err, new(accessError)) {
 			return nil, err
 		}
 		f.output.note(fmt.Sprintf("# syntax=%s cannot be pulled; the Dockerfile is built with docker/dockerfile:1 instead: %s", name, cause(err)))
 		return nil, nil
 	}
 	if f.guard != nil {
-		return nil, refusedError{errs.New(errs.Policy, "the Dockerfile frontend %s requires the deployer role for the whole cluster: a custom frontend can read other projects' images", name).
+		return nil, accessError{errs.New(errs.Policy, "the Dockerfile frontend %s requires the deployer role for the whole cluster: a custom frontend can read other projects' images", name).
 			WithHint("remove the # syntax= line or BUILDKIT_SYNTAX, or deploy with a token that is not limited to projects")}
 	}
 	opts := maps.Clone(f.opts)
@@ -193,9 +197,9 @@ func (f frontend) other(ctx context.Context, c client.Client, dockerfile []byte)
 	return c.Solve(ctx, client.SolveRequest{Frontend: "gateway.v0", FrontendOpt: opts})
 }
 
-// label sets the labels of the built image, and adds a history entry that distinguishes it from images derived from it.
+// setLabels sets the labels of the built image, and adds a history entry that distinguishes it from images derived from it.
 // The rest of the image's configuration is preserved, including unknown fields.
-func label(res *client.Result, labels map[string]string) error {
+func setLabels(res *client.Result, labels map[string]string) error {
 	image, config, all := map[string]json.RawMessage{}, map[string]json.RawMessage{}, map[string]string{}
 	var history []json.RawMessage
 	for _, part := range []struct {
@@ -230,4 +234,13 @@ func label(res *client.Result, labels map[string]string) error {
 	}
 	res.AddMeta(exptypes.ExporterImageConfigKey, text)
 	return nil
+}
+
+// labelLine returns the LABEL instruction that sets the labels. None of the values needs quoting.
+func labelLine(labels map[string]string) string {
+	line := "LABEL"
+	for _, k := range slices.Sorted(maps.Keys(labels)) {
+		line += " " + k + "=" + labels[k]
+	}
+	return line
 }

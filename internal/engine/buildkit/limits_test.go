@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"maps"
@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// controlGroups creates a fake cgroup tree with the given files, and a process for each group with the given hosts
+// fakeCgroups creates a fake cgroup tree with the given files, and a process for each group with the given hosts
 // file.
-func controlGroups(t *testing.T, files []string, hosts map[string]string) bounds {
+func fakeCgroups(t *testing.T, files []string, hosts map[string]string) stepLimits {
 	t.Helper()
-	b := bounds{root: t.TempDir(), proc: t.TempDir(), host: "build-ours", memory: 256 << 20, quota: 50_000}
+	b := stepLimits{root: t.TempDir(), proc: t.TempDir(), host: "build-ours", memory: 256 << 20, quota: 50_000}
 	put := func(name, text string) {
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 			t.Fatal(err)
@@ -35,7 +35,7 @@ func controlGroups(t *testing.T, files []string, hosts map[string]string) bounds
 	return b
 }
 
-func (b bounds) value(file string) string {
+func (b stepLimits) value(file string) string {
 	text, err := os.ReadFile(filepath.Join(b.root, file))
 	if err != nil {
 		return "none"
@@ -45,19 +45,19 @@ func (b bounds) value(file string) string {
 
 // In cgroup v2, memory and CPU share one tree, and parent groups must enable the controllers. With the systemd driver,
 // build steps are at the top level; otherwise they are in the engine's own group.
-func TestStepsAreBoundedInVersion2OfControlGroups(t *testing.T) {
+func TestStepLimitsInCgroupV2(t *testing.T) {
 	t.Parallel()
 	const below, top, others, begins, noCPU = "docker/buildkit/one", "system.slice:docker:two", "docker/buildkit/theirs", "docker/buildkit/begins", "docker/buildkit/sw-no-cpu"
 	files := []string{"cgroup.controllers", "cgroup.subtree_control", "docker/cgroup.subtree_control", "docker/buildkit/cgroup.subtree_control", noCPU + "/memory.max", below + "/memory.swap.max"}
 	for _, group := range []string{below, top, others, begins} {
 		files = append(files, group+"/cpu.max", group+"/memory.max")
 	}
-	b := controlGroups(t, files, map[string]string{below: "build-ours-1", top: "build-ours-2", others: "buildkitsandbox", begins: "", noCPU: "build-ours-3"})
-	if err := b.possible(); err != nil {
+	b := fakeCgroups(t, files, map[string]string{below: "build-ours-1", top: "build-ours-2", others: "buildkitsandbox", begins: "", noCPU: "build-ours-3"})
+	if err := b.checkWritable(); err != nil {
 		t.Error(err)
 	}
 	done := map[string]bool{}
-	b.look(done)
+	b.scan(done)
 	for file, want := range map[string]string{below + "/cpu.max": "50000 100000", below + "/memory.max": "268435456", below + "/memory.swap.max": "0",
 		top + "/cpu.max": "50000 100000", top + "/memory.max": "268435456", top + "/memory.swap.max": "none",
 		others + "/cpu.max": "", others + "/memory.max": "", begins + "/memory.max": ""} {
@@ -75,13 +75,13 @@ func TestStepsAreBoundedInVersion2OfControlGroups(t *testing.T) {
 	}
 }
 
-func TestStepsAreBoundedInVersion1OfControlGroups(t *testing.T) {
+func TestStepLimitsInCgroupV1(t *testing.T) {
 	t.Parallel()
 	const group = "docker/buildkit/one"
-	b := controlGroups(t, []string{"cpu/" + group + "/cpu.cfs_period_us", "cpu/" + group + "/cpu.cfs_quota_us", "memory/" + group + "/memory.limit_in_bytes"},
+	b := fakeCgroups(t, []string{"cpu/" + group + "/cpu.cfs_period_us", "cpu/" + group + "/cpu.cfs_quota_us", "memory/" + group + "/memory.limit_in_bytes"},
 		map[string]string{"memory/" + group: "build-ours-1"})
 	done := map[string]bool{}
-	b.look(done)
+	b.scan(done)
 	for file, want := range map[string]string{"cpu/" + group + "/cpu.cfs_period_us": "100000", "cpu/" + group + "/cpu.cfs_quota_us": "50000",
 		"memory/" + group + "/memory.limit_in_bytes": "268435456"} {
 		if got := b.value(file); got != want || !done[group] {

@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"regexp"
@@ -21,8 +21,8 @@ type span struct {
 
 var copyStep = regexp.MustCompile(`^\[[^\]]+\] (COPY|ADD|WORKDIR)\b`)
 
-// makes reports whether the step creates cache entries with that description.
-func (s span) makes(description string) bool {
+// creates reports whether the step creates cache entries with that description.
+func (s span) creates(description string) bool {
 	if _, command, found := strings.Cut(description, " from exec "); found {
 		// Newer BuildKit versions also include the ID of a cache mount.
 		return s.Command != "" && (command == s.Command || strings.HasPrefix(command, s.Command+" with id "))
@@ -43,35 +43,35 @@ func (s span) makes(description string) bool {
 	return false
 }
 
-// made returns the IDs of the cache entries that a build's steps created. Timing alone proves nothing, because others
+// createdBy returns the IDs of the cache entries that a build's steps created. Timing alone proves nothing, because others
 // build concurrently. An entry's description must match a step, and the number of such entries must equal the number of
 // such steps.
-func made(steps []span, there []*control.UsageRecord) map[string]bool {
-	alike := map[string][]*control.UsageRecord{} // by description
-	for _, r := range there {
-		alike[r.Description] = append(alike[r.Description], r)
+func createdBy(steps []span, records []*control.UsageRecord) map[string]bool {
+	byDescription := map[string][]*control.UsageRecord{} // by description
+	for _, r := range records {
+		byDescription[r.Description] = append(byDescription[r.Description], r)
 	}
-	ours := map[string]bool{}
-	for description, records := range alike {
-		makers := slices.DeleteFunc(slices.Clone(steps), func(s span) bool { return !s.makes(description) })
-		slices.SortFunc(makers, func(a, b span) int { return a.From.Compare(b.From) })
-		for len(makers) > 0 {
-			n, all := 1, makers[0]
-			for ; n < len(makers) && !makers[n].From.After(all.To); n++ { // overlapping steps
-				if makers[n].To.After(all.To) {
-					all.To = makers[n].To
+	owned := map[string]bool{}
+	for description, records := range byDescription {
+		creators := slices.DeleteFunc(slices.Clone(steps), func(s span) bool { return !s.creates(description) })
+		slices.SortFunc(creators, func(a, b span) int { return a.From.Compare(b.From) })
+		for len(creators) > 0 {
+			n, all := 1, creators[0]
+			for ; n < len(creators) && !creators[n].From.After(all.To); n++ { // overlapping steps
+				if creators[n].To.After(all.To) {
+					all.To = creators[n].To
 				}
 			}
 			found := slices.DeleteFunc(slices.Clone(records), func(r *control.UsageRecord) bool { return !all.has(r.CreatedAt.AsTime()) })
 			if len(found) == n || strings.HasPrefix(description, "pulled from ") { // an image has many layers
 				for _, r := range found {
-					ours[r.ID] = true
+					owned[r.ID] = true
 				}
 			}
-			makers = makers[n:]
+			creators = creators[n:]
 		}
 	}
-	return ours
+	return owned
 }
 
 func (s span) has(at time.Time) bool { return !at.Before(s.From) && !at.After(s.To) }

@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"fmt"
@@ -14,18 +14,19 @@ import (
 	"github.com/moby/buildkit/solver/pb"
 	"github.com/opencontainers/go-digest"
 	"google.golang.org/protobuf/proto"
+
+	"kontiki/internal/engine"
 )
 
 const (
-	maxLine    = 64 << 10
 	maxTitle   = 160
 	lastOutput = 3 // lines per output stream that are included in a step's failure
 )
 
 var (
-	colour       = regexp.MustCompile("\x1b\\[[0-9;]*m")
+	color        = regexp.MustCompile("\x1b\\[[0-9;]*m")
 	internalStep = regexp.MustCompile(`^\[(internal|auth)\] `)
-	takesFiles   = regexp.MustCompile(`^\[internal\] load (build definition|build context|\.dockerignore)`)
+	loadStep     = regexp.MustCompile(`^\[internal\] load (build definition|build context|\.dockerignore)`)
 )
 
 // buildOutput turns BuildKit's status updates into log lines. Steps run in parallel, so a step's title is repeated
@@ -33,13 +34,13 @@ var (
 type buildOutput struct {
 	progress func(line string, percent int)
 
-	mu       sync.Mutex
-	steps    map[string]*buildStep
-	present  *buildStep        // the step that wrote the last line
-	lines    map[string]string // Dockerfile location by step name, such as "Dockerfile:3: "
-	percent  int
-	commands map[string]string // command by step name
-	began    func(span)        // called when a step starts and again when it ends
+	mu        sync.Mutex
+	steps     map[string]*buildStep
+	current   *buildStep        // the step that wrote the last line
+	locations map[string]string // Dockerfile location by step name, such as "Dockerfile:3: "
+	percent   int
+	commands  map[string]string // command by step name
+	record    func(span)        // called when a step starts and again when it ends
 }
 
 // buildStep is a Dockerfile instruction or an internal BuildKit step.
@@ -49,7 +50,7 @@ type buildStep struct {
 	started bool
 	ended   bool
 	failed  bool
-	rest    [2]string // incomplete lines, by stream
+	partial [2]string // incomplete lines, by stream
 	last    []outputLine
 	pulls   map[string]bool
 }
@@ -71,8 +72,8 @@ func title(name string) string {
 	if len(short) <= maxTitle {
 		return string(short)
 	}
-	begin := string(short[:maxTitle-1])
-	return begin[:breakAt(begin)] + "…"
+	prefix := string(short[:maxTitle-1])
+	return prefix[:engine.SplitPoint(prefix)] + "…"
 }
 
 // status processes a status update.
@@ -102,21 +103,21 @@ func (o *buildOutput) status(s *control.StatusResponse) {
 	}
 }
 
-// begun reports whether BuildKit has started anything other than loading files from this process. After that, silence
+// pastLoading reports whether BuildKit has started anything other than loading files from this process. After that, silence
 // is normal: it may be running a step, extracting a layer or hashing files.
-func (o *buildOutput) begun() bool {
+func (o *buildOutput) pastLoading() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.steps {
-		if s.started && !takesFiles.MatchString(s.name) {
+		if s.started && !loadStep.MatchString(s.name) {
 			return true
 		}
 	}
 	return false
 }
 
-// places records each step's Dockerfile location and command.
-func (o *buildOutput) places(file string, def *llb.Definition) {
+// recordDefinition records each step's Dockerfile location and command.
+func (o *buildOutput) recordDefinition(file string, def *llb.Definition) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, text := range def.Def {
@@ -131,7 +132,7 @@ func (o *buildOutput) places(file string, def *llb.Definition) {
 	for id, at := range def.Source.Locations {
 		name := def.Metadata[digest.Digest(id)].Description["llb.customname"]
 		if name != "" && len(at.Locations) > 0 && len(at.Locations[0].Ranges) > 0 {
-			o.lines[name] = fmt.Sprintf("%s:%d: ", file, at.Locations[0].Ranges[0].Start.Line)
+			o.locations[name] = fmt.Sprintf("%s:%d: ", file, at.Locations[0].Ranges[0].Start.Line)
 		}
 	}
 }
@@ -152,8 +153,8 @@ func (o *buildOutput) started(v *control.Vertex) {
 	if v.Started != nil && !step.started {
 		step.started = true
 		if !v.Cached {
-			o.begin(step)
-			o.began(o.span(v))
+			o.printTitle(step)
+			o.record(o.span(v))
 		}
 	}
 	step.failed = step.failed || v.Error != ""
@@ -167,16 +168,16 @@ func (o *buildOutput) ended(v *control.Vertex) {
 	}
 	step.ended = true
 	if v.Started != nil {
-		o.began(o.span(v))
+		o.record(o.span(v))
 	}
 	o.flush(step)
 	o.updatePercent()
-	switch took := took(v); {
+	switch d := duration(v); {
 	case internalStep.MatchString(step.name), v.Error != "":
 	case v.Cached: // the CLI recognizes this suffix
 		o.progress(step.title+" CACHED", o.percent)
-	case took >= time.Second:
-		o.progress(fmt.Sprintf("%s: took %s", step.title, took.Round(100*time.Millisecond)), o.percent)
+	case d >= time.Second:
+		o.progress(fmt.Sprintf("%s: took %s", step.title, d.Round(100*time.Millisecond)), o.percent)
 	}
 }
 
@@ -188,17 +189,17 @@ func (o *buildOutput) span(v *control.Vertex) span {
 	return s
 }
 
-func took(v *control.Vertex) time.Duration {
+func duration(v *control.Vertex) time.Duration {
 	if v.Started == nil {
 		return 0
 	}
 	return v.Completed.AsTime().Sub(v.Started.AsTime())
 }
 
-// begin logs the step's title if the previous line came from another step.
-func (o *buildOutput) begin(step *buildStep) {
-	if o.present != step && !internalStep.MatchString(step.name) {
-		o.present = step
+// printTitle logs the step's title if the previous line came from another step.
+func (o *buildOutput) printTitle(step *buildStep) {
+	if o.current != step && !internalStep.MatchString(step.name) {
+		o.current = step
 		o.progress(step.title, o.percent)
 	}
 }
@@ -226,12 +227,12 @@ func (o *buildOutput) transfer(s *control.VertexStatus) {
 		return
 	}
 	step.pulls[s.ID] = true
-	o.begin(step)
+	o.printTitle(step)
 	o.progress(s.ID, o.percent)
 }
 
 func (o *buildOutput) output(step *buildStep, stream int, text string) {
-	text = step.rest[stream] + text
+	text = step.partial[stream] + text
 	for {
 		line, rest, found := strings.Cut(text, "\n")
 		if !found {
@@ -240,30 +241,30 @@ func (o *buildOutput) output(step *buildStep, stream int, text string) {
 		text = rest
 		o.line(step, outputLine{stream, line})
 	}
-	if len(text) > maxLine {
-		cut := breakAt(text)
+	if len(text) > engine.MaxLineBytes {
+		cut := engine.SplitPoint(text)
 		o.line(step, outputLine{stream, text[:cut]})
 		text = text[cut:]
 	}
-	if step.rest[stream] = text; step.ended {
+	if step.partial[stream] = text; step.ended {
 		o.flush(step)
 	}
 }
 
 // flush logs a step's incomplete lines.
 func (o *buildOutput) flush(step *buildStep) {
-	for stream, text := range step.rest {
+	for stream, text := range step.partial {
 		if text != "" {
 			o.line(step, outputLine{stream, text})
 		}
-		step.rest[stream] = ""
+		step.partial[stream] = ""
 	}
 }
 
 func (o *buildOutput) line(step *buildStep, l outputLine) {
-	l.text = strings.TrimRight(colour.ReplaceAllString(l.text, ""), "\r")
+	l.text = strings.TrimRight(color.ReplaceAllString(l.text, ""), "\r")
 	l.text = l.text[strings.LastIndexByte(l.text, '\r')+1:] // what a terminal would show
-	o.begin(step)
+	o.printTitle(step)
 	o.progress(l.text, o.percent)
 	if strings.TrimSpace(l.text) == "" {
 		return
@@ -283,21 +284,21 @@ func (o *buildOutput) line(step *buildStep, l outputLine) {
 	}
 }
 
-// placeOfFile returns the location of the instruction that copies a source file, or "" unless exactly one names it.
-func (o *buildOutput) placeOfFile(file string) (place string) {
+// locationOfFile returns the location of the instruction that copies a source file, or "" unless exactly one names it.
+func (o *buildOutput) locationOfFile(file string) (location string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for name, at := range o.lines {
+	for name, at := range o.locations {
 		names := func(word string) bool { return strings.TrimPrefix(path.Clean("/"+word), "/") == file }
-		if !slices.ContainsFunc(strings.Fields(stepPlace.ReplaceAllString(name, "")), names) || at == place {
+		if !slices.ContainsFunc(strings.Fields(stepPrefix.ReplaceAllString(name, "")), names) || at == location {
 			continue
 		}
-		if place != "" {
+		if location != "" {
 			return ""
 		}
-		place = at
+		location = at
 	}
-	return place
+	return location
 }
 
 // failed returns the failed step, its Dockerfile location and its last output.
@@ -306,7 +307,7 @@ func (o *buildOutput) failed() (name, at string, last []string) {
 	defer o.mu.Unlock()
 	for _, s := range o.steps {
 		if s.failed && (name == "" || len(s.last) > 0) {
-			name, at, last = s.name, o.lines[s.name], nil
+			name, at, last = s.name, o.locations[s.name], nil
 			for _, l := range s.last {
 				last = append(last, strings.TrimSpace(l.text))
 			}

@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 // RUN --mount or an ONBUILD trigger names it, and after it has expanded the arguments.
 type imageGuard struct {
 	sourceresolver.ImageMetaResolver
-	engine    *Engine
+	describe  func(ctx context.Context, name engine.ImageName, manifest, config string) (engine.Image, error)
 	authorize func(ctx context.Context, name string, img engine.Image) error
 }
 
@@ -36,18 +36,18 @@ func (g imageGuard) ResolveImageConfig(ctx context.Context, name string, opt sou
 	named, err := engine.ParseImageName(resolved)
 	var img engine.Image
 	if err == nil {
-		img, err = g.engine.baseImage(ctx, named, manifest.String(), digest.FromBytes(config).String())
+		img, err = g.describe(ctx, named, manifest.String(), digest.FromBytes(config).String())
 	}
 	if err == nil {
 		err = g.authorize(ctx, name, img)
 	}
 	if err != nil {
-		return "", "", nil, refusedError{err}
+		return "", "", nil, accessError{err}
 	}
 	return resolved, manifest, config, nil
 }
 
-// refusedError is a failed access check. The build fails with its code and hint.
-type refusedError struct{ error }
+// accessError is a failed access check. The build fails with its code and hint.
+type accessError struct{ error }
 
-func (e refusedError) Unwrap() error { return e.error }
+func (e accessError) Unwrap() error { return e.error }

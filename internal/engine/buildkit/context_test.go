@@ -1,4 +1,4 @@
-package docker
+package buildkit
 
 import (
 	"archive/tar"
@@ -9,8 +9,8 @@ import (
 	"kontiki/errs"
 )
 
-func TestABuildLeavesRoomInTheDataDirectory(t *testing.T) {
-	_, err := readTree(t.TempDir(), func(w io.Writer) error {
+func TestBuildContextRespectsTheDiskReserve(t *testing.T) {
+	_, err := readContext(t.TempDir(), func(w io.Writer) error {
 		return tar.NewWriter(w).WriteHeader(&tar.Header{Name: "large", Typeflag: tar.TypeReg, Size: 1 << 60})
 	})
 	if errs.CodeOf(err) != errs.DiskFull {
@@ -20,7 +20,7 @@ func TestABuildLeavesRoomInTheDataDirectory(t *testing.T) {
 
 // A hard link has the content of its target, wherever it is in the tree.
 func TestHardLinksOfABuildContext(t *testing.T) {
-	tree, err := readTree(t.TempDir(), func(w io.Writer) error {
+	tree, err := readContext(t.TempDir(), func(w io.Writer) error {
 		out := tar.NewWriter(w)
 		for _, f := range []struct{ name, body string }{{"a", "first"}, {"z/file", "second"}, {"m", "third"}} {
 			if err := out.WriteHeader(&tar.Header{Name: f.name, Typeflag: tar.TypeReg, Mode: 0o644, Size: int64(len(f.body))}); err != nil {

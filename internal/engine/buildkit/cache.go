@@ -1,0 +1,257 @@
+package buildkit
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	control "github.com/moby/buildkit/api/services/control"
+)
+
+// cacheEntry is a BuildKit cache record that only this node's builds have used.
+type cacheEntry struct {
+	Project string    `json:"project"`
+	Used    time.Time `json:"used"` // last use, by the engine's clock
+}
+
+// buildCache manages this node's share of the engine's build cache in the background. BuildKit does not record who owns
+// a cache entry, so the node lists in a file the entries that it can attribute to its own build steps. It drops an
+// entry from the list if it is used at any other time, because then someone else needs it too.
+type buildCache struct {
+	index   sync.Mutex      // held while the index file is changed
+	mu      sync.Mutex      // guards the rest
+	running map[string]bool // journal files of running builds
+	ended   bool
+	stop    []context.CancelFunc
+	work    sync.WaitGroup
+}
+
+// background runs f in the background, unless the Builder is closing.
+func (c *buildCache) background(f func(context.Context)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ended {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	c.stop = append(c.stop, cancel)
+	c.work.Go(func() {
+		defer cancel()
+		f(ctx)
+	})
+}
+
+// cancel cancels the background work and prevents more from starting.
+func (c *buildCache) cancel() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = true
+	for _, cancel := range c.stop {
+		cancel()
+	}
+}
+
+func (b *Builder) indexFile() string {
+	return filepath.Join(b.cfg.DataDir, "docker", "build-cache.json")
+}
+
+// TrimCache records the cache entries of finished builds, including those interrupted by a node shutdown, and evicts
+// the least recently used ones beyond the size limit.
+func (b *Builder) TrimCache(ctx context.Context) error {
+	b.cache.index.Lock()
+	defer b.cache.index.Unlock()
+	builds, err := b.readJournals()
+	if err != nil {
+		return fmt.Errorf("read the recorded build steps: %w", err)
+	}
+	if !slices.ContainsFunc(builds, func(build buildRecord) bool { return !build.running }) {
+		return nil
+	}
+	err = b.updateIndex(ctx, func(owned map[string]cacheEntry, records []*control.UsageRecord) (remove []string) {
+		attribute(owned, records, builds)
+		return overLimit(owned, records, b.cfg.CacheLimit)
+	})
+	for _, build := range builds {
+		if err == nil && !build.running {
+			err = os.Remove(build.file)
+		}
+	}
+	return err
+}
+
+// attribute updates owned with the cache entries that the builds created or used.
+func attribute(owned map[string]cacheEntry, records []*control.UsageRecord, builds []buildRecord) {
+	for _, b := range builds {
+		if b.running {
+			continue // handled when it finishes
+		}
+		ids := createdBy(b.steps, records)
+		for _, r := range records {
+			if ids[r.ID] {
+				owned[r.ID] = cacheEntry{Project: b.project, Used: lastUse(r)}
+			}
+		}
+	}
+	for _, r := range records {
+		c, known := owned[r.ID]
+		used := lastUse(r)
+		by := slices.IndexFunc(builds, func(b buildRecord) bool {
+			return slices.ContainsFunc(b.steps, func(s span) bool { return s.has(used) })
+		})
+		switch {
+		case known && by >= 0:
+			owned[r.ID] = cacheEntry{Project: builds[by].project, Used: used}
+		case known && used.After(c.Used.Add(cacheSlack)):
+			delete(owned, r.ID)
+		}
+	}
+}
+
+func lastUse(r *control.UsageRecord) time.Time {
+	if r.LastUsedAt != nil {
+		return r.LastUsedAt.AsTime()
+	}
+	return r.CreatedAt.AsTime()
+}
+
+// cacheSlack is how long after a build's last step the engine may still record a cache use.
+const cacheSlack = 10 * time.Second
+
+// overLimit returns the entries to evict so that the rest fit in limit bytes. Entries shared with images use no extra
+// space.
+func overLimit(owned map[string]cacheEntry, records []*control.UsageRecord, limit int64) (remove []string) {
+	records = slices.DeleteFunc(slices.Clone(records), func(r *control.UsageRecord) bool { return r.Shared || owned[r.ID] == (cacheEntry{}) })
+	slices.SortFunc(records, func(a, b *control.UsageRecord) int { return owned[b.ID].Used.Compare(owned[a.ID].Used) })
+	for _, r := range records {
+		if limit -= r.Size; limit < 0 {
+			remove = append(remove, r.ID)
+		}
+	}
+	return remove
+}
+
+// DropCache removes the project's cache entries.
+func (b *Builder) DropCache(ctx context.Context, project string) error {
+	b.cache.index.Lock()
+	defer b.cache.index.Unlock()
+	owned := b.loadIndex()
+	if !slices.ContainsFunc(slices.Collect(maps.Values(owned)), func(c cacheEntry) bool { return c.Project == project }) {
+		return nil
+	}
+	return b.updateIndex(ctx, func(owned map[string]cacheEntry, _ []*control.UsageRecord) (remove []string) {
+		for id, c := range owned {
+			if c.Project == project {
+				remove = append(remove, id)
+			}
+		}
+		return remove
+	})
+}
+
+// loadIndex reads the index of this node's cache entries.
+func (b *Builder) loadIndex() map[string]cacheEntry {
+	owned := map[string]cacheEntry{}
+	text, err := os.ReadFile(b.indexFile())
+	if err == nil {
+		err = json.Unmarshal(text, &owned)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the listed entries stay in the cache without an owner
+		b.cfg.Logger.Warn("cannot read the build cache index; starting a new one", "file", b.indexFile(), "error", err)
+		return map[string]cacheEntry{}
+	}
+	return owned
+}
+
+// updateIndex calls f to update the index of this node's cache entries, and removes the entries that f returns. The
+// caller holds the index lock.
+func (b *Builder) updateIndex(ctx context.Context, f func(owned map[string]cacheEntry, records []*control.UsageRecord) (remove []string)) error {
+	owned := b.loadIndex()
+	conn, err := b.connect("")
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return b.cfg.Call(ctx, "clean up the build cache", func(ctx context.Context) error {
+		kit := control.NewControlClient(conn)
+		usage, err := kit.DiskUsage(ctx, &control.DiskUsageRequest{})
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(owned, func(id string, _ cacheEntry) bool {
+			return !slices.ContainsFunc(usage.Record, func(r *control.UsageRecord) bool { return r.ID == id })
+		})
+		copies, err := b.cfg.CopiesLayers(ctx)
+		if err != nil {
+			return err
+		}
+		for _, r := range usage.Record {
+			r.Shared = r.Shared && !copies
+		}
+		if remove := f(owned, usage.Record); len(remove) > 0 {
+			if err := prune(ctx, kit, remove, copies); err != nil {
+				return err
+			}
+		}
+		return b.saveIndex(owned)
+	})
+}
+
+// prune removes the cache entries with these IDs, except those in use or with remaining children. It removes entries
+// shared with images only if shared is set. It prunes one entry per request, because BuildKit before 2023 hangs forever
+// and stops building if a client disconnects before it has read all results.
+func prune(ctx context.Context, kit control.ControlClient, ids []string, shared bool) error {
+	for {
+		left := ids[:0:0]
+		for _, id := range ids {
+			gone, err := pruneOne(ctx, kit, id, shared)
+			if err != nil {
+				return err
+			}
+			if !gone {
+				left = append(left, id)
+			}
+		}
+		if len(left) == len(ids) {
+			return nil
+		}
+		ids = left // parents of removed entries may be removable now
+	}
+}
+
+func pruneOne(ctx context.Context, kit control.ControlClient, id string, shared bool) (gone bool, err error) {
+	stream, err := kit.Prune(ctx, &control.PruneRequest{Filter: []string{"id==" + id}, All: shared})
+	for err == nil {
+		if _, err = stream.Recv(); err == nil {
+			gone = true
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return gone, err
+}
+
+func (b *Builder) saveIndex(owned map[string]cacheEntry) error {
+	text, err := json.Marshal(owned)
+	if err != nil {
+		return fmt.Errorf("encode the build cache index: %w", err)
+	}
+	if err := os.MkdirAll(filepath.Dir(b.indexFile()), 0o700); err != nil {
+		return fmt.Errorf("save the build cache index: %w", err)
+	}
+	next := strings.TrimSuffix(b.indexFile(), ".json") + ".next"
+	if err := os.WriteFile(next, text, 0o600); err != nil {
+		return fmt.Errorf("save the build cache index: %w", err)
+	}
+	return os.Rename(next, b.indexFile())
+}
