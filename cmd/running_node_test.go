@@ -191,7 +191,7 @@ func looking(t *testing.T, l live, id string) {
 	l.has("stats", "leader", "dev, term", "active 1", "last hour")
 	l.has("status", "health")
 	for list, args := range map[string]string{"peers": "node drain nothing --yes", "token list": "token revoke nothing --yes", "projects": "status nothing"} {
-		if _, said := l.run(ExitNotFound, strings.Fields(args)...); !strings.Contains(said, "next: see what there is: kontiki "+list+"\n") {
+		if _, said := l.run(ExitNotFound, strings.Fields(args)...); !strings.Contains(said, "next: list them with: kontiki "+list+"\n") {
 			t.Errorf("kontiki %s says:\n%s", args, said)
 		}
 	}

@@ -99,18 +99,25 @@ type Error struct {
 	Field   string `json:"field,omitempty" cbor:"f,omitempty"`
 	Hint    string `json:"hint,omitempty" cbor:"h,omitempty"`
 	cause   error
-	args    []any     // format arguments of the message
+	message template  // how Message was formatted
+	hint    template  // how Hint was formatted
 	stack   []uintptr // where it was created; nil for a decoded error
 }
 
-// mostFrames is the maximum number of stack frames that an Error records.
-const mostFrames = 16
+// template is a format string with its arguments.
+type template struct {
+	format string
+	args   []any
+}
+
+// maxFrames is the maximum number of stack frames that an Error records.
+const maxFrames = 16
 
 // New returns an Error whose message is formatted as by fmt.Errorf. It records the caller's stack.
 func New(code Code, format string, args ...any) *Error {
 	wrapped := fmt.Errorf(format, args...)
-	e := &Error{Code: code, Message: wrapped.Error(), cause: errors.Unwrap(wrapped), args: args}
-	var frames [mostFrames]uintptr
+	e := &Error{Code: code, Message: wrapped.Error(), cause: errors.Unwrap(wrapped), message: template{format, args}}
+	var frames [maxFrames]uintptr
 	e.stack = slices.Clone(frames[:runtime.Callers(2, frames[:])]) // skip New itself
 	return e
 }
@@ -119,7 +126,7 @@ func New(code Code, format string, args ...any) *Error {
 // wording is not stable. An Error decoded from JSON or CBOR has no arguments.
 func (e *Error) Arguments() []string {
 	var out []string
-	for _, a := range e.args {
+	for _, a := range e.message.args {
 		if _, is := a.(error); !is {
 			out = append(out, fmt.Sprint(a))
 		}
@@ -151,8 +158,23 @@ func (e *Error) WithField(field string) *Error { e.Field = field; return e }
 
 // WithHint sets the hint, which says what to do next, and returns e.
 func (e *Error) WithHint(format string, args ...any) *Error {
-	e.Hint = fmt.Sprintf(format, args...)
+	e.Hint, e.hint = fmt.Sprintf(format, args...), template{format, args}
 	return e
+}
+
+// Reworded returns a copy of e whose message and hint are formatted again with other format strings. formats maps a
+// format string, or the complete text of a hint, to its replacement. Text without an entry is unchanged.
+func (e *Error) Reworded(formats map[string]string) *Error {
+	c := *e
+	if format, ok := formats[e.message.format]; ok {
+		c.Message = fmt.Errorf(format, e.message.args...).Error()
+	}
+	if format, ok := formats[e.hint.format]; ok {
+		c.Hint = fmt.Sprintf(format, e.hint.args...)
+	} else if hint, ok := formats[e.Hint]; ok {
+		c.Hint = hint
+	}
+	return &c
 }
 
 // Error returns the message, followed by the hint in parentheses if there is one.

@@ -44,7 +44,7 @@ func madeHere() *Error { return New(Internal, "made").WithHint("look") }
 func TestStackNamesWhereTheErrorWasMade(t *testing.T) {
 	stack := madeHere().Stack()
 	lines := strings.Split(stack, "\n")
-	if len(lines) < 2 || len(lines) > mostFrames || !strings.HasPrefix(lines[0], "kontiki/errs.madeHere (errs_test.go:") ||
+	if len(lines) < 2 || len(lines) > maxFrames || !strings.HasPrefix(lines[0], "kontiki/errs.madeHere (errs_test.go:") ||
 		!strings.HasPrefix(lines[1], "kontiki/errs.TestStackNamesWhereTheErrorWasMade (errs_test.go:") {
 		t.Errorf("the stack is\n%s", stack)
 	}

@@ -19,14 +19,14 @@ func (b StepReport) checkThen(d *Deployment, level Level) error {
 		role := d.RoleIn(n.Phase)
 		switch {
 		case r.Failure != nil || n.Failure != nil:
-			return errs.New(errs.BadCommand, "nothing is done ahead of %s by a step that failed, and nothing that failed is", n.Phase)
+			return errs.New(errs.BadCommand, "an early report of phase %s must be successful and follow a successful step", n.Phase)
 		case n.StepKey != StepKey{Deployment: b.Deployment, Phase: level.Next(r.Phase), Attempt: 1, Node: b.Node}:
-			return errs.New(errs.BadCommand, "after %s of deployment %s on node %q does not come attempt %d of %q of deployment %q on node %q",
+			return errs.New(errs.BadCommand, "phase %s of deployment %s on node %q is not followed by attempt %d of phase %q of deployment %q on node %q",
 				r.Phase, b.Deployment, b.Node, n.Attempt, clip(string(n.Phase)), clip(n.Deployment), clip(n.Node))
 		case role == RoleNone || role != d.RoleIn(r.Phase):
-			return errs.New(errs.BadCommand, "%s is not done ahead in %s", n.Phase, r.Phase)
+			return errs.New(errs.BadCommand, "phase %s cannot be run early, during phase %s", n.Phase, r.Phase)
 		case role == RoleTarget && (n.Instance != nil || len(n.Held) > 0 || len(n.Metadata) > 0):
-			return errs.New(errs.BadCommand, "what a target has to show is not said of %s, done ahead", n.Phase)
+			return errs.New(errs.BadCommand, "an early report of phase %s must not include a target's results", n.Phase)
 		}
 		if err := n.check(d); err != nil {
 			return err

@@ -137,26 +137,26 @@ func (r AlertRules) validate(bad func(field, hint string) error) error {
 	r = r.complete()
 	switch {
 	case r.DiskLow < 1 || r.DiskLow > 99:
-		return bad("alerts.disk_low", "give 1 to 99 per cent")
+		return bad("alerts.disk_low", "use a percentage from 1 to 99")
 	case r.DiskFull < 1 || r.DiskFull > r.DiskLow:
-		return bad("alerts.disk_full", "give at least 1 per cent, and at most alerts.disk_low")
+		return bad("alerts.disk_full", "use a percentage from 1 to the value of alerts.disk_low")
 	case r.DiskLowBytes < 1:
-		return bad("alerts.disk_low_bytes", "give at least 1")
+		return bad("alerts.disk_low_bytes", "use 1 or more")
 	case r.DiskFullBytes < 1 || r.DiskFullBytes > r.DiskLowBytes:
-		return bad("alerts.disk_full_bytes", "give at least 1, and at most alerts.disk_low_bytes")
+		return bad("alerts.disk_full_bytes", "use a size from 1 to the value of alerts.disk_low_bytes")
 	case r.Behind < 1:
-		return bad("alerts.behind", "give at least 1")
+		return bad("alerts.behind", "use 1 or more")
 	case r.Restarts < 1:
-		return bad("alerts.restarts", "give at least 1")
+		return bad("alerts.restarts", "use 1 or more")
 	case r.RepairAttempts < 1:
-		return bad("alerts.repair_attempts", "give at least 1")
+		return bad("alerts.repair_attempts", "use 1 or more")
 	}
 	for _, x := range []struct {
 		name  string
 		value Millis
 	}{{"slow_write", r.SlowWrite}, {"restarts_within", r.RestartsWithin}, {"long_drain", r.LongDrain}, {"hold", r.Hold}} {
 		if x.value < 1 || x.value > Longest {
-			return bad("alerts."+x.name, "give a duration above zero, at most 720h")
+			return bad("alerts."+x.name, "use a positive duration of at most 720h")
 		}
 	}
 	return nil

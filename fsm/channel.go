@@ -176,11 +176,10 @@ func (t *tx) tellDeployment(d *Deployment, event string) {
 		n.Severity, n.Message, n.Hint = SeverityWarning, errs.ClipTo(f.Message, MaxAlertText), errs.ClipTo(f.Hint, MaxAlertText)
 	}
 	if of := t.state().Deployment(d.RollbackOf); event == NoticeDeployed && of != nil && !of.Preview {
-		again := "again"
+		n.Message = t.sprintf("rolled back to #%d", of.Number)
 		if d.Replaced == of.ID {
-			again = "with other variables"
+			n.Message = t.sprintf("redeployed #%d with new variables", of.Number)
 		}
-		n.Message = fmt.Sprintf("it is version %d %s", of.Number, again)
 	}
 	t.tell(n)
 }
@@ -191,6 +190,6 @@ func (t *tx) tellReverted(d *Deployment, reason string) {
 	if _, why, cut := strings.Cut(reason, ": "); cut { // drop the prefix, which describes the queued rollback
 		reason = why
 	}
-	n.Severity, n.Message, n.Hint = SeverityWarning, reason, "the version before is brought back; see why this one fails: kontiki logs "+d.ID
+	n.Severity, n.Message, n.Hint = SeverityWarning, reason, t.sprintf("rolling back to the previous deployment; find the cause with: kontiki logs %s", d.ID)
 	t.tell(n)
 }

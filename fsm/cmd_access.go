@@ -32,7 +32,7 @@ func init() {
 }
 
 func applyAccessRefused(_ *tx, _ Command, b AccessRefused) (any, error) {
-	return nil, errs.New(errs.Forbidden, "%s takes the role %s", clip(b.Route), clip(b.Role))
+	return nil, errs.New(errs.Forbidden, "%s requires the %s role", clip(b.Route), clip(b.Role))
 }
 
 // projectOf returns the project that an audit record belongs to, based on the command's kind and object, or "" for the

@@ -118,21 +118,21 @@ func (t *tx) pruneAlerts() {
 
 func applyAlertSilence(t *tx, cmd Command, b AlertSilence) (any, error) {
 	if b.Alert == "" || len(b.Alert) > 63 || len(b.Object) > maxDomain || !Printable(b.Alert) || !Printable(b.Object) || strings.Contains(b.Alert, "/") {
-		return nil, invalid("kind", "%q is no kind of alert", clip(b.Alert)).WithHint("see what there is: kontiki alerts")
+		return nil, invalid("kind", "unknown alert kind %q", clip(b.Alert)).WithHint("list the alerts with: kontiki alerts")
 	}
 	old := get[Silence](t.state(), tableSilences, byID, silenceID(b.Alert, b.Object))
 	if b.Until == 0 {
 		if old == nil {
-			return nil, errs.New(errs.NotFound, "%s is not silenced", clip(b.Alert)).WithHint("see what is: kontiki alerts")
+			return nil, errs.New(errs.NotFound, "%s is not silenced", clip(b.Alert)).WithHint("list the silences with: kontiki alerts")
 		}
 		erase(t, tableSilences, old)
 		return nil, nil
 	}
 	switch {
 	case b.Until <= t.now || b.Until > t.now+Time(Longest):
-		return nil, invalid("until", "the silence would not last, or last too long").WithHint("give a time within 720h")
+		return nil, invalid("until", "the silence must end in the future and last at most 720h").WithHint("choose a duration of at most 720h")
 	case b.Reason == "" || len(b.Reason) > maxReason || !utf8.ValidString(b.Reason) || !Printable(b.Reason):
-		return nil, invalid("reason", "there is no acceptable reason").WithHint("say in one line, for the others, why nobody needs to be told")
+		return nil, invalid("reason", "the reason for the silence is missing or invalid").WithHint("explain in one line why the alert is silenced")
 	}
 	var over []*Silence
 	last := 0
@@ -144,7 +144,7 @@ func applyAlertSilence(t *tx, cmd Command, b AlertSilence) (any, error) {
 		}
 	}
 	if last >= maxSilences {
-		return nil, errs.New(errs.Conflict, "there are %d silences", maxSilences).WithHint("end some: kontiki alerts")
+		return nil, errs.New(errs.Conflict, "the limit of %d silences is reached", maxSilences).WithHint("end unused silences; list them with: kontiki alerts")
 	}
 	for _, x := range over {
 		erase(t, tableSilences, x)

@@ -46,7 +46,7 @@ func checkFingerprint(s string) error {
 	if len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" {
 		return nil
 	}
-	return errs.New(errs.BadCommand, "%q is not the fingerprint of an authority", clip(s))
+	return errs.New(errs.BadCommand, "%q is not a valid CA fingerprint", clip(s))
 }
 
 func applyAuthorityAdd(t *tx, _ Command, b AuthorityAdd) (any, error) {
@@ -60,13 +60,13 @@ func applyAuthorityAdd(t *tx, _ Command, b AuthorityAdd) (any, error) {
 		}
 	}
 	if len(b.Cert) == 0 || len(b.Cert) > maxChain {
-		return nil, errs.New(errs.BadCommand, "the authority's certificate has %d bytes", len(b.Cert))
+		return nil, errs.New(errs.BadCommand, "the CA certificate has an invalid size of %d bytes", len(b.Cert))
 	}
 	if err := b.Key.check("key", ""); err != nil {
 		return nil, err
 	}
 	if last := t.state().Authority(); last != nil && last.Fingerprint != b.After {
-		return nil, errs.New(errs.Conflict, "the cluster has got another authority meanwhile").WithHint("see it with: kontiki authority")
+		return nil, errs.New(errs.Conflict, "the cluster CA was changed by another request").WithHint("show the current CA with: kontiki authority")
 	}
 	next := *c
 	next.Authorities = append(slices.Clone(c.Authorities), Authority{Fingerprint: b.Fingerprint, Cert: b.Cert, Key: b.Key, CreatedAt: t.now, AtOnce: b.AtOnce})
@@ -78,7 +78,7 @@ func applyAuthorityAdd(t *tx, _ Command, b AuthorityAdd) (any, error) {
 func applyAuthorityAlone(t *tx, _ Command, b AuthorityAlone) (any, error) {
 	last := t.state().Authority()
 	if last == nil || last.Fingerprint != b.Fingerprint || !last.AtOnce {
-		return nil, errs.New(errs.Conflict, "%q is not an authority that takes the place of another at once", clip(b.Fingerprint))
+		return nil, errs.New(errs.Conflict, "%q is not a CA that was created as an immediate replacement", clip(b.Fingerprint))
 	}
 	next := *t.state().Cluster()
 	only := *last

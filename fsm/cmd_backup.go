@@ -76,14 +76,14 @@ func (t *tx) newBackup(id string, at Time) (*Backup, error) {
 	s := t.state().Settings()
 	switch {
 	case !ValidID(id):
-		return nil, errs.New(errs.BadCommand, "%q is no ID for a backup", clip(id))
+		return nil, errs.New(errs.BadCommand, "invalid backup ID %q", clip(id))
 	case t.state().Backup(id) != nil:
-		return nil, errs.New(errs.Exists, "there is a backup %s already", id)
+		return nil, errs.New(errs.Exists, "backup %s already exists", id)
 	case s.BackupTo == "" || len(s.BackupRecipients) == 0:
-		return nil, errs.New(errs.Conflict, "the settings do not say where backups go, and who can open them").
-			WithHint("make a key: kontiki backup key backup.key; then: kontiki settings set backup_to=/mnt/backups/kontiki backup_recipients=age1…")
+		return nil, errs.New(errs.Conflict, "no backup destination or recipient key is configured").
+			WithHint("create a key with: kontiki backup key backup.key; then run: kontiki settings set backup_to=/mnt/backups/kontiki backup_recipients=age1…")
 	case count(t.state().Backups()) >= 2*mostBackups:
-		return nil, errs.New(errs.Conflict, "there are %d backups already", 2*mostBackups).WithHint("see why the old ones are not removed: kontiki backup list")
+		return nil, errs.New(errs.Conflict, "the limit of %d backups is reached", 2*mostBackups).WithHint("check why old backups are not deleted: kontiki backup list")
 	}
 	next := &Backup{ID: id, At: at, State: BackupWaiting}
 	next.Name = next.fileName("")
@@ -147,7 +147,7 @@ func applyBackupOrder(t *tx, _ Command, b BackupOrder) (any, error) {
 	case b.Remove:
 		return nil, notFound("backup", b.ID)
 	case open != nil:
-		return nil, errs.New(errs.StaleReport, "backup %s is not whole yet", open.ID)
+		return nil, errs.New(errs.StaleReport, "backup %s is not complete yet", open.ID)
 	default:
 		made, err := t.newBackup(b.ID, b.At)
 		if err != nil {
@@ -258,7 +258,7 @@ func applyBackupForget(t *tx, _ Command, b BackupForget) (any, error) {
 	case old == nil:
 		return nil, notFound("backup", b.ID)
 	case old.State == BackupRunning:
-		return nil, errs.New(errs.Conflict, "node %s is making the backup %s", old.Node, old.Name).WithHint("wait until it is done: kontiki backup list")
+		return nil, errs.New(errs.Conflict, "node %s is still creating backup %s", old.Node, old.Name).WithHint("wait for it to finish; check with: kontiki backup list")
 	}
 	erase(t, tableBackups, old)
 	return nil, nil

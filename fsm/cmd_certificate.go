@@ -123,23 +123,23 @@ func CheckCertificateName(name string) error {
 	if CheckDomain(strings.TrimPrefix(name, "*.")) == nil {
 		return nil
 	}
-	return invalid("name", "%q cannot have a certificate", clip(name)).WithHint("give a lower-case host name such as shop.example.org, or *.example.org")
+	return invalid("name", "%q is not a valid host name for a certificate", clip(name)).WithHint("use a lowercase host name such as shop.example.org, or *.example.org")
 }
 
 func (i Issued) check(name string) error {
 	switch {
 	case len(i.Chain) == 0 || len(i.Chain) > maxChain:
-		return invalid("chain", "the certificate of %s has %d bytes", clip(name), len(i.Chain)).WithHint("give 1 to %d bytes", maxChain)
+		return invalid("chain", "the certificate for %s has an invalid size of %d bytes", clip(name), len(i.Chain)).WithHint("the chain must have 1 to %d bytes", maxChain)
 	case len(i.Hosts) == 0 || len(i.Hosts) > 100:
-		return invalid("chain", "the certificate of %s is good for %d hosts", clip(name), len(i.Hosts)).WithHint("give one for 1 to 100 hosts")
+		return invalid("chain", "the certificate for %s lists %d hosts", clip(name), len(i.Hosts)).WithHint("use a certificate with 1 to 100 hosts")
 	case i.NotAfter <= i.NotBefore:
-		return invalid("chain", "the certificate of %s ends before it begins", clip(name))
+		return invalid("chain", "the certificate for %s expires before it becomes valid", clip(name))
 	case len(i.Issuer) > 1000 || !Printable(i.Issuer):
-		return invalid("chain", "the issuer of the certificate of %s has no acceptable name", clip(name))
+		return invalid("chain", "the certificate for %s has an invalid issuer name", clip(name))
 	}
 	for _, h := range i.Hosts {
 		if CheckCertificateName(h) != nil {
-			return invalid("chain", "the certificate of %s is good for %q, which is no host", clip(name), clip(h))
+			return invalid("chain", "the certificate for %s lists the invalid host name %q", clip(name), clip(h))
 		}
 	}
 	return i.Key.check("key", "the certificate of "+name)
@@ -160,7 +160,7 @@ func (t *tx) certificate(name string) (*Certificate, error) {
 		return &c, nil
 	}
 	if count(t.state().Certificates()) >= MaxCertificates {
-		return nil, errs.New(errs.Conflict, "there are %d certificates already", MaxCertificates).WithHint("remove those that nothing uses: kontiki certificate remove")
+		return nil, errs.New(errs.Conflict, "the limit of %d certificates is reached", MaxCertificates).WithHint("remove unused certificates with: kontiki certificate remove")
 	}
 	return &Certificate{Name: name, CreatedAt: t.now, UpdatedAt: t.now}, nil
 }
@@ -173,9 +173,9 @@ func applyCertificateOrdered(t *tx, _ Command, b CertificateOrdered) (any, error
 	case t.state().Node(b.Node) == nil:
 		return nil, notFound("node", b.Node)
 	case c.Own:
-		return nil, errs.New(errs.Conflict, "%s has a certificate of its own", b.Name)
+		return nil, errs.New(errs.Conflict, "%s already has an uploaded certificate", b.Name)
 	case b.Attempt != c.Order.Attempt+1:
-		return nil, errs.New(errs.StaleReport, "attempt %d at a certificate for %s has been made", c.Order.Attempt, b.Name)
+		return nil, errs.New(errs.StaleReport, "attempt %d to obtain a certificate for %s was already started", c.Order.Attempt, b.Name)
 	}
 	c.Order = CertificateOrder{Attempt: b.Attempt, Node: b.Node, At: t.now, Failures: c.Order.Failures, Refusals: c.Order.Refusals, Message: c.Order.Message, Hint: c.Order.Hint}
 	put(t, tableCertificates, c, &c.Indexes)
@@ -202,11 +202,11 @@ func applyCertificateChallenge(t *tx, _ Command, b CertificateChallenge) (any, e
 		return nil, err
 	}
 	if len(b.Challenges) > maxChallenges {
-		return nil, invalid("challenges", "%d challenges are too many", len(b.Challenges))
+		return nil, invalid("challenges", "too many ACME challenges: %d", len(b.Challenges))
 	}
 	for _, x := range b.Challenges {
 		if x.Token == "" || len(x.Token) > maxKeyAuth || len(x.KeyAuthorization) > maxKeyAuth || !Printable(x.Token) || !Printable(x.KeyAuthorization) {
-			return nil, invalid("challenges", "a challenge for %s cannot be answered", b.Name)
+			return nil, invalid("challenges", "the ACME challenge for %s is invalid", b.Name)
 		}
 	}
 	c.Order.Challenges = b.Challenges
@@ -220,7 +220,7 @@ func applyCertificateReport(t *tx, _ Command, b CertificateReport) (any, error) 
 		return nil, err
 	}
 	if b.RetryAfter < 0 || b.RetryAfter > maxRetry || b.PauseAll < 0 || b.PauseAll > maxRetry || len(b.Message)+len(b.Hint) > maxOrderText {
-		return nil, errs.New(errs.BadCommand, "the report about %s is not acceptable", b.Name)
+		return nil, errs.New(errs.BadCommand, "the certificate order report for %s is invalid", b.Name)
 	}
 	done := CertificateOrder{Attempt: b.Attempt}
 	if b.Issued != nil {
@@ -291,9 +291,9 @@ func applyCertificateVouch(t *tx, _ Command, b CertificateVouch) (any, error) {
 	case p == nil:
 		return nil, notFound("project", b.Project)
 	case s.ProjectByDomain(b.Host) != nil:
-		return nil, errs.New(errs.Exists, "%s is a domain of project %q", b.Host, s.ProjectByDomain(b.Host).Name)
+		return nil, errs.New(errs.Exists, "%s is already a domain of project %q", b.Host, s.ProjectByDomain(b.Host).Name)
 	case b.Host == s.Settings().BaseDomain || strings.HasSuffix(b.Host, "."+s.Settings().BaseDomain) || b.Host == s.Settings().APIDomain:
-		return nil, errs.New(errs.Exists, "%s is the cluster's own", b.Host)
+		return nil, errs.New(errs.Exists, "%s is reserved for the cluster", b.Host)
 	}
 	if t.level() >= Level8 {
 		if err := cmp.Or(s.checkReserved(b.Project, b.Host), s.CheckDomainClaim(b.Project, b.Host)); err != nil {
@@ -305,9 +305,9 @@ func applyCertificateVouch(t *tx, _ Command, b CertificateVouch) (any, error) {
 	case err != nil:
 		return nil, err
 	case c.Project != "" && c.Project != b.Project:
-		return nil, errs.New(errs.Exists, "%s belongs to a customer of project %q", b.Host, c.Project)
+		return nil, errs.New(errs.Exists, "%s is already a customer domain of project %q", b.Host, c.Project)
 	case c.Project == "" && t.customers() >= maxCustomers:
-		return nil, errs.New(errs.Conflict, "there are %d hosts of customers already", maxCustomers).WithHint("remove those that nothing uses: kontiki certificate remove")
+		return nil, errs.New(errs.Conflict, "the limit of %d customer domains is reached", maxCustomers).WithHint("remove unused certificates with: kontiki certificate remove")
 	}
 	c.Project = b.Project
 	put(t, tableCertificates, c, &c.Indexes)
@@ -344,9 +344,9 @@ func applyACMEAccountSet(t *tx, _ Command, b ACMEAccountSet) (any, error) {
 	case c == nil:
 		return nil, notFound("cluster", "")
 	case a.Directory == "" || a.URL == "" || max(len(a.Directory), len(a.URL), len(a.Email)) > maxPath || slices.ContainsFunc([]string{a.Directory, a.URL, a.Email}, func(s string) bool { return !Printable(s) }):
-		return nil, errs.New(errs.BadCommand, "the account has no acceptable address")
+		return nil, errs.New(errs.BadCommand, "the ACME account has an invalid URL")
 	case c.ACME != nil && c.ACME.Directory == a.Directory && c.ACME.Email == a.Email:
-		return nil, errs.New(errs.Exists, "there is an account at %s already", a.Directory)
+		return nil, errs.New(errs.Exists, "an ACME account at %s already exists", a.Directory)
 	}
 	if err := a.Key.check("key", "the account"); err != nil {
 		return nil, err

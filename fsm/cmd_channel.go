@@ -62,29 +62,29 @@ func (b ChannelSet) check() error {
 	}
 	switch {
 	case b.Type != ChannelWebhook && b.Type != ChannelEmail && b.Type != ChannelChat:
-		return invalid("kind", "there is no channel of the kind %q", clip(string(b.Type))).WithHint("give webhook, email or chat")
+		return invalid("kind", "unknown channel kind %q", clip(string(b.Type))).WithHint("use webhook, email or chat")
 	case b.Type == ChannelEmail && (len(b.To) == 0 || len(b.To) > maxRecipients):
-		return invalid("to", "there are %d addresses", len(b.To)).WithHint("give 1 to %d e-mail addresses", maxRecipients)
+		return invalid("to", "the channel has %d email addresses", len(b.To)).WithHint("specify 1 to %d email addresses", maxRecipients)
 	case b.Type != ChannelEmail && (len(b.To) > 0 || b.Secrets["url"].Key == ""):
-		return invalid("url", "the channel has no URL").WithHint("give the URL that messages are sent to")
+		return invalid("url", "the channel has no URL").WithHint("specify the URL to send messages to")
 	case len(b.Host) > maxDomain+6 || !Printable(b.Host):
-		return invalid("url", "the URL's host is not acceptable")
+		return invalid("url", "the URL has an invalid host")
 	case len(b.Events) == 0:
-		return invalid("events", "the channel is for no events").WithHint("give some of %s", strings.Join(ChannelEvents, ", "))
+		return invalid("events", "the channel has no events").WithHint("choose one or more of %s", strings.Join(ChannelEvents, ", "))
 	}
 	for _, address := range b.To {
 		if !mailAddress(address) {
-			return invalid("to", "%q is no e-mail address", clip(address)).WithHint("give addresses such as ops@example.org")
+			return invalid("to", "invalid email address %q", clip(address)).WithHint("use an address such as ops@example.org")
 		}
 	}
 	for _, e := range b.Events {
 		if !slices.Contains(ChannelEvents, e) {
-			return invalid("events", "there are no events %q", clip(e)).WithHint("give some of %s", strings.Join(ChannelEvents, ", "))
+			return invalid("events", "unknown event %q", clip(e)).WithHint("choose one or more of %s", strings.Join(ChannelEvents, ", "))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Secrets)) {
 		if name != "url" && name != "key" {
-			return invalid("secrets", "a channel has no secret %q", clip(name))
+			return invalid("secrets", "unknown channel secret %q", clip(name))
 		}
 		if err := b.Secrets[name].check(name, "the channel "+b.Name); err != nil {
 			return err
@@ -102,10 +102,10 @@ func applyChannelSet(t *tx, _ Command, b ChannelSet) (any, error) {
 	}
 	old := t.state().Channel(b.Name)
 	if old == nil && b.From != 0 || old != nil && old.CreateIndex != b.From {
-		return nil, errs.New(errs.Conflict, "the channel %q was made or removed meanwhile", b.Name).WithHint("look at it, and try again")
+		return nil, errs.New(errs.Conflict, "channel %q was created or removed by another request", b.Name).WithHint("check its current settings and try again")
 	}
 	if old == nil && len(collect(t.state().Channels())) >= maxChannels {
-		return nil, errs.New(errs.Conflict, "there are %d channels", maxChannels).WithHint("remove some: kontiki channel list")
+		return nil, errs.New(errs.Conflict, "the limit of %d channels is reached", maxChannels).WithHint("delete unused channels; list them with: kontiki channel list")
 	}
 	c := Channel{Name: b.Name, Project: b.Project, Kind: b.Type, Secrets: b.Secrets, Host: b.Host, To: b.To, Events: b.Events, CreatedAt: t.now, UpdatedAt: t.now}
 	if old != nil {

@@ -20,7 +20,7 @@ func init() { register(true, applyClusterInit, func(b ClusterInit) string { retu
 
 func applyClusterInit(t *tx, _ Command, b ClusterInit) (any, error) {
 	if c := t.state().Cluster(); c != nil {
-		return nil, errs.New(errs.Exists, "the cluster %s is there already", c.ID)
+		return nil, errs.New(errs.Exists, "cluster %s is already initialized", c.ID)
 	}
 	if b.ID == "" || len(b.Token.Hash) == 0 {
 		return nil, errs.New(errs.BadCommand, "a cluster needs an ID and a first token")

@@ -68,17 +68,17 @@ func (b CredentialSet) check(level Level) error {
 	switch {
 	case b.Needs() != 0 && level >= b.Needs():
 	case b.Type != CredentialRegistry && b.Type != CredentialGit && b.Type != CredentialSSH:
-		return invalid("kind", "there is no credential of the kind %q", clip(string(b.Type))).WithHint("give registry, git or ssh")
+		return invalid("kind", "unknown credential kind %q", clip(string(b.Type))).WithHint("use registry, git or ssh")
 	}
 	switch {
 	case !validServer(b.Server):
-		return invalid("server", "%q is no server", clip(b.Server)).WithHint("give a host such as git.example.org, or host:port; no scheme, no path")
+		return invalid("server", "invalid server address %q", clip(b.Server)).WithHint("use a host such as git.example.org, or host:port, without a scheme or path")
 	case len(b.Username) > 255 || !Printable(b.Username):
-		return invalid("username", "the user name is not acceptable").WithHint("give at most 255 bytes without control characters")
+		return invalid("username", "invalid username").WithHint("use at most 255 bytes and no control characters")
 	case len(b.KnownHosts) > maxKnownHosts || !utf8.ValidString(b.KnownHosts):
-		return invalid("known_hosts", "the host keys are no text, or too long").WithHint("give the lines of an OpenSSH known_hosts file, at most %d bytes", maxKnownHosts)
+		return invalid("known_hosts", "the host keys are too long or not valid text").WithHint("use lines from an OpenSSH known_hosts file, at most %d bytes", maxKnownHosts)
 	case b.KnownHosts != "" && b.Type != CredentialSSH:
-		return invalid("known_hosts", "host keys are for credentials of the kind ssh").WithHint("leave them out")
+		return invalid("known_hosts", "host keys apply only to ssh credentials").WithHint("omit them")
 	}
 	if err := checkCredentialProjects(b.Type, b.Projects); err != nil {
 		return err
@@ -90,9 +90,9 @@ func checkCredentialProjects(kind CredentialKind, projects []string) error {
 	switch {
 	case len(projects) == 0:
 	case !kind.ofSources():
-		return invalid("projects", "a credential of the kind %s is the cluster's, not a project's", kind).WithHint("leave the projects out")
+		return invalid("projects", "%s credentials apply to the whole cluster and cannot be limited to projects", kind).WithHint("omit the projects")
 	case len(projects) > maxCredentialProjects:
-		return invalid("projects", "%d projects are too many", len(projects)).WithHint("give at most %d, or none for all", maxCredentialProjects)
+		return invalid("projects", "too many projects: %d", len(projects)).WithHint("list at most %d, or none to allow all projects", maxCredentialProjects)
 	}
 	for _, p := range projects {
 		if err := CheckName("project", p); err != nil {
@@ -138,7 +138,7 @@ func applyCredentialSet(t *tx, _ Command, b CredentialSet) (any, error) {
 			c.Projects = old.Projects // replacing the secret must not widen access
 		}
 	} else if count(t.state().Credentials()) >= maxCredentials {
-		return nil, errs.New(errs.Conflict, "there are %d credentials already", maxCredentials).WithHint("delete those that nothing uses")
+		return nil, errs.New(errs.Conflict, "the limit of %d credentials is reached", maxCredentials).WithHint("remove unused credentials")
 	}
 	settings := t.state().Settings().BackupSettings
 	service := t.state().backupService(settings)
@@ -159,12 +159,12 @@ func applyCredentialDelete(t *tx, _ Command, b CredentialDelete) (any, error) {
 	for p := range t.state().Projects("") {
 		if p.Hook != nil && p.Hook.Git.Credential == b.Name {
 			return nil, errs.New(errs.Conflict, "the webhook of project %q uses the credential %q", p.Name, b.Name).
-				WithHint("give the webhook another one, or remove it, first")
+				WithHint("change the webhook's credential or remove the webhook first")
 		}
 	}
 	if s := t.state().Settings(); s.BackupCredential == b.Name {
-		return nil, errs.New(errs.Conflict, "backups go to %s with the credential %q", s.BackupTo, b.Name).
-			WithHint("have them go elsewhere first: kontiki settings set backup_credential=…; or store another key under the same name: kontiki credential set %s", b.Name)
+		return nil, errs.New(errs.Conflict, "backups are written to %s with the credential %q", s.BackupTo, b.Name).
+			WithHint("switch to another credential first with: kontiki settings set backup_credential=…; or replace its key with: kontiki credential set %s", b.Name)
 	}
 	drop(t, tableCredentials, c.Name, c)
 	return nil, nil

@@ -68,7 +68,7 @@ func (b DeploymentCreate) check(s *State) error {
 		}
 	}
 	if len(b.Requested) > maxRequested || len(b.Requested) > 0 && !json.Valid(b.Requested) {
-		return errs.New(errs.BadCommand, "what was asked for is no JSON, or longer than %d bytes", maxRequested)
+		return errs.New(errs.BadCommand, "the deployment request is not valid JSON or exceeds %d bytes", maxRequested)
 	}
 	if b.Inherits != "" && !ValidID(b.Inherits) {
 		return errs.New(errs.BadCommand, "%q is not a deployment ID", clip(b.Inherits))
@@ -109,8 +109,8 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 			return nil, err
 		}
 	} else if !b.Create {
-		return nil, errs.New(errs.NotFound, "there is no project %q", clip(b.Project)).
-			WithHint("create it first, or ask with create=true")
+		return nil, errs.New(errs.NotFound, "project %q not found", clip(b.Project)).
+			WithHint("create the project first, or set create=true")
 	}
 	if _, err := t.domains(b.Project, d.Spec.Domains); err != nil {
 		return nil, err
@@ -160,8 +160,8 @@ func (t *tx) room(project string) ([]*Deployment, error) {
 		}
 	}
 	if total >= queuedInAll || len(own) >= maxQueued {
-		return nil, errs.New(errs.TooMany, "%d deployments wait, %d of them of project %q", total, len(own), clip(project)).
-			WithHint("try again when some of them have run")
+		return nil, errs.New(errs.TooMany, "the queue is full: %d deployments are waiting, %d of them for project %q", total, len(own), clip(project)).
+			WithHint("try again when some of them have finished")
 	}
 	return own, nil
 }

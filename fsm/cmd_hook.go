@@ -62,11 +62,11 @@ func (h Hook) check(s *State, project string) error {
 		}
 	}
 	if len(h.Branches) > 100 {
-		return invalid("branches", "%d branches are too many", len(h.Branches)).WithHint("use patterns such as release/*")
+		return invalid("branches", "too many branches: %d", len(h.Branches)).WithHint("use patterns such as release/*")
 	}
 	for _, pattern := range h.Branches {
 		if _, err := path.Match(pattern, ""); err != nil || pattern == "" || len(pattern) > 255 || !Printable(pattern) {
-			return invalid("branches", "%q is no pattern of branches", clip(pattern)).WithHint("give names, or patterns such as release/*")
+			return invalid("branches", "invalid branch pattern %q", clip(pattern)).WithHint("use branch names, or patterns such as release/*")
 		}
 	}
 	return nil
@@ -100,19 +100,19 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 	}
 	switch {
 	case b.Delivery == "" || len(b.Delivery) > 200 || !Printable(b.Delivery):
-		return nil, invalid("delivery", "the delivery has no ID, or none that is acceptable")
+		return nil, invalid("delivery", "the webhook delivery ID is missing or invalid")
 	case b.Ref == "" || !refAllowed(b.Ref):
-		return nil, invalid("ref", "%q is no branch", clip(b.Ref))
+		return nil, invalid("ref", "invalid branch name %q", clip(b.Ref))
 	case !ValidCommit(b.Commit):
-		return nil, invalid("commit", "%q is no commit", clip(b.Commit))
+		return nil, invalid("commit", "invalid commit ID %q", clip(b.Commit))
 	case slices.Contains(p.Hook.Seen, b.Delivery) && (t.level() < Level3 || !t.state().failedPush(b.Project, b.Commit)):
-		return HookPushed{Ignored: "the delivery " + b.Delivery + " has been seen"}, nil
+		return HookPushed{Ignored: t.sprintf("delivery %s was already processed", b.Delivery)}, nil
 	case !p.Hook.wants(b.Ref):
 		return HookPushed{Ignored: fmt.Sprintf("the branch %s is not deployed", b.Ref)}, nil
 	}
 	if d := t.state().newestOfGit(b.Project); d != nil && (d.Source.Git.Commit == b.Commit || d.Source.Git.Ref == b.Commit) {
 		t.seen(b.Project, b.Delivery)
-		out := HookPushed{Ignored: fmt.Sprintf("deployment %d is of that commit", d.Number)}
+		out := HookPushed{Ignored: t.sprintf("that commit is already deployed as #%d", d.Number)}
 		if t.level() >= Level4 {
 			out.ID = d.ID
 		}

@@ -18,7 +18,7 @@ func init() {
 
 func applyImageDescribe(t *tx, _ Command, b ImageDescribe) (any, error) {
 	if !ValidDigest(b.ID) {
-		return nil, errs.New(errs.BadCommand, "%q is no image", clip(b.ID))
+		return nil, errs.New(errs.BadCommand, "invalid image ID %q", clip(b.ID))
 	}
 	if err := b.Declares.check(); err != nil {
 		return nil, err
@@ -30,7 +30,7 @@ func applyImageDescribe(t *tx, _ Command, b ImageDescribe) (any, error) {
 		}
 	}
 	if len(of) == 0 {
-		return nil, errs.New(errs.StaleReport, "no deployment waits to hear what image %s declares", b.ID)
+		return nil, errs.New(errs.StaleReport, "no deployment is waiting for the metadata of image %s", b.ID)
 	}
 	for _, d := range of {
 		c := d.clone()

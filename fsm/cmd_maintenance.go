@@ -35,11 +35,11 @@ func applyProjectMaintenance(t *tx, _ Command, b ProjectMaintenance) (any, error
 	if m := b.Maintenance; m != nil {
 		switch {
 		case len(m.Page) > maxMaintenancePage || !utf8.Valid(m.Page):
-			return nil, invalid("page", "the page has %d bytes, or is not UTF-8", len(m.Page)).WithHint("give HTML of at most %d bytes", maxMaintenancePage)
+			return nil, invalid("page", "the maintenance page (%d bytes) is too large or not UTF-8", len(m.Page)).WithHint("use an HTML file of at most %d bytes", maxMaintenancePage)
 		case len(m.Pass) != 32:
-			return nil, invalid("pass", "the pass is no digest")
+			return nil, invalid("pass", "the bypass token hash is invalid")
 		case m.RetryAfter < 0 || m.RetryAfter > Longest:
-			return nil, invalid("retry_after", "retry_after is %s", m.RetryAfter.Std()).WithHint("give at most 720h")
+			return nil, invalid("retry_after", "retry_after is %s", m.RetryAfter.Std()).WithHint("use a duration of at most 720h")
 		}
 		next := *m
 		next.Since = t.now

@@ -49,33 +49,33 @@ func applyNodeJoin(t *tx, _ Command, b NodeJoin) (any, error) {
 		return nil, err
 	}
 	if s.Removed(b.Node.ID) {
-		return nil, errs.New(errs.RemovedPeer, "node %q was removed from this cluster", b.Node.ID).WithHint("join under a new ID, on an empty data directory")
+		return nil, errs.New(errs.RemovedPeer, "node %q was removed from this cluster", b.Node.ID).WithHint("join with a new node ID and an empty data directory")
 	}
 	tok := s.JoinToken(b.TokenID)
 	if tok == nil || tok.ExpiresAt < t.now {
-		return nil, errs.New(errs.JoinToken, "the join token is unknown or expired").WithHint("make a new one with: kontiki token join")
+		return nil, errs.New(errs.JoinToken, "the join token is unknown or expired").WithHint("create a new one with: kontiki token join")
 	}
 	known := s.Node(b.Node.ID)
 	again := known != nil && tok.UsedBy == b.Node.ID
 	switch {
 	case again && known.State == NodeLeaving:
-		return nil, errs.New(errs.RemovedPeer, "node %q is being removed from this cluster", b.Node.ID).WithHint("join under a new ID, on an empty data directory")
+		return nil, errs.New(errs.RemovedPeer, "node %q is being removed from this cluster", b.Node.ID).WithHint("join with a new node ID and an empty data directory")
 	case again && known.Incarnation == b.Node.Incarnation:
 		return nil, nil
 	case tok.UsedBy != "" && (!again || tok.Settled):
-		return nil, errs.New(errs.JoinToken, "the join token was used by node %q", tok.UsedBy).WithHint("make a new one with: kontiki token join")
+		return nil, errs.New(errs.JoinToken, "the join token was already used by node %q", tok.UsedBy).WithHint("create a new one with: kontiki token join")
 	case known != nil && !again:
-		return nil, errs.New(errs.IdentityMismatch, "a node %q is a member already", b.Node.ID).
-			WithHint("choose another ID; a node that lost its data joins under a new one, after: kontiki peers remove %s", b.Node.ID)
+		return nil, errs.New(errs.IdentityMismatch, "node %q is already a member", b.Node.ID).
+			WithHint("choose another ID; if the node lost its data, join with a new ID after running: kontiki peers remove %s", b.Node.ID)
 	}
 	for n := range s.Nodes() {
 		if n.ClusterAddr == b.Node.ClusterAddr && n.ID != b.Node.ID {
-			return nil, errs.New(errs.Conflict, "the cluster address %s is node %q's", n.ClusterAddr, n.ID).WithField("cluster_addr").
-				WithHint("join with an address of its own: --advertise with this machine's, or other ports in --cluster-addr, --api-addr and --ingress-addr")
+			return nil, errs.New(errs.Conflict, "the cluster address %s is already used by node %q", n.ClusterAddr, n.ID).WithField("cluster_addr").
+				WithHint("set --advertise to this machine's address, or choose other ports with --cluster-addr, --api-addr and --ingress-addr")
 		}
 	}
 	n := b.Node
-	n.State, n.Reason = NodeAway, "it has joined and not been in contact yet"
+	n.State, n.Reason = NodeAway, t.sprintf("the node has joined but has not started yet")
 	n.StateAt, n.JoinedAt, n.Indexes = t.now, t.now, Indexes{}
 	if again {
 		n.Indexes = known.Indexes
@@ -96,8 +96,8 @@ func applyNodeUpdate(t *tx, _ Command, b NodeUpdate) (any, error) {
 		return nil, errs.New(errs.BadCommand, "the platform %q", clip(b.Platform))
 	}
 	if n.Incarnation != "" && n.Incarnation != b.Incarnation {
-		return nil, errs.New(errs.IdentityMismatch, "node %q is known with other data", b.ID).
-			WithHint("two machines run under one ID, or an old copy of its data was started: stop one of them")
+		return nil, errs.New(errs.IdentityMismatch, "node %q is registered with a different data directory", b.ID).
+			WithHint("two machines use the same node ID, or an old copy of the data directory was started: stop one of them")
 	}
 	c := *n
 	c.APIAddr, c.IngressAddr, c.Engine, c.Version, c.Incarnation = b.APIAddr, b.IngressAddr, b.Engine, b.Version, b.Incarnation

@@ -21,15 +21,15 @@ func applyNodeDrain(t *tx, _ Command, b NodeDrain) (any, error) {
 	case n == nil:
 		return nil, notFound("node", b.ID)
 	case n.State == NodeLeaving:
-		return nil, errs.New(errs.Conflict, "node %q is being removed from this cluster", b.ID).WithHint("its replicas move anyway")
+		return nil, errs.New(errs.Conflict, "node %q is being removed from this cluster", b.ID).WithHint("its replicas are already being moved")
 	case b.Undrain == (n.Drain == ""):
 		return nil, nil
 	}
 	c := *n
 	if c.Drain, c.DrainAt = "", 0; !b.Undrain {
 		if !s.othersWork(n.ID) {
-			return nil, errs.New(errs.Conflict, "without node %q no node would be ready to take its replicas", b.ID).
-				WithHint("undrain another node, or bring it back, first")
+			return nil, errs.New(errs.Conflict, "cannot drain node %q: no other node is ready to run its replicas", b.ID).
+				WithHint("start or undrain another node first")
 		}
 		c.Drain, c.DrainAt = NodeDraining, t.now
 	}

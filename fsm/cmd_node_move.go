@@ -28,11 +28,11 @@ func applyNodeMove(t *tx, _ Command, b NodeMove) (any, error) {
 		return nil, notFound("node", b.ID)
 	}
 	if host, port, err := net.SplitHostPort(b.ClusterAddr); err != nil || host == "" || port == "" || len(b.ClusterAddr) > 300 || !Printable(b.ClusterAddr) {
-		return nil, errs.New(errs.BadCommand, "the cluster address %q", clip(b.ClusterAddr))
+		return nil, errs.New(errs.BadCommand, "invalid cluster address %q", clip(b.ClusterAddr))
 	}
 	if n.Incarnation != b.Incarnation {
-		return nil, errs.New(errs.IdentityMismatch, "node %q is known with other data", b.ID).
-			WithHint("two machines run under one ID, or an old copy of its data was started: stop one of them")
+		return nil, errs.New(errs.IdentityMismatch, "node %q is registered with a different data directory", b.ID).
+			WithHint("two machines use the same node ID, or an old copy of the data directory was started: stop one of them")
 	}
 	if n.ClusterAddr == b.ClusterAddr {
 		return nil, nil

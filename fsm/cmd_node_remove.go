@@ -62,7 +62,7 @@ func (s *State) CheckLast(id string) error {
 		}
 	}
 	if staying == 1 {
-		return errs.New(errs.QuorumLoss, "%q is the last node", id)
+		return errs.New(errs.QuorumLoss, "cannot remove %q: it is the last node", id)
 	}
 	return nil
 }
@@ -73,7 +73,7 @@ func applyNodeLeft(t *tx, _ Command, b NodeLeft) (any, error) {
 		return nil, notFound("node", b.ID)
 	}
 	if n.State != NodeLeaving {
-		return nil, errs.New(errs.Conflict, "node %q is %s and stays", b.ID, n.State)
+		return nil, errs.New(errs.Conflict, "node %q is %s, not being removed", b.ID, n.State)
 	}
 	t.left(n)
 	return nil, nil

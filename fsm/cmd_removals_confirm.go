@@ -20,10 +20,10 @@ func applyRemovalsConfirm(t *tx, _ Command, b RemovalsConfirm) (any, error) {
 	case n == nil:
 		return nil, notFound("node", b.Node)
 	case n.Removals.Held == 0:
-		return nil, errs.New(errs.Conflict, "no removals on node %q are held back", b.Node).WithHint("see `kontiki status`")
+		return nil, errs.New(errs.Conflict, "no removals on node %q are waiting for confirmation", b.Node).WithHint("see `kontiki status`")
 	case n.Removals.Held != b.Count:
-		return nil, errs.New(errs.Conflict, "%d removals on node %q are held back, not %d", n.Removals.Held, b.Node, b.Count).
-			WithField("count").WithHint("look again with `kontiki status`, and confirm what you see")
+		return nil, errs.New(errs.Conflict, "%d removals on node %q are waiting for confirmation, not %d", n.Removals.Held, b.Node, b.Count).
+			WithField("count").WithHint("check `kontiki status` and confirm the current number")
 	}
 	c := *n
 	c.Removals.Allowed = b.Count
@@ -35,7 +35,7 @@ func applyRemovalsConfirm(t *tx, _ Command, b RemovalsConfirm) (any, error) {
 func (t *tx) spendRemoval(node string) error {
 	n := t.state().Node(node)
 	if n.Removals.Allowed == 0 {
-		return errs.New(errs.StaleReport, "no operator has confirmed a further removal on node %q", node)
+		return errs.New(errs.StaleReport, "further removals on node %q have not been confirmed by an operator", node)
 	}
 	c := *n
 	c.Removals.Allowed--

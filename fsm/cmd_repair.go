@@ -52,7 +52,7 @@ func (b RepairOrder) check() error {
 	if b.named() && b.objectFits() {
 		return nil
 	}
-	return errs.New(errs.BadCommand, "repair %q of project %q, deployment %q, blob %q, object %q is no order", clip(string(b.Repair)),
+	return errs.New(errs.BadCommand, "invalid repair %q (project %q, deployment %q, blob %q, object %q)", clip(string(b.Repair)),
 		clip(b.Project), clip(b.Deployment), clip(b.Digest), clip(b.Object))
 }
 
@@ -117,7 +117,7 @@ func applyRepairOrder(t *tx, _ Command, b RepairOrder) (any, error) {
 		Reason: b.Reason}
 	for r := range t.state().PendingRepairs(b.Node) {
 		if r.same(ordered) {
-			return nil, errs.New(errs.Exists, "repair %s is the same and still open", r.ID)
+			return nil, errs.New(errs.Exists, "an identical repair, %s, is still pending", r.ID)
 		}
 	}
 	if err := t.release(b); err != nil {
@@ -147,7 +147,7 @@ func (t *tx) release(b RepairOrder) error {
 		return i.Node != b.Node && n != nil && n.TakesWork()
 	})
 	if !others {
-		return errs.New(errs.Conflict, "node %q serves deployment %s, which is %s, alone", b.Node, d.ID, d.Status)
+		return errs.New(errs.Conflict, "node %q runs the only replica of deployment %s, which is %s", b.Node, d.ID, d.Status)
 	}
 	c := d.clone()
 	c.Instances = withoutInstance(c.Instances, b.Node)
@@ -188,7 +188,7 @@ func applyRepairReport(t *tx, _ Command, b RepairReport) (any, error) {
 		return nil, notFound("repair", b.ID)
 	}
 	if r.Node != b.Node || r.State != StepPending || r.Attempt != b.Attempt {
-		return nil, errs.New(errs.StaleReport, "repair %s is not open for node %q, attempt %d", b.ID, b.Node, b.Attempt)
+		return nil, errs.New(errs.StaleReport, "repair %s is not pending on node %q at attempt %d", b.ID, b.Node, b.Attempt)
 	}
 	for _, digest := range b.Digests {
 		if !ValidDigest(digest) {
@@ -249,7 +249,7 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 // recorded as serving it, and is ordered to remove any leftovers.
 func (t *tx) placed(d *Deployment, node string, i Instance) {
 	if !d.Live() && !d.Serves(node) {
-		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: "it was placed too late: the deployment is " + string(d.Status)}
+		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: t.sprintf("the replica started after the deployment became %s", d.Status)}
 		if d.Status == StatusSuperseded && d.IsImage() && !d.Collected {
 			late.Kind = RepairRetire // keeps the image
 		}

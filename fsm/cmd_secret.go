@@ -63,7 +63,7 @@ func CheckKeyID(id string) error {
 	if keyForm.MatchString(id) {
 		return nil
 	}
-	return errs.New(errs.BadCommand, "%q cannot be the ID of a key", clip(id))
+	return errs.New(errs.BadCommand, "invalid key ID %q", clip(id))
 }
 
 // EnvChange records the last change to a variable.
@@ -106,7 +106,7 @@ func applyProjectEnv(t *tx, cmd Command, b ProjectEnv) (any, error) {
 			return nil, err
 		}
 		if _, both := b.Set[name]; both {
-			return nil, invalid("unset", "%s is to be both set and unset", name).WithHint("say one of them")
+			return nil, invalid("unset", "%s is both set and unset", name).WithHint("either set it or unset it")
 		}
 	}
 	env := envOver(p.Env, b.Set)
@@ -167,7 +167,7 @@ func (b SecretReseal) check(s *State) error {
 			return err
 		}
 		if v.New.Key != c.SecretKey {
-			return errs.New(errs.StaleReport, "values are sealed with the key %q by now, not with %q", c.SecretKey, v.New.Key)
+			return errs.New(errs.StaleReport, "secrets are now encrypted with key %q, not %q", c.SecretKey, v.New.Key)
 		}
 	}
 	return nil
@@ -235,7 +235,7 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 			return nil, nil
 		}
 	default:
-		return nil, errs.New(errs.BadCommand, "%q names nothing that has sealed values", clip(b.Object))
+		return nil, errs.New(errs.BadCommand, "no object with encrypted values is named %q", clip(b.Object))
 	}
 	return nil, notFound("object", b.Object)
 }

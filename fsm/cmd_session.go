@@ -58,13 +58,13 @@ func applySessionBegin(t *tx, _ Command, b SessionBegin) (any, error) {
 	}
 	switch {
 	case tok.ID == "" || len(tok.Hash) != 32 || tok.ExpiresAt <= t.now || tok.ExpiresAt > t.now+SessionSpan:
-		return nil, errs.New(errs.BadCommand, "a session needs an ID, a hash and an end within %s", Millis(SessionSpan).Std())
+		return nil, errs.New(errs.BadCommand, "a session needs an ID, a hash and an expiry within %s", Millis(SessionSpan).Std())
 	case tok.Maker != "" && !t.canSignIn(tok.Maker, tok.User):
 		return nil, errs.New(errs.Unauthorized, "the token is no longer valid")
 	case tok.Maker == "" && (u == nil || u.Password == "" || u.Password != b.Password):
-		return nil, errs.New(errs.Unauthorized, "the name or the password is not right")
+		return nil, errs.New(errs.Unauthorized, "incorrect username or password")
 	case t.state().TokenByHash(tok.Hash) != nil || get[Token](t.state(), tableTokens, byID, tok.ID) != nil:
-		return nil, errs.New(errs.Exists, "the session is there already")
+		return nil, errs.New(errs.Exists, "the session already exists")
 	}
 	sessions, oldest := 0, (*Token)(nil)
 	t.endSessions(func(s *Token) bool {

@@ -21,29 +21,29 @@ func init() { register(true, applySettingsPut, func(SettingsPut) string { return
 // Validate checks the settings for a cluster at the given level. It returns an Invalid error that names the field.
 func (s Settings) Validate(level Level) error {
 	bad := func(field, hint string) error {
-		return errs.New(errs.Invalid, "setting %s is not acceptable", field).WithField(field).WithHint("%s", hint)
+		return errs.New(errs.Invalid, "invalid value for setting %s", field).WithField(field).WithHint("%s", hint)
 	}
 	switch {
 	case CheckDomain(s.BaseDomain) != nil:
-		return bad("base_domain", "give a host name such as apps.example.org")
+		return bad("base_domain", "use a host name such as apps.example.org")
 	case s.NodeAway < 1000:
-		return bad("node_away", "give at least 1s")
+		return bad("node_away", "use 1s or more")
 	case s.NodeLost < s.NodeAway:
-		return bad("node_lost", "give at least node_away")
+		return bad("node_lost", "use at least the value of node_away")
 	case s.Stuck < 1000:
-		return bad("stuck", "give at least 1s")
+		return bad("stuck", "use 1s or more")
 	case s.MaxAttempts < 1 || s.MaxAttempts > 100:
-		return bad("max_attempts", "give 1 to 100")
+		return bad("max_attempts", "use a number from 1 to 100")
 	case s.RetryBackoff < 1:
-		return bad("retry_backoff", "give a duration above zero")
+		return bad("retry_backoff", "use a positive duration")
 	case s.Builds < 1:
-		return bad("builds", "give at least 1")
+		return bad("builds", "use 1 or more")
 	case s.Keep < 1:
-		return bad("keep", "give at least 1")
+		return bad("keep", "use 1 or more")
 	case s.Queue != "latest" && s.Queue != "all":
-		return bad("queue", `give "latest" or "all"`)
+		return bad("queue", `use "latest" or "all"`)
 	}
-	const tooLong = "give at most 720h"
+	const tooLong = "use a duration of at most 720h"
 	switch {
 	case s.NodeLost > Longest: // this also bounds node_away
 		return bad("node_lost", tooLong)
@@ -52,13 +52,13 @@ func (s Settings) Validate(level Level) error {
 	case s.RetryBackoff > Longest:
 		return bad("retry_backoff", tooLong)
 	case s.WantedIdle < 10_000 || s.WantedIdle > Longest:
-		return bad("wanted_idle", "give 10s to 720h; to have nothing started on demand: on_demand=off")
+		return bad("wanted_idle", "use a duration from 10s to 720h; to turn off on-demand starts, set on_demand=off")
 	case s.OnDemand != "on" && s.OnDemand != "off":
-		return bad("on_demand", `give "on" or "off"`)
+		return bad("on_demand", `use "on" or "off"`)
 	case s.KeepLogs < 0 || s.KeepLogs > Longest:
-		return bad("keep_logs", "give 0 to 720h")
+		return bad("keep_logs", "use a duration from 0 to 720h")
 	case s.Sources.Limit < 1<<20 || s.Sources.Limit > 64<<30:
-		return bad("sources.limit", "give 1048576 (1 MiB) to 68719476736 (64 GiB)")
+		return bad("sources.limit", "use a size from 1048576 (1 MiB) to 68719476736 (64 GiB)")
 	}
 	if err := s.validatePasses(bad); err != nil {
 		return err
@@ -77,10 +77,10 @@ func (s Settings) Validate(level Level) error {
 
 func (s Settings) validatePasses(bad func(field, hint string) error) error {
 	if s.FullPass < 1000 || s.FullPass > Longest {
-		return bad("full_pass", "give 1s to 720h")
+		return bad("full_pass", "use a duration from 1s to 720h")
 	}
 	if s.DeepPass < s.FullPass || s.DeepPass > Longest {
-		return bad("deep_pass", "give at least full_pass, and at most 720h")
+		return bad("deep_pass", "use a duration from the value of full_pass to 720h")
 	}
 	return nil
 }
@@ -91,14 +91,14 @@ func validatePhases(field string, of map[Phase]Millis, level Level, bad func(fie
 	for _, p := range level.Phases() {
 		m, ok := of[p]
 		if ok && (m < 1000 || m > Longest) {
-			return bad(field+"."+string(p), "give 1s to 720h")
+			return bad(field+"."+string(p), "use a duration from 1s to 720h")
 		}
 		if ok {
 			known++
 		}
 	}
 	if known < len(of) {
-		return bad(field, "name phases only, such as building")
+		return bad(field, "use phase names as keys, such as building")
 	}
 	return nil
 }
@@ -143,8 +143,8 @@ func applySettingsPut(t *tx, _ Command, b SettingsPut) (any, error) {
 		return nil, notFound("cluster", "")
 	}
 	if b.From != old.ModifyIndex {
-		return nil, errs.New(errs.Conflict, "the settings were changed at log index %d, after they had been read at %d", old.ModifyIndex, b.From).
-			WithHint("read them again and repeat the change, under a fresh Idempotency-Key")
+		return nil, errs.New(errs.Conflict, "the settings were changed at log index %d, after you read them at index %d", old.ModifyIndex, b.From).
+			WithHint("read them again and repeat the change with a new Idempotency-Key")
 	}
 	c := *old
 	if t.level() >= Level5 {

@@ -24,9 +24,9 @@ func applyClusterTiming(t *tx, _ Command, b ClusterTiming) (any, error) {
 	case c == nil:
 		return nil, notFound("cluster", "")
 	case b.Step < 0 || b.Step >= TimingSteps:
-		return nil, errs.New(errs.BadCommand, "there is no step %d of timings", b.Step)
+		return nil, errs.New(errs.BadCommand, "unknown Raft timeout tier %d", b.Step)
 	case b.Step == c.Timing:
-		return nil, errs.New(errs.Conflict, "the group lives by step %d of timings already", b.Step)
+		return nil, errs.New(errs.Conflict, "the cluster already uses Raft timeout tier %d", b.Step)
 	}
 	next := *c
 	next.Timing = b.Step

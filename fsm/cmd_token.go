@@ -52,7 +52,7 @@ func applyTokenCreate(t *tx, _ Command, b TokenCreate) (any, error) {
 			if t.level() >= Level6 {
 				hint += ": kontiki token list"
 			}
-			return nil, errs.New(errs.Exists, "a token %q exists", tok.Name).WithField("name").WithHint("%s", hint)
+			return nil, errs.New(errs.Exists, "token %q already exists", tok.Name).WithField("name").WithHint("%s", hint)
 		}
 	}
 	if t.level() >= Level6 {
@@ -85,7 +85,7 @@ func applyTokenRevoke(t *tx, _ Command, b TokenRevoke) (any, error) {
 			return nil, lastAdmin(tok.Name)
 		}
 	} else if !t.tokenBesides(tok.ID) {
-		return nil, errs.New(errs.Conflict, "%q is the last token", tok.Name).WithHint("create another one first, or nobody could use the API")
+		return nil, errs.New(errs.Conflict, "cannot revoke %q: it is the last token", tok.Name).WithHint("create another token first, so that the API stays accessible")
 	}
 	t.revoke(tok)
 	return nil, nil
@@ -141,17 +141,17 @@ func (t *tx) checkLimits(tok *Token) (err error) {
 	case tok.Role == TokenAdmin && !limited:
 		return nil
 	case tok.Role != TokenLimited:
-		return invalid("role", "a token of the role %q cannot have limits", clip(tok.Role)).WithHint("give it the role %s", TokenLimited)
+		return invalid("role", "a token with the role %q cannot be limited", clip(tok.Role)).WithHint("use the role %s", TokenLimited)
 	case tok.ExpiresAt != 0 && tok.ExpiresAt <= t.now:
-		return invalid("expires_at", "the token would have expired on %s", tok.ExpiresAt.Std().UTC().Format("2006-01-02 15:04 UTC")).WithHint("give a time to come")
+		return invalid("expires_at", "the token's expiry, %s, is in the past", tok.ExpiresAt.Std().UTC().Format("2006-01-02 15:04 UTC")).WithHint("choose a time in the future")
 	case tok.User != "" && t.state().User(tok.User) == nil:
 		return notFound("user", tok.User)
 	case len(tok.Actions) > maxActions:
-		return invalid("actions", "the token is for %d actions", len(tok.Actions)).WithHint("name at most %d", maxActions)
+		return invalid("actions", "too many actions for one token: %d", len(tok.Actions)).WithHint("list at most %d actions", maxActions)
 	}
 	if tok.Maker != "" {
 		if maker := get[Token](t.state(), tableTokens, byID, tok.Maker); maker == nil || maker.RevokedAt != 0 {
-			return errs.New(errs.Unauthorized, "the token that it was to be made with was revoked")
+			return errs.New(errs.Unauthorized, "the token used for this request was revoked")
 		}
 	}
 	for _, a := range tok.Actions {
@@ -175,7 +175,7 @@ func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {
 		return nil, errs.New(errs.BadCommand, "a join token's ID is the hex SHA-256 of its secret")
 	}
 	if t.state().JoinToken(b.ID) != nil {
-		return nil, errs.New(errs.Exists, "the join token is there already").WithHint("make another one")
+		return nil, errs.New(errs.Exists, "the join token already exists").WithHint("create another one")
 	}
 	keep := Time(0)
 	if t.level() >= Level2 {

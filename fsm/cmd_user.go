@@ -64,17 +64,17 @@ func applyUserPut(t *tx, _ Command, b UserPut) (any, error) {
 		return nil, err
 	}
 	if b.Invite != nil && (len(b.Invite) != 32 || b.InviteUntil <= t.now) {
-		return nil, errs.New(errs.BadCommand, "a one-time link has the SHA-256 of its secret, and a time to come")
+		return nil, errs.New(errs.BadCommand, "an invitation needs the SHA-256 hash of its secret and an expiry in the future")
 	}
 	switch {
 	case old != nil && b.New:
-		return nil, errs.New(errs.Exists, "a user %q exists", b.Name).WithField("name").WithHint("choose another name, or change what this one may do: kontiki user set %s", b.Name)
+		return nil, errs.New(errs.Exists, "user %q already exists", b.Name).WithField("name").WithHint("choose another name, or change this user's roles with: kontiki user set %s", b.Name)
 	case old == nil && !b.New:
 		return nil, notFound("user", b.Name)
 	case old != nil && !old.had(b.Had):
 		return nil, rolesChanged(b.Name)
 	case old == nil && len(collect(t.state().Users())) >= maxPeople:
-		return nil, errs.New(errs.Conflict, "the cluster has %d users", maxPeople).WithHint("remove those who are gone: kontiki user list")
+		return nil, errs.New(errs.Conflict, "the limit of %d users is reached", maxPeople).WithHint("remove unused accounts; list them with: kontiki user list")
 	}
 	u := User{Name: b.Name, CreatedAt: t.now}
 	if old != nil {
@@ -97,11 +97,11 @@ func applyUserPassword(t *tx, _ Command, b UserPassword) (any, error) {
 	case old == nil:
 		return nil, notFound("user", b.Name)
 	case b.Password == "" || len(b.Password) > maxPasswordHash || !Printable(b.Password):
-		return nil, errs.New(errs.BadCommand, "the password has no acceptable hash")
+		return nil, errs.New(errs.BadCommand, "the password hash is invalid")
 	case b.Invite != nil && !old.invited(b.Invite, t.now):
-		return nil, errs.New(errs.Conflict, "the link is no longer good: it was used, or has expired").WithHint("ask an administrator for another one: kontiki user invite %s", b.Name)
+		return nil, errs.New(errs.Conflict, "the link has expired or was already used").WithHint("ask an administrator for another one: kontiki user invite %s", b.Name)
 	case b.Invite == nil && (b.Replaces == "" || b.Replaces != old.Password):
-		return nil, errs.New(errs.Conflict, "the password was changed meanwhile").WithHint("sign in again")
+		return nil, errs.New(errs.Conflict, "the password was changed by another request").WithHint("sign in again")
 	}
 	u := *old
 	u.Password, u.PasswordAt, u.Invite, u.InviteUntil = b.Password, t.now, nil, 0
@@ -140,7 +140,7 @@ func (u *User) had(grants []Grant) bool {
 }
 
 func rolesChanged(name string) error {
-	return errs.New(errs.Conflict, "the roles of %s were changed meanwhile", name).WithHint("look at them, and try again: kontiki user list")
+	return errs.New(errs.Conflict, "the roles of %s were changed by another request", name).WithHint("check them with kontiki user list, and try again")
 }
 
 // admin reports whether the user can sign in and has the admin role for the whole cluster.
@@ -162,5 +162,5 @@ func (t *tx) adminBesides(token, user string) bool {
 }
 
 func lastAdmin(name string) error {
-	return errs.New(errs.Conflict, "%q is the last one who may do everything", name).WithHint("make another admin first, or nobody could manage the cluster")
+	return errs.New(errs.Conflict, "%q is the last cluster admin", name).WithHint("add another admin first, so that the cluster can still be managed")
 }

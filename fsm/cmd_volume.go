@@ -99,7 +99,7 @@ func applyVolumesKeep(t *tx, _ Command, b VolumesKeep) (any, error) {
 	if len(b.Kept) > mostKept || b.Needs() > t.level() || slices.ContainsFunc(b.Kept, func(k KeptVolumes) bool {
 		return !ValidDigest(k.Digest) || k.Size <= 0 || len(k.Names) == 0 || k.Holder == "" || slices.ContainsFunc(k.Names, func(n string) bool { return CheckVolumeName(n) != nil })
 	}) {
-		return nil, errs.New(errs.BadCommand, "the data of the volumes of project %q are not acceptable", b.Project)
+		return nil, errs.New(errs.BadCommand, "the volume data of project %q is invalid", b.Project)
 	}
 	p.Kept = b.Kept
 	put(t, tableProjects, p, &p.Indexes)
@@ -134,7 +134,7 @@ func applyVolumesBack(t *tx, _ Command, b VolumesBack) (any, error) {
 	}
 	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.waits() })
 	if mine < 0 {
-		return nil, errs.New(errs.StaleReport, "node %q is to put no data of project %q back", b.Node, b.Project)
+		return nil, errs.New(errs.StaleReport, "node %q has no volume data to restore for project %q", b.Node, b.Project)
 	}
 	restored := p.Kept[mine]
 	p.Kept[mine].Done = true
@@ -179,8 +179,8 @@ func (s *State) CheckKept(node string) error {
 
 // RefuseKept returns the error for removing a node that holds waiting data.
 func RefuseKept(node string, kept []KeptData) error {
-	return errs.New(errs.Conflict, "node %q keeps the data that the volumes of project %q had before the cluster was restored", node, kept[0].Project).
-		WithHint("they are put back when a node with an engine runs the project; to give them up: kontiki peers remove %s --discard-kept-volumes", node)
+	return errs.New(errs.Conflict, "node %q holds volume data of project %q that has not been restored yet", node, kept[0].Project).
+		WithHint("the data is restored when a node with Docker runs the project; to discard it, run: kontiki peers remove %s --discard-kept-volumes", node)
 }
 
 // PutsBack reports whether the node that should restore the data is currently working on the project.

@@ -109,8 +109,8 @@ func (m *memory) recall(k dedupKey, cmd Command) (Result, bool) {
 // answer returns the result for a later command with the same ID.
 func (r *remembered) answer(cmd Command) Result {
 	if !bytes.Equal(r.Request, cmd.Request) {
-		return Result{Index: r.Index, Err: errs.New(errs.IdempotencyReuse, "this Idempotency-Key was used for another request").
-			WithHint("use a fresh key for every new request")}
+		return Result{Index: r.Index, Err: errs.New(errs.IdempotencyReuse, "this Idempotency-Key was already used for a different request").
+			WithHint("use a new key for each request")}
 	}
 	return Result{Index: r.Index, Err: r.err(), Body: r.Body, Replayed: true}
 }

@@ -10,8 +10,8 @@ import (
 func (s *State) checkOwnHosts(now, old Settings) error {
 	if now.APIDomain != "" && now.APIDomain != old.APIDomain {
 		if p := s.ProjectOfHost(now.APIDomain); p != nil {
-			return errs.New(errs.Exists, "%s leads to project %q", now.APIDomain, p.Name).WithField("api_domain").
-				WithHint("choose another host, or take it from that project first: kontiki projects domains %s", p.Name)
+			return errs.New(errs.Exists, "%s is already routed to project %q", now.APIDomain, p.Name).WithField("api_domain").
+				WithHint("choose another host, or remove it from that project first: kontiki projects domains %s", p.Name)
 		}
 	}
 	if now.BaseDomain == old.BaseDomain {
@@ -20,8 +20,8 @@ func (s *State) checkOwnHosts(now, old Settings) error {
 	for p := range s.Projects("") {
 		for _, d := range p.Domains {
 			if d == now.BaseDomain || strings.HasSuffix(d, "."+now.BaseDomain) {
-				return errs.New(errs.Exists, "%s, a domain of project %q, lies below %s", d, p.Name, now.BaseDomain).WithField("base_domain").
-					WithHint("choose another base domain, or take it from that project first: kontiki projects domains %s", p.Name)
+				return errs.New(errs.Exists, "%s, a domain of project %q, is a subdomain of %s", d, p.Name, now.BaseDomain).WithField("base_domain").
+					WithHint("choose another base domain, or remove the domain from that project first: kontiki projects domains %s", p.Name)
 			}
 		}
 	}

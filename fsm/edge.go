@@ -95,21 +95,21 @@ const (
 func (e Edge) validate() error {
 	switch {
 	case !slices.Contains([]HTTPSMode{"", HTTPSOn, HTTPSOff, HTTPSOnly}, e.HTTPS):
-		return invalid("https", "https is %q", clip(string(e.HTTPS))).WithHint("give on, off or only")
+		return invalid("https", "https is %q", clip(string(e.HTTPS))).WithHint("use on, off or only")
 	case e.HSTS < 0 || e.HSTS > maxHSTS:
-		return invalid("hsts", "hsts is %s", e.HSTS.Std()).WithHint("give 0 to 17520h, which is two years")
+		return invalid("hsts", "hsts is %s", e.HSTS.Std()).WithHint("use a duration from 0 to 17520h (two years)")
 	case e.HSTS > 0 && e.HTTPS == HTTPSOff:
-		return invalid("hsts", "hsts takes https, which is off").WithHint("leave one of them out")
+		return invalid("hsts", "hsts requires https, which is off").WithHint("remove one of the two settings")
 	case !slices.Contains([]Protocol{"", ProtocolHTTP1, ProtocolH2C}, e.Protocol):
-		return invalid("protocol", "protocol is %q", clip(string(e.Protocol))).WithHint("give http1 or h2c")
+		return invalid("protocol", "protocol is %q", clip(string(e.Protocol))).WithHint("use http1 or h2c")
 	case e.NotFound != "" && !sitePath(e.NotFound):
-		return invalid("not_found", "not_found is %q", clip(e.NotFound)).WithHint("give the page's path in the site, such as /errors/404.html")
+		return invalid("not_found", "not_found is %q", clip(e.NotFound)).WithHint("use the page's path in the site, such as /errors/404.html")
 	case e.DomainCheck != "" && !sitePath(e.DomainCheck):
-		return invalid("domain_check", "domain_check is %q", clip(e.DomainCheck)).WithHint("give a path of the project, such as /internal/domains")
+		return invalid("domain_check", "domain_check is %q", clip(e.DomainCheck)).WithHint("use a path that the application serves, such as /internal/domains")
 	case e.Limits.Body < 0 || e.Limits.Body > 1<<50:
-		return invalid("limits.body", "limits.body is %d bytes", e.Limits.Body).WithHint("give a size such as 100MiB")
+		return invalid("limits.body", "invalid limits.body: %d bytes", e.Limits.Body).WithHint("use a size such as 100MiB")
 	case e.Limits.Time < 0 || e.Limits.Time > Longest:
-		return invalid("limits.time", "limits.time is %s", e.Limits.Time.Std()).WithHint("give at most 720h")
+		return invalid("limits.time", "limits.time is %s", e.Limits.Time.Std()).WithHint("use a duration of at most 720h")
 	}
 	for _, check := range []func() error{e.checkRedirects, e.checkHeaders, e.Access.validate} {
 		if err := check(); err != nil {
@@ -125,7 +125,7 @@ func sitePath(p string) bool {
 
 func (e Edge) checkRedirects() error {
 	if len(e.Redirects) > maxRedirects {
-		return invalid("redirects", "%d redirects are too many", len(e.Redirects)).WithHint("keep it to %d", maxRedirects)
+		return invalid("redirects", "too many redirects: %d", len(e.Redirects)).WithHint("the limit is %d", maxRedirects)
 	}
 	size := 0
 	for _, r := range e.Redirects {
@@ -133,22 +133,22 @@ func (e Edge) checkRedirects() error {
 		host, path, _ := strings.Cut(r.From, "/")
 		switch {
 		case r.From == "" || len(r.From) > maxPath || !Printable(r.From) || strings.ContainsAny(r.From, " ?#") || host != "" && CheckDomain(host) != nil:
-			return invalid("redirects", "a redirect from %q cannot match", clip(r.From)).
-				WithHint("give a path such as /old/*, a host such as www.example.org, or both")
+			return invalid("redirects", "the redirect source %q can never match", clip(r.From)).
+				WithHint("use a path such as /old/*, a host such as www.example.org, or both")
 		case strings.Contains(strings.TrimSuffix(path, "*"), "*"):
-			return invalid("redirects", "the redirect from %q has a * before its end", clip(r.From)).WithHint("a * may stand at the end only")
+			return invalid("redirects", "the redirect source %q has a * in the middle", clip(r.From)).WithHint("* is allowed only at the end")
 		case r.To == "" || len(r.To) > maxPath || !Printable(r.To) || strings.Contains(r.To, " ") || !leadsSomewhere(r.To):
-			return invalid("redirects", "the redirect from %q leads to %q", clip(r.From), clip(r.To)).
-				WithHint("give a path such as /new, or an address such as https://example.org/new")
+			return invalid("redirects", "the redirect from %q has the invalid target %q", clip(r.From), clip(r.To)).
+				WithHint("use a path such as /new, or a URL such as https://example.org/new")
 		case !strings.HasSuffix(path, "*") && namesSplat(r.To):
-			return invalid("redirects", "the redirect from %q has :splat in its target and no * that it stands for", clip(r.From)).
-				WithHint("end the source in *, such as /old/*, or take :splat out of the target")
+			return invalid("redirects", "the redirect from %q uses :splat, but its source has no *", clip(r.From)).
+				WithHint("end the source with *, as in /old/*, or remove :splat from the target")
 		case !slices.Contains([]int{0, 301, 302, 303, 307, 308}, r.Status):
-			return invalid("redirects", "the redirect from %q has the status %d", clip(r.From), r.Status).WithHint("give 301, 302, 303, 307 or 308")
+			return invalid("redirects", "the redirect from %q has the unsupported status %d", clip(r.From), r.Status).WithHint("use 301, 302, 303, 307 or 308")
 		}
 	}
 	if size > maxEdgeBytes {
-		return invalid("redirects", "the redirects have %d bytes", size).WithHint("keep it to %d", maxEdgeBytes)
+		return invalid("redirects", "the redirects are too large: %d bytes", size).WithHint("the limit is %d", maxEdgeBytes)
 	}
 	return e.checkCircles()
 }
@@ -194,8 +194,8 @@ func (e Edge) checkCircles() error {
 		for to, leads := next[at]; leads && seen[at] == 0; to, leads = next[at] {
 			seen[at] = i + 1
 			if to != at && seen[to] == i+1 {
-				return invalid("redirects", "the redirects lead in a circle: from %q to %q and back", clip(cmp.Or(to, "/")), clip(cmp.Or(at, "/"))).
-					WithHint("take one of them out, or let it lead elsewhere")
+				return invalid("redirects", "the redirects form a loop: from %q to %q and back", clip(cmp.Or(to, "/")), clip(cmp.Or(at, "/"))).
+					WithHint("remove one of them or change its target")
 			}
 			at = to
 		}
@@ -228,15 +228,15 @@ func leadsSomewhere(to string) bool {
 
 func (e Edge) checkHeaders() error {
 	if len(e.Headers) > maxHeaderRules {
-		return invalid("headers", "%d rules for headers are too many", len(e.Headers)).WithHint("keep it to %d", maxHeaderRules)
+		return invalid("headers", "too many header rules: %d", len(e.Headers)).WithHint("the limit is %d", maxHeaderRules)
 	}
 	size := 0
 	for _, r := range e.Headers {
 		if !strings.HasPrefix(r.Path, "/") || len(r.Path) > maxPath || !Printable(r.Path) || strings.Contains(strings.TrimSuffix(r.Path, "*"), "*") {
-			return invalid("headers", "headers for %q cannot match", clip(r.Path)).WithHint("give a path such as / or /assets/*")
+			return invalid("headers", "the header rule path %q can never match", clip(r.Path)).WithHint("use a path such as / or /assets/*")
 		}
 		if len(r.Set) == 0 || len(r.Set) > maxHeaders {
-			return invalid("headers", "the rule for %q has %d headers", clip(r.Path), len(r.Set)).WithHint("give 1 to %d", maxHeaders)
+			return invalid("headers", "the rule for %q has %d headers", clip(r.Path), len(r.Set)).WithHint("a rule must have 1 to %d headers", maxHeaders)
 		}
 		seen := map[string]bool{}
 		for _, name := range sortedKeys(r.Set) {
@@ -246,13 +246,13 @@ func (e Edge) checkHeaders() error {
 			}
 			lower := strings.ToLower(name)
 			if seen[lower] {
-				return invalid("headers", "the rule for %q has the header %q twice", clip(r.Path), clip(name)).WithHint("keep one of the two")
+				return invalid("headers", "the rule for %q has the header %q twice", clip(r.Path), clip(name)).WithHint("remove one of them")
 			}
 			seen[lower] = true
 		}
 	}
 	if size > maxEdgeBytes {
-		return invalid("headers", "the headers have %d bytes", size).WithHint("keep it to %d", maxEdgeBytes)
+		return invalid("headers", "the headers are too large: %d bytes", size).WithHint("the limit is %d", maxEdgeBytes)
 	}
 	return nil
 }
@@ -263,7 +263,7 @@ func CheckHeader(name, value string) error {
 		return nil
 	}
 	return invalid("headers", "the header %q cannot be set", clip(name)).
-		WithHint("use letters, digits and dashes in names, no control characters in values, and leave out headers of the connection")
+		WithHint("use letters, digits and dashes in names and no control characters in values; hop-by-hop headers are not allowed")
 }
 
 // ownHeaders lists the headers reserved for the connection or for Kontiki.
@@ -281,20 +281,20 @@ func headerName(s string) bool {
 
 func (a Access) validate() error {
 	if len(a.Users) > maxUsers || len(a.Networks) > maxNetworks {
-		return invalid("access", "%d users and %d networks are too many", len(a.Users), len(a.Networks)).WithHint("keep it to %d of each", maxUsers)
+		return invalid("access", "too many access rules: %d users and %d networks", len(a.Users), len(a.Networks)).WithHint("the limit is %d of each", maxUsers)
 	}
 	for _, name := range sortedKeys(a.Users) {
 		switch {
 		case name == "" || len(name) > 255 || !Printable(name) || strings.Contains(name, ":"):
-			return invalid("access.users", "%q cannot be a user name", clip(name)).WithHint("give 1 to 255 bytes without a colon or control characters")
+			return invalid("access.users", "invalid username %q", clip(name)).WithHint("use 1 to 255 bytes without a colon or control characters")
 		case !bcryptHash(a.Users[name]):
-			return invalid("access.users", "the password of %q is not a bcrypt hash", clip(name)).WithHint("make one with: kontiki hash-password")
+			return invalid("access.users", "the password of %q is not a bcrypt hash", clip(name)).WithHint("create a hash with: kontiki hash-password")
 		}
 	}
 	for _, n := range a.Networks {
 		if _, err := netip.ParsePrefix(n); err != nil {
 			if addr, err := netip.ParseAddr(n); err != nil || addr.Zone() != "" {
-				return invalid("access.networks", "%q is not a network", clip(n)).WithHint("give an address or a network such as 10.0.0.0/8")
+				return invalid("access.networks", "invalid network %q", clip(n)).WithHint("use an IP address or a CIDR range such as 10.0.0.0/8")
 			}
 		}
 	}

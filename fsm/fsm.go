@@ -197,10 +197,13 @@ func (t *tx) one(b []byte) Result {
 	}
 	k := keyOf(cmd.ID)
 	if r, ok := t.recall(k, cmd); ok {
+		if r.Err != nil {
+			r.Err = t.worded(r.Err)
+		}
 		return r
 	}
 	if cmd.Term != 0 && cmd.Term != t.term {
-		return Result{Index: t.index, Err: errs.New(errs.StaleReport, "decided by the leader of term %d, now it is term %d", cmd.Term, t.term)}
+		return Result{Index: t.index, Err: t.worded(errs.New(errs.StaleReport, "the command was issued by the leader of term %d, but the current term is %d", cmd.Term, t.term))}
 	}
 	h, ok := handlers[cmd.Kind]
 	if !ok || h.level > t.level() {
@@ -209,7 +212,7 @@ func (t *tx) one(b []byte) Result {
 	t.now = cmd.Time
 	t.latest = max(t.latest, cmd.Time)
 	body, object, err := h.apply(t, cmd)
-	r := Result{Index: t.index, Err: errs.From(err)}
+	r := Result{Index: t.index, Err: t.worded(err)}
 	if body != nil {
 		r.Body = encode(body)
 	}
@@ -257,7 +260,7 @@ func (t *tx) unknown(cmd Command) Result {
 	if !cmd.Optional && t.f.halted == nil {
 		t.f.halted = err
 	}
-	return Result{Index: t.index, Err: err}
+	return Result{Index: t.index, Err: t.worded(err)}
 }
 
 func (t *tx) commit() {

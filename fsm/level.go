@@ -65,11 +65,11 @@ func (t *tx) level() Level { return t.state().Level() }
 // UpgradePending returns the error for an operation that requires a higher level than the cluster's. waiting lists the
 // nodes that still run an older version; it is empty if only raising the level remains.
 func UpgradePending(needs, has Level, waiting []string) *errs.Error {
-	err := errs.New(errs.UpgradePending, "this takes level %d, and the cluster is at level %d", needs, has)
+	err := errs.New(errs.UpgradePending, "this feature requires cluster level %d, and the cluster is at level %d", needs, has)
 	if len(waiting) == 0 {
-		return err.WithHint("every node is updated: the cluster goes on by itself ten minutes after that, or at once with `kontiki upgrade --finish`")
+		return err.WithHint("all nodes are upgraded; the level rises automatically after ten minutes, or immediately with `kontiki upgrade --finish`")
 	}
-	return err.WithHint("update kontiki on %s, then see `kontiki upgrade`", join(waiting))
+	return err.WithHint("upgrade kontiki on %s, then check `kontiki upgrade`", join(waiting))
 }
 
 func join(names []string) string {

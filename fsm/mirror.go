@@ -76,7 +76,7 @@ func (t *Tombstone) Removed() (any, error) {
 		o := table.fresh()
 		return o, decode(t.Last, o)
 	}
-	return nil, errs.New(errs.Internal, "a tombstone is of a table %q that is none", clip(t.Table))
+	return nil, errs.New(errs.Internal, "tombstone for unknown table %q", clip(t.Table))
 }
 
 // AuditSince returns the audit records of the entries after index, oldest first.

@@ -34,7 +34,7 @@ func CheckName(what, name string) error {
 	if nameForm.MatchString(name) && !strings.Contains(name, "--") {
 		return nil
 	}
-	return errs.New(errs.Invalid, "%q cannot be the name of a %s", clip(name), what).WithField(what).
+	return errs.New(errs.Invalid, "%q is not a valid %s name", clip(name), what).WithField(what).
 		WithHint("use 1 to 63 lower-case letters, digits and single dashes, beginning and ending with a letter or digit")
 }
 
@@ -50,15 +50,15 @@ func CheckDomain(domain string) error {
 	if !bad {
 		return nil
 	}
-	return errs.New(errs.Invalid, "%q is not a domain", clip(domain)).WithField("domains").
-		WithHint("give a lower-case host name such as www.example.org")
+	return errs.New(errs.Invalid, "%q is not a valid domain", clip(domain)).WithField("domains").
+		WithHint("use a lowercase host name such as www.example.org")
 }
 
 // CheckMetadata rejects more than 64 pairs, empty keys, keys over 63 bytes, values over 1024 bytes, and control
 // characters.
 func CheckMetadata(m map[string]string) error {
 	if len(m) > 64 {
-		return errs.New(errs.Invalid, "metadata has %d pairs", len(m)).WithField("metadata").WithHint("keep it to 64")
+		return errs.New(errs.Invalid, "too many metadata pairs: %d", len(m)).WithField("metadata").WithHint("the limit is 64")
 	}
 	found, bad := false, ""
 	for k, v := range m { // report the smallest invalid key, so that every node returns the same error
@@ -69,8 +69,8 @@ func CheckMetadata(m map[string]string) error {
 	if !found {
 		return nil
 	}
-	return errs.New(errs.Invalid, "metadata %q is not acceptable", clip(bad)).WithField("metadata").
-		WithHint("keys have 1 to 63 bytes, values up to 1024, neither has control characters")
+	return errs.New(errs.Invalid, "invalid metadata %q", clip(bad)).WithField("metadata").
+		WithHint("use keys of 1 to 63 bytes and values of up to 1024 bytes, without control characters")
 }
 
 // Printable reports whether s is valid UTF-8 without control and direction-changing characters.

@@ -65,9 +65,9 @@ var lists = map[string]string{"project": "projects", "deployment": "deployments"
 
 // NotFound returns the error for a missing object. what is its type, such as "node", and name is its name or ID.
 func NotFound(what, name string) *errs.Error {
-	err := errs.New(errs.NotFound, "there is no %s %q", what, clip(name))
+	err := errs.New(errs.NotFound, "%s %q not found", what, clip(name))
 	if list := lists[what]; list != "" {
-		err.Hint = "see what there is: kontiki " + list
+		return err.WithHint("list them with: kontiki %s", list)
 	}
 	return err
 }

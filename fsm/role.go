@@ -66,15 +66,15 @@ const (
 // the grantee may create it.
 func CheckGrants(grants []Grant) ([]Grant, error) {
 	if len(grants) == 0 || len(grants) > maxGrants {
-		return nil, invalid("grants", "there are %d roles", len(grants)).WithHint("give 1 to %d", maxGrants)
+		return nil, invalid("grants", "invalid number of roles: %d", len(grants)).WithHint("specify 1 to %d roles", maxGrants)
 	}
 	out := make([]Grant, 0, len(grants))
 	for _, g := range grants {
 		if !slices.Contains(UserRoles, g.Role) {
-			return nil, invalid("role", "%q is not a role", clip(string(g.Role))).WithHint("give viewer, deployer, operator or admin")
+			return nil, invalid("role", "%q is not a role", clip(string(g.Role))).WithHint("use viewer, deployer, operator or admin")
 		}
 		if len(g.Projects) > maxGrantProjects {
-			return nil, invalid("projects", "the role %s is for %d projects", g.Role, len(g.Projects)).WithHint("name at most %d, or give it for the cluster", maxGrantProjects)
+			return nil, invalid("projects", "the role %s lists too many projects: %d", g.Role, len(g.Projects)).WithHint("list at most %d, or grant the role for the whole cluster", maxGrantProjects)
 		}
 		var projects []string
 		for _, p := range g.Projects {
@@ -183,7 +183,7 @@ func (s *State) RightsOf(t *Token, now Time) (Rights, error) {
 	}
 	if t.User != "" {
 		if a.User = s.User(t.User); a.User == nil {
-			return refused("the token was that of %s, who is no user any more", clip(t.User))
+			return refused("the token belongs to %s, who was removed", clip(t.User))
 		}
 		a.limits = append(a.limits, a.User.Grants)
 	}

@@ -37,26 +37,26 @@ const (
 
 func (r Runtime) validate() error {
 	if r.User != "" && !userForm.MatchString(r.User) {
-		return invalid("user", "%q is no user of a container", clip(r.User)).WithHint("give a name or a number, with :group behind it if wanted")
+		return invalid("user", "invalid container user %q", clip(r.User)).WithHint("use a name or UID, optionally followed by :group")
 	}
 	if r.ShmSize != 0 && (r.ShmSize < minShm || r.ShmSize > maxShm) {
-		return invalid("shm_size", "a shared memory of %d bytes is not acceptable", r.ShmSize).WithHint("give 1MiB to 1024GiB")
+		return invalid("shm_size", "invalid shared memory size: %d bytes", r.ShmSize).WithHint("use a size from 1MiB to 1024GiB")
 	}
 	if len(r.Tmpfs) > maxTmpfs {
-		return invalid("tmpfs", "%d paths in memory are too many", len(r.Tmpfs)).WithHint("keep it to %d", maxTmpfs)
+		return invalid("tmpfs", "too many tmpfs paths: %d", len(r.Tmpfs)).WithHint("the limit is %d", maxTmpfs)
 	}
 	for _, p := range r.Tmpfs {
 		if !mountable(p) || path.Clean(p) != strings.TrimSuffix(p, "/") {
-			return invalid("tmpfs", "%q is no path to keep in memory", clip(p)).WithHint("give an absolute path of the container such as /tmp, without options")
+			return invalid("tmpfs", "invalid tmpfs path %q", clip(p)).WithHint("use an absolute path in the container such as /tmp, without options")
 		}
 	}
 	for _, name := range sortedKeys(r.Ulimits) {
 		u := r.Ulimits[name]
 		switch {
 		case !ulimitNames[name]:
-			return invalid("ulimits", "there is no limit %q", clip(name)).WithHint("give one that setrlimit knows, such as nofile")
+			return invalid("ulimits", "unknown ulimit %q", clip(name)).WithHint("use a setrlimit resource name such as nofile")
 		case u.Soft < -1 || u.Hard < -1 || u.Hard != -1 && (u.Soft == -1 || u.Soft > u.Hard):
-			return invalid("ulimits", "the limit %s of %d:%d makes no sense", name, u.Soft, u.Hard).WithHint("give soft:hard, the first no higher than the second; -1 stands for none")
+			return invalid("ulimits", "invalid value for ulimit %s: %d:%d", name, u.Soft, u.Hard).WithHint("use soft:hard, with soft no higher than hard; -1 means unlimited")
 		}
 	}
 	return checkCommand("entrypoint", r.Entrypoint)

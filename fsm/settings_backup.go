@@ -44,30 +44,30 @@ var (
 func (s BackupSettings) validate(bad func(field, hint string) error) error {
 	switch {
 	case s.BackupEvery != 0 && (s.BackupEvery < leastBackupEvery || s.BackupEvery > Longest):
-		return bad("backup_every", "give 10m to 720h, such as 24h")
+		return bad("backup_every", "use a duration from 10m to 720h, such as 24h")
 	case s.BackupAt != "" && !timeOfDay(s.BackupAt):
-		return bad("backup_at", "give a time of day in UTC such as 02:30")
+		return bad("backup_at", "use a time of day in UTC such as 02:30")
 	case s.BackupKeep < 0 || s.BackupKeep > mostBackups:
-		return bad("backup_keep", "give 1 to 1000")
+		return bad("backup_keep", "use a number from 1 to 1000")
 	case s.BackupTo != "" && !backupPlace(s.BackupTo):
-		return bad("backup_to", "give a folder that the nodes have, such as /mnt/backups/kontiki, or s3://<bucket>/<prefix>")
+		return bad("backup_to", "use a directory that exists on the nodes, such as /mnt/backups/kontiki, or s3://<bucket>/<prefix>")
 	case s.BackupEndpoint != "" && !endpoint(s.BackupEndpoint):
-		return bad("backup_endpoint", "give the URL of the S3 service without a path, such as http://minio.example.org:9000")
+		return bad("backup_endpoint", "use the URL of the S3 service without a path, such as http://minio.example.org:9000")
 	case s.BackupCredential != "" && CheckName("credential", s.BackupCredential) != nil:
-		return bad("backup_credential", "give the name of a credential of the kind s3")
+		return bad("backup_credential", "use the name of an s3 credential")
 	case len(s.BackupRecipients) > mostBackupReceivers || slices.ContainsFunc(s.BackupRecipients, func(key string) bool { return len(key) > maxPath || !recipientForm.MatchString(key) }):
-		return bad("backup_recipients", "give public keys of age, age1…; kontiki backup key makes one")
+		return bad("backup_recipients", "use age public keys (age1…); create one with kontiki backup key")
 	case BucketOf(s.BackupTo) != "" && s.BackupCredential == "":
-		return errs.New(errs.Invalid, "backup_to is a bucket, and there is no key for it").WithField("backup_credential").
+		return errs.New(errs.Invalid, "backup_to is an S3 bucket, but backup_credential is not set").WithField("backup_credential").
 			WithHint("store the key: kontiki credential set backups --kind s3 --host s3.example.org --username <access key>; then set backup_credential=backups too")
 	case s.BackupEvery == 0:
 		return nil
 	case s.BackupTo == "":
-		return errs.New(errs.Invalid, "backup_every is set, and backups have no place to go").WithField("backup_to").
+		return errs.New(errs.Invalid, "backup_every is set, but backup_to is not").WithField("backup_to").
 			WithHint("set backup_to=/mnt/backups/kontiki too, or backup_to=s3://<bucket>/<prefix>")
 	case len(s.BackupRecipients) == 0:
-		return errs.New(errs.Invalid, "backup_every is set, and there is no key that backups are encrypted for").WithField("backup_recipients").
-			WithHint("make a key: kontiki backup key backup.key; then set backup_recipients=age1… too. Keep the file outside the cluster: without it no backup can be opened")
+		return errs.New(errs.Invalid, "backup_every is set, but backup_recipients is not").WithField("backup_recipients").
+			WithHint("create a key with: kontiki backup key backup.key; then also set backup_recipients=age1…. Keep the file outside the cluster: backups cannot be decrypted without it")
 	}
 	return nil
 }

@@ -32,23 +32,23 @@ type HTTPSSettings struct {
 func (s HTTPSSettings) validate(base string, bad func(field, hint string) error) error {
 	switch {
 	case s.ACMEEmail != "" && !mailAddress(s.ACMEEmail):
-		return bad("acme_email", "give an address such as admin@example.org")
+		return bad("acme_email", "use an email address such as admin@example.org")
 	case s.ACMEDirectory != "" && !httpsURL(s.ACMEDirectory):
-		return bad("acme_directory", "give the https address of an ACME directory")
+		return bad("acme_directory", "use the https URL of an ACME directory")
 	case len(s.ACMECA) > maxChain || s.ACMECA != "" && !strings.Contains(s.ACMECA, "-----BEGIN CERTIFICATE-----"):
-		return bad("acme_ca", "give certificates in PEM, at most 65536 bytes")
+		return bad("acme_ca", "use PEM certificates of at most 65536 bytes")
 	case s.ACMECredential != "" && CheckName("credential", s.ACMECredential) != nil:
-		return bad("acme_credential", "give the name of a credential of kind acme")
+		return bad("acme_credential", "use the name of an acme credential")
 	case s.DNSCredential != "" && CheckName("credential", s.DNSCredential) != nil:
-		return bad("dns_credential", "give the name of a credential of kind rfc2136")
+		return bad("dns_credential", "use the name of an rfc2136 credential")
 	case s.Resolver != "" && !hostPort(s.Resolver):
-		return bad("resolver", "give host:port of a DNS server, such as 10.0.0.53:53")
+		return bad("resolver", "use the host:port of a DNS server, such as 10.0.0.53:53")
 	case len(s.PublicAddresses) > 100 || slices.ContainsFunc(s.PublicAddresses, func(a string) bool { _, err := netip.ParseAddr(a); return err != nil && CheckDomain(a) != nil }):
-		return bad("public_addresses", "give IP addresses or host names, at most 100")
+		return bad("public_addresses", "use at most 100 IP addresses or host names")
 	case s.APIDomain != "" && (CheckDomain(s.APIDomain) != nil || s.APIDomain == base):
-		return bad("api_domain", "give a host name of its own, such as kontiki.example.org")
+		return bad("api_domain", "use a dedicated host name such as kontiki.example.org")
 	case s.HTTPSPort < 0 || s.HTTPSPort > 65535:
-		return bad("https_port", "give 1 to 65535")
+		return bad("https_port", "use a port from 1 to 65535")
 	}
 	return nil
 }

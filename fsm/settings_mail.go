@@ -13,13 +13,13 @@ type MailSettings struct {
 func (s MailSettings) validate(bad func(field, hint string) error) error {
 	switch {
 	case s.MailServer != "" && !hostPort(s.MailServer):
-		return bad("mail_server", "give host:port of a server that takes mail, such as mail.example.org:587")
+		return bad("mail_server", "use the host:port of an SMTP server, such as mail.example.org:587")
 	case s.MailFrom != "" && !mailAddress(s.MailFrom):
-		return bad("mail_from", "give an address such as kontiki@example.org")
+		return bad("mail_from", "use an email address such as kontiki@example.org")
 	case s.MailServer != "" && s.MailFrom == "":
-		return bad("mail_from", "mail_server takes an address that mail is from, such as kontiki@example.org")
+		return bad("mail_from", "mail_server requires a sender address, such as kontiki@example.org")
 	case s.MailCredential != "" && CheckName("credential", s.MailCredential) != nil:
-		return bad("mail_credential", "give the name of a credential of the kind smtp")
+		return bad("mail_credential", "use the name of an smtp credential")
 	}
 	return nil
 }

@@ -213,10 +213,10 @@ func (in *restorer) run() error {
 		}
 		if kind == recordEnd {
 			if !bytes.Equal(b, in.sum.Sum(nil)) {
-				return errors.New("the checksum at its end does not fit")
+				return errors.New("checksum mismatch")
 			}
 			if _, err := in.r.ReadByte(); !errors.Is(err, io.EOF) {
-				return errors.New("something follows its end")
+				return errors.New("unexpected data after the end")
 			}
 			return unsupported
 		}
@@ -236,15 +236,15 @@ func (in *restorer) run() error {
 func (in *restorer) next() (byte, []byte, error) {
 	var head [5]byte
 	if _, err := io.ReadFull(in.r, head[:]); err != nil {
-		return 0, nil, fmt.Errorf("it is cut short: %w", err)
+		return 0, nil, fmt.Errorf("truncated: %w", err)
 	}
 	size := binary.BigEndian.Uint32(head[1:])
 	if size > recordMost {
-		return 0, nil, fmt.Errorf("a record of %d bytes is impossible", size)
+		return 0, nil, fmt.Errorf("invalid record size: %d bytes", size)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(in.r, b); err != nil {
-		return 0, nil, fmt.Errorf("it is cut short: %w", err)
+		return 0, nil, fmt.Errorf("truncated: %w", err)
 	}
 	return head[0], b, nil
 }
@@ -299,7 +299,7 @@ func (in *restorer) object(kind byte, b []byte) error {
 		}
 		return in.txn.Insert(t.name, o)
 	}
-	return fmt.Errorf("a record of kind %q is not known to this version", kind)
+	return fmt.Errorf("unknown record kind %q", kind)
 }
 
 // mark retains the state at index for HashAt. Only the last few checkpoints are kept.
@@ -324,7 +324,7 @@ func (f *FSM) HashAt(ctx context.Context, index uint64) (string, error) {
 	s := f.checkpoints[index]
 	f.mu.Unlock()
 	if s == nil {
-		return "", errs.New(errs.NotFound, "no checkpoint at log index %d is remembered here", index).WithHint("make a new one")
+		return "", errs.New(errs.NotFound, "this node has no checkpoint at log index %d", index).WithHint("request a new checkpoint")
 	}
 	hash := s.Hash()
 	f.mu.Lock()

@@ -20,19 +20,19 @@ func ValidCommit(s string) bool { return commitForm.MatchString(s) }
 // projects. Checks that only a node can make, such as whether a server may be contacted, are left to the node.
 func (s *State) CheckSource(project string, src Source) error {
 	if len(src.Label) > 200 || !Printable(src.Label) {
-		return invalid("source", "the label is not acceptable").WithHint("give at most 200 bytes without control characters")
+		return invalid("source", "invalid label").WithHint("use at most 200 bytes and no control characters")
 	}
 	ofGit, ofImage := src.Git != nil, src.Image != nil
 	if ofGit != (src.Type == SourceGit) || ofImage != (src.Type == SourceImage) {
-		return invalid("source", "the source does not say what a source of the type %q needs, or says more", clip(string(src.Type)))
+		return invalid("source", "the source has missing or extra fields for type %q", clip(string(src.Type)))
 	}
 	if src.Type != SourceUpload && (src.Digest != "" || src.Size != 0 || src.Format != "") {
-		return invalid("source", "a source of the type %q has no archive yet", clip(string(src.Type)))
+		return invalid("source", "a source of type %q must not include an archive", clip(string(src.Type)))
 	}
 	switch src.Type {
 	case SourceUpload:
 		if !ValidDigest(src.Digest) || src.Size < 0 {
-			return invalid("source", "the source is not acceptable: an upload has a digest and a size")
+			return invalid("source", "an upload source needs a digest and a size")
 		}
 		return nil
 	case SourceGit:
@@ -40,7 +40,7 @@ func (s *State) CheckSource(project string, src Source) error {
 	case SourceImage:
 		return s.checkImage(project, *src.Image)
 	}
-	return invalid("source", "there is no source of the type %q", clip(string(src.Type))).WithHint("give upload, git or image")
+	return invalid("source", "unknown source type %q", clip(string(src.Type))).WithHint("use upload, git or image")
 }
 
 func (s *State) checkGit(project string, g Git) error {
@@ -49,14 +49,14 @@ func (s *State) checkGit(project string, g Git) error {
 		return err
 	}
 	if server.kind == "" && !s.Settings().Sources.Local {
-		return errs.New(errs.Policy, "repositories on a node's own disk are not allowed here").WithField("git.url").
-			WithHint("an operator may allow them: kontiki settings set sources.local=true")
+		return errs.New(errs.Policy, "repositories on a node's local disk are not allowed").WithField("git.url").
+			WithHint("an operator can allow them with: kontiki settings set sources.local=true")
 	}
 	if !refAllowed(g.Ref) {
-		return invalid("git.ref", "%q cannot be a branch, tag or commit", clip(g.Ref)).WithHint("give a name such as main or v1.2, or a commit's hex digits")
+		return invalid("git.ref", "%q is not a valid branch, tag or commit", clip(g.Ref)).WithHint("use a name such as main or v1.2, or a commit hash")
 	}
 	if g.Commit != "" && !ValidCommit(g.Commit) {
-		return invalid("git.commit", "%q is no full commit ID", clip(g.Commit)).WithHint("leave it out: the ref is resolved to one")
+		return invalid("git.commit", "%q is not a full commit hash", clip(g.Commit)).WithHint("omit it to use the commit that the ref points to")
 	}
 	return s.checkCredential(project, "git.credential", g.Credential, server)
 }
@@ -82,8 +82,8 @@ var scpForm = regexp.MustCompile(`^(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?([A-Za-z0-9
 // gitServer parses the server from a repository URL. Errors never include the URL, because it may contain a password.
 func gitServer(raw string) (server, error) {
 	bad := func(what string) error {
-		return invalid("git.url", "the repository's URL %s", what).
-			WithHint("give https://host/path, ssh://git@host/path or git@host:path")
+		return invalid("git.url", "the repository URL %s", what).
+			WithHint("use https://host/path, ssh://git@host/path or git@host:path")
 	}
 	switch {
 	case raw == "" || len(raw) > 2048:
@@ -108,7 +108,7 @@ func gitServer(raw string) (server, error) {
 	}
 	if _, secret := u.User.Password(); secret || u.User != nil && u.Scheme != "ssh" {
 		return server{}, bad("has credentials in it").(*errs.Error).
-			WithHint("store them with: kontiki credential set, and name that credential")
+			WithHint("store them with kontiki credential set, and use that credential")
 	}
 	if u.Scheme == "file" && u.Host == "" {
 		return localRepository(u.Path, bad)
@@ -144,15 +144,15 @@ func localRepository(p string, bad func(string) error) (server, error) {
 func (s *State) checkImage(project string, i Image) error {
 	ref := i.Reference
 	if ref == "" || len(ref) > 512 || !Printable(ref) || ref[0] == '-' || strings.ContainsAny(ref, " \\") {
-		return invalid("image.reference", "%q is no reference to an image", clip(ref)).WithHint("give one such as nginx:1.27 or registry.example.org/team/app:v3")
+		return invalid("image.reference", "invalid image reference %q", clip(ref)).WithHint("use a reference such as nginx:1.27 or registry.example.org/team/app:v3")
 	}
 	if i.Digest != "" && !ValidDigest(i.Digest) {
-		return invalid("image.digest", "%q is no digest of an image", clip(i.Digest)).WithHint("leave it out: the reference is resolved to one")
+		return invalid("image.digest", "invalid image digest %q", clip(i.Digest)).WithHint("omit it to use the digest that the reference points to")
 	}
 	switch i.Pull {
 	case "", PullMissing, PullAlways, PullNever:
 	default:
-		return invalid("image.pull", "there is no pull policy %q", clip(string(i.Pull))).WithHint("give missing, always or never")
+		return invalid("image.pull", "unknown pull policy %q", clip(string(i.Pull))).WithHint("use missing, always or never")
 	}
 	host, _, _ := strings.Cut(ref, "/")
 	at := server{kind: CredentialRegistry, host: strings.ToLower(host), port: "443"}
@@ -170,8 +170,8 @@ func (s *State) CheckBuild(project string, b Build) error {
 		case c == nil:
 			return noCredential("build.ssh", b.SSH)
 		case c.Kind != CredentialSSH:
-			return invalid("build.ssh", "the credential %q is of the kind %s, and steps of a build use a key", c.Name, c.Kind).
-				WithHint("name one of the kind ssh")
+			return invalid("build.ssh", "credential %q is of kind %s, but build steps need an SSH key", c.Name, c.Kind).
+				WithHint("use an ssh credential")
 		case !c.Serves(project):
 			return otherProjects("build.ssh", c.Name)
 		}
@@ -185,8 +185,8 @@ func (s *State) CheckBuild(project string, b Build) error {
 		return noCredential(field, b.Credential)
 	}
 	if c.Kind != CredentialRegistry {
-		return invalid(field, "the credential %q is of the kind %s, which is not shown to a registry", c.Name, c.Kind).
-			WithHint("name one of the kind registry, whose server is that of the base image")
+		return invalid(field, "credential %q is of kind %s and cannot be used with a registry", c.Name, c.Kind).
+			WithHint("use a registry credential for the base image's registry")
 	}
 	if !c.Serves(project) {
 		return otherProjects(field, c.Name)
@@ -200,12 +200,12 @@ func (c *Credential) Serves(project string) bool {
 }
 
 func otherProjects(field, name string) error {
-	return errs.New(errs.Policy, "the credential %q is for other projects", clip(name)).WithField(field).
-		WithHint("name one that this project may use, or ask an operator: kontiki credential allow")
+	return errs.New(errs.Policy, "credential %q is limited to other projects", clip(name)).WithField(field).
+		WithHint("use another credential, or ask an operator to run: kontiki credential allow")
 }
 
 func noCredential(field, name string) error {
-	return errs.New(errs.NotFound, "there is no credential %q", clip(name)).WithField(field).WithHint("store it first with: kontiki credential set")
+	return errs.New(errs.NotFound, "credential %q not found", clip(name)).WithField(field).WithHint("store it first with: kontiki credential set")
 }
 
 // checkCredential rejects a credential that does not exist, is for a different server or is not allowed for the
@@ -219,12 +219,12 @@ func (s *State) checkCredential(project, field, name string, at server) error {
 		return noCredential(field, name)
 	}
 	if at.kind == "" || c.Kind != at.kind {
-		return invalid(field, "the credential %q is of the kind %s, which is not shown to such a source", name, c.Kind).
-			WithHint("registry is for images, git for https repositories, ssh for ssh repositories")
+		return invalid(field, "credential %q is of kind %s and cannot be used with this source", name, c.Kind).
+			WithHint("use a registry credential for images, git for https repositories and ssh for ssh repositories")
 	}
 	if !c.servesFor(at) {
-		return invalid(field, "the credential %q is for %s and not for %s", name, c.Server, net.JoinHostPort(at.host, at.port)).
-			WithHint("name one whose server is the source's, with its port when it is not the usual one")
+		return invalid(field, "credential %q is for %s, not %s", name, c.Server, net.JoinHostPort(at.host, at.port)).
+			WithHint("use a credential for the source's server, including the port if it is not the default")
 	}
 	if !c.Serves(project) {
 		return otherProjects(field, name)

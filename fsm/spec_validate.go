@@ -45,7 +45,7 @@ func (l Level) checkEnvName(field, name string) error {
 	if envName.MatchString(name) {
 		return nil
 	}
-	return invalid(field, "%q cannot be the name of a variable", clip(name)).
+	return invalid(field, "invalid variable name %q", clip(name)).
 		WithHint("use letters, digits, underscores and dots, beginning with a letter or an underscore, at most 255")
 }
 
@@ -54,7 +54,7 @@ func checkShellName(field, name string) error {
 	if shellName.MatchString(name) {
 		return nil
 	}
-	return invalid(field, "%q cannot be the name of a variable", clip(name)).
+	return invalid(field, "invalid variable name %q", clip(name)).
 		WithHint("use letters, digits and underscores, not beginning with a digit, at most 255")
 }
 
@@ -89,15 +89,15 @@ func (s Spec) validateAt(level Level) error {
 func (s Spec) validateRun() error {
 	switch {
 	case s.Replicas < ReplicasAll || s.Replicas > 1000:
-		return invalid("replicas", "replicas is %d", s.Replicas).WithHint(`give a number from 1 to 1000, or "all"`)
+		return invalid("replicas", "replicas is %d", s.Replicas).WithHint(`use a number from 1 to 1000, or "all"`)
 	case s.Exclusive() && (s.Replicas == ReplicasAll || s.Replicas > 1):
-		return invalid("overlap", "containers that share volumes and must not overlap cannot have several replicas").
-			WithHint("run one replica, or say overlap: true when the application can share its volumes")
+		return invalid("overlap", "a container with volumes cannot have several replicas unless overlap is enabled").
+			WithHint("run one replica, or set overlap: true if the application can share its volumes")
 	case s.Container.ImageVolumes == ImageVolumesKeep && (s.Replicas == ReplicasAll || s.Replicas > 1):
-		return invalid("image_volumes", "several replicas cannot keep the data of their image's volumes").
-			WithHint("run one replica, or leave image_volumes out: then each container begins with what the image has there")
+		return invalid("image_volumes", "the data in an image's volumes cannot be kept with several replicas").
+			WithHint("run one replica, or remove image_volumes so that each container starts with the image's content")
 	case s.RollbackWindow < 0 || s.RollbackWindow > maxRollbackFor:
-		return invalid("rollback_window", "a rollback window of %s is not acceptable", s.RollbackWindow.Std()).WithHint("give 0 to 24h")
+		return invalid("rollback_window", "invalid rollback window %s", s.RollbackWindow.Std()).WithHint("use a duration from 0 to 24h")
 	}
 	return nil
 }
@@ -105,13 +105,13 @@ func (s Spec) validateRun() error {
 func (h Health) validate() error {
 	switch {
 	case h.Path != "" && (h.Path[0] != '/' || len(h.Path) > maxPath || !Printable(h.Path)):
-		return invalid("health.path", "health path is %q", clip(h.Path)).WithHint("start it with a slash, such as /healthz")
+		return invalid("health.path", "invalid health check path %q", clip(h.Path)).WithHint("start it with a slash, such as /healthz")
 	case h.Host != "" && CheckDomain(h.Host) != nil:
-		return invalid("health.host", "health host is %q", clip(h.Host)).WithHint("give a host name such as app.example.org")
+		return invalid("health.host", "invalid health check host %q", clip(h.Host)).WithHint("use a host name such as app.example.org")
 	case h.Timeout < 1 || h.Interval < 1 || h.Retries < 1 || h.StartPeriod < 0:
-		return invalid("health", "health interval, timeout and retries must be above zero").WithHint("leave them out for the defaults: 30s, 10s, 3")
+		return invalid("health", "health interval, timeout and retries must be above zero").WithHint("omit them to use the defaults: 30s, 10s and 3")
 	case max(h.Timeout, h.Interval, h.StartPeriod) > Longest || h.Retries > 1000:
-		return invalid("health", "health interval, timeout, start period or retries are beyond all use").WithHint("give at most 720h and 1000 retries")
+		return invalid("health", "the health check's interval, timeout, start period or retries are too large").WithHint("use at most 720h and 1000 retries")
 	}
 	return h.validateType()
 }
@@ -121,15 +121,15 @@ func (h Health) validateType() error {
 	switch h.Type {
 	case "", HealthHTTP, HealthTCP, HealthCommand, HealthDocker:
 	default:
-		return invalid("health.type", "there is no health check %q", clip(string(h.Type))).WithHint("give http, tcp, command or docker")
+		return invalid("health.type", "unknown health check type %q", clip(string(h.Type))).WithHint("use http, tcp, command or docker")
 	}
 	switch {
 	case h.Type == HealthCommand && len(h.Command) == 0:
-		return invalid("health.command", "the health check is a command and none is given").WithHint("give the command, or another type")
+		return invalid("health.command", "the health check has type command, but no command").WithHint("set the command, or choose another type")
 	case h.Type != HealthCommand && len(h.Command) > 0:
-		return invalid("health.type", "a command is given and the health check is not of the type command").WithHint("say type: command")
+		return invalid("health.type", "the health check has a command, but its type is not command").WithHint("set type: command")
 	case h.Path != "" && h.Type != "" && h.Type != HealthHTTP:
-		return invalid("health.path", "a health check of the type %s looks at no path", h.Type).WithHint("leave the path out, or say type: http")
+		return invalid("health.path", "a health check of type %s cannot have a path", h.Type).WithHint("remove the path, or set type: http")
 	}
 	return checkCommand("health.command", h.Command)
 }
@@ -140,30 +140,30 @@ func checkCommand(field string, words []string) error {
 	for _, w := range words {
 		size += len(w) + 1
 		if strings.ContainsRune(w, 0) || !utf8.ValidString(w) {
-			return invalid(field, "a word of the command is no text").WithHint("give UTF-8 without null characters")
+			return invalid(field, "an argument of the command is not valid text").WithHint("use UTF-8 without null characters")
 		}
 	}
 	if size > maxCommand {
-		return invalid(field, "the command has %d bytes", size).WithHint("keep it to %d", maxCommand)
+		return invalid(field, "the command is too long: %d bytes", size).WithHint("the limit is %d", maxCommand)
 	}
 	if len(words) > 0 && words[0] == "" {
-		return invalid(field, "the command begins with an empty word").WithHint("begin with the program to run")
+		return invalid(field, "the command's first argument is empty").WithHint("begin with the program to run")
 	}
 	return nil
 }
 
 func (c Container) validate() error {
 	if c.Port < 0 || c.Port > 65535 {
-		return invalid("port", "port is %d", c.Port).WithHint("give 1 to 65535, or leave it out for the one the image exposes")
+		return invalid("port", "port is %d", c.Port).WithHint("use a port from 1 to 65535, or omit it to use the port that the image exposes")
 	}
 	if c.StopGrace < 0 || c.StopGrace > maxStopGrace {
-		return invalid("stop_grace", "a stop grace of %s is not acceptable", c.StopGrace.Std()).WithHint("give 0 to 1h")
+		return invalid("stop_grace", "invalid stop grace period %s", c.StopGrace.Std()).WithHint("use a duration from 0 to 1h")
 	}
 	if c.Drain < 0 || c.Drain > maxDrain {
-		return invalid("drain", "a drain of %s is not acceptable", c.Drain.Std()).WithHint("give 1ms to 24h")
+		return invalid("drain", "invalid drain timeout %s", c.Drain.Std()).WithHint("use a duration from 1ms to 24h")
 	}
 	if c.ResponseTimeout < 0 || c.ResponseTimeout > maxDrain {
-		return invalid("response_timeout", "a response timeout of %s is not acceptable", c.ResponseTimeout.Std()).WithHint("give 1ms to 24h")
+		return invalid("response_timeout", "invalid response timeout %s", c.ResponseTimeout.Std()).WithHint("use a duration from 1ms to 24h")
 	}
 	if err := c.Resources.validate(); err != nil {
 		return err
@@ -172,7 +172,7 @@ func (c Container) validate() error {
 		return err
 	}
 	if !slices.Contains([]ImageVolumes{"", ImageVolumesKeep, ImageVolumesFresh}, c.ImageVolumes) {
-		return invalid("image_volumes", "image_volumes is %q", clip(string(c.ImageVolumes))).WithHint("give keep or fresh")
+		return invalid("image_volumes", "image_volumes is %q", clip(string(c.ImageVolumes))).WithHint("use keep or fresh")
 	}
 	if err := c.Runtime.validate(); err != nil {
 		return err
@@ -184,7 +184,7 @@ func (c Container) validate() error {
 func (c Container) checkMemory(level Level) error {
 	for _, v := range c.Volumes {
 		if level >= Level4 && slices.Contains(c.Runtime.Tmpfs, v.Path) {
-			return invalid("tmpfs", "%s is kept in memory, and a volume is mounted there", clip(v.Path)).WithHint("take the path out of tmpfs, or out of volumes")
+			return invalid("tmpfs", "%s is both a tmpfs and a volume", clip(v.Path)).WithHint("remove the path from tmpfs or from volumes")
 		}
 	}
 	return nil
@@ -196,9 +196,9 @@ func (r Resources) validate() error {
 		got, least, top int64
 		hint            string
 	}{
-		{"resources.memory", r.Memory, minMemory, maxMemory, "give at least 6 MiB, in bytes, or leave it out"},
-		{"resources.milli_cpu", r.MilliCPU, minMilliCPU, maxMilliCPU, "give 10 to 1000000 thousandths of a core, or leave it out"},
-		{"resources.pids", r.Pids, 1, maxPids, "give 1 to 4194304, or leave it out"},
+		{"resources.memory", r.Memory, minMemory, maxMemory, "use at least 6 MiB, in bytes, or omit it"},
+		{"resources.milli_cpu", r.MilliCPU, minMilliCPU, maxMilliCPU, "use 10 to 1000000 thousandths of a core, or omit it"},
+		{"resources.pids", r.Pids, 1, maxPids, "use a number from 1 to 4194304, or omit it"},
 	} {
 		if x.got != 0 && (x.got < x.least || x.got > x.top) {
 			return invalid(x.field, "%s is %d", x.field, x.got).WithHint("%s", x.hint)
@@ -209,7 +209,7 @@ func (r Resources) validate() error {
 
 func checkVolumes(volumes []Volume) error {
 	if len(volumes) > maxVolumes {
-		return invalid("volumes", "%d volumes are too many", len(volumes)).WithHint("keep it to %d", maxVolumes)
+		return invalid("volumes", "too many volumes: %d", len(volumes)).WithHint("the limit is %d", maxVolumes)
 	}
 	seen := map[string]bool{}
 	for _, v := range volumes {
@@ -217,11 +217,11 @@ func checkVolumes(volumes []Volume) error {
 			return errs.From(err).WithField("volumes")
 		}
 		if !mountable(v.Path) {
-			return invalid("volumes", "%q is no path to mount a volume at", clip(v.Path)).
-				WithHint("give an absolute path of the container such as /data, not / and nothing in /proc, /sys or /dev")
+			return invalid("volumes", "invalid volume mount path %q", clip(v.Path)).
+				WithHint("use an absolute path in the container such as /data; /, /proc, /sys and /dev are not allowed")
 		}
 		if seen[v.Path] {
-			return invalid("volumes", "two volumes are mounted at %s", clip(v.Path)).WithHint("give each a path of its own")
+			return invalid("volumes", "two volumes are mounted at %s", clip(v.Path)).WithHint("mount each volume at a different path")
 		}
 		seen[v.Path] = true
 	}
@@ -239,15 +239,15 @@ func mountable(p string) bool {
 func (b Build) validate() error {
 	for _, x := range []struct{ field, path string }{{"build.dockerfile", b.Dockerfile}, {"build.output", b.Output}} {
 		if x.path != "" && (!fs.ValidPath(x.path) || len(x.path) > maxPath || !Printable(x.path)) {
-			return invalid(x.field, "%q is no path in the source's tree", clip(x.path)).
-				WithHint("give it relative to the tree's root, without . and .. in it, such as deploy/Dockerfile")
+			return invalid(x.field, "%q is not a valid path in the source", clip(x.path)).
+				WithHint("use a path relative to the source's root, without . or .., such as deploy/Dockerfile")
 		}
 	}
 	if b.Dockerfile == "." {
 		return invalid("build.dockerfile", "the Dockerfile is a directory").WithHint("name the file, such as deploy/Dockerfile")
 	}
 	if len(b.Target) > 128 || !Printable(b.Target) || strings.HasPrefix(b.Target, "-") {
-		return invalid("build.target", "%q cannot be a stage of a Dockerfile", clip(b.Target)).WithHint("name a stage: FROM … AS name")
+		return invalid("build.target", "invalid build stage name %q", clip(b.Target)).WithHint("use a name from a FROM … AS line of the Dockerfile")
 	}
 	for _, x := range []struct{ field, name string }{{"build.credential", b.Credential}, {"build.ssh", b.SSH}} {
 		if x.name == "" {
@@ -258,7 +258,7 @@ func (b Build) validate() error {
 		}
 	}
 	if len(b.Args) > maxEnv {
-		return invalid("build.args", "%d build arguments are too many", len(b.Args)).WithHint("keep it to %d", maxEnv)
+		return invalid("build.args", "too many build arguments: %d", len(b.Args)).WithHint("the limit is %d", maxEnv)
 	}
 	size := 0
 	for _, name := range sortedKeys(b.Args) {
@@ -267,11 +267,11 @@ func (b Build) validate() error {
 		}
 		size += len(b.Args[name])
 		if !utf8.ValidString(b.Args[name]) || strings.ContainsRune(b.Args[name], 0) {
-			return invalid("build.args", "the build argument %s is no text", name).WithHint("give UTF-8 without null characters")
+			return invalid("build.args", "the build argument %s is not valid text", name).WithHint("use UTF-8 without null characters")
 		}
 	}
 	if size > maxEnvBox {
-		return invalid("build.args", "the build arguments have %d bytes", size).WithHint("keep them to %d", maxEnvBox)
+		return invalid("build.args", "the build arguments are too large: %d bytes", size).WithHint("their total size is limited to %d bytes", maxEnvBox)
 	}
 	return nil
 }
@@ -279,7 +279,7 @@ func (b Build) validate() error {
 // checkEnv rejects variables that are invalid for a container or too large for the log.
 func checkEnv(env map[string]Sealed, level Level) error {
 	if len(env) > maxEnv {
-		return invalid("env", "%d environment variables are too many", len(env)).WithHint("keep it to %d", maxEnv)
+		return invalid("env", "too many environment variables: %d", len(env)).WithHint("the limit is %d", maxEnv)
 	}
 	size := 0
 	for _, name := range sortedKeys(env) {
@@ -292,7 +292,7 @@ func checkEnv(env map[string]Sealed, level Level) error {
 		size += len(env[name].Box)
 	}
 	if size > maxEnvBoxes {
-		return invalid("env", "the environment has %d bytes in all", size).WithHint("keep it to %d; larger values belong into a volume", maxEnvBoxes)
+		return invalid("env", "the environment variables are too large: %d bytes in total", size).WithHint("the limit is %d bytes; store larger values in a volume", maxEnvBoxes)
 	}
 	return nil
 }
@@ -301,16 +301,16 @@ func checkEnv(env map[string]Sealed, level Level) error {
 func (v Sealed) check(field, name string) error {
 	switch {
 	case CheckKeyID(v.Key) != nil || len(v.Box) == 0:
-		return errs.New(errs.BadCommand, "the value of %s is not sealed", clip(name)).WithField(field)
+		return errs.New(errs.BadCommand, "the value of %s is not encrypted", clip(name)).WithField(field)
 	case len(v.Box) > maxEnvBox:
-		return invalid(field, "the value of %s has %d bytes", clip(name), len(v.Box)).WithHint("keep it below %d; larger values belong into a volume", maxEnvBox)
+		return invalid(field, "the value of %s is too large: %d bytes", clip(name), len(v.Box)).WithHint("a value must be smaller than %d bytes; store larger values in a volume", maxEnvBox)
 	}
 	return nil
 }
 
 func checkDomains(domains []string) error {
 	if len(domains) > 100 {
-		return invalid("domains", "%d domains are too many for one project", len(domains)).WithHint("keep it to 100")
+		return invalid("domains", "too many domains for one project: %d", len(domains)).WithHint("the limit is 100")
 	}
 	for _, d := range domains {
 		if err := CheckDomain(d); err != nil {
@@ -323,8 +323,8 @@ func checkDomains(domains []string) error {
 // checkPreview rejects a preview that could not run alongside the live deployment.
 func (s Spec) checkPreview(preview bool) error {
 	if preview && s.Exclusive() {
-		return invalid("overlap", "a preview shares the project's volumes with the version that serves, and the two must not overlap").
-			WithHint("say overlap: true when the application can share its volumes, or leave the volumes out of the preview")
+		return invalid("overlap", "a preview would share the live deployment's volumes, which requires overlap").
+			WithHint("set overlap: true if the application can share its volumes, or deploy the preview without volumes")
 	}
 	return nil
 }

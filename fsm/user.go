@@ -50,5 +50,5 @@ func CheckUserName(name string) error {
 		!strings.ContainsAny(name[:1], ".-+@_") && strings.TrimSpace(name) == name {
 		return nil
 	}
-	return invalid("name", "%q cannot be the name of a person", clip(name)).WithHint("use 1 to %d bytes of letters, digits and . - _ @ +, beginning with a letter or digit", maxUserName)
+	return invalid("name", "%q is not a valid username", clip(name)).WithHint("use 1 to %d bytes of letters, digits and . - _ @ +, beginning with a letter or digit", maxUserName)
 }

@@ -48,7 +48,7 @@ func TestARefusalIsBesideItsFieldAndLosesNothing(t *testing.T) {
 	c.newest(t)
 	me := c.signIn(t)
 	for _, row := range []struct{ group, name, typed, says string }{
-		{"deployments", "keep", "0", "Give at least 1"}, {"nodes", "node_lost", "5", "5s or 5m"}, {"alerts", "alerts.disk_low", "200", "1 to 99"}, {"addresses", "base_domain", hostile, "host name"},
+		{"deployments", "keep", "0", "Use 1 or more"}, {"nodes", "node_lost", "5", "5s or 5m"}, {"alerts", "alerts.disk_low", "200", "1 to 99"}, {"addresses", "base_domain", hostile, "host name"},
 	} {
 		res, body := c.submit(t, me, "/settings", "/settings/"+row.group, url.Values{row.name: {row.typed}})
 		check(t, row.name, http.StatusBadRequest, res, body)
