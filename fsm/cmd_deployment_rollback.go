@@ -40,14 +40,14 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 		return nil, err
 	}
 	if len(b.Reason) > 1000 || !Printable(b.Reason) || len(b.Because) > 1000 || !Printable(b.Because) {
-		return nil, errs.New(errs.BadCommand, "the reason is not acceptable")
+		return nil, errs.New(errs.BadCommand, "the reason is too long or contains control characters")
 	}
 	p := s.Project(b.Project)
 	if p == nil {
 		return nil, notFound("project", b.Project)
 	}
 	if b.From != "" && p.Active != b.From {
-		return nil, errs.New(errs.StaleReport, "deployment %s is no longer the active one of project %q", clip(b.From), p.Name)
+		return nil, errs.New(errs.StaleReport, "deployment %s is no longer the live deployment of project %q", clip(b.From), p.Name)
 	}
 	d, err := s.Redeployment(p, b)
 	if err != nil {
@@ -65,7 +65,7 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 		return nil, err
 	}
 	if b.Automatic && s.busy(p.Name) {
-		return nil, errs.New(errs.Conflict, "project %q has a newer deployment on its way", p.Name)
+		return nil, errs.New(errs.Conflict, "project %q has a newer deployment in progress", p.Name)
 	}
 	switch {
 	case b.Variables, t.level() >= Level8 && s.Promotes(d):
@@ -82,8 +82,8 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 
 // ImageGone returns the error for a rollback to an image that is no longer available.
 func ImageGone(target *Deployment, because string) error {
-	return errs.New(errs.Conflict, "what deployment %d was made of cannot be had any more: %s", target.Number, because).WithField("deployment").
-		WithHint("bring back a node or the registry that has the image, or choose another version: kontiki deployments --project %s", target.Project)
+	return errs.New(errs.Conflict, "the content of deployment #%d is no longer available: %s", target.Number, because).WithField("deployment").
+		WithHint("start a node or the registry that has the image, or choose another deployment from: kontiki deployments --project %s", target.Project)
 }
 
 // busy reports whether the project has a queued or running deployment that is not a preview.
@@ -105,28 +105,28 @@ func (s *State) RollbackTo(p *Project, id string) (*Deployment, error) {
 		if d := s.RollbackTarget(p); d != nil {
 			return d, nil
 		}
-		return nil, errs.New(errs.Conflict, "project %q has no earlier deployment that worked and is still kept", p.Name).
-			WithField("deployment").WithHint("deploy the version you want again")
+		return nil, errs.New(errs.Conflict, "project %q has no earlier successful deployment to roll back to", p.Name).
+			WithField("deployment").WithHint("deploy the source that you want again")
 	}
 	d := s.Deployment(id)
 	refuse := func(code errs.Code, format string, args ...any) (*Deployment, error) {
-		return nil, errs.New(code, format, args...).WithField("deployment").WithHint("see what worked with: kontiki deployments --project %s", p.Name)
+		return nil, errs.New(code, format, args...).WithField("deployment").WithHint("list earlier deployments with: kontiki deployments --project %s", p.Name)
 	}
 	switch {
 	case d == nil:
-		return refuse(errs.NotFound, "there is no deployment %q", clip(id))
+		return refuse(errs.NotFound, "deployment %q not found", clip(id))
 	case d.Project != p.Name:
-		return refuse(errs.NotFound, "deployment %s is none of project %q", id, p.Name)
+		return refuse(errs.NotFound, "deployment %s does not belong to project %q", id, p.Name)
 	case d.IsChild():
 		return refuse(errs.Conflict, "%s is one service of deployment #%d: a rollback applies to all services", id, d.Number)
 	case d.ID == p.Active:
-		return refuse(errs.Conflict, "deployment %d is the active one already", d.Number)
+		return refuse(errs.Conflict, "deployment #%d is already live", d.Number)
 	case d.Status == StatusQueued || d.Status == StatusRunning:
-		return refuse(errs.Conflict, "deployment %d is %s: it has not worked yet", d.Number, d.Status)
+		return refuse(errs.Conflict, "deployment #%d is %s and has not been live yet", d.Number, d.Status)
 	case d.Status != StatusSuperseded && d.Status != StatusPreview:
-		return refuse(errs.Conflict, "deployment %d never worked: it is %s", d.Number, d.Status)
+		return refuse(errs.Conflict, "deployment #%d was never live: its status is %s", d.Number, d.Status)
 	case !s.runnable(d):
-		return refuse(errs.Conflict, "what deployment %d was made of is gone: only the newest %d that worked are kept", d.Number, s.Settings().Keep)
+		return refuse(errs.Conflict, "the content of deployment #%d was deleted: only the last %d successful deployments are kept", d.Number, s.Settings().Keep)
 	}
 	return d, nil
 }
@@ -230,14 +230,14 @@ func (t *tx) collect(d *Deployment, reason string) {
 func (d *Deployment) collectable(s *State) error {
 	switch {
 	case d.Collected:
-		return errs.New(errs.Exists, "deployment %s is collected already", d.ID)
+		return errs.New(errs.Exists, "deployment %s was already garbage collected", d.ID)
 	case d.IsChild():
 		return errs.New(errs.Conflict, "%s is a service, which is collected with the last deployment that includes it", d.ID)
 	case d.Status != StatusSuperseded && d.Status != StatusPreview:
-		return errs.New(errs.Conflict, "deployment %s is %s and not to be collected", d.ID, d.Status)
+		return errs.New(errs.Conflict, "deployment %s is %s and cannot be garbage collected", d.ID, d.Status)
 	}
 	if r := s.RollbackInto(d.ID); r != nil {
-		return errs.New(errs.Conflict, "the rollback %s needs deployment %s", r.ID, d.ID)
+		return errs.New(errs.Conflict, "rollback %s still needs deployment %s", r.ID, d.ID)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ const maxReason = 1000
 
 func checkHealth(w HealthStatus, reason string) error {
 	if !w.known() || len(reason) > maxReason || !Printable(reason) {
-		return errs.New(errs.BadCommand, "%q because of %q is no judgement", clip(string(w)), clip(reason))
+		return errs.New(errs.BadCommand, "invalid health status %q with reason %q", clip(string(w)), clip(reason))
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (b HealthNote) check(d *Deployment) error {
 			return err
 		}
 		if i.Restarts < 0 {
-			return errs.New(errs.BadCommand, "%d restarts on node %q", i.Restarts, clip(i.Node))
+			return errs.New(errs.BadCommand, "invalid restart count %d on node %q", i.Restarts, clip(i.Node))
 		}
 		if !d.Serves(i.Node) {
 			return errs.New(errs.StaleReport, "deployment %s does not run on node %q", d.ID, clip(i.Node))
@@ -101,7 +101,7 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 		return nil, notFound("deployment", b.Deployment)
 	}
 	if !d.Live() || d.IsParent() {
-		return nil, errs.New(errs.StaleReport, "deployment %s is %s, and serves no longer", d.ID, d.Status)
+		return nil, errs.New(errs.StaleReport, "deployment %s is %s and no longer serves traffic", d.ID, d.Status)
 	}
 	if err := b.check(d); err != nil {
 		return nil, err

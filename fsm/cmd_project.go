@@ -51,7 +51,7 @@ func (t *tx) createProject(b ProjectCreate) error {
 		return err
 	}
 	if t.state().Project(b.Name) != nil {
-		return errs.New(errs.Exists, "a project %q exists", b.Name).WithField("name").WithHint("choose another name")
+		return errs.New(errs.Exists, "project %q already exists", b.Name).WithField("name").WithHint("choose another name")
 	}
 	if err := CheckMetadata(b.Metadata); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 	slices.Sort(out)
 	out = slices.Compact(out)
 	if len(out) > 100 {
-		return nil, errs.New(errs.Invalid, "%d domains are too many for one project", len(out)).WithField("domains").WithHint("keep it to 100")
+		return nil, errs.New(errs.Invalid, "too many domains for one project: %d", len(out)).WithField("domains").WithHint("the limit is 100")
 	}
 	base := s.Settings().BaseDomain
 	for _, d := range out {
@@ -81,11 +81,11 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 			return nil, err
 		}
 		if d == base || strings.HasSuffix(d, "."+base) {
-			return nil, errs.New(errs.Invalid, "%s lies below the base domain %s", d, base).WithField("domains").
-				WithHint("projects are reached there by their names already")
+			return nil, errs.New(errs.Invalid, "%s is a subdomain of the base domain %s", d, base).WithField("domains").
+				WithHint("each project already has a host under the base domain; choose another domain")
 		}
 		if d == s.Settings().APIDomain { // api_domain exists from Level5 on
-			return nil, errs.New(errs.Exists, "%s is where the cluster serves its API", d).WithField("domains").WithHint("give another domain, or change the setting api_domain first")
+			return nil, errs.New(errs.Exists, "%s is the cluster's API domain", d).WithField("domains").WithHint("choose another domain, or change the api_domain setting first")
 		}
 		if other := s.ProjectByDomain(d); other != nil && other.Name != project {
 			return nil, t.domainTaken(d, other.Name)
@@ -104,10 +104,10 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 // see it.
 func (t *tx) domainTaken(domain, owner string) error {
 	if t.level() < Level6 {
-		return errs.New(errs.Exists, "%s is a domain of project %q", domain, owner).WithField("domains").WithHint("take it from that project first")
+		return errs.New(errs.Exists, "%s is already a domain of project %q", domain, owner).WithField("domains").WithHint("remove it from that project first")
 	}
-	return errs.New(errs.Exists, "%s is a domain of another project", domain).WithField("domains").
-		WithHint("take it from that project first; those who see it find it with: kontiki projects")
+	return errs.New(errs.Exists, "%s is already a domain of another project", domain).WithField("domains").
+		WithHint("remove it from that project first; a user with access can find the project with: kontiki projects")
 }
 
 func applyProjectUpdate(t *tx, _ Command, b ProjectUpdate) (any, error) {

@@ -60,7 +60,7 @@ func applyReleaseUnwanted(t *tx, _ Command, b ReleaseUnwanted) (any, error) {
 		return nil, notFound("deployment", b.ID)
 	}
 	if !d.OnDemand() || d.WantedAt != b.WantedAt {
-		return nil, errs.New(errs.StaleReport, "deployment %s was asked for again, or is wanted no more", d.ID)
+		return nil, errs.New(errs.StaleReport, "deployment %s received a new request or is no longer running on demand", d.ID)
 	}
 	t.stopOnDemand(d, b.Reason)
 	return nil, nil
@@ -86,7 +86,7 @@ func (t *tx) stopOnDemand(d *Deployment, reason string) {
 func (t *tx) stopOnDemandFor(d *Deployment) {
 	for _, w := range collect(t.state().DeploymentsOf(d.Project, 0)) {
 		if w.OnDemand() && w.IsImage() && d.Spec.SharesVolume(w.Spec) {
-			t.stopOnDemand(w, "deployment "+d.ID+" has its volumes")
+			t.stopOnDemand(w, t.sprintf("deployment %s now uses its volumes", d.ID))
 		}
 	}
 }
@@ -100,22 +100,22 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 		return errs.New(errs.Conflict, "deployment #%d of project %q has several services and is not started on demand: old code would use the live data",
 			d.Number, d.Project).WithHint("roll back to it with: kontiki rollback %s", cmp.Or(d.Parent, d.ID))
 	case d.Status != StatusSuperseded || !d.IsImage() && !d.OnDemand() && !s.Stranded(d):
-		return errs.New(errs.Conflict, "deployment %s is %s: what is started again on demand is a container that was replaced, or a site whose nodes are lost",
+		return errs.New(errs.Conflict, "deployment %s is %s: only a replaced container, or a site whose nodes are lost, can be started on demand",
 			d.ID, d.Status)
 	case s.Settings().OnDemand == "off":
-		return errs.New(errs.NotFound, "deployment %d of project %q was replaced, and this cluster starts no replaced version on demand", d.Number, d.Project).
-			WithHint("bring it back into service with: kontiki rollback %s; or have such versions started with: kontiki settings set on_demand=on", d.ID)
+		return errs.New(errs.NotFound, "deployment #%d of project %q was replaced, and starting old deployments on demand is turned off", d.Number, d.Project).
+			WithHint("make it live again with: kontiki rollback %s; or enable on-demand starts with: kontiki settings set on_demand=on", d.ID)
 	case !s.runnable(d):
-		return errs.New(errs.Conflict, "what deployment %d of project %q was made of is gone: only the newest %d that worked are kept",
+		return errs.New(errs.Conflict, "the content of deployment #%d of project %q was deleted: only the last %d successful deployments are kept",
 			d.Number, d.Project, s.Settings().Keep)
 	case d.IsImage() && (d.Spec.Exclusive() || s.rival(d) != nil):
-		return errs.New(errs.Conflict, "deployment %d of project %q is not started beside another one: one version at a time has its volumes",
-			d.Number, d.Project).WithHint("bring it back into service with: kontiki rollback %s", d.ID)
+		return errs.New(errs.Conflict, "deployment #%d of project %q cannot be started: only one deployment at a time can use its volumes",
+			d.Number, d.Project).WithHint("make it live again with: kontiki rollback %s", d.ID)
 	case !d.OnDemand() && slices.ContainsFunc(d.Instances, func(i Instance) bool { n := s.Node(i.Node); return n != nil && n.State == NodeReady }):
-		return errs.New(errs.StaleReport, "deployment %s still drains on the nodes that served it", d.ID)
+		return errs.New(errs.StaleReport, "deployment %s is still draining", d.ID)
 	case !d.OnDemand() && s.onDemandOf(d.Project) >= mostOnDemand:
-		return errs.New(errs.Unavailable, "deployment %d of project %q is not started: %d other versions that were replaced run already, and no more may",
-			d.Number, d.Project, mostOnDemand).WithHint("each ends when nobody has asked for it for %s; try again then", s.Settings().WantedIdle.Std())
+		return errs.New(errs.Unavailable, "deployment #%d of project %q cannot be started: the limit of %d on-demand deployments is reached",
+			d.Number, d.Project, mostOnDemand).WithHint("each one stops after %s without requests; try again then", s.Settings().WantedIdle.Std())
 	}
 	return nil
 }

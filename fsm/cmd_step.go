@@ -66,7 +66,7 @@ func (t *tx) pending(k StepKey) (*Deployment, *Step, error) {
 	}
 	s := d.Step(k.Phase, k.Node)
 	if s == nil || s.Attempt != k.Attempt || s.State != StepPending {
-		return nil, nil, errs.New(errs.StaleReport, "attempt %d of %s of deployment %s on node %q is over", k.Attempt, k.Phase, k.Deployment, k.Node)
+		return nil, nil, errs.New(errs.StaleReport, "attempt %d of phase %s of deployment %s on node %q has already ended", k.Attempt, k.Phase, k.Deployment, k.Node)
 	}
 	return d, s, nil
 }
@@ -86,7 +86,7 @@ func (d *Deployment) describe(changes map[string]string) error {
 func (b StepReport) check(d *Deployment) error {
 	for _, h := range b.Held {
 		if !ValidDigest(h.Digest) || h.Size < 0 {
-			return errs.New(errs.BadCommand, "a held blob needs a digest and a size, not %q and %d", clip(h.Digest), h.Size)
+			return errs.New(errs.BadCommand, "a stored blob needs a digest and a size, not %q and %d", clip(h.Digest), h.Size)
 		}
 	}
 	if err := b.checkServices(d); err != nil {
@@ -94,17 +94,17 @@ func (b StepReport) check(d *Deployment) error {
 	}
 	if b.Failure != nil {
 		if b.Artifact != nil || b.Instance != nil || b.Resolved != nil || b.Spec != nil {
-			return errs.New(errs.BadCommand, "a failed step has nothing to show")
+			return errs.New(errs.BadCommand, "a failed step must not report results")
 		}
 		return nil
 	}
 	switch role := d.RoleIn(b.Phase); {
 	case b.Instance != nil && role != RoleTarget:
-		return errs.New(errs.BadCommand, "an instance does not come from %s", b.Phase)
+		return errs.New(errs.BadCommand, "phase %s must not report an instance", b.Phase)
 	case b.Instance != nil && b.Instance.Node != b.Node:
 		return errs.New(errs.BadCommand, "node %q reports an instance of node %q", b.Node, clip(b.Instance.Node))
 	case b.Spec != nil && b.Phase != PhaseBuilding:
-		return errs.New(errs.BadCommand, "a spec does not come from %s", b.Phase)
+		return errs.New(errs.BadCommand, "phase %s must not report a spec", b.Phase)
 	}
 	if err := b.checkResolved(d); err != nil {
 		return err
@@ -166,7 +166,7 @@ func (t *tx) reported(d *Deployment, s *Step, b StepReport) {
 
 func applyStepProgress(t *tx, _ Command, b StepProgress) (any, error) {
 	if b.Percent < 0 || b.Percent > 100 {
-		return nil, errs.New(errs.BadCommand, "progress of %d per cent", b.Percent)
+		return nil, errs.New(errs.BadCommand, "invalid progress: %d percent", b.Percent)
 	}
 	d, _, err := t.pending(b.StepKey)
 	if err != nil {

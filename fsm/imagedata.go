@@ -45,11 +45,11 @@ func (d *Declares) check() error {
 		return nil
 	}
 	if len(d.Volumes) > maxDeclared {
-		return errs.New(errs.BadCommand, "an image with %d volumes", len(d.Volumes))
+		return errs.New(errs.BadCommand, "the image declares too many volumes: %d", len(d.Volumes))
 	}
 	for i, p := range d.Volumes {
 		if !mountable(p) || i > 0 && d.Volumes[i-1] >= p {
-			return errs.New(errs.BadCommand, "the volumes of an image are %q, which no node reports so", clip(strings.Join(d.Volumes, " ")))
+			return errs.New(errs.BadCommand, "invalid image volume paths %q", clip(strings.Join(d.Volumes, " ")))
 		}
 	}
 	return nil

@@ -46,11 +46,11 @@ func (s *State) redeployTarget(p *Project, b DeploymentRollback) (*Deployment, e
 	active := s.ActiveOf(p)
 	switch {
 	case b.Target != "":
-		return nil, errs.New(errs.BadCommand, "a deployment is named besides the active one")
+		return nil, errs.New(errs.BadCommand, "only the live deployment can be redeployed with new variables")
 	case active == nil:
-		return nil, errs.New(errs.Conflict, "project %q has no version that serves", p.Name).WithHint("deploy one: it gets the variables")
+		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("deploy the project; the new deployment will use the variables")
 	case !s.runnable(active):
-		return nil, errs.New(errs.Conflict, "what deployment %d was made of is gone", active.Number).WithHint("deploy the version again")
+		return nil, errs.New(errs.Conflict, "the content of deployment #%d was deleted", active.Number).WithHint("deploy its source again")
 	}
 	return active, nil
 }

@@ -61,7 +61,7 @@ func (t *tx) makeWay(d *Deployment) {
 			}
 			if r.Kind == RepairPlace && r.Project == d.Project && (other == nil || !other.OwnHostOnly() || d.Spec.SharesVolume(other.Spec)) {
 				c := *r
-				c.State, c.FinishedAt, c.Message = StepAbandoned, t.now, "deployment "+d.ID+" takes its place"
+				c.State, c.FinishedAt, c.Message = StepAbandoned, t.now, t.sprintf("replaced by the newer deployment %s", d.ID)
 				put(t, tableRepairs, &c, &c.Indexes)
 			}
 		}
@@ -159,7 +159,7 @@ func (t *tx) replacePreviews(d *Deployment) {
 			put(t, tableDeployments, c, &c.Indexes)
 			continue
 		}
-		reason := "deployment " + d.ID + " has its volumes"
+		reason := t.sprintf("deployment %s now uses its volumes", d.ID)
 		c.Collected = true
 		t.event(c, "", "collected: "+reason)
 		put(t, tableDeployments, c, &c.Indexes)
@@ -187,7 +187,7 @@ func (t *tx) free(p *Project, d *Deployment) []string {
 	for _, domain := range t.state().DomainsAfter(p, d) {
 		kept := t.level() >= Level8 && slices.Contains(p.Domains, domain)
 		if _, err := t.domains(d.Project, []string{domain}); err != nil && !kept {
-			t.event(d, "", "left out: "+errs.From(err).Message)
+			t.event(d, "", t.sprintf("domain skipped: %s", t.worded(err).Message))
 			continue
 		}
 		out = with(out, domain)
@@ -210,7 +210,7 @@ func (t *tx) clearLeftOut(d *Deployment) {
 			nodes = with(nodes, s.Node)
 		}
 	}
-	t.orderCleanups(d, nodes, "it was left out of the deployment")
+	t.orderCleanups(d, nodes, t.sprintf("the node is no longer a target of the deployment"))
 }
 
 // finish sets a final status. A superseded deployment keeps the phase active; all others end in the phase failed.
@@ -259,7 +259,7 @@ func (t *tx) bringBack(d *Deployment) {
 		for _, n := range nodes {
 			if was.Serves(n) {
 				t.orderOnce(&Repair{Kind: RepairPlace, Node: n, Project: d.Project, Deployment: was.ID,
-					Reason: "it was stopped for deployment " + d.ID + ", which has come to nothing"})
+					Reason: t.sprintf("it was stopped for deployment %s, which did not go live", d.ID)})
 			}
 		}
 	}
@@ -267,6 +267,7 @@ func (t *tx) bringBack(d *Deployment) {
 
 // giveUp fails a deployment because of an error that Apply itself found.
 func (t *tx) giveUp(d *Deployment, node string, err *errs.Error) {
+	err = t.worded(err)
 	d.Failure = &Failure{Phase: d.Phase, Node: node, Code: err.Code, Message: err.Message, Hint: err.Hint}
 	t.abort(d, StatusFailed, "failed in "+string(d.Phase)+": "+err.Message)
 }
