@@ -25,16 +25,16 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Reviewed describes the end of a node's log.
-type Reviewed struct {
+// Inspection describes the end of a node's log.
+type Inspection struct {
 	Last    uint64   // the index of its last entry
 	Members []Member // the Raft configuration at that entry
 }
 
-// Review inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is read-only,
+// Inspect inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is read-only,
 // because the caller may be a different user than the node's, and the directory must stay intact for the next start.
 // The node must not be running.
-func Review(cfg Config) (out Reviewed, err error) {
+func Inspect(cfg Config) (out Inspection, err error) {
 	cfg.Network = struct{ Network }{} // placeholder; no peer is contacted
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return out, err
@@ -72,7 +72,7 @@ func Review(cfg Config) (out Reviewed, err error) {
 			group = raft.DecodeConfiguration(l.Data)
 		}
 	}
-	return Reviewed{Last: max(from, last), Members: membersOf(group, "")}, nil
+	return Inspection{Last: max(from, last), Members: membersOf(group, "")}, nil
 }
 
 // groupAt returns the Raft configuration of the snapshot at index. It is empty for index 0.

@@ -130,10 +130,10 @@ func (c *Cluster) marked(s *stores) *machine {
 	return m
 }
 
-// Recall replays the local log up to the last entry that this node applied before it restarted. It is for a node that
+// ReplayLocal replays the local log up to the last entry that this node applied before it restarted. It is for a node that
 // has no leader to confirm the commit index. It returns as soon as Raft applies an entry, since Raft takes over from
-// there. If the log is corrupt, Recall may exit the calling goroutine; Failed then delivers the error.
-func (c *Cluster) Recall(ctx context.Context) error {
+// there. If the log is corrupt, ReplayLocal may exit the calling goroutine; Failed then delivers the error.
+func (c *Cluster) ReplayLocal(ctx context.Context) error {
 	applied := c.cfg.Machine.Applied()
 	last, term := c.machine.mark.get()
 	if last <= applied {

@@ -30,7 +30,7 @@ func TestRecall(t *testing.T) {
 			if got := alone.machine.ids(); len(got) == len(want) {
 				t.Error("the node has everything before it recalls it: this test shows nothing")
 			}
-			g.must(alone.Recall(soon(t)))
+			g.must(alone.ReplayLocal(soon(t)))
 			if got := alone.machine.ids(); !slices.Equal(got, want) {
 				t.Errorf("it has %v, not %v", got, want)
 			}
@@ -38,7 +38,7 @@ func TestRecall(t *testing.T) {
 			g.open("n3")
 			g.propose(g.leader(), "later")
 			g.until("n1 goes on", func() bool { return slices.Equal(alone.machine.ids(), append(want, "later")) })
-			g.must(alone.Recall(soon(t))) // a second call has no effect
+			g.must(alone.ReplayLocal(soon(t))) // a second call has no effect
 			g.until("n1 takes snapshots again", func() bool { return alone.Snapshot(soon(t)) == nil })
 		})
 	}
@@ -64,7 +64,7 @@ func TestRecallNeedsTheMarkOfThisLog(t *testing.T) {
 			}
 			change(t, path, edit)
 			alone := g.open("n1")
-			g.must(alone.Recall(soon(t)))
+			g.must(alone.ReplayLocal(soon(t)))
 			if got := alone.machine.ids(); len(got) > 0 {
 				t.Errorf("it has recalled %v", got)
 			}

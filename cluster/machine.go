@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// machine adapts a StateMachine to raft.FSM. Recall also applies entries through it, ahead of Raft.
+// machine adapts a StateMachine to raft.FSM. ReplayLocal also applies entries through it, ahead of Raft.
 type machine struct {
 	sm      StateMachine
 	backlog *backlog
@@ -22,7 +22,7 @@ type machine struct {
 	given uint64     // the last index that Raft applied or restored
 }
 
-// Apply implements raft.FSM and returns a []fsm.Result. It skips entries that Recall has already applied; they predate
+// Apply implements raft.FSM and returns a []fsm.Result. It skips entries that ReplayLocal has already applied; they predate
 // this process, so no caller is waiting for their results. A fault at its fault point simulates a node that misses an
 // entry.
 func (m *machine) Apply(l *raft.Log) any {
@@ -39,7 +39,7 @@ func (m *machine) Apply(l *raft.Log) any {
 }
 
 // Snapshot implements raft.FSM. Raft labels a snapshot with the last index that it applied, so Snapshot fails while
-// Recall has moved the state past that index.
+// ReplayLocal has moved the state past that index.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

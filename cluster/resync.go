@@ -119,10 +119,10 @@ func (f *logFiles) filled() error {
 	return os.Remove(f.path(resyncFile))
 }
 
-// BeginAnew requests a resync: the next Open archives this node's log and snapshots and starts with an empty log, which
+// RequestResync requests a resync: the next Open archives this node's log and snapshots and starts with an empty log, which
 // the leader refills. The node keeps its term and its vote. Until it has caught up to where its old log ended, it does
 // not stand for election and votes only for candidates whose log reaches that far.
-func (c *Cluster) BeginAnew() error {
+func (c *Cluster) RequestResync() error {
 	if c.store.files == nil {
 		return errs.New(errs.Unavailable, "cannot resync an in-memory Raft log")
 	}
@@ -130,9 +130,9 @@ func (c *Cluster) BeginAnew() error {
 	return wrap("record the resync request", c.store.files.writeResync(note))
 }
 
-// BeginsAnew reports whether the next start will archive the log in dir and resync, because the node's state diverged
+// ResyncPending reports whether the next start will archive the log in dir and resync, because the node's state diverged
 // from the cluster's.
-func BeginsAnew(dir string) (bool, error) {
+func ResyncPending(dir string) (bool, error) {
 	f := &logFiles{dir: dir}
 	if err := f.readResync(); err != nil || f.resync == nil {
 		return false, wrap("check for a pending resync", err)

@@ -6,11 +6,11 @@ import (
 )
 
 // A node that resyncs from a snapshot remembers the entries that it acknowledged after the resync was ordered.
-func TestALogThatBeginsAnewKnowsAllItHad(t *testing.T) {
+func TestResyncedLogHasAllEntries(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
 	leader, follower := g.leader(), g.follower()
-	g.must(follower.BeginAnew())
+	g.must(follower.RequestResync())
 	for i := range 20 { // the node is draining its traffic in the meantime
 		g.propose(leader, fmt.Sprint(i))
 	}

@@ -206,7 +206,7 @@ func TestWhatOthersHaveShownOutlivesAProcess(t *testing.T) {
 
 // A resync refills the log from the leader's snapshot, keeps the term and the vote, and sets the old log aside,
 // wherever it is interrupted.
-func TestALogBeginsAnew(t *testing.T) {
+func TestResyncStartsWithAnEmptyLog(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
 	for i := range 20 {
@@ -221,7 +221,7 @@ func TestALogBeginsAnew(t *testing.T) {
 		follower, leader := g.follower(), g.leader()
 		dir := filepath.Join(g.dir, follower.id)
 		g.must(leader.Compact(soon(t)))
-		g.must(follower.BeginAnew())
+		g.must(follower.RequestResync())
 		_, _, term := follower.Leader()
 		g.kill(follower.id)
 		files := logFiles{dir: dir}

@@ -54,7 +54,7 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 	owner := ownerOf(r.data, false)
 	defer func() { err = cmp.Or(err, owner.take(r.data)) }() // also after a partial failure
 	start := r.startLine(owner)
-	found, err := node.LookBehind(ctx, r.data, start)
+	found, err := node.PreviewRecovery(ctx, r.data, start)
 	if err != nil {
 		return err
 	}

@@ -105,7 +105,7 @@ type serverAnswer struct {
 // runAgain runs a node, and reopens it whenever it has to resync from a snapshot.
 func runAgain(ctx context.Context, n *node.Node, cfg node.Config) error {
 	err := n.Run(ctx)
-	for errors.Is(err, node.ErrAnew) && ctx.Err() == nil {
+	for errors.Is(err, node.ErrResync) && ctx.Err() == nil {
 		if n, err = node.Open(ctx, cfg); err == nil {
 			err = n.Run(ctx)
 		}

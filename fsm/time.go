@@ -15,6 +15,14 @@ type Time int64
 // Now returns the local clock's Time. Only proposers may call it, never Apply.
 func Now() Time { return Time(time.Now().UnixMilli()) }
 
+// TimeOf converts a time.Time. The zero time becomes 0.
+func TimeOf(t time.Time) Time {
+	if t.IsZero() {
+		return 0
+	}
+	return Time(t.UnixMilli())
+}
+
 // Std returns t as a time.Time in UTC.
 func (t Time) Std() time.Time { return time.UnixMilli(int64(t)).UTC() }
 

@@ -17,6 +17,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/monitor"
 	"kontiki/internal/monitor/notify"
 )
 
@@ -97,13 +98,13 @@ func spoil(t *testing.T, n *started, project, marks, point string) (release func
 // idle returns an error if the leader commits anything during at least two alert checks.
 func idle(t *testing.T, leader *started) error {
 	t.Helper()
-	loop, at := leader.loop.Load(), leader.fsm.Applied()
+	loop, at := leader.leader.Loop(), leader.fsm.Applied()
 	if loop == nil {
 		return errors.New("it has just begun")
 	}
-	until := loop.Status().Passes + uint64(2*alertsEvery/leader.cfg.FullPass)
+	until := loop.Status().Passes + uint64(2*monitor.AlertInterval/leader.cfg.FullPass)
 	await(t, "passes", func() error {
-		if n := loop.Status().Passes; n < until && leader.loop.Load() == loop {
+		if n := loop.Status().Passes; n < until && leader.leader.Loop() == loop {
 			return fmt.Errorf("%d of %d", n, until)
 		}
 		return nil

@@ -9,7 +9,14 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/backup/create"
 	"kontiki/internal/build"
+	"kontiki/internal/engine/teardown"
+	"kontiki/internal/ingress"
+	"kontiki/internal/leader"
+	"kontiki/internal/member"
+	"kontiki/internal/member/statecheck"
+	"kontiki/internal/monitor"
 	"kontiki/internal/source"
 )
 
@@ -53,23 +60,6 @@ func (n *Node) ID() string { return n.identity.NodeID }
 // Version returns the version of the node's binary.
 func (n *Node) Version() string { return Version }
 
-// Leader returns the known leader and how stale the local state may be: the time since the last contact with a leader
-// or, if the node is lagging, since it was last up to date.
-func (n *Node) Leader() (string, time.Duration) {
-	leader, _, _ := n.cluster.Leader()
-	ago := n.cluster.LeaderContact()
-	if ago < 0 { // no contact since startup: the state is as old as its last entry
-		ago = time.Since(n.began)
-		if last := n.fsm.State().LogTime; last != 0 {
-			ago = max(ago, time.Since(last.Std()))
-		}
-	}
-	if since := n.pace.behind.Load(); since != nil {
-		ago = max(ago, time.Since(*since))
-	}
-	return leader, ago
-}
-
 // Audit returns the newest audit records, newest first.
 func (n *Node) Audit(most int) []fsm.Audit { return n.fsm.Audit(most) }
 
@@ -77,3 +67,33 @@ func (n *Node) Audit(most int) []fsm.Audit { return n.fsm.Audit(most) }
 func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 	return build.CheckArchive(ctx, archive, in)
 }
+
+// apiOperations returns the API's dependencies for cluster administration.
+func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
+	return httpapi.Operations{Monitor: n.leader, SetLogLevel: n.logLevel.Set, Usage: n.usageOf, Elsewhere: leader.DrainTargets,
+		Backup: n.backupCreator.Backup, Authority: n.ca.Status, ReplaceAuthority: n.ca.Replace,
+		CheckRecipients: create.CheckRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
+		VolumeData: volumeData{n.staging}, Belongings: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,
+		Ingress: func() monitor.IngressStats { return monitor.IngressStats(in.Stats()) }, Raft: func() monitor.RaftStats {
+			_, _, term := n.cluster.Leader()
+			stats := n.cluster.Stats()
+			return monitor.RaftStats{Term: term, Commit: n.readiness.Committed(), Applied: n.fsm.Applied(), Stalled: stats.DiskStalled, Changes: stats.LeaderChanges}
+		}}
+}
+
+// members implements httpapi.Members.
+type members struct {
+	*member.Admission
+	*member.Group
+	*statecheck.Checker
+}
+
+// Ready returns nil if the node knows a leader and has caught up, and otherwise the reason why it should not receive
+// writes.
+func (n *Node) Ready() error { return n.readiness.Ready() }
+
+// Serves returns nil if the node can serve user traffic, and otherwise the reason why it cannot.
+func (n *Node) Serves() error { return n.readiness.Serves() }
+
+// Leader returns the known leader and how stale the local state may be.
+func (n *Node) Leader() (string, time.Duration) { return n.readiness.Leader() }

@@ -71,7 +71,7 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 	}
 	defer func() { _ = fault.Arm("", "") }()
 	for range 2 { // before it is committed, and after
-		if err := n2.addAuthority(t.Context(), true, "test", 0); !errors.Is(err, fault.ErrInjected) {
+		if err := n2.ca.Replace(t.Context(), "test"); !errors.Is(err, fault.ErrInjected) {
 			t.Fatal(err)
 		}
 	}
@@ -121,7 +121,7 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 	}
 	n3 := start(t, third)
 	down = begin(t, down.cfg)
-	if _, err := down.report(t.Context()); errs.CodeOf(err) != errs.Unauthorized || !strings.Contains(errs.From(err).Hint, "kontiki peers remove down") {
+	if _, err := down.announcer.Announce(t.Context()); errs.CodeOf(err) != errs.Unauthorized || !strings.Contains(errs.From(err).Hint, "kontiki peers remove down") {
 		t.Errorf("who was down is told %v", err)
 	}
 	if err := errors.Join(down.stop(), c.RemovePeer(t.Context(), "down")); err != nil {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 
 	"kontiki/errs"
-	"kontiki/fsm"
 	"kontiki/internal/certs"
 )
 
@@ -17,7 +16,7 @@ func (n *Node) openCerts() error {
 		return err
 	}
 	n.certs = certs.New(certs.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Renew: n.Renew, Tickets: tickets, Logger: n.cfg.Logger,
-		Propose: func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) { return n.cluster.Propose(ctx, cmd) },
+		Propose: n.proposeCommand,
 		Seal:    n.secrets.SealSecret, Open: n.secrets.OpenSecret, Ask: n.askProject,
 		Secret: func(ctx context.Context, name string) (server, username, secret string, err error) {
 			c, err := n.secrets.Credential(ctx, name)

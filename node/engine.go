@@ -157,7 +157,7 @@ func (p *plainSites) remember(d *fsm.Deployment, as <-chan struct{}) {
 // early returns the embedded site server until the agent starts. After a reboot the sites' servers are not running, and
 // without a leader they are not started.
 func (n *Node) early() ingress.Local {
-	if n.isCaughtUp() {
+	if n.readiness.IsCaughtUp() {
 		return nil
 	}
 	return n.local.Server()

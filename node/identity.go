@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -115,4 +116,22 @@ func vacant(dataDir string) error {
 		return e.WithHint("choose another one, or start the node that it belongs to: kontiki server --data %s", dataDir)
 	}
 	return nil
+}
+
+// rememberAddresses saves the current addresses as the defaults for the next start.
+func (n *Node) rememberAddresses() error {
+	for _, addr := range []string{n.cfg.ClusterAddr, n.cfg.APIAddr, n.cfg.IngressAddr} {
+		if _, port, err := net.SplitHostPort(addr); err != nil || port == "0" {
+			return nil // ephemeral ports change at every start
+		}
+	}
+	return n.remember(func(id *Identity) {
+		id.Advertise, id.ClusterAddr, id.APIAddr = n.cfg.Advertise, n.cfg.ClusterAddr, n.cfg.APIAddr
+		id.IngressAddr, id.IngressTLSAddr = n.cfg.IngressAddr, n.cfg.IngressTLSAddr
+	})
+}
+
+// clusterAddr returns the cluster address that the node advertised when it last ran.
+func (id Identity) clusterAddr() string {
+	return Config{Advertise: id.Advertise}.advertised(id.ClusterAddr)
 }

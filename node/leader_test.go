@@ -20,7 +20,7 @@ func TestWhoIsToldWhat(t *testing.T) {
 
 	await(t, "a leader's full pass", func() error {
 		for _, n := range nodes {
-			status, err := viaLeader{n.Node}.Status(t.Context())
+			status, err := n.leader.Status(t.Context())
 			if err == nil && (status.Pass.Passes == 0 || len(status.Nodes) != 2) {
 				err = fmt.Errorf("%+v", status)
 			}
@@ -47,16 +47,16 @@ func TestWhoIsToldWhat(t *testing.T) {
 	if err := ask(follower, leader); err == nil {
 		t.Error("a follower is told what the leader has")
 	}
-	r, err := leader.inventoryOf(t.Context(), follower.ID(), inventory.Query{})
+	r, err := leader.inventories.Fetch(t.Context(), follower.ID(), inventory.Query{})
 	if err != nil || r.Disk.Total == 0 || r.Disk.Free == 0 {
 		t.Errorf("%+v, %v", r, err)
 	}
 	for _, n := range nodes {
-		pass, err := viaLeader{n.Node}.Trigger(t.Context(), true)
+		pass, err := n.leader.Trigger(t.Context(), true)
 		if err != nil || !pass.DryRun || len(pass.Reports) != 2 {
 			t.Errorf("through %s a dry pass is %+v, %v", n.ID(), pass, err)
 		}
-		if stuck, err := (viaLeader{n.Node}).Stuck(t.Context()); err != nil || len(stuck) != 0 {
+		if stuck, err := n.leader.Stuck(t.Context()); err != nil || len(stuck) != 0 {
 			t.Errorf("through %s stuck are %+v, %v", n.ID(), stuck, err)
 		}
 	}
@@ -70,15 +70,15 @@ func TestWhoIsToldWhat(t *testing.T) {
 func TestLogLevelOfAnotherNode(t *testing.T) {
 	nodes := group(t, 2)
 	level := new(slog.LevelVar)
-	nodes[1].level.of = level
-	out, err := nodes[0].setLogLevel(t.Context(), nodes[1].ID(), api.LogLevel{Level: "debug"})
+	nodes[1].logLevel.Var = level
+	out, err := nodes[0].logLevel.Set(t.Context(), nodes[1].ID(), api.LogLevel{Level: "debug"})
 	if err != nil || out.Level != "debug" || level.Level() != slog.LevelDebug {
 		t.Errorf("%+v, %v, level %s", out, err, level.Level())
 	}
-	if _, err := nodes[0].setLogLevel(t.Context(), nodes[1].ID(), api.LogLevel{Level: "loud"}); errs.CodeOf(err) != errs.Invalid {
+	if _, err := nodes[0].logLevel.Set(t.Context(), nodes[1].ID(), api.LogLevel{Level: "loud"}); errs.CodeOf(err) != errs.Invalid {
 		t.Errorf("a level that is none: %v", err)
 	}
-	if _, err := nodes[0].setLogLevel(t.Context(), "nobody", api.LogLevel{Level: "info"}); errs.CodeOf(err) != errs.NotFound {
+	if _, err := nodes[0].logLevel.Set(t.Context(), "nobody", api.LogLevel{Level: "info"}); errs.CodeOf(err) != errs.NotFound {
 		t.Errorf("a node that is none: %v", err)
 	}
 }

@@ -7,58 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/pki"
 )
-
-func TestHowFarAnUpgradeIs(t *testing.T) {
-	says := func(level fsm.Level, ready time.Duration) *cluster.Status {
-		return &cluster.Status{Level: level, Ready: ready}
-	}
-	const steady = 10 * time.Minute
-	for _, tt := range []struct {
-		name         string
-		level        fsm.Level
-		said         []*cluster.Status
-		newest, next fsm.Level
-		in           time.Duration
-		lacks        []string
-	}{
-		{"nothing is new", 1, []*cluster.Status{says(0, steady), says(0, steady)}, 1, 0, 0, []string{"", ""}},
-		{"and one is silent", 1, []*cluster.Status{says(0, steady), nil}, 1, 0, 0, []string{"", ""}},
-		{"one is updated", 1, []*cluster.Status{says(2, steady), says(0, steady)}, 2, 0, 0, []string{"", "update"}},
-		{"a silent one holds it back", 1, []*cluster.Status{says(2, steady), nil, says(2, 0)}, 2, 0, 0, []string{"", "contact", "time"}},
-		{"all follow since a moment ago", 1, []*cluster.Status{says(2, steady), says(2, 4*time.Minute)}, 2, 2, 6 * time.Minute, []string{"", "time"}},
-		{"all follow, and one is not ready", 1, []*cluster.Status{says(2, steady), says(2, 0)}, 2, 2, steady, []string{"", "time"}},
-		{"all are steady", 1, []*cluster.Status{says(2, steady), says(2, 2*steady)}, 2, 2, 0, []string{"", ""}},
-		{"they follow different levels", 1, []*cluster.Status{says(3, steady), says(2, steady)}, 3, 2, 0, []string{"", "update"}},
-		{"it is done", 2, []*cluster.Status{says(2, 0), says(2, steady)}, 2, 0, 0, []string{"", ""}},
-		{"one does not follow the cluster any more", 2, []*cluster.Status{says(2, steady), says(0, steady)}, 2, 0, 0, []string{"", ""}},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			peers, lacks := make([]api.Peer, len(tt.said)), []string(nil)
-			for i := range peers {
-				peers[i].ID = fmt.Sprint("n", i+1)
-			}
-			up := upgrading(tt.level, peers, tt.said, steady)
-			for _, n := range up.Nodes {
-				lacks = append(lacks, n.Lacks)
-			}
-			if up.Level != tt.level || up.Newest != tt.newest || up.Next != tt.next || up.In.Std() != tt.in {
-				t.Errorf("%+v", up)
-			}
-			if diff := cmp.Diff(tt.lacks, lacks); diff != "" {
-				t.Error(diff)
-			}
-		})
-	}
-}
 
 // admit creates the data directory of a node that has joined but not started.
 func admit(t *testing.T, c *client.Client, seed *started, id string) Config {
@@ -127,12 +81,12 @@ func TestANodeStaysReadyWithoutALeader(t *testing.T) {
 	n1, made := oldCluster(t)
 	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
 	await(t, "two voters, and n1 to be ready for users", func() error {
-		if v := n1.voters(); v != 2 || n1.readyFor() == 0 {
-			return fmt.Errorf("%d vote, it is ready for %s", v, n1.readyFor())
+		if v := n1.voters(); v != 2 || n1.uptime.Duration() == 0 {
+			return fmt.Errorf("%d vote, it is ready for %s", v, n1.uptime.Duration())
 		}
 		return nil
 	})
-	since := n1.ready.since.Load()
+	ready, measured := n1.uptime.Duration(), time.Now()
 	if err := n2.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -142,8 +96,9 @@ func TestANodeStaysReadyWithoutALeader(t *testing.T) {
 		}
 		return nil
 	})
-	if n1.noteReady(); since == nil || n1.ready.since.Load() != since {
-		t.Errorf("it was ready since %v, and now since %v", since, n1.ready.since.Load())
+	n1.uptime.Sample(n1.Serves() == nil)
+	if want, got := ready+time.Since(measured), n1.uptime.Duration(); ready == 0 || got < want {
+		t.Errorf("it has been ready for %s, want at least %s", got, want)
 	}
 }
 

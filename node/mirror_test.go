@@ -10,44 +10,10 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/errs"
-	"kontiki/fsm"
-	"kontiki/internal/mirror"
 	"kontiki/internal/mirror/postgrestest"
 )
 
 func TestMain(m *testing.M) { os.Exit(postgrestest.Main(m)) }
-
-// Mirror progress is committed so that history can be pruned. Progress over the reports themselves is not, so an idle
-// cluster writes nothing.
-func TestWhenTheMirrorIsReported(t *testing.T) {
-	streaming := func(applied uint64) mirror.Status {
-		return mirror.Status{State: mirror.StateStreaming, Applied: applied}
-	}
-	known := func(applied, at uint64) *fsm.Mirrored {
-		return &fsm.Mirrored{Applied: applied, Indexes: fsm.Indexes{ModifyIndex: at}}
-	}
-	for name, tt := range map[string]struct {
-		known  *fsm.Mirrored
-		status mirror.Status
-		want   fsm.MirrorReport
-		due    bool
-	}{
-		"there is one":                    {nil, mirror.Status{State: mirror.StateConnecting}, fsm.MirrorReport{}, true},
-		"it goes on":                      {known(5, 6), streaming(9), fsm.MirrorReport{Applied: 9}, true},
-		"nothing but the report happened": {known(5, 6), streaming(6), fsm.MirrorReport{Applied: 6}, false},
-		// An entry committed before a report but mirrored after it is reported, even if nothing else happens.
-		"an entry came between":         {known(0, 9), streaming(9), fsm.MirrorReport{Applied: 9}, true},
-		"it is told then":               {known(9, 10), streaming(10), fsm.MirrorReport{Applied: 10}, false},
-		"nothing happened":              {known(5, 6), streaming(5), fsm.MirrorReport{Applied: 5}, false},
-		"it was emptied":                {known(5, 6), streaming(0), fsm.MirrorReport{Reset: true}, true},
-		"nobody has read how far it is": {known(5, 6), mirror.Status{State: mirror.StateConnecting}, fsm.MirrorReport{}, false},
-		"it must not be written":        {known(5, 6), mirror.Status{State: mirror.StateStopped, Applied: 99}, fsm.MirrorReport{}, false},
-	} {
-		if got, due := mirrorReport(tt.known, tt.status); due != tt.due || due && got != tt.want {
-			t.Errorf("%s: %+v, %v", name, got, due)
-		}
-	}
-}
 
 // mirroredNode starts a node with a mirror in an empty database.
 func mirroredNode(t *testing.T) (*started, *client.Client, *postgrestest.Database) {
@@ -88,9 +54,9 @@ func TestTheLeaderMirrorsAndAnyNodeAsks(t *testing.T) {
 		return nil
 	})
 	follower := join(t, c, n, "n2")
-	follower.mirror = &mirroring{n: follower.Node, Mirror: n.mirror.Mirror}
+	viaFollower := mirrorAPI{follower.Node}
 	db.Exec(t, "DELETE FROM projects")
-	found, err := follower.mirror.Verify(t.Context())
+	found, err := viaFollower.Verify(t.Context())
 	if err != nil || found.Missing != 1 || db.Exec(t, "SELECT name FROM projects") != "hello" {
 		t.Errorf("verify through the follower: %+v, %v", found, err)
 	}
@@ -101,7 +67,7 @@ func TestTheLeaderMirrorsAndAnyNodeAsks(t *testing.T) {
 		}
 		return err
 	})
-	rebuilt, err := follower.mirror.Rebuild(t.Context())
+	rebuilt, err := viaFollower.Rebuild(t.Context())
 	if err != nil || rebuilt.Applied == 0 || rebuilt.Rows == 0 {
 		t.Errorf("rebuild through the follower: %+v, %v", rebuilt, err)
 	}

@@ -76,7 +76,7 @@ func TestNodesMove(t *testing.T) {
 
 	for _, n := range all { // all at once, without announcing the new addresses
 		await(t, "the others' addresses to be written down", func() error {
-			text, err := os.ReadFile(n.cfg.path(peersFile))
+			text, err := os.ReadFile(n.cfg.path("peers.json"))
 			for _, other := range all {
 				if n != other && err == nil && !strings.Contains(string(text), other.port.Addr()) {
 					err = errors.New(string(text))
@@ -106,7 +106,7 @@ func TestANodeThatFindsNoneNamesPeers(t *testing.T) {
 	awaitSettled(t, n1, n2, n3)
 	names := func(want bool) {
 		t.Helper()
-		reached, err := n1.report(t.Context())
+		reached, err := n1.announcer.Announce(t.Context())
 		if named := err != nil && strings.Contains(err.Error(), "--peers n2=<host>:<port>"); named != want || reached == want {
 			t.Errorf("reached %t, and it says %v", reached, err)
 		}
@@ -156,7 +156,7 @@ func TestAnOriginalIsRefusedWhereItsCopyHasMoved(t *testing.T) {
 	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
 	awaitSettled(t, n1, n2)
 	await(t, "n1's address to be written down", func() error {
-		_, err := os.Stat(n2.cfg.path(peersFile))
+		_, err := os.Stat(n2.cfg.path("peers.json"))
 		return err
 	})
 	if err := n2.stop(); err != nil {

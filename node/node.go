@@ -2,14 +2,13 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"kontiki/api"
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -17,9 +16,10 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/backup/create"
 	"kontiki/internal/backup/schedule"
-	"kontiki/internal/base/disk"
+	"kontiki/internal/base/listen"
 	"kontiki/internal/blob"
 	"kontiki/internal/blob/replicate"
+	"kontiki/internal/carotate"
 	"kontiki/internal/certs"
 	"kontiki/internal/dashboard"
 	"kontiki/internal/engine"
@@ -27,12 +27,17 @@ import (
 	imagetransfer "kontiki/internal/engine/transfer"
 	"kontiki/internal/fence"
 	"kontiki/internal/ingress"
+	"kontiki/internal/leader"
 	"kontiki/internal/logs"
+	"kontiki/internal/member"
+	"kontiki/internal/member/readiness"
+	"kontiki/internal/member/statecheck"
+	"kontiki/internal/mirror"
 	"kontiki/internal/monitor"
+	"kontiki/internal/monitor/loglevel"
 	"kontiki/internal/monitor/notify"
 	"kontiki/internal/monitor/usage"
 	"kontiki/internal/peer"
-	"kontiki/internal/reconcile"
 	"kontiki/internal/secret"
 	"kontiki/internal/static"
 	volumetransfer "kontiki/internal/volume/transfer"
@@ -44,10 +49,6 @@ type Node struct {
 	cfg           Config
 	identity      Identity // as it was at the start
 	noted         noted
-	peerAddresses peerAddresses
-	wrote         map[string]string // last content of peersFile
-	trusted       atomic.Pointer[pki.Bundle]
-	gaveUp        atomic.Bool // a CA has been retired since startup
 	fsm           *fsm.FSM
 	port          *cluster.Port
 	cluster       *cluster.Cluster
@@ -59,7 +60,7 @@ type Node struct {
 	keys          *secret.Keyring
 	secrets       *secret.Sealer
 	certs         *certs.Certs
-	mirror        *mirroring // nil if no mirror is configured
+	mirror        *mirror.Reporter // nil if no mirror is configured
 	notify        *notify.Notifier
 	fence         *fence.Service
 	backups       *schedule.Schedule
@@ -67,32 +68,32 @@ type Node struct {
 	logs          *logs.Logs
 	agent         *agent.Agent
 	local         *static.Sites
-	hints         *hints
-	loop          atomic.Pointer[reconcile.Loop] // while this node leads
 	metrics       *monitor.NodeMetrics
-	level         logLevel
 	usage         *usage.Meter
-	led           atomic.Int64 // when this node became leader, in Unix milliseconds
 	servers       []server
 	ingress       *http.Server // serves once this node has caught up
 	traffic       *ingress.Ingress
 	ledger        *httpapi.Ledger
 	engine        string
-	stopping      atomic.Bool
 	readBarrier   readBarrier
-	began         time.Time
-	letIn         atomic.Bool   // the node accepts user traffic
-	caughtUp      chan struct{} // closed when what was committed before this start is applied here
-	pace          pace          // measured once the node serves traffic
-	ready         readiness
-	states        states // while this node leads
 
-	anew          chan struct{} // closed when the leader tells this node to resync
-	startResync   func()
-	divergedUntil atomic.Int64 // time after began until which this node counts as diverged
-	tokens        tokenAges
-	fingerprints  []byte // HMAC key for request fingerprints
-	clocks        clocks
+	fingerprints []byte // HMAC key for request fingerprints
+
+	ca          *carotate.Rotator
+	addresses   *member.AddressBook
+	gate        *member.Gate
+	admission   *member.Admission
+	announcer   *member.Announcer
+	group       *member.Group
+	clocks      member.Clocks
+	stateCheck  *statecheck.Checker
+	resync      chan struct{} // closed when the leader tells this node to resync
+	readiness   *readiness.Tracker
+	uptime      readiness.Uptime
+	leader      *leader.Leader
+	hints       *leader.Hints
+	inventories *leader.Inventories
+	logLevel    *loglevel.Setter
 
 	ingressListeners
 	secured
@@ -118,11 +119,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	cfg.Logger = cfg.Logger.With("node", identity.NodeID)
-	n := &Node{cfg: cfg, identity: identity, fsm: fsm.New(), began: time.Now(),
-		caughtUp: make(chan struct{}), anew: make(chan struct{})}
+	n := &Node{cfg: cfg, identity: identity, fsm: fsm.New(), metrics: monitor.NewNodeMetrics(), resync: make(chan struct{})}
 	n.noted.Identity = identity
-	n.startResync = sync.OnceFunc(func() { close(n.anew) })
-	n.hints, n.metrics, n.level.of, n.readBarrier.ask = newHints(n), monitor.NewNodeMetrics(), cfg.LogLevel, n.catchUp
+	n.readBarrier.ask = n.catchUp
 	if err := n.open(ctx); err != nil {
 		n.close()
 		return nil, err
@@ -137,15 +136,25 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.openFence(); err != nil {
 		return err
 	}
+	if err := n.openKeys(); err != nil {
+		return err
+	}
+	if err := n.openCerts(); err != nil {
+		return err
+	}
+	n.openNotify()
 	if err := n.openCluster(ctx); err != nil {
 		return err
 	}
+	n.openMembership()
+	n.openLeader()
 	n.logs = logs.New(logs.Config{Node: n.ID(), Dir: n.cfg.path("logs"), State: n.fsm.State, Engine: n.output, Env: n.secrets.Env,
 		Mask: maskSecrets, Ask: n.askPeer, Logger: n.cfg.Logger})
 	if err := n.openStorage(); err != nil {
 		return err
 	}
-	n.onClose(n.level.close)
+	n.logLevel = &loglevel.Setter{Node: n.ID(), Var: n.cfg.LogLevel, Peers: n.peers(), Logger: n.cfg.Logger}
+	n.onClose(n.logLevel.Close)
 	engine, err := n.openEngine(ctx, n.local)
 	if err != nil {
 		return err
@@ -156,7 +165,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.bind(); err != nil {
 		return err
 	}
-	return n.listen(engine, sites{n.local})
+	return n.openServers(engine, sites{n.local})
 }
 
 // output returns the engine to read container logs from, or nil.
@@ -167,61 +176,8 @@ func (n *Node) output() logs.Engine {
 	return n.containers
 }
 
-func (n *Node) openCluster(ctx context.Context) error {
-	if err := n.loadPeerAddresses(); err != nil {
-		return err
-	}
-	for _, needed := range []string{"tls", "raft"} {
-		if err := disk.Access(n.cfg.DataDir, needed); err != nil {
-			return err
-		}
-	}
-	bundle, err := pki.Load(n.cfg.path("tls"))
-	if err != nil {
-		return fmt.Errorf("load the node's keys: %w", err)
-	}
-	if bundle.ID() != n.identity.NodeID || bundle.ClusterID() != n.identity.ClusterID {
-		return errs.New(errs.IdentityMismatch, "the keys in %s belong to node %q of cluster %s, and the data to node %q", n.cfg.path("tls"),
-			bundle.ID(), bundle.ClusterID(), n.identity.NodeID).WithHint("restore the directory as it was, or join again under a new ID")
-	}
-	n.trusted.Store(bundle)
-	if err := claimLog(n.cfg.path("raft"), n.identity); err != nil {
-		return err
-	}
-	if err := n.openSecrets(); err != nil {
-		return err
-	}
-	if err := n.openCerts(); err != nil {
-		return err
-	}
-	n.openNotify()
-	if bundle, err = bundle.Renewed(pki.Wish{Hosts: hosts(n.cfg)}); err != nil { // the node may have moved
-		return fmt.Errorf("renew the node's certificate: %w", err)
-	}
-	if bundle != n.bundle() {
-		if err := n.adopt(bundle); err != nil {
-			return err
-		}
-	}
-	if err := alone(n.identity, bundle); err != nil {
-		return err
-	}
-	if err := n.checkDuplicateAtPeers(ctx, bundle); err != nil {
-		return err
-	}
-	n.port, err = cluster.NewPort(cluster.PortConfig{Bind: n.cfg.ClusterAddr, Advertise: n.cfg.advertised(n.cfg.ClusterAddr), Bundle: bundle,
-		Authorize: n.authorize, Elsewhere: n.whereabouts, Logger: n.cfg.Logger})
-	if err != nil {
-		return err
-	}
-	n.onClose(func() { n.warn("close the cluster port", n.port.Close()) })
-	n.cluster, err = cluster.Open(cluster.Config{NodeID: n.ID(), ClusterID: n.identity.ClusterID, Dir: n.cfg.path("raft"),
-		Expect: n.identity.Started, Machine: n.fsm, Network: n.port, Timing: n.cfg.Timing, Synced: n.metrics.Sync, Ready: n.readyFor, Logger: n.cfg.Logger})
-	return err
-}
-
-// listen creates the HTTP handlers and the agent.
-func (n *Node) listen(engine served, local sites) error {
+// openServers creates the HTTP handlers and the agent.
+func (n *Node) openServers(engine served, local sites) error {
 	releases := releases{sites: engine, apps: n.containers, state: n.fsm.State, early: n.early, rules: newSiteRules(n.local.Server()),
 		plain: &plainSites{changed: n.fsm.Changed}}
 	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: releases, Peers: peers{n}, Start: n.startOnDemand, Renew: n.Renew,
@@ -230,15 +186,15 @@ func (n *Node) listen(engine served, local sites) error {
 	n.traffic = in
 	n.serveUsers(in.Handler())
 	n.ledger = httpapi.NewLedger(replica{n.fsm, n}, n.cfg.Logger)
-	n.api = dashboard.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: n, Ledger: n.ledger, Fencer: n.fence,
+	n.api = dashboard.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: members{n.admission, n.group, n.stateCheck}, Ledger: n.ledger, Fencer: n.fence,
 		ClientAddress: func(r *http.Request) string { return ingress.UserAddress(r, n.cfg.Trusted) },
 		Logs:          n.logs, Node: n, Renew: n.Renew, MaxUpload: n.cfg.MaxUpload, Logger: n.cfg.Logger, Apps: n.apiApps(), Operations: n.apiOperations(in),
 		JoinToken: func(secret string) string { return pki.FormatJoinToken(n.bundle().CA.Fingerprint(), secret) }}))
-	own := n.serve("api", sniff(n.apiListener, pki.APITLS(n.bundle)), n.api)
+	own := n.serve("api", listen.TLSOrLoopback(n.apiListener, pki.APITLS(n.bundle)), n.api)
 	own.ReadTimeout, own.WriteTimeout = apiRead, apiWrite
 	n.serve("cluster", n.port.HTTP(), n.peerHandler(in))
 	n.agent = agent.New(agent.Config{Node: n.ID(), Replica: n.fsm, Proposer: n.cluster, Blobs: n.blobs, Sites: local, SiteServers: engine,
-		Inspector: local, Prober: in.Prober(n.probed()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.tell, Logger: n.cfg.Logger})
+		Inspector: local, Prober: in.Prober(n.probed()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.Notify, Logger: n.cfg.Logger})
 	return nil
 }
 
@@ -267,25 +223,24 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.Handle("/cluster/", n.cluster.Handler())
 	mux.Handle("/blobs/", blob.Handler(n.blobs.Local))
 	n.logs.Serve(mux)
-	mux.HandleFunc("POST "+pathWhereabouts, peer.Take(10_000, n.takeWhereabouts))
+	n.announcer.Serve(mux)
 	n.images.Serve(mux)
 	n.volumes.Serve(mux)
-	mux.HandleFunc("GET /hash/{index}", peer.Serve(n.answerHash))
-	mux.HandleFunc("POST /anew", led(n, n.handleResync))
-	mux.HandleFunc("POST /astray", led(n, n.handleDiverged))
-	mux.HandleFunc("GET /inventory", peer.Serve(n.answerInventory))
+	n.stateCheck.Serve(mux)
+	n.inventories.Serve(mux)
 	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (teardown.Resources, error) { return n.ownedResources(r.Context()) }))
 	mux.HandleFunc("GET /usage", peer.Serve(n.answerUsage))
 	mux.HandleFunc("GET /standing", peer.Serve(n.answerStanding))
-	mux.HandleFunc("POST /hint", peer.Take(1<<20, n.takeHints))
-	mux.HandleFunc("PUT /log-level", peer.Take(1000, func(_ *http.Request, in api.LogLevel) (api.LogLevel, error) { return n.changeLogLevel(in) }))
 	mux.HandleFunc("POST "+pathAdminToken, peer.Take(10_000, n.makeAdminToken))
-	n.serveLeader(mux)
+	n.hints.Serve(mux)
+	n.leader.Serve(mux)
+	mirrorAPI{n}.serve(mux)
+	n.logLevel.Serve(mux)
 	n.secrets.Serve(mux)
 	n.fence.Serve(mux)
 	relay := in.RelayHandler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := n.known(r); err != nil && !(ingress.IsRelayed(r) && n.justRemoved(r)) {
+		if err := n.gate.AuthorizeRequest(r); err != nil && !(ingress.IsRelayed(r) && n.gate.JustRemoved(r)) {
 			peer.Refuse(w, err) // the same error as for a new connection, so that a removed node always learns of its removal
 			return
 		}
@@ -331,7 +286,7 @@ func (n *Node) close() {
 }
 
 // Run runs the node until ctx is cancelled or a fatal error occurs: a disk failure under the log, a log that this
-// version does not support, the node's removal, or the leader's command to resync (ErrAnew). It returns nil only if ctx
+// version does not support, the node's removal, or the leader's command to resync (ErrResync). It returns nil only if ctx
 // was cancelled.
 func (n *Node) Run(ctx context.Context) error {
 	run, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -349,9 +304,13 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.introduce(run, cancel) })
 	wg.Go(func() { n.tellPlatform(run) })
 	wg.Go(func() { n.watch(run, cancel) })
-	wg.Go(func() { n.watchMembership(run, cancel) })
-	wg.Go(func() { n.keepReady(run) })
-	wg.Go(func() { n.keepCertified(run) })
+	wg.Go(func() {
+		if err := n.announcer.Run(run); err != nil {
+			cancel(err)
+		}
+	})
+	wg.Go(func() { n.uptime.Track(run, n.Serves) })
+	wg.Go(func() { n.ca.Run(run) })
 	wg.Go(func() { n.usage.Run(run) })
 	wg.Go(func() { n.fence.Run(run) })
 	wg.Go(func() { n.ledger.Run(run) })
@@ -361,9 +320,9 @@ func (n *Node) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		n.drainTraffic(run)
 		cancel(nil)
-	case <-n.anew:
+	case <-n.resync:
 		n.drainTraffic(run)
-		cancel(ErrAnew)
+		cancel(ErrResync)
 	case <-run.Done():
 	}
 	n.stop()
@@ -378,66 +337,6 @@ func (n *Node) Run(ctx context.Context) error {
 	return context.Cause(run)
 }
 
-// lead runs the leader's tasks, such as membership and reconciliation, while this node leads in term.
-func (n *Node) lead(ctx context.Context, term uint64) {
-	n.led.Store(time.Now().UnixMilli())
-	n.states.begin(n.learning())
-	defer n.states.begin(nil)
-	var wg sync.WaitGroup
-	wg.Go(func() { n.cluster.ManageMembers(ctx, n.desired, n.fsm.Changed) })
-	wg.Go(func() { n.cluster.ManageTiming(ctx, term) })
-	wg.Go(func() { n.secrets.Lead(ctx, term) })
-	wg.Go(func() { n.certs.Lead(ctx, term) })
-	wg.Go(func() { n.leadAuthorities(ctx, term) })
-	wg.Go(func() { n.notify.Lead(ctx, term) })
-	wg.Go(func() { n.backups.Lead(ctx, term) })
-	wg.Go(func() { n.raiseLevel(ctx, term) })
-	wg.Go(func() { n.compareStates(ctx) })
-	wg.Go(func() { n.compareClocks(ctx) })
-	wg.Go(func() { n.fence.Lead(ctx) })
-	wg.Go(func() { n.raiseAlerts(ctx, term) })
-	if n.mirror != nil {
-		wg.Go(func() { n.mirror.lead(ctx, term) })
-	}
-	wg.Go(func() {
-		loop := reconcile.NewLoop(reconcile.Config{Node: n.ID(), Term: term, Replica: n.fsm, Proposer: n.cluster, Silence: n.silence, Voters: n.voting,
-			Inventory: n.inventoryOf, Hints: n.hints.feed, EngineHint: n.cfg.EngineHint, Full: n.cfg.FullPass, Passed: n.metrics.Pass, Logger: n.cfg.Logger.With("term", term)})
-		n.loop.Store(loop)
-		defer n.loop.Store(nil)
-		loop.Run(ctx)
-	})
-	wg.Wait()
-}
-
-func (n *Node) desired() []cluster.DesiredMember {
-	var out []cluster.DesiredMember
-	for node := range n.fsm.State().Nodes() {
-		out = append(out, cluster.DesiredMember{ID: node.ID, Addr: node.ClusterAddr, Leaving: node.State == fsm.NodeLeaving || n.states.apart(node.ID)})
-	}
-	return out
-}
-
-// silence returns the time since this leader's last contact with each Raft member.
-func (n *Node) silence() map[string]time.Duration {
-	health := n.cluster.PeerHealth()
-	out := map[string]time.Duration{}
-	for _, m := range n.cluster.Members() {
-		out[m.ID] = health[m.ID]
-	}
-	return out
-}
-
-func (n *Node) voters() int { return len(n.voting()) }
-
-// voting returns the voters, and learning the non-voters.
-func (n *Node) voting() []string   { return n.members(true) }
-func (n *Node) learning() []string { return n.members(false) }
-
-func (n *Node) members(vote bool) (ids []string) {
-	for _, m := range n.cluster.Members() {
-		if m.Voter == vote {
-			ids = append(ids, m.ID)
-		}
-	}
-	return ids
-}
+// ErrResync is returned by Run when the leader has found that this node's state has diverged. The caller must open the
+// node again, in the same or a new process. It then starts with an empty log and receives the leader's snapshot.
+var ErrResync = errors.New("the node's state differs from that of the other nodes: it is started again to resync from the leader")

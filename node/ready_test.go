@@ -1,13 +1,11 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
-	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/ingress"
@@ -22,19 +20,6 @@ func (s serving) ServeRelease(w http.ResponseWriter, _ *http.Request, _, _ strin
 	}
 	fmt.Fprint(w, string(s))
 	return nil
-}
-
-// A node serves users even if its leader confirms nothing, for example because the leader's disk hangs.
-func TestUsersAreLetInWhenTheLeaderConfirmsNothing(t *testing.T) {
-	t.Parallel()
-	cfg, _ := initNode(t, "n1")
-	running := start(t, cfg)
-	n := &Node{cfg: running.cfg, identity: running.identity, cluster: running.cluster, fsm: running.fsm, caughtUp: make(chan struct{})}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	if !n.awaitState(ctx, func(context.Context) (uint64, error) { return 0, errors.New("no answer") }) {
-		t.Error("it lets nobody in")
-	}
 }
 
 // Until the agent has started the site servers, the node itself serves sites whose server is not running.

@@ -15,6 +15,7 @@ import (
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/fence"
+	"kontiki/internal/member"
 	"kontiki/pki"
 )
 
@@ -30,8 +31,8 @@ type Recovery struct {
 	// Volumes lists the volumes with data on the removed nodes. Their projects stay stopped until an operator decides.
 	Volumes []LostVolumes `json:"volumes"`
 	// Running lists the removed nodes that are still running, without a quorum.
-	Running []Survivor `json:"running"`
-	Copy    string     `json:"copy_path"` // path of the copy of the original log; "" before the recovery
+	Running []member.Survivor `json:"running"`
+	Copy    string            `json:"copy_path"` // path of the copy of the original log; "" before the recovery
 }
 
 // LostVolumes lists a project's volumes with data on a node that the recovery removes.
@@ -41,27 +42,27 @@ type LostVolumes struct {
 	Names   []string `json:"names"`
 }
 
-// LookBehind reports what Recover would do with a stopped node's data, without changing it. It queries the other nodes,
+// PreviewRecovery reports what Recover would do with a stopped node's data, without changing it. It queries the other nodes,
 // and fails with errs.Conflict if the quorum is not lost. start is the command that starts this node, for use in hints.
-func LookBehind(ctx context.Context, dataDir, start string) (Recovery, error) {
-	r, _, err := lookBehind(ctx, dataDir, start)
+func PreviewRecovery(ctx context.Context, dataDir, start string) (Recovery, error) {
+	r, _, err := previewRecovery(ctx, dataDir, start)
 	return r, err
 }
 
-func lookBehind(ctx context.Context, dataDir, start string) (r Recovery, v visitor, err error) {
+func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, v visitor, err error) {
 	if v, err = visit(dataDir); err != nil {
 		return r, v, err
 	}
 	defer v.HTTP.CloseIdleConnections()
 	dir, id := v.cfg.path("raft"), v.id
-	if anew, err := cluster.BeginsAnew(dir); err != nil {
+	if anew, err := cluster.ResyncPending(dir); err != nil {
 		return r, v, err
 	} else if anew {
 		return r, v, errs.New(errs.Conflict, "the state of node %q differed from that of the other nodes, and was about to be replaced", id.NodeID).
 			WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
 	machine := fsm.New()
-	log, err := cluster.Review(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: dir, Expect: true, Machine: machine, Logger: v.cfg.Logger})
+	log, err := cluster.Inspect(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: dir, Expect: true, Machine: machine, Logger: v.cfg.Logger})
 	if err != nil {
 		return r, v, err
 	}
@@ -74,10 +75,10 @@ func lookBehind(ctx context.Context, dataDir, start string) (r Recovery, v visit
 	}
 	r = whatIsLeft(s, id)
 	r.Index = log.Last
-	if r.Running, err = v.survivors(ctx, s); err != nil {
+	if r.Running, err = member.Survivors(ctx, v.Client, id.NodeID, s); err != nil {
 		return r, v, err
 	}
-	return r, v, refuseMajority(id.NodeID, log.Members, r.Running, start)
+	return r, v, member.CheckQuorumLost(id.NodeID, log.Members, r.Running, start)
 }
 
 // whatIsLeft summarises what survives on a node and what is lost with the others.
@@ -105,9 +106,9 @@ func whatIsLeft(s *fsm.State, id Identity) Recovery {
 }
 
 // Recover turns one node's data into a single-node cluster after the quorum is permanently lost. It does not start the
-// node. It copies the log first, and repeats the checks of LookBehind, because other nodes may have been started since.
+// node. It copies the log first, and repeats the checks of PreviewRecovery, because other nodes may have been started since.
 func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
-	r, v, err := lookBehind(ctx, dataDir, start)
+	r, v, err := previewRecovery(ctx, dataDir, start)
 	if err != nil {
 		return r, err
 	}

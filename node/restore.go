@@ -15,6 +15,7 @@ import (
 	"kontiki/internal/backup"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/blob"
+	"kontiki/internal/member"
 	"kontiki/pki"
 )
 
@@ -148,7 +149,7 @@ func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	expires := max(fsm.Now(), s.LogTime) + fsm.Time(restoreTime.Milliseconds())
 	first := id.node("")
 	first.ClusterAddr, first.Incarnation = "restored.invalid:1", first.Incarnation+"-restored"
-	out := []fsm.Body{fsm.JoinTokenCreate{ID: hexHash(token), ExpiresAt: expires}, fsm.NodeJoin{TokenID: hexHash(token), Node: first}}
+	out := []fsm.Body{fsm.JoinTokenCreate{ID: member.JoinTokenID(token), ExpiresAt: expires}, fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: first}}
 	if s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{}) // the original cluster may still be running and need its backups
 	}
@@ -160,7 +161,7 @@ func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
 	}
-	return append(append(out, leaveBehind(s, id.NodeID, "the cluster was restored from a backup")...), fsm.NodeJoin{TokenID: hexHash(token), Node: id.node("")})
+	return append(append(out, leaveBehind(s, id.NodeID, "the cluster was restored from a backup")...), fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: id.node("")})
 }
 
 // leaveBehind returns the commands that remove all nodes but one.

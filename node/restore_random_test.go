@@ -19,6 +19,7 @@ import (
 	"kontiki/internal/backup/create"
 	"kontiki/internal/blob"
 	"kontiki/internal/engine"
+	"kontiki/internal/member"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume"
 	"kontiki/internal/volume/transfer"
@@ -92,7 +93,7 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 		fsm.BackupOrder{ID: backupID, At: 1, Node: "n1", Attempt: 1}, fsm.BackupReport{ID: backupID, Attempt: 1, At: 2, Size: 1, Digest: c.blob.Digest},
 		fsm.BlobHeld{Digest: c.blob.Digest, Size: c.blob.Size, Node: "n1"},
 		fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: c.word(), Role: "admin", Hash: hashSecret(c.word())}},
-		fsm.JoinTokenCreate{ID: hexHash(c.word()), ExpiresAt: later},
+		fsm.JoinTokenCreate{ID: member.JoinTokenID(c.word()), ExpiresAt: later},
 		fsm.UserPut{Name: c.word(), New: true, Grants: []fsm.Grant{{Role: fsm.Viewer}}, Invite: hashSecret(c.word()), InviteUntil: later},
 		fsm.CertificateSet{Name: "example.org", Issued: fsm.Issued{Chain: []byte(c.word()), Key: c.sealed(), Hosts: []string{"example.org"}, Issuer: "CA", NotBefore: 1, NotAfter: later}},
 		fsm.ChannelSet{Name: "ops", Type: fsm.ChannelChat, Secrets: map[string]fsm.Sealed{"url": c.sealed()}, Host: "chat.example.org", Events: []string{fsm.EventsAlerts}},
@@ -167,7 +168,7 @@ func (c *randomCluster) deploy(t *testing.T, project string, spec fsm.Spec) {
 		}
 	}
 	slices.Sort(declared)
-	id, image := fsm.NewID(), "sha256:"+hexHash(project)
+	id, image := fsm.NewID(), "sha256:"+member.JoinTokenID(project)
 	c.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
 		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
 	for d := c.State().Deployment(id); d.Status == fsm.StatusRunning; d = c.State().Deployment(id) {

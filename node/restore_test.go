@@ -139,7 +139,7 @@ func TestASurvivorBecomesAClusterOfItsOwn(t *testing.T) {
 	second, third := join(t, c, first, "n2"), join(t, c, first, "n3")
 	await(t, "all to vote", func() error { return votes(first, 3) })
 	deploy(t, c, "shop", "it survives")
-	if _, err := LookBehind(t.Context(), cfg.DataDir, ""); errs.CodeOf(err) != errs.Conflict {
+	if _, err := PreviewRecovery(t.Context(), cfg.DataDir, ""); errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("while the node runs: %v", err)
 	}
 	for _, n := range []*started{second, third, first} {
@@ -147,7 +147,7 @@ func TestASurvivorBecomesAClusterOfItsOwn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	found, err := LookBehind(t.Context(), cfg.DataDir, "")
+	found, err := PreviewRecovery(t.Context(), cfg.DataDir, "")
 	if err != nil || found.Projects != 1 || len(found.Leave) != 2 || found.Index == 0 {
 		t.Fatalf("there is %+v: %v", found, err)
 	}

@@ -1,26 +1,25 @@
 package node
 
 import (
-	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"path/filepath"
 
-	"kontiki/fsm"
 	"kontiki/internal/secret"
+	"kontiki/pki"
 )
 
 // secretsDir holds the keys that encrypt secrets in the state. It is relative to the data directory.
 var secretsDir = filepath.Join("tls", "secrets")
 
 // openSecrets loads the node's keys. The sealer uses the node's other components only once the node runs.
-func (n *Node) openSecrets() (err error) {
+func (n *Node) openSecrets(bundle *pki.Bundle) (err error) {
 	if n.keys, err = secret.Open(n.cfg.path(secretsDir)); err != nil {
 		return err
 	}
 	n.secrets = secret.NewSealer(secret.Config{Node: n.ID(), Keys: n.keys, State: n.fsm.State, Voters: n.voters, Ask: n.askPeer, Logger: n.cfg.Logger,
-		Propose: func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) { return n.cluster.Propose(ctx, cmd) }})
-	n.fingerprints, err = n.bundle().CA.DeriveKey("request fingerprints")
+		Propose: n.proposeCommand})
+	n.fingerprints, err = bundle.CA.DeriveKey("request fingerprints")
 	return err
 }
 

@@ -40,7 +40,7 @@ func (n *Node) introduce(ctx context.Context, fatal context.CancelCauseFunc) {
 			n.rememberStart(fatal)
 			return
 		}
-		if err := n.checkRemoved(ctx); err != nil {
+		if err := n.announcer.CheckRemoved(ctx); err != nil {
 			fatal(err)
 			return
 		}
@@ -57,20 +57,6 @@ func (n *Node) account() fsm.NodeUpdate {
 		Engine: n.engine, Version: Version, Incarnation: n.identity.Incarnation}
 }
 
-// checkRemoved asks the known members whether this node was removed. No leader contacts a removed node, and its own log
-// may end before its removal.
-func (n *Node) checkRemoved(ctx context.Context) error {
-	for _, m := range n.cluster.Members() {
-		if m.ID == n.ID() || n.fence.SplitFrom(m.ID) {
-			continue
-		}
-		if _, err := n.askStatus(ctx, m); errs.CodeOf(err) == errs.RemovedPeer {
-			return err
-		}
-	}
-	return nil
-}
-
 // run serves until the server is shut down.
 func (s server) run(fatal context.CancelCauseFunc) {
 	if err := s.http.Serve(s.listener); err != nil && !errors.Is(err, http.ErrServerClosed) {
@@ -84,9 +70,9 @@ func (s server) run(fatal context.CancelCauseFunc) {
 func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { n.follow(ctx) })
+	wg.Go(func() { n.readiness.CatchUpAtStart(ctx, func() { n.admission.Tokens.Start(n.fsm.Applied()) }) })
 	wg.Go(func() { n.sweepCopies(ctx) })
-	if !n.awaitState(ctx, n.cluster.ReadIndex) {
+	if !n.readiness.AwaitState(ctx) {
 		return
 	}
 	if err := n.startIngress(ctx, &wg, fatal); err != nil {
@@ -94,17 +80,17 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 		return
 	}
 	wg.Go(func() {
-		if n.isCaughtUp() { // without a leader the node starts nothing, and serves what it has
-			n.awaitProjects(ctx)
+		if n.readiness.IsCaughtUp() { // without a leader the node starts nothing, and serves what it has
+			n.readiness.AwaitProjects(ctx, n.agent.Settled, n.reconciled)
 		}
-		n.letIn.Store(true)
+		n.readiness.MarkServing()
 	})
 	if err := n.remember(func(id *Identity) { id.Served = true }); err != nil {
 		n.cfg.Logger.Warn("failed to record in the data directory that this node has served traffic", "error", err)
 	}
-	wg.Go(func() { n.trackLag(ctx) })
+	wg.Go(func() { n.readiness.TrackLag(ctx) })
 	select {
-	case <-n.caughtUp:
+	case <-n.readiness.CaughtUp():
 	case <-ctx.Done():
 		return
 	}
@@ -117,7 +103,7 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 		n.cfg.owner(n.identity.ClusterID, n.ID()).CleanFormerEngines(ctx, n.containers, n.logs.KeepOutput)
 	})
 	wg.Go(func() { n.traffic.Run(ctx) })
-	wg.Go(func() { n.hints.run(ctx) })
+	wg.Go(func() { n.hints.Run(ctx) })
 	wg.Go(func() { n.watchSites(ctx) })
 	wg.Go(func() { n.watchEngine(ctx) })
 	wg.Go(func() { n.logs.Sweep(ctx) })
@@ -126,28 +112,6 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 	wg.Go(func() { n.certs.Run(ctx) })
 	wg.Go(func() { n.backups.Run(ctx) })
 	wg.Go(func() { n.volumes.PruneStaged(ctx) })
-}
-
-// follow closes caughtUp when a leader has confirmed that this node has everything.
-func (n *Node) follow(ctx context.Context) {
-	for n.catchUp(ctx) != nil {
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return
-		}
-	}
-	n.tokens.begin(n.fsm.Applied())
-	close(n.caughtUp)
-}
-
-// catchUp waits until everything is applied here that was committed when it was called.
-func (n *Node) catchUp(ctx context.Context) error {
-	index, err := n.cluster.ReadIndex(ctx)
-	if err != nil {
-		return err
-	}
-	return n.fsm.Wait(ctx, index)
 }
 
 func (n *Node) rememberStart(fatal context.CancelCauseFunc) {
@@ -164,7 +128,7 @@ func (n *Node) watch(ctx context.Context, fatal context.CancelCauseFunc) {
 		changed := n.fsm.Changed()
 		n.cutOff(cut)
 		n.cluster.SetStep(n.fsm.Timing())
-		n.tokens.look(n.fsm.State())
+		n.admission.Tokens.Observe(n.fsm.State())
 		if c := n.fsm.State().Cluster(); c != nil && c.ID != n.identity.ClusterID {
 			fatal(errs.New(errs.IdentityMismatch, "this node belongs to cluster %s, and its log to cluster %s", n.identity.ClusterID, c.ID).
 				WithHint("restore %s as it was", n.cfg.path("raft")))
@@ -174,7 +138,7 @@ func (n *Node) watch(ctx context.Context, fatal context.CancelCauseFunc) {
 			fatal(err)
 			return
 		}
-		if err := n.authorize(n.ID()); err != nil {
+		if err := n.gate.Authorize(n.ID()); err != nil {
 			fatal(err)
 			return
 		}

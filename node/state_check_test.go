@@ -4,59 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"net/http"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/peer"
 )
-
-func TestWhatHashesSay(t *testing.T) {
-	three := []string{"n1", "n2", "n3"}
-	for name, c := range map[string]struct {
-		voters []string
-		hashes map[string]string
-		want   verdict
-	}{
-		"all have the same":              {three, map[string]string{"n1": "a", "n2": "a", "n3": "a"}, verdict{right: "a"}},
-		"one differs":                    {three, map[string]string{"n1": "a", "n2": "b", "n3": "a"}, verdict{right: "a", differ: []string{"n2"}}},
-		"one does not answer":            {three, map[string]string{"n1": "a", "n3": "a"}, verdict{right: "a"}},
-		"two do not answer":              {three, map[string]string{"n1": "a"}, verdict{}},
-		"two answer and differ":          {three, map[string]string{"n1": "a", "n2": "b"}, verdict{split: true}},
-		"each has another":               {three, map[string]string{"n1": "a", "n2": "b", "n3": "c"}, verdict{split: true}},
-		"of two voters":                  {three[:2], map[string]string{"n1": "a", "n2": "b"}, verdict{split: true}},
-		"one without a vote differs":     {three[:1], map[string]string{"n1": "a", "n4": "b", "n3": "c"}, verdict{right: "a", differ: []string{"n3", "n4"}}},
-		"those without a vote are right": {three, map[string]string{"n1": "a", "n2": "b", "n4": "b", "n5": "b"}, verdict{split: true}},
-		"nobody answers":                 {three, nil, verdict{}},
-	} {
-		if diff := cmp.Diff(c.want, judge(c.voters, c.hashes), cmp.AllowUnexported(verdict{})); diff != "" {
-			t.Errorf("%s: %s", name, diff)
-		}
-	}
-}
-
-// A node whose state has diverged does not regain its vote by failing to respond to a check.
-func TestASilentNodeStaysApart(t *testing.T) {
-	n := &Node{cfg: Config{Logger: slog.New(slog.DiscardHandler)}}
-	for _, what := range []string{api.StateReplacing, api.StateAgain} {
-		n.states.change(func(c *api.StateCheck) { c.Differ = map[string]string{"n3": what} })
-		hashes := map[string]string{"n1": "a", "n2": "a"}
-		n.note(api.Hashes{Index: 7, Hashes: hashes}, judge([]string{"n1", "n2"}, hashes))
-		if !n.states.apart("n3") {
-			t.Errorf("%s: it votes again", what)
-		}
-		hashes["n3"] = "a"
-		n.note(api.Hashes{Index: 8, Hashes: hashes}, judge([]string{"n1", "n2"}, hashes))
-		if n.states.apart("n3") {
-			t.Errorf("%s: it has the others' state and no vote", what)
-		}
-	}
-}
 
 // A new leader does not restore a vote that the previous leader removed because of diverged state.
 func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
@@ -78,12 +35,10 @@ func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
 	}
 	await(t, "n3 to lose its vote", func() error {
 		l := leaderOf(t, all...)
-		l.states.change(func(c *api.StateCheck) {
-			if c.Differ["n3"] != "" {
-				c.Differ["n3"] = api.StateAgain
-			}
-		})
-		if v := l.voting(); len(v) != 2 {
+		if l.stateCheck.Result().Differ["n3"] != "" {
+			l.stateCheck.Exclude("n3")
+		}
+		if v := l.cluster.Voters(); len(v) != 2 {
 			return fmt.Errorf("%v vote", v)
 		}
 		return nil
@@ -93,26 +48,27 @@ func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
 		next = n1
 	}
 	makeLead(t, next, all...)
-	await(t, "n3 to serve nobody", func() error { // it may not know the leader yet
-		if err := leaderOf(t, all...).order(t.Context(), "n3", "/astray", time.Minute); err != nil || n3.Serves() == nil || n3.Ready() == nil {
+	diverged := peer.Call{Method: http.MethodPost, Path: "/astray", Within: time.Minute}
+	await(t, "n3 to stop serving", func() error { // it may not know the leader yet
+		if err := leaderOf(t, all...).askPeer(t.Context(), "n3", diverged, nil); err != nil || n3.Serves() == nil || n3.Ready() == nil {
 			return fmt.Errorf("it serves: %w", err)
 		}
 		return nil
 	})
-	if err := n3.order(t.Context(), "n1", "/astray", time.Minute); err == nil || n1.checkDiverged() != nil {
-		t.Errorf("a node that does not lead has another one serve nobody: %v, %v", err, n1.checkDiverged())
+	if err := n3.askPeer(t.Context(), "n1", diverged, nil); err == nil || n1.stateCheck.Diverged() != nil {
+		t.Errorf("a node that does not lead has another one serve nobody: %v, %v", err, n1.stateCheck.Diverged())
 	}
 	from := uint64(0)
 	for range 3 {
 		await(t, "the next comparison", func() error {
-			check := leaderOf(t, all...).states.get()
+			check := leaderOf(t, all...).stateCheck.Result()
 			if check.Differ["n3"] == "" || check.Index <= from {
 				return fmt.Errorf("%+v after %d", check, from)
 			}
 			from = check.Index
 			return nil
 		})
-		if v := leaderOf(t, all...).voting(); len(v) != 2 {
+		if v := leaderOf(t, all...).cluster.Voters(); len(v) != 2 {
 			t.Fatalf("%v vote", v)
 		}
 	}
@@ -136,7 +92,7 @@ func leaderOf(t *testing.T, nodes ...*started) (leader *started) {
 func awaitVoters(t *testing.T, want int, nodes ...*started) {
 	t.Helper()
 	await(t, "the voters", func() error {
-		if v := leaderOf(t, nodes...).voting(); len(v) != want {
+		if v := leaderOf(t, nodes...).cluster.Voters(); len(v) != want {
 			return fmt.Errorf("%v vote", v)
 		}
 		return nil
@@ -156,8 +112,8 @@ func makeLead(t *testing.T, to *started, nodes ...*started) {
 
 // goAstray makes a node diverge by applying an entry that no other node has.
 func goAstray(n *Node) {
-	divergedUntil := fsm.NewCommand(fsm.ProjectCreate{Name: "astray"}, "test")
-	n.fsm.Apply(n.fsm.Applied(), 1, fsm.EncodeEntry([][]byte{divergedUntil.Encode()}))
+	extra := fsm.NewCommand(fsm.ProjectCreate{Name: "astray"}, "test")
+	n.fsm.Apply(n.fsm.Applied(), 1, fsm.EncodeEntry([][]byte{extra.Encode()}))
 }
 
 // again runs a node and restarts it when it must resync, as the server command does.
@@ -167,8 +123,8 @@ func again(t *testing.T, cfg Config) *atomic.Pointer[Node] {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
-		err := ErrAnew
-		for errors.Is(err, ErrAnew) {
+		err := ErrResync
+		for errors.Is(err, ErrResync) {
 			var n *Node
 			if n, err = Open(ctx, cfg); err == nil {
 				now.Store(n)
@@ -214,7 +170,7 @@ func TestALeaderWithAnotherStateMakesWay(t *testing.T) {
 	found := uint64(0)
 	for range 6 { // at Level2, the leader would step down after two checks and n1 would resync
 		await(t, "the difference to be found, again and again", func() error {
-			check := leaderOf(t, all...).states.get()
+			check := leaderOf(t, all...).stateCheck.Result()
 			if check.Differ["n1"] == "" || check.Index <= found {
 				return fmt.Errorf("%+v after %d", check, found)
 			}
@@ -231,8 +187,8 @@ func TestALeaderWithAnotherStateMakesWay(t *testing.T) {
 		t.Fatal(err, r.Err)
 	}
 	await(t, "n1 to begin anew and to vote again", func() error {
-		if n := now.Load(); n == odd || n.Ready() != nil || n.fsm.State().Project("astray") != nil || len(n2.voting()) != 3 {
-			return fmt.Errorf("n2 sees %v vote", n2.voting())
+		if n := now.Load(); n == odd || n.Ready() != nil || n.fsm.State().Project("astray") != nil || len(n2.cluster.Voters()) != 3 {
+			return fmt.Errorf("n2 sees %v vote", n2.cluster.Voters())
 		}
 		return nil
 	})

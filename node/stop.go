@@ -13,7 +13,7 @@ const streams = 3 * time.Second
 // drainTraffic marks the node as not ready and keeps serving normally until load balancers have moved its traffic, for at
 // most half of StopWithin.
 func (n *Node) drainTraffic(ctx context.Context) {
-	n.stopping.Store(true)
+	n.readiness.MarkStopping()
 	if len(n.cluster.Members()) < 2 {
 		return
 	}
@@ -26,7 +26,7 @@ func (n *Node) drainTraffic(ctx context.Context) {
 // other nodes to stop relaying to it. Requests in flight then get the other half of StopWithin. Raft is closed without
 // waiting for them, because a reachable node is expected to do work.
 func (n *Node) stop() {
-	n.stopping.Store(true)
+	n.readiness.MarkStopping()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	if n.cluster.IsLeader() && len(n.cluster.Members()) > 1 {

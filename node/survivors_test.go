@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"kontiki/cluster"
 	"kontiki/errs"
 )
 
@@ -30,7 +29,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 	}
 	refused := func(code errs.Code, words ...string) {
 		t.Helper()
-		_, looked := LookBehind(t.Context(), cfg.DataDir, "the command that starts it")
+		_, looked := PreviewRecovery(t.Context(), cfg.DataDir, "the command that starts it")
 		_, err := Recover(t.Context(), cfg.DataDir, "the command that starts it")
 		for _, err := range []error{looked, err} {
 			for _, word := range words {
@@ -60,7 +59,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = silent.Close() })
 	}
-	found, err := LookBehind(t.Context(), cfg.DataDir, "")
+	found, err := PreviewRecovery(t.Context(), cfg.DataDir, "")
 	if err != nil || len(found.Running) != 1 || found.Running[0].Node != "n2" || found.Running[0].Index < found.Index {
 		t.Fatalf("it finds %+v: %v", found, err)
 	}
@@ -69,7 +68,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 	}
 	start(t, cfg)
 	await(t, "the node that still runs to be turned away", func() error {
-		if err := all[1].checkRemoved(t.Context()); errs.CodeOf(err) != errs.RemovedPeer {
+		if err := all[1].announcer.CheckRemoved(t.Context()); errs.CodeOf(err) != errs.RemovedPeer {
 			return fmt.Errorf("it is told %w", err)
 		} else if all[1].removed(err) {
 			t.Errorf("the recovery makes it remove its containers: %v", err)
@@ -79,38 +78,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 	if err := all[1].stop(); err != nil && errs.CodeOf(err) != errs.RemovedPeer { // it may have exited by itself
 		t.Error(err)
 	}
-	if _, err := LookBehind(t.Context(), all[2].cfg.DataDir, ""); errs.CodeOf(err) != errs.RemovedPeer || !strings.Contains(err.Error(), `node "n1" is running`) {
+	if _, err := PreviewRecovery(t.Context(), all[2].cfg.DataDir, ""); errs.CodeOf(err) != errs.RemovedPeer || !strings.Contains(err.Error(), `node "n1" is running`) {
 		t.Errorf("a second node of the former cluster may be recovered: %v", err)
-	}
-}
-
-func TestWhoIsAMajority(t *testing.T) {
-	group := func(voters int, ids ...string) (members []cluster.Member) {
-		for i, id := range ids {
-			members = append(members, cluster.Member{ID: id, Voter: i < voters})
-		}
-		return members
-	}
-	for _, tt := range []struct {
-		name    string
-		members []cluster.Member
-		running []Survivor
-		says    string // "" if the quorum is lost
-	}{
-		{"nobody answers", group(3, "n1", "n2", "n3"), nil, ""},
-		{"nobody of two", group(2, "n1", "n2"), nil, ""},
-		{"one of two", group(2, "n1", "n2"), []Survivor{{Node: "n2"}}, "2 of the 2"},
-		{"one of three", group(3, "n1", "n2", "n3"), []Survivor{{Node: "n2", leader: "n1"}}, "2 of the 3"},
-		{"one of four", group(4, "n1", "n2", "n3", "n4"), []Survivor{{Node: "n2"}}, ""},
-		{"two that do not vote", group(3, "n1", "n2", "n3", "n4", "n5"), []Survivor{{Node: "n4"}, {Node: "n5"}}, ""},
-		{"one of two others, and this one does not vote", group(2, "n2", "n3", "n1"), []Survivor{{Node: "n2"}}, ""},
-		{"one that follows a leader whom this node does not reach", group(5, "n1", "n2", "n3", "n4", "n5"), []Survivor{{Node: "n2", leader: "n3"}}, "start this node"},
-		{"after a recovery that was cut off", group(1, "n1"), []Survivor{{Node: "n2"}}, ""},
-		{"the same, and the others have come back", group(1, "n1"), []Survivor{{Node: "n2", leader: "n3"}}, "do not start it"},
-	} {
-		err := refuseMajority("n1", tt.members, tt.running, "")
-		if (err == nil) != (tt.says == "") || err != nil && !strings.Contains(err.Error(), tt.says) {
-			t.Errorf("%s: it says %v, want %q", tt.name, err, tt.says)
-		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/engine/teardown"
+	"kontiki/internal/member"
 	"kontiki/internal/peer"
 	"kontiki/inventory"
 	"kontiki/pki"
@@ -30,7 +31,7 @@ func (n *Node) noteEngine(hadDocker bool) error {
 // removed reports whether the node ended because it was removed from the cluster. A node that a recovery removed keeps
 // its containers: nothing was moved off it, and the operator may still choose the old cluster.
 func (n *Node) removed(cause error) bool {
-	return errs.CodeOf(cause) == errs.RemovedPeer && errs.From(cause).Field != fieldRecovery || n.fsm.State().Removed(n.ID())
+	return errs.CodeOf(cause) == errs.RemovedPeer && !member.RemovedByRecovery(cause) || n.fsm.State().Removed(n.ID())
 }
 
 // ownedResources returns the containers and volumes that this node owns.
@@ -94,7 +95,7 @@ func (o *CleanupOptions) identify() ([]string, error) {
 			WithHint("omit either --cluster and --node, or --data")
 	}
 	o.ClusterID, o.NodeID = id.ClusterID, id.NodeID
-	if keys, err := pki.Load(o.path("tls")); err == nil && alone(id, keys) != nil { // without keys it cannot run
+	if keys, err := pki.Load(o.path("tls")); err == nil && member.CheckDuplicateAt(id.NodeID, id.clusterAddr(), keys) != nil { // without keys it cannot run
 		return nil, errs.New(errs.Conflict, "node %q is running and would restart its containers", id.NodeID).
 			WithHint("stop it first; to remove it from the cluster: kontiki peers remove %s", id.NodeID)
 	}

@@ -18,7 +18,7 @@ func TestUsageOfAnotherNode(t *testing.T) {
 		})
 	}
 	await(t, "the leader says since when it leads", func() error {
-		s, err := viaLeader{nodes[1].Node}.Status(t.Context())
+		s, err := nodes[1].leader.Status(t.Context())
 		if err == nil && s.Since == 0 {
 			err = errors.New("it does not")
 		}

@@ -1,0 +1,73 @@
+package member
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"time"
+
+	"kontiki/cluster"
+	"kontiki/errs"
+	"kontiki/internal/peer"
+	"kontiki/pki"
+)
+
+// Two processes that run as the same node, from a data directory and a copy of it, could both vote in one term. A node
+// therefore refuses to start while another process responds at its previous address, or at an address that the other
+// nodes have for it. A node that has moved or has no leader keeps checking (see move.go).
+
+// CheckDuplicateAt returns errs.IdentityMismatch if another process responds as the node at addr. It must be
+// called before this process listens.
+func CheckDuplicateAt(node, addr string, keys *pki.Bundle) error {
+	d := tls.Dialer{NetDialer: &net.Dialer{}, Config: keys.ClientTLS(node, cluster.ProtoRaft)}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	conn, err := d.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil // nothing listens there, or an unrelated process that binding will detect
+	}
+	_ = conn.Close() // nothing was sent
+	return duplicateNodeError(node, addr)
+}
+
+// startupDialTimeout is the dial timeout at startup, so that a machine that is down does not delay this node.
+const startupDialTimeout = time.Second
+
+// CheckDuplicateAtPeers checks, before Raft starts, that the other nodes do not reach another process as this node: a copy of the data
+// may have moved since this node last ran. Each peer probes the addresses that it knows, and responds with
+// errs.IdentityMismatch if it finds one. Slow peers are skipped, because the check is repeated while the node runs.
+func (b *AddressBook) CheckDuplicateAtPeers(ctx context.Context, ownAddr string, keys *pki.Bundle) error {
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	client := cluster.Visitor(keys, startupDialTimeout)
+	defer client.CloseIdleConnections()
+	self := announcement{Addr: ownAddr, Process: rand.Text()} // matches no real process
+	responses := make(chan error)
+	sent := 0
+	for id, addrs := range b.all() {
+		if id == b.node {
+			continue
+		}
+		for _, addr := range addrs {
+			sent++
+			go func() {
+				responses <- peer.Client{HTTP: client}.Ask(ctx, peer.URL(id, addr), peer.Call{Method: http.MethodPost, Path: pathAnnounce, In: self}, nil)
+			}()
+		}
+	}
+	var duplicate error
+	for range sent {
+		if err := <-responses; errs.CodeOf(err) == errs.IdentityMismatch {
+			duplicate = err
+			cancel()
+		}
+	}
+	return duplicate
+}
+
+func duplicateNodeError(node, addr string) error {
+	return errs.New(errs.IdentityMismatch, "another process runs as node %q and answers at %s: a node must not run twice", node, addr).
+		WithHint("do not start a copy of its data directory; to add this machine, use an empty data directory and a new ID: kontiki join")
+}

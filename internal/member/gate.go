@@ -1,0 +1,72 @@
+package member
+
+import (
+	"crypto/tls"
+	"net/http"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/pki"
+)
+
+// Gate rejects connections and requests from nodes that are no longer members.
+type Gate struct {
+	State func() *fsm.State
+	// Fenced reports whether kontiki recover removed the node.
+	Fenced func(node string) bool
+	// Trusted reports whether the CA of an established connection is still trusted.
+	Trusted func(conn tls.ConnectionState) bool
+	// CleanupLine returns the command that removes a node's containers, for error hints.
+	CleanupLine func(node string) string
+}
+
+// fieldRecovery marks the error for a node that a recovery removed.
+const fieldRecovery = "recovery"
+
+// Authorize rejects removed nodes. It is called for every connection between nodes.
+func (g *Gate) Authorize(nodeID string) error {
+	// A recovered node applies its removals only once it leads. Until then, a leader among the old nodes could overwrite its log.
+	if g.Fenced(nodeID) {
+		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster by kontiki recover", nodeID).WithField(fieldRecovery).
+			WithHint("save any data you need from its containers, remove them with `%s`, then join under a new ID, on an empty data directory",
+				g.CleanupLine(nodeID))
+	}
+	if g.State().Removed(nodeID) {
+		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster", nodeID).WithHint("join under a new ID, on an empty data directory")
+	}
+	return nil
+}
+
+// AuthorizeRequest authorises each peer request, because the node may have been removed, or its CA retired, after it connected.
+func (g *Gate) AuthorizeRequest(r *http.Request) error {
+	if r.TLS == nil {
+		return errs.New(errs.Unauthorized, "this path requires a node certificate")
+	}
+	if !g.Trusted(*r.TLS) { // the connection predates the CA's retirement
+		return errs.New(errs.Unauthorized, "the certificate of node %q was issued by a CA that this cluster has retired", pki.NodeID(*r.TLS))
+	}
+	return g.Authorize(pki.NodeID(*r.TLS))
+}
+
+// relayGrace is how long a removed node may still relay user requests, while it learns of its removal and its traffic
+// moves elsewhere.
+const relayGrace = 10 * time.Second
+
+// JustRemoved reports whether the request comes from a node that was removed within relayGrace.
+func (g *Gate) JustRemoved(r *http.Request) bool {
+	if r.TLS == nil {
+		return false
+	}
+	for removed := range g.State().RemovedNodes() {
+		if removed.ID == pki.NodeID(*r.TLS) {
+			return time.Since(removed.At.Std()).Abs() < relayGrace // Abs keeps a fast clock from extending the period
+		}
+	}
+	return false
+}
+
+// RemovedByRecovery reports whether err rejects a node because kontiki recover removed it.
+func RemovedByRecovery(err error) bool {
+	return errs.CodeOf(err) == errs.RemovedPeer && errs.From(err).Field == fieldRecovery
+}

@@ -1,0 +1,80 @@
+package member
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"sync"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// TokenAges measures the age of join tokens on this node's monotonic clock, from when they were applied here, because
+// the clock of the node that created one may be wrong. The zero value is ready to use.
+type TokenAges struct {
+	mu      sync.Mutex
+	since   uint64               // tokens created up to this log index have an unknown age
+	applied map[string]time.Time // by ID
+}
+
+// Start starts measuring. Entries after index are applied as they are committed, not replayed.
+func (a *TokenAges) Start(index uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.since, a.applied = index, map[string]time.Time{}
+}
+
+// Observe records new tokens and forgets removed ones.
+func (a *TokenAges) Observe(s *fsm.State) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.applied == nil {
+		return
+	}
+	for tok := range s.JoinTokens() {
+		if _, known := a.applied[tok.ID]; !known && tok.CreateIndex > a.since {
+			a.applied[tok.ID] = time.Now()
+		}
+	}
+	for id := range a.applied {
+		if s.JoinToken(id) == nil {
+			delete(a.applied, id)
+		}
+	}
+}
+
+// age returns the age of a token, and whether it is known.
+func (a *TokenAges) age(s *fsm.State, id string) (time.Duration, bool) {
+	a.Observe(s)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	applied, known := a.applied[id]
+	return time.Since(applied), known
+}
+
+// checkExpiry rejects an expired token. It uses the token's age if that is known, and otherwise compares its expiry
+// time with this node's clock.
+func checkExpiry(tok *fsm.JoinToken, age time.Duration, known bool, now fsm.Time, node string) (fsm.Time, error) {
+	lifetime := fsm.Millis(tok.ExpiresAt - tok.CreatedAt).Std()
+	switch {
+	case known && age > lifetime:
+		return 0, errs.New(errs.JoinToken, "the join token has expired: it was valid for %s and was created %s ago", lifetime.Round(time.Second), age.Round(time.Second)).
+			WithHint("create a new one: kontiki token join")
+	case known && tok.ExpiresAt < now:
+		return tok.CreatedAt + fsm.Time(age.Milliseconds()), nil
+	case tok.ExpiresAt < now:
+		return 0, errs.New(errs.JoinToken, "the join token has expired: it was valid until %s by the clock of the node that created it, and the clock of node %q shows %s",
+			clockTime(tok.ExpiresAt), node, clockTime(now)).
+			WithHint("create a new one: kontiki token join; if it should still be valid, the nodes' clocks differ: kontiki status lists those nodes")
+	}
+	return now, nil
+}
+
+func clockTime(t fsm.Time) string { return t.Std().Format("2006-01-02 15:04:05 UTC") }
+
+// JoinTokenID returns the ID under which the join token with this secret is stored.
+func JoinTokenID(secret string) string {
+	sum := sha256.Sum256([]byte(secret))
+	return hex.EncodeToString(sum[:])
+}

@@ -1,0 +1,123 @@
+package readiness
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// pollInterval is how often a node asks for the commit index, and maxLag is how long it may take to reach it.
+	pollInterval = time.Second
+	maxLag       = 3 * time.Second
+)
+
+// lagState tracks the node's replication lag. Its own log cannot show this: the node may still hear from the leader while
+// entries do not arrive, or cannot be stored because its disk hangs.
+type lagState struct {
+	commitIndex atomic.Uint64             // commit index last reported by the leader
+	behind      atomic.Pointer[time.Time] // when the node was last up to date; nil if it is not lagging
+	leader      atomic.Pointer[time.Time] // when a working leader was last seen; nil if never
+}
+
+// hasLeader reports whether a working leader was seen recently, in which case other nodes may be ahead of this one.
+func (p *lagState) hasLeader() bool {
+	at := p.leader.Load()
+	return at != nil && time.Since(*at) < maxLag
+}
+
+// target is the commit index at a given time. The node must reach it within maxLag.
+type target struct {
+	index uint64
+	since time.Time
+}
+
+// TrackLag measures replication lag until ctx is cancelled. An unreachable leader alone does not mark this node as
+// lagging.
+func (t *Tracker) TrackLag(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	upToDate, next := time.Now(), (*target)(nil)
+	for {
+		sent := time.Now()
+		index, err := t.leaderCommitIndex(ctx)
+		switch {
+		case err == nil:
+			t.lag.commitIndex.Store(index)
+			if next == nil {
+				next = &target{index, sent}
+			}
+			if t.reaches(ctx, next.index) {
+				upToDate, next = next.since, nil
+				t.lag.behind.Store(nil)
+			} else if time.Since(next.since) >= maxLag {
+				since := upToDate
+				t.lag.behind.Store(&since)
+				next = &target{index, sent}
+			}
+		case t.Raft.Stats().DiskStalled: // a leader whose disk hangs may have a successor
+			since := upToDate
+			t.lag.behind.Store(&since)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// leaderCommitIndex asks the leader for the commit index. If that fails, it checks whether another node leads: neither a leader
+// with a hung disk nor a partitioned follower learns of a new leader.
+func (t *Tracker) leaderCommitIndex(ctx context.Context) (uint64, error) {
+	timeout := maxLag
+	if t.Raft.Stats().DiskStalled {
+		timeout = pollInterval
+	}
+	try, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	index, err := t.Raft.ReadIndex(try)
+	if err == nil || t.anotherLeads(ctx) {
+		now := time.Now()
+		t.lag.leader.Store(&now)
+	}
+	return index, err
+}
+
+func (t *Tracker) anotherLeads(ctx context.Context) bool {
+	for id, s := range t.Raft.Statuses(ctx, t.Raft.Members()) {
+		if id != t.Node && s != nil && s.Leader == id && !s.Stalled {
+			return true
+		}
+	}
+	return false
+}
+
+// reaches reports whether the entry at index is applied within pollInterval.
+func (t *Tracker) reaches(ctx context.Context, index uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, pollInterval)
+	defer cancel()
+	return t.Replica.Wait(ctx, index) == nil
+}
+
+// Committed returns the highest index that this node knows to be committed.
+func (t *Tracker) Committed() uint64 {
+	return max(t.Raft.Stats().CommitIndex, t.lag.commitIndex.Load())
+}
+
+// Leader returns the known leader and how stale the local state may be: the time since the last contact with a leader
+// or, if the node is lagging, since it was last up to date.
+func (t *Tracker) Leader() (string, time.Duration) {
+	leader := t.Raft.LeaderID()
+	ago := t.Raft.LeaderContact()
+	if ago < 0 { // no contact since startup: the state is as old as its last entry
+		ago = time.Since(t.started)
+		if last := t.Replica.State().LogTime; last != 0 {
+			ago = max(ago, time.Since(last.Std()))
+		}
+	}
+	if since := t.lag.behind.Load(); since != nil {
+		ago = max(ago, time.Since(*since))
+	}
+	return leader, ago
+}

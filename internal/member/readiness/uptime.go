@@ -1,0 +1,44 @@
+package readiness
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// Uptime measures how long a node has continuously been able to serve, sampled once a second. Losing the leader does not
+// reset it, because a cluster with unstable leadership must still reach the level that stabilises it. The zero value is
+// ready to use.
+type Uptime struct{ since atomic.Pointer[time.Time] }
+
+// Track samples serves, which is Tracker.Serves, until ctx is cancelled.
+func (u *Uptime) Track(ctx context.Context, serves func() error) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		u.Sample(serves() == nil)
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Sample records whether the node can serve now.
+func (u *Uptime) Sample(serving bool) {
+	if !serving {
+		u.since.Store(nil)
+		return
+	}
+	now := time.Now()
+	u.since.CompareAndSwap(nil, &now)
+}
+
+// Duration returns how long the node has continuously been able to serve, or 0 if it is not.
+func (u *Uptime) Duration() time.Duration {
+	if since := u.since.Load(); since != nil {
+		return time.Since(*since)
+	}
+	return 0
+}

@@ -1,0 +1,111 @@
+package member
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"kontiki/cluster"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/peer"
+)
+
+// A recovery is safe only if the quorum is permanently lost. Otherwise there would be two clusters with the same ID,
+// projects and keys, so the other nodes are queried first.
+
+// Survivor is another node of the cluster that is still running.
+type Survivor struct {
+	Node   string `json:"node"`
+	Index  uint64 `json:"index"` // of the last entry of its log
+	leader string // the leader that it follows
+}
+
+// Survivors queries all members concurrently and returns those that respond in time. It fails if one of them rejects
+// this node, or if another process runs as this node.
+func Survivors(ctx context.Context, client peer.Client, self string, s *fsm.State) ([]Survivor, error) {
+	type response struct {
+		status cluster.Status
+		err    error
+	}
+	responses, sent := make(chan response), 0
+	for n := range s.Nodes() {
+		sent++
+		go func() {
+			var r response
+			err := client.Ask(ctx, peer.URL(n.ID, n.ClusterAddr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &r.status)
+			switch {
+			case err == nil && n.ID == self:
+				r.err = duplicateNodeError(n.ID, n.ClusterAddr)
+			case err != nil:
+				r.err = rejection(self, n.ID, err)
+			}
+			responses <- r
+		}()
+	}
+	running := []Survivor{}
+	var rejected error
+	for range sent {
+		r := <-responses
+		if r.err != nil {
+			rejected = r.err
+		} else if r.status.NodeID != "" {
+			running = append(running, Survivor{r.status.NodeID, r.status.Last, r.status.Leader})
+		}
+	}
+	slices.SortFunc(running, func(a, b Survivor) int { return strings.Compare(a.Node, b.Node) })
+	return running, rejected
+}
+
+// rejection returns an error if err shows that the other node is running and rejects this one, and otherwise nil.
+func rejection(self, node string, err error) error {
+	code, why := errs.CodeOf(err), "rejects its certificate"
+	switch {
+	case code == errs.RemovedPeer:
+		why = "reports that it was removed"
+	case code == errs.Unauthorized, rejectsCertificate(err):
+	default:
+		return nil
+	}
+	return errs.New(errs.RemovedPeer, "the cluster has continued without node %q: node %q is running and %s", self, node, why).
+		WithHint("join it under a new ID, on an empty data directory: kontiki join; to abandon node %s instead, stop that node first", node)
+}
+
+// CheckQuorumLost returns an error if the running nodes have a leader, or could elect one once this node starts. members
+// is the Raft configuration in this node's log, and start is the command that starts this node, for hints.
+func CheckQuorumLost(self string, members []cluster.Member, running []Survivor, start string) error {
+	var names []string
+	leader := ""
+	for _, s := range running {
+		names = append(names, s.Node)
+		if s.leader != "" && s.leader != self { // this node may have stopped only a moment ago
+			leader = s.leader
+		}
+	}
+	list := strings.Join(names, ", ")
+	if leader != "" {
+		e := errs.New(errs.Conflict, "the majority is not lost: node %s is the leader, and these nodes are running: %s", leader, list)
+		if len(members) == 1 { // it would elect itself
+			return e.WithHint("a recovery of this node was interrupted, so do not start it: on one of those nodes, run kontiki peers remove %s; then join again under a new ID, on an empty data directory", self)
+		}
+		return e.WithHint("start this node to let it catch up: %s; or remove it permanently, on one of those nodes: kontiki peers remove %s", start, self)
+	}
+	voters, present, others := 0, 0, 0
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if slices.Contains(names, m.ID) {
+			others++
+		}
+		if m.ID == self || slices.Contains(names, m.ID) {
+			present++
+		}
+	}
+	if others == 0 || present <= voters/2 {
+		return nil
+	}
+	return errs.New(errs.Conflict, "the majority is not lost: with this node, %d of the %d voters are available, and these nodes are running: %s", present, voters, list).
+		WithHint("start this node: %s; if there is still no leader, kontiki status shows why", start)
+}

@@ -1,0 +1,216 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"kontiki/errs"
+	"kontiki/internal/base/listen"
+	"kontiki/internal/ingress"
+	"kontiki/inventory"
+)
+
+// secured holds the HTTPS ingress server and the API that is served through it.
+type secured struct {
+	ingressTLS *http.Server // the HTTPS counterpart of Node.ingress
+
+	apiListener net.Listener
+	api         http.Handler
+	apiEnds     context.Context // cancelled to end API streams that go through the ingress
+	endAPI      context.CancelFunc
+}
+
+// ingressListeners holds the ingress listeners.
+type ingressListeners struct {
+	plain, overTLS ingressListener
+	// checks is a loopback address for health checks, used if another process held the HTTP port at startup; otherwise
+	// nil.
+	checks *listen.Reservation
+}
+
+// ingressListener is an HTTP or HTTPS ingress address.
+type ingressListener struct {
+	scheme string
+	want   string                             // configured host:port
+	held   atomic.Pointer[listen.Reservation] // nil while another process holds the address
+}
+
+// addr returns the bound address, or "" while another process holds it.
+func (e *ingressListener) addr() string {
+	if r := e.held.Load(); r != nil {
+		return r.Addr().String()
+	}
+	return ""
+}
+
+// bind binds the ingress and API addresses. The HTTPS port comes last and is optional, because several nodes on one
+// machine compete for it. A node that has served traffic before also starts without its HTTP port: the cluster needs
+// its vote and its containers, and other nodes relay traffic to it.
+func (n *Node) bind() error {
+	n.plain.scheme, n.plain.want = "http", n.cfg.IngressAddr
+	n.overTLS.scheme, n.overTLS.want = "https", n.cfg.tlsAddr()
+	err := n.hold(&n.plain)
+	if errors.Is(err, unix.EADDRINUSE) && n.identity.Served {
+		n.reportPortInUse(&n.plain, err)
+		if n.checks, err = listen.Reserve("127.0.0.1:0"); err == nil {
+			n.onClose(n.checks.Close)
+		}
+	}
+	if err != nil {
+		return taken("ingress_addr", n.plain.want, err)
+	}
+	if n.apiListener, err = net.Listen("tcp", n.cfg.APIAddr); err != nil {
+		return taken("api_addr", n.cfg.APIAddr, err)
+	}
+	n.onClose(func() { _ = n.apiListener.Close() }) // a server that ran has closed it already
+	switch err := n.hold(&n.overTLS); {
+	case errors.Is(err, unix.EADDRINUSE):
+		n.reportPortInUse(&n.overTLS, err)
+	case err != nil:
+		return taken("ingress_tls_addr", n.overTLS.want, err)
+	}
+	return nil
+}
+
+// hold reserves a listener's address. It fails with EADDRINUSE if another process holds it.
+func (n *Node) hold(e *ingressListener) error {
+	r, err := listen.Reserve(e.want)
+	if err == nil {
+		e.held.Store(r)
+		n.onClose(r.Close)
+	}
+	return err
+}
+
+// reportPortInUse logs, and tells the leader, that an ingress address is in use by another process.
+func (n *Node) reportPortInUse(e *ingressListener, err error) {
+	n.cfg.Logger.Warn("ingress port is in use by another process; this node cannot serve traffic on it until it is free", "address", e.want, "scheme", e.scheme, "error", err)
+	n.hints.Notify("", "another process is using the port for "+e.scheme)
+}
+
+// unserved returns the ingress addresses that other processes hold.
+func (n *Node) unserved() (out []inventory.Unserved) {
+	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
+		if e.addr() == "" {
+			out = append(out, inventory.Unserved{Scheme: e.scheme, Address: e.want})
+		}
+	}
+	return out
+}
+
+// probed returns the ingress address for this node's health checks.
+func (n *Node) probed() string {
+	if n.checks != nil {
+		return n.checks.Addr().String()
+	}
+	return n.plain.addr()
+}
+
+// tlsPort returns the port for HTTPS redirects, or 0 if this node has no HTTPS port. Another node's port is not used,
+// because that node may stop.
+func (n *Node) tlsPort() int {
+	_, port, _ := net.SplitHostPort(n.overTLS.addr()) // already validated
+	number, _ := strconv.Atoi(port)
+	return number
+}
+
+// startIngress starts the HTTP and HTTPS ingress servers. If another process holds an address, that server starts once it
+// is free.
+func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal context.CancelCauseFunc) error {
+	if n.checks != nil {
+		l, err := n.checks.Listen()
+		if err != nil {
+			return err
+		}
+		wg.Go(func() { server{name: "ingress", http: n.ingress, listener: ingress.Listener(l, nil)}.run(fatal) })
+	}
+	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
+		known := e.addr() == ""
+		s, err := n.enter(e)
+		switch {
+		case err == nil:
+			wg.Go(func() { s.run(fatal) })
+			continue
+		case !errors.Is(err, unix.EADDRINUSE) || e == &n.plain && n.checks == nil:
+			return err
+		case !known: // two nodes that start at once can both have bound it
+			n.reportPortInUse(e, err)
+		}
+		wg.Go(func() {
+			if s, free := n.enterLater(ctx, e); free {
+				s.run(fatal)
+			}
+		})
+	}
+	return nil
+}
+
+// enter starts listening on an ingress address. It fails with EADDRINUSE if another process holds it.
+func (n *Node) enter(e *ingressListener) (s server, err error) {
+	r := e.held.Load()
+	if r == nil {
+		if r, err = listen.Reserve(e.want); err != nil {
+			return s, err
+		}
+	}
+	l, err := r.Listen()
+	if err != nil {
+		e.held.Store(nil)
+		return s, err
+	}
+	e.held.Store(r)
+	s = server{name: "ingress", http: n.ingress, listener: ingress.Listener(l, n.cfg.Trusted)}
+	if e == &n.overTLS {
+		s.http, s.listener = n.ingressTLS, tls.NewListener(s.listener, n.certs.TLS())
+	}
+	return s, nil
+}
+
+// enterLater waits until the address is free and starts listening. It returns false if ctx is cancelled first.
+func (n *Node) enterLater(ctx context.Context, e *ingressListener) (server, bool) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return server{}, false
+		}
+		s, err := n.enter(e)
+		if err != nil {
+			continue
+		}
+		n.cfg.Logger.Info("ingress port is free again; serving traffic on it", "address", e.want, "scheme", e.scheme)
+		n.hints.Notify("", "the port for "+e.scheme+" is available again")
+		return s, true
+	}
+}
+
+// handshakeWithin is the TLS handshake timeout. It is long because a handshake may wait for a host's first certificate
+// to be issued.
+const handshakeWithin = 30 * time.Second
+
+// serveUsers creates the HTTP and HTTPS ingress servers.
+func (n *Node) serveUsers(h http.Handler) {
+	n.ingress, n.ingressTLS = n.httpServer(h), n.httpServer(h)
+	n.ingress.Protocols, n.ingressTLS.Protocols = ingress.Protocols(), ingress.Protocols()
+	n.ingress.ConnContext, n.ingressTLS.ConnContext = ingress.ConnContext, ingress.ConnContext
+	n.ingressTLS.ReadHeaderTimeout = handshakeWithin
+}
+
+// checkListening returns an error while another process holds the HTTP port.
+func (n *Node) checkListening() error {
+	if n.plain.addr() != "" {
+		return nil
+	}
+	return errs.New(errs.Unavailable, "another process is using %s, where node %q should serve traffic", n.plain.want, n.ID()).WithHint("for details, run: kontiki status")
+}

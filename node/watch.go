@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+)
+
+// watchEngine turns events of this node's serving containers into hints.
+func (n *Node) watchEngine(ctx context.Context) {
+	if n.containers == nil {
+		return
+	}
+	n.containers.Watch(ctx, func(c engine.Change) {
+		if c.Recovered {
+			n.agent.EngineAnswers()
+		}
+		switch {
+		case c.All:
+			n.hints.Notify("", c.Description)
+		case c.Deployment == "" && n.servesSite(c.Project), c.Deployment != "" && n.agent.Settled(c.Project, c.Deployment):
+			n.hints.Notify(c.Project, "container: "+c.Description)
+		}
+	})
+}
+
+// servesSite reports whether this node serves a live or preview static site of the project.
+func (n *Node) servesSite(project string) bool {
+	for d := range n.fsm.State().DeploymentsOf(project, 0) {
+		if d.Live() && !d.IsImage() && d.Serves(n.ID()) {
+			return true
+		}
+	}
+	return false
+}
+
+// watchSites turns file changes in this node's live sites into hints. It verifies each change first, because the node
+// makes most of them itself.
+func (n *Node) watchSites(ctx context.Context) {
+	served := func() map[string]string {
+		out := map[string]string{}
+		for d := range n.fsm.State().DeploymentsIn(fsm.StatusActive) {
+			if !d.IsImage() && d.Serves(n.ID()) {
+				out[d.Project] = d.ID
+			}
+		}
+		return out
+	}
+	err := n.local.Watch(ctx, served, func(projects []string) {
+		for _, p := range n.agent.Amiss(ctx, projects) {
+			n.hints.Notify(p, "files")
+		}
+	})
+	if err != nil && ctx.Err() == nil {
+		n.cfg.Logger.Warn("cannot watch site files; the leader's periodic passes will check them instead", "error", err)
+	}
+}
