@@ -62,7 +62,7 @@ func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, v 
 			WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
 	machine := fsm.New()
-	log, err := cluster.Inspect(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: dir, Expect: true, Machine: machine, Logger: v.cfg.Logger})
+	log, err := cluster.Review(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: dir, Expect: true, Machine: machine, Logger: v.cfg.Logger})
 	if err != nil {
 		return r, v, err
 	}

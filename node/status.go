@@ -10,7 +10,6 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/member"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -38,7 +37,7 @@ type standingAnswer struct {
 }
 
 func (n *Node) answerStanding(r *http.Request) (standingAnswer, error) {
-	out := standingAnswer{Version: Version, Group: n.group.StatusWithin(r.Context(), member.StatusTimeout)}
+	out := standingAnswer{Version: Version, Group: n.clusterStatus(r.Context(), 500*time.Millisecond)}
 	if err := n.Ready(); err != nil {
 		out.Unready = err.Error()
 	}
@@ -120,7 +119,7 @@ func (v visitor) ask(ctx context.Context, m cluster.Member, path string, out any
 // offline fills in the status of a stopped node from its log and from the other nodes.
 func (v visitor) offline(ctx context.Context, out *Standing) error {
 	machine, cfg, id := fsm.New(), v.cfg, v.id
-	if _, err := cluster.Inspect(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: cfg.path("raft"), Expect: id.Started, Machine: machine, Logger: cfg.Logger}); err != nil {
+	if _, err := cluster.Review(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: cfg.path("raft"), Expect: id.Started, Machine: machine, Logger: cfg.Logger}); err != nil {
 		return err
 	}
 	s := machine.State()
