@@ -20,8 +20,8 @@ import (
 // slowest is the minimum rate, in bytes per second, at which a node is assumed to replicate an upload.
 const slowest = 4 << 20
 
-// maxAnswer limits the size of a response that is not a stream.
-const maxAnswer = 64 << 20
+// maxResponseSize limits the size of a response that is not a stream.
+const maxResponseSize = 64 << 20
 
 // call is a request that can be sent to any node.
 type call struct {
@@ -80,7 +80,7 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 	if out == nil {
 		return nil
 	}
-	if err := json.NewDecoder(io.LimitReader(a.body, maxAnswer)).Decode(out); err != nil {
+	if err := json.NewDecoder(io.LimitReader(a.body, maxResponseSize)).Decode(out); err != nil {
 		return errs.New(errs.Unavailable, "read the response from %s: %w", a.node.Host, err).
 			WithHint("check that it is a Kontiki node of a compatible version")
 	}
@@ -103,7 +103,7 @@ func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 		if !errors.As(err, &again) {
 			return nil, err
 		}
-		if isAnswer(again) || !isAnswer(why) {
+		if isResponse(again) || !isResponse(why) {
 			why = again.error
 		}
 		if giveUp.IsZero() {
@@ -120,8 +120,8 @@ func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 	}
 }
 
-// isAnswer reports whether err is an API error rather than a connection error.
-func isAnswer(err error) bool {
+// isResponse reports whether err is an API error rather than a connection error.
+func isResponse(err error) bool {
 	var e *errs.Error
 	return errors.As(err, &e)
 }
@@ -237,12 +237,12 @@ func refusal(res *http.Response, node *url.URL) error {
 	if err := json.Unmarshal(b, &body); err != nil || body.Error.Code == "" {
 		e := errs.New(errs.Unavailable, "%s responded with status %s, and does not look like a Kontiki node", node.Host, res.Status).
 			WithHint("check the address and the port of the node")
-		return maybeAgain(res.StatusCode, e)
+		return maybeRetry(res.StatusCode, e)
 	}
-	return maybeAgain(res.StatusCode, &body.Error.Error)
+	return maybeRetry(res.StatusCode, &body.Error.Error)
 }
 
-func maybeAgain(status int, e *errs.Error) error {
+func maybeRetry(status int, e *errs.Error) error {
 	switch status {
 	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout, http.StatusMisdirectedRequest:
 		return retryable{e}

@@ -14,10 +14,10 @@ const (
 	maxReplayBytes = 16 << 20
 	// replayEntries limits the number of entries to replay, because small entries take time too.
 	replayEntries = 4096
-	// restFor sets how long the entry limit is ignored after a snapshot, as a multiple of the time that the snapshot
+	// restDuration sets how long the entry limit is ignored after a snapshot, as a multiple of the time that the snapshot
 	// took. Snapshots triggered by that limit thus take at most a tenth of a node's time, however large the state. The
 	// byte limit always applies.
-	restFor = 10
+	restDuration = 10
 	// compactPause is the delay before a failed snapshot is retried.
 	compactPause = 5 * time.Second
 )
@@ -64,7 +64,7 @@ func (b *backlog) covered(entries, bytes, state int64, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.entries, b.bytes, b.state = b.entries-entries, b.bytes-bytes, state
-	b.rest = time.Now().Add(restFor * took)
+	b.rest = time.Now().Add(restDuration * took)
 	select {
 	case <-b.due: // this snapshot satisfies the pending signal
 	default:

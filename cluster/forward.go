@@ -19,8 +19,8 @@ const (
 	// maxForwards is the number of groups that a follower may have in flight to the leader: one being committed and the
 	// next in transit.
 	maxForwards = 2
-	// maxAnswer limits the size of the leader's response.
-	maxAnswer = 8 << 20
+	// maxResponseSize limits the size of the leader's response.
+	maxResponseSize = 8 << 20
 
 	pathPropose   = "/cluster/propose"
 	pathReadIndex = "/cluster/read-index"
@@ -99,7 +99,7 @@ func (c *Cluster) post(leader Member, group []*proposal, changed <-chan struct{}
 		return nil, err
 	}
 	defer peer.Discard(res)
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
 	if err != nil {
 		return nil, wrap("read the response from node "+leader.ID, err)
 	}

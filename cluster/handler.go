@@ -39,9 +39,9 @@ type Status struct {
 func (c *Cluster) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+pathPropose, c.servePropose)
-	mux.HandleFunc("GET "+pathReadIndex, peer.Serve(c.answerReadIndex))
+	mux.HandleFunc("GET "+pathReadIndex, peer.Serve(c.serveReadIndex))
 	mux.HandleFunc("GET "+pathStatus, peer.Serve(func(*http.Request) (Status, error) { return c.Status(), nil }))
-	mux.HandleFunc("GET "+pathRemoval, peer.Serve(c.answerRemoval))
+	mux.HandleFunc("GET "+pathRemoval, peer.Serve(c.serveRemoval))
 	mux.HandleFunc("GET "+pathTraces, peer.Serve(c.serveProgress))
 	return mux
 }
@@ -78,7 +78,7 @@ func (c *Cluster) servePropose(w http.ResponseWriter, r *http.Request) {
 		peer.Refuse(w, err)
 		return
 	}
-	results, err := c.proposeForeign(r.Context(), commands)
+	results, err := c.proposeForwarded(r.Context(), commands)
 	if err != nil {
 		peer.Refuse(w, err)
 		return
@@ -88,7 +88,7 @@ func (c *Cluster) servePropose(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(fsm.EncodeResults(results))                               // the follower retries if the response is lost
 }
 
-func (c *Cluster) proposeForeign(ctx context.Context, commands [][]byte) ([]fsm.Result, error) {
+func (c *Cluster) proposeForwarded(ctx context.Context, commands [][]byte) ([]fsm.Result, error) {
 	group := make([]*proposal, len(commands))
 	for i, data := range commands {
 		p, err := newProposal(data, true)
@@ -120,7 +120,7 @@ type readIndex struct {
 	Index uint64 `json:"index,omitempty"`
 }
 
-func (c *Cluster) answerReadIndex(r *http.Request) (out readIndex, err error) {
+func (c *Cluster) serveReadIndex(r *http.Request) (out readIndex, err error) {
 	if err := c.leading(); err != nil {
 		return out, err
 	}
@@ -130,7 +130,7 @@ func (c *Cluster) answerReadIndex(r *http.Request) (out readIndex, err error) {
 	return out, err
 }
 
-func (c *Cluster) answerRemoval(r *http.Request) (out struct{}, err error) {
+func (c *Cluster) serveRemoval(r *http.Request) (out struct{}, err error) {
 	if err := c.leading(); err != nil {
 		return out, err
 	}

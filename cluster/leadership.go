@@ -75,9 +75,9 @@ func (c *Cluster) awaitBarrier(ctx context.Context, term uint64) bool {
 	return false
 }
 
-// handOverTries is the number of attempts to transfer leadership. Raft allows only Timing.Election for each, which is
+// transferAttempts is the number of attempts to transfer leadership. Raft allows only Timing.Election for each, which is
 // short on a busy machine.
-const handOverTries = 5
+const transferAttempts = 5
 
 // TransferLeadership transfers leadership to the most up-to-date voter and waits for the transfer. It returns nil if
 // this node is not the leader, and an Unavailable error if no voter can take over.
@@ -85,7 +85,7 @@ func (c *Cluster) TransferLeadership(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.life.ctx, cancel)() // a stopped Raft (after a disk failure, say) may accept the request and never resolve it
-	for range handOverTries {
+	for range transferAttempts {
 		if !c.IsLeader() {
 			return nil
 		}

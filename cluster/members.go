@@ -327,7 +327,7 @@ func (c *Cluster) CheckRemoval(id string) error {
 		return nil
 	}
 	if !c.IsLeader() {
-		return c.askRemoval(id)
+		return c.requestRemovalCheck(id)
 	}
 	s := survey{self: c.cfg.NodeID, members: c.Members(), silent: c.silences()}
 	if s.keepsQuorumWithout(id) {
@@ -337,7 +337,7 @@ func (c *Cluster) CheckRemoval(id string) error {
 		WithHint("first restart the unreachable nodes or add a node; see `kontiki peers`")
 }
 
-func (c *Cluster) askRemoval(id string) error {
+func (c *Cluster) requestRemovalCheck(id string) error {
 	leader, _, _ := c.view.current()
 	if leader.ID == "" {
 		return c.noLeader()

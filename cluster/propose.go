@@ -102,12 +102,12 @@ func (c *Cluster) dispatch() {
 				continue
 			}
 		case leader.ID != "" && leader.ID != c.cfg.NodeID:
-			c.refuseForeign(leader)
+			c.rejectForwarded(leader)
 			if c.sendGroup(leader, slots) {
 				continue
 			}
 		default:
-			c.refuseForeign(leader)
+			c.rejectForwarded(leader)
 			left := c.timing().Hold - time.Since(since)
 			if left <= 0 {
 				c.refuseHeld()
@@ -161,8 +161,8 @@ const handing = 5 * time.Millisecond
 func (c *Cluster) retry(group []*proposal, why error) {
 	c.log.Debug("retrying a group of commands", "commands", len(group), "err", why)
 	_, _, changed := c.view.current()
-	if !c.queue.putBack(group) {
-		answerStopped(group)
+	if !c.queue.requeue(group) {
+		failStopped(group)
 	} else if c.IsLeader() {
 		c.pause(c.life.ctx, changed, handing)
 	}
@@ -190,8 +190,8 @@ func deliver(group []*proposal, results []fsm.Result, err error) {
 	}
 }
 
-// refuseForeign fails the proposals that other nodes forwarded to this node as their leader.
-func (c *Cluster) refuseForeign(leader Member) {
+// rejectForwarded fails the proposals that other nodes forwarded to this node as their leader.
+func (c *Cluster) rejectForwarded(leader Member) {
 	if group := c.queue.remove(func(p *proposal) bool { return p.foreign }); len(group) > 0 {
 		deliver(group, nil, notLeader(c.cfg.NodeID, leader.ID))
 	}
@@ -215,9 +215,9 @@ func (c *Cluster) noLeader() *errs.Error {
 }
 
 // stopProposals fails the proposals that are still queued when the cluster stops.
-func (c *Cluster) stopProposals() { answerStopped(c.queue.shut()) }
+func (c *Cluster) stopProposals() { failStopped(c.queue.shut()) }
 
-func answerStopped(group []*proposal) {
+func failStopped(group []*proposal) {
 	giveUp(group, "the node stopped before the write was acknowledged", errStopping)
 }
 

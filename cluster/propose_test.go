@@ -211,7 +211,7 @@ func TestGroupsAreBounded(t *testing.T) {
 	if err := q.add(p); errs.CodeOf(err) != errs.TooMany {
 		t.Errorf("too many: %v", err)
 	}
-	if left := q.shut(); len(left) != maxQueued || !errors.Is(q.add(p), errStopping) || q.putBack(left) {
+	if left := q.shut(); len(left) != maxQueued || !errors.Is(q.add(p), errStopping) || q.requeue(left) {
 		t.Errorf("%d left", len(left))
 	}
 }

@@ -56,8 +56,8 @@ func (q *queue) add(ps ...*proposal) error {
 	return nil
 }
 
-// putBack returns proposals to the front of the queue. It returns false if the queue is shut down.
-func (q *queue) putBack(ps []*proposal) bool {
+// requeue returns proposals to the front of the queue. It returns false if the queue is shut down.
+func (q *queue) requeue(ps []*proposal) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.ended {

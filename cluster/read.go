@@ -26,7 +26,7 @@ func (c *Cluster) ReadIndex(ctx context.Context) (uint64, error) {
 		case c.IsLeader():
 			index, err = c.leaderIndex(ctx)
 		case leader.ID != "" && leader.ID != c.cfg.NodeID:
-			index, err = c.askIndex(ctx, leader, changed)
+			index, err = c.requestReadIndex(ctx, leader, changed)
 		case time.Since(since) >= c.timing().Hold:
 			return 0, c.noLeader()
 		default:
@@ -80,8 +80,8 @@ func (c *Cluster) barrier(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// askIndex implements ReadIndex on a follower.
-func (c *Cluster) askIndex(ctx context.Context, leader Member, changed <-chan struct{}) (uint64, error) {
+// requestReadIndex implements ReadIndex on a follower.
+func (c *Cluster) requestReadIndex(ctx context.Context, leader Member, changed <-chan struct{}) (uint64, error) {
 	try, cancel := tryUntil(ctx, changed, c.cfg.Timing.Try)
 	defer cancel()
 	var answer readIndex

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// keepTrying is how long the transport retries a follower that refuses connections before it reports the failure to
-	// Raft; tryEvery is the retry interval. Raft's own backoff doubles up to ten seconds, so a restarted follower could
+	// retryWindow is how long the transport retries a follower that refuses connections before it reports the failure to
+	// Raft; retryInterval is the retry interval. Raft's own backoff doubles up to ten seconds, so a restarted follower could
 	// sit idle for that long.
-	keepTrying = 20 * time.Second
-	tryEvery   = 100 * time.Millisecond
+	retryWindow   = 20 * time.Second
+	retryInterval = 100 * time.Millisecond
 )
 
 // transport wraps Raft's network transport. It stops replicating while the disk is stalled, retries followers that are
@@ -131,11 +131,11 @@ func (t *transport) offer(id raft.ServerID, target raft.ServerAddress, args *raf
 			closed = true
 			continue
 		}
-		if err == nil || !errors.Is(err, syscall.ECONNREFUSED) || time.Since(began) > keepTrying {
+		if err == nil || !errors.Is(err, syscall.ECONNREFUSED) || time.Since(began) > retryWindow {
 			return err
 		}
 		select {
-		case <-time.After(tryEvery):
+		case <-time.After(retryInterval):
 		case <-t.ended:
 			return err
 		}

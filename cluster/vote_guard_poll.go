@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// firstPause is the delay before retrying a member that did not respond. It doubles up to lastPause.
+// initialPollDelay is the delay before retrying a member that did not respond. It doubles up to maxPollDelay.
 const (
-	firstPause = 50 * time.Millisecond
-	lastPause  = 10 * time.Second
+	initialPollDelay = 50 * time.Millisecond
+	maxPollDelay     = 10 * time.Second
 )
 
 // waitLogInterval is how often a node whose log was moved or copied logs which members it is waiting for.
@@ -169,13 +169,13 @@ type pollReply struct {
 // pollMember asks a member until it responds or leaves the cluster. It reports the first failure and the response.
 func (c *Cluster) pollMember(ctx context.Context, m Member, replies chan<- pollReply) {
 	stays := func(other Member) bool { return other.ID == m.ID }
-	for pause := firstPause; ctx.Err() == nil && slices.ContainsFunc(c.Members(), stays); pause = min(2*pause, lastPause) {
+	for pause := initialPollDelay; ctx.Err() == nil && slices.ContainsFunc(c.Members(), stays); pause = min(2*pause, maxPollDelay) {
 		w := pollReply{from: m.ID}
 		said, err := c.requestProgress(ctx, m)
 		if err == nil {
 			w.said = &said
 		}
-		if err == nil || pause == firstPause {
+		if err == nil || pause == initialPollDelay {
 			select {
 			case replies <- w:
 			case <-ctx.Done():

@@ -125,7 +125,7 @@ func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string
 		s.auditFailedSignIn(c, state, in.Name)
 		return "", errs.New(errs.Unauthorized, "incorrect username or password").WithHint("try again, or ask an administrator for a new link: kontiki user invite")
 	}
-	s.signInState.guard.Right(attempt)
+	s.signInState.guard.Succeeded(attempt)
 	return hash, nil
 }
 

@@ -35,7 +35,7 @@ func (s *server) stats(c *call) error {
 
 // addLeader fills in what only the leader knows.
 func addLeader(out *api.Stats, leader *api.LeaderStatus) {
-	sum, zombies := monitor.SumUp(leader)
+	sum, zombies := monitor.Summarize(leader)
 	out.Containers, out.Zombies = &sum, zombies
 	out.Pass, out.Silent, out.Deployments.Stuck, out.Mirror = &leader.Pass, leader.Silent, &leader.Stuck, leader.Mirror
 }

@@ -130,6 +130,6 @@ func (f *fileText) WriteHeader(status int) { f.status = cmp.Or(f.status, status)
 
 func (f *fileText) Write(b []byte) (int, error) {
 	f.WriteHeader(http.StatusOK)
-	f.text.Write(b[:min(len(b), rules.MostFileBytes+1-f.text.Len())])
+	f.text.Write(b[:min(len(b), rules.MaxFileBytes+1-f.text.Len())])
 	return len(b), nil
 }

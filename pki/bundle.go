@@ -48,7 +48,7 @@ func BundleOf(all []*CA, certPEM, keyPEM []byte) (b *Bundle, err error) {
 		if b, err = newBundle(ca, all, certPEM, keyPEM); err == nil {
 			return b, nil
 		}
-		if failed == nil || isUntimely(err) {
+		if failed == nil || isValidityError(err) {
 			failed = err
 		}
 	}
@@ -61,7 +61,7 @@ func newBundle(ca *CA, all []*CA, certPEM, keyPEM []byte) (*Bundle, error) {
 		return nil, errs.New(errs.IdentityMismatch, "the node's certificate does not match its key: %w", err)
 	}
 	leaf := pair.Leaf
-	if err := verify(leaf, ca.cert, x509.ExtKeyUsageServerAuth); isUntimely(err) {
+	if err := verify(leaf, ca.cert, x509.ExtKeyUsageServerAuth); isValidityError(err) {
 		return nil, err
 	} else if err != nil {
 		return nil, errs.New(errs.IdentityMismatch, "the node's certificate does not belong to this cluster: %w", err)
@@ -170,12 +170,12 @@ func Load(dir string) (*Bundle, error) {
 		return nil, broken(dir, err)
 	}
 	b, err := BundleOf(all, files[fileCert], files[fileKey])
-	if isUntimely(err) {
+	if isValidityError(err) {
 		if b, lives := revived(all, files[fileCert], files[fileKey]); lives {
 			return b, b.Save(dir)
 		}
 	}
-	if isUntimely(err) {
+	if isValidityError(err) {
 		return nil, err
 	}
 	if err != nil {

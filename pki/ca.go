@@ -47,11 +47,11 @@ func NewCA(clusterID string) (*CA, error) {
 	if err := checkName("cluster", clusterID); err != nil {
 		return nil, err
 	}
-	return makeCA(clusterID, nil)
+	return createCA(clusterID, nil)
 }
 
-// makeCA creates a CA. old is its predecessor, or nil for a cluster's first CA.
-func makeCA(clusterID string, old *CA) (*CA, error) {
+// createCA creates a CA. old is its predecessor, or nil for a cluster's first CA.
+func createCA(clusterID string, old *CA) (*CA, error) {
 	key, err := NewKey()
 	if err != nil {
 		return nil, err

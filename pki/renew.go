@@ -44,16 +44,16 @@ func (ca *CA) Span() Span { return spanOf(ca.cert) }
 
 // Due reports whether the CA should be replaced: less than a third of its lifetime is left, or it is not currently
 // valid, for example because it was created with a wrong clock.
-func (ca *CA) Due() bool { return !ca.inTime() || ca.Span().Left(ca.Span().Part(renewAt)) }
+func (ca *CA) Due() bool { return !ca.checkValidity() || ca.Span().Left(ca.Span().Part(renewAt)) }
 
-func (ca *CA) inTime() bool {
+func (ca *CA) checkValidity() bool {
 	now := time.Now()
 	return !now.Before(ca.cert.NotBefore) && now.Before(ca.cert.NotAfter)
 }
 
 // signs reports whether the CA is valid and not about to expire.
 func (ca *CA) signs() bool {
-	return ca.inTime() && !ca.Span().Left(min(lastDay, ca.Span().Part(lastTenth)))
+	return ca.checkValidity() && !ca.Span().Left(min(lastDay, ca.Span().Part(lastTenth)))
 }
 
 func (ca *CA) is(other *CA) bool { return ca.Fingerprint() == other.Fingerprint() }
@@ -133,7 +133,7 @@ func LookEvery() time.Duration { return min(2*time.Second, max(validity()/200, 5
 func revived(all []*CA, certPEM, keyPEM []byte) (*Bundle, bool) {
 	signer := signerOf(all)
 	leaf, err := parseCert(certPEM)
-	if err != nil || !signer.inTime() || clusterOf(leaf) != signer.ClusterID() {
+	if err != nil || !signer.checkValidity() || clusterOf(leaf) != signer.ClusterID() {
 		return nil, false
 	}
 	hosts := leaf.DNSNames

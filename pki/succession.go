@@ -25,8 +25,8 @@ type predecessor struct {
 	Signature   []byte // by that CA, over the digest of its successor's public key
 }
 
-// mostGenerations limits how many predecessors are followed.
-const mostGenerations = 100
+// maxGenerations limits how many predecessors are followed.
+const maxGenerations = 100
 
 func successionDigest(publicKey []byte) []byte {
 	sum := sha256.Sum256(append([]byte("kontiki successor\x00"), publicKey...))
@@ -43,7 +43,7 @@ const (
 
 // Successor creates the CA that will replace this one.
 func (ca *CA) Successor() (*CA, error) {
-	next, err := makeCA(ca.ClusterID(), ca)
+	next, err := createCA(ca.ClusterID(), ca)
 	if err != nil {
 		return nil, fmt.Errorf("create a new CA: %w", err)
 	}
@@ -101,7 +101,7 @@ func before(c *x509.Certificate) *x509.Certificate {
 
 // follows reports whether c is the CA with the fingerprint or one of its successors.
 func follows(c *x509.Certificate, caFingerprint string) bool {
-	for range mostGenerations {
+	for range maxGenerations {
 		if c == nil {
 			return false
 		}

@@ -157,7 +157,7 @@ func TestANodeComesBackAfterItsCertificateHasEnded(t *testing.T) {
 				t.Fatalf("it has %+v, %v", b, err)
 			}
 		}
-		if _, err := Load(late); !isUntimely(err) || !strings.Contains(errs.From(err).Hint, "kontiki peers remove") {
+		if _, err := Load(late); !isValidityError(err) || !strings.Contains(errs.From(err).Hint, "kontiki peers remove") {
 			t.Errorf("who has heard of none is told %v", err)
 		}
 	})

@@ -62,7 +62,7 @@ func TestAWrongClockIsSaidToBeOne(t *testing.T) {
 		if err := PinnedTLS(other.Fingerprint(), errStranger).VerifyConnection(good); !errors.Is(err, errStranger) {
 			t.Errorf("of another CA: %v", err)
 		}
-		if err := n1.ClientTLS("n2", "p").VerifyConnection(foreign); err == nil || isUntimely(err) {
+		if err := n1.ClientTLS("n2", "p").VerifyConnection(foreign); err == nil || isValidityError(err) {
 			t.Errorf("of a stranger: %v", err)
 		}
 	})

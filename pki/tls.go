@@ -72,7 +72,7 @@ func FollowingTLS(caFingerprint string, stranger error, next func(caFingerprint 
 				if err == nil && fingerprint(c) != caFingerprint {
 					next(fingerprint(c))
 				}
-				if err == nil || isUntimely(err) {
+				if err == nil || isValidityError(err) {
 					return err
 				}
 			}
@@ -104,7 +104,7 @@ func (b *Bundle) verifyPeer(nodeID string, usage x509.ExtKeyUsage) func(tls.Conn
 			return errors.New("the peer presented no certificate")
 		}
 		leaf := cs.PeerCertificates[0]
-		if err := b.trusts(cs.PeerCertificates, usage); isUntimely(err) {
+		if err := b.trusts(cs.PeerCertificates, usage); isValidityError(err) {
 			return err
 		} else if err != nil {
 			return errs.New(errs.IdentityMismatch, "the peer is not a node of cluster %s: %w", b.ClusterID(), err)
@@ -124,7 +124,7 @@ func (b *Bundle) trusts(chain []*x509.Certificate, usage x509.ExtKeyUsage) (fail
 		if err == nil {
 			return nil
 		}
-		if failed == nil || isUntimely(err) {
+		if failed == nil || isValidityError(err) {
 			failed = err
 		}
 	}
@@ -145,7 +145,7 @@ func (b *Bundle) Signed(cs tls.ConnectionState) bool {
 }
 
 // verify checks that ca signed leaf, that both are currently valid, and that leaf names a node of the CA's cluster. It
-// returns an untimelyError if only the validity period is wrong.
+// returns an validityError if only the validity period is wrong.
 func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 	roots := x509.NewCertPool()
 	roots.AddCert(ca)
@@ -173,13 +173,13 @@ func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 	return nil
 }
 
-// untimelyError reports a certificate that is expired or not yet valid, but otherwise correct. It wraps an *errs.Error.
-type untimelyError struct{ error }
+// validityError reports a certificate that is expired or not yet valid, but otherwise correct. It wraps an *errs.Error.
+type validityError struct{ error }
 
-func (e *untimelyError) Unwrap() error { return e.error }
+func (e *validityError) Unwrap() error { return e.error }
 
-func isUntimely(err error) bool {
-	var e *untimelyError
+func isValidityError(err error) bool {
+	var e *validityError
 	return errors.As(err, &e)
 }
 
@@ -190,7 +190,7 @@ func untimely(cert *x509.Certificate, now time.Time) error {
 		hint = "if this machine's clock is correct, the node was down for too long: remove it with `kontiki peers remove` and join again " +
 			"under a new ID; otherwise correct the clock: timedatectl set-ntp true"
 	}
-	return &untimelyError{errs.New(errs.IdentityMismatch, "the certificate %q is valid from %s to %s UTC, but this machine's clock reads %s UTC",
+	return &validityError{errs.New(errs.IdentityMismatch, "the certificate %q is valid from %s to %s UTC, but this machine's clock reads %s UTC",
 		cert.Subject.CommonName, from, to, now.UTC().Format(time.DateTime)).WithHint("%s", hint)}
 }
 

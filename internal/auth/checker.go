@@ -34,7 +34,7 @@ func NewChecker() *Checker {
 }
 
 // dummyHash is the dummy hash used when an account has none. No password hashes to all zeros.
-var dummyHash = stored{cost: present, salt: make([]byte, saltSize), key: make([]byte, keySize)}
+var dummyHash = stored{cost: currentCost, salt: make([]byte, saltSize), key: make([]byte, keySize)}
 
 // Check reports whether password matches hash. Without a valid hash it returns false, but takes just as long. A TooMany
 // error means that the password was not checked.
@@ -43,7 +43,7 @@ func (c *Checker) Check(ctx context.Context, client, hash, password string) (rig
 	if !known {
 		against = dummyHash
 	}
-	err = c.turn(ctx, client, func() { right = len(password) <= Longest && against.is(password) && known })
+	err = c.turn(ctx, client, func() { right = len(password) <= MaxLength && against.is(password) && known })
 	return right, err
 }
 

@@ -14,8 +14,8 @@ const (
 	forgetAfter = 15 * time.Minute
 	// free is the number of failed attempts allowed before delays start.
 	free = 5
-	// longestPause caps the delay, which starts at one second and doubles.
-	longestPause = time.Minute
+	// maxDelay caps the delay, which starts at one second and doubles.
+	maxDelay = time.Minute
 	// attackThreshold is the number of failed attempts from unknown clients at which an account is considered under attack.
 	attackThreshold = 20
 	// unknownClientDelay is how long each unknown client must then wait before every attempt, including its first.
@@ -96,9 +96,9 @@ func (g *Guard) stranger(a Attempt, now time.Time) error {
 	return nil
 }
 
-// Right records that an attempt succeeded. For an unknown client it undoes only that attempt; otherwise an attacker
+// Succeeded records that an attempt succeeded. For an unknown client it undoes only that attempt; otherwise an attacker
 // could reset the count by signing in to their own account.
-func (g *Guard) Right(a Attempt) {
+func (g *Guard) Succeeded(a Attempt) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if a.Known != "" {
@@ -117,7 +117,7 @@ func pause(failed int) time.Duration {
 	if failed < free {
 		return 0
 	}
-	return min(time.Second<<min(failed-free, 10), longestPause)
+	return min(time.Second<<min(failed-free, 10), maxDelay)
 }
 
 // WrongToken counts an invalid API token and returns an error if the client has sent too many. Valid tokens are never
@@ -144,7 +144,7 @@ func (g *Guard) find(now time.Time, of ...string) *count {
 		return c
 	}
 	if c == nil && len(g.counts) >= maxCounters {
-		g.makeRoom(now)
+		g.evict(now)
 	}
 	c = &count{}
 	g.counts[k] = c
@@ -153,8 +153,8 @@ func (g *Guard) find(now time.Time, of ...string) *count {
 
 func key(of ...string) string { return strings.Join(of, "\x00") }
 
-// makeRoom evicts expired counters, then those with few failures, then all.
-func (g *Guard) makeRoom(now time.Time) {
+// evict evicts expired counters, then those with few failures, then all.
+func (g *Guard) evict(now time.Time) {
 	for _, dispensable := range []func(*count) bool{
 		func(c *count) bool { return now.Sub(c.last) >= forgetAfter },
 		func(c *count) bool { return c.failed < free },

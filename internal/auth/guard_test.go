@@ -83,7 +83,7 @@ func TestAnOwnAccountDoesNotHelpToGuess(t *testing.T) {
 		g, began, n := NewGuard(), time.Now(), 0
 		for time.Since(began) < time.Hour {
 			if own := (Attempt{Client: "a", Account: "mallory"}); g.Begin(own) == nil {
-				g.Right(own)
+				g.Succeeded(own)
 			}
 			n += fails(g, Attempt{Client: "a", Account: "ann"})
 			time.Sleep(time.Second)
@@ -104,7 +104,7 @@ func TestOwnMistakesAreForgotten(t *testing.T) {
 		if err := g.Begin(her); err != nil {
 			t.Fatal(err)
 		}
-		g.Right(her)
+		g.Succeeded(her)
 		if n := fails(g, her); n != free {
 			t.Errorf("after a right password she can fail %d times", n)
 		}

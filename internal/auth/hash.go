@@ -15,8 +15,8 @@ import (
 
 // The minimum length of a password in characters, and the maximum in bytes.
 const (
-	Shortest = 10
-	Longest  = 1024
+	MinLength = 10
+	MaxLength = 1024
 )
 
 // cost holds the argon2id parameters. They are stored with each hash, so they can be raised for new ones.
@@ -28,9 +28,9 @@ type cost struct {
 
 // present is the cost of new hashes, OWASP's recommended minimum. least and most bound the cost of a stored hash.
 var (
-	present = cost{memory: 19 << 10, passes: 2, lanes: 1}
-	least   = cost{memory: 8, passes: 1, lanes: 1}
-	most    = cost{memory: 64 << 10, passes: 10, lanes: 4}
+	currentCost = cost{memory: 19 << 10, passes: 2, lanes: 1}
+	minCost     = cost{memory: 8, passes: 1, lanes: 1}
+	maxCost     = cost{memory: 64 << 10, passes: 10, lanes: 4}
 )
 
 const (
@@ -55,7 +55,7 @@ func (s stored) is(password string) bool {
 }
 
 func newHash(password string) string {
-	s := stored{cost: present, salt: make([]byte, saltSize)}
+	s := stored{cost: currentCost, salt: make([]byte, saltSize)}
 	_, _ = rand.Read(s.salt) // never fails
 	s.key = argon2.IDKey([]byte(password), s.salt, s.passes, s.memory, s.lanes, keySize)
 	return s.String()
@@ -75,23 +75,23 @@ func parse(text string) (stored, bool) {
 	s.salt, saltErr = base64.RawStdEncoding.DecodeString(parts[4])
 	s.key, keyErr = base64.RawStdEncoding.DecodeString(parts[5])
 	ok := saltErr == nil && keyErr == nil && len(s.salt) >= 8 && len(s.key) >= 16 && len(s.key) <= 64 &&
-		s.memory >= least.memory*uint32(max(s.lanes, 1)) && s.passes >= least.passes && s.lanes >= least.lanes &&
-		s.memory <= most.memory && s.passes <= most.passes && s.lanes <= most.lanes
+		s.memory >= minCost.memory*uint32(max(s.lanes, 1)) && s.passes >= minCost.passes && s.lanes >= minCost.lanes &&
+		s.memory <= maxCost.memory && s.passes <= maxCost.passes && s.lanes <= maxCost.lanes
 	return s, ok && s.String() == text
 }
 
 // Accept returns an error of code Invalid if a new password is too short, too long or Guessable.
 func Accept(name, password string) error {
 	refused := func(format string, args ...any) error {
-		return errs.New(errs.Invalid, format, args...).WithField("password").WithHint("use at least %d characters, such as four words", Shortest)
+		return errs.New(errs.Invalid, format, args...).WithField("password").WithHint("use at least %d characters, such as four words", MinLength)
 	}
 	switch {
 	case !utf8.ValidString(password) || strings.ContainsRune(password, 0):
 		return refused("the password is not valid UTF-8 text")
-	case utf8.RuneCountInString(password) < Shortest:
+	case utf8.RuneCountInString(password) < MinLength:
 		return refused("the password has only %d characters", utf8.RuneCountInString(password))
-	case len(password) > Longest:
-		return refused("the password has %d bytes; the limit is %d", len(password), Longest)
+	case len(password) > MaxLength:
+		return refused("the password has %d bytes; the limit is %d", len(password), MaxLength)
 	case strings.EqualFold(password, name):
 		return refused("the password is the same as the username")
 	case Guessable(name, password):

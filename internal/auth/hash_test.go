@@ -36,7 +36,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		s, ok := parse(text)
-		if ok && (s.String() != text || s.memory > most.memory || s.passes > most.passes || s.lanes == 0 || len(s.key) == 0) {
+		if ok && (s.String() != text || s.memory > maxCost.memory || s.passes > maxCost.passes || s.lanes == 0 || len(s.key) == 0) {
 			t.Errorf("%q is read as %+v", text, s)
 		}
 	})
@@ -44,7 +44,7 @@ func FuzzParse(f *testing.F) {
 
 func TestPasswordsThatAreTaken(t *testing.T) {
 	for password, good := range map[string]bool{
-		"short": false, "ninechars": false, "ten-chars!": true, "пароль-два": true, "Ann@Example.org": false, strings.Repeat("x", Longest+1): false, "with\x00zero-in-it": false, "no\xfftext-here": false,
+		"short": false, "ninechars": false, "ten-chars!": true, "пароль-два": true, "Ann@Example.org": false, strings.Repeat("x", MaxLength+1): false, "with\x00zero-in-it": false, "no\xfftext-here": false,
 	} {
 		if err := Accept("ann@example.org", password); (err == nil) != good || err != nil && errs.CodeOf(err) != errs.Invalid {
 			t.Errorf("%q: %v", password, err)

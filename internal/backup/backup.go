@@ -108,7 +108,7 @@ const (
 	volumesDir   = "volumes/"
 )
 
-const mostJSON = 64 << 20
+const maxJSONSize = 64 << 20
 
 // Content is what goes into a backup.
 type Content struct {
@@ -328,7 +328,7 @@ func (r *reader) Read(b []byte) (int, error) {
 
 func readJSON(in *tar.Reader, name string, into any) error {
 	return part(in, name, -1, func(r io.Reader) error {
-		b, err := io.ReadAll(io.LimitReader(r, mostJSON))
+		b, err := io.ReadAll(io.LimitReader(r, maxJSONSize))
 		if err != nil {
 			return err
 		}

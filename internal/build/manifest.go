@@ -67,7 +67,7 @@ func ruleWarnings(ctx context.Context, archive *os.File, format source.Format, s
 			if e.Name != entry {
 				continue
 			}
-			text, err := io.ReadAll(io.LimitReader(r, rules.MostFileBytes+1))
+			text, err := io.ReadAll(io.LimitReader(r, rules.MaxFileBytes+1))
 			if err != nil {
 				return err
 			}

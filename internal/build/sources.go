@@ -73,7 +73,7 @@ func outputOf(text []byte) string {
 
 // Inspect implements agent.Sources. One pass over the archive both decides its kind and builds a site's manifest.
 func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (agent.Inspection, error) {
-	survey, err := source.LookThrough(ctx, archive, source.Format(d.Source.Format), source.DefaultLimits)
+	survey, err := source.SurveyArchive(ctx, archive, source.Format(d.Source.Format), source.DefaultLimits)
 	if err != nil {
 		return agent.Inspection{}, err
 	}

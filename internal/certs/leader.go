@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	planPause = 100 * time.Millisecond // minimum interval between plans
-	planEvery = 2 * time.Second        // maximum interval, for work that becomes due without a state change
-	planShare = 20                     // planning uses at most 1/planShare of the leader's time
+	minPlanInterval = 100 * time.Millisecond // minimum interval between plans
+	planInterval    = 2 * time.Second        // maximum interval, for work that becomes due without a state change
+	planShare       = 20                     // planning uses at most 1/planShare of the leader's time
 )
 
 // Lead assigns certificate orders to nodes while this node is the leader in term.
@@ -28,10 +28,10 @@ func (c *Certs) Lead(ctx context.Context, term uint64) {
 		if err := c.leadOnce(ctx, term, plan); err != nil && ctx.Err() == nil {
 			c.cfg.Logger.Warn("failed to schedule some certificate orders", "term", term, "error", err)
 		}
-		if backoff.For(ctx, min(max(planPause, planShare*took), planEvery)) != nil {
+		if backoff.For(ctx, min(max(minPlanInterval, planShare*took), planInterval)) != nil {
 			return
 		}
-		tick := time.NewTimer(planEvery)
+		tick := time.NewTimer(planInterval)
 		select {
 		case <-changed:
 		case <-watch.news:

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	maxHostChecks    = 20              // hosts checked concurrently
-	hostCheckTimeout = 5 * time.Second // timeout for the whole check of a host
-	projectTimeout   = 3 * time.Second // timeout for the projects' responses
-	askedAtOnce      = 20              // projects queried concurrently per host
-	refusedFor       = time.Minute     // how long a rejected host is cached
-	unsureFor        = 2 * time.Second // how long an inconclusive result is cached
-	maxCachedHosts   = 10_000          // maximum number of cached hosts
+	maxHostChecks       = 20              // hosts checked concurrently
+	hostCheckTimeout    = 5 * time.Second // timeout for the whole check of a host
+	projectTimeout      = 3 * time.Second // timeout for the projects' responses
+	maxConcurrentChecks = 20              // projects queried concurrently per host
+	deniedTTL           = time.Minute     // how long a rejected host is cached
+	errorTTL            = 2 * time.Second // how long an inconclusive result is cached
+	maxCachedHosts      = 10_000          // maximum number of cached hosts
 )
 
 // Vouch is the on-demand TLS check: it asks the projects with a domain_check whether host is a customer domain. It
@@ -63,7 +63,7 @@ func (c *Certs) findProject(ctx context.Context, s *fsm.State, host string) (pro
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel() // cancel the remaining requests before waiting
-	answers, places, asked := make(chan answer), make(chan struct{}, askedAtOnce), 0
+	answers, places, asked := make(chan answer), make(chan struct{}, maxConcurrentChecks), 0
 	for p := range s.Projects("") {
 		d := s.ActiveOf(p)
 		if d == nil || d.Spec.Edge.DomainCheck == "" {
@@ -165,9 +165,9 @@ func (q *hostChecks) answer(ctx context.Context, mine *hostCheck, answer func(co
 	mine.err, mine.until = err, time.Now()
 	switch {
 	case errs.CodeOf(err) == errs.NotFound:
-		mine.until = mine.until.Add(refusedFor)
+		mine.until = mine.until.Add(deniedTTL)
 	case err != nil:
-		mine.until = mine.until.Add(unsureFor)
+		mine.until = mine.until.Add(errorTTL)
 	}
 	close(mine.done)
 }

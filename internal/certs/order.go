@@ -16,12 +16,12 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// orderTime is the timeout for one order. It expires before the leader reassigns the order.
-const orderTime = orderLimit - 30*time.Second
+// orderTimeout is the timeout for one order. It expires before the leader reassigns the order.
+const orderTimeout = orderLimit - 30*time.Second
 
 // order obtains a certificate from the CA.
 func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*fsm.Issued, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderTime)
+	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
 	if err := c.mayOrder(ctx, of); err != nil {
 		return nil, err

@@ -12,9 +12,9 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// commitLimit is how long to retry committing a result. It is long because a lost certificate still counts against the
+// commitTimeout is how long to retry committing a result. It is long because a lost certificate still counts against the
 // CA's rate limits.
-const commitLimit = 10 * time.Minute
+const commitTimeout = 10 * time.Minute
 
 // Run places the orders that the leader assigns to this node, until ctx is done. Orders left unfinished by a previous
 // process are placed again.
@@ -29,7 +29,7 @@ func (c *Certs) Run(ctx context.Context) {
 		for _, of := range given {
 			orders.Go(func() { c.place(ctx, of) })
 		}
-		if backoff.For(ctx, planPause) != nil {
+		if backoff.For(ctx, minPlanInterval) != nil {
 			return
 		}
 		select {
@@ -86,7 +86,7 @@ func (c *Certs) place(ctx context.Context, of *fsm.Certificate) {
 
 // commit proposes a command and retries until the outcome is known.
 func (c *Certs) commit(ctx context.Context, body fsm.Body) error {
-	ctx, cancel := context.WithTimeout(ctx, commitLimit)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	cmd := c.command(body)
 	for try := 1; ; try++ {

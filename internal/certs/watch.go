@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	pollInterval     = 3 * time.Second  // interval between DNS polls of hosts without a certificate
-	maxHostsPerPoll  = 200              // hosts per poll
-	pollTimeout      = 20 * time.Second // timeout per poll
-	adviceEvery      = 6 * time.Hour    // interval between renewal info requests per certificate
-	renewalInfoRetry = 10 * time.Minute // retry delay when the CA provides no renewal info
+	pollInterval        = 3 * time.Second  // interval between DNS polls of hosts without a certificate
+	maxHostsPerPoll     = 200              // hosts per poll
+	pollTimeout         = 20 * time.Second // timeout per poll
+	renewalInfoInterval = 6 * time.Hour    // interval between renewal info requests per certificate
+	renewalInfoRetry    = 10 * time.Minute // retry delay when the CA provides no renewal info
 )
 
 // watch runs on the leader and finds reasons to order earlier than the state says: hosts whose DNS was fixed, and
@@ -229,7 +229,7 @@ func (w *watch) needRenewalInfo(s *fsm.State) []*fsm.Certificate {
 	defer w.mu.Unlock()
 	var out []*fsm.Certificate
 	for of := range s.Certificates() {
-		if had := w.advised[of.Name]; !of.Own && of.Issued() && (had.of != of.NotAfter || time.Since(had.asked) >= adviceEvery) {
+		if had := w.advised[of.Name]; !of.Own && of.Issued() && (had.of != of.NotAfter || time.Since(had.asked) >= renewalInfoInterval) {
 			out = append(out, of)
 		}
 	}

@@ -69,7 +69,7 @@ func alerts(v *visit) (view, error) {
 		p.Older = withQuery(v.URL, "cursor", repairs.NextCursor)
 	}
 	if v.around.Lacks("GET /api/monitoring/stats", "") == "" {
-		stats, err := v.site.stats.get(v, answerTo[api.Stats]("/api/monitoring/stats"))
+		stats, err := v.site.stats.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
 		if err != nil {
 			return view{}, err
 		}

@@ -45,7 +45,7 @@ func compareNow(v *visit) (view, error) {
 	if err := v.site.origin.Check(v.Request); err != nil {
 		return view{}, errs.New(errs.Forbidden, "cross-origin form submissions are not allowed")
 	}
-	v.Body = http.MaxBytesReader(nil, v.Body, maxAct)
+	v.Body = http.MaxBytesReader(nil, v.Body, maxActionSize)
 	if err := v.ParseForm(); err != nil {
 		return view{}, errs.New(errs.Invalid, "cannot parse the form: %w", err)
 	}

@@ -73,15 +73,15 @@ func (s *site) asset(w http.ResponseWriter, r *http.Request) {
 		h.Set("Cache-Control", "private, max-age=31536000, immutable")
 	}
 	content := a.whole
-	if takesGzip(r) {
+	if acceptsGzip(r) {
 		h.Set("Content-Encoding", "gzip")
 		content = a.small
 	}
 	_, _ = w.Write(content) // fails only if the client has disconnected
 }
 
-// takesGzip reports whether the client accepts gzip.
-func takesGzip(r *http.Request) bool {
+// acceptsGzip reports whether the client accepts gzip.
+func acceptsGzip(r *http.Request) bool {
 	for kind := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
 		if name, rank, _ := strings.Cut(strings.TrimSpace(kind), ";"); name == "gzip" {
 			return strings.TrimRight(strings.TrimSpace(rank), "0.") != "q="
@@ -90,8 +90,8 @@ func takesGzip(r *http.Request) bool {
 	return false
 }
 
-// zippers pools gzip writers, because a new one allocates more than a whole page.
-var zippers = sync.Pool{New: func() any {
+// gzipWriters pools gzip writers, because a new one allocates more than a whole page.
+var gzipWriters = sync.Pool{New: func() any {
 	z, err := gzip.NewWriterLevel(nil, gzip.BestSpeed)
 	if err != nil {
 		panic(err) // the level is a constant
@@ -109,8 +109,8 @@ func send(w http.ResponseWriter, content []byte, zips bool) {
 }
 
 func zip(w interface{ Write([]byte) (int, error) }, content []byte) {
-	z := zippers.Get().(*gzip.Writer)
-	defer zippers.Put(z)
+	z := gzipWriters.Get().(*gzip.Writer)
+	defer gzipWriters.Put(z)
 	z.Reset(w)
 	_, _ = z.Write(content) // fails only if the client has disconnected
 	_ = z.Close()

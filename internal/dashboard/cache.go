@@ -9,8 +9,8 @@ import (
 	"kontiki/errs"
 )
 
-// longRound is the timeout of a round. It is independent of the callers' contexts.
-const longRound = 30 * time.Second
+// slowFetch is the timeout of a round. It is independent of the callers' contexts.
+const slowFetch = 30 * time.Second
 
 // rounds coalesces slow reads for many open pages. Callers that arrive during a read share the next one, so the work
 // does not grow with the number of pages and no caller gets data older than its request. Results are shared and must
@@ -30,8 +30,8 @@ type round[T any] struct {
 // cacheKey identifies the callers that get the same answers: all sessions of one API token do.
 func (a *apiClient) cacheKey() string { return cmp.Or(a.tokenID, "secret "+a.token) }
 
-// answerTo returns a function that fetches one API path.
-func answerTo[T any](path string) func(*apiClient) (T, error) {
+// cachedResponse returns a function that fetches one API path.
+func cachedResponse[T any](path string) func(*apiClient) (T, error) {
 	return func(a *apiClient) (out T, err error) {
 		err = a.get(path, nil, &out)
 		return out, err
@@ -69,7 +69,7 @@ func (r *rounds[T]) run(v *visit, mine *round[T], read func(*apiClient) (T, erro
 	r.mu.Lock()
 	mine.began = true
 	r.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.Context()), longRound)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.Context()), slowFetch)
 	defer cancel()
 	defer func() {
 		r.mu.Lock()
@@ -96,15 +96,15 @@ type dated[T any] struct {
 	at    time.Time
 }
 
-// keptFor is the maximum age of a cached result. Certificate status also depends on the time.
-const keptFor = time.Minute
+// cacheTTL is the maximum age of a cached result. Certificate status also depends on the time.
+const cacheTTL = time.Minute
 
 // get returns a result that is at least as recent as the state v has seen.
 func (k *kept[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
 	k.mu.Lock()
 	have, ok := k.by[v.ask.cacheKey()]
 	k.mu.Unlock()
-	if ok && have.index != 0 && have.index >= v.ask.latest && v.now.Sub(have.at) < keptFor {
+	if ok && have.index != 0 && have.index >= v.ask.latest && v.now.Sub(have.at) < cacheTTL {
 		return have.found, nil
 	}
 	now, err := k.rounds.get(v, func(a *apiClient) (out dated[T], err error) {
@@ -119,7 +119,7 @@ func (k *kept[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for token, d := range k.by {
-		if v.now.Sub(d.at) > keptFor {
+		if v.now.Sub(d.at) > cacheTTL {
 			delete(k.by, token)
 		}
 	}

@@ -53,8 +53,8 @@ type eventChoice struct {
 	Chosen     bool
 }
 
-// whatEvents lists the events that a channel can subscribe to.
-var whatEvents = []eventChoice{
+// eventDescriptions lists the events that a channel can subscribe to.
+var eventDescriptions = []eventChoice{
 	{fsm.EventsAlerts, "Alerts: raised, escalated and resolved", false},
 	{fsm.EventsDeployed, "Successful deployments, and crash loops after a deployment", false},
 	{fsm.EventsFailed, "Failed deployments", false},
@@ -101,7 +101,7 @@ func signingKey() string {
 }
 
 func choices(chosen []string) []eventChoice {
-	out := slices.Clone(whatEvents)
+	out := slices.Clone(eventDescriptions)
 	for i := range out {
 		out[i].Chosen = slices.Contains(chosen, out[i].Name)
 	}
@@ -122,8 +122,8 @@ func rowOf(c api.Channel) channelRow {
 	return row
 }
 
-// channelActs registers the forms of the channels page.
-func (s *site) channelActs() {
+// channelActions registers the forms of the channels page.
+func (s *site) channelActions() {
 	s.act("POST /channels", saveChannel)
 	s.act("POST /channels/{name}/test", func(v *visit) (string, error) {
 		name := v.PathValue("name")

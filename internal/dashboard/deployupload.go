@@ -26,7 +26,7 @@ const (
 	partFile    = "file" // one part per file of a folder
 )
 
-// maxNames is the maximum total size of a folder's file paths in bytes. The other fields share maxAct.
+// maxNames is the maximum total size of a folder's file paths in bytes. The other fields share maxActionSize.
 const maxNames = 16 << 20
 
 // named describes a file of a folder. The script sends it because browsers alter some file names and omit modification
@@ -61,7 +61,7 @@ func startDeploy(v *visit) (string, error) {
 	if form.From != fromFolder {
 		err = v.ask.send(http.MethodPost, to, nil, in, &made)
 	} else {
-		err = v.passOn(to, in, &folderParts{parts: parts, next: first, names: files, folder: form.Name}, &made)
+		err = v.forwardUpload(to, in, &folderParts{parts: parts, next: first, names: files, folder: form.Name}, &made)
 	}
 	if err != nil {
 		return "", err
@@ -71,7 +71,7 @@ func startDeploy(v *visit) (string, error) {
 
 // readFields reads the form's fields up to the first file. first is nil if there is no file.
 func readFields(parts *multipart.Reader) (fields url.Values, files []named, first *multipart.Part, err error) {
-	fields, left := url.Values{}, int64(maxAct)
+	fields, left := url.Values{}, int64(maxActionSize)
 	for {
 		p, err := nextFile(parts)
 		if err != nil || p == nil || fileName(p) != "" {
@@ -83,7 +83,7 @@ func readFields(parts *multipart.Reader) (fields url.Values, files []named, firs
 		}
 		text, err := io.ReadAll(io.LimitReader(p, *most+1))
 		if err != nil {
-			return nil, nil, nil, brokenForm(err)
+			return nil, nil, nil, formError(err)
 		}
 		if *most -= int64(len(text)); *most < 0 {
 			return nil, nil, nil, errs.New(errs.TooLarge, "form field %s is too long", errs.Clip(p.FormName())).WithHint("deploy it with kontiki deploy")
@@ -104,7 +104,7 @@ func nextFile(parts *multipart.Reader) (*multipart.Part, error) {
 			return nil, nil
 		}
 		if err != nil {
-			return nil, brokenForm(err)
+			return nil, formError(err)
 		}
 		if n := p.FormName(); n != partArchive && n != partFile || fileName(p) != "" {
 			return p, nil
@@ -112,7 +112,7 @@ func nextFile(parts *multipart.Reader) (*multipart.Part, error) {
 	}
 }
 
-func brokenForm(err error) error {
+func formError(err error) error {
 	return errs.New(errs.Invalid, "the upload was interrupted: %w", err).WithHint("retry the upload")
 }
 
@@ -125,11 +125,11 @@ func fileName(p *multipart.Part) string {
 	return strings.NewReplacer("%22", `"`, "%0D", "\r", "%0A", "\n").Replace(args["filename"])
 }
 
-// errNotTaken stops reading a form after the API has stopped reading the upload.
-var errNotTaken = errors.New("the API stopped reading the upload")
+// errUploadRejected stops reading a form after the API has stopped reading the upload.
+var errUploadRejected = errors.New("the API stopped reading the upload")
 
-// passOn streams the form's files to the API as one archive.
-func (v *visit) passOn(to string, in api.Deploy, files *folderParts, made *fsm.Deployment) error {
+// forwardUpload streams the form's files to the API as one archive.
+func (v *visit) forwardUpload(to string, in api.Deploy, files *folderParts, made *fsm.Deployment) error {
 	if files.next == nil {
 		return errs.New(errs.Invalid, "no folder or archive is selected").WithField(partArchive).WithHint("select a folder or an archive")
 	}
@@ -141,8 +141,8 @@ func (v *visit) passOn(to string, in api.Deploy, files *folderParts, made *fsm.D
 		packed <- err
 	}()
 	err := v.ask.stream(http.MethodPost, to, nil, body.FormDataContentType(), from, made)
-	_ = from.CloseWithError(errNotTaken) // never fails
-	if problem := <-packed; problem != nil && !errors.Is(problem, errNotTaken) {
+	_ = from.CloseWithError(errUploadRejected) // never fails
+	if problem := <-packed; problem != nil && !errors.Is(problem, errUploadRejected) {
 		return problem // the API only saw a truncated body
 	}
 	return err

@@ -20,11 +20,11 @@ func changeEnv(v *visit) (string, error) {
 	if len(now.Warnings) == 0 {
 		return pageOf(v), nil
 	}
-	return "", v.showAgain(func(p *projectPage) { p.Env.Warnings = now.Warnings })
+	return "", v.redisplay(func(p *projectPage) { p.Env.Warnings = now.Warnings })
 }
 
-// showAgain responds with the project page, after change has added the values that are shown only once.
-func (v *visit) showAgain(change func(*projectPage)) error {
+// redisplay responds with the project page, after change has added the values that are shown only once.
+func (v *visit) redisplay(change func(*projectPage)) error {
 	if _, err := v.frame(); err != nil {
 		return err
 	}

@@ -11,15 +11,15 @@ import (
 	"kontiki/errs"
 )
 
-// maxAct is the maximum size of a form in bytes. File uploads are streamed by upload instead.
-const maxAct = 1 << 20
+// maxActionSize is the maximum size of a form in bytes. File uploads are streamed by upload instead.
+const maxActionSize = 1 << 20
 
 // act registers a form handler that calls the API as the user and then redirects to another page. Forms include the
 // "once" template, which makes resubmitting safe. An error is shown next to the form with JavaScript, and as a page
 // without.
 func (s *site) act(pattern string, do func(*visit) (next string, err error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, maxAct)
+		r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
 		s.acted(w, r, func(v *visit) (string, error) {
 			if err := r.ParseForm(); err != nil {
 				return "", errs.New(errs.Invalid, "cannot parse the form: %w", err)
@@ -64,7 +64,7 @@ func (s *site) acted(w http.ResponseWriter, r *http.Request, do func(*visit) (st
 		next, err = do(v)
 	}
 	if err != nil || v.shows != nil {
-		answerForm(w, v, err)
+		respondToForm(w, v, err)
 		return
 	}
 	keepIndex(w, r, v.ask)
@@ -79,8 +79,8 @@ func (s *site) ownForm(r *http.Request) error {
 	return nil
 }
 
-// answerForm renders the result of a form or its error, with as much of the page frame as is available.
-func answerForm(w http.ResponseWriter, v *visit, err error) {
+// respondToForm renders the result of a form or its error, with as much of the page frame as is available.
+func respondToForm(w http.ResponseWriter, v *visit, err error) {
 	status := http.StatusOK
 	if err != nil {
 		e := errs.From(err)

@@ -15,8 +15,8 @@ import (
 
 // Open pages receive a heartbeat every few seconds, and reload only when it shows that they are out of date.
 const (
-	beat       = 5 * time.Second
-	beatWithin = 10 * time.Second // slower readers are disconnected
+	heartbeatInterval = 5 * time.Second
+	heartbeatTimeout  = 10 * time.Second // slower readers are disconnected
 )
 
 // pulse is the payload of a heartbeat. A page with a different Pulse is out of date.
@@ -71,7 +71,7 @@ func (s *site) beats(v *visit, out *stream) {
 				return
 			}
 		}
-		next := time.NewTimer(time.Until(time.Now().Truncate(beat).Add(beat)))
+		next := time.NewTimer(time.Until(time.Now().Truncate(heartbeatInterval).Add(heartbeatInterval)))
 		select {
 		case <-next.C:
 		case <-v.Context().Done():
@@ -120,7 +120,7 @@ func (w *stream) say(message []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	conn := http.NewResponseController(w.ResponseWriter)
-	_ = conn.SetWriteDeadline(time.Now().Add(beatWithin)) // ignored if deadlines are unsupported
+	_ = conn.SetWriteDeadline(time.Now().Add(heartbeatTimeout)) // ignored if deadlines are unsupported
 	if _, err := w.ResponseWriter.Write(message); err != nil {
 		return fmt.Errorf("write the pulse: %w", err)
 	}

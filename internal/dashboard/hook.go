@@ -60,7 +60,7 @@ func setHook(v *visit) (string, error) {
 	if err := v.ask.send(http.MethodPut, projectPath(v)+"/hook", nil, in, &made); err != nil {
 		return "", err
 	}
-	return "", v.showAgain(func(p *projectPage) {
+	return "", v.redisplay(func(p *projectPage) {
 		if p.Hook != nil {
 			p.Hook.Secret = made.Secret
 		}

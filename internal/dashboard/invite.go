@@ -17,11 +17,11 @@ type inviteForm struct {
 }
 
 func showInvite(w http.ResponseWriter, r *http.Request, status int, form inviteForm) {
-	form.Shortest = auth.Shortest
+	form.Shortest = auth.MinLength
 	render(w, status, &frame{Theme: theme(r), Name: "invite", Title: "Choose a password", Data: form})
 }
 
-func (s *site) askPassword(w http.ResponseWriter, r *http.Request) {
+func (s *site) passwordPage(w http.ResponseWriter, r *http.Request) {
 	showInvite(w, r, http.StatusOK, inviteForm{})
 }
 

@@ -43,7 +43,7 @@ const staleAfter = 3 * time.Second
 
 // frame fetches the data that every page shows.
 func (v *visit) frame() (*frame, error) {
-	f := &frame{Theme: theme(v.Request), zips: takesGzip(v.Request)}
+	f := &frame{Theme: theme(v.Request), zips: acceptsGzip(v.Request)}
 	if err := v.ask.get("/api/me", nil, &f.Me); err != nil {
 		return f, err
 	}
@@ -53,7 +53,7 @@ func (v *visit) frame() (*frame, error) {
 	}
 	f.Cluster = f.settings.BaseDomain
 	var err error
-	if f.health, err = v.site.health.get(v, answerTo[api.MonitoringHealth]("/api/monitoring/health")); err != nil {
+	if f.health, err = v.site.health.get(v, cachedResponse[api.MonitoringHealth]("/api/monitoring/health")); err != nil {
 		return f, err
 	}
 	f.Verdict, f.Pulse = overallStatusOf(f.health), pulseOf(v.ask, f.health)

@@ -15,7 +15,7 @@ type loginPage struct {
 	Done             bool
 }
 
-func askLogin(v *visit) (view, error) {
+func confirmLogin(v *visit) (view, error) {
 	q := v.URL.Query()
 	p := loginPage{Hash: strings.ToLower(q.Get("hash")), Name: q.Get("name"), Done: q.Has("done")}
 	if p.Done {

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	longLine = 600  // characters shown before the rest of a line is collapsed
-	mostRest = 8000 // maximum collapsed characters: a page has hundreds of lines of up to 64 KiB
-	around   = 100  // characters of context before a match deep in a line
+	longLine     = 600  // characters shown before the rest of a line is collapsed
+	maxRemainder = 8000 // maximum collapsed characters: a page has hundreds of lines of up to 64 KiB
+	around       = 100  // characters of context before a match deep in a line
 )
 
 // logRow is a line of a log, ready to be shown.
@@ -93,7 +93,7 @@ func (r *logRow) fit(text, search string) {
 		end = from + cutAt(text[from:], longLine)
 		r.Later = from > 0
 	}
-	last := end + cutAt(text[end:], mostRest)
+	last := end + cutAt(text[end:], maxRemainder)
 	r.Parts, r.More, r.Left = marked(text[from:end], search), int64(len(text)-(end-from)), int64(len(text)-(last-from))
 	if last > end {
 		r.Rest = marked(text[end:last], search)

@@ -9,9 +9,9 @@ import (
 // Upload timeouts: the longest pause in the body, the time allowed for the response, and how long a rejected body is
 // drained. Browsers read the response only after they have sent the whole body.
 const (
-	bodyPause  = 30 * time.Second
-	bodyAnswer = 6 * time.Minute
-	bodyRest   = 20 * time.Second
+	bodyIdleTimeout = 30 * time.Second
+	responseTimeout = 6 * time.Minute
+	bodyRest        = 20 * time.Second
 )
 
 // longBody is a request body that extends the server's deadlines while it is being read.
@@ -29,7 +29,7 @@ func (b *longBody) Read(p []byte) (int, error) {
 	}
 	if now := time.Now(); now.Sub(b.moved) > time.Second {
 		b.moved = now
-		b.until(now.Add(bodyPause))
+		b.until(now.Add(bodyIdleTimeout))
 	}
 	n, err := b.ReadCloser.Read(p)
 	if err == io.EOF {
@@ -42,7 +42,7 @@ func (b *longBody) Read(p []byte) (int, error) {
 // until extends the deadlines. Errors are ignored: they mean that the connection has no deadlines.
 func (b *longBody) until(read time.Time) {
 	_ = b.conn.SetReadDeadline(read)
-	_ = b.conn.SetWriteDeadline(time.Now().Add(bodyAnswer))
+	_ = b.conn.SetWriteDeadline(time.Now().Add(responseTimeout))
 }
 
 // rest discards the unread body for up to bodyRest.

@@ -23,7 +23,7 @@ func beginMaintenance(v *visit) (string, error) {
 	if err := v.ask.send(http.MethodPut, projectPath(v)+"/maintenance", nil, in, nil); err != nil {
 		return "", err
 	}
-	return "", v.showAgain(func(p *projectPage) { p.Pass = p.Hosts[0].URL + "?" + url.Values{"kontiki-pass": {pass}}.Encode() })
+	return "", v.redisplay(func(p *projectPage) { p.Pass = p.Hosts[0].URL + "?" + url.Values{"kontiki-pass": {pass}}.Encode() })
 }
 
 // minOnce is the minimum length at which the key cannot be guessed.

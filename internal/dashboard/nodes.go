@@ -35,7 +35,7 @@ type nodeRow struct {
 }
 
 func nodes(v *visit) (view, error) {
-	status, err := v.site.cluster.get(v, answerTo[api.ClusterStatus]("/api/cluster"))
+	status, err := v.site.cluster.get(v, cachedResponse[api.ClusterStatus]("/api/cluster"))
 	if err != nil {
 		return view{}, err
 	}

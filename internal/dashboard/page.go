@@ -53,11 +53,11 @@ func New(behind http.Handler) http.Handler {
 		"GET /settings":                 settings,
 		"GET /settings/credentials":     credentials,
 		"GET /settings/upgrade":         upgrade,
-		"GET /":                         nowhere,
+		"GET /":                         notFoundPage,
 	} {
 		s.pages.HandleFunc(pattern, s.page(show))
 	}
-	s.channelActs()
+	s.channelActions()
 	s.pages.HandleFunc("GET /deploy", s.page(deploy))
 	s.pages.HandleFunc("GET /deploy/plan", s.page(planDeploy))
 	s.pages.HandleFunc("POST /deploy/plan", s.page(planDeploy)) // read-only; POST carries the folder listing
@@ -70,9 +70,9 @@ func New(behind http.Handler) http.Handler {
 	s.pages.HandleFunc("GET /sign-in", s.askWho)
 	s.pages.HandleFunc("POST /sign-in", s.signIn)
 	s.pages.HandleFunc("POST /sign-out", s.signOut)
-	s.pages.HandleFunc("GET /invite", s.askPassword)
+	s.pages.HandleFunc("GET /invite", s.passwordPage)
 	s.pages.HandleFunc("POST /invite", s.setPassword)
-	s.peoplePages()
+	s.userPages()
 	s.pages.HandleFunc("GET /projects/{project}/log.txt", s.download)
 	s.pages.HandleFunc("GET /audit/export", s.exportAudit)
 	s.pages.HandleFunc("GET "+own+"events", s.events)
@@ -172,6 +172,6 @@ func (s *site) page(show func(*visit) (view, error)) http.HandlerFunc {
 	}
 }
 
-func nowhere(v *visit) (view, error) {
+func notFoundPage(v *visit) (view, error) {
 	return view{}, errs.New(errs.NotFound, "page %s not found", errs.Clip(v.URL.Path))
 }

@@ -73,7 +73,7 @@ func readProject(v *visit) (*projectPage, error) {
 	if err := v.readServing(p); err != nil {
 		return nil, err
 	}
-	if err := v.readVersions(p); err != nil {
+	if err := v.readDeployments(p); err != nil {
 		return nil, err
 	}
 	if err := v.ask.get(path+"/env", nil, &p.Env); err != nil {
@@ -121,8 +121,8 @@ func (v *visit) readServing(p *projectPage) error {
 	return nil
 }
 
-// readVersions loads one page of deployments, the deployment in progress and, if requested, a rollback plan.
-func (v *visit) readVersions(p *projectPage) error {
+// readDeployments loads one page of deployments, the deployment in progress and, if requested, a rollback plan.
+func (v *visit) readDeployments(p *projectPage) error {
 	path := projectPath(v) + "/deployments"
 	q := url.Values{"limit": {"20"}}
 	if cursor := v.URL.Query().Get("cursor"); cursor != "" {

@@ -101,7 +101,7 @@ const routeStats = "GET /api/monitoring/stats"
 
 // counted returns cached statistics. Only the deployment counts are guaranteed to be current.
 func (v *visit) counted() (api.Stats, error) {
-	return v.site.counted.get(v, answerTo[api.Stats]("/api/monitoring/stats"))
+	return v.site.counted.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
 }
 
 // beginReading prefetches data that is slow to read in a large cluster, in parallel with the projects. Later reads hit

@@ -20,12 +20,12 @@ type rollback struct {
 // Lines returns the plan as the command line shows it.
 func (r *rollback) Lines() []plantext.Line { return plantext.Steps(r.Plan.Plan) }
 
-// versionBefore lets the cluster select the previous deployment.
-const versionBefore = "before"
+// previousDeployment lets the cluster select the previous deployment.
+const previousDeployment = "before"
 
 func (v *visit) planRollback(to string) *rollback {
 	out, q := &rollback{Number: to}, url.Values{"deployment": {to}}
-	if to == versionBefore {
+	if to == previousDeployment {
 		out.Number, q = "", nil
 	}
 	if err := v.ask.get(projectPath(v)+"/rollback", q, &out.Plan); err != nil {

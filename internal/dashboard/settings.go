@@ -137,7 +137,7 @@ func changeSettings(v *visit) (string, error) {
 	if len(problems) == 0 {
 		return "/settings", nil
 	}
-	return "", v.settingsAgain(group, settings, problems)
+	return "", v.redisplaySettings(group, settings, problems)
 }
 
 // typed returns a field's trimmed value, with CRLF converted to LF.
@@ -145,9 +145,9 @@ func (v *visit) typed(name string) string {
 	return strings.TrimSpace(strings.ReplaceAll(v.PostForm.Get(name), "\r\n", "\n"))
 }
 
-// settingsAgain shows the form with the submitted values and their errors, and returns the error that sets the response
+// redisplaySettings shows the form with the submitted values and their errors, and returns the error that sets the response
 // status.
-func (v *visit) settingsAgain(group api.SettingGroup, now fsm.Settings, problems map[string]*errs.Error) error {
+func (v *visit) redisplaySettings(group api.SettingGroup, now fsm.Settings, problems map[string]*errs.Error) error {
 	var first *errs.Error
 	again, err := v.showSettings(now, func(p *settingsPart) {
 		if p.Name != group.Name {

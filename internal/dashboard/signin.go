@@ -14,8 +14,8 @@ import (
 const (
 	cookieTheme = "kontiki-theme"
 	maxForm     = 8 << 10 // maximum size of an unauthenticated form, in bytes
-	// knownFor is how many seconds a browser is remembered after a successful sign-in.
-	knownFor = 365 * 24 * 60 * 60
+	// knownBrowserTTL is how many seconds a browser is remembered after a successful sign-in.
+	knownBrowserTTL = 365 * 24 * 60 * 60
 )
 
 // signInForm is what the sign-in page shows.
@@ -31,7 +31,7 @@ func (s *site) askWho(w http.ResponseWriter, r *http.Request) {
 }
 
 func showSignIn(w http.ResponseWriter, r *http.Request, status int, form signInForm) {
-	render(w, status, &frame{Theme: theme(r), zips: takesGzip(r), Name: "sign-in", Title: "Sign in", Data: form})
+	render(w, status, &frame{Theme: theme(r), zips: acceptsGzip(r), Name: "sign-in", Title: "Sign in", Data: form})
 }
 
 // signIn signs a user in with a password or an API token.
@@ -71,7 +71,7 @@ func (s *site) signInAs(w http.ResponseWriter, r *http.Request, name, password s
 		return err
 	}
 	s.replaceToken(w, r, session.Secret)
-	setCookie(w, r, hostCookie(r, "kontiki-browser"), session.Browser, knownFor)
+	setCookie(w, r, hostCookie(r, "kontiki-browser"), session.Browser, knownBrowserTTL)
 	keepIndex(w, r, a)
 	return nil
 }

@@ -23,7 +23,7 @@ func boxOf(u api.ContainerUsage) box {
 // usage returns the resource usage of all nodes and containers. On error it returns no data, so that the page still
 // renders.
 func (v *visit) usage() api.Usage {
-	found, err := v.site.usage.get(v, answerTo[api.Usage]("/api/monitoring/usage"))
+	found, err := v.site.usage.get(v, cachedResponse[api.Usage]("/api/monitoring/usage"))
 	if err != nil {
 		return api.Usage{}
 	}

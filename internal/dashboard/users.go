@@ -13,25 +13,25 @@ import (
 	"kontiki/internal/auth"
 )
 
-// peoplePages registers the pages and forms for users, tokens and sessions.
-func (s *site) peoplePages() {
-	s.pages.HandleFunc("GET /people", s.page(people))
-	s.pages.HandleFunc("GET /people/{name}", s.page(person))
-	s.pages.HandleFunc("GET /login", s.page(askLogin))
+// userPages registers the pages and forms for users, tokens and sessions.
+func (s *site) userPages() {
+	s.pages.HandleFunc("GET /people", s.page(listUsers))
+	s.pages.HandleFunc("GET /people/{name}", s.page(showUser))
+	s.pages.HandleFunc("GET /login", s.page(confirmLogin))
 	s.pages.HandleFunc("POST /password", s.changePassword)
-	s.reveal("POST /people", addPerson)
-	s.reveal("POST /people/{name}/invite", invitePerson)
-	s.reveal("POST /tokens", makeToken)
+	s.reveal("POST /people", addUser)
+	s.reveal("POST /people/{name}/invite", inviteUser)
+	s.reveal("POST /tokens", createToken)
 	s.act("POST /people/{name}/roles", setRoles)
-	s.act("POST /people/{name}/sign-out", signOutPerson)
-	s.act("POST /people/{name}/remove", removePerson)
+	s.act("POST /people/{name}/sign-out", signOutUser)
+	s.act("POST /people/{name}/remove", removeUser)
 	s.act("POST /tokens/{id}/revoke", revokeToken)
 	s.act("POST /sessions/end", endSessions)
 	s.act("POST /login", allowLogin)
 }
 
-// peoplePage lists users, tokens and roles.
-type peoplePage struct {
+// usersPage lists users, tokens and roles.
+type usersPage struct {
 	Users    []fsm.User
 	Tokens   []fsm.Token
 	Sessions []api.Session
@@ -40,8 +40,8 @@ type peoplePage struct {
 	Shortest int        // minimum password length
 }
 
-func people(v *visit) (view, error) {
-	p := peoplePage{Roles: roles(), Grants: []grantRow{{Role: string(fsm.Viewer)}}, Shortest: auth.Shortest}
+func listUsers(v *visit) (view, error) {
+	p := usersPage{Roles: roles(), Grants: []grantRow{{Role: string(fsm.Viewer)}}, Shortest: auth.MinLength}
 	var err error
 	if v.around.Lacks("GET /api/users", "") == "" {
 		if p.Users, err = all[fsm.User](v.ask, "/api/users", nil); err != nil {
@@ -60,14 +60,14 @@ func people(v *visit) (view, error) {
 	return view{name: "people", title: "Users", data: p}, nil
 }
 
-// personPage is the page for managing one user.
-type personPage struct {
+// userPage is the page for managing one user.
+type userPage struct {
 	User   fsm.User
 	Grants []grantRow
 	Role   string // flags of the equivalent CLI command
 }
 
-func person(v *visit) (view, error) {
+func showUser(v *visit) (view, error) {
 	name := v.PathValue("name")
 	users, err := all[fsm.User](v.ask, "/api/users", nil)
 	if err != nil {
@@ -77,7 +77,7 @@ func person(v *visit) (view, error) {
 	if at < 0 {
 		return view{}, fsm.NotFound("user", name)
 	}
-	p := personPage{User: users[at], Grants: append(grantRows(users[at].Grants), grantRow{}), Role: roleFlags(users[at].Grants)}
+	p := userPage{User: users[at], Grants: append(grantRows(users[at].Grants), grantRow{}), Role: roleFlags(users[at].Grants)}
 	return view{name: "person", title: name, data: p}, nil
 }
 
@@ -120,18 +120,18 @@ func grantsOf(form url.Values) (grants []fsm.Grant) {
 	return grants
 }
 
-func personPath(v *visit) string { return "/api/users/" + url.PathEscape(v.PathValue("name")) }
+func userPath(v *visit) string { return "/api/users/" + url.PathEscape(v.PathValue("name")) }
 
-func addPerson(v *visit) (secret, error) {
+func addUser(v *visit) (secret, error) {
 	in := api.UserAdd{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
 	var made api.Invited
 	err := v.ask.send(http.MethodPost, "/api/users", nil, in, &made)
 	return linkOf(made), err
 }
 
-func invitePerson(v *visit) (secret, error) {
+func inviteUser(v *visit) (secret, error) {
 	var made api.Invited
-	err := v.ask.send(http.MethodPost, personPath(v)+"/invite", nil, nil, &made)
+	err := v.ask.send(http.MethodPost, userPath(v)+"/invite", nil, nil, &made)
 	return linkOf(made), err
 }
 
@@ -141,15 +141,15 @@ func linkOf(made api.Invited) secret {
 }
 
 func setRoles(v *visit) (string, error) {
-	return "/people", v.ask.send(http.MethodPatch, personPath(v), nil, api.UserSet{Grants: grantsOf(v.PostForm)}, nil)
+	return "/people", v.ask.send(http.MethodPatch, userPath(v), nil, api.UserSet{Grants: grantsOf(v.PostForm)}, nil)
 }
 
-func signOutPerson(v *visit) (string, error) {
-	return "/people/" + url.PathEscape(v.PathValue("name")), v.ask.send(http.MethodDelete, personPath(v)+"/sessions", nil, nil, nil)
+func signOutUser(v *visit) (string, error) {
+	return "/people/" + url.PathEscape(v.PathValue("name")), v.ask.send(http.MethodDelete, userPath(v)+"/sessions", nil, nil, nil)
 }
 
-func removePerson(v *visit) (string, error) {
-	return "/people", v.ask.send(http.MethodDelete, personPath(v), nil, nil, nil)
+func removeUser(v *visit) (string, error) {
+	return "/people", v.ask.send(http.MethodDelete, userPath(v), nil, nil, nil)
 }
 
 // endSessions ends the user's sessions: the one that the form names, or all.
@@ -181,7 +181,7 @@ func (s *site) changePassword(w http.ResponseWriter, r *http.Request) {
 		err = s.newPassword(w, r, api.PasswordSet{Name: me.Name, Old: r.PostFormValue("old")})
 	}
 	if err != nil {
-		answerForm(w, v, err)
+		respondToForm(w, v, err)
 		return
 	}
 	http.Redirect(w, r, "/people#me", http.StatusSeeOther)

@@ -23,7 +23,7 @@ func (s *site) reveal(pattern string, do func(*visit) (secret, error)) {
 			return
 		}
 		v := s.visit(r, token)
-		r.Body = http.MaxBytesReader(w, r.Body, maxAct)
+		r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
 		made, err := secret{}, s.ownForm(r)
 		if err == nil {
 			if err = r.ParseForm(); err != nil {
@@ -35,7 +35,7 @@ func (s *site) reveal(pattern string, do func(*visit) (secret, error)) {
 			made, err = do(v)
 		}
 		if err != nil {
-			answerForm(w, v, err)
+			respondToForm(w, v, err)
 			return
 		}
 		keepIndex(w, r, v.ask)

@@ -22,7 +22,7 @@ type tokenForm struct {
 // spans maps the form's expiry options to durations.
 var spans = map[string]time.Duration{"": 0, "7d": 7 * 24 * time.Hour, "90d": 90 * 24 * time.Hour, "365d": 365 * 24 * time.Hour}
 
-func makeToken(v *visit) (secret, error) {
+func createToken(v *visit) (secret, error) {
 	in := tokenForm{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
 	span, known := spans[v.PostFormValue("expires")]
 	if !known {

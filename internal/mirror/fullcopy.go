@@ -66,7 +66,7 @@ func (s *session) fill(ctx context.Context, c *changes) (total int, err error) {
 			return total, err
 		}
 		total += n
-		if err := wroteWhole(t.name); err != nil {
+		if err := afterFullCopy(t.name); err != nil {
 			return total, err
 		}
 	}
@@ -84,8 +84,8 @@ func (s *session) fill(ctx context.Context, c *changes) (total int, err error) {
 	return total + n, err
 }
 
-// wroteWhole is the fault point after a table's full copy. The names are literals so that tools can list them.
-func wroteWhole(table string) error {
+// afterFullCopy is the fault point after a table's full copy. The names are literals so that tools can list them.
+func afterFullCopy(table string) error {
 	switch table {
 	case "projects":
 		return fault.Point("mirror.whole.projects")
@@ -137,7 +137,7 @@ func (s *session) replace(ctx context.Context, c *changes) (total int, err error
 			}
 			cursor, more = part.next, part.next != ""
 		}
-		if err := wroteWhole(t.name); err != nil {
+		if err := afterFullCopy(t.name); err != nil {
 			return total, err
 		}
 	}

@@ -62,8 +62,8 @@ type Mirror struct {
 	now  progress
 }
 
-// readers is the maximum number of concurrent history readers. Each uses its own connection.
-const readers = 4
+// maxReaders is the maximum number of concurrent history readers. Each uses its own connection.
+const maxReaders = 4
 
 // Open returns a Mirror without connecting. An invalid DSN is an Invalid error.
 func Open(cfg Config) (*Mirror, error) {
@@ -81,7 +81,7 @@ func Open(cfg Config) (*Mirror, error) {
 		conn.Password = cfg.Password
 	}
 	conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, 5*time.Second)
-	m := &Mirror{cfg: cfg, conn: conn, jobs: make(chan *job), read: make(chan struct{}, readers)}
+	m := &Mirror{cfg: cfg, conn: conn, jobs: make(chan *job), read: make(chan struct{}, maxReaders)}
 	m.open, m.shut = context.WithCancel(context.Background())
 	m.now.State = StateIdle
 	return m, nil
@@ -90,10 +90,10 @@ func Open(cfg Config) (*Mirror, error) {
 // Close cancels running work and waits for history readers.
 func (m *Mirror) Close() {
 	m.shut()
-	for range readers {
+	for range maxReaders {
 		m.read <- struct{}{}
 	}
-	for range readers {
+	for range maxReaders {
 		<-m.read
 	}
 }

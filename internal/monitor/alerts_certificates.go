@@ -66,14 +66,14 @@ func few(all []api.Alert) []api.Alert {
 		Message: fmt.Sprintf("the certificates of %d other hosts have the same problem", len(all)-namesInAlert), Hint: "list them: kontiki certificates"})
 }
 
-// askedAgain is the time within which an unavailable CA is retried.
-const askedAgain = 2 * hour
+// caRetryWindow is the time within which an unavailable CA is retried.
+const caRetryWindow = 2 * hour
 
 // authorityAlerts reports that the ACME CA is not accepting orders: it asked for a pause, or its last response was a
 // failure.
 func authorityAlerts(s *fsm.State, now fsm.Time) []api.Alert {
 	c := s.Cluster()
-	if c == nil || c.ACMEPause.Until() <= now-askedAgain {
+	if c == nil || c.ACMEPause.Until() <= now-caRetryWindow {
 		return nil
 	}
 	until := c.ACMEPause.Until()

@@ -7,14 +7,14 @@ import (
 	"kontiki/fsm"
 )
 
-// failingTries is the number of consecutive failed deliveries that raises an alert, which goes to the other channels.
-const failingTries = 3
+// failedAttempts is the number of consecutive failed deliveries that raises an alert, which goes to the other channels.
+const failedAttempts = 3
 
 // channelAlerts reports channels whose deliveries fail. The text does not change between attempts.
 func (o View) channelAlerts() []api.Alert {
 	var out []api.Alert
 	for c := range o.State.Channels() {
-		if c.Delivery.Failures < failingTries {
+		if c.Delivery.Failures < failedAttempts {
 			continue
 		}
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: fsm.AlertChannelFailing, Object: c.Name, Project: c.Project,

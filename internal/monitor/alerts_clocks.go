@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// clocksApart is the clock skew that raises an alert. The leader's measurements are accurate to a second or two.
-const clocksApart = fsm.Millis(5000)
+// maxClockSkew is the clock skew that raises an alert. The leader's measurements are accurate to a second or two.
+const maxClockSkew = fsm.Millis(5000)
 
 const clockHint = "synchronize every node's clock with a time server and check it with timedatectl; join token expiry and all displayed times depend on these clocks"
 
@@ -54,7 +54,7 @@ func (o View) clockAlerts() []api.Alert {
 func alike(nodes []string, ahead map[string]fsm.Millis) (most []string) {
 	for i := range nodes {
 		end := i
-		for end < len(nodes) && ahead[nodes[end]]-ahead[nodes[i]] < clocksApart {
+		for end < len(nodes) && ahead[nodes[end]]-ahead[nodes[i]] < maxClockSkew {
 			end++
 		}
 		if end-i > len(most) {

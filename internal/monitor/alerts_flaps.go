@@ -6,12 +6,12 @@ import (
 	"kontiki/api"
 )
 
-// manyChanges is the number of leader changes in ten minutes that a rolling upgrade cannot explain.
-const manyChanges = 6
+// flapThreshold is the number of leader changes in ten minutes that a rolling upgrade cannot explain.
+const flapThreshold = 6
 
 // flapAlerts reports frequent leader changes. Each election delays writes.
 func (o View) flapAlerts() []api.Alert {
-	if o.Changes < manyChanges {
+	if o.Changes < flapThreshold {
 		return nil
 	}
 	return []api.Alert{{Severity: api.SeverityWarning, Kind: "leadership_flaps",

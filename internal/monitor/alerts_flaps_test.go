@@ -7,7 +7,7 @@ import (
 )
 
 func TestManyChangesOfLeaderAreAnAlert(t *testing.T) {
-	for changes, want := range map[int]int{0: 0, manyChanges - 1: 0, manyChanges: 1} {
+	for changes, want := range map[int]int{0: 0, flapThreshold - 1: 0, flapThreshold: 1} {
 		l := newLog(t)
 		o := View{State: l.State(), Group: api.ClusterStatus{Leader: "n1"}, Leader: &api.LeaderStatus{Leader: "n1"}, Changes: changes}
 		found := 0

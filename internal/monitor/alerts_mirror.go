@@ -12,9 +12,9 @@ import (
 
 // Thresholds for mirror alerts.
 const (
-	lateMirror  = 30                                   // seconds behind
-	freshDamage = fsm.Time(60 * 60 * 1000)             // how long modified rows are reported
-	mirrorHint  = "check the PostgreSQL server's logs" // default hint
+	maxMirrorLag = 30                                   // seconds behind
+	freshDamage  = fsm.Time(60 * 60 * 1000)             // how long modified rows are reported
+	mirrorHint   = "check the PostgreSQL server's logs" // default hint
 )
 
 // mirrorAlerts reports problems with the mirror. None is critical, because only history depends on it.
@@ -65,7 +65,7 @@ func mirrorTrouble(m *api.MirrorStatus) (kind, hint string) {
 		return "mirror_" + name, hint
 	case m.State == api.MirrorStopped:
 		return "mirror_stopped", hint
-	case m.LagSeconds > lateMirror:
+	case m.LagSeconds > maxMirrorLag:
 		return "mirror_behind", hint
 	}
 	return "", ""

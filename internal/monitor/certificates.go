@@ -177,16 +177,16 @@ func minute(t fsm.Time) string {
 
 // Remaining lifetimes at which an expiring certificate raises an alert.
 const (
-	endsSoon = 14 * day
-	endsNow  = 3 * day
+	expiryWarning  = 14 * day
+	expiryCritical = 3 * day
 )
 
 // ending returns the severity of a certificate's expiry time, or "" if it is far enough away.
 func ending(at, now fsm.Time) string {
 	switch {
-	case at-now < endsNow:
+	case at-now < expiryCritical:
 		return api.SeverityCritical
-	case at-now < endsSoon:
+	case at-now < expiryWarning:
 		return api.SeverityWarning
 	}
 	return ""

@@ -181,7 +181,7 @@ func (x *collector) leader(e emitter, state *fsm.State) {
 	if status == nil {
 		return
 	}
-	sum, zombies := SumUp(status)
+	sum, zombies := Summarize(status)
 	for name, n := range map[string]int{"healthy": sum.Healthy, "unhealthy": sum.Unhealthy, "stopped": sum.Stopped,
 		"other": sum.Total - sum.Healthy - sum.Unhealthy - sum.Stopped} {
 		e.send("kontiki_containers", float64(n), label{"state", name})

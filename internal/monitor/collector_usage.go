@@ -7,8 +7,8 @@ import (
 	"kontiki/api"
 )
 
-// mostContainers is the maximum number of containers per node that have metrics.
-const mostContainers = 200
+// maxContainers is the maximum number of containers per node that have metrics.
+const maxContainers = 200
 
 // usage exports the resource usage of this node and its containers. Values without a sample in the last minute are
 // omitted.
@@ -56,5 +56,5 @@ func largest(all []api.ContainerUsage) []api.ContainerUsage {
 		seen[p] = true
 		return again
 	})
-	return sorted[:min(len(sorted), mostContainers)]
+	return sorted[:min(len(sorted), maxContainers)]
 }

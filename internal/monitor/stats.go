@@ -12,8 +12,8 @@ const (
 	day  = 24 * hour
 )
 
-// SumUp totals the nodes' reports to the leader.
-func SumUp(leader *api.LeaderStatus) (sum api.ContainerStats, zombies map[string]int) {
+// Summarize totals the nodes' reports to the leader.
+func Summarize(leader *api.LeaderStatus) (sum api.ContainerStats, zombies map[string]int) {
 	zombies = map[string]int{}
 	for _, n := range leader.Nodes {
 		sum.Add(n.Containers)

@@ -16,14 +16,14 @@ import (
 // term has a new Watch. It is not safe for concurrent use.
 type Watch struct {
 	began time.Time // first evaluation
-	seen  map[subject]sighting
+	seen  map[subject]observation
 }
 
 // subject identifies an alert. At most one alert per subject is open.
 type subject struct{ kind, object string }
 
-// sighting is the recent history of an alert.
-type sighting struct {
+// observation is the recent history of an alert.
+type observation struct {
 	severity string    // "" when there is none
 	since    time.Time // when the alert appeared or disappeared
 	as       time.Time // when the severity last changed
@@ -53,7 +53,7 @@ func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 		open[subject{a.Kind, a.Object}] = a
 	}
 	before := w.seen
-	w.seen = map[subject]sighting{}
+	w.seen = map[subject]observation{}
 	var out []fsm.AlertNote
 	note := func(s subject) {
 		a, old := now[s], open[s]
@@ -92,10 +92,10 @@ func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 }
 
 // next returns the sighting after another evaluation.
-func (x sighting) next(severity string, at time.Time) sighting {
+func (x observation) next(severity string, at time.Time) observation {
 	switch {
 	case x.since.IsZero():
-		return sighting{severity, at, at, at}
+		return observation{severity, at, at, at}
 	case (x.severity == "") != (severity == ""):
 		x.since = at
 	}
@@ -107,7 +107,7 @@ func (x sighting) next(severity string, at time.Time) sighting {
 
 // note returns the update for an alert and whether it is due. a is the current alert (empty if there is none), and old
 // is the one in the state, or nil.
-func (x sighting) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n fsm.AlertNote, changed bool) {
+func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n fsm.AlertNote, changed bool) {
 	hold := o.State.AlertRules().Hold.Std()
 	n = fsm.AlertNote{Severity: a.Severity, Kind: a.Kind, Object: a.Object, Project: a.Project, Message: a.Message, Hint: a.Hint}
 	switch {
@@ -135,8 +135,8 @@ func (x sighting) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n fsm
 }
 
 const (
-	recently = fsm.Time(24 * 60 * 60 * 1000)
-	mostCalm = time.Hour
+	recently        = fsm.Time(24 * 60 * 60 * 1000)
+	maxResolveDelay = time.Hour
 )
 
 // calm returns how long an alert must be absent before it is resolved. The time doubles for each resolution in the last
@@ -148,7 +148,7 @@ func (o View) calm(a *fsm.Alert, hold time.Duration) time.Duration {
 			times++
 		}
 	}
-	return backoff.Doubled(hold, times, max(hold, mostCalm))
+	return backoff.Doubled(hold, times, max(hold, maxResolveDelay))
 }
 
 var numbers = regexp.MustCompile(`\b[0-9][0-9.:hmnsµ]*`)

@@ -117,7 +117,7 @@ func TestAnAlertThatFlapsIsNoFlood(t *testing.T) {
 			t.Errorf("what changes every %s is told %d times", every, told)
 		}
 		x.looks(0, diskOf(50<<30))
-		if x.looks(mostCalm, diskOf(50<<30)); x.State().OpenAlert("disk_low", "n2") != nil {
+		if x.looks(maxResolveDelay, diskOf(50<<30)); x.State().OpenAlert("disk_low", "n2") != nil {
 			t.Errorf("what changed every %s is never over", every)
 		}
 	}

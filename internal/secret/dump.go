@@ -15,7 +15,7 @@ func newDumps(values []string) *dumps {
 		var window uint32
 		for i := range len(value) {
 			window = window<<8 | uint32(value[i])
-			if i+1 >= shortest && strings.TrimSpace(value[i+1-shortest:i+1]) != "" {
+			if i+1 >= minSecretLength && strings.TrimSpace(value[i+1-minSecretLength:i+1]) != "" {
 				d.know(window)
 				d.know(window&0xff00ff<<8 | window>>8&0xff00ff) // hexdump and od -x print little-endian 16-bit words
 			}
@@ -57,8 +57,8 @@ var inDump = func() (kinds [256]uint8) {
 // in reports whether text may contain known bytes in hex; spans then locates them. It skips most of ordinary text,
 // which has a non-hex character every few bytes.
 func (d *dumps) in(text string) bool {
-	for from := 0; from+2*shortest <= len(text); {
-		last := from + 2*shortest - 1
+	for from := 0; from+2*minSecretLength <= len(text); {
+		last := from + 2*minSecretLength - 1
 		for last >= from && inDump[text[last]] != another {
 			last--
 		}
@@ -105,7 +105,7 @@ func (s *dumpScan) take(kind uint8) bool {
 	if kind < aSpace {
 		s.window, s.spaces = s.window<<4|uint32(kind), 0
 		s.digits++
-		return s.digits >= 2*shortest
+		return s.digits >= 2*minSecretLength
 	}
 	if s.spaces++; kind == another || s.spaces > 2 {
 		s.digits = 0
@@ -119,12 +119,12 @@ func (s *dumpScan) step(d *dumps, text string, i int) int {
 		return i + 1
 	}
 	from := i
-	for left := 2*shortest - 1; left > 0; {
+	for left := 2*minSecretLength - 1; left > 0; {
 		if from--; text[from] != ' ' {
 			left--
 		}
 	}
-	if i+1-from > 2*shortest {
+	if i+1-from > 2*minSecretLength {
 		s.dumped = i + 1
 	}
 	return from

@@ -16,11 +16,11 @@ func addNeedles(needles map[string]bool, value string) {
 		parts = append(parts, strings.TrimSpace(line))
 	}
 	for _, part := range parts {
-		if len(part) < shortest || strings.TrimSpace(part) == "" {
+		if len(part) < minSecretLength || strings.TrimSpace(part) == "" {
 			continue
 		}
 		for _, form := range forms(part) {
-			if len(form) >= shortest {
+			if len(form) >= minSecretLength {
 				needles[form] = true
 			}
 		}
@@ -55,7 +55,7 @@ func forms(value string) []string {
 // search for, it is returned joined to the previous one, as in unwrapped output.
 func broken(value string, size int) []string {
 	var parts []string
-	for ; len(value) >= size+shortest; value = value[size:] {
+	for ; len(value) >= size+minSecretLength; value = value[size:] {
 		parts = append(parts, value[:size])
 	}
 	if len(value) > size {

@@ -19,7 +19,7 @@ import (
 const (
 	fetchKeyTimeout = 2 * time.Second // timeout for fetching a key from a node
 	pushKeyTimeout  = 5 * time.Second // timeout for sending a key to the nodes
-	keepKeyEvery    = time.Minute
+	keySyncInterval = time.Minute
 	// dropKeyAfter is how long a key must be unused before a node deletes it. It far exceeds the time between sealing
 	// and committing a value, and between distributing and activating a new key.
 	dropKeyAfter = time.Hour
@@ -62,7 +62,7 @@ func (s *Sealer) need(ctx context.Context, id string) error {
 	if err := fault.Point("secret.key.fetch.before"); err != nil {
 		return err
 	}
-	key, err := s.askAll(ctx, id)
+	key, err := s.fetchFromPeers(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -72,8 +72,8 @@ func (s *Sealer) need(ctx context.Context, id string) error {
 	return fault.Point("secret.key.fetch.after")
 }
 
-// askAll requests a key from all other nodes concurrently and returns the first valid response.
-func (s *Sealer) askAll(ctx context.Context, id string) ([]byte, error) {
+// fetchFromPeers requests a key from all other nodes concurrently and returns the first valid response.
+func (s *Sealer) fetchFromPeers(ctx context.Context, id string) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -150,7 +150,7 @@ func (s *Sealer) distribute(ctx context.Context, id string) error {
 // Keep fetches missing keys and deletes unused ones until ctx is done. It runs immediately, whenever the current key
 // changes, and every minute.
 func (s *Sealer) Keep(ctx context.Context, changed func() <-chan struct{}) {
-	tick := time.NewTicker(keepKeyEvery)
+	tick := time.NewTicker(keySyncInterval)
 	defer tick.Stop()
 	for {
 		wake, before := changed(), s.currentID()

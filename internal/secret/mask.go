@@ -8,9 +8,9 @@ import (
 const (
 	// Hidden replaces a masked value.
 	Hidden = "***"
-	// shortest is the minimum length of a masked value, in bytes. Masking every "1" and "on" would make logs
+	// minSecretLength is the minimum length of a masked value, in bytes. Masking every "1" and "on" would make logs
 	// unreadable.
-	shortest = 4
+	minSecretLength = 4
 )
 
 // Masker hides secret values in text. It is immutable once created.

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	rotateTime  = 30 * time.Second // timeout from generating a key to activating it; far shorter than dropKeyAfter
-	resealEvery = time.Minute
+	rotateTimeout  = 30 * time.Second // timeout from generating a key to activating it; far shorter than dropKeyAfter
+	resealInterval = time.Minute
 	// The maximum size of the old and new boxes in one command, and the number of concurrent commands.
 	resealBytes = 96 << 10
 	resealBatch = 16
@@ -110,7 +110,7 @@ func (s *Sealer) Rotate(ctx context.Context, actor string) (api.SecretsRotated, 
 
 // newKey generates, distributes and activates a key. If it fails halfway, the unused key is deleted later.
 func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, rotateTime)
+	ctx, cancel := context.WithTimeout(ctx, rotateTimeout)
 	defer cancel()
 	id, err := s.cfg.Keys.Make()
 	if err != nil {
@@ -131,7 +131,7 @@ func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 // Lead runs on the leader. It creates the first key of a cluster that predates encryption, and re-encrypts values that
 // still use an old key because a rotation was interrupted or the value was in flight during one.
 func (s *Sealer) Lead(ctx context.Context, term uint64) {
-	tick := time.NewTicker(resealEvery)
+	tick := time.NewTicker(resealInterval)
 	defer tick.Stop()
 	for {
 		if err := s.leadOnce(ctx, term); err != nil && ctx.Err() == nil {

@@ -21,7 +21,7 @@ const macResources = "__MACOSX"
 // provided it contains index.html and has only hidden files next to it. The project file is not part of a site. Build
 // returns Walk's errors, NoIndex, or Invalid if output is not a valid path.
 func Build(ctx context.Context, file *os.File, format Format, limits Limits, output string) (Manifest, error) {
-	s, err := LookThrough(ctx, file, format, limits)
+	s, err := SurveyArchive(ctx, file, format, limits)
 	if err != nil {
 		return Manifest{}, err
 	}

@@ -15,7 +15,7 @@ import (
 func Context(ctx context.Context, file *os.File, format Format, w io.Writer) error {
 	limits := DefaultLimits
 	limits.Links = true
-	s, err := LookThrough(ctx, file, format, limits)
+	s, err := SurveyArchive(ctx, file, format, limits)
 	if err != nil {
 		return err
 	}

@@ -132,7 +132,7 @@ func TestADockerfileIsFoundAsDockerFindsIt(t *testing.T) {
 	if _, err := PackContext(t.Context(), dir, "dockerfile", &packed); err != nil {
 		t.Fatal(err)
 	}
-	s, err := LookThrough(t.Context(), asFile(t, packed.Bytes()), TarGzip, DefaultLimits)
+	s, err := SurveyArchive(t.Context(), asFile(t, packed.Bytes()), TarGzip, DefaultLimits)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func TestADockerfileThatIsLeftOutIsNone(t *testing.T) {
 		t.Errorf("found is %q", got)
 	}
 	archive := archiveOf(t, map[string]string{"index.html": "x", "Dockerfile": "FROM scratch", ignoreFile: "Dockerfile"})
-	s, err := LookThrough(t.Context(), archive, Tar, DefaultLimits)
+	s, err := SurveyArchive(t.Context(), archive, Tar, DefaultLimits)
 	if err != nil {
 		t.Fatal(err)
 	}

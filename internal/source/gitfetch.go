@@ -221,7 +221,7 @@ type remoteLines struct {
 
 const (
 	maxRemoteLines = 200
-	longestLine    = 8 << 10
+	maxLineLength  = 8 << 10
 )
 
 func (l *remoteLines) Write(p []byte) (int, error) {
@@ -237,7 +237,7 @@ func (l *remoteLines) Write(p []byte) (int, error) {
 		}
 		l.rest = l.rest[i+1:]
 	}
-	if len(l.rest) > longestLine {
+	if len(l.rest) > maxLineLength {
 		l.rest = nil
 	}
 	return len(p), nil

@@ -46,8 +46,8 @@ func (c *clone) httpTransport() *http.Transport {
 
 // Size limits for responses other than packs, which the library holds in memory.
 const (
-	longestRefs  = 64 << 20
-	longestError = 64 << 10
+	maxRefsSize  = 64 << 20
+	maxErrorSize = 64 << 10
 )
 
 // bounded limits the size of responses that the library reads into memory.
@@ -62,7 +62,7 @@ func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case res.StatusCode != http.StatusOK:
-		res.Body = limitedBody{io.LimitReader(res.Body, longestError), res.Body}
+		res.Body = limitedBody{io.LimitReader(res.Body, maxErrorSize), res.Body}
 	case r.Method == http.MethodGet:
 		res.Body = limitedBody{b.guard.refs(res.Body), res.Body}
 	}
@@ -75,7 +75,7 @@ type limitedBody struct {
 }
 
 // refs limits the size of a ref advertisement.
-func (g *guard) refs(r io.Reader) io.Reader { return &refsReader{guard: g, r: r, left: longestRefs} }
+func (g *guard) refs(r io.Reader) io.Reader { return &refsReader{guard: g, r: r, left: maxRefsSize} }
 
 type refsReader struct {
 	guard *guard
@@ -86,7 +86,7 @@ type refsReader struct {
 func (r *refsReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p)
 	if r.left -= int64(n); r.left < 0 {
-		return 0, r.guard.blame(errs.New(errs.TooLarge, "the repository has more than %s of branches and tags", sizeText(longestRefs)).
+		return 0, r.guard.blame(errs.New(errs.TooLarge, "the repository has more than %s of branches and tags", sizeText(maxRefsSize)).
 			WithHint("deploy from a repository with fewer branches and tags"))
 	}
 	return n, err

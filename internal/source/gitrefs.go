@@ -20,8 +20,8 @@ import (
 // negotiate, and Azure DevOps rejects clients that do not offer it.
 func init() { transport.UnsupportedCapabilities = []capability.Capability{capability.ThinPack} }
 
-// shortestSHA is the minimum length of an abbreviated SHA, as in git.
-const shortestSHA = 4
+// minSHALength is the minimum length of an abbreviated SHA, as in git.
+const minSHALength = 4
 
 // want is a resolved ref: either an object to fetch, or a SHA prefix to search for among all objects.
 type want struct {
@@ -84,7 +84,7 @@ func resolveSHA(sha string, adv *packp.AdvRefs) want {
 }
 
 func looksLikeSHA(ref string) bool {
-	if len(ref) < shortestSHA || len(ref) > 2*len(plumbing.ZeroHash) {
+	if len(ref) < minSHALength || len(ref) > 2*len(plumbing.ZeroHash) {
 		return false
 	}
 	_, err := hex.DecodeString(ref[:len(ref)&^1])

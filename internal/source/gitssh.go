@@ -244,7 +244,7 @@ type lockedHead struct {
 func (h *lockedHead) Write(p []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.text = append(h.text, p[:min(len(p), longestLine-len(h.text))]...)
+	h.text = append(h.text, p[:min(len(p), maxLineLength-len(h.text))]...)
 	return len(p), nil
 }
 

@@ -21,7 +21,7 @@ import (
 const (
 	maxSubmodules     = 64
 	maxSubmoduleDepth = 4       // submodule nesting depth
-	longestLink       = 4 << 10 // bytes of a symbolic link's target
+	maxLinkLength     = 4 << 10 // bytes of a symbolic link's target
 	smallFile         = 1 << 20 // bytes of .gitmodules or .kontikiignore
 )
 
@@ -39,7 +39,7 @@ type treeNode struct {
 	file   string // path of the downloaded LFS file that replaces the blob
 }
 
-func (n *treeNode) kid(name string) *treeNode {
+func (n *treeNode) child(name string) *treeNode {
 	i, ok := slices.BinarySearchFunc(n.kids, name, func(k *treeNode, name string) int { return strings.Compare(k.name, name) })
 	if !ok {
 		return nil
@@ -50,7 +50,7 @@ func (n *treeNode) kid(name string) *treeNode {
 func (n *treeNode) up() (*treeNode, bool) { return n.parent, n.parent != nil }
 
 func (n *treeNode) down(name string) (*treeNode, bool) {
-	kid := n.kid(name)
+	kid := n.child(name)
 	return kid, kid != nil
 }
 
@@ -176,7 +176,7 @@ func (w *treeWalk) entry(n *treeNode, e object.TreeEntry, t *object.Tree, depth 
 		return fmt.Errorf("read %q of the commit: %w", n.path(), err)
 	}
 	if e.Mode == filemode.Symlink {
-		target, err := n.read(longestLink)
+		target, err := n.read(maxLinkLength)
 		n.link = string(target)
 		if n.link == "" && err == nil {
 			err = badTree(n.path(), errDanglingLink.Error())
@@ -213,7 +213,7 @@ func (w *treeWalk) submodules(root *treeNode) error {
 			WithHint("deploy without submodules")
 	}
 	var modules config.Modules
-	if file := root.kid(".gitmodules"); file != nil && !file.dir {
+	if file := root.child(".gitmodules"); file != nil && !file.dir {
 		content, err := file.read(smallFile)
 		if err != nil {
 			return err

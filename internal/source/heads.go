@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// largestHead is the number of bytes read from each of the headFiles.
-const largestHead = 64 << 10
+// maxHeadSize is the number of bytes read from each of the headFiles.
+const maxHeadSize = 64 << 10
 
 // headFiles are the files at the top of a tree that show whether a site has yet to be built.
 var headFiles = []string{indexFile, "index.htm", packageFile}
@@ -58,15 +58,15 @@ func (h *heads) of(name string) []byte {
 	return nil
 }
 
-// beginning is a writer that keeps the first largestHead bytes and discards the rest.
+// beginning is a writer that keeps the first maxHeadSize bytes and discards the rest.
 type beginning struct{ to *bytes.Buffer }
 
 func (b beginning) Write(p []byte) (int, error) {
-	b.to.Write(p[:min(len(p), largestHead-b.to.Len())])
+	b.to.Write(p[:min(len(p), maxHeadSize-b.to.Len())])
 	return len(p), nil
 }
 
-// SurveyFolder is LookThrough for a folder's files as returned by List. Unreadable files are treated as empty.
+// SurveyFolder is SurveyArchive for a folder's files as returned by List. Unreadable files are treated as empty.
 func SurveyFolder(dir string, files []File) Survey {
 	return surveyFiles(files, func(name string) []byte {
 		in, err := os.Open(filepath.Join(dir, filepath.FromSlash(name)))
@@ -74,7 +74,7 @@ func SurveyFolder(dir string, files []File) Survey {
 			return nil
 		}
 		defer in.Close()
-		text, _ := io.ReadAll(io.LimitReader(in, largestHead))
+		text, _ := io.ReadAll(io.LimitReader(in, maxHeadSize))
 		return text
 	})
 }

@@ -93,8 +93,8 @@ func mustParse(lines ...string) ignores {
 }
 
 func parseIgnores(b []byte) (ignores, error) {
-	if len(b) > largestText {
-		return ignores{}, errs.New(errs.Invalid, "%s is longer than %s", ignoreFile, sizeText(largestText)).WithField(ignoreFile).WithHint("make it shorter")
+	if len(b) > maxTextSize {
+		return ignores{}, errs.New(errs.Invalid, "%s is longer than %s", ignoreFile, sizeText(maxTextSize)).WithField(ignoreFile).WithHint("make it shorter")
 	}
 	b, err := textfile.Decode(ignoreFile, b)
 	if err != nil {

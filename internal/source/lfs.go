@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	largestPointer = 1 << 10 // maximum size of a Git LFS pointer, in bytes
+	maxPointerSize = 1 << 10 // maximum size of a Git LFS pointer, in bytes
 	lfsBatch       = 100     // objects per batch request
 	lfsType        = "application/vnd.git-lfs+json"
 	maxLFSResponse = 4 << 20 // maximum size of a batch response, in bytes
@@ -126,10 +126,10 @@ func findPointers(dir *treeNode, r *repo, found map[lfsObject][]*treeNode) error
 			}
 			continue
 		}
-		if n.repo != r || n.link != "" || n.size > largestPointer {
+		if n.repo != r || n.link != "" || n.size > maxPointerSize {
 			continue
 		}
-		b, err := n.read(largestPointer)
+		b, err := n.read(maxPointerSize)
 		if err != nil {
 			return err
 		}

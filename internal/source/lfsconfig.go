@@ -18,7 +18,7 @@ const lfsConfig = ".lfsconfig"
 // must pass the same checks as a repository URL, and the server receives a credential only if it was stored for that
 // server.
 func (c *clone) configuredLFS(root *treeNode) (*lfsServer, error) {
-	file := root.kid(lfsConfig)
+	file := root.child(lfsConfig)
 	if file == nil || file.dir || file.link != "" {
 		return nil, nil
 	}

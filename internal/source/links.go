@@ -17,7 +17,7 @@ import (
 
 // Reasons for rejecting a symbolic link in a site.
 var (
-	errLinkToItself = errors.New("it is a symbolic link to a folder that contains the link")
+	errSelfLink     = errors.New("it is a symbolic link to a folder that contains the link")
 	errTooManyLinks = errors.New("too many links point to other links")
 )
 
@@ -88,7 +88,7 @@ func (l *linking) place(as, link string) error {
 		return l.add(as, f)
 	}
 	if err == nil && l.endless(as, link, to) {
-		err = errLinkToItself
+		err = errSelfLink
 	}
 	switch {
 	case err != nil && file:
@@ -222,7 +222,7 @@ func (s Survey) linkedTexts(ctx context.Context, file *os.File, format Format, t
 		if !there || from == at {
 			continue
 		}
-		if f.Size > largestText {
+		if f.Size > maxTextSize {
 			return tooLong(name)
 		}
 		err := Walk(ctx, file, format, s.links.limits, func(e Entry, r io.Reader) (err error) {
@@ -239,5 +239,5 @@ func (s Survey) linkedTexts(ctx context.Context, file *os.File, format Format, t
 }
 
 func tooLong(name string) error {
-	return errs.New(errs.Invalid, "%s is longer than %s", name, sizeText(largestText)).WithField(name).WithHint("make it shorter")
+	return errs.New(errs.Invalid, "%s is longer than %s", name, sizeText(maxTextSize)).WithField(name).WithHint("make it shorter")
 }

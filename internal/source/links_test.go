@@ -38,7 +38,7 @@ func TestLinksInACircleEnd(t *testing.T) {
 			t.Errorf("a site of %s: %v", name, err)
 		}
 		archive := asFile(t, tarOf(t, append(items, item{name: "Dockerfile", body: "FROM x"})...))
-		s, err := LookThrough(ctx, archive, Tar, DefaultLimits)
+		s, err := SurveyArchive(ctx, archive, Tar, DefaultLimits)
 		if err != nil {
 			t.Fatal(err)
 		}

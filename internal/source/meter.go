@@ -81,7 +81,7 @@ func (c *contentReader) Read(p []byte) (int, error) {
 	c.meter.content += int64(n)
 	switch {
 	case c.meter.content > c.meter.limits.Bytes:
-		c.err = tooMuch("the archive unpacks to more than %d bytes", c.meter.limits.Bytes)
+		c.err = limitError("the archive unpacks to more than %d bytes", c.meter.limits.Bytes)
 	case c.meter.expanded(c.meter.content) != nil:
 		c.err = c.meter.expanded(c.meter.content)
 	case err != nil && err != io.EOF:
@@ -117,7 +117,7 @@ func (r *rawReader) Read(p []byte) (int, error) {
 		return n, errTrailingData()
 	}
 	if over := r.sum - r.meter.limits.Bytes - entryOverhead; over > 0 && over/entryOverhead > int64(r.meter.limits.Files) {
-		return n, tooMuch("the archive unpacks to more than %d bytes", r.meter.limits.Bytes)
+		return n, limitError("the archive unpacks to more than %d bytes", r.meter.limits.Bytes)
 	}
 	if err := r.meter.expanded(r.sum); err != nil {
 		return n, err

@@ -124,7 +124,7 @@ func TestIgnorePatterns(t *testing.T) {
 			t.Errorf("%q on %q: %v", c.rules, c.path, got)
 		}
 	}
-	for _, bad := range []string{"ok\n[a", "!", "/", strings.Repeat("x", largestText+1)} {
+	for _, bad := range []string{"ok\n[a", "!", "/", strings.Repeat("x", maxTextSize+1)} {
 		if _, err := parseIgnores([]byte(bad)); errs.CodeOf(err) != errs.Invalid {
 			t.Errorf("%.10q: %v", bad, err)
 		}

@@ -51,7 +51,7 @@ func (l *lister) link(name, at string) error {
 	}
 	around := func(path string) bool { return strings.HasPrefix(path+"/", to+"/") }
 	if real, err := filepath.EvalSymlinks(filepath.Dir(at)); err != nil || around(real) || slices.ContainsFunc(l.within, around) {
-		return cannotPack(name, errLinkToItself)
+		return cannotPack(name, errSelfLink)
 	}
 	l.within = append(l.within, to)
 	defer func() { l.within = l.within[:len(l.within)-1] }()

@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// shortestPointer is a lower bound for the size of an LFS pointer's three lines.
-const shortestPointer = 100
+// minPointerSize is a lower bound for the size of an LFS pointer's three lines.
+const minPointerSize = 100
 
-func mayBePointer(size int64) bool { return size >= shortestPointer && size <= largestPointer }
+func mayBePointer(size int64) bool { return size >= minPointerSize && size <= maxPointerSize }
 
 // Pointers returns the files in a folder that are Git LFS pointers. It skips unreadable files.
 func Pointers(dir string, files []File) (names []string) {
@@ -29,7 +29,7 @@ func Pointers(dir string, files []File) (names []string) {
 		if err != nil {
 			continue
 		}
-		b, err := io.ReadAll(io.LimitReader(in, largestPointer))
+		b, err := io.ReadAll(io.LimitReader(in, maxPointerSize))
 		_ = in.Close() // opened read-only
 		if _, ok := readPointer(b); ok && err == nil {
 			names = append(names, f.Path)

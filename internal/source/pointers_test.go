@@ -14,7 +14,7 @@ import (
 func TestPointersOfAFolderAndOfAnArchive(t *testing.T) {
 	_, text := pointer("a large file")
 	files := map[string]string{"index.html": strings.Repeat("x", 130), "a.png": text, "img/b.png": text, "img/c.png": strings.Replace(text, "sha256:", "md5:", 1),
-		"src/d.psd": text, "long.txt": text + strings.Repeat("\n", largestPointer), ".kontikiignore": "src/\n", ".env.png": text}
+		"src/d.psd": text, "long.txt": text + strings.Repeat("\n", maxPointerSize), ".kontikiignore": "src/\n", ".env.png": text}
 	dir := t.TempDir()
 	for name, content := range files {
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755); err != nil {
@@ -40,7 +40,7 @@ func TestPointersOfAFolderAndOfAnArchive(t *testing.T) {
 	if _, err := Pack(t.Context(), dir, "", archive); err != nil {
 		t.Fatal(err)
 	}
-	s, err := LookThrough(t.Context(), archive, TarGzip, DefaultLimits)
+	s, err := SurveyArchive(t.Context(), archive, TarGzip, DefaultLimits)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func (p publication) shows(f File) bool {
 // file reports whether a file is published, and its path in the site.
 func (p publication) file(name string) (string, bool) {
 	rel, ok := under(p.root, name)
-	return rel, ok && !isProjectFile(name, p.tree) && !p.leavesOut(name, false)
+	return rel, ok && !isProjectFile(name, p.tree) && !p.excludes(name, false)
 }
 
 // folder reports whether something in a folder may be published.
@@ -53,11 +53,11 @@ func (p publication) folder(name string) bool {
 		return true
 	}
 	_, ok := under(p.root, name)
-	return ok && !p.leavesOut(name, true)
+	return ok && !p.excludes(name, true)
 }
 
-// leavesOut applies the ignore rules. They are relative to the tree root, and an output directory may lie outside it.
-func (p publication) leavesOut(name string, dir bool) bool {
+// excludes applies the ignore rules. They are relative to the tree root, and an output directory may lie outside it.
+func (p publication) excludes(name string, dir bool) bool {
 	inTree, _ := under(p.tree, name)
 	return p.secrets.all.isIgnored(inTree, dir)
 }

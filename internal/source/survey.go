@@ -24,7 +24,7 @@ const (
 
 const (
 	defaultDockerfile = "Dockerfile"
-	largestText       = 1 << 20 // maximum size of a project or ignore file, in bytes
+	maxTextSize       = 1 << 20 // maximum size of a project or ignore file, in bytes
 )
 
 // Survey summarises an archive's contents, enough to decide how to deploy it.
@@ -57,8 +57,8 @@ const (
 	KindSite  Kind = "static"
 )
 
-// LookThrough surveys an archive in one pass and hashes each file. It returns Walk's errors.
-func LookThrough(ctx context.Context, file *os.File, format Format, limits Limits) (Survey, error) {
+// SurveyArchive surveys an archive in one pass and hashes each file. It returns Walk's errors.
+func SurveyArchive(ctx context.Context, file *os.File, format Format, limits Limits) (Survey, error) {
 	limits.Links = true
 	s := Survey{files: map[string]File{}, same: map[string][]string{}}
 	s.links = links{files: s.files, to: map[string]string{}, dirs: map[string]bool{}, limits: limits}
@@ -80,7 +80,7 @@ func LookThrough(ctx context.Context, file *os.File, format Format, limits Limit
 		}
 		settings := s.mayBeSettings(e.Name)
 		if settings {
-			if e.Size > largestText {
+			if e.Size > maxTextSize {
 				return tooLong(path.Base(e.Name))
 			}
 			to = io.MultiWriter(hash, &text)

@@ -58,7 +58,7 @@ func TestWhatATreeIsMadeInto(t *testing.T) {
 				files[f] = "x"
 			}
 			archive := archiveOf(t, files)
-			s, err := LookThrough(t.Context(), archive, Tar, DefaultLimits)
+			s, err := SurveyArchive(t.Context(), archive, Tar, DefaultLimits)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,7 +84,7 @@ func TestTheProjectFileIsReadAndNotServed(t *testing.T) {
 	for root, output := range map[string]string{"": "", "x/": "", "y/": "dist", "z/": "."} {
 		archive := archiveOf(t, map[string]string{root + "kontiki.yaml": "port: 80", root + "kontiki.staging.yaml": "a", root + "index.html": "x",
 			root + "dist/index.html": "y", root + "dist/kontiki.yaml": "the site's own", root + "kontiki.txt": "b"})
-		s, err := LookThrough(t.Context(), archive, Tar, DefaultLimits)
+		s, err := SurveyArchive(t.Context(), archive, Tar, DefaultLimits)
 		if err != nil || string(s.Project) != "port: 80" {
 			t.Errorf("%q: %q, %v", root, s.Project, err)
 		}
@@ -107,12 +107,12 @@ func TestTheProjectFileIsReadAndNotServed(t *testing.T) {
 			t.Errorf("%q: %v", root, err)
 		}
 	}
-	none, err := LookThrough(t.Context(), archiveOf(t, map[string]string{"a/kontiki.yaml": "x", "index.html": "x"}), Tar, DefaultLimits)
+	none, err := SurveyArchive(t.Context(), archiveOf(t, map[string]string{"a/kontiki.yaml": "x", "index.html": "x"}), Tar, DefaultLimits)
 	if err != nil || none.Project != nil {
 		t.Errorf("%q, %v", none.Project, err)
 	}
-	long := map[string]string{"kontiki.yaml": strings.Repeat("#", largestText+1)}
-	if _, err := LookThrough(t.Context(), archiveOf(t, long), Tar, DefaultLimits); errs.CodeOf(err) != errs.Invalid {
+	long := map[string]string{"kontiki.yaml": strings.Repeat("#", maxTextSize+1)}
+	if _, err := SurveyArchive(t.Context(), archiveOf(t, long), Tar, DefaultLimits); errs.CodeOf(err) != errs.Invalid {
 		t.Errorf("too long: %v", err)
 	}
 }
@@ -213,9 +213,9 @@ func TestOnlySettingsThatMayCountAreKept(t *testing.T) {
 	if !s.mayBeSettings("a/kontiki.yml") || s.mayBeSettings("b/kontiki.yaml") || s.mayBeSettings("a/b/kontiki.yaml") {
 		t.Error("not those of the first folder")
 	}
-	long := strings.Repeat("#", largestText+1)
+	long := strings.Repeat("#", maxTextSize+1)
 	archive := asFile(t, tarOf(t, item{name: "index.html", body: "x"}, item{name: "b/kontiki.yaml", body: long}, item{name: "c/.kontikiignore", body: long}))
-	if _, err := LookThrough(t.Context(), archive, Tar, DefaultLimits); err != nil {
+	if _, err := SurveyArchive(t.Context(), archive, Tar, DefaultLimits); err != nil {
 		t.Errorf("a long file that is no project file: %v", err)
 	}
 }

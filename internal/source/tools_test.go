@@ -198,7 +198,7 @@ func TestAProjectFileThatIsALink(t *testing.T) {
 	for name, link := range map[string]item{"hard": {name: "site/kontiki.yaml", kind: tar.TypeLink, link: "site/live.yaml"},
 		"symbolic": {name: "site/kontiki.yaml", kind: tar.TypeSymlink, link: "./live.yaml"}} {
 		archive := asFile(t, tarOf(t, item{name: "site/live.yaml", body: "port: 81"}, item{name: "site/index.html", body: "x"}, link))
-		if s, err := LookThrough(t.Context(), archive, Tar, DefaultLimits); err != nil || string(s.Project) != "port: 81" {
+		if s, err := SurveyArchive(t.Context(), archive, Tar, DefaultLimits); err != nil || string(s.Project) != "port: 81" {
 			t.Errorf("%s: %q, %v", name, s.Project, err)
 		}
 	}

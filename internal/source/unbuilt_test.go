@@ -28,7 +28,7 @@ func surveys(t *testing.T, tree map[string]string) map[string]Survey {
 	if err != nil {
 		t.Fatal(err)
 	}
-	archive, err := LookThrough(t.Context(), asFile(t, tarOf(t, items...)), Tar, DefaultLimits)
+	archive, err := SurveyArchive(t.Context(), asFile(t, tarOf(t, items...)), Tar, DefaultLimits)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -116,14 +116,14 @@ type header struct {
 // admit validates an entry before its content is read. skip is set for the archive's root directory.
 func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	if w.entries++; w.entries > w.limits.Files {
-		return Entry{}, false, tooMuch("the archive has more than %d entries", w.limits.Files)
+		return Entry{}, false, limitError("the archive has more than %d entries", w.limits.Files)
 	}
 	name, err := cleanName(h.name, h.mode.IsDir())
 	link := w.limits.Links && h.link != "" && h.mode&fs.ModeSymlink != 0
 	if err == nil && !link {
 		err = checkMode(h.mode)
 	}
-	if err == nil && len(h.link) > longestLink {
+	if err == nil && len(h.link) > maxLinkLength {
 		err = errors.New("it is a link to a name that is too long")
 	}
 	if err != nil {
@@ -213,8 +213,8 @@ func refuse(format string, args ...any) error {
 	return errs.New(errs.InvalidArchive, format, args...).WithHint("recreate the archive and upload it again")
 }
 
-// tooMuch returns the error for an archive that exceeds the limits.
-func tooMuch(format string, args ...any) error {
+// limitError returns the error for an archive that exceeds the limits.
+func limitError(format string, args ...any) error {
 	return errs.New(errs.InvalidArchive, format, args...).WithHint("include only the files that you want to deploy")
 }
 

@@ -82,7 +82,7 @@ func (w *walk) zipHeader(f *zip.File) (header, error) {
 		return in, w.meter.blame(err, f.Name)
 	}
 	defer body.Close()
-	target, err := io.ReadAll(io.LimitReader(body, longestLink+1))
+	target, err := io.ReadAll(io.LimitReader(body, maxLinkLength+1))
 	if err != nil {
 		return in, w.meter.blame(err, f.Name)
 	}
@@ -111,7 +111,7 @@ type directoryReader struct {
 func (d *directoryReader) ReadAt(p []byte, off int64) (int, error) {
 	if !d.open {
 		if d.left -= int64(len(p)); d.left < 0 {
-			return 0, tooMuch("the zip directory is too large for the limit of %d entries", d.meter.limits.Files)
+			return 0, limitError("the zip directory is too large for the limit of %d entries", d.meter.limits.Files)
 		}
 	}
 	return d.meter.ReadAt(p, off)

@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// marksDir holds one file per release with the content hash (the ETag) and modification time of each file. These are
+// etagsDir holds one file per release with the content hash (the ETag) and modification time of each file. These are
 // the same on every node, and across releases for unchanged files.
-const marksDir = "marks"
+const etagsDir = "marks"
 
 // etagSize is the number of SHA-256 hex digits in an ETag.
 const etagSize = 24
 
-func marksFile(project, deployment string) string {
-	return filepath.Join(project, marksDir, deployment)
+func etagsFile(project, deployment string) string {
+	return filepath.Join(project, etagsDir, deployment)
 }
 
-// writeMarks records the hashes of a complete release's files. Without them, ETags are derived from the deployment ID.
-func (s *Sites) writeMarks(want release) {
+// writeETags records the hashes of a complete release's files. Without them, ETags are derived from the deployment ID.
+func (s *Sites) writeETags(want release) {
 	var text bytes.Buffer
 	for _, f := range want.manifest.Files {
 		text.WriteString(f.SHA256[:etagSize])
@@ -32,7 +32,7 @@ func (s *Sites) writeMarks(want release) {
 		}
 		fmt.Fprintf(&text, " %s\n", f.Path)
 	}
-	file := marksFile(s.project(want.project), want.deployment)
+	file := etagsFile(s.project(want.project), want.deployment)
 	if was, err := os.ReadFile(file); err == nil && bytes.Equal(was, text.Bytes()) {
 		return
 	}
@@ -76,14 +76,14 @@ func (o *openRoot) listing() *listing {
 	if l := o.listed.Load(); l != nil {
 		return l
 	}
-	text, err := os.ReadFile(marksFile(filepath.Dir(filepath.Dir(o.path)), filepath.Base(o.path)))
+	text, err := os.ReadFile(etagsFile(filepath.Dir(filepath.Dir(o.path)), filepath.Base(o.path)))
 	if err != nil {
 		return nil
 	}
 	l := &listing{marks: map[string]mark{}}
 	for line := range strings.Lines(string(text)) {
 		if known, path, ok := strings.Cut(strings.TrimSuffix(line, "\n"), " "); ok {
-			l.marks[path] = parseMark(known)
+			l.marks[path] = parseETag(known)
 		}
 	}
 	l.builds = buildsOf(l.marks)
@@ -91,7 +91,7 @@ func (o *openRoot) listing() *listing {
 	return l
 }
 
-func parseMark(text string) mark {
+func parseETag(text string) mark {
 	tag, at, _ := strings.Cut(text, ",")
 	m := mark{tag: tag}
 	if seconds, err := strconv.ParseInt(at, 10, 64); err == nil {

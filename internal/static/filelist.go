@@ -35,7 +35,7 @@ func pathsOf(manifest source.Manifest) []byte {
 // describe writes the metadata that servers need for a release.
 func (s *Sites) describe(want release) {
 	s.writeNames(want)
-	s.writeMarks(want)
+	s.writeETags(want)
 }
 
 // writeNames records the file list of a complete release. A failure is only logged: without the list, every missing
@@ -68,7 +68,7 @@ func replace(file string, text []byte) error {
 // removeNames removes the files that describe wrote. It runs before the release is removed, because nothing would find
 // them afterwards.
 func (s *Sites) removeNames(project, deployment string) error {
-	names, marks := namesFile(s.project(project), deployment), marksFile(s.project(project), deployment)
+	names, marks := namesFile(s.project(project), deployment), etagsFile(s.project(project), deployment)
 	for _, f := range []string{names, tempLink(names), marks, tempLink(marks)} {
 		if err := os.Remove(f); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 			return fmt.Errorf("remove the file list of a release: %w", err)

@@ -51,7 +51,7 @@ func buildsOf(names map[string]mark) builds {
 		if short(stem) != "" {
 			b.short++
 		}
-		b.sure = b.sure || hexHash(stem) || surelyRandom(short(stem))
+		b.sure = b.sure || hexHash(stem) || clearlyRandom(short(stem))
 	}
 	return found
 }
@@ -67,7 +67,7 @@ func (b builds) hashed(name string) bool {
 	if folder == nil || !folder.sure {
 		return false
 	}
-	if hexHash(stem) || surelyRandom(short(stem)) {
+	if hexHash(stem) || clearlyRandom(short(stem)) {
 		return true
 	}
 	// Many hashes, such as DiwrgTda, look like words. Accept them if most scripts in the folder have one.
@@ -120,8 +120,8 @@ func short(stem string) string {
 	return hash
 }
 
-// surelyRandom reports whether hash is an unpronounceable mix of letters and digits that no person would write.
-func surelyRandom(hash string) bool {
+// clearlyRandom reports whether hash is an unpronounceable mix of letters and digits that no person would write.
+func clearlyRandom(hash string) bool {
 	parts, digits := words(hash), false
 	for _, part := range parts {
 		digits = digits || kind(part[0]) == digit

@@ -385,7 +385,7 @@ func TestTheFilesOfAReleaseAreReadOnce(t *testing.T) {
 	for i := range 50_000 {
 		fmt.Fprintf(&marks, "%024x some/path/%d.txt\n", i, i)
 	}
-	if err := os.WriteFile(marksFile(filepath.Join(s.dir, "p"), "D"), []byte(marks.String()), 0o644); err != nil {
+	if err := os.WriteFile(etagsFile(filepath.Join(s.dir, "p"), "D"), []byte(marks.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	root, err := s.roots.acquire(s.dir, filepath.Join(s.dir, "p", releasesDir, "D"))

@@ -62,7 +62,7 @@ func Open(dataDir string, syncer Syncer) (*Sites, error) {
 			return nil, disk.Error(err, "create %s", dir)
 		}
 	}
-	if err := s.removeLeftOvers(); err != nil {
+	if err := s.removeLeftovers(); err != nil {
 		return nil, err
 	}
 	s.server = NewServer(s.static)
@@ -76,7 +76,7 @@ func (s *Sites) Server() *Server { return s.server }
 // Close closes the server's open directories.
 func (s *Sites) Close() { s.server.Close() }
 
-func (s *Sites) removeLeftOvers() error {
+func (s *Sites) removeLeftovers() error {
 	if err := removeAll(s.static, oldPrefix); err != nil {
 		return err
 	}

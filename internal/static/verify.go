@@ -37,7 +37,7 @@ func (s *Sites) Verify(project, deployment string, manifest source.Manifest, thr
 // describeEarlier writes the serving metadata for a release created by an older Kontiki version. If the project is
 // locked, it leaves that to the next call.
 func (s *Sites) describeEarlier(want release) {
-	if _, err := os.Lstat(marksFile(s.project(want.project), want.deployment)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(etagsFile(s.project(want.project), want.deployment)); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)

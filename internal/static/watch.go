@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// pollEvery is the interval for checking every project's current link and adding new watches.
-	pollEvery = 2 * time.Second
+	// pollInterval is the interval for checking every project's current link and adding new watches.
+	pollInterval = 2 * time.Second
 	// maxWatches limits the inotify watches; further projects are only polled.
 	maxWatches = 6000
 	// gather is how long events are batched before they are reported.
@@ -80,7 +80,7 @@ type watch struct {
 }
 
 func (w *watch) run(ctx context.Context, events <-chan []byte, changed func([]string)) {
-	tick := time.NewTicker(pollEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	w.poll()
 	var tell <-chan time.Time

@@ -18,7 +18,7 @@ import (
 
 // openDestination opens the destination of a backup.
 func (c *Creator) openDestination(ctx context.Context, b *fsm.Backup, progress func()) (store.Store, error) {
-	p := store.Place{To: b.To, Alive: progress}
+	p := store.Destination{To: b.To, Alive: progress}
 	if fsm.BucketOf(b.To) == "" {
 		for other := range c.Replica.State().Backups() {
 			switch {

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	planPause = 200 * time.Millisecond // minimum interval between plans
-	planEvery = 5 * time.Second        // maximum interval, for work that becomes due without a state change
-	stallsFor = 15 * time.Minute       // time without progress before an order is reassigned
+	minPlanInterval = 200 * time.Millisecond // minimum interval between plans
+	planInterval    = 5 * time.Second        // maximum interval, for work that becomes due without a state change
+	stallTimeout    = 15 * time.Minute       // time without progress before an order is reassigned
 )
 
 // Lead schedules the creation and removal of backups while this node is the leader in term.
@@ -24,10 +24,10 @@ func (s *Schedule) Lead(ctx context.Context, term uint64) {
 		if err := s.leadOnce(ctx, term, &watch); err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("failed to schedule a backup", "term", term, "error", err)
 		}
-		if backoff.For(ctx, planPause) != nil {
+		if backoff.For(ctx, minPlanInterval) != nil {
 			return
 		}
-		tick := time.NewTimer(planEvery)
+		tick := time.NewTimer(planInterval)
 		select {
 		case <-changed:
 		case <-tick.C:
@@ -67,5 +67,5 @@ func (w *watch) stalled(b *fsm.Backup) bool {
 	if w.id != b.ID || w.index != b.ModifyIndex {
 		w.id, w.index, w.since = b.ID, b.ModifyIndex, time.Now()
 	}
-	return time.Since(w.since) >= stallsFor
+	return time.Since(w.since) >= stallTimeout
 }

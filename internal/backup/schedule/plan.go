@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	firstRetry = time.Minute
-	mostRetry  = time.Hour
-	skewed     = 5 * time.Minute // tolerated clock skew between nodes
+	initialRetryDelay = time.Minute
+	maxRetryDelay     = time.Hour
+	skewed            = 5 * time.Minute // tolerated clock skew between nodes
 )
 
 // Plan returns the order to commit now, or nil: a new backup, or the removal of one beyond the retention. stalled
@@ -53,7 +53,7 @@ func again(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
 		return true
 	}
 	waited := fsm.Millis(now - b.FailedAt).Std()
-	return waited >= backoff.Doubled(firstRetry, b.Failures, mostRetry) || waited < -skewed
+	return waited >= backoff.Doubled(initialRetryDelay, b.Failures, maxRetryDelay) || waited < -skewed
 }
 
 // choose returns the node that creates a backup, or "". It prefers the node of the last backup, because the folder may

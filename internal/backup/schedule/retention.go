@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// lackedVolumes matches the entries of fsm.Backup.Lacks that name a project's volumes on one node.
-var lackedVolumes = regexp.MustCompile(`the volumes of project \S+ on node \S+:`)
+// missingVolumes matches the entries of fsm.Backup.Lacks that name a project's volumes on one node.
+var missingVolumes = regexp.MustCompile(`the volumes of project \S+ on node \S+:`)
 
 // oldest returns the first of the sorted backups that retention may remove, or nil. It keeps the newest backup, the newest complete one,
 // and for volumes that later backups lack, the newest one that has them.
@@ -28,7 +28,7 @@ func oldest(sorted []*fsm.Backup) *fsm.Backup {
 	keepNewest(listsAllVolumes)
 	lacked := map[string]bool{}
 	for _, b := range sorted {
-		for _, volumes := range lackedVolumes.FindAllString(b.Lacks, -1) {
+		for _, volumes := range missingVolumes.FindAllString(b.Lacks, -1) {
 			lacked[volumes] = true
 		}
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	aliveEvery  = time.Minute      // interval between progress reports
-	commitLimit = 10 * time.Minute // how long to retry committing a report; then the order runs again
+	heartbeatInterval = time.Minute      // interval between progress reports
+	commitTimeout     = 10 * time.Minute // how long to retry committing a report; then the order runs again
 )
 
 // order identifies an order assigned to this node.
@@ -45,9 +45,9 @@ func (s *Schedule) Run(ctx context.Context) {
 			}
 			run, stop := context.WithCancel(ctx)
 			given[o] = stop
-			work.Go(func() { s.carryOut(run, b) })
+			work.Go(func() { s.execute(run, b) })
 		}
-		if backoff.For(ctx, planPause) == nil {
+		if backoff.For(ctx, minPlanInterval) == nil {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -73,7 +73,7 @@ func (s *Schedule) orders() map[order]*fsm.Backup {
 	return out
 }
 
-func (s *Schedule) carryOut(ctx context.Context, b *fsm.Backup) {
+func (s *Schedule) execute(ctx context.Context, b *fsm.Backup) {
 	log := s.cfg.Logger.With("backup", b.Name, "attempt", b.Attempt, "to", b.To)
 	report := fsm.BackupReport{ID: b.ID, Attempt: b.Attempt}
 	var err error
@@ -124,7 +124,7 @@ func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Made, error) {
 	defer telling.Wait()
 	defer stop()
 	telling.Go(func() {
-		for told := int64(0); backoff.For(alive, aliveEvery) == nil; {
+		for told := int64(0); backoff.For(alive, heartbeatInterval) == nil; {
 			if now := steps.Load(); now != told {
 				told = now
 				_, _ = s.cfg.Propose(alive, s.command(fsm.BackupProgress{ID: b.ID, Attempt: b.Attempt, Size: size.Load()})) // the next report supersedes it
@@ -154,7 +154,7 @@ func (s *Schedule) current(ctx context.Context, b *fsm.Backup) error {
 
 // commit proposes a report and retries until the outcome is known.
 func (s *Schedule) commit(ctx context.Context, body fsm.Body) error {
-	ctx, cancel := context.WithTimeout(ctx, commitLimit)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	cmd := s.command(body)
 	for try := 1; ; try++ {

@@ -69,7 +69,7 @@ func takeOver(t *testing.T, noticed bool) (*fsm.Backup, map[string]int64, error)
 	for node, end := range ended {
 		s := schedule.New(schedule.Config{Node: node, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, Renew: func(context.Context) error { return nil },
 			Make: func(ctx context.Context, b *fsm.Backup, _ func(int64), final func() error) (schedule.Made, error) {
-				at, err := store.Open(store.Place{To: "s3://backups", Endpoint: server.URL, AccessKey: "key", Secret: "secret"})
+				at, err := store.Open(store.Destination{To: "s3://backups", Endpoint: server.URL, AccessKey: "key", Secret: "secret"})
 				if err != nil {
 					return schedule.Made{}, err
 				}

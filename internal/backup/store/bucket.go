@@ -26,13 +26,13 @@ type bucket struct {
 }
 
 const (
-	leastPart  = 16 << 20 // minimum part size; one part is buffered in memory
-	mostParts  = 10_000
-	tidyWithin = 30 * time.Second
-	mostPart   = 5 << 30
+	minPartSize    = 16 << 20 // minimum part size; one part is buffered in memory
+	maxParts       = 10_000
+	cleanupTimeout = 30 * time.Second
+	maxPartSize    = 5 << 30
 )
 
-func openBucket(p Place, name, prefix string) (Store, error) {
+func openBucket(p Destination, name, prefix string) (Store, error) {
 	at, err := url.Parse(p.Endpoint)
 	if err != nil || at.Host == "" {
 		return nil, errs.New(errs.Invalid, "%q is not a valid S3 endpoint", errs.Clip(p.Endpoint)).WithField("backup_endpoint").WithHint("specify a URL, such as https://s3.example.org")
@@ -46,14 +46,14 @@ func openBucket(p Place, name, prefix string) (Store, error) {
 
 // partSize returns the part size for a file of about expected bytes, so that it stays within the limit on parts.
 func partSize(expected int64) uint64 {
-	size := max(leastPart, (expected+expected/8)/mostParts+1)
-	return uint64(min((size+(1<<20)-1)>>20<<20, mostPart))
+	size := max(minPartSize, (expected+expected/8)/maxParts+1)
+	return uint64(min((size+(1<<20)-1)>>20<<20, maxPartSize))
 }
 
 // Put implements Store.
 func (b *bucket) Put(ctx context.Context, name string, expected int64, write func(io.Writer) error) (File, error) {
 	key := b.prefix + name
-	if err := b.tidy(ctx, key); err != nil { // left by a crashed process
+	if err := b.cleanUp(ctx, key); err != nil { // left by a crashed process
 		return File{}, b.explain("look for unfinished uploads", err)
 	}
 	if err := fault.Point("backup.upload.before"); err != nil {
@@ -61,15 +61,15 @@ func (b *bucket) Put(ctx context.Context, name string, expected int64, write fun
 	}
 	written, err := b.upload(ctx, key, expected, write)
 	if err != nil {
-		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyWithin)
+		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		return File{}, errors.Join(b.explain("write "+name, err), b.tidy(late, key))
+		return File{}, errors.Join(b.explain("write "+name, err), b.cleanUp(late, key))
 	}
 	if err := fault.Point("backup.upload.written"); err != nil {
 		return File{}, err
 	}
 	if err := b.verify(ctx, key, written); err != nil {
-		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyWithin)
+		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		return File{}, errors.Join(b.explain("read "+name+" back", err), b.Remove(late, name))
 	}
@@ -102,9 +102,9 @@ func (b *bucket) verify(ctx context.Context, key string, written File) error {
 	return same(ctx, in, b.alive, written, "s3://"+b.name+"/"+key)
 }
 
-// tidy removes the incomplete uploads of a file. Services that do not list them, or not for this access key, remove
+// cleanUp removes the incomplete uploads of a file. Services that do not list them, or not for this access key, remove
 // them automatically or through a lifecycle rule.
-func (b *bucket) tidy(ctx context.Context, key string) error {
+func (b *bucket) cleanUp(ctx context.Context, key string) error {
 	err := b.client.RemoveIncompleteUpload(ctx, b.name, key)
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusNotFound, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented:
@@ -115,7 +115,7 @@ func (b *bucket) tidy(ctx context.Context, key string) error {
 
 // Remove implements Store.
 func (b *bucket) Remove(ctx context.Context, name string) error {
-	if err := b.tidy(ctx, b.prefix+name); err != nil {
+	if err := b.cleanUp(ctx, b.prefix+name); err != nil {
 		return b.explain("remove incomplete uploads of "+name, err)
 	}
 	err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})

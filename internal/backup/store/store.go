@@ -16,8 +16,8 @@ import (
 	"kontiki/errs"
 )
 
-// Place is a backup destination.
-type Place struct {
+// Destination is a backup destination.
+type Destination struct {
 	To string // a folder, or s3://<bucket>/<prefix>
 	// Known lists the files that this node wrote to the folder. If none of them exists, the folder is rejected, because
 	// its share is probably not mounted.
@@ -48,7 +48,7 @@ type Store interface {
 }
 
 // Open returns the store for a destination, without checking that it exists.
-func Open(p Place) (Store, error) {
+func Open(p Destination) (Store, error) {
 	if rest, is := strings.CutPrefix(p.To, "s3://"); is {
 		bucket, prefix, _ := strings.Cut(strings.TrimSuffix(rest, "/"), "/")
 		if prefix != "" {

@@ -37,13 +37,13 @@ func twoParts(w io.Writer) error {
 
 // place is a backup destination whose files the test can list.
 type place struct {
-	store.Place
+	store.Destination
 	list func() map[string]int64 // by name
 }
 
 func inFolder(t *testing.T) place {
 	dir := t.TempDir()
-	return place{store.Place{To: dir}, func() map[string]int64 {
+	return place{store.Destination{To: dir}, func() map[string]int64 {
 		out := map[string]int64{}
 		entries, err := os.ReadDir(dir)
 		if err != nil {
@@ -73,7 +73,7 @@ func inBucket(t *testing.T, begin func(w http.ResponseWriter, r *http.Request) b
 		}
 	}))
 	t.Cleanup(server.Close)
-	return place{store.Place{To: "s3://backups/kontiki/", Endpoint: server.URL, AccessKey: "key", Secret: "secret"}, func() map[string]int64 {
+	return place{store.Destination{To: "s3://backups/kontiki/", Endpoint: server.URL, AccessKey: "key", Secret: "secret"}, func() map[string]int64 {
 		all, err := backend.ListBucket("backups", &gofakes3.Prefix{}, gofakes3.ListBucketPage{})
 		if err != nil {
 			t.Fatal(err)
@@ -91,7 +91,7 @@ func everywhere(t *testing.T, test func(t *testing.T, p place)) {
 	t.Run("bucket", func(t *testing.T) { test(t, inBucket(t, nil)) })
 }
 
-func open(t *testing.T, p store.Place) store.Store {
+func open(t *testing.T, p store.Destination) store.Store {
 	t.Helper()
 	s, err := store.Open(p)
 	if err != nil {
@@ -102,7 +102,7 @@ func open(t *testing.T, p store.Place) store.Store {
 
 func TestAFileIsPutAndRemoved(t *testing.T) {
 	everywhere(t, func(t *testing.T, p place) {
-		s := open(t, p.Place)
+		s := open(t, p.Destination)
 		sum := sha256.Sum256(content)
 		file, err := s.Put(t.Context(), "a.age", 0, write)
 		if err != nil || file.Size != int64(len(content)) || file.Digest != "sha256:"+hex.EncodeToString(sum[:]) {
@@ -127,7 +127,7 @@ func TestAFileIsPutAndRemoved(t *testing.T) {
 
 func TestAFileThatIsNotWrittenToItsEndIsNotThere(t *testing.T) {
 	everywhere(t, func(t *testing.T, p place) {
-		s, stop := open(t, p.Place), errs.New(errs.StaleReport, "another node has the order")
+		s, stop := open(t, p.Destination), errs.New(errs.StaleReport, "another node has the order")
 		_, err := s.Put(t.Context(), "a.age", 0, func(w io.Writer) error { return errors.Join(write(w), stop) })
 		if errs.CodeOf(err) != errs.StaleReport {
 			t.Errorf("the error is %v", err)
@@ -153,7 +153,7 @@ func TestAFileIsPutWhereverTheLastOneDied(t *testing.T) {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
-		s := open(t, p.Place)
+		s := open(t, p.Destination)
 		if _, err := s.Put(t.Context(), "a.age", 0, write); !errors.Is(err, fault.ErrInjected) {
 			t.Errorf("%s did not fire: %v", point, err)
 		}
@@ -168,7 +168,7 @@ func TestAFileIsPutWhereverTheLastOneDied(t *testing.T) {
 
 func TestAFolderThatIsNotTheRightOneIsRefused(t *testing.T) {
 	p := inFolder(t)
-	for name, at := range map[string]store.Place{
+	for name, at := range map[string]store.Destination{
 		"mkdir -p":             {To: filepath.Join(p.To, "no", "such")},
 		"mount the share":      {To: p.To, Known: []string{"one.age", "two.age"}},
 		"touch":                {To: p.To, Others: []string{"one.age"}},
@@ -207,7 +207,7 @@ func TestAFolderIsRecognizedByOtherNodesBackupsOrAMarker(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(p.To, tt.file), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := open(t, p.Place).Put(t.Context(), "a.age", 0, write); (err == nil) != tt.ok {
+		if _, err := open(t, p.Destination).Put(t.Context(), "a.age", 0, write); (err == nil) != tt.ok {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}
@@ -221,7 +221,7 @@ func TestALeftOverOfADeadProcessGoes(t *testing.T) {
 		}
 	}
 	p.Known = []string{"old.age"}
-	if _, err := open(t, p.Place).Put(t.Context(), "a.age", 0, write); err != nil {
+	if _, err := open(t, p.Destination).Put(t.Context(), "a.age", 0, write); err != nil {
 		t.Fatal(err)
 	}
 	if got := fmt.Sprint(p.list()); got != fmt.Sprintf("map[.of-others.age.partial:1 a.age:%d old.age:1]", len(content)) {
@@ -240,7 +240,7 @@ func TestAFileThatIsNotWhatWasWrittenIsRemoved(t *testing.T) {
 		_, _ = w.Write(content[1:])
 		return true
 	})
-	if _, err := open(t, p.Place).Put(t.Context(), "a.age", 0, write); errs.CodeOf(err) != errs.Digest {
+	if _, err := open(t, p.Destination).Put(t.Context(), "a.age", 0, write); errs.CodeOf(err) != errs.Digest {
 		t.Errorf("it is %v", err)
 	}
 	if got := p.list(); len(got) != 0 {
@@ -255,11 +255,11 @@ func TestWhatTheServiceRefusesIsExplained(t *testing.T) {
 			_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", code)
 			return true
 		})
-		if _, err := open(t, p.Place).Put(t.Context(), "a.age", 0, write); errs.CodeOf(err) != errs.Unavailable || !strings.Contains(errs.From(err).Hint, hint) {
+		if _, err := open(t, p.Destination).Put(t.Context(), "a.age", 0, write); errs.CodeOf(err) != errs.Unavailable || !strings.Contains(errs.From(err).Hint, hint) {
 			t.Errorf("%s: %v, %s", code, err, errs.From(err).Hint)
 		}
 	}
-	if _, err := store.Open(store.Place{To: "s3://backups", Endpoint: "minio:9000"}); errs.CodeOf(err) != errs.Invalid {
+	if _, err := store.Open(store.Destination{To: "s3://backups", Endpoint: "minio:9000"}); errs.CodeOf(err) != errs.Invalid {
 		t.Errorf("an address without a scheme: %v", err)
 	}
 }
@@ -278,7 +278,7 @@ func TestAnUploadThatFailsIsAborted(t *testing.T) {
 		}
 		return false
 	})
-	if _, err := open(t, p.Place).Put(t.Context(), "a.age", 0, twoParts); err == nil || parts.Load() == 0 || aborted.Load() == 0 {
+	if _, err := open(t, p.Destination).Put(t.Context(), "a.age", 0, twoParts); err == nil || parts.Load() == 0 || aborted.Load() == 0 {
 		t.Errorf("%d second parts, %d aborts: %v", parts.Load(), aborted.Load(), err)
 	}
 }

@@ -39,7 +39,7 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 			d.clear(clear)
 		}
 	}
-	for range mostTries { // another process may mistake a new directory for an abandoned one
+	for range maxAttempts { // another process may mistake a new directory for an abandoned one
 		path, err := os.MkdirTemp(parent, prefix)
 		if err != nil {
 			return nil, err
@@ -55,7 +55,7 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 	return nil, fmt.Errorf("create a directory under %s: none could be locked", parent)
 }
 
-const mostTries = 10
+const maxAttempts = 10
 
 // hold locks a directory. It fails if the directory is already locked or gone.
 func hold(path string) (*Dir, bool) {

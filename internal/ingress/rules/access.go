@@ -84,7 +84,7 @@ func (a access) admits(w http.ResponseWriter, req *http.Request, host string, cl
 
 func busy(err error) *errs.Error {
 	e := errs.New(errs.TooMany, "too many sign-in attempts").WithHint("try again in a moment")
-	if !errors.Is(err, errCrowded) {
+	if !errors.Is(err, errOverloaded) {
 		e.Message = "the password check timed out"
 	}
 	return e

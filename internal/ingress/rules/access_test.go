@@ -117,7 +117,7 @@ func TestAPasswordIsRememberedForSomeMinutes(t *testing.T) {
 				}
 			}
 			d := c.digest("a", hash, password)
-			time.Sleep(rememberFor - time.Second) // virtual time
+			time.Sleep(cacheTTL - time.Second) // virtual time
 			if right, known := c.recall(d); right != want || !known {
 				t.Errorf("%s is forgotten too soon", password)
 			}
@@ -143,19 +143,19 @@ func TestWhatIsRememberedIsBounded(t *testing.T) {
 	c := newChecker()
 	right := c.digest("team", "hash", "right")
 	c.remember(right, true)
-	for i := range 3 * mostKnown {
+	for i := range 3 * maxCached {
 		c.remember([32]byte{byte(i), byte(i >> 8), byte(i >> 16), 1}, false)
-		if len(c.known) > mostKnown {
+		if len(c.known) > maxCached {
 			t.Fatalf("%d passwords are remembered", len(c.known))
 		}
 	}
 	if _, known := c.recall(right); !known {
 		t.Error("guesses have driven out a password that is right")
 	}
-	for i := range 2 * mostKnown {
+	for i := range 2 * maxCached {
 		c.remember([32]byte{byte(i), byte(i >> 8), byte(i >> 16), 2}, true)
 	}
-	if len(c.known) > mostKnown {
+	if len(c.known) > maxCached {
 		t.Errorf("%d passwords are remembered", len(c.known))
 	}
 }
@@ -172,22 +172,22 @@ func TestGuessingLeavesOthersTheirTurn(t *testing.T) {
 			t.Fatal(err)
 		}
 		var all sync.WaitGroup
-		late := make(chan error, mostWaiting)
-		for i := range mostWaiting {
+		late := make(chan error, maxWaiting)
+		for i := range maxWaiting {
 			all.Go(func() {
 				_, err := c.check(t.Context(), guesser.Next(), "team", hash, strings.Repeat("x", i))
 				late <- err
 			})
 		}
 		synctest.Wait()
-		if _, err := c.check(t.Context(), guesser, "team", hash, "one more"); err != errCrowded {
+		if _, err := c.check(t.Context(), guesser, "team", hash, "one more"); err != errOverloaded {
 			t.Errorf("one more guess: %v", err)
 		}
 		if right, err := c.check(t.Context(), other, "team", hash, "right"); !right || err != nil {
 			t.Errorf("somebody else: %v, %v", right, err)
 		}
 		all.Wait() // until they time out
-		for range mostWaiting {
+		for range maxWaiting {
 			if err := <-late; err == nil {
 				t.Error("a guess was checked beside another of the same client")
 			}

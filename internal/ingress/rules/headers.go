@@ -25,8 +25,8 @@ type change struct {
 	closed      bool   // mark the response as private for caches
 }
 
-// onlyTheirs keeps the responses of a restricted deployment out of shared caches.
-var onlyTheirs = headerRule{changes: []change{{name: "Cache-Control", closed: true}}}
+// privateCaching keeps the responses of a restricted deployment out of shared caches.
+var privateCaching = headerRule{changes: []change{{name: "Cache-Control", closed: true}}}
 
 func newHeaderRule(r fsm.HeaderRule) headerRule {
 	out := headerRule{}
@@ -62,7 +62,7 @@ func withHeaders(w http.ResponseWriter, rules []headerRule, host string, req *ht
 			continue
 		}
 		for _, c := range r.changes {
-			c.value = fill(c.value, found, asItIs)
+			c.value = fill(c.value, found, verbatim)
 			changes = append(changes, c)
 		}
 	}

@@ -25,8 +25,8 @@ func readHeaders(text string, note func(line int, what string)) (rules []headerR
 				note(n, "invalid path; its headers are ignored too")
 				continue
 			}
-			if len(rules) == mostFileRules {
-				note(n, "the limit is "+strconv.Itoa(mostFileRules)+" paths; the rest of the file is ignored too")
+			if len(rules) == maxFileRules {
+				note(n, "the limit is "+strconv.Itoa(maxFileRules)+" paths; the rest of the file is ignored too")
 				return rules
 			}
 			rules = append(rules, headerRule{from: from})
@@ -40,8 +40,8 @@ func readHeaders(text string, note func(line int, what string)) (rules []headerR
 		case at == nil:
 		case wrong != "":
 			note(n, wrong)
-		case count == mostFileRules:
-			note(n, "the limit is "+strconv.Itoa(mostFileRules)+" headers; the rest of the file is ignored too")
+		case count == maxFileRules:
+			note(n, "the limit is "+strconv.Itoa(maxFileRules)+" headers; the rest of the file is ignored too")
 			return rules
 		default:
 			count++

@@ -12,12 +12,12 @@ import (
 	"kontiki/fsm"
 )
 
-// PassName is the name of the cookie that bypasses maintenance mode, and of the query parameter that sets it:
+// BypassName is the name of the cookie that bypasses maintenance mode, and of the query parameter that sets it:
 // https://<host>/?kontiki-pass=<pass>.
-const PassName = "kontiki-pass"
+const BypassName = "kontiki-pass"
 
-// usualBreak is the default Retry-After during maintenance.
-const usualBreak = 5 * time.Minute
+// defaultRetryAfter is the default Retry-After during maintenance.
+const defaultRetryAfter = 5 * time.Minute
 
 // Closed serves the maintenance page unless the request has the pass. It reports whether it has responded.
 func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
@@ -25,21 +25,21 @@ func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 		return false
 	}
 	query := req.URL.Query()
-	if pass := query.Get(PassName); pass != "" && opens(m, pass) && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
-		http.SetCookie(w, &http.Cookie{Name: PassName, Value: pass, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode,
+	if pass := query.Get(BypassName); pass != "" && opens(m, pass) && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
+		http.SetCookie(w, &http.Cookie{Name: BypassName, Value: pass, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode,
 			Secure: req.TLS != nil || strings.EqualFold(req.Header.Get("X-Forwarded-Proto"), "https")})
 		w.Header().Set("Referrer-Policy", "no-referrer") // the URL contains the pass
-		lead(w, http.StatusSeeOther, withoutPass(req))
+		lead(w, http.StatusSeeOther, withoutBypass(req))
 		return true
 	}
-	for _, c := range req.CookiesNamed(PassName) {
+	for _, c := range req.CookiesNamed(BypassName) {
 		if opens(m, c.Value) {
 			return false
 		}
 	}
 	wait := m.RetryAfter.Std()
 	if wait == 0 {
-		wait = usualBreak
+		wait = defaultRetryAfter
 	}
 	e := errs.New(errs.Unavailable, "this site is under maintenance").WithHint("try again later")
 	text := m.Page
@@ -56,11 +56,11 @@ func opens(m *fsm.Maintenance, pass string) bool {
 	return subtle.ConstantTimeCompare(sum[:], m.Pass) == 1
 }
 
-// withoutPass returns the request's path and query without the pass. The rest of the query is unchanged.
-func withoutPass(req *http.Request) string {
+// withoutBypass returns the request's path and query without the pass. The rest of the query is unchanged.
+func withoutBypass(req *http.Request) string {
 	var kept []string
 	for part := range strings.SplitSeq(req.URL.RawQuery, "&") {
-		if name, _, _ := strings.Cut(part, "="); part != "" && name != PassName {
+		if name, _, _ := strings.Cut(part, "="); part != "" && name != BypassName {
 			kept = append(kept, part)
 		}
 	}

@@ -34,7 +34,7 @@ func TestClosed(t *testing.T) {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			req, rec := httptest.NewRequest(method, "http://app.example.org:8080/x", nil), httptest.NewRecorder()
 			req.Header.Set("Accept", tt.accept)
-			req.Header.Set("Cookie", PassName+"=wrong")
+			req.Header.Set("Cookie", BypassName+"=wrong")
 			if !Closed(rec, req, tt.m) {
 				t.Fatalf("%s: open", tt.name)
 			}

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	rememberFor   = 5 * time.Minute
-	mostKnown     = 10_000 // cached results
-	mostWaiting   = 200    // pending checks per client: enough for a page and its assets
-	checkPatience = 10 * time.Second
+	cacheTTL     = 5 * time.Minute
+	maxCached    = 10_000 // cached results
+	maxWaiting   = 200    // pending checks per client: enough for a page and its assets
+	checkTimeout = 10 * time.Second
 )
 
 // HashPassword returns a password hash for access.users in a project file. A password that is too long is an Invalid
@@ -38,7 +38,7 @@ func HashPassword(password string) (string, error) {
 	return string(hash), nil
 }
 
-var errCrowded = errors.New("too many pending password checks for this client")
+var errOverloaded = errors.New("too many pending password checks for this client")
 
 // passwords is shared by all deployments, so that cached results survive a redeploy.
 var passwords = newChecker()
@@ -76,10 +76,10 @@ func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, pass
 	}
 	who := origin(client)
 	if !c.wait(who, 1) {
-		return false, errCrowded
+		return false, errOverloaded
 	}
 	defer c.wait(who, -1)
-	ctx, cancel := context.WithTimeout(ctx, checkPatience)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	release, err := c.locks.Alone(ctx, who, c.room)
 	if err != nil {
@@ -128,7 +128,7 @@ func (c *checker) remember(digest [sha256.Size]byte, right bool) {
 		func(v verdict) bool { return !v.right },
 		func(verdict) bool { return true },
 	} {
-		if len(c.known) < mostKnown {
+		if len(c.known) < maxCached {
 			break
 		}
 		for d, v := range c.known {
@@ -137,7 +137,7 @@ func (c *checker) remember(digest [sha256.Size]byte, right bool) {
 			}
 		}
 	}
-	c.known[digest] = verdict{right, now.Add(rememberFor)}
+	c.known[digest] = verdict{right, now.Add(cacheTTL)}
 }
 
 // wait adds more to a client's pending checks, and reports false if that would exceed the limit.
@@ -145,7 +145,7 @@ func (c *checker) wait(who string, more int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.waiting[who] + more
-	if n > mostWaiting {
+	if n > maxWaiting {
 		return false
 	}
 	if c.waiting[who] = n; n == 0 {

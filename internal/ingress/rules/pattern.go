@@ -9,8 +9,8 @@ import (
 // splat is the name of the variable that * captures.
 const splat = "splat"
 
-// mostParts limits the size of a pattern.
-const mostParts = 50
+// maxParts limits the size of a pattern.
+const maxParts = 50
 
 // pattern matches a path with variables and, optionally, a host.
 type pattern struct {
@@ -49,7 +49,7 @@ func newPattern(host, path string, names bool) (pattern, bool) {
 			continue
 		}
 		text(i)
-		if n := len(p.parts); n > mostParts || n > 0 && p.parts[n-1].name != "" || p.has(v.name) {
+		if n := len(p.parts); n > maxParts || n > 0 && p.parts[n-1].name != "" || p.has(v.name) {
 			return p, false
 		}
 		p.parts = append(p.parts, v)
@@ -178,7 +178,7 @@ func fill(text string, found []variable, escape func(string) string) string {
 	return b.String()
 }
 
-func asItIs(s string) string { return s }
+func verbatim(s string) string { return s }
 
 // forQuery re-escapes a canonical value for a query string.
 func forQuery(s string) string {

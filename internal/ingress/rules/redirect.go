@@ -48,7 +48,7 @@ func (r redirect) location(req *http.Request, host, path string, found []variabl
 		at, base, target = bareHost(name), scheme+"://"+name, "/"+below
 	}
 	wanted := target
-	if target = canonical(fill(target, found, asItIs)); r.keeps {
+	if target = canonical(fill(target, found, verbatim)); r.keeps {
 		target = req.URL.EscapedPath()
 	}
 	if !absolute {
@@ -62,7 +62,7 @@ func (r redirect) location(req *http.Request, host, path string, found []variabl
 		out += "?" + all
 	}
 	if fragment != "" {
-		out += "#" + fill(fragment, found, asItIs)
+		out += "#" + fill(fragment, found, verbatim)
 	}
 	return out, true
 }

@@ -14,10 +14,10 @@ const (
 	HeadersFile   = "_headers"
 )
 
-// MostFileBytes is the maximum number of bytes read from a rule file.
-const MostFileBytes = 1 << 20
+// MaxFileBytes is the maximum number of bytes read from a rule file.
+const MaxFileBytes = 1 << 20
 
-const mostFileRules = 10_000
+const maxFileRules = 10_000
 
 // fileRule is a line of _redirects: a redirect or, with status 200 or 4xx, a rewrite.
 type fileRule struct {
@@ -50,8 +50,8 @@ func readRedirects(text string, note func(line int, what string)) (rules []fileR
 		switch {
 		case wrong != "":
 			note(n, wrong)
-		case len(rules) == mostFileRules:
-			note(n, "the limit is "+strconv.Itoa(mostFileRules)+" rules; the rest of the file is ignored too")
+		case len(rules) == maxFileRules:
+			note(n, "the limit is "+strconv.Itoa(maxFileRules)+" rules; the rest of the file is ignored too")
 			return rules
 		default:
 			rules = append(rules, r)
@@ -63,9 +63,9 @@ func readRedirects(text string, note func(line int, what string)) (rules []fileR
 // lines iterates over the numbered lines of a file.
 func lines(text string, note func(line int, what string)) func(func(int, string) bool) {
 	return func(yield func(int, string) bool) {
-		cut := len(text) > MostFileBytes
+		cut := len(text) > MaxFileBytes
 		if cut {
-			text = text[:strings.LastIndexByte(text[:MostFileBytes], '\n')+1]
+			text = text[:strings.LastIndexByte(text[:MaxFileBytes], '\n')+1]
 		}
 		n := 0
 		for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {

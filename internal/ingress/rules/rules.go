@@ -27,7 +27,7 @@ func New(e fsm.Edge, further ...fsm.Access) *Rules {
 		r.redirects = append(r.redirects, newRedirect(x))
 	}
 	if len(r.access) > 0 {
-		r.headers = append(r.headers, onlyTheirs)
+		r.headers = append(r.headers, privateCaching)
 	}
 	for _, x := range e.Headers {
 		r.headers = append(r.headers, newHeaderRule(x))

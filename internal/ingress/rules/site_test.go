@@ -236,15 +236,15 @@ func TestTheFilesMayBeUTF16OrHaveAMark(t *testing.T) {
 }
 
 func TestTheFilesAreBounded(t *testing.T) {
-	site, notes := ReadSite(strings.Repeat("/a /b\n", mostFileRules+5), "")
-	if len(site.redirects) != mostFileRules || len(notes) != 1 || !strings.Contains(notes[0], "line 10001 ") {
+	site, notes := ReadSite(strings.Repeat("/a /b\n", maxFileRules+5), "")
+	if len(site.redirects) != maxFileRules || len(notes) != 1 || !strings.Contains(notes[0], "line 10001 ") {
 		t.Errorf("%d rules, %q", len(site.redirects), notes)
 	}
-	site, notes = ReadSite("", strings.Repeat("/a\n", mostFileRules+5))
-	if len(site.headers) != mostFileRules || len(notes) != 1 || !strings.Contains(notes[0], "line 10001 ") {
+	site, notes = ReadSite("", strings.Repeat("/a\n", maxFileRules+5))
+	if len(site.headers) != maxFileRules || len(notes) != 1 || !strings.Contains(notes[0], "line 10001 ") {
 		t.Errorf("%d paths with headers, %q", len(site.headers), notes)
 	}
-	site, notes = ReadSite("/a /b\n# "+strings.Repeat("x", MostFileBytes)+"\n/c /d\n", "")
+	site, notes = ReadSite("/a /b\n# "+strings.Repeat("x", MaxFileBytes)+"\n/c /d\n", "")
 	if len(site.redirects) != 1 || len(notes) != 1 || !strings.Contains(notes[0], "line 2 ") {
 		t.Errorf("%d rules, %q", len(site.redirects), notes)
 	}
@@ -357,7 +357,7 @@ func FuzzSite(f *testing.F) {
 				count--
 			}
 		}
-		if len(redirects) < MostFileBytes && count != len(site.redirects) {
+		if len(redirects) < MaxFileBytes && count != len(site.redirects) {
 			t.Fatalf("%d lines are neither rules nor named", count-len(site.redirects))
 		}
 		req, err := http.NewRequest(http.MethodGet, "http://example.org/"+address, nil)

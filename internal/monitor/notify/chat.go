@@ -173,13 +173,13 @@ func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	return nil
 }
 
-// mostReason is how many bytes of a service's response are quoted in an error.
-const mostReason = 200
+// maxReason is how many bytes of a service's response are quoted in an error.
+const maxReason = 200
 
 // masked appends the service's response to err, with all parts of the URL masked.
 func masked(err error, raw, answer string) error {
 	e := errs.From(err)
-	if answer = errs.ClipTo(errs.Line(secret.NewMasker(parts(raw)).Mask(answer)), mostReason); answer == "" {
+	if answer = errs.ClipTo(errs.Line(secret.NewMasker(parts(raw)).Mask(answer)), maxReason); answer == "" {
 		return e
 	}
 	return errs.New(e.Code, "%s: %s", e.Message, answer).WithHint("%s", e.Hint)

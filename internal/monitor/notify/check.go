@@ -9,15 +9,15 @@ import (
 	"kontiki/internal/base/netguard"
 )
 
-// mostURL is the maximum length of a channel URL in bytes.
-const mostURL = 2048
+// maxURL is the maximum length of a channel URL in bytes.
+const maxURL = 2048
 
 // CheckURL validates a channel URL and returns a name that is safe to display: its host or chat service. project is the
 // channel's project, or "" for the cluster. It makes no requests, and errors never contain the URL, which may be
 // secret.
 func (n *Notifier) CheckURL(kind fsm.ChannelKind, raw, project string) (string, error) {
-	if len(raw) > mostURL || !fsm.Printable(raw) {
-		return "", errs.New(errs.Invalid, "the URL is too long or contains control characters").WithField("url").WithHint("use at most %d bytes", mostURL)
+	if len(raw) > maxURL || !fsm.Printable(raw) {
+		return "", errs.New(errs.Invalid, "the URL is too long or contains control characters").WithField("url").WithHint("use at most %d bytes", maxURL)
 	}
 	if kind == fsm.ChannelChat {
 		return checkChat(raw)

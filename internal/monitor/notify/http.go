@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	connectLimit = 10 * time.Second
-	mostAnswer   = 64 << 10 // maximum response bytes read
+	connectTimeout  = 10 * time.Second
+	maxResponseSize = 64 << 10 // maximum response bytes read
 )
 
 // caller is the HTTP client for one message. It follows no redirects, limits the response size and keeps the URL out of
@@ -39,14 +39,14 @@ type caller struct {
 func (n *Notifier) caller(ctx context.Context, c *fsm.Channel) *caller {
 	dial := n.dial
 	if dial == nil {
-		d := &net.Dialer{Timeout: connectLimit}
+		d := &net.Dialer{Timeout: connectTimeout}
 		if c.Project != "" {
 			d.Control = n.admit
 		}
 		dial = d.DialContext
 	}
 	return &caller{ctx: ctx, http: &http.Client{
-		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSHandshakeTimeout: connectLimit, MaxResponseHeaderBytes: mostAnswer, TLSClientConfig: &tls.Config{RootCAs: n.roots, MinVersion: tls.VersionTLS12}},
+		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSHandshakeTimeout: connectTimeout, MaxResponseHeaderBytes: maxResponseSize, TLSClientConfig: &tls.Config{RootCAs: n.roots, MinVersion: tls.VersionTLS12}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
@@ -78,7 +78,7 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 		c.failed = unreached(r.URL.Hostname(), err)
 		return nil, errCall
 	}
-	body, err := io.ReadAll(io.LimitReader(res.Body, mostAnswer))
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
 	_ = res.Body.Close()
 	if err != nil {
 		c.failed = unreached(r.URL.Hostname(), err)

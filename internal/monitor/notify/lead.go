@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	gather      = 5 * time.Second  // delay after the first notice, to batch related ones
-	distance    = 30 * time.Second // minimum interval between messages to a channel
-	firstRetry  = 10 * time.Second
-	longestWait = 30 * time.Minute // maximum delay between delivery attempts
-	mostReport  = 10 * time.Second // maximum delay between attempts to commit a report
+	groupWindow       = 5 * time.Second  // delay after the first notice, to batch related ones
+	minSendInterval   = 30 * time.Second // minimum interval between messages to a channel
+	initialRetryDelay = 10 * time.Second
+	maxRetryDelay     = 30 * time.Minute // maximum delay between delivery attempts
+	maxReport         = 10 * time.Second // maximum delay between attempts to commit a report
 )
 
 // Lead delivers queued notices while this node is the leader in the given term. A slow or failing channel does not
@@ -55,7 +55,7 @@ func (l *leading) wait(ctx context.Context, changed <-chan struct{}, next time.T
 	case <-changed:
 	case <-due:
 	case t := <-l.done:
-		t.busy, t.at = false, time.Now().Add(firstRetry) // unless the report says otherwise
+		t.busy, t.at = false, time.Now().Add(initialRetryDelay) // unless the report says otherwise
 	case <-ctx.Done():
 	}
 }
@@ -103,7 +103,7 @@ func (l *leading) ready(state *fsm.State) (ready []*turn, next time.Time) {
 			l.turns[c.Name] = t
 		}
 		if t.after != after {
-			t.after, t.at = after, time.Now().Add(after.wait(fsm.Now(), cmp.Or(l.cfg.Distance, distance)))
+			t.after, t.at = after, time.Now().Add(after.wait(fsm.Now(), cmp.Or(l.cfg.Distance, minSendInterval)))
 		}
 		t.channel = c
 		switch {
@@ -134,7 +134,7 @@ func (m moment) wait(now fsm.Time, distance time.Duration) time.Duration {
 	within := func(until fsm.Time, most time.Duration) time.Duration {
 		return min(max(time.Duration(until-now)*time.Millisecond, 0), most)
 	}
-	return max(within(m.first+fsm.Time(gather.Milliseconds()), gather), within(m.last+fsm.Time(distance.Milliseconds()), distance), within(m.failed, longestWait))
+	return max(within(m.first+fsm.Time(groupWindow.Milliseconds()), groupWindow), within(m.last+fsm.Time(distance.Milliseconds()), distance), within(m.failed, maxRetryDelay))
 }
 
 // run sends one message and commits the result. If leadership is lost in between, the next leader sends it again.
@@ -155,7 +155,7 @@ func (t *turn) run(ctx context.Context, l *leading) {
 	}
 	report := fsm.ChannelReport{Name: t.channel.Name, UpTo: t.notices[len(t.notices)-1].ID}
 	if err != nil {
-		pause := backoff.Doubled(firstRetry, t.channel.Delivery.Failures+1, longestWait)
+		pause := backoff.Doubled(initialRetryDelay, t.channel.Delivery.Failures+1, maxRetryDelay)
 		report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error()), RetryAt: fsm.Now() + fsm.Time(pause.Milliseconds())}
 		l.cfg.Logger.Warn("notification delivery failed", "channel", t.channel.Name, "term", l.term, "error", err, "retry_in", pause)
 	} else {
@@ -174,6 +174,6 @@ func (l *leading) report(ctx context.Context, r fsm.ChannelReport) {
 		if err == nil || !errs.Transient(err) {
 			return // committed, or the channel was deleted, or leadership was lost
 		}
-		_ = backoff.For(ctx, backoff.Doubled(firstRetry/100, try, mostReport)) // the loop checks ctx
+		_ = backoff.For(ctx, backoff.Doubled(initialRetryDelay/100, try, maxReport)) // the loop checks ctx
 	}
 }

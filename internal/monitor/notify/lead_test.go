@@ -126,11 +126,11 @@ func TestAFloodBecomesAFewMessages(t *testing.T) {
 			for _, e := range d.events {
 				seen[e.Object] = true
 			}
-			if i > 0 && d.at.Sub(got[i-1].at) < distance {
+			if i > 0 && d.at.Sub(got[i-1].at) < minSendInterval {
 				t.Errorf("two messages within %s", d.at.Sub(got[i-1].at))
 			}
 		}
-		if len(got) != flood/mostEvents || len(seen) != flood || waiting(log, "ops") != 0 {
+		if len(got) != flood/maxEvents || len(seen) != flood || waiting(log, "ops") != 0 {
 			t.Errorf("%d messages tell of %d alerts, and %d wait", len(got), len(seen), waiting(log, "ops"))
 		}
 		entries := len(log.Entries())
@@ -159,14 +159,14 @@ func TestAFailingChannelIsTriedAgain(t *testing.T) {
 		log.Must(t, hook("broken"), hook("good"), hook("slow"))
 		defer lead(t, n, log, 1)()
 		log.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{alert(fsm.NewID(), "node_silent", "n1")}})
-		time.Sleep(gather + time.Second)
+		time.Sleep(groupWindow + time.Second)
 		if len(in.of("good.example.org")) != 1 || waiting(log, "slow") != 1 {
 			t.Error("one channel holds up another")
 		}
 		time.Sleep(24 * time.Hour)
 		tries := in.of("broken.example.org")
 		d := log.State().Channel("broken").Delivery
-		if len(tries) < 48 || len(tries) > 60 || d.Failures != len(tries) || !strings.Contains(d.Error, "502") || d.RetryAt-d.FailedAt > fsm.Time(longestWait.Milliseconds()) {
+		if len(tries) < 48 || len(tries) > 60 || d.Failures != len(tries) || !strings.Contains(d.Error, "502") || d.RetryAt-d.FailedAt > fsm.Time(maxRetryDelay.Milliseconds()) {
 			t.Errorf("%d tries in a day: %+v", len(tries), d)
 		}
 		for _, try := range tries {
@@ -199,7 +199,7 @@ func TestTheNextLeaderGoesOn(t *testing.T) {
 				log.Must(t, hook("ops"))
 				stop := lead(t, n, log, 1)
 				log.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{alert(fsm.NewID(), "node_lost", "n3")}})
-				time.Sleep(gather + time.Second)
+				time.Sleep(groupWindow + time.Second)
 				stop()
 				if _, err := os.Stat(filepath.Join(marks, point+".fired")); err != nil || len(in.of("ops.example.org")) != sent || waiting(log, "ops") != 1 {
 					t.Fatalf("%v, and %d messages", err, len(in.of("ops.example.org")))
@@ -272,7 +272,7 @@ func TestARollbackIsToldAsWhatItIs(t *testing.T) {
 func TestWhatWasDroppedIsCounted(t *testing.T) {
 	log, _ := cluster(t)
 	c := &fsm.Channel{Name: "ops", Kind: fsm.ChannelWebhook, Delivery: fsm.Delivery{Dropped: 12}}
-	for count, says := range map[int]string{1: "Older events dropped because the queue was full: 12", mostItems + 1: "kontiki alerts. Older events dropped because the queue was full: 12"} {
+	for count, says := range map[int]string{1: "Older events dropped because the queue was full: 12", maxItems + 1: "kontiki alerts. Older events dropped because the queue was full: 12"} {
 		var notices []*fsm.Notice
 		for i := range count {
 			notices = append(notices, &fsm.Notice{ID: fmt.Sprint(i), Event: fsm.NoticeFailed, Project: "shop", Number: uint64(i)})

@@ -32,7 +32,7 @@ func (n *Notifier) mail(ctx context.Context, c *fsm.Channel, m message) error {
 	if err != nil {
 		return err
 	}
-	written, err := letter(s.MailFrom, c, m)
+	written, err := mailMessage(s.MailFrom, c, m)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (n *Notifier) mailClient(ctx context.Context, s fsm.Settings, line *mailLin
 	if here(host) && port != portTLS {
 		policy, logins = mail.NoTLS, append(logins[:2:2], mail.SMTPAuthPlainNoEnc, mail.SMTPAuthLoginNoEnc)
 	}
-	options := []mail.Option{mail.WithPort(port), mail.WithHELO(domain), mail.WithTimeout(connectLimit), mail.WithTLSConfig(encryption), mail.WithTLSPolicy(policy),
+	options := []mail.Option{mail.WithPort(port), mail.WithHELO(domain), mail.WithTimeout(connectTimeout), mail.WithTLSConfig(encryption), mail.WithTLSPolicy(policy),
 		mail.WithDialContextFunc(line.open)}
 	if port == portTLS {
 		line.encryption = encryption
@@ -96,7 +96,7 @@ type mailLine struct {
 func (l *mailLine) open(ctx context.Context, network, address string) (net.Conn, error) {
 	dial := l.dial
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: connectLimit}).DialContext
+		dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
 	}
 	conn, err := dial(ctx, network, address)
 	if err != nil {
@@ -136,9 +136,9 @@ func (n *Notifier) mailLogin(ctx context.Context, name, host, server string) (us
 	return c.Username, password, err
 }
 
-// letter builds the email with text and HTML parts. An email that resolves an alert is a reply to the one that raised
+// mailMessage builds the email with text and HTML parts. An email that resolves an alert is a reply to the one that raised
 // it.
-func letter(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
+func mailMessage(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
 	out := mail.NewMsg()
 	if err := errors.Join(out.FromFormat("Kontiki", from), out.To(c.To...)); err != nil {
 		return nil, errs.New(errs.Invalid, "invalid email address: %w", err)
@@ -168,15 +168,15 @@ func letter(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
 	return out, nil
 }
 
-// mostReferences is the maximum number of alert threads that one email references.
-const mostReferences = 20
+// maxReferences is the maximum number of alert threads that one email references.
+const maxReferences = 20
 
 // thread returns an email's message ID and the IDs of the threads it belongs to. A thread's ID is that of the email
 // that raised only this alert. If the alert was raised in a batch, mail clients group the thread by the reference
 // alone.
 func thread(c *fsm.Channel, m message) (id string, answers []string) {
 	for _, n := range m.notices {
-		if n.Kind == "" || len(answers) == mostReferences {
+		if n.Kind == "" || len(answers) == maxReferences {
 			continue
 		}
 		alert := digest(c.Name, n.Kind, n.Object, strconv.FormatInt(int64(n.Began), 10))
@@ -190,13 +190,13 @@ func thread(c *fsm.Channel, m message) (id string, answers []string) {
 	return m.id, answers
 }
 
-// mostSubject is the maximum length of the event text in a subject, in bytes.
-const mostSubject = 120
+// maxSubject is the maximum length of the event text in a subject, in bytes.
+const maxSubject = 120
 
 func subject(m message) string {
 	text := m.title
 	if len(m.items) == 1 && m.more == "" {
-		text += ": " + errs.ClipTo(m.items[0].text, mostSubject)
+		text += ": " + errs.ClipTo(m.items[0].text, maxSubject)
 	}
 	if m.cluster != "" {
 		text = "[" + m.cluster + "] " + text

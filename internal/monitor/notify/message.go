@@ -17,17 +17,17 @@ import (
 const EventTest = "test"
 
 const (
-	mostEvents = 100  // events per webhook request
-	mostItems  = 15   // items listed in an email or chat message; the rest are counted
-	mostText   = 400  // bytes per item
-	mostNotice = 1000 // notices per message; equal to a channel's queue size
+	maxEvents = 100  // events per webhook request
+	maxItems  = 15   // items listed in an email or chat message; the rest are counted
+	maxText   = 400  // bytes per item
+	maxNotice = 1000 // notices per message; equal to a channel's queue size
 )
 
 // take returns the notices for the channel's next message, the oldest first.
 func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
-	most := mostNotice
+	most := maxNotice
 	if c.Kind == fsm.ChannelWebhook {
-		most = mostEvents
+		most = maxEvents
 	}
 	for n := range state.Notices(c.Name) {
 		if out = append(out, n); len(out) == most {
@@ -61,7 +61,7 @@ func compose(state *fsm.State, c *fsm.Channel, notices []*fsm.Notice) message {
 		m.worst = told[0].Severity
 	}
 	for i, n := range told {
-		if i == mostItems {
+		if i == maxItems {
 			m.more = rest(told[i:])
 			break
 		}
@@ -202,8 +202,8 @@ func rest(notices []*fsm.Notice) string {
 	for i, what := range kinds {
 		kinds[i] = fmt.Sprintf("%d × %s", counts[what], what)
 	}
-	if len(kinds) > mostItems {
-		kinds = append(kinds[:mostItems], "others")
+	if len(kinds) > maxItems {
+		kinds = append(kinds[:maxItems], "others")
 	}
 	return fmt.Sprintf("and %d more: %s. See all: kontiki alerts", len(notices), strings.Join(kinds, ", "))
 }
@@ -211,7 +211,7 @@ func rest(notices []*fsm.Notice) string {
 // plain reduces a text to one line without invisible or directional control characters, and isolates right-to-left
 // text.
 func plain(s string) string {
-	s = errs.ClipTo(errs.Line(s), mostText)
+	s = errs.ClipTo(errs.Line(s), maxText)
 	if strings.ContainsFunc(s, fromRight) {
 		return "\u2068" + s + "\u2069"
 	}

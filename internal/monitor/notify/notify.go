@@ -47,8 +47,8 @@ type Notifier struct {
 // New returns a Notifier.
 func New(cfg Config) *Notifier { return &Notifier{cfg: cfg} }
 
-// sendLimit is the timeout for delivering one message.
-const sendLimit = 25 * time.Second
+// sendTimeout is the timeout for delivering one message.
+const sendTimeout = 25 * time.Second
 
 // Test sends a message to a channel now. The error says why it was not delivered.
 func (n *Notifier) Test(ctx context.Context, c *fsm.Channel) error {
@@ -59,7 +59,7 @@ func (n *Notifier) Test(ctx context.Context, c *fsm.Channel) error {
 
 // send delivers a message. After an error, the message may or may not have arrived.
 func (n *Notifier) send(ctx context.Context, c *fsm.Channel, m message) error {
-	ctx, cancel := context.WithTimeout(ctx, sendLimit)
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	switch c.Kind {
 	case fsm.ChannelWebhook:

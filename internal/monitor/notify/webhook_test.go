@@ -115,7 +115,7 @@ func TestAProjectsChannelDoesNotLeadInside(t *testing.T) {
 
 func TestURLsOfWebhooksAreChecked(t *testing.T) {
 	_, n := cluster(t)
-	for _, raw := range []string{"", "hooks.example.org", "ftp://hooks.example.org/", "https:///x", "https://hooks.example.org/#" + canary, "https://h/" + strings.Repeat("x", mostURL), "https://h/\n"} {
+	for _, raw := range []string{"", "hooks.example.org", "ftp://hooks.example.org/", "https:///x", "https://hooks.example.org/#" + canary, "https://h/" + strings.Repeat("x", maxURL), "https://h/\n"} {
 		if _, err := n.CheckURL(fsm.ChannelWebhook, raw, ""); errs.From(err) == nil || errs.From(err).Field != "url" || strings.Contains(err.Error(), canary) {
 			t.Errorf("%.40q: %v", raw, err)
 		}

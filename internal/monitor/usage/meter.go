@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	every = time.Minute
-	// first is the delay before the second sample. CPU utilization needs two samples.
-	first = 5 * time.Second
-	// patience is the timeout for reading container usage from the engine.
-	patience = 30 * time.Second
-	// most is the maximum number of tracked containers, including stopped ones.
-	most = 1000
+	sampleInterval = time.Minute
+	// firstSampleDelay is the delay before the second sample. CPU utilization needs two samples.
+	firstSampleDelay = 5 * time.Second
+	// sampleTimeout is the timeout for reading container usage from the engine.
+	sampleTimeout = 30 * time.Second
+	// maxSamples is the maximum number of tracked containers, including stopped ones.
+	maxSamples = 1000
 )
 
 // recent reports whether two samples are close enough to be current and far enough apart to be accurate.
 func recent(before, now time.Time) bool {
 	d := now.Sub(before)
-	return !before.IsZero() && d >= time.Second/2 && d < 2*every
+	return !before.IsZero() && d >= time.Second/2 && d < 2*sampleInterval
 }
 
 // Engine reports container usage; see containers.Engine.
@@ -52,11 +52,11 @@ type Meter struct {
 	machine     machine
 	cpu, memory series
 	engine      string
-	boxes       map[string]*box // by container ID
+	boxes       map[string]*container // by container ID
 }
 
-// box is a container and its samples of the last hour.
-type box struct {
+// container is a container and its samples of the last hour.
+type container struct {
 	last        engine.ContainerUsage // last sample
 	runs        bool                  // running at the engine's last response
 	seen        int64                 // last minute in which it was running
@@ -65,13 +65,13 @@ type box struct {
 
 // New returns a Meter without samples.
 func New(cfg Config) *Meter {
-	return &Meter{cfg: cfg, began: time.Now(), boxes: map[string]*box{}}
+	return &Meter{cfg: cfg, began: time.Now(), boxes: map[string]*container{}}
 }
 
 // Run measures until ctx ends.
 func (m *Meter) Run(ctx context.Context) {
 	m.round(ctx)
-	for next := first; ; next = every - time.Since(m.began)%every {
+	for next := firstSampleDelay; ; next = sampleInterval - time.Since(m.began)%sampleInterval {
 		select {
 		case <-time.After(next):
 		case <-ctx.Done():
@@ -83,7 +83,7 @@ func (m *Meter) Run(ctx context.Context) {
 
 // round takes one sample. A timeout or read error leaves a gap.
 func (m *Meter) round(ctx context.Context) {
-	minute := int64(time.Since(m.began) / every)
+	minute := int64(time.Since(m.began) / sampleInterval)
 	now, err := look()
 	m.mu.Lock()
 	if err == nil {
@@ -97,7 +97,7 @@ func (m *Meter) round(ctx context.Context) {
 	if m.cfg.Engine == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	told, err := m.cfg.Engine.Usage(ctx)
 	m.mu.Lock()
@@ -126,7 +126,7 @@ func (m *Meter) noteContainers(minute int64, told engine.Usage) {
 	for _, use := range told.Containers {
 		b := m.boxes[use.Container]
 		if b == nil {
-			b = &box{last: use}
+			b = &container{last: use}
 			b.last.Read, b.last.CPU = use.Started, 0 // baseline at container start
 			m.boxes[use.Container] = b
 		}
@@ -156,11 +156,11 @@ func (m *Meter) forget(minute int64) {
 		}
 		ids = append(ids, id)
 	}
-	if len(ids) <= most {
+	if len(ids) <= maxSamples {
 		return
 	}
 	slices.SortFunc(ids, func(a, b string) int { return cmp.Or(cmp.Compare(m.boxes[a].seen, m.boxes[b].seen), cmp.Compare(a, b)) })
-	for _, id := range ids[:len(ids)-most] {
+	for _, id := range ids[:len(ids)-maxSamples] {
 		delete(m.boxes, id)
 	}
 }

@@ -112,7 +112,7 @@ func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
 		}
 		pass(5 * time.Minute)
 		e.becomes(func() { e.hangs = true })
-		pass(3*time.Minute + patience)
+		pass(3*time.Minute + sampleTimeout)
 		got = m.Report("shop")
 		before := strings.Repeat(".", 51) + "xxxxxx"
 		if s := shown(got.Containers[0].Memory); s != before+"..." || got.Containers[0].Memory.Now != nil || text(got.Containers[0].Memory.Max) != fmt.Sprint(1<<20) {
@@ -150,13 +150,13 @@ func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
 
 func TestAnHourAndNoMoreIsKept(t *testing.T) {
 	e := &fakeEngine{}
-	for i := range most + 5 {
+	for i := range maxSamples + 5 {
 		e.names = append(e.names, fmt.Sprintf("%04d", i))
 	}
 	measured(t, e, func(m *Meter) {
 		pass(3 * time.Hour)
 		got := m.Report("")
-		if len(got.Containers) != most {
+		if len(got.Containers) != maxSamples {
 			t.Errorf("%d containers are remembered", len(got.Containers))
 		}
 		c := got.Containers[len(got.Containers)-1]
