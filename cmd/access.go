@@ -17,6 +17,7 @@ import (
 
 	"kontiki/client"
 	"kontiki/errs"
+	"kontiki/internal/base/textfile"
 	"kontiki/internal/config"
 	"kontiki/pki"
 )
@@ -113,7 +114,7 @@ func (x access) trust() (*tls.Config, error) {
 	case fingerprintForm.MatchString(x.ca):
 		return x.pin(x.ca), nil
 	}
-	pem, err := readText(x.ca)
+	pem, err := textfile.Read(x.ca)
 	if err != nil {
 		return nil, usage("specify the fingerprint that kontiki init printed, or the file <data>/tls/ca.crt", "read the CA certificate: %w", err)
 	}

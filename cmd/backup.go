@@ -17,6 +17,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/internal/backup"
+	"kontiki/internal/base/textfile"
 	"kontiki/node"
 )
 
@@ -195,7 +196,7 @@ func (k *keyFlags) add(c *cobra.Command) {
 // openers returns the keys that may decrypt a backup.
 func (a *app) openers(k keyFlags) (backup.Openers, error) {
 	if k.identityFile != "" {
-		text, err := readText(k.identityFile)
+		text, err := textfile.Read(k.identityFile)
 		if err != nil {
 			return nil, usage("specify the file that age-keygen created", "read the private key: %w", err)
 		}

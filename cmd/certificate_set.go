@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/internal/base/textfile"
 )
 
 type certificateSetCmd struct {
@@ -38,7 +39,7 @@ func (k *certificateSetCmd) run(ctx context.Context, host string) error {
 	if k.certFile == "" || k.keyFile == "" {
 		return usage("kontiki certificate set "+host+" --cert-file fullchain.pem --key-file privkey.pem", "--cert-file and --key-file are required")
 	}
-	chain, err := readText(k.certFile)
+	chain, err := textfile.Read(k.certFile)
 	if err != nil {
 		return usage("specify an existing file", "read the certificate: %w", err)
 	}

@@ -40,13 +40,13 @@ current folder). Only the names of environment variables are shown. The cluster 
 
 func (k *configCheckCmd) run(path string) error {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		if path, err = k.app.findProjectFile(path); err != nil {
-			return err
+		if path, err = config.FindProjectFile(path); err != nil {
+			return configError(err)
 		}
 	}
-	p, err := k.app.readProjectFile(path, k.environment)
+	p, err := config.LoadProject(config.Reading{File: path, Environment: k.environment, Lookup: k.app.lookup, Warn: k.app.warn})
 	if err != nil {
-		return err
+		return configError(err)
 	}
 	names := slices.Sorted(maps.Keys(p.Spec.Env))
 	p.Spec.Env = nil // values may be secret

@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/internal/base/textfile"
 )
 
 func newCredential(a *app) *cobra.Command {
@@ -71,7 +72,7 @@ func (k *credentialSetCmd) run(ctx context.Context, name string) error {
 		return usage("kontiki credential set "+name+" --kind registry --host registry.example.org", "--kind and --host are required")
 	}
 	if k.knownHosts != "" {
-		hosts, err := readText(k.knownHosts)
+		hosts, err := textfile.Read(k.knownHosts)
 		if err != nil {
 			return usage("specify an existing file", "read the known hosts: %w", err)
 		}

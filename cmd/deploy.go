@@ -13,6 +13,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/config"
 	"kontiki/internal/source"
+	"kontiki/internal/upload"
 )
 
 type deployCmd struct {
@@ -51,7 +52,7 @@ or with --detach only the deployment ID.`,
 		RunE: func(c *cobra.Command, args []string) error { return d.run(c, args) },
 	}
 	f := c.Flags()
-	addFields(f, "")
+	addFieldFlags(f, "")
 	f.StringVar(&d.label, "label", "", "custom label for this deployment")
 	f.StringVar(&d.environment, "environment", "", "apply the overlay of this environment in kontiki.yaml")
 	f.StringVar(&d.inherit, "inherit", "", "copy settings that are not in the flags or kontiki.yaml from this `deployment`: live, or a number")
@@ -62,43 +63,43 @@ or with --detach only the deployment ID.`,
 }
 
 // request builds the deployment request from the command line, without contacting the cluster.
-func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, content, error) {
+func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload.Content, error) {
 	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment, Inherit: d.inherit}
 	p := config.Project{Git: &fsm.Git{}, Image: &fsm.Image{}}
-	if err := putFields(c.Flags(), "", &p); err != nil {
-		return in, content{}, err
+	if err := applyFieldFlags(c.Flags(), "", &p); err != nil {
+		return in, upload.Content{}, err
 	}
 	content, err := contentOf(args, p.Git, p.Image)
 	if err != nil {
 		return in, content, err
 	}
-	if content.folder() {
-		if p, err = d.app.projectFile(content.path, d.environment); err != nil {
-			return in, content, err
+	if content.IsFolder() {
+		if p, err = config.LoadFolder(content.Path, config.Reading{Environment: d.environment, Lookup: d.app.lookup, Warn: d.app.warn}); err != nil {
+			return in, content, configError(err)
 		}
 		in.Complete = true
-		content, p.Git, p.Image = content.instead(p), nil, nil // flags do not override a source set in the file
-		content.secret = append(p.EnvFiles, given(c.Flags(), "env-file")...)
+		content, p.Git, p.Image = content.OrSourceOf(p), nil, nil // flags do not override a source set in the file
+		content.EnvFiles = append(p.EnvFiles, given(c.Flags(), "env-file")...)
 	}
-	if err := d.app.overFile(c.Flags(), &p); err != nil {
+	if err := d.app.applyDeployFlags(c.Flags(), &p); err != nil {
 		return in, content, err
 	}
-	in.Git, in.Image, in.Spec, d.project = content.git, content.image, p.Spec, p.Name
+	in.Git, in.Image, in.Spec, d.project = content.Git, content.Image, p.Spec, p.Name
 	if d.project == "" {
 		if d.project, err = d.app.defaultProject(c); err != nil {
 			return in, content, err
 		}
 	}
 	if d.project == "" {
-		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", content.asTyped()), "no project specified")
+		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", sourceArgs(content)), "no project specified")
 	}
 	if !nameable(d.project) {
-		return in, content, notNameable("the project", d.project, fmt.Sprintf("kontiki deploy %s --project shop", content.asTyped()))
+		return in, content, notNameable("the project", d.project, fmt.Sprintf("kontiki deploy %s --project shop", sourceArgs(content)))
 	}
-	if err := content.look(c.Context(), in); err != nil {
+	if err := checkContent(c.Context(), &content, in); err != nil {
 		return in, content, err
 	}
-	content.settle(in.Spec)
+	content.InferKind(in.Spec)
 	return in, content, nil
 }
 
@@ -124,41 +125,41 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 			return err
 		}
 	}
-	made, err := d.send(ctx, c, content, in)
+	created, err := d.send(ctx, c, content, in)
 	if err != nil {
 		return err
 	}
 	if d.detach {
-		return d.app.queued(made)
+		return d.app.queued(created)
 	}
-	return d.app.follow(ctx, c, made)
+	return d.app.follow(ctx, c, created)
 }
 
-// planOf returns the plan query for nodes of earlier versions.
-func planOf(in api.Deploy, content content) client.PlanRequest {
+// legacyPlanRequest returns the plan query for nodes of earlier versions.
+func legacyPlanRequest(in api.Deploy, content upload.Content) client.PlanRequest {
 	spec := in.Spec.Over(fsm.DefaultSpec())
 	r := client.PlanRequest{How: client.How{Create: in.Create, Replicas: spec.Replicas, Health: spec.Health},
-		Source: content.source(), Kind: content.kind, Preview: in.Preview, Exclusive: spec.Exclusive(), Overlap: spec.Container.Overlap, ImageVolumes: spec.Container.ImageVolumes,
-		Unread: content.image == nil && !in.Complete}
+		Source: content.SourceType(), Kind: content.Kind, Preview: in.Preview, Exclusive: spec.Exclusive(), Overlap: spec.Container.Overlap, ImageVolumes: spec.Container.ImageVolumes,
+		Unread: content.Image == nil && !in.Complete}
 	r.Health.Path = ""
 	return r
 }
 
-func (d *deployCmd) showPlan(plan api.Plan, content content) error {
-	if d.app.json && !d.detach { // with --detach there is one document, which is the deployment's
-		return d.app.printJSON(map[string]any{"plan": plan, "files": content.files, "bytes": content.bytes, "left_out": append([]string{}, content.left...),
-			"lfs_pointers": append([]string{}, content.lacking...), "warnings": append([]string{}, content.warnings...)})
+func (d *deployCmd) showPlan(plan api.Plan, content upload.Content) error {
+	if d.app.json && !d.detach { // with --detach, the deployment is the only JSON document
+		return d.app.printJSON(map[string]any{"plan": plan, "files": content.Files, "bytes": content.Bytes, "left_out": append([]string{}, content.Excluded...),
+			"lfs_pointers": append([]string{}, content.LFSPointers...), "warnings": append([]string{}, content.Warnings...)})
 	}
 	d.app.say("%s", strings.TrimSuffix(renderPlan(plan, content), "\n"))
 	return nil
 }
 
 // send submits the deployment, uploading its content if needed.
-func (d *deployCmd) send(ctx context.Context, c *client.Client, content content, in api.Deploy) (fsm.Deployment, error) {
-	if content.path == "" {
+func (d *deployCmd) send(ctx context.Context, c *client.Client, content upload.Content, in api.Deploy) (fsm.Deployment, error) {
+	if content.Path == "" {
 		return c.DeploySource(ctx, d.project, in)
 	}
-	archive, done, err := content.open(ctx)
+	archive, done, err := content.Open(ctx)
 	if err != nil {
 		return fsm.Deployment{}, err
 	}

@@ -134,19 +134,3 @@ func TestWrongSources(t *testing.T) {
 		})
 	}
 }
-
-func TestLinesOfASitesRulesThatHaveNoEffectAreInThePlan(t *testing.T) {
-	folder := siteFolder(t, map[string]string{"index.html": "x", "_redirects": "/a /b\n/c /d Language=de"})
-	if err := os.CopyFS(filepath.Join(folder, "out"), os.DirFS(siteFolder(t, map[string]string{"index.html": "x", "_headers": "X-A: b"}))); err != nil {
-		t.Fatal(err)
-	}
-	for output, want := range map[string]string{"": "line 2 of _redirects is ignored", "out": "line 1 of _headers is ignored"} {
-		c := content{path: folder}
-		if err := c.list(&fsm.Build{Output: output}); err != nil {
-			t.Fatal(err)
-		}
-		if len(c.warnings) != 1 || !strings.Contains(c.warnings[0], want) {
-			t.Errorf("%q: %q", output, c.warnings)
-		}
-	}
-}

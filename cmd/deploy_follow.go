@@ -18,37 +18,37 @@ import (
 )
 
 // queued prints the result of a command that does not wait for its deployment.
-func (a *app) queued(made fsm.Deployment) error {
+func (a *app) queued(created fsm.Deployment) error {
 	if a.json {
-		return a.printJSON(map[string]any{"deployment": made})
+		return a.printJSON(map[string]any{"deployment": created})
 	}
-	a.say("queued as #%d\n  next: kontiki status %s", made.Number, made.ID)
-	_, err := fmt.Fprintln(a.Out, made.ID)
+	a.say("queued as #%d\n  next: kontiki status %s", created.Number, created.ID)
+	_, err := fmt.Fprintln(a.Out, created.ID)
 	return err
 }
 
 // follow prints a deployment's progress until it ends. If the command is interrupted or loses its connection, it notes
 // that the deployment continues.
-func (a *app) follow(ctx context.Context, c *client.Client, made fsm.Deployment) error {
-	err := a.toItsEnd(ctx, c, made)
+func (a *app) follow(ctx context.Context, c *client.Client, created fsm.Deployment) error {
+	err := a.followToEnd(ctx, c, created)
 	interrupted := ctx.Err() != nil
 	if err == nil || !interrupted && exitCode(err) != ExitUnreachable {
 		return err
 	}
-	a.say("no longer following; the deployment continues\n  next: kontiki status %s", made.ID)
+	a.say("no longer following; the deployment continues\n  next: kontiki status %s", created.ID)
 	if interrupted {
 		return &exitError{code: ExitInterrupted, err: errors.New("interrupted")}
 	}
 	return err
 }
 
-func (a *app) toItsEnd(ctx context.Context, c *client.Client, made fsm.Deployment) error {
+func (a *app) followToEnd(ctx context.Context, c *client.Client, created fsm.Deployment) error {
 	started := time.Now()
 	w := &watcher{app: a, bar: a.newBar()}
 	steps := &buildSteps{watcher: w, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
-		return c.FollowProjectLogs(ctx, made.Project, client.LogFilter{Deployment: made.ID}, client.LogSink{Line: line})
+		return c.FollowProjectLogs(ctx, created.Project, client.LogFilter{Deployment: created.ID}, client.LogSink{Line: line})
 	}}
-	err := c.Follow(ctx, made.ID, 0, func(e api.Event) error {
+	err := c.Follow(ctx, created.ID, 0, func(e api.Event) error {
 		steps.event(ctx, e)
 		return w.event(e)
 	})
@@ -57,7 +57,7 @@ func (a *app) toItsEnd(ctx context.Context, c *client.Client, made fsm.Deploymen
 	if err != nil {
 		return err
 	}
-	end, err := c.Deployment(ctx, made.ID)
+	end, err := c.Deployment(ctx, created.ID)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []st
 			return tail
 		}
 		for _, line := range part.Lines {
-			if !toldAlready(d.Failure, line.Line) {
+			if !inLogTail(d.Failure, line.Line) {
 				tail = append(tail, line.Node+"  "+line.Line)
 			}
 		}
@@ -106,10 +106,10 @@ func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []st
 	}
 }
 
-// toldAlready reports whether line is already in the failure's log tail, which includes container output after a failed
+// inLogTail reports whether line is already in the failure's log tail, which includes container output after a failed
 // health check.
-func toldAlready(f *fsm.Failure, line string) bool {
-	return f != nil && slices.ContainsFunc(f.LogTail, func(told string) bool { return strings.HasSuffix(told, "| "+line) })
+func inLogTail(f *fsm.Failure, line string) bool {
+	return f != nil && slices.ContainsFunc(f.LogTail, func(logged string) bool { return strings.HasSuffix(logged, "| "+line) })
 }
 
 // succeeded prints the result and the URL of the project or preview.
@@ -127,15 +127,15 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	if end.Status == fsm.StatusPreview {
 		host = releaseHost(end, settings)
 	}
-	answer := map[string]any{"deployment": end}
+	result := map[string]any{"deployment": end}
 	if end.Listens() {
-		answer["url"] = siteURL(host, peers.Items)
+		result["url"] = siteURL(host, peers.Items)
 	}
 	if a.json {
-		return a.printJSON(answer)
+		return a.printJSON(result)
 	}
-	if said := end.PhaseMetadata["warning"]; said != "" {
-		a.say("warning: %s", said)
+	if warning := end.PhaseMetadata["warning"]; warning != "" {
+		a.say("warning: %s", warning)
 	}
 	what := fmt.Sprintf("#%d", end.Number)
 	if end.Status == fsm.StatusPreview {
@@ -146,21 +146,21 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 		summary += ", already superseded by a newer deployment"
 	}
 	if !end.Listens() {
-		a.say("%s; it has no port, and so no address", summary)
+		a.say("%s; it has no port, so it has no URL", summary)
 		return nil
 	}
 	a.say("%s", summary)
-	a.sayHosts(ctx, c, end, host, settings, peers.Items)
-	_, err = fmt.Fprintln(a.Out, answer["url"])
+	a.printHosts(ctx, c, end, host, settings, peers.Items)
+	_, err = fmt.Fprintln(a.Out, result["url"])
 	return err
 }
 
-// mostHosts is the maximum number of domains listed after a deployment.
-const mostHosts = 3
+// maxHosts is the maximum number of domains listed after a deployment.
+const maxHosts = 3
 
-// sayHosts lists the deployment's other URLs on standard error: the project's domains and, for an HTTPS-only project,
+// printHosts lists the deployment's other URLs on standard error: the project's domains and, for an HTTPS-only project,
 // its default host. Standard output has only the one URL that scripts read.
-func (a *app) sayHosts(ctx context.Context, c *client.Client, end fsm.Deployment, own string, settings fsm.Settings, peers []api.Peer) {
+func (a *app) printHosts(ctx context.Context, c *client.Client, end fsm.Deployment, own string, settings fsm.Settings, peers []api.Peer) {
 	what, mode, hosts := "also at", end.Spec.Edge.HTTPS, []string(nil)
 	if mode == fsm.HTTPSOnly {
 		what, hosts = "over HTTPS only, at", []string{own}
@@ -174,21 +174,21 @@ func (a *app) sayHosts(ctx context.Context, c *client.Client, end fsm.Deployment
 		return
 	}
 	more := ""
-	if len(hosts) > mostHosts {
-		more, hosts = fmt.Sprintf(" and %d more", len(hosts)-mostHosts), hosts[:mostHosts]
+	if len(hosts) > maxHosts {
+		more, hosts = fmt.Sprintf(" and %d more", len(hosts)-maxHosts), hosts[:maxHosts]
 	}
 	addresses := make([]string, len(hosts))
 	for i, host := range hosts {
 		addresses[i] = siteURL(host, peers)
-		if mode == fsm.HTTPSOnly || certified(ctx, c, host, mode, settings) {
+		if mode == fsm.HTTPSOnly || hasCertificate(ctx, c, host, mode, settings) {
 			addresses[i] = secureURL(host, settings).String()
 		}
 	}
 	a.say("  %s %s%s", what, strings.Join(addresses, ", "), more)
 }
 
-// certified reports whether a host has a certificate or the cluster will request one.
-func certified(ctx context.Context, c *client.Client, host string, mode fsm.HTTPSMode, settings fsm.Settings) bool {
+// hasCertificate reports whether a host has a certificate or the cluster will request one.
+func hasCertificate(ctx context.Context, c *client.Client, host string, mode fsm.HTTPSMode, settings fsm.Settings) bool {
 	if settings.ACMEEmail != "" && mode != fsm.HTTPSOff && !strings.HasSuffix(host, ".localhost") {
 		return true
 	}

@@ -60,13 +60,13 @@ func TestAWorkerHasNoAddress(t *testing.T) {
 // Standard output has one URL for scripts; the other URLs are shown to the user.
 func TestADeploymentNamesTheDomainsOfItsProject(t *testing.T) {
 	for _, row := range []struct {
-		name, settings, domains, certified string
-		mode                               fsm.HTTPSMode
-		status                             fsm.Status
-		want                               string
+		name, settings, domains, hasCertificate string
+		mode                                    fsm.HTTPSMode
+		status                                  fsm.Status
+		want                                    string
 	}{
 		{name: "without certificates", domains: `["a.org"]`, want: "  also at http://a.org:8080/\n"},
-		{name: "with a certificate of one", domains: `["a.org","b.org"]`, certified: "b.org", want: "  also at http://a.org:8080/, https://b.org/\n"},
+		{name: "with a certificate of one", domains: `["a.org","b.org"]`, hasCertificate: "b.org", want: "  also at http://a.org:8080/, https://b.org/\n"},
 		{name: "that will have certificates", settings: `,"acme_email":"a@b.org","https_port":8443`, domains: `["a.org"]`, want: "  also at https://a.org:8443/\n"},
 		{name: "without HTTPS", settings: `,"acme_email":"a@b.org"`, domains: `["a.org"]`, mode: fsm.HTTPSOff, want: "  also at http://a.org:8080/\n"},
 		{name: "over HTTPS only", domains: `["a.org"]`, mode: fsm.HTTPSOnly, want: "  over HTTPS only, at https://shop.example.org/, https://a.org/\n"},
@@ -77,7 +77,7 @@ func TestADeploymentNamesTheDomainsOfItsProject(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				from := api.CertificateNone
-				if strings.HasSuffix(r.URL.Path, "/"+row.certified) {
+				if strings.HasSuffix(r.URL.Path, "/"+row.hasCertificate) {
 					from = api.CertificateOwn
 				}
 				fmt.Fprintf(w, `{"base_domain":"example.org","items":[{"id":"n1","ingress_addr":"10.0.0.1:8080"}],"domains":%s,"from":%q%s}`, row.domains, from, row.settings)

@@ -10,9 +10,9 @@ import (
 	"kontiki/internal/config"
 )
 
-// addFields adds a flag for each project file key under prefix. Unset flags fall back to the file, then to the
+// addFieldFlags adds a flag for each project file key under prefix. Unset flags fall back to the file, then to the
 // defaults.
-func addFields(f *pflag.FlagSet, prefix string) {
+func addFieldFlags(f *pflag.FlagSet, prefix string) {
 	for _, flag := range config.Flags(prefix) {
 		switch flag.Form {
 		case config.Number:
@@ -31,8 +31,8 @@ func addFields(f *pflag.FlagSet, prefix string) {
 	}
 }
 
-// putFields applies the flags from addFields to p, except for variables.
-func putFields(f *pflag.FlagSet, prefix string, p *config.Project) error {
+// applyFieldFlags applies the flags from addFieldFlags to p, except for variables.
+func applyFieldFlags(f *pflag.FlagSet, prefix string, p *config.Project) error {
 	for _, flag := range config.Flags(prefix) {
 		if !f.Changed(flag.Name) || flag.Form == config.Variables {
 			continue
@@ -53,9 +53,9 @@ func given(f *pflag.FlagSet, name string) []string {
 	return []string{v.String()}
 }
 
-// overFile applies the flags, including variables, over the project file and validates the result.
-func (a *app) overFile(f *pflag.FlagSet, p *config.Project) error {
-	if err := putFields(f, "", p); err != nil {
+// applyDeployFlags applies the flags, including variables, over the project file and validates the result.
+func (a *app) applyDeployFlags(f *pflag.FlagSet, p *config.Project) error {
+	if err := applyFieldFlags(f, "", p); err != nil {
 		return err
 	}
 	if p.Spec.Env == nil {

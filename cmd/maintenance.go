@@ -89,7 +89,7 @@ func (m *maintenanceOnCmd) run(ctx context.Context, project string) error {
 
 // readPage returns the content of a maintenance page as UTF-8, the encoding that it is served with.
 func readPage(file string) (string, error) {
-	content, err := readSmall(file)
+	content, err := textfile.ReadRaw(file)
 	if err != nil {
 		return "", usage("specify an existing file", "read the page: %w", err)
 	}

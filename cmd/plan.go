@@ -11,11 +11,12 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/plantext"
 	"kontiki/internal/source"
+	"kontiki/internal/upload"
 )
 
 // fetchPlan asks the cluster for the plan of a deployment.
-func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Deploy, content content) (api.Plan, error) {
-	plan, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: in, Kind: content.kind})
+func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Deploy, content upload.Content) (api.Plan, error) {
+	plan, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: in, Kind: content.Kind})
 	if errs.CodeOf(err) != errs.MethodNotAllowed {
 		return plan, err
 	}
@@ -23,7 +24,7 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Dep
 		return plan, errs.New(errs.UpgradePending, "--inherit is not supported by this node's version").WithHint("upgrade the cluster, or omit --inherit")
 	}
 	// A node of an earlier version reports no changes, only the domains and whether there are access rules.
-	if plan, err = c.Plan(ctx, project, planOf(in, content)); err != nil || plan.Preview {
+	if plan, err = c.Plan(ctx, project, legacyPlanRequest(in, content)); err != nil || plan.Preview {
 		return plan, err
 	}
 	before, after := fsm.Spec{Domains: plan.Domains}, in.Spec.Over(fsm.Spec{Domains: plan.Domains})
@@ -39,8 +40,8 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Dep
 }
 
 // renderPlan formats a deployment plan with one line per change: + adds, ~ replaces, - removes.
-func renderPlan(plan api.Plan, content content) string {
-	return planLines(plan.Project, plantext.Deployment(plan, content.planned()))
+func renderPlan(plan api.Plan, content upload.Content) string {
+	return planLines(plan.Project, plantext.Deployment(plan, describeContent(content)))
 }
 
 // renderRollback is like renderPlan, for a redeployment of an earlier deployment.
@@ -63,15 +64,15 @@ func planLines(project string, lines []plantext.Line) string {
 	return b.String()
 }
 
-// planned describes the content for a plan.
-func (c content) planned() plantext.Content {
-	out := plantext.Content{Git: c.git, Image: c.image, Upload: fmt.Sprintf("%s, %s", count(c.files, "file", "files"), size(c.bytes)), Left: c.left}
-	if c.archive {
-		out.Upload = fmt.Sprintf("%s, %s", c.path, size(c.bytes))
+// describeContent describes the content for a plan.
+func describeContent(c upload.Content) plantext.Content {
+	out := plantext.Content{Git: c.Git, Image: c.Image, Upload: fmt.Sprintf("%s, %s", count(c.Files, "file", "files"), size(c.Bytes)), Left: c.Excluded}
+	if c.Archive {
+		out.Upload = fmt.Sprintf("%s, %s", c.Path, size(c.Bytes))
 	}
-	if about := source.AboutPointers(c.lacking, source.PullPointers); about != "" {
+	if about := source.AboutPointers(c.LFSPointers, source.PullPointers); about != "" {
 		out.Warnings = append(out.Warnings, about)
 	}
-	out.Warnings = append(out.Warnings, c.warnings...)
+	out.Warnings = append(out.Warnings, c.Warnings...)
 	return out
 }

@@ -11,6 +11,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/upload"
 )
 
 func TestRenderPlan(t *testing.T) {
@@ -18,11 +19,11 @@ func TestRenderPlan(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		plan    api.Plan
-		content content
+		content upload.Content
 		want    string
 	}{
 		{"the first of a new project", api.Plan{Project: "hello", CreateProject: true, Number: 1, Nodes: []string{"n1", "n2"}, Host: "hello.example.org"},
-			content{files: 301, bytes: 686984}, `Plan for project hello:
+			upload.Content{Files: 301, Bytes: 686984}, `Plan for project hello:
   + create project hello, served as hello.example.org
   + upload 301 files, 670.9 KiB
   + run deployment #1 on n1, n2
@@ -30,25 +31,25 @@ func TestRenderPlan(t *testing.T) {
 		{"a replacement in a queue", api.Plan{Project: "hello", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			Waits:   []api.PlanDeployment{{Number: 2, Status: fsm.StatusRunning}},
 			Cancels: []api.PlanDeployment{{Number: 3, Status: fsm.StatusQueued}}},
-			content{path: "site.zip", archive: true, bytes: 10}, `Plan for project hello:
+			upload.Content{Path: "site.zip", Archive: true, Bytes: 10}, `Plan for project hello:
   + upload site.zip, 10 B
   - cancel #3, which is queued
     wait for #2, which is running; this plan does not include its changes
   + run deployment #4 on n1
   ~ replace #1 (v1), which stays live until then
 `},
-		{"no node is ready", api.Plan{Project: "hello", Number: 2}, content{files: 1, bytes: 1}, `Plan for project hello:
+		{"no node is ready", api.Plan{Project: "hello", Number: 2}, upload.Content{Files: 1, Bytes: 1}, `Plan for project hello:
   + upload 1 file, 1 B
   + run deployment #2 on no node, because no eligible node is ready
 `},
-		{"more replicas than nodes", api.Plan{Project: "hello", Number: 2, Replicas: 99, Nodes: []string{"n1", "n2"}}, content{files: 1, bytes: 1}, `Plan for project hello:
+		{"more replicas than nodes", api.Plan{Project: "hello", Number: 2, Replicas: 99, Nodes: []string{"n1", "n2"}}, upload.Content{Files: 1, Bytes: 1}, `Plan for project hello:
   + upload 1 file, 1 B
   + run deployment #2 on n1, n2
   ! no node is available for 97 of 99 replicas: the project is degraded until more nodes are ready
 `},
 		{"a container beside the old one", api.Plan{Project: "app", Number: 4, Nodes: []string{"n2"}, Replaces: &older,
 			PlanSource: api.PlanSource{Source: fsm.SourceImage, Kind: fsm.ArtifactImage, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
-			content{image: &fsm.Image{Reference: "nginx:1.27"}},
+			upload.Content{Image: &fsm.Image{Reference: "nginx:1.27"}},
 			`Plan for project app:
   + pull image nginx:1.27
   + run deployment #4 on n2
@@ -59,7 +60,7 @@ func TestRenderPlan(t *testing.T) {
 		{"changes and undecided nodes", api.Plan{Project: "app", Number: 2, NodesPending: true, Replicas: 2, Changes: []api.PlanChange{
 			{Action: api.PlanAdd, Message: "add domain c.example.org"}, {Action: api.PlanUpdate, Message: "change port"},
 			{Action: api.PlanRemove, Message: "reset command to its default"}, {Action: api.PlanRemove, Message: "remove variable A", Warning: true}}},
-			content{files: 1, bytes: 1}, `Plan for project app:
+			upload.Content{Files: 1, Bytes: 1}, `Plan for project app:
   + upload 1 file, 1 B
   + add domain c.example.org
   ~ change port
@@ -69,7 +70,7 @@ func TestRenderPlan(t *testing.T) {
 `},
 		{"a container that cannot overlap", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
-			content{files: 2, bytes: 2048, kind: fsm.ArtifactImage}, `Plan for project app:
+			upload.Content{Files: 2, Bytes: 2048, Kind: fsm.ArtifactImage}, `Plan for project app:
   + upload 2 files, 2.0 KiB
   + build an image from it
   - stop the container of #1 on n1 first: they share volumes
@@ -80,7 +81,7 @@ func TestRenderPlan(t *testing.T) {
 		{"an image that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, ImageData: []string{"/data", "/srv"}, StopGrace: 10_000, DownAtMost: 90_000,
 				Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
-			content{image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
+			upload.Content{Image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
   - stop the container of #1 on n1 first, within 10s: it keeps data in /data, /srv
   ! app is down until the new container is healthy, for at most 1m30s
@@ -90,7 +91,7 @@ func TestRenderPlan(t *testing.T) {
   ~ replace #1 (v1)
 `},
 		{"beside one that keeps data", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older, PlanSource: api.PlanSource{ImageData: []string{"/data"}}},
-			content{image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
+			upload.Content{Image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
     the data in /data is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails
     kept data hides the image's own files there; to use those, set image_volumes: fresh
@@ -99,7 +100,7 @@ func TestRenderPlan(t *testing.T) {
 `},
 		{"a repository in place of a container with volumes", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{StopFirst: true, Supposed: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
-			content{git: &fsm.Git{URL: "https://git.example.org/app.git"}}, `Plan for project app:
+			upload.Content{Git: &fsm.Git{URL: "https://git.example.org/app.git"}}, `Plan for project app:
   + clone https://git.example.org/app.git at its default branch
   - stop the container of #1 on n1 first: they share volumes
   ! app is down until the new container is healthy, for at most 1m30s
@@ -109,7 +110,7 @@ func TestRenderPlan(t *testing.T) {
 `},
 		{"an archive in place of a container", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{Supposed: true, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
-			content{path: "app.tar", archive: true, bytes: 10}, `Plan for project app:
+			upload.Content{Path: "app.tar", Archive: true, Bytes: 10}, `Plan for project app:
   + upload app.tar, 10 B
   ! if its kontiki.yaml has volumes, the container of #1 on n1 stops first
   + run deployment #4 on n1
@@ -118,18 +119,18 @@ func TestRenderPlan(t *testing.T) {
   - remove the container of #1 on n2 after its in-flight requests finish
 `},
 		{"a folder without its large files", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},
-			content{files: 3, bytes: 10, lacking: []string{"a.png", "b.png"}}, `Plan for project app:
+			upload.Content{Files: 3, Bytes: 10, LFSPointers: []string{"a.png", "b.png"}}, `Plan for project app:
   + upload 3 files, 10 B
   ! 2 files are Git LFS pointers, not the actual content: a.png, b.png; run ` + "`git lfs pull`" + ` before you deploy the folder
   + run deployment #1 on n1
 `},
 		{"an image without a registry", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},
-			content{image: &fsm.Image{Reference: "mine:1", Pull: fsm.PullNever}}, `Plan for project app:
+			upload.Content{Image: &fsm.Image{Reference: "mine:1", Pull: fsm.PullNever}}, `Plan for project app:
   + use image mine:1 from a node, without its registry
   + run deployment #1 on n1
 `},
 		{"a preview of a repository", api.Plan{Project: "app", Number: 5, Nodes: []string{"n1"}, PlanSource: api.PlanSource{Preview: true}},
-			content{git: &fsm.Git{URL: "https://git.example.org/app.git", Ref: "next"}}, `Plan for project app:
+			upload.Content{Git: &fsm.Git{URL: "https://git.example.org/app.git", Ref: "next"}}, `Plan for project app:
   + clone https://git.example.org/app.git at next
   + run preview #5 on n1
     project app does not change
@@ -149,17 +150,17 @@ func TestWhatThePlanIsAskedFor(t *testing.T) {
 	for _, tt := range []struct {
 		name              string
 		in                api.Deploy
-		content           content
+		content           upload.Content
 		exclusive, unread bool
 	}{
-		{"a service that may overlap", api.Deploy{Spec: api.Spec{Overlap: new(true)}}, content{image: &fsm.Image{Reference: "i"}}, false, false},
-		{"a folder", api.Deploy{Complete: true}, content{path: ".", files: 1}, false, false},
-		{"a folder with volumes", api.Deploy{Complete: true, Spec: volumes}, content{path: ".", files: 1}, true, false},
-		{"an archive", api.Deploy{}, content{path: "site.tar", archive: true}, false, true},
-		{"a repository", api.Deploy{}, content{git: &fsm.Git{URL: "u"}}, false, true},
-		{"an image", api.Deploy{}, content{image: &fsm.Image{Reference: "i"}}, false, false},
+		{"a service that may overlap", api.Deploy{Spec: api.Spec{Overlap: new(true)}}, upload.Content{Image: &fsm.Image{Reference: "i"}}, false, false},
+		{"a folder", api.Deploy{Complete: true}, upload.Content{Path: ".", Files: 1}, false, false},
+		{"a folder with volumes", api.Deploy{Complete: true, Spec: volumes}, upload.Content{Path: ".", Files: 1}, true, false},
+		{"an archive", api.Deploy{}, upload.Content{Path: "site.tar", Archive: true}, false, true},
+		{"a repository", api.Deploy{}, upload.Content{Git: &fsm.Git{URL: "u"}}, false, true},
+		{"an image", api.Deploy{}, upload.Content{Image: &fsm.Image{Reference: "i"}}, false, false},
 	} {
-		if got := planOf(tt.in, tt.content); got.Exclusive != tt.exclusive || got.Unread != tt.unread || got.Overlap != (tt.in.Spec.Overlap != nil) {
+		if got := legacyPlanRequest(tt.in, tt.content); got.Exclusive != tt.exclusive || got.Unread != tt.unread || got.Overlap != (tt.in.Spec.Overlap != nil) {
 			t.Errorf("%s: %+v", tt.name, got)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/internal/base/textfile"
 	"kontiki/internal/config"
 )
 
@@ -57,11 +58,11 @@ func (a *app) acceptProject(c *cobra.Command) {
 
 // defaultProject returns the project in ./kontiki.yaml, or "" if there is none. It applies the --environment flag of c, if c has one.
 func (a *app) defaultProject(c *cobra.Command) (string, error) {
-	file, err := a.findProjectFile(".")
+	file, err := config.FindProjectFile(".")
 	if err != nil {
-		return "", err
+		return "", configError(err)
 	}
-	content, err := readSmall(file)
+	content, err := textfile.ReadRaw(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

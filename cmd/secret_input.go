@@ -12,39 +12,6 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-// maxInput is the size limit for small files and standard input.
-const maxInput = 1 << 20
-
-// readSmall reads a file of at most maxInput bytes.
-func readSmall(file string) ([]byte, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return readBounded(f, file)
-}
-
-func readBounded(r io.Reader, name string) ([]byte, error) {
-	b, err := io.ReadAll(io.LimitReader(r, maxInput+1))
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
-	}
-	if len(b) > maxInput {
-		return nil, fmt.Errorf("%s is larger than %d bytes", name, maxInput)
-	}
-	return b, nil
-}
-
-// readText reads a small text file in any encoding that package textfile accepts.
-func readText(file string) ([]byte, error) {
-	b, err := readSmall(file)
-	if err != nil {
-		return nil, err
-	}
-	return textfile.Decode(file, b)
-}
-
 // secret reads a secret from a file, the terminal or standard input, never from the arguments, which other users of the machine
 // can see. Trailing newlines are removed unless keep is set.
 func (a *app) secret(file, what string, keep bool) (string, error) {
@@ -58,11 +25,11 @@ func (a *app) secret(file, what string, keep bool) (string, error) {
 func (a *app) rawSecret(file, what string) (b []byte, err error) {
 	switch {
 	case file != "" && file != "-":
-		b, err = readSmall(file)
+		b, err = textfile.ReadRaw(file)
 	case file == "" && a.Terminal:
 		b, err = a.prompt(what)
 	default:
-		b, err = readBounded(a.In, "standard input")
+		b, err = textfile.ReadAll(a.In, "standard input")
 	}
 	if err != nil {
 		return nil, usage("provide the "+what+" in a file or on standard input", "read the %s: %w", what, err)

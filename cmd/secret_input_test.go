@@ -4,6 +4,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"kontiki/internal/base/textfile"
 )
 
 func TestSecretsAreAskedForOnATerminal(t *testing.T) {
@@ -17,7 +19,7 @@ func TestSecretsAreAskedForOnATerminal(t *testing.T) {
 	if key, err := a.secret("-", "secret", true); err != nil || key != "key\n" {
 		t.Errorf("%q, %v", key, err)
 	}
-	a = &app{Env: Env{In: strings.NewReader(strings.Repeat("x", maxInput+1)), Err: io.Discard}}
+	a = &app{Env: Env{In: strings.NewReader(strings.Repeat("x", textfile.MaxSize+1)), Err: io.Discard}}
 	if _, err := a.secret("", "secret", false); exitCode(err) != ExitUsage {
 		t.Error(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/internal/base/textfile"
 )
 
 // caFile is a CLI-only setting name that reads acme_ca from a file.
@@ -66,7 +67,7 @@ func fromFile(name, text string) (setting, value string, err error) {
 	case text == "":
 		return "acme_ca", "", nil
 	}
-	ca, err := readText(text)
+	ca, err := textfile.Read(text)
 	if err != nil {
 		return "", "", usage("specify a file with the CA's certificate in PEM format", "read the CA: %w", err)
 	}

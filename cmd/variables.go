@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/textfile"
 	"kontiki/internal/config"
 )
 
@@ -25,7 +26,7 @@ func (a *app) addVariables(env map[string]string, given, files []string) error {
 }
 
 func (a *app) envFile(file string, env map[string]string) error {
-	content, err := readSmall(file)
+	content, err := textfile.ReadRaw(file)
 	if err != nil {
 		return usage("specify an existing file with NAME=VALUE lines", "read the environment: %w", err)
 	}

@@ -43,7 +43,7 @@ by the secret.`,
 		RunE:    func(c *cobra.Command, args []string) error { return w.run(c, args[0]) },
 	}
 	f := c.Flags()
-	addFields(f, "git.")
+	addFieldFlags(f, "git.")
 	f.Lookup("ref").Usage = "branch to deploy"
 	f.StringArrayVar(&w.in.Branches, "branch", nil, "a `branch` to deploy, or a pattern such as release/*; repeatable")
 	f.StringVar(&w.in.Environment, "environment", "", "apply the overlay of this environment in the repository's kontiki.yaml")
@@ -52,7 +52,7 @@ by the secret.`,
 }
 
 func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
-	err := putFields(command.Flags(), "git.", &config.Project{Git: &w.in.Git})
+	err := applyFieldFlags(command.Flags(), "git.", &config.Project{Git: &w.in.Git})
 	if err != nil {
 		return err
 	}

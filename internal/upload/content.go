@@ -1,0 +1,186 @@
+// Package upload prepares a deployment on the client: it scans and validates a local folder, and packs it into an archive.
+package upload
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/textfile"
+	"kontiki/internal/config"
+	"kontiki/internal/engine"
+	"kontiki/internal/ingress/rules"
+	"kontiki/internal/source"
+)
+
+// Content is the source of a deployment: a folder, an archive, a repository or an image.
+type Content struct {
+	Path     string // of a folder or an archive
+	Archive  bool   // Path is an existing archive
+	Git      *fsm.Git
+	Image    *fsm.Image
+	Kind     fsm.ArtifactKind // "" if only the build node can determine it
+	EnvFiles []string         // never uploaded
+
+	// Scan sets the rest.
+	Files       int      // 0 for an archive, whose files the cluster counts
+	Bytes       int64    // before packing; for an archive, its size
+	Excluded    []string // the env files that were excluded from the folder
+	LFSPointers []string // files in the folder that are Git LFS pointers
+	Warnings    []string // likely mistakes in the folder
+
+	output     string // the directory that is published; "" for the entire folder
+	dockerfile string // path of the Dockerfile in the folder; "" if no image is built
+}
+
+// IsFolder reports whether the content is a local folder.
+func (c Content) IsFolder() bool { return c.Path != "" && !c.Archive }
+
+// SourceType returns how the cluster obtains the content.
+func (c Content) SourceType() fsm.SourceType {
+	switch {
+	case c.Git != nil:
+		return fsm.SourceGit
+	case c.Image != nil:
+		return fsm.SourceImage
+	}
+	return fsm.SourceUpload
+}
+
+// InferKind sets the artifact kind if the build settings determine it.
+func (c *Content) InferKind(spec api.Spec) {
+	if c.IsFolder() && spec.Build != nil {
+		switch {
+		case spec.Build.Output != "":
+			c.Kind = fsm.ArtifactStatic
+		case spec.Build.Dockerfile != "":
+			c.Kind = fsm.ArtifactImage
+		}
+	}
+}
+
+// OrSourceOf returns the repository or image that a project file specifies, or c if it specifies neither.
+func (c Content) OrSourceOf(p config.Project) Content {
+	switch {
+	case p.Git != nil:
+		return Content{Git: p.Git}
+	case p.Image != nil:
+		return Content{Image: p.Image, Kind: fsm.ArtifactImage}
+	}
+	return c
+}
+
+// Stat returns the content for a folder or an archive.
+func Stat(path string) (Content, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return Content{}, invalid("specify a folder or an archive", "read the source: %w", err)
+	}
+	if !info.IsDir() {
+		return Content{Path: path, Archive: true, Bytes: info.Size()}, nil
+	}
+	return Content{Path: path}, nil
+}
+
+// Scan validates a folder and records its files, size, kind and warnings.
+func (c *Content) Scan(build *fsm.Build) error {
+	if build == nil {
+		build = &fsm.Build{}
+	}
+	if build.Output == "" {
+		c.dockerfile = source.FindDockerfile(c.Path, build.Dockerfile)
+	}
+	c.output = build.Output
+	list := func() ([]source.File, []string, error) { return source.List(c.Path, c.output, c.EnvFiles...) }
+	if c.dockerfile != "" {
+		if err := c.checkDockerfile(); err != nil {
+			return err
+		}
+		c.Kind = fsm.ArtifactImage
+		list = func() ([]source.File, []string, error) {
+			return source.ListContext(c.Path, c.dockerfile, c.EnvFiles...)
+		}
+	}
+	files, excluded, err := list()
+	if err != nil {
+		return err
+	}
+	if len(files) == 0 {
+		return invalid("specify a folder that contains index.html or a Dockerfile", "there is nothing to deploy in %s", c.Path)
+	}
+	c.Files, c.Excluded, c.LFSPointers = len(files), excluded, source.Pointers(c.Path, files)
+	if c.dockerfile == "" {
+		c.Warnings = append(source.SurveyFolder(c.Path, files).Warnings(build.Dockerfile, build.Output), c.ruleWarnings(files)...)
+	}
+	for _, f := range files {
+		c.Bytes += f.Size
+		if (f.Path == "index.html" || f.Path == "index.htm") && c.Kind == "" {
+			c.Kind = fsm.ArtifactStatic
+		}
+	}
+	return nil
+}
+
+// ruleWarnings returns warnings for the lines in a site's _redirects and _headers that have no effect.
+func (c *Content) ruleWarnings(files []source.File) []string {
+	var texts [2]string
+	for i, name := range []string{rules.RedirectsFile, rules.HeadersFile} {
+		name = path.Join(c.output, name)
+		if !slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
+			continue
+		}
+		text, err := textfile.ReadRaw(filepath.Join(c.Path, filepath.FromSlash(name)))
+		if err != nil {
+			return []string{fmt.Sprintf("%s is not checked: %v", name, err)}
+		}
+		texts[i] = string(text)
+	}
+	_, notes := rules.ReadSite(texts[0], texts[1])
+	return notes
+}
+
+// checkDockerfile rejects an invalid Dockerfile before the upload.
+func (c *Content) checkDockerfile() error {
+	text, err := os.ReadFile(filepath.Join(c.Path, filepath.FromSlash(c.dockerfile)))
+	if err != nil {
+		return invalid("check the file's permissions", "read the Dockerfile: %w", err)
+	}
+	return engine.CheckDockerfile(c.dockerfile, text)
+}
+
+// Open returns the archive to upload, and a function that releases it.
+func (c Content) Open(ctx context.Context) (archive *os.File, done func(), err error) {
+	if c.Archive {
+		f, err := os.Open(c.Path)
+		if err != nil {
+			return nil, nil, fmt.Errorf("open archive: %w", err)
+		}
+		return f, func() { _ = f.Close() }, nil // opened read-only
+	}
+	f, err := os.CreateTemp("", "kontiki-upload-*.tar.gz")
+	if err != nil {
+		return nil, nil, fmt.Errorf("create temporary archive: %w", err)
+	}
+	done = func() { _, _ = f.Close(), os.Remove(f.Name()) } // best-effort cleanup
+	if c.dockerfile != "" {
+		_, err = source.PackContext(ctx, c.Path, c.dockerfile, f, c.EnvFiles...)
+	} else {
+		_, err = source.Pack(ctx, c.Path, c.output, f, c.EnvFiles...)
+	}
+	if err != nil {
+		done()
+		return nil, nil, err
+	}
+	return f, done, nil
+}
+
+// invalid returns an error with the code Invalid and a hint.
+func invalid(hint, format string, args ...any) error {
+	return errs.New(errs.Invalid, format, args...).WithHint("%s", hint)
+}
