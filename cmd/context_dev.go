@@ -211,7 +211,7 @@ func (a *app) announceDev(d *devContext, others []*devContext) {
 		a.notice("%s are running: using the newest, at %s, instead of %s", count(len(at)+1, "--dev node", "--dev nodes"), d.servers[0], strings.Join(at, ", "))
 	}
 	if stored, file := a.storedServer(); stored != "" {
-		a.notice("using the --dev node at %s instead of %s from %s\n  next: to use that cluster: KONTIKI_CONTEXT=%s kontiki …", d.servers[0], stored, file, shellWord(file))
+		a.notice("using the --dev node at %s instead of %s from %s\n  next: to use that cluster: KONTIKI_CONTEXT=%s kontiki …", d.servers[0], stored, file, config.ShellQuote(file))
 	}
 }
 
@@ -230,7 +230,7 @@ func (a *app) silent(d *devContext) error {
 	}
 	hint := "wait for it, or stop that kontiki server --dev"
 	if stored, file := a.storedServer(); stored != "" {
-		hint += "; to use " + stored + ": KONTIKI_CONTEXT=" + shellWord(file) + " kontiki …"
+		hint += "; to use " + stored + ": KONTIKI_CONTEXT=" + config.ShellQuote(file) + " kontiki …"
 	}
 	return errs.New(errs.Unavailable, "the --dev node %s is not responding", which).WithHint("%s", hint)
 }

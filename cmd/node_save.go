@@ -149,7 +149,7 @@ func (n *nodeConfig) serverLine() string {
 	if n.system {
 		return "systemctl start " + packageUnit
 	}
-	line := "kontiki server --data " + shellWord(n.text("data"))
+	line := "kontiki server --data " + config.ShellQuote(n.text("data"))
 	for _, key := range n.secrets() {
 		line = envName(key) + "=… " + line
 	}

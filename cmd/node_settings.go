@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -235,16 +234,6 @@ func (n *nodeConfig) config() (node.Config, error) {
 	}
 	cfg.Timing.Heartbeat, cfg.Timing.Election, cfg.Timing.Lease = n.duration("raft_heartbeat"), n.duration("raft_election"), n.duration("raft_lease")
 	return cfg, nil
-}
-
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)
-
-// shellWord quotes s for a shell, if necessary.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // parseNetworks parses comma-separated IP addresses and CIDR networks. An address becomes a single-host network.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/internal/config"
 	"kontiki/node"
 )
 
@@ -78,6 +79,6 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 restored cluster %s with node %s
   next: %s
   then, with an existing token: kontiki context set --server %s --ca %s --token-file -
-  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.serverLine(), server, id.Fingerprint, shellWord(cfg.DataDir))
+  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.serverLine(), server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
 	return nil
 }

@@ -3,8 +3,10 @@ package cmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,22 +15,16 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/upgrade"
+	"kontiki/node"
 )
 
 type upgradeCmd struct {
-	app       *app
-	finish    bool
-	check     bool
-	installed bool          // the new binary is already installed
-	previous  string        // path of the previous binary, if installed is set
-	resumed   bool          // an interrupted upgrade installed the new binary
-	to        string        // path of the installed binary
-	unit      string        // systemd unit
-	restart   string        // restart command, used instead of the unit
-	data      string        // data directory of this machine's node
-	within    time.Duration // timeout for the node to become ready
-	force     bool
-	yes       bool
+	app     *app
+	options upgrade.Options
+	finish  bool
+	check   bool
+	yes     bool
 }
 
 func newUpgrade(a *app) *cobra.Command {
@@ -56,50 +52,108 @@ you should move its data away. The data is not damaged: keep it, and upgrade kon
 	f := c.Flags()
 	f.BoolVar(&u.finish, "finish", false, "move the cluster to the next level now")
 	f.BoolVar(&u.check, "check", false, "only check whether the upgrade is possible, and show the node order")
-	f.StringVar(&u.to, "to", "", "`path` of the installed binary (default that of the service, or kontiki in PATH)")
-	f.StringVar(&u.unit, "unit", "kontiki.service", "the node's systemd `service`")
-	f.StringVar(&u.restart, "restart", "", "`command` that restarts the node, instead of systemctl restart")
-	f.StringVar(&u.data, "data", "", "data `directory` of this machine's node (default that of the service or process)")
-	f.DurationVar(&u.within, "within", 3*time.Minute, "how long to wait for the node to become ready")
-	f.BoolVar(&u.installed, "installed", false, "the new version is already installed: only restart the node")
-	f.StringVar(&u.previous, "previous", "", "with --installed: `file` with the previous binary, which is restored if the new one fails")
-	f.BoolVar(&u.force, "force", false, "restart the node even if other nodes are down and the cluster loses quorum meanwhile")
+	f.StringVar(&u.options.Target, "to", "", "`path` of the installed binary (default that of the service, or kontiki in PATH)")
+	f.StringVar(&u.options.Unit, "unit", "kontiki.service", "the node's systemd `service`")
+	f.StringVar(&u.options.RestartCommand, "restart", "", "`command` that restarts the node, instead of systemctl restart")
+	f.StringVar(&u.options.DataDir, "data", "", "data `directory` of this machine's node (default that of the service or process)")
+	f.DurationVar(&u.options.Timeout, "within", 3*time.Minute, "how long to wait for the node to become ready")
+	f.BoolVar(&u.options.Installed, "installed", false, "the new version is already installed: only restart the node")
+	f.StringVar(&u.options.Previous, "previous", "", "with --installed: `file` with the previous binary, which is restored if the new one fails")
+	f.BoolVar(&u.options.Force, "force", false, "restart the node even if other nodes are down and the cluster loses quorum meanwhile")
 	f.BoolVar(&u.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
 func (u *upgradeCmd) run(ctx context.Context) error {
-	if u.installed != (u.previous != "") {
+	if u.options.Installed != (u.options.Previous != "") {
 		return usage("kontiki upgrade --installed --previous FILE", "--installed and --previous must be used together")
 	}
-	if u.finish {
+	switch {
+	case u.finish:
 		return u.progress(ctx)
+	case u.check:
+		return u.runCheck(ctx)
 	}
-	self, err := thisProgram()
-	if err == nil && u.installed {
-		u.previous, err = filepath.Abs(u.previous)
+	p, err := u.upgrader().Run(ctx)
+	switch {
+	case errors.Is(err, upgrade.ErrNothingToReplace):
+		return u.progress(ctx)
+	case err == nil && p != nil && u.app.json:
+		return u.app.printJSON(p)
 	}
+	return upgradeError(err)
+}
+
+func (u *upgradeCmd) runCheck(ctx context.Context) error {
+	p, err := u.upgrader().Check(ctx)
 	if err != nil {
-		return err
+		return upgradeError(err)
 	}
-	m, err := u.find(ctx, self)
-	if err != nil {
-		return err
+	if u.app.json {
+		return cmp.Or(u.app.printJSON(p), p.Err())
 	}
-	if u.installed && u.to != "" { // the new binary is not this program
-		if self, err = programAt(ctx, m.binary); err != nil {
-			return err
+	return cmp.Or(u.showPlan(p), p.Err())
+}
+
+func (u *upgradeCmd) upgrader() *upgrade.Upgrader {
+	hasIdentity := func(dataDir string) bool {
+		_, err := node.LoadIdentity(dataDir)
+		return errs.CodeOf(err) != errs.NotFound
+	}
+	return &upgrade.Upgrader{
+		Options: u.options, Version: node.Version, SearchPath: u.app.Getenv("PATH"), Client: u.app.client,
+		Node:     upgrade.LocalNode{Query: node.Ask, Inspect: node.Look, HasIdentity: hasIdentity, DataDir: dataDirOf},
+		ShowPlan: u.showPlan, Progress: u.app.say,
+		Confirm: func(question string) error { return u.app.confirm(u.yes, question) },
+	}
+}
+
+// upgradeError attaches an exit code to an error from package upgrade.
+func upgradeError(err error) error {
+	switch {
+	case errors.Is(err, upgrade.ErrUsage):
+		return &exitError{code: ExitUsage, err: err}
+	case errors.Is(err, upgrade.ErrRolledBack):
+		return &exitError{code: ExitWentBack, err: err}
+	case errors.Is(err, upgrade.ErrNotRestarted):
+		return &exitError{code: ExitNotStarted, err: err}
+	}
+	return err
+}
+
+// dataDirOf determines a node's data directory from its flags, environment and configuration file.
+func dataDirOf(p upgrade.Process) (string, error) {
+	c := &cobra.Command{Use: "server", FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
+	paths := []string{"data", "config"} // may be relative to the node's working directory
+	settings := addNodeFlags(&app{Env: Env{Getenv: func(key string) string {
+		value := p.Getenv(key)
+		if value != "" && slices.ContainsFunc(paths, func(name string) bool { return envName(name) == key }) {
+			return resolvePath(p.Dir, value)
+		}
+		return value
+	}}}, c)
+	if err := c.ParseFlags(p.Args); err != nil {
+		return "", usage("specify it with --data", "find the data directory of the node: %w", err)
+	}
+	for _, name := range paths {
+		if flag := c.Flag(name); flag.Changed {
+			if err := flag.Value.Set(resolvePath(p.Dir, flag.Value.String())); err != nil {
+				return "", err
+			}
 		}
 	}
-	if u.check {
-		return u.runCheck(ctx, self, m)
+	if err := settings.load("data"); err != nil {
+		return "", err
 	}
-	if !u.installed {
-		if there, err := u.isThere(ctx, self, m); err != nil || there {
-			return cmp.Or(err, u.progress(ctx))
-		}
+	return resolvePath(p.Dir, settings.text("data")), nil
+}
+
+// resolvePath resolves path relative to dir.
+func resolvePath(dir, path string) string {
+	if filepath.IsAbs(path) {
+		return path
 	}
-	return u.replace(ctx, self, m)
+	return filepath.Join(dir, path)
 }
 
 // progress shows the upgrade status of the nodes. With --finish it first raises the cluster's level.
@@ -108,13 +162,13 @@ func (u *upgradeCmd) progress(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ask := c.Upgrade
+	request := c.Upgrade
 	if u.finish {
-		ask = c.FinishUpgrade
+		request = c.FinishUpgrade
 	}
-	up, err := ask(ctx)
+	up, err := request(ctx)
 	if errs.CodeOf(err) == errs.NotFound {
-		return unaware(ctx, c)
+		return levelsUnsupported(ctx, c)
 	}
 	if err != nil {
 		return err
@@ -125,14 +179,14 @@ func (u *upgradeCmd) progress(ctx context.Context) error {
 	return u.print(up)
 }
 
-// unaware returns the error for a node that predates feature levels.
-func unaware(ctx context.Context, c *client.Client) error {
+// levelsUnsupported returns the error for a node that predates feature levels.
+func levelsUnsupported(ctx context.Context, c *client.Client) error {
 	v, err := c.Version(ctx)
 	if err != nil {
 		return err
 	}
 	return errs.New(errs.UpgradePending, "node %s runs kontiki %s, which supports only level %d: the cluster stays at that level", v.Node, v.Version, fsm.Level1).
-		WithHint("update kontiki on %s; to see the other nodes, ask one that is updated: kontiki upgrade --server …", v.Node)
+		WithHint("upgrade kontiki on %s; to see the other nodes, query an upgraded one: kontiki upgrade --server …", v.Node)
 }
 
 func (u *upgradeCmd) print(up api.Upgrade) error {
@@ -149,7 +203,7 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 		if n.Ready > 0 { // not reported by nodes of commit 112726b
 			ready = round(n.Ready)
 		}
-		rows[i] = []string{n.ID, orDash(n.Version), level, ready, orDash(lacking[n.Lacks])}
+		rows[i] = []string{n.ID, orDash(n.Version), level, ready, orDash(upgradeBlockers[n.Lacks])}
 	}
 	if err := u.app.table([]string{"node", "version", "supports", "ready for", "waits for"}, rows); err != nil {
 		return err
@@ -157,7 +211,7 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 	if up.Pending() {
 		u.app.say(`
   ! After the cluster moves to the next level, nodes with an older version exit. Such a node may claim that its snapshot is damaged and
-    that you should move its data away. Keep the data, and update kontiki there.`)
+    that you should move its data away. Keep the data, and upgrade kontiki there.`)
 	}
 	if up.Next > 0 {
 		u.app.say("  next: wait, or finish now: kontiki upgrade --finish")
@@ -165,18 +219,65 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 	return nil
 }
 
-// lacking describes what an upgrade is waiting for on a node.
-var lacking = map[string]string{api.LacksContact: "an answer", api.LacksUpdate: "its update", api.LacksTime: "more time in state ready"}
+// upgradeBlockers describes what an upgrade is waiting for on a node.
+var upgradeBlockers = map[string]string{api.LacksContact: "a response", api.LacksUpdate: "its upgrade", api.LacksTime: "ten minutes of readiness"}
 
 func nextLevel(up api.Upgrade) string {
 	switch {
 	case !up.Pending():
 		return "none: no reachable node supports a higher level"
 	case up.Next == 0:
-		return fmt.Sprintf("%d, when every node is updated and has been ready for ten minutes", up.Newest)
+		return fmt.Sprintf("%d, when every node is upgraded and has been ready for ten minutes", up.Newest)
 	}
 	return fmt.Sprintf("%d in %s, if all nodes stay ready", up.Next, round(up.In))
 }
 
 // round formats a duration in whole seconds.
 func round(d fsm.Millis) string { return d.Std().Round(1e9).String() }
+
+// showPlan prints the results of the checks and the order of the nodes, unless --json is set.
+func (u *upgradeCmd) showPlan(p *upgrade.Plan) error {
+	if u.app.json {
+		return nil
+	}
+	subject, can := "the cluster", "can"
+	switch {
+	case p.Node != "":
+		subject = fmt.Sprintf("node %s of cluster %s", p.Node, p.Cluster)
+	case p.Cluster != "":
+		subject = "cluster " + p.Cluster
+	}
+	if !p.OK {
+		can = "cannot"
+	}
+	u.app.say("%s %s be upgraded to kontiki %s for %s\n", subject, can, p.Binary.Version, p.Binary.Platform)
+	rows := make([][]string, len(p.Checks))
+	for i, f := range p.Checks {
+		rows[i] = []string{f.Check, f.Result, f.Message}
+	}
+	if err := u.app.table([]string{"check", "result", "message"}, rows); err != nil {
+		return err
+	}
+	for _, f := range p.Checks {
+		if f.Hint != "" {
+			u.app.say("  next: %s", f.Hint)
+		}
+	}
+	if len(p.Order) < 2 {
+		return nil
+	}
+	fmt.Fprintln(u.app.Out)
+	rows = make([][]string, len(p.Order))
+	for i, t := range p.Order {
+		state := "pending"
+		if t.Updated {
+			state = "upgraded"
+		}
+		rows[i] = []string{fmt.Sprint(i + 1), t.Node, orDash(t.Role), orDash(t.Version), state, t.Ready}
+	}
+	if err := u.app.table([]string{"order", "node", "role", "version", "state", "readiness URL"}, rows); err != nil {
+		return err
+	}
+	u.app.say("\n  Upgrade one node at a time, in this order. Wait for each node's readiness URL to return 200 before you continue.")
+	return nil
+}

@@ -11,23 +11,9 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/peer"
+	"kontiki/internal/upgrade"
 	"kontiki/pki"
 )
-
-// Standing is the status of a node on this machine, and of its cluster as far as it is known.
-type Standing struct {
-	Cluster, Node string
-	Process       string        // identifies the running process; "" if the node is unreachable
-	Version       string        // version of that process; "" if it does not report one
-	Follows       fsm.Level     // highest level that it supports
-	Ready         time.Duration // how long it has continuously been able to serve traffic
-	Unready       string        // why it accepts no writes; "" if it does
-	Level         fsm.Level     // the cluster's; 0 when that is not known
-	// Group has no peers if the cluster's status is unknown. Mirror is nil in that case, and if the leader is
-	// unreachable.
-	Group  api.ClusterStatus
-	Mirror *api.MirrorStatus
-}
 
 // standingAnswer is the response to GET /standing, which earlier versions do not serve.
 type standingAnswer struct {
@@ -46,10 +32,10 @@ func (n *Node) answerStanding(r *http.Request) (standingAnswer, error) {
 
 // Look returns the status of the node that owns dataDir, and changes nothing. If the node is unreachable, Look reads
 // its log and queries the other nodes; the node must not be started in the meantime.
-func Look(ctx context.Context, dataDir string) (Standing, error) {
+func Look(ctx context.Context, dataDir string) (upgrade.NodeStatus, error) {
 	v, err := visit(dataDir)
 	if err != nil {
-		return Standing{}, err
+		return upgrade.NodeStatus{}, err
 	}
 	defer v.HTTP.CloseIdleConnections()
 	out, err := v.running(ctx)
@@ -62,10 +48,10 @@ func Look(ctx context.Context, dataDir string) (Standing, error) {
 
 // Ask queries the node that owns dataDir, using the keys stored there. It fails with errs.Unavailable if the node is
 // unreachable.
-func Ask(ctx context.Context, dataDir string) (Standing, error) {
+func Ask(ctx context.Context, dataDir string) (upgrade.NodeStatus, error) {
 	v, err := visit(dataDir)
 	if err != nil {
-		return Standing{}, err
+		return upgrade.NodeStatus{}, err
 	}
 	defer v.HTTP.CloseIdleConnections()
 	return v.running(ctx)
@@ -91,24 +77,24 @@ func visit(dataDir string) (v visitor, err error) {
 	return v, nil
 }
 
-func (v visitor) running(ctx context.Context) (Standing, error) {
-	out := Standing{Cluster: v.id.ClusterID, Node: v.id.NodeID}
+func (v visitor) running(ctx context.Context) (upgrade.NodeStatus, error) {
+	out := upgrade.NodeStatus{Cluster: v.id.ClusterID, Node: v.id.NodeID}
 	self := cluster.Member{ID: v.id.NodeID, Addr: v.id.clusterAddr()}
 	var status cluster.Status
 	if err := v.ask(ctx, self, "/cluster/status", &status); err != nil {
 		return out, err
 	}
-	out.Process, out.Follows, out.Ready = status.Process, max(status.Level, fsm.Level1), status.Ready
+	out.Process, out.MaxLevel, out.Ready = status.Process, max(status.Level, fsm.Level1), status.Ready
 	var said standingAnswer
 	switch err := v.ask(ctx, self, "/standing", &said); {
 	case err == nil:
-		out.Version, out.Unready, out.Group, out.Level = said.Version, said.Unready, said.Group, said.Group.Upgrade.Level
+		out.Version, out.Unready, out.ClusterStatus, out.Level = said.Version, said.Unready, said.Group, said.Group.Upgrade.Level
 	case errs.CodeOf(err) != errs.NotFound:
 		out.Unready = err.Error()
 	case status.Leader == "": // an earlier version
 		out.Unready = "it has no leader"
 	}
-	out.Mirror = v.mirror(ctx, out.Group)
+	out.Mirror = v.mirror(ctx, out.ClusterStatus)
 	return out, nil
 }
 
@@ -117,7 +103,7 @@ func (v visitor) ask(ctx context.Context, m cluster.Member, path string, out any
 }
 
 // offline fills in the status of a stopped node from its log and from the other nodes.
-func (v visitor) offline(ctx context.Context, out *Standing) error {
+func (v visitor) offline(ctx context.Context, out *upgrade.NodeStatus) error {
 	machine, cfg, id := fsm.New(), v.cfg, v.id
 	if _, err := cluster.Review(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: cfg.path("raft"), Expect: id.Started, Machine: machine, Logger: cfg.Logger}); err != nil {
 		return err
@@ -125,16 +111,16 @@ func (v visitor) offline(ctx context.Context, out *Standing) error {
 	s := machine.State()
 	out.Level = s.Level()
 	for other := range s.Nodes() {
-		out.Group.Peers = append(out.Group.Peers, api.Peer{Node: *other})
+		out.ClusterStatus.Peers = append(out.ClusterStatus.Peers, api.Peer{Node: *other})
 	}
-	out.Group.ID, out.Group.Upgrade.Level = id.ClusterID, out.Level
+	out.ClusterStatus.ID, out.ClusterStatus.Upgrade.Level = id.ClusterID, out.Level
 	for other := range s.Nodes() {
 		var said standingAnswer
 		if other.ID == id.NodeID || v.ask(ctx, cluster.Member{ID: other.ID, Addr: other.ClusterAddr}, "/standing", &said) != nil {
 			continue
 		}
-		out.Group, out.Level = said.Group, max(out.Level, said.Group.Upgrade.Level)
-		out.Mirror = v.mirror(ctx, out.Group)
+		out.ClusterStatus, out.Level = said.Group, max(out.Level, said.Group.Upgrade.Level)
+		out.Mirror = v.mirror(ctx, out.ClusterStatus)
 		break
 	}
 	return nil

@@ -13,7 +13,7 @@ func TestHowANodeOfThisMachineIs(t *testing.T) {
 	n1 := start(t, cfg)
 	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
 	s, err := Look(t.Context(), n2.cfg.DataDir)
-	if err != nil || s.Process == "" || s.Version != Version || s.Follows != fsm.LevelNewest || s.Level != fsm.LevelNewest || s.Node != "n2" || len(s.Group.Peers) != 2 || s.Unready != "" {
+	if err != nil || s.Process == "" || s.Version != Version || s.MaxLevel != fsm.LevelNewest || s.Level != fsm.LevelNewest || s.Node != "n2" || len(s.ClusterStatus.Peers) != 2 || s.Unready != "" {
 		t.Errorf("while it runs: %+v %v", s, err)
 	}
 	if err := n2.stop(); err != nil {
@@ -23,13 +23,13 @@ func TestHowANodeOfThisMachineIs(t *testing.T) {
 		t.Errorf("a stopped node answers %v", err)
 	}
 	s, err = Look(t.Context(), n2.cfg.DataDir)
-	if err != nil || s.Process != "" || s.Level != fsm.LevelNewest || s.Unready == "" || len(s.Group.Peers) != 2 || !s.Group.Peers[0].Reachable || s.Group.Peers[1].Reachable {
+	if err != nil || s.Process != "" || s.Level != fsm.LevelNewest || s.Unready == "" || len(s.ClusterStatus.Peers) != 2 || !s.ClusterStatus.Peers[0].Reachable || s.ClusterStatus.Peers[1].Reachable {
 		t.Errorf("while it does not run: %+v %v", s, err)
 	}
 	if err := n1.stop(); err != nil {
 		t.Fatal(err)
 	}
-	if s, err = Look(t.Context(), n2.cfg.DataDir); err != nil || s.Level != fsm.LevelNewest || len(s.Group.Peers) != 2 || s.Group.Peers[0].Reachable {
+	if s, err = Look(t.Context(), n2.cfg.DataDir); err != nil || s.Level != fsm.LevelNewest || len(s.ClusterStatus.Peers) != 2 || s.ClusterStatus.Peers[0].Reachable {
 		t.Errorf("while none runs: %+v %v", s, err)
 	}
 }

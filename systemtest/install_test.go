@@ -157,7 +157,7 @@ func TestSystemPackageOnCleanDebian(t *testing.T) {
 
 	nextVersion(t, m)
 	out := m.Run(t, "before=$(systemctl show -P MainPID kontiki); dpkg -i kontiki.deb 2>&1; test $before != $(systemctl show -P MainPID kontiki); "+site)
-	has(t, out, "ahoy", "serves with kontiki")
+	has(t, out, "ahoy", "is ready and runs kontiki")
 
 	m.Run(t, "dpkg -r kontiki; ! test -e /usr/bin/kontiki; test -e /var/lib/kontiki/identity.json; dpkg -i kontiki.deb; systemctl start kontiki")
 	awaitReady(t, m)

@@ -154,9 +154,9 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	wantText(t, s.upgrade(t, 0, append(server, "--check")...), "can take over node n1", "the cluster is at level 1")
+	wantText(t, s.upgrade(t, 0, append(server, "--check")...), "node n1 of cluster", "can be upgraded", "the cluster is at level 1")
 	wantText(t, s.upgrade(t, 2, server...), "add --yes")
-	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 serves with kontiki")
+	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 is ready and runs kontiki")
 	s.wantInstalled(t, tested)
 
 	// An upgrade interrupted between replacing the binary and restarting is resumed by the next one.
@@ -176,7 +176,7 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 	}
 	s.install(t, tested)
 	wantText(t, s.upgrade(t, 2, server...), "An interrupted upgrade", "add --yes")
-	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 serves with kontiki")
+	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 is ready and runs kontiki")
 	if _, err := os.Stat(s.installed + ".previous"); !os.IsNotExist(err) {
 		t.Errorf("the earlier binary is still kept: %v", err)
 	}

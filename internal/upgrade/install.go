@@ -20,19 +20,19 @@ func Put(from, path string) (err error) {
 	if err := fault.Point("upgrade.copy.before"); err != nil {
 		return err
 	}
-	made, err := copyBeside(from, path)
+	temporary, err := copyBeside(from, path)
 	if err != nil {
 		return disk.Error(err, "write the binary next to %s", path)
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, remove(made))
+			err = errors.Join(err, remove(temporary))
 		}
 	}()
 	if err := fault.Point("upgrade.copy.after"); err != nil {
 		return err
 	}
-	if err := os.Rename(made, path); err != nil {
+	if err := os.Rename(temporary, path); err != nil {
 		return fmt.Errorf("replace the binary: %w", err)
 	}
 	if err := fault.Point("upgrade.replace.after"); err != nil {
@@ -80,17 +80,17 @@ func Keep(path, as string) error {
 	if err := fault.Point("upgrade.keep.before"); err != nil {
 		return err
 	}
-	made := as + ".new"
-	if err := remove(made); err != nil {
+	temporary := as + ".new"
+	if err := remove(temporary); err != nil {
 		return fmt.Errorf("back up the binary: %w", err)
 	}
-	if err := os.Link(path, made); err != nil { // some file systems have no hard links
-		if made, err = copyBeside(path, as); err != nil {
+	if err := os.Link(path, temporary); err != nil { // some file systems have no hard links
+		if temporary, err = copyBeside(path, as); err != nil {
 			return disk.Error(err, "back up the binary as %s", as)
 		}
 	}
-	err := os.Rename(made, as)
-	if err = errs.Join(err, remove(made)); err != nil { // a rename to another link of the same file leaves both
+	err := os.Rename(temporary, as)
+	if err = errs.Join(err, remove(temporary)); err != nil { // a rename to another link of the same file leaves both
 		return fmt.Errorf("back up the binary: %w", err)
 	}
 	return fault.Point("upgrade.keep.after")

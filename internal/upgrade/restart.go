@@ -56,6 +56,6 @@ func run(ctx context.Context, name string, args ...string) error {
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	said := strings.TrimSpace(string(out))
-	return errs.New(errs.Internal, "%s: %w: %s", strings.Join(append([]string{name}, args...), " "), err, said[max(0, len(said)-maxOutput):])
+	output := strings.TrimSpace(string(out))
+	return errs.New(errs.Internal, "%s: %w: %s", strings.Join(append([]string{name}, args...), " "), err, output[max(0, len(output)-maxOutput):])
 }

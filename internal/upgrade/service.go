@@ -34,19 +34,19 @@ func Service(ctx context.Context, u Unit) (*Process, error) {
 // parseService parses the output of systemctl show. If the service is running, it uses /proc, which is more complete
 // and exact.
 func parseService(text string) *Process {
-	said := map[string]string{}
+	properties := map[string]string{}
 	for line := range strings.Lines(text) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-		said[key] = value
+		properties[key] = value
 	}
-	if said["LoadState"] != "loaded" {
+	if properties["LoadState"] != "loaded" {
 		return nil
 	}
-	p := &Process{Dir: "/", Env: strings.Fields(said["Environment"])}
-	if dir := strings.TrimPrefix(said["WorkingDirectory"], "!"); filepath.IsAbs(dir) {
+	p := &Process{Dir: "/", Env: strings.Fields(properties["Environment"])}
+	if dir := strings.TrimPrefix(properties["WorkingDirectory"], "!"); filepath.IsAbs(dir) {
 		p.Dir = dir
 	}
-	for part := range strings.SplitSeq(strings.Trim(said["ExecStart"], "{} "), " ; ") {
+	for part := range strings.SplitSeq(strings.Trim(properties["ExecStart"], "{} "), " ; ") {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(part), "="); key {
 		case "path":
 			p.Binary = value
@@ -56,7 +56,7 @@ func parseService(text string) *Process {
 			}
 		}
 	}
-	if pid, err := strconv.Atoi(said["MainPID"]); err == nil && pid > 0 {
+	if pid, err := strconv.Atoi(properties["MainPID"]); err == nil && pid > 0 {
 		if now := process(pid); now != nil {
 			now.Binary = p.Binary // the file may have been replaced since
 			return now

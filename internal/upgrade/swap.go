@@ -10,31 +10,31 @@ import (
 
 // Swap switches a node to another binary.
 type Swap struct {
-	Path     string // of the binary that the node runs
-	New      string // binary to install, or "" if it is already installed
-	Previous string // backup of the previous binary; if New is set, it is created and then removed on success
-	By       Supervisor
-	// Serves waits until the node is ready after a restart, or times out with the reason. earlier is set after a
+	Path       string // path of the binary that the node runs
+	New        string // binary to install, or "" if it is already installed
+	Previous   string // backup of the previous binary; if New is set, it is created and then removed on success
+	Supervisor Supervisor
+	// WaitReady waits until the node is ready after a restart, or times out with the reason. rolledBack is set after a
 	// rollback, when a process that was never restarted also counts.
-	Serves func(ctx context.Context, earlier bool) error
-	// MayGoBack returns an error if the previous binary must no longer run.
-	MayGoBack func(ctx context.Context) error
-	Say       func(format string, args ...any)
+	WaitReady func(ctx context.Context, rolledBack bool) error
+	// CanRollBack returns an error if the previous binary must no longer run.
+	CanRollBack func(ctx context.Context) error
+	Progress    func(format string, args ...any)
 }
 
-// WentBack is the error returned after a successful rollback to the previous binary.
-type WentBack struct{ Why error }
+// RolledBackError is the error returned after a successful rollback to the previous binary.
+type RolledBackError struct{ Cause error }
 
 // Error implements error.
-func (w *WentBack) Error() string {
-	return fmt.Sprintf("the node did not become ready with the new version and was rolled back to the previous one: %v", w.Why)
+func (w *RolledBackError) Error() string {
+	return fmt.Sprintf("the node did not become ready with the new version and was rolled back to the previous one: %v", w.Cause)
 }
 
 // Unwrap returns why the new version failed.
-func (w *WentBack) Unwrap() error { return w.Why }
+func (w *RolledBackError) Unwrap() error { return w.Cause }
 
-// Place backs up the current binary and installs the new one.
-func (s Swap) Place() error {
+// Install backs up the current binary and installs the new one.
+func (s Swap) Install() error {
 	if err := Keep(s.Path, s.Previous); err != nil {
 		return err
 	}
@@ -42,24 +42,24 @@ func (s Swap) Place() error {
 }
 
 // Run installs the new binary, restarts the node and waits until it is ready. If that fails, it restores the previous
-// binary, if allowed, and returns WentBack. If ctx is done while it waits, the new binary stays.
+// binary, if allowed, and returns a RolledBackError. If ctx is done while it waits, the new binary stays.
 func (s Swap) Run(ctx context.Context) error {
 	if s.New != "" {
-		if err := s.Place(); err != nil {
+		if err := s.Install(); err != nil {
 			return err
 		}
-		s.Say("installed the new binary at %s", s.Path)
+		s.Progress("installed the new binary at %s", s.Path)
 	}
-	why := s.restart(ctx)
-	if why == nil {
-		why = s.Serves(ctx, false)
+	cause := s.restart(ctx)
+	if cause == nil {
+		cause = s.WaitReady(ctx, false)
 	}
 	switch {
 	case ctx.Err() != nil:
 		return errs.New(errs.Unavailable, "stopped waiting for the node, which runs the new version: %w", ctx.Err()).
 			WithHint("check whether it is ready: kontiki status; the previous binary is %s", s.Previous)
-	case why != nil:
-		return s.back(ctx, why)
+	case cause != nil:
+		return s.rollBack(ctx, cause)
 	case s.New != "":
 		return remove(s.Previous)
 	}
@@ -71,33 +71,34 @@ func (s Swap) restart(ctx context.Context) error {
 	if err := fault.Point("upgrade.restart.before"); err != nil {
 		return err
 	}
-	s.Say("restarting the node: %s", s.By)
-	if err := s.By.Restart(ctx); err != nil {
+	s.Progress("restarting the node: %s", s.Supervisor)
+	if err := s.Supervisor.Restart(ctx); err != nil {
 		return err
 	}
 	return fault.Point("upgrade.restart.after")
 }
 
-func (s Swap) back(ctx context.Context, why error) error {
-	s.Say("the node did not become ready with the new version: %v", why)
-	if err := s.MayGoBack(ctx); err != nil {
-		return errs.New(errs.Conflict, "the node did not become ready with the new version, and the previous one can no longer run: %w", errs.Join(err, why)).
+// rollBack restores the previous binary and restarts the node with it.
+func (s Swap) rollBack(ctx context.Context, cause error) error {
+	s.Progress("the node did not become ready with the new version: %v", cause)
+	if err := s.CanRollBack(ctx); err != nil {
+		return errs.New(errs.Conflict, "the node did not become ready with the new version, and the previous one can no longer run: %w", errs.Join(err, cause)).
 			WithHint("%s", errs.From(err).Hint)
 	}
 	if err := fault.Point("upgrade.back.before"); err != nil {
 		return err
 	}
 	if err := Put(s.Previous, s.Path); err != nil {
-		return errs.New(errs.CodeOf(err), "the node did not become ready with the new version, and the previous one cannot be restored: %w", errs.Join(err, why)).
-			WithHint("copy %s to %s, then: %s", s.Previous, s.Path, s.By)
+		return errs.New(errs.CodeOf(err), "the node did not become ready with the new version, and the previous one cannot be restored: %w", errs.Join(err, cause)).
+			WithHint("copy %s to %s, then: %s", s.Previous, s.Path, s.Supervisor)
 	}
 	if err := fault.Point("upgrade.back.after"); err != nil {
 		return err
 	}
-	s.Say("restored the previous binary at %s", s.Path)
+	s.Progress("restored the previous binary at %s", s.Path)
 	restarted := s.restart(ctx) // if the first restart failed, the previous version may still be running
-	if err := s.Serves(ctx, true); err != nil {
-		return errs.New(errs.Unhealthy, "the node did not become ready with the new version or with the previous one, which was restored at %s: %w", s.Path, errs.Join(why, restarted, err)).
+	if err := s.WaitReady(ctx, true); err != nil {
+		return errs.New(errs.Unhealthy, "the node did not become ready with the new version or with the previous one, which was restored at %s: %w", s.Path, errs.Join(cause, restarted, err)).
 			WithHint("check the node's log, and check the cluster from another node: kontiki status")
 	}
 	if s.New != "" {
@@ -105,5 +106,5 @@ func (s Swap) back(ctx context.Context, why error) error {
 			return err
 		}
 	}
-	return &WentBack{why}
+	return &RolledBackError{cause}
 }

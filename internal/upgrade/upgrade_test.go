@@ -21,23 +21,23 @@ func TestMain(m *testing.M) {
 	if dir == "" {
 		os.Exit(m.Run())
 	}
-	if err := swapIn(dir, os.Getenv("UPGRADE_TEST_FAILS") != "").Run(context.Background()); err != nil {
+	if err := testSwap(dir, os.Getenv("UPGRADE_TEST_FAILS") != "").Run(context.Background()); err != nil {
 		fmt.Println(err)
 		os.Exit(1)
 	}
 }
 
-// swapIn returns a Swap for the binary in dir. The fake node is a file that records which binary was started last.
-func swapIn(dir string, fails bool) Swap {
+// testSwap returns a Swap for the binary in dir. The fake node is a file that records which binary was started last.
+func testSwap(dir string, fails bool) Swap {
 	path := filepath.Join(dir, "kontiki")
-	return Swap{Path: path, New: filepath.Join(dir, "made"), Previous: path + ".previous", By: Command("cp '" + path + "' '" + dir + "/runs'"),
-		Serves: func(_ context.Context, earlier bool) error {
-			if fails && !earlier {
+	return Swap{Path: path, New: filepath.Join(dir, "made"), Previous: path + ".previous", Supervisor: Command("cp '" + path + "' '" + dir + "/runs'"),
+		WaitReady: func(_ context.Context, rolledBack bool) error {
+			if fails && !rolledBack {
 				return errors.New("it does not answer")
 			}
 			return nil
 		},
-		MayGoBack: func(context.Context) error { return nil }, Say: func(string, ...any) {}}
+		CanRollBack: func(context.Context) error { return nil }, Progress: func(string, ...any) {}}
 }
 
 func folder(t *testing.T) string {
@@ -101,7 +101,7 @@ func TestAWholeBinaryAtEachMoment(t *testing.T) {
 			if got := content(t, dir, "kontiki"); got != tt.there {
 				t.Errorf("at the path there is %q", got)
 			}
-			if err := swapIn(dir, false).Run(t.Context()); err != nil {
+			if err := testSwap(dir, false).Run(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if got := names(t, dir); content(t, dir, "kontiki") != "new one" || content(t, dir, "runs") != "new one" || !slices.Equal(got, []string{"kontiki", "made", "runs"}) {
@@ -111,10 +111,10 @@ func TestAWholeBinaryAtEachMoment(t *testing.T) {
 	}
 }
 
-func TestTheEarlierBinaryComesBack(t *testing.T) {
+func TestFailedUpgradeRestoresThePreviousBinary(t *testing.T) {
 	dir := folder(t)
-	s := swapIn(dir, true)
-	var back *WentBack
+	s := testSwap(dir, true)
+	var back *RolledBackError
 	if err := s.Run(t.Context()); !errors.As(err, &back) || !strings.Contains(err.Error(), "it does not answer") {
 		t.Fatalf("%v", err)
 	}
@@ -126,10 +126,10 @@ func TestTheEarlierBinaryComesBack(t *testing.T) {
 	}
 }
 
-func TestABinaryThatCannotRunAnyMoreStaysAway(t *testing.T) {
+func TestIncompatiblePreviousBinaryIsNotRestored(t *testing.T) {
 	dir := folder(t)
-	s := swapIn(dir, true)
-	s.MayGoBack = func(context.Context) error {
+	s := testSwap(dir, true)
+	s.CanRollBack = func(context.Context) error {
 		return errs.New(errs.UpgradePending, "the cluster has gone on").WithHint("keep it")
 	}
 	err := s.Run(t.Context())
@@ -138,7 +138,7 @@ func TestABinaryThatCannotRunAnyMoreStaysAway(t *testing.T) {
 	}
 }
 
-func TestANodeIsFoundAsSystemdRunsIt(t *testing.T) {
+func TestParseService(t *testing.T) {
 	p := parseService(`LoadState=loaded
 MainPID=0
 ExecStart={ path=/usr/bin/kontiki ; argv[]=/usr/bin/kontiki server --config /etc/kontiki/kontiki.yaml ; ignore_errors=no ; start_time=[n/a] }

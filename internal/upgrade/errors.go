@@ -1,0 +1,25 @@
+package upgrade
+
+import (
+	"errors"
+
+	"kontiki/errs"
+)
+
+// The errors of an Upgrader that callers distinguish, with errors.Is.
+var (
+	ErrNothingToReplace = errors.New("there is no binary to replace")
+	ErrUsage            = errors.New("the options are invalid on this machine; nothing was attempted")
+	ErrRolledBack       = errors.New("the previous binary was restored")
+	ErrNotRestarted     = errors.New("the new binary is installed, but the node was not restarted")
+)
+
+// classified is an error that also matches class, without including its message.
+type classified struct{ class, err error }
+
+func (c classified) Error() string   { return c.err.Error() }
+func (c classified) Unwrap() []error { return []error{c.err, c.class} }
+
+func usageError(hint, format string, args ...any) error {
+	return classified{ErrUsage, errs.New(errs.Invalid, format, args...).WithHint("%s", hint)}
+}

@@ -1,0 +1,91 @@
+package upgrade
+
+import (
+	"context"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+// readiness monitors a node after its restart.
+type readiness struct {
+	node    LocalNode
+	data    string
+	before  NodeStatus
+	old     string    // the process that is being replaced
+	level   fsm.Level // the highest cluster level seen
+	timeout time.Duration
+}
+
+const (
+	pollInterval = 250 * time.Millisecond
+	minReady     = 2 * time.Second // how long one process must stay ready
+	// minRollbackTimeout is the minimum startup timeout for the previous version, because there is no further fallback.
+	minRollbackTimeout = time.Minute
+)
+
+// wait waits until a new process is running and is as ready as the old one was.
+func (w *readiness) wait(ctx context.Context, rolledBack bool) error {
+	timeout := w.timeout
+	if rolledBack {
+		timeout = max(timeout, minRollbackTimeout)
+		if w.old == w.before.Process { // it was never restarted
+			w.old = ""
+		}
+	}
+	deadline := time.Now().Add(timeout)
+	process, since, why, last := "", time.Time{}, "", ""
+	for time.Now().Before(deadline) {
+		now, err := w.node.Query(ctx, w.data)
+		w.level = max(w.level, now.Level)
+		if now.Process != "" && now.Process != w.old {
+			last = now.Process
+		}
+		switch why = w.whyNotReady(now, err); {
+		case why != "":
+			process = ""
+		case now.Process != process:
+			process, since, why = now.Process, time.Now(), "it has not been ready for long enough"
+		case time.Since(since) >= minReady:
+			return nil
+		}
+		if err := backoff.For(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+	w.old = last // so that the current process is not mistaken for the previous version
+	return errs.New(errs.Unavailable, "the node is not ready after %s: %s", timeout, why)
+}
+
+// whyNotReady returns why the node is not as ready as before, or "" if it is.
+func (w *readiness) whyNotReady(now NodeStatus, err error) string {
+	switch {
+	case errs.CodeOf(err) == errs.Unavailable:
+		return "it is not responding"
+	case err != nil:
+		return errs.From(err).Message
+	case now.Process == w.old:
+		return "it was not restarted"
+	case now.Unready != "" && (w.before.Unready == "" || now.Ready == 0): // a node that had no leader before does not need one now
+		return now.Unready
+	}
+	return ""
+}
+
+// canRollBack returns an error if the cluster has moved to a level that the previous binary does not support.
+func (w *readiness) canRollBack(ctx context.Context, old Binary) error {
+	supports := max(old.Level, fsm.Level1)
+	if old.Level == 0 && w.before.Version == "" { // neither the binary nor its node reports a level: assume that it supports the level it ran at
+		supports = max(supports, w.before.Level, w.before.MaxLevel)
+	}
+	if now, err := w.node.Inspect(ctx, w.data); err == nil {
+		w.level = max(w.level, now.Level)
+	}
+	if w.level <= supports {
+		return nil
+	}
+	return errs.New(errs.UpgradePending, "the cluster has moved to level %d, and kontiki %s supports only levels up to %d", w.level, old.Version, supports).
+		WithHint("keep the new version and the node's data, and check the node's log; if it cannot be fixed, remove the node and rejoin it: kontiki peers remove")
+}
