@@ -193,11 +193,11 @@ func (f *logFiles) setAside(log *slog.Logger) error {
 		}
 		log.Warn("resyncing the Raft log from the leader; the old log was archived", "path", aside, "index", f.resync.Had.Index)
 	}
-	return errors.Join(disk.SyncDir(aside), f.putInPlace(fresh), f.tidy())
+	return errors.Join(disk.SyncDir(aside), f.install(fresh), f.tidy())
 }
 
-// putInPlace renames the fresh log into place, unless that was already done.
-func (f *logFiles) putInPlace(fresh string) error {
+// install renames the fresh log into place, unless that was already done.
+func (f *logFiles) install(fresh string) error {
 	if err := os.Rename(fresh, f.path(boltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -51,8 +51,8 @@ func (b *voteGuard) mayVote(term uint64, last logPos) bool {
 	return b.open && term > b.voted && !last.before(b.lacks)
 }
 
-// mayStand reports whether this node may stand for election in a term.
-func (b *voteGuard) mayStand(term uint64) bool {
+// mayCampaign reports whether this node may stand for election in a term.
+func (b *voteGuard) mayCampaign(term uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.open && term > b.voted && b.lacks == logPos{}
@@ -108,7 +108,7 @@ func (b *voteGuard) intercept(rpc raft.RPC) bool {
 			return true
 		}
 	case *raft.TimeoutNowRequest:
-		if !b.mayStand(math.MaxUint64) {
+		if !b.mayCampaign(math.MaxUint64) {
 			rpc.Respond(&raft.TimeoutNowResponse{RPCHeader: r.RPCHeader}, errNoVote)
 			return true
 		}
@@ -133,7 +133,7 @@ func (b *voteGuard) acknowledged(id raft.ServerID, args *raft.AppendEntriesReque
 
 // RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if t.voteGuard != nil && !t.voteGuard.mayStand(args.Term) {
+	if t.voteGuard != nil && !t.voteGuard.mayCampaign(args.Term) {
 		return errNoVote
 	}
 	err := t.NetworkTransport.RequestVote(id, target, args, resp)
@@ -147,7 +147,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 // has already voted; the election that follows moves the node to the next term.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
-	if t.voteGuard != nil && !t.voteGuard.mayStand(math.MaxUint64) {
+	if t.voteGuard != nil && !t.voteGuard.mayCampaign(math.MaxUint64) {
 		return errNoVote
 	}
 	return t.NetworkTransport.RequestPreVote(id, target, args, resp)

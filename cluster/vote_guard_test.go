@@ -33,7 +33,7 @@ func TestANodeThatLacksEntriesVotesOnlyForThoseWhoHaveThem(t *testing.T) {
 		if got := c.voteGuard.mayVote(c.term, c.last); got != c.votes {
 			t.Errorf("%s: it votes: %v", name, got)
 		}
-		if got := c.voteGuard.mayStand(c.term); got != c.stands {
+		if got := c.voteGuard.mayCampaign(c.term); got != c.stands {
 			t.Errorf("%s: it stands: %v", name, got)
 		}
 		answer := make(chan raft.RPCResponse, 1)
@@ -112,7 +112,7 @@ func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
 			}
 		}
 	}
-	g.until("the older copy votes again", func() bool { return g.nodes[older].voteGuard.mayStand(1 << 40) })
+	g.until("the older copy votes again", func() bool { return g.nodes[older].voteGuard.mayCampaign(1 << 40) })
 }
 
 // A copied log may be out of date, so the node votes only after enough peers, or an operator, confirm it.
@@ -130,7 +130,7 @@ func TestACopiedLogWaitsForTheOthers(t *testing.T) {
 	restore(t, copied, dir)
 	n1 := g.open("n1")
 	g.until("n2, whose file is the one it had, votes without n3", g.open("n2").voteGuard.isOpen)
-	if n1.voteGuard.mayVote(1<<40, logPos{1 << 40, 1}) || n1.voteGuard.mayStand(1<<40) {
+	if n1.voteGuard.mayVote(1<<40, logPos{1 << 40, 1}) || n1.voteGuard.mayCampaign(1<<40) {
 		t.Fatal("it has a vote, and n3 was not asked")
 	}
 	g.until("it says that it waits for n3", func() bool { no := n1.Status().NoVote; return no != nil && slices.Equal(no.Waits, []string{"n3"}) })
@@ -241,7 +241,7 @@ func TestResyncStartsWithAnEmptyLog(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(aside, boltFile)); err != nil {
 			t.Errorf("%s: what it had is gone: %v", name, err)
 		}
-		g.until("it votes again", func() bool { return again.voteGuard.mayStand(1 << 40) })
+		g.until("it votes again", func() bool { return again.voteGuard.mayCampaign(1 << 40) })
 		if kept, err := os.ReadDir(files.path(asideDir)); err != nil || len(kept) > maxAside {
 			t.Errorf("%s: %d logs are kept aside: %v", name, len(kept), err)
 		}

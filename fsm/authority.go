@@ -13,8 +13,8 @@ type Authority struct {
 	Alone bool `json:"alone,omitempty"`
 }
 
-// mostAuthorities is the number of CAs kept: the newest and its predecessor, which may still be in use.
-const mostAuthorities = 2
+// maxAuthorities is the number of CAs kept: the newest and its predecessor, which may still be in use.
+const maxAuthorities = 2
 
 // NodeCertificate is a node's own report of its certificate and the CAs that it has.
 type NodeCertificate struct {

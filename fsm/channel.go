@@ -123,11 +123,11 @@ func (c *Channel) wants(n Notice) bool {
 	return slices.Contains(c.Events, EventsAlerts) || slices.Contains(c.Events, EventsDeployed) && slices.Contains(afterDeployed, n.Kind)
 }
 
-// mostNotices is the maximum number of pending notifications per channel.
-const mostNotices = 1000
+// maxNotices is the maximum number of pending notifications per channel.
+const maxNotices = 1000
 
-// tell queues a notice for every channel that subscribes to it.
-func (t *tx) tell(n Notice) {
+// notify queues a notice for every channel that subscribes to it.
+func (t *tx) notify(n Notice) {
 	if t.level() < Level6 {
 		return
 	}
@@ -143,7 +143,7 @@ func (t *tx) leave(c *Channel, n Notice) {
 	t.notices++
 	n.ID, n.Channel, n.At = fmt.Sprintf("%s/%016x-%04x", c.Name, t.index, t.notices), c.Name, t.now
 	put(t, tableNotices, &n, &n.Indexes)
-	if waiting := collect(t.state().Notices(c.Name)); len(waiting) > mostNotices {
+	if waiting := collect(t.state().Notices(c.Name)); len(waiting) > maxNotices {
 		erase(t, tableNotices, waiting[0])
 		next := *c
 		next.Delivery.Dropped++
@@ -151,9 +151,9 @@ func (t *tx) leave(c *Channel, n Notice) {
 	}
 }
 
-// tellOpen notifies a new or changed channel of the firing alerts that it has not received yet, because it will be
+// notifyActiveAlerts notifies a new or changed channel of the firing alerts that it has not received yet, because it will be
 // notified when they are resolved.
-func (t *tx) tellOpen(c, before *Channel) {
+func (t *tx) notifyActiveAlerts(c, before *Channel) {
 	for _, a := range collect(t.state().OpenAlerts()) {
 		if n := a.notice(NoticeAlert); a.Told != "" && c.wants(n) && (before == nil || !before.wants(n)) {
 			t.leave(t.state().Channel(c.Name), n)
@@ -169,8 +169,8 @@ func noticeOf(d *Deployment, event string) Notice {
 	return Notice{Event: event, Project: d.Project, Deployment: d.ID, Number: d.Number, Label: d.Source.Label, Actor: d.Actor, Preview: d.Preview}
 }
 
-// tellDeployment notifies channels of a deployment's result.
-func (t *tx) tellDeployment(d *Deployment, event string) {
+// notifyDeployment notifies channels of a deployment's result.
+func (t *tx) notifyDeployment(d *Deployment, event string) {
 	n := noticeOf(d, event)
 	if f := d.Failure; f != nil {
 		n.Severity, n.Message, n.Hint = SeverityWarning, errs.ClipTo(f.Message, MaxAlertText), errs.ClipTo(f.Hint, MaxAlertText)
@@ -181,15 +181,15 @@ func (t *tx) tellDeployment(d *Deployment, event string) {
 			n.Message = t.sprintf("redeployed #%d with new variables", of.Number)
 		}
 	}
-	t.tell(n)
+	t.notify(n)
 }
 
-// tellReverted notifies channels that the live deployment has failed and is being rolled back, and why.
-func (t *tx) tellReverted(d *Deployment, reason string) {
+// notifyRollback notifies channels that the live deployment has failed and is being rolled back, and why.
+func (t *tx) notifyRollback(d *Deployment, reason string) {
 	n := noticeOf(d, NoticeReverted)
 	if _, why, cut := strings.Cut(reason, ": "); cut { // drop the prefix, which describes the queued rollback
 		reason = why
 	}
 	n.Severity, n.Message, n.Hint = SeverityWarning, reason, t.sprintf("rolling back to the previous deployment; find the cause with: kontiki logs %s", d.ID)
-	t.tell(n)
+	t.notify(n)
 }

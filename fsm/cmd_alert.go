@@ -69,7 +69,7 @@ func applyAlertsNote(t *tx, _ Command, b AlertsNote) (any, error) {
 			if a.Told != "" {
 				over := a.notice(NoticeOver)
 				over.Hint = "" // a resolved alert needs no action
-				t.tell(over)
+				t.notify(over)
 			}
 			put(t, tableAlerts, &a, &a.Indexes)
 		case n.Over || old != nil && old.EndedAt != 0 || old == nil && t.state().OpenAlert(n.Kind, n.Object) != nil:
@@ -98,7 +98,7 @@ func (t *tx) noteAlert(old *Alert, n AlertNote) {
 			event = NoticeWorse
 		}
 		a.Told = a.Severity
-		t.tell(a.notice(event))
+		t.notify(a.notice(event))
 	}
 	put(t, tableAlerts, &a, &a.Indexes)
 }

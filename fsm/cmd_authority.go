@@ -70,7 +70,7 @@ func applyAuthorityAdd(t *tx, _ Command, b AuthorityAdd) (any, error) {
 	}
 	next := *c
 	next.Authorities = append(slices.Clone(c.Authorities), Authority{Fingerprint: b.Fingerprint, Cert: b.Cert, Key: b.Key, CreatedAt: t.now, AtOnce: b.AtOnce})
-	next.Authorities = next.Authorities[max(0, len(next.Authorities)-mostAuthorities):]
+	next.Authorities = next.Authorities[max(0, len(next.Authorities)-maxAuthorities):]
 	put(t, tableCluster, &next, &next.Indexes)
 	return nil, nil
 }

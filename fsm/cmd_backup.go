@@ -82,8 +82,8 @@ func (t *tx) newBackup(id string, at Time) (*Backup, error) {
 	case s.BackupTo == "" || len(s.BackupRecipients) == 0:
 		return nil, errs.New(errs.Conflict, "no backup destination or recipient key is configured").
 			WithHint("create a key with: kontiki backup key backup.key; then run: kontiki settings set backup_to=/mnt/backups/kontiki backup_recipients=age1…")
-	case count(t.state().Backups()) >= 2*mostBackups:
-		return nil, errs.New(errs.Conflict, "the limit of %d backups is reached", 2*mostBackups).WithHint("check why old backups are not deleted: kontiki backup list")
+	case count(t.state().Backups()) >= 2*maxBackups:
+		return nil, errs.New(errs.Conflict, "the limit of %d backups is reached", 2*maxBackups).WithHint("check why old backups are not deleted: kontiki backup list")
 	}
 	next := &Backup{ID: id, At: at, State: BackupWaiting}
 	next.Name = next.fileName("")
@@ -95,14 +95,14 @@ func (b *Backup) fileName(suffix string) string {
 	return "kontiki-" + b.At.Std().UTC().Format("20060102T150405Z") + "-" + strings.ToLower(b.ID[len(b.ID)-8:]) + suffix + ".age"
 }
 
-// mostLeft is the maximum number of files from abandoned attempts that a backup tracks.
-const mostLeft = 20
+// maxLeftovers is the maximum number of files from abandoned attempts that a backup tracks.
+const maxLeftovers = 20
 
 // rename changes a backup's file name, because the node of an abandoned attempt may still write, finish or remove the
 // old file.
 func (b *Backup) rename() {
 	b.Left = append(slices.Clone(b.Left), b.Name)
-	b.Left = b.Left[max(0, len(b.Left)-mostLeft):]
+	b.Left = b.Left[max(0, len(b.Left)-maxLeftovers):]
 	b.Name = b.fileName("-" + strconv.FormatUint(b.Attempt, 10))
 }
 

@@ -80,10 +80,10 @@ func TestEachNodeThatTakesABackupOverHasAFileOfItsOwn(t *testing.T) {
 	if b := m.state().OpenBackup(); b.Name != second.Name || len(b.Left) != 1 {
 		t.Errorf("n2 has said that it ended, and n3 writes %s; %v is left", b.Name, b.Left)
 	}
-	for attempt := range uint64(2 * mostLeft) {
+	for attempt := range uint64(2 * maxLeftovers) {
 		m.ok(BackupOrder{ID: nth(1), Node: "n3", Attempt: 4 + attempt})
 	}
-	if b := m.state().OpenBackup(); len(b.Left) != mostLeft || slices.Contains(b.Left, b.Name) {
+	if b := m.state().OpenBackup(); len(b.Left) != maxLeftovers || slices.Contains(b.Left, b.Name) {
 		t.Errorf("%s is written, and %v is left", b.Name, b.Left)
 	}
 }

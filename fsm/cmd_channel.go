@@ -112,7 +112,7 @@ func applyChannelSet(t *tx, _ Command, b ChannelSet) (any, error) {
 		c.CreatedAt, c.Delivery, c.Indexes = old.CreatedAt, Delivery{LastAt: old.Delivery.LastAt}, old.Indexes
 	}
 	put(t, tableChannels, &c, &c.Indexes)
-	t.tellOpen(&c, old)
+	t.notifyActiveAlerts(&c, old)
 	return nil, nil
 }
 

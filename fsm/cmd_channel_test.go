@@ -122,14 +122,14 @@ func TestWhatWasDeliveredIsForgottenAndNothingElse(t *testing.T) {
 func TestNoMoreWaitsForAChannelThanIsKept(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(chat("ops", "", EventsAlerts))
-	for i := range mostNotices/100 + 1 {
+	for i := range maxNotices/100 + 1 {
 		var many AlertsNote
 		for j := range 100 {
 			many.Alerts = append(many.Alerts, alert(100*i+j, SeverityWarning, "disk_low", nth(100*i+j)))
 		}
 		m.ok(many)
 	}
-	if n, d := len(collect(m.state().Notices("ops"))), m.state().Channel("ops").Delivery; n != mostNotices || d.Dropped != 100 {
+	if n, d := len(collect(m.state().Notices("ops"))), m.state().Channel("ops").Delivery; n != maxNotices || d.Dropped != 100 {
 		t.Errorf("%d wait, and %d were dropped", n, d.Dropped)
 	}
 }

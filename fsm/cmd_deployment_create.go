@@ -8,10 +8,10 @@ import (
 	"kontiki/errs"
 )
 
-// maxQueued limits the queued deployments per project, and queuedInAll those of the whole cluster.
+// maxQueued limits the queued deployments per project, and maxQueuedTotal those of the whole cluster.
 const (
-	maxQueued   = 100
-	queuedInAll = 10_000
+	maxQueued      = 100
+	maxQueuedTotal = 10_000
 )
 
 var digestForm = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
@@ -159,7 +159,7 @@ func (t *tx) room(project string) ([]*Deployment, error) {
 			own = append(own, q)
 		}
 	}
-	if total >= queuedInAll || len(own) >= maxQueued {
+	if total >= maxQueuedTotal || len(own) >= maxQueued {
 		return nil, errs.New(errs.TooMany, "the queue is full: %d deployments are waiting, %d of them for project %q", total, len(own), clip(project)).
 			WithHint("try again when some of them have finished")
 	}

@@ -75,7 +75,7 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	}
 	t.enqueue(d, cmd.Actor, cmp.Or(b.Reason, "queued as a rollback to deployment "+target.ID), older)
 	if failed := s.ActiveOf(p); b.Automatic && failed != nil {
-		t.tellReverted(failed, b.Reason)
+		t.notifyRollback(failed, b.Reason)
 	}
 	return DeploymentCreated{ID: d.ID, Number: d.Number}, nil
 }

@@ -39,7 +39,7 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	next := *c
 	next.Level = b.Level
 	before := t.level()
-	t.bringPhases(&next, before)
+	t.migratePhases(&next, before)
 	put(t, tableCluster, &next, &next.Indexes)
 	if before < Level8 {
 		t.adoptVolumes()
@@ -47,9 +47,9 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	return nil, nil
 }
 
-// bringPhases prepares the state for the phases that the new level adds. They get their default deadlines. Work that
+// migratePhases prepares the state for the phases that the new level adds. They get their default deadlines. Work that
 // nodes did ahead is repeated in its own phase, because it skipped the new phases.
-func (t *tx) bringPhases(c *Cluster, before Level) {
+func (t *tx) migratePhases(c *Cluster, before Level) {
 	if len(c.Level.Phases()) == len(before.Phases()) {
 		return
 	}

@@ -27,7 +27,7 @@ func applyNodeDrain(t *tx, _ Command, b NodeDrain) (any, error) {
 	}
 	c := *n
 	if c.Drain, c.DrainAt = "", 0; !b.Undrain {
-		if !s.othersWork(n.ID) {
+		if !s.hasOtherSchedulable(n.ID) {
 			return nil, errs.New(errs.Conflict, "cannot drain node %q: no other node is ready to run its replicas", b.ID).
 				WithHint("start or undrain another node first")
 		}
@@ -37,8 +37,8 @@ func applyNodeDrain(t *tx, _ Command, b NodeDrain) (any, error) {
 	return nil, nil
 }
 
-// othersWork reports whether any node other than the given one is schedulable.
-func (s *State) othersWork(but string) bool {
+// hasOtherSchedulable reports whether any node other than the given one is schedulable.
+func (s *State) hasOtherSchedulable(but string) bool {
 	for n := range s.Nodes() {
 		if n.ID != but && n.TakesWork() {
 			return true

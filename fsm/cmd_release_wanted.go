@@ -7,9 +7,9 @@ import (
 	"kontiki/errs"
 )
 
-// mostOnDemand limits how many superseded deployments of a project run on demand at once, because anyone who can reach
+// maxOnDemand limits how many superseded deployments of a project run on demand at once, because anyone who can reach
 // the ingress can start one.
-const mostOnDemand = 2
+const maxOnDemand = 2
 
 // ReleaseWanted reports requests for a superseded deployment's own host, and starts it on demand with one container. A
 // static site runs on demand only if all nodes that had it are lost or removed; once it is placed on another node, it
@@ -92,7 +92,7 @@ func (t *tx) stopOnDemandFor(d *Deployment) {
 }
 
 // CheckOnDemand returns nil if a deployment can run on demand or already does. The error code is StaleReport while its
-// last containers are draining on reachable nodes, and Unavailable while the project already runs mostOnDemand others.
+// last containers are draining on reachable nodes, and Unavailable while the project already runs maxOnDemand others.
 // Those are not stopped to make room, because alternating requests would then restart them constantly.
 func (s *State) CheckOnDemand(d *Deployment) error {
 	switch {
@@ -113,9 +113,9 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 			d.Number, d.Project).WithHint("make it live again with: kontiki rollback %s", d.ID)
 	case !d.OnDemand() && slices.ContainsFunc(d.Instances, func(i Instance) bool { n := s.Node(i.Node); return n != nil && n.State == NodeReady }):
 		return errs.New(errs.StaleReport, "deployment %s is still draining", d.ID)
-	case !d.OnDemand() && s.onDemandOf(d.Project) >= mostOnDemand:
+	case !d.OnDemand() && s.onDemandOf(d.Project) >= maxOnDemand:
 		return errs.New(errs.Unavailable, "deployment #%d of project %q cannot be started: the limit of %d on-demand deployments is reached",
-			d.Number, d.Project, mostOnDemand).WithHint("each one stops after %s without requests; try again then", s.Settings().WantedIdle.Std())
+			d.Number, d.Project, maxOnDemand).WithHint("each one stops after %s without requests; try again then", s.Settings().WantedIdle.Std())
 	}
 	return nil
 }

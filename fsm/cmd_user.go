@@ -73,8 +73,8 @@ func applyUserPut(t *tx, _ Command, b UserPut) (any, error) {
 		return nil, notFound("user", b.Name)
 	case old != nil && !old.had(b.Had):
 		return nil, rolesChanged(b.Name)
-	case old == nil && len(collect(t.state().Users())) >= maxPeople:
-		return nil, errs.New(errs.Conflict, "the limit of %d users is reached", maxPeople).WithHint("remove unused accounts; list them with: kontiki user list")
+	case old == nil && len(collect(t.state().Users())) >= maxAccounts:
+		return nil, errs.New(errs.Conflict, "the limit of %d users is reached", maxAccounts).WithHint("remove unused accounts; list them with: kontiki user list")
 	}
 	u := User{Name: b.Name, CreatedAt: t.now}
 	if old != nil {

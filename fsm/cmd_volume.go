@@ -77,8 +77,8 @@ func init() {
 	registerAt(Level7, true, applyVolumesBack, func(b VolumesBack) string { return b.Project })
 }
 
-// mostKept is the maximum number of data sets, one per node, that a project can restore.
-const mostKept = 1000
+// maxKept is the maximum number of data sets, one per node, that a project can restore.
+const maxKept = 1000
 
 // withKept returns a copy of a project whose Kept field may be modified.
 func (t *tx) withKept(name string) (*Project, error) {
@@ -96,7 +96,7 @@ func applyVolumesKeep(t *tx, _ Command, b VolumesKeep) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(b.Kept) > mostKept || b.Needs() > t.level() || slices.ContainsFunc(b.Kept, func(k KeptVolumes) bool {
+	if len(b.Kept) > maxKept || b.Needs() > t.level() || slices.ContainsFunc(b.Kept, func(k KeptVolumes) bool {
 		return !ValidDigest(k.Digest) || k.Size <= 0 || len(k.Names) == 0 || k.Holder == "" || slices.ContainsFunc(k.Names, func(n string) bool { return CheckVolumeName(n) != nil })
 	}) {
 		return nil, errs.New(errs.BadCommand, "the volume data of project %q is invalid", b.Project)

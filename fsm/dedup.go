@@ -18,8 +18,8 @@ import (
 const (
 	keepClientMillis = 24 * 60 * 60 * 1000
 	logStep          = 10 * 60 * 1000
-	keepClientMost   = 1 << 18
-	keepNodeMost     = 1 << 16
+	maxClientResults = 1 << 18
+	maxNodeResults   = 1 << 16
 )
 
 type dedupKey [16]byte
@@ -89,9 +89,9 @@ func keyOf(id string) dedupKey {
 	return dedupKey(sum[:16])
 }
 
-// recall returns the stored result for the command's ID, if any. If the ID was used for a different request, the result
+// lookup returns the stored result for the command's ID, if any. If the ID was used for a different request, the result
 // is an error.
-func (m *memory) recall(k dedupKey, cmd Command) (Result, bool) {
+func (m *memory) lookup(k dedupKey, cmd Command) (Result, bool) {
 	at, ok := m.seen[k]
 	if !ok {
 		return Result{}, false
@@ -135,7 +135,7 @@ func (m *memory) remember(r remembered) {
 func (m *memory) forget(now Time) {
 	gone := func(r *remembered) { delete(m.seen, r.Key) }
 	m.client.trim(func(newest *remembered, left int) bool {
-		return newest.Time < now-keepClientMillis || left >= keepClientMost
+		return newest.Time < now-keepClientMillis || left >= maxClientResults
 	}, gone)
-	m.node.trim(func(_ *remembered, left int) bool { return left >= keepNodeMost }, gone)
+	m.node.trim(func(_ *remembered, left int) bool { return left >= maxNodeResults }, gone)
 }

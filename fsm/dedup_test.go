@@ -147,17 +147,17 @@ func TestClockAheadDoesNotShortenRetention(t *testing.T) {
 func TestNodeResultsDoNotPushOutClients(t *testing.T) {
 	m := newMemory()
 	m.remember(remembered{Key: keyOf("client"), Request: []byte("r"), Time: 1})
-	for i := range keepNodeMost + 2*ringChunk {
+	for i := range maxNodeResults + 2*ringChunk {
 		m.remember(remembered{Key: keyOf(fmt.Sprint("node ", i)), Time: 1})
 		m.forget(1)
 	}
-	if _, ok := m.recall(keyOf("client"), Command{Request: []byte("r")}); !ok {
+	if _, ok := m.lookup(keyOf("client"), Command{Request: []byte("r")}); !ok {
 		t.Error("the client's result is forgotten")
 	}
-	if _, ok := m.recall(keyOf("node 0"), Command{}); ok {
+	if _, ok := m.lookup(keyOf("node 0"), Command{}); ok {
 		t.Error("the oldest of the nodes' results is kept")
 	}
-	if _, ok := m.recall(keyOf(fmt.Sprint("node ", 2*ringChunk)), Command{}); !ok {
+	if _, ok := m.lookup(keyOf(fmt.Sprint("node ", 2*ringChunk)), Command{}); !ok {
 		t.Errorf("a younger one of %d is not", m.node.len())
 	}
 	if len(m.seen) != m.node.len()+m.client.len() {
@@ -167,13 +167,13 @@ func TestNodeResultsDoNotPushOutClients(t *testing.T) {
 
 func TestClientResultsAreBoundedInNumber(t *testing.T) {
 	m := newMemory()
-	for i := range keepClientMost + 2*ringChunk {
+	for i := range maxClientResults + 2*ringChunk {
 		var k dedupKey
 		k[0], k[1], k[2] = byte(i), byte(i>>8), byte(i>>16)
 		m.remember(remembered{Key: k, Request: []byte("r"), Time: 1})
 		m.forget(1)
 	}
-	if n := m.client.len(); n < keepClientMost || n > keepClientMost+ringChunk || len(m.seen) != n {
+	if n := m.client.len(); n < maxClientResults || n > maxClientResults+ringChunk || len(m.seen) != n {
 		t.Errorf("%d results, %d keys", n, len(m.seen))
 	}
 }

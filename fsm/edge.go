@@ -137,7 +137,7 @@ func (e Edge) checkRedirects() error {
 				WithHint("use a path such as /old/*, a host such as www.example.org, or both")
 		case strings.Contains(strings.TrimSuffix(path, "*"), "*"):
 			return invalid("redirects", "the redirect source %q has a * in the middle", clip(r.From)).WithHint("* is allowed only at the end")
-		case r.To == "" || len(r.To) > maxPath || !Printable(r.To) || strings.Contains(r.To, " ") || !leadsSomewhere(r.To):
+		case r.To == "" || len(r.To) > maxPath || !Printable(r.To) || strings.Contains(r.To, " ") || !validTarget(r.To):
 			return invalid("redirects", "the redirect from %q has the invalid target %q", clip(r.From), clip(r.To)).
 				WithHint("use a path such as /new, or a URL such as https://example.org/new")
 		case !strings.HasSuffix(path, "*") && namesSplat(r.To):
@@ -150,7 +150,7 @@ func (e Edge) checkRedirects() error {
 	if size > maxEdgeBytes {
 		return invalid("redirects", "the redirects are too large: %d bytes", size).WithHint("the limit is %d", maxEdgeBytes)
 	}
-	return e.checkCircles()
+	return e.checkRedirectLoops()
 }
 
 // namesSplat reports whether a target contains :splat, other than as the prefix of a longer name.
@@ -167,9 +167,9 @@ func namesSplat(to string) bool {
 	}
 }
 
-// checkCircles rejects redirect loops between exact paths. A redirect from a path to itself is not a loop, because it
+// checkRedirectLoops rejects redirect loops between exact paths. A redirect from a path to itself is not a loop, because it
 // is ignored.
-func (e Edge) checkCircles() error {
+func (e Edge) checkRedirectLoops() error {
 	next := map[string]string{} // keyed by path without a trailing slash, which matching ignores
 	var before []string         // prefixes of the earlier wildcard sources
 	for _, r := range e.Redirects {
@@ -203,9 +203,9 @@ func (e Edge) checkCircles() error {
 	return nil
 }
 
-// leadsSomewhere reports whether a redirect target is valid. It also rejects targets whose host the request could
+// validTarget reports whether a redirect target is valid. It also rejects targets whose host the request could
 // control. It does its own parsing, because all nodes must agree regardless of their Go version.
-func leadsSomewhere(to string) bool {
+func validTarget(to string) bool {
 	if strings.HasPrefix(to, "/") {
 		return !strings.HasPrefix(to, "//") && !strings.HasPrefix(to, `/\`)
 	}

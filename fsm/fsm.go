@@ -196,7 +196,7 @@ func (t *tx) one(b []byte) Result {
 		return Result{Index: t.index, Err: errs.New(errs.BadCommand, "a command needs an ID of 1 to 128 bytes")}
 	}
 	k := keyOf(cmd.ID)
-	if r, ok := t.recall(k, cmd); ok {
+	if r, ok := t.lookup(k, cmd); ok {
 		if r.Err != nil {
 			r.Err = t.worded(r.Err)
 		}
@@ -241,11 +241,11 @@ func (t *tx) audit(cmd Command, object string, refused errs.Code) Audit {
 	return a
 }
 
-func (t *tx) recall(k dedupKey, cmd Command) (Result, bool) {
+func (t *tx) lookup(k dedupKey, cmd Command) (Result, bool) {
 	if i, ok := t.fresh[k]; ok {
 		return t.records[i].answer(cmd), true
 	}
-	return t.f.memory.recall(k, cmd)
+	return t.f.memory.lookup(k, cmd)
 }
 
 func (t *tx) note(k dedupKey, cmd Command, r Result) {
@@ -300,7 +300,7 @@ func drop[T any](t *tx, tbl, name string, o *T) {
 	}
 	t.view.fresh.put(tbl, o, true)
 	stone := &Tombstone{Table: tbl, Key: name, Last: t.unmirrored(tbl, o)}
-	t.bury(stone)
+	t.addTombstone(stone)
 	put(t, tableTombstones, stone, &stone.Indexes)
 }
 

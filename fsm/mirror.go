@@ -12,7 +12,7 @@ import (
 const (
 	waitTimes = 10       // factor by which more events, audit records and tombstones are kept than without a mirror
 	waitBytes = 64 << 20 // for the removed objects in tombstones, as CBOR, and again for events
-	trimMost  = 1000     // tombstones that one entry may empty, and may prune beyond the number that it creates
+	maxTrim   = 1000     // tombstones that one entry may empty, and may prune beyond the number that it creates
 )
 
 // Mirrored is the progress of the PostgreSQL mirror. It exists from a leader's first mirror report until an operator
@@ -114,8 +114,8 @@ type history struct {
 	overflow uint64            // items dropped before they were mirrored
 }
 
-// bury records a tombstone created by this entry.
-func (h *history) bury(stone *Tombstone) {
+// addTombstone records a tombstone created by this entry.
+func (h *history) addTombstone(stone *Tombstone) {
 	if h.stones == nil {
 		h.stones = map[[2]string]int{}
 	}
@@ -166,7 +166,7 @@ func (t *tx) trimTombstones(m *Mirrored) {
 	for _, bytes := range t.stones {
 		count.add(1, bytes)
 	}
-	for _, stone := range t.oldestStones(m) {
+	for _, stone := range t.oldestTombstones(m) {
 		if err := t.txn.Delete(tableTombstones, stone); err != nil {
 			panic(err) // the object is in the table
 		}
@@ -184,8 +184,8 @@ func (t *tx) trimTombstones(m *Mirrored) {
 	}
 }
 
-// oldestStones returns the tombstones to prune.
-func (t *tx) oldestStones(m *Mirrored) (oldest []*Tombstone) {
+// oldestTombstones returns the tombstones to prune.
+func (t *tx) oldestTombstones(m *Mirrored) (oldest []*Tombstone) {
 	excess := t.f.tombstones.number - keepTombstones
 	if excess <= 0 {
 		return nil
@@ -193,7 +193,7 @@ func (t *tx) oldestStones(m *Mirrored) (oldest []*Tombstone) {
 	for stone := range all[Tombstone](t.state(), tableTombstones) {
 		left := excess - len(oldest)
 		waits := m.waits(stone.ModifyIndex) && left <= (waitTimes-1)*keepTombstones
-		if left == 0 || waits || len(oldest) == trimMost+len(t.stones) {
+		if left == 0 || waits || len(oldest) == maxTrim+len(t.stones) {
 			break
 		}
 		oldest = append(oldest, stone)
@@ -209,7 +209,7 @@ func (t *tx) oldestHolding(m *Mirrored) (oldest []*Tombstone) {
 		return nil
 	}
 	for stone := range walk[Tombstone](t.txn.Get(tableTombstones, byHeld+"_prefix", []byte(nil))) {
-		if over <= 0 && (m.waits(stone.ModifyIndex) || len(oldest) == trimMost) {
+		if over <= 0 && (m.waits(stone.ModifyIndex) || len(oldest) == maxTrim) {
 			break
 		}
 		oldest = append(oldest, stone)

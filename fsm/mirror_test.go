@@ -23,7 +23,7 @@ func (m *machine) flood(n int) {
 		m.entry(func(x *tx) {
 			for i := range min(n, 500) {
 				stone := &Tombstone{Table: tableBlobs, Key: fmt.Sprint(i)}
-				x.bury(stone)
+				x.addTombstone(stone)
 				put(x, tableTombstones, stone, &stone.Indexes)
 			}
 		})
@@ -136,7 +136,7 @@ func TestTombstonesWaitForTheMirror(t *testing.T) {
 		t.Errorf("with %d tombstones and %d bytes the mirror is %+v", s.stones, m.f.tombstones.bytes, s.Mirror())
 	}
 	m.ok(MirrorReport{Applied: m.index})
-	for range waitTimes * keepTombstones / trimMost {
+	for range waitTimes * keepTombstones / maxTrim {
 		m.ok(Checkpoint{})
 	}
 	if s := m.state(); s.stones != keepTombstones || count(s.TombstonesSince(0)) != keepTombstones {
@@ -184,7 +184,7 @@ func TestWhatWasHeldGoesInPortions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := three(t)
 			m.ok(MirrorReport{Applied: m.index})
-			const number = 3*trimMost + 500
+			const number = 3*maxTrim + 500
 			m.entry(func(x *tx) {
 				for i := range number {
 					p := &Project{Name: fmt.Sprint("p", i)}
@@ -193,7 +193,7 @@ func TestWhatWasHeldGoesInPortions(t *testing.T) {
 				}
 			})
 			end(m)
-			for left := number - trimMost; left > 0; left -= trimMost {
+			for left := number - maxTrim; left > 0; left -= maxTrim {
 				if held := m.held(); held.number != left || held.bytes != m.f.tombstones.bytes {
 					t.Fatalf("%+v is held, want %d; %d bytes are counted", held, left, m.f.tombstones.bytes)
 				}

@@ -8,7 +8,7 @@ const KeepDeployments = 100
 const (
 	keepTombstones = 10_000 // a mirror that is further behind does a full comparison
 	keepAudit      = 10_000 // audit records
-	pruneAtOnce    = 8      // deployments pruned per entry: few enough to be fast, but more than are added
+	pruneBatch     = 8      // deployments pruned per entry: few enough to be fast, but more than are added
 	pruneLook      = 64     // deployments examined per entry, not counting retained ones
 )
 
@@ -23,7 +23,7 @@ func (t *tx) pruneDeployments(project string) {
 	var gone []*Deployment
 	looked, most := 0, pruneLook+s.Settings().Keep
 	for d := range s.oldestOf(project) {
-		if looked++; d.Number >= p.NextNumber-KeepDeployments || looked > most || len(gone) == pruneAtOnce {
+		if looked++; d.Number >= p.NextNumber-KeepDeployments || looked > most || len(gone) == pruneBatch {
 			break
 		}
 		if d.over() && d.ID != p.Active {

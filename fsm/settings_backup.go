@@ -30,9 +30,9 @@ type BackupSettings struct {
 const DefaultBackupKeep = 7
 
 const (
-	leastBackupEvery    = Millis(10 * 60 * 1000)
-	mostBackups         = 1000
-	mostBackupReceivers = 20
+	minBackupInterval   = Millis(10 * 60 * 1000)
+	maxBackups          = 1000
+	maxBackupRecipients = 20
 	s3Scheme            = "s3://"
 )
 
@@ -43,11 +43,11 @@ var (
 
 func (s BackupSettings) validate(bad func(field, hint string) error) error {
 	switch {
-	case s.BackupEvery != 0 && (s.BackupEvery < leastBackupEvery || s.BackupEvery > Longest):
+	case s.BackupEvery != 0 && (s.BackupEvery < minBackupInterval || s.BackupEvery > Longest):
 		return bad("backup_every", "use a duration from 10m to 720h, such as 24h")
 	case s.BackupAt != "" && !timeOfDay(s.BackupAt):
 		return bad("backup_at", "use a time of day in UTC such as 02:30")
-	case s.BackupKeep < 0 || s.BackupKeep > mostBackups:
+	case s.BackupKeep < 0 || s.BackupKeep > maxBackups:
 		return bad("backup_keep", "use a number from 1 to 1000")
 	case s.BackupTo != "" && !backupPlace(s.BackupTo):
 		return bad("backup_to", "use a directory that exists on the nodes, such as /mnt/backups/kontiki, or s3://<bucket>/<prefix>")
@@ -55,7 +55,7 @@ func (s BackupSettings) validate(bad func(field, hint string) error) error {
 		return bad("backup_endpoint", "use the URL of the S3 service without a path, such as http://minio.example.org:9000")
 	case s.BackupCredential != "" && CheckName("credential", s.BackupCredential) != nil:
 		return bad("backup_credential", "use the name of an s3 credential")
-	case len(s.BackupRecipients) > mostBackupReceivers || slices.ContainsFunc(s.BackupRecipients, func(key string) bool { return len(key) > maxPath || !recipientForm.MatchString(key) }):
+	case len(s.BackupRecipients) > maxBackupRecipients || slices.ContainsFunc(s.BackupRecipients, func(key string) bool { return len(key) > maxPath || !recipientForm.MatchString(key) }):
 		return bad("backup_recipients", "use age public keys (age1…); create one with kontiki backup key")
 	case BucketOf(s.BackupTo) != "" && s.BackupCredential == "":
 		return errs.New(errs.Invalid, "backup_to is an S3 bucket, but backup_credential is not set").WithField("backup_credential").

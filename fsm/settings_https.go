@@ -54,7 +54,7 @@ func (s HTTPSSettings) validate(base string, bad func(field, hint string) error)
 }
 
 func httpsURL(s string) bool {
-	return strings.HasPrefix(s, "https://") && leadsSomewhere(s) && len(s) <= maxPath && Printable(s) && !strings.ContainsAny(s, " %")
+	return strings.HasPrefix(s, "https://") && validTarget(s) && len(s) <= maxPath && Printable(s) && !strings.ContainsAny(s, " %")
 }
 
 func hostPort(s string) bool {
@@ -68,17 +68,17 @@ type FormerBase struct {
 	Until  Time   `json:"until"`
 }
 
-// keepBase is how long, in log time, a former base domain redirects. mostBases is how many are kept.
+// keepBase is how long, in log time, a former base domain redirects. maxFormerBases is how many are kept.
 const (
-	keepBase  = Time(30 * 24 * 60 * 60 * 1000)
-	mostBases = 5
+	keepBase       = Time(30 * 24 * 60 * 60 * 1000)
+	maxFormerBases = 5
 )
 
 // formerBases returns the list of former base domains after a change of base domain.
 func formerBases(c *Cluster, now string, at Time) []FormerBase {
 	out := []FormerBase{{Domain: c.Settings.BaseDomain, Until: at + keepBase}}
 	for _, f := range c.FormerBases {
-		if f.Domain != now && f.Domain != c.Settings.BaseDomain && f.Until > at && len(out) < mostBases {
+		if f.Domain != now && f.Domain != c.Settings.BaseDomain && f.Until > at && len(out) < maxFormerBases {
 			out = append(out, f)
 		}
 	}

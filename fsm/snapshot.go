@@ -22,12 +22,12 @@ import (
 // equal bytes, except for the head and the wording of stored errors. The state hash covers the same stream without
 // those two.
 const (
-	recordHead  = 'h'
-	recordAudit = 'a'
-	recordNode  = 'n' // stored results of nodes' commands
-	recordKey   = 'k' // stored results of commands with an Idempotency-Key
-	recordEnd   = 'e'
-	recordMost  = 16 << 20
+	recordHead    = 'h'
+	recordAudit   = 'a'
+	recordNode    = 'n' // stored results of nodes' commands
+	recordKey     = 'k' // stored results of commands with an Idempotency-Key
+	recordEnd     = 'e'
+	maxRecordSize = 16 << 20
 )
 
 type snapshotHead struct {
@@ -239,7 +239,7 @@ func (in *restorer) next() (byte, []byte, error) {
 		return 0, nil, fmt.Errorf("truncated: %w", err)
 	}
 	size := binary.BigEndian.Uint32(head[1:])
-	if size > recordMost {
+	if size > maxRecordSize {
 		return 0, nil, fmt.Errorf("invalid record size: %d bytes", size)
 	}
 	b := make([]byte, size)

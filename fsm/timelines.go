@@ -85,7 +85,7 @@ func (t *tx) oldestLong(m *Mirrored) (oldest []*Deployment) {
 	}
 	over := tally{bytes: t.f.timelines.bytes - waitBytes}
 	for d := range walk[Deployment](t.txn.Get(tableDeployments, byLong+"_prefix", []byte(nil))) {
-		if over.bytes <= 0 && (m.waits(d.ModifyIndex) || len(oldest) == pruneAtOnce) {
+		if over.bytes <= 0 && (m.waits(d.ModifyIndex) || len(oldest) == pruneBatch) {
 			break
 		}
 		oldest = append(oldest, d)

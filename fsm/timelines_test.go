@@ -103,7 +103,7 @@ func TestEventsOfWhatIsOverGoWhenTheMirrorHasThem(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := three(t)
 			m.ok(MirrorReport{Applied: m.index})
-			const number = 2*pruneAtOnce + 1
+			const number = 2*pruneBatch + 1
 			for n := 1; n <= number; n++ {
 				m.lengthen(m.start(n, fmt.Sprint("p", n)), 3*maxEvents, "line")
 			}
@@ -112,7 +112,7 @@ func TestEventsOfWhatIsOverGoWhenTheMirrorHasThem(t *testing.T) {
 				t.Fatalf("only %+v waits", y)
 			}
 			end(m)
-			for left := number - pruneAtOnce; left > 0; left -= pruneAtOnce {
+			for left := number - pruneBatch; left > 0; left -= pruneBatch {
 				if y := m.counted(); y.number/left != len(was.Events)-maxEvents {
 					t.Errorf("%+v waits, of %d deployments", y, left)
 				}

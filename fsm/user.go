@@ -40,7 +40,7 @@ func (u *User) invited(hash []byte, now Time) bool {
 
 const (
 	maxUserName = 64
-	maxPeople   = 10_000
+	maxAccounts = 10_000
 )
 
 // CheckUserName validates a user name: 1 to 64 bytes in any script, without spaces or characters that have a meaning in

@@ -101,7 +101,7 @@ func (t *tx) activate(d *Deployment) {
 	if d.Preview {
 		d.Status = StatusPreview
 		t.event(d, "", "ready on "+strings.Join(d.Targets, ", "))
-		t.tellDeployment(d, NoticeDeployed)
+		t.notifyDeployment(d, NoticeDeployed)
 		t.clearLeftOut(d)
 		return
 	}
@@ -121,7 +121,7 @@ func (t *tx) activate(d *Deployment) {
 	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.become(health, reason, t.now)
 	d.Status = StatusActive
 	t.event(d, "", "active on "+strings.Join(d.Targets, ", "))
-	t.tellDeployment(d, NoticeDeployed)
+	t.notifyDeployment(d, NoticeDeployed)
 	if d.Spec.Domains != nil {
 		p.Domains = t.free(&p, d)
 	}
@@ -237,7 +237,7 @@ func (t *tx) abort(d *Deployment, status Status, message string) {
 	d.Instances = nil
 	t.finish(d, status, message)
 	if status == StatusFailed && !d.IsChild() {
-		t.tellDeployment(d, NoticeFailed)
+		t.notifyDeployment(d, NoticeFailed)
 	}
 	t.orderCleanups(d, nodes, "the deployment "+string(status))
 	t.bringBack(d)

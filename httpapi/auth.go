@@ -24,14 +24,14 @@ func (s *server) admit(c *call) error {
 	if c.route.open {
 		return nil
 	}
-	return s.authorise(c)
+	return s.authorize(c)
 }
 
-// authorise authenticates the request's bearer token and checks its permissions.
-func (s *server) authorise(c *call) error {
+// authorize authenticates the request's bearer token and checks its permissions.
+func (s *server) authorize(c *call) error {
 	scheme, secret, _ := strings.Cut(c.Request.Header.Get("Authorization"), " ")
 	if secret = strings.TrimSpace(secret); !strings.EqualFold(scheme, "Bearer") || secret == "" {
-		return unauthorised("an API token is required")
+		return unauthorized("an API token is required")
 	}
 	c.hash = sha256.Sum256([]byte(secret))
 	c.state = s.Replica.State()
@@ -91,15 +91,15 @@ func (s *server) retryTokenLookup(c *call) error {
 		return errs.New(errs.Unavailable, "this node cannot verify the token yet: %w", ready).
 			WithHint("retry in a moment, or use another node")
 	}
-	return unauthorised("invalid token")
+	return unauthorized("invalid token")
 }
 
-func unauthorised(why string) error {
+func unauthorized(why string) error {
 	return errs.New(errs.Unauthorized, "%s", why).WithHint("send the header Authorization: Bearer <token>")
 }
 
-// stillAuthorised reports whether the token of a long-running request is still valid and permitted.
-func (s *server) stillAuthorised(c *call) bool {
+// stillAuthorized reports whether the token of a long-running request is still valid and permitted.
+func (s *server) stillAuthorized(c *call) bool {
 	state := s.Replica.State()
 	t := s.findToken(state, c.hash[:])
 	if t == nil {

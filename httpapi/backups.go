@@ -13,7 +13,7 @@ import (
 func (s *server) backupRoutes() []route {
 	return []route{
 		{method: http.MethodGet, path: "/api/backups", serve: (*server).listBackups, about: "Lists the cluster's scheduled backups, newest first, and the time of the next one."},
-		{method: http.MethodPost, path: "/api/backups", write: true, serve: (*server).askBackup, about: "Starts a backup now, using the destination and recipients in the cluster settings. Returns the backup while it is still in progress."},
+		{method: http.MethodPost, path: "/api/backups", write: true, serve: (*server).requestBackup, about: "Starts a backup now, using the destination and recipients in the cluster settings. Returns the backup while it is still in progress."},
 		{method: http.MethodDelete, path: "/api/backups/:name", write: true, serve: (*server).forgetBackup, about: "Removes a backup from the list. Its file is not deleted."},
 	}
 }
@@ -31,7 +31,7 @@ func (s *server) listBackups(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-func (s *server) askBackup(c *call) error {
+func (s *server) requestBackup(c *call) error {
 	result, err := s.propose(c, fsm.BackupAsk{ID: fsm.NewID(), At: fsm.Now()}, nil)
 	if err != nil {
 		return err

@@ -34,11 +34,11 @@ func (s *server) getCertificate(c *call) error {
 	if err != nil {
 		return err
 	}
-	return certificateNow(c, state, c.Param("name"))
+	return currentCertificate(c, state, c.Param("name"))
 }
 
-// certificateNow responds with the certificate that is served for host.
-func certificateNow(c *call, state *fsm.State, host string) error {
+// currentCertificate responds with the certificate that is served for host.
+func currentCertificate(c *call, state *fsm.State, host string) error {
 	for o := range monitor.CertificatesFrom(state, host, fsm.Now()) {
 		if o.Host != host || !c.sees(o.Project) {
 			break
@@ -88,7 +88,7 @@ func (s *server) putCertificate(c *call) error {
 	if _, err := s.propose(c, set, confidential{c.doc}); err != nil {
 		return err
 	}
-	return certificateNow(c, s.Replica.State(), name)
+	return currentCertificate(c, s.Replica.State(), name)
 }
 
 func (s *server) deleteCertificate(c *call) error {

@@ -42,7 +42,7 @@ func (c *call) operates(project string) bool {
 	return c.rights.Role(project).Covers(fsm.Operator)
 }
 
-func channelNow(state *fsm.State, c *fsm.Channel) api.Channel {
+func currentChannel(state *fsm.State, c *fsm.Channel) api.Channel {
 	out := api.Channel{Channel: *c}
 	for range state.Notices(c.Name) {
 		out.Waiting++
@@ -61,7 +61,7 @@ func (s *server) listChannels(c *call) error {
 	}
 	p := &page[api.Channel]{listing: l}
 	for o := range state.Channels() {
-		if o.Name > l.after && c.operates(o.Project) && !p.add(channelNow(state, o), o.Name) {
+		if o.Name > l.after && c.operates(o.Project) && !p.add(currentChannel(state, o), o.Name) {
 			break
 		}
 	}
@@ -86,7 +86,7 @@ func (s *server) getChannel(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.reply(http.StatusOK, channelNow(state, o))
+	return c.reply(http.StatusOK, currentChannel(state, o))
 }
 
 // putChannel creates or updates a channel. Its secrets are encrypted, and keep their value if omitted.
@@ -114,9 +114,9 @@ func (s *server) putChannel(c *call) error {
 	state := s.Replica.State()
 	made := state.Channel(name)
 	if made == nil {
-		return goneSince("channel", name)
+		return deletedSince("channel", name)
 	}
-	answer := api.ChannelSaved{Channel: channelNow(state, made)}
+	answer := api.ChannelSaved{Channel: currentChannel(state, made)}
 	if sealed, signs := made.Secrets["key"]; signs { // a retry of the request that created the key also returns it
 		if now, err := s.Secrets.OpenSecret(c.Request.Context(), channelScope(name), sealed); err == nil && now == key {
 			answer.SigningKey = key

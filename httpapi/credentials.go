@@ -70,7 +70,7 @@ func (s *server) putCredential(c *call) error {
 	}
 	made := s.Replica.State().Credential(name)
 	if made == nil {
-		return goneSince("credential", name)
+		return deletedSince("credential", name)
 	}
 	return c.reply(http.StatusOK, made)
 }
@@ -90,7 +90,7 @@ func (s *server) allowCredential(c *call) error {
 	}
 	made := s.Replica.State().Credential(name)
 	if made == nil {
-		return goneSince("credential", name)
+		return deletedSince("credential", name)
 	}
 	return c.reply(http.StatusOK, made)
 }

@@ -77,7 +77,7 @@ func (c *call) readJSON() ([]byte, error) {
 	c.readWithin(readJSON)
 	raw, err := io.ReadAll(io.LimitReader(r.Body, maxJSON+1))
 	if err != nil {
-		return nil, brokenBody(r, int64(len(raw)), err)
+		return nil, bodyReadError(r, int64(len(raw)), err)
 	}
 	if len(raw) > maxJSON {
 		return nil, tooLarge()
@@ -85,8 +85,8 @@ func (c *call) readJSON() ([]byte, error) {
 	return raw, nil
 }
 
-// brokenBody returns the error for a truncated request body.
-func brokenBody(r *http.Request, n int64, err error) error {
+// bodyReadError returns the error for a truncated request body.
+func bodyReadError(r *http.Request, n int64, err error) error {
 	if r.ContentLength > 0 {
 		return errs.New(errs.Invalid, "the body ended after %d of %d bytes: %w", n, r.ContentLength, err).WithHint("retry the request")
 	}

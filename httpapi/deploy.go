@@ -111,7 +111,7 @@ func (s *server) deployParts(c *call, r *request, boundary string) error {
 	}
 	raw, err := io.ReadAll(io.LimitReader(doc, maxJSON+1))
 	if err != nil {
-		return brokenBody(c.Request, int64(len(raw)), err)
+		return bodyReadError(c.Request, int64(len(raw)), err)
 	}
 	if len(raw) > maxJSON {
 		return errs.New(errs.TooLarge, "the deployment part is larger than the limit of %d bytes", maxJSON).WithHint("send a smaller request")
@@ -333,7 +333,7 @@ func (s *server) created(c *call, result fsm.Result, warnings []string) error {
 	c.Writer.Header().Set("Location", "/api/deployments/"+url.PathEscape(made.ID))
 	d := s.Replica.State().Deployment(made.ID)
 	if d == nil {
-		return goneSince("deployment", made.ID)
+		return deletedSince("deployment", made.ID)
 	}
 	return c.reply(http.StatusCreated, api.QueuedDeployment{Deployment: *d, Warnings: warnings})
 }

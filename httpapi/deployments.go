@@ -89,11 +89,11 @@ func newestFirst(all []*fsm.Deployment) func(yield func(*fsm.Deployment) bool) {
 	return slices.Values(all)
 }
 
-// deploymentNow responds to a write with the deployment's current state.
-func (s *server) deploymentNow(c *call, status int, id string) error {
+// currentDeployment responds to a write with the deployment's current state.
+func (s *server) currentDeployment(c *call, status int, id string) error {
 	d := s.Replica.State().Deployment(id)
 	if d == nil {
-		return goneSince("deployment", id)
+		return deletedSince("deployment", id)
 	}
 	return c.reply(status, d)
 }
@@ -103,7 +103,7 @@ func (s *server) cancel(c *call) error {
 	if _, err := s.propose(c, fsm.DeploymentCancel{ID: id}, nil); err != nil {
 		return err
 	}
-	return s.deploymentNow(c, http.StatusOK, id)
+	return s.currentDeployment(c, http.StatusOK, id)
 }
 
 func (s *server) logs(c *call) error {

@@ -21,7 +21,7 @@ func (s *server) setDrain(c *call, undrain bool) error {
 	}
 	n := s.Replica.State().Node(id)
 	if n == nil {
-		return goneSince("node", id)
+		return deletedSince("node", id)
 	}
 	return c.reply(http.StatusOK, n)
 }

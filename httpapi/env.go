@@ -91,7 +91,7 @@ func (s *server) changeEnv(c *call) error {
 	state := s.Replica.State()
 	p := state.Project(name)
 	if p == nil {
-		return goneSince("project", name)
+		return deletedSince("project", name)
 	}
 	out := envNames(state, p)
 	out.Warnings = warnings

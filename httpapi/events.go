@@ -73,7 +73,7 @@ func (s *server) stream(c *call, f *feed) error {
 		state := s.Replica.State()
 		messages := f.next(state)
 		if len(messages) > 0 {
-			if !s.stillAuthorised(c) {
+			if !s.stillAuthorized(c) {
 				break
 			}
 			messages = slices.DeleteFunc(messages, func(e api.Event) bool { return !c.sees(e.Project) })
@@ -87,7 +87,7 @@ func (s *server) stream(c *call, f *feed) error {
 		select {
 		case <-changed:
 		case <-beat.C:
-			if !s.stillAuthorised(c) {
+			if !s.stillAuthorized(c) {
 				return nil
 			}
 			err = out.comment("still here")

@@ -18,10 +18,10 @@ func TestFailedSignInsAreNoFloodInTheLog(t *testing.T) {
 				}
 			}
 		}
-		if told != mostFailures {
+		if told != maxAuditedFailures {
 			t.Errorf("of 2,000 at once %d are told", told)
 		}
-		time.Sleep(failuresSpan)
+		time.Sleep(failureWindow)
 		if !f.first("ann") || f.first("ann") {
 			t.Error("later the first one of a name is not told, or the second one is")
 		}

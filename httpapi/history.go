@@ -17,8 +17,8 @@ const (
 	paramBefore = "before"
 	// maxVisited limits the deployments scanned for one page, so a selective filter may produce short pages.
 	maxVisited = 10_000
-	// askMirror is how long a list request waits for the mirror before it responds without it.
-	askMirror = 2 * time.Second
+	// queryMirror is how long a list request waits for the mirror before it responds without it.
+	queryMirror = 2 * time.Second
 	// silentMirror is how long list requests skip the mirror after it has failed.
 	silentMirror = 5 * time.Second
 )
@@ -160,7 +160,7 @@ func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept p
 	if reason := s.mirrorOutage.lasts(); reason != "" {
 		return past, &api.History{Reason: reason}
 	}
-	ctx, cancel := context.WithTimeout(c.Request.Context(), askMirror)
+	ctx, cancel := context.WithTimeout(c.Request.Context(), queryMirror)
 	defer cancel()
 	rows, err := s.Mirror.Past(ctx, PastQuery{Project: f.project, Before: l.after, Limit: l.limit + 1})
 	if err != nil {
@@ -256,7 +256,7 @@ func (s *server) pastDeployment(c *call, id string) (*fsm.Deployment, error) {
 	if s.Mirror == nil || !fsm.ValidID(id) {
 		return nil, notFound("deployment", id)
 	}
-	ctx, cancel := context.WithTimeout(c.Request.Context(), askMirror)
+	ctx, cancel := context.WithTimeout(c.Request.Context(), queryMirror)
 	defer cancel()
 	rows, err := s.Mirror.Past(ctx, PastQuery{ID: id, Limit: 1})
 	if err != nil {

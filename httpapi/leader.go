@@ -15,15 +15,15 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// askLeader is how long to wait for the leader when a response is still useful without it.
-const askLeader = 500 * time.Millisecond
+// queryLeader is how long to wait for the leader when a response is still useful without it.
+const queryLeader = 500 * time.Millisecond
 
 // leaderStatus returns the leader's status, or nil and the reason if it is unavailable.
 func (s *server) leaderStatus(ctx context.Context) (*api.LeaderStatus, string) {
 	if s.Monitor == nil {
 		return nil, "this node cannot query the leader"
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLeader)
+	ctx, cancel := context.WithTimeout(ctx, queryLeader)
 	defer cancel()
 	status, err := s.Monitor.Status(ctx)
 	if err != nil {

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// ledgerPause is how long token uses are batched into one command.
-	ledgerPause = 5 * time.Second
-	// At most mostRefusals denied requests are recorded per caller and refusalSpan, each route once, so that a caller
+	// ledgerInterval is how long token uses are batched into one command.
+	ledgerInterval = 5 * time.Second
+	// At most maxDenials denied requests are recorded per caller and denialWindow, each route once, so that a caller
 	// cannot flood the audit log.
-	mostRefusals = 10
-	refusalSpan  = fsm.Time(60 * 60 * 1000)
+	maxDenials   = 10
+	denialWindow = fsm.Time(60 * 60 * 1000)
 )
 
 // Ledger buffers and commits the last use of each token and the writes that were denied for lack of a role. It batches
@@ -56,7 +56,7 @@ func (l *Ledger) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if backoff.For(ctx, ledgerPause) != nil {
+		if backoff.For(ctx, ledgerInterval) != nil {
 			return
 		}
 		if err := l.commit(ctx); err != nil && ctx.Err() == nil {
@@ -113,7 +113,7 @@ func (l *Ledger) refuse(cmd fsm.Command, route string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for who, r := range l.refused {
-		if cmd.Time >= r.since+refusalSpan {
+		if cmd.Time >= r.since+denialWindow {
 			delete(l.refused, who)
 		}
 	}
@@ -122,7 +122,7 @@ func (l *Ledger) refuse(cmd fsm.Command, route string) {
 		r = &refusals{since: cmd.Time}
 		l.refused[cmd.Actor] = r
 	}
-	if len(r.routes) == mostRefusals || slices.Contains(r.routes, route) {
+	if len(r.routes) == maxDenials || slices.Contains(r.routes, route) {
 		return
 	}
 	r.routes = append(r.routes, route)
@@ -130,8 +130,8 @@ func (l *Ledger) refuse(cmd fsm.Command, route string) {
 	l.stir()
 }
 
-// noteRefusal adds a write that was denied for lack of a role to the audit log.
-func (s *server) noteRefusal(c *call, err error) {
+// recordDenial adds a write that was denied for lack of a role to the audit log.
+func (s *server) recordDenial(c *call, err error) {
 	reads := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
 	if s.Ledger == nil || reads || c.rights.Token == nil || errs.CodeOf(err) != errs.Forbidden || c.state.Level() < fsm.Level6 {
 		return

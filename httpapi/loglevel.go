@@ -11,8 +11,8 @@ import (
 
 var logLevels = []string{"debug", "info", "warn", "error"}
 
-// longestLevel is the maximum duration of a temporary log level.
-const longestLevel = fsm.Millis(7 * 24 * 60 * 60 * 1000)
+// maxLogLevelDuration is the maximum duration of a temporary log level.
+const maxLogLevelDuration = fsm.Millis(7 * 24 * 60 * 60 * 1000)
 
 func (s *server) logLevel(c *call) error {
 	if s.SetLogLevel == nil {
@@ -25,7 +25,7 @@ func (s *server) logLevel(c *call) error {
 	if !slices.Contains(logLevels, in.Level) {
 		return errs.New(errs.Invalid, "unknown log level %q", errs.Clip(in.Level)).WithField("level").WithHint("use one of: debug, info, warn, error")
 	}
-	if in.For < 0 || in.For > longestLevel {
+	if in.For < 0 || in.For > maxLogLevelDuration {
 		return errs.New(errs.Invalid, "invalid log level duration %s", in.For.Std()).WithField("for").
 			WithHint("use a duration of at most 168h, or omit it to keep the level until the node restarts")
 	}

@@ -33,7 +33,7 @@ func (s *server) putMaintenance(c *call) error {
 	if _, err := s.propose(c, fsm.ProjectMaintenance{Project: name, Maintenance: m}, c.doc); err != nil {
 		return err
 	}
-	return s.projectNow(c, http.StatusOK, name)
+	return s.currentProject(c, http.StatusOK, name)
 }
 
 func (s *server) deleteMaintenance(c *call) error {

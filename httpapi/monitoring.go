@@ -54,7 +54,7 @@ func (s *server) addStuck(ctx context.Context, seen *monitor.View) {
 	if seen.Leader == nil || seen.Leader.Stuck == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLeader)
+	ctx, cancel := context.WithTimeout(ctx, queryLeader)
 	defer cancel()
 	var err error
 	if seen.Stuck, err = s.Monitor.Stuck(ctx); err != nil {

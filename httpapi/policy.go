@@ -31,12 +31,12 @@ func forbidden(t reflect.Type, name, path string) error {
 	plain := strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name))
 	switch {
 	case (t == specType || t == deployType) && slices.Contains(hostRights, plain), t == volumeType && slices.Contains(volumeRights, plain):
-		return againstPolicy(path)
+		return policyError(path)
 	}
 	return nil
 }
 
-func againstPolicy(path string) error {
+func policyError(path string) error {
 	return errs.New(errs.Policy, "%s is not allowed: it would give the container access to the host", errs.Clip(path)).WithField(errs.Clip(path)).
 		WithHint("remove it; to persist files, use a named volume: {\"name\":\"data\",\"path\":\"/data\"}")
 }
@@ -48,7 +48,7 @@ func hostPath(t reflect.Type, element json.RawMessage, path string) error {
 		return nil
 	}
 	if source, _, _ := strings.Cut(short, ":"); isHostPath(source) {
-		return againstPolicy(path)
+		return policyError(path)
 	}
 	return nil
 }

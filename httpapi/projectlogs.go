@@ -17,7 +17,7 @@ import (
 
 const (
 	maxLogLines = 1000            // per response
-	askForLogs  = 3 * time.Second // timeout per node
+	fetchLogs   = 3 * time.Second // timeout per node
 )
 
 // logReader reads a project's logs from all nodes.
@@ -107,7 +107,7 @@ func (p params) instant(name string) (fsm.Time, error) {
 // next queries all nodes concurrently and merges their lines by time, preserving each node's order. It stops where a
 // line that has not been fetched yet could come next.
 func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
-	ctx, cancel := context.WithTimeout(ctx, askForLogs)
+	ctx, cancel := context.WithTimeout(ctx, fetchLogs)
 	defer cancel()
 	part := logPart{silent: map[string]string{}}
 	lines := map[string][]logs.NodeLine{}
@@ -195,7 +195,7 @@ func (s *server) followLogs(c *call, r *logReader) error {
 		}
 		if beat := time.Since(quiet) >= s.Heartbeat; len(part.lines) > 0 || beat {
 			quiet = time.Now()
-			if !s.stillAuthorised(c) {
+			if !s.stillAuthorized(c) {
 				return nil
 			}
 			if err == nil && beat {

@@ -47,15 +47,15 @@ func (s *server) getProject(c *call) error {
 	if err != nil {
 		return err
 	}
-	if at := rollbackAtWork(state, p); at != nil {
+	if at := rollbackInProgress(state, p); at != nil {
 		return c.reply(http.StatusOK, api.Project{Project: *p, Rollback: at})
 	}
 	return object(s, c, p)
 }
 
-// rollbackAtWork returns the project's queued or running rollback, or nil. Such a rollback is always newer than the
+// rollbackInProgress returns the project's queued or running rollback, or nil. Such a rollback is always newer than the
 // live deployment.
-func rollbackAtWork(state *fsm.State, p *fsm.Project) *api.RollbackAtWork {
+func rollbackInProgress(state *fsm.State, p *fsm.Project) *api.RollbackAtWork {
 	for d := range state.DeploymentsOf(p.Name, 0) {
 		if d.ID == p.Active {
 			break
@@ -89,7 +89,7 @@ func (s *server) createProject(c *call) error {
 		return err
 	}
 	c.Writer.Header().Set("Location", "/api/projects/"+url.PathEscape(in.Name))
-	return s.projectNow(c, http.StatusCreated, in.Name)
+	return s.currentProject(c, http.StatusCreated, in.Name)
 }
 
 // checkName validates a name and attributes any error to the request's field.
@@ -109,17 +109,17 @@ func checkDomains(domains []string) error {
 	return nil
 }
 
-// projectNow responds to a write with the project's current state.
-func (s *server) projectNow(c *call, status int, name string) error {
+// currentProject responds to a write with the project's current state.
+func (s *server) currentProject(c *call, status int, name string) error {
 	p := s.Replica.State().Project(name)
 	if p == nil {
-		return goneSince("project", name)
+		return deletedSince("project", name)
 	}
 	return c.reply(status, p)
 }
 
-// goneSince returns the error for a write whose object was deleted before the response could be built.
-func goneSince(what, name string) error {
+// deletedSince returns the error for a write whose object was deleted before the response could be built.
+func deletedSince(what, name string) error {
 	return errs.New(errs.NotFound, "%s %q was updated but has been deleted since", what, errs.Clip(name))
 }
 
@@ -137,7 +137,7 @@ func (s *server) updateProject(c *call) error {
 	if _, err := s.propose(c, fsm.ProjectUpdate{Name: name, Domains: in.Domains, Metadata: in.Metadata}, c.doc); err != nil {
 		return err
 	}
-	return s.projectNow(c, http.StatusOK, name)
+	return s.currentProject(c, http.StatusOK, name)
 }
 
 func (s *server) deleteProject(c *call) error {

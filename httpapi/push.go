@@ -150,7 +150,7 @@ func (s *server) readDelivery(c *call) ([]byte, error) {
 	c.readWithin(readDelivery)
 	raw, err := io.ReadAll(io.LimitReader(c.Request.Body, largeDelivery+1))
 	if err != nil {
-		return nil, brokenBody(c.Request, int64(len(raw)), err)
+		return nil, bodyReadError(c.Request, int64(len(raw)), err)
 	}
 	if len(raw) > largeDelivery {
 		return s.readLarge(c, raw, until)
@@ -177,7 +177,7 @@ func (s *server) readLarge(c *call, begun []byte, until time.Time) ([]byte, erro
 			return raw.Bytes(), nil
 		}
 		if err != nil {
-			return nil, brokenBody(c.Request, int64(raw.Len()), err)
+			return nil, bodyReadError(c.Request, int64(raw.Len()), err)
 		}
 	}
 	return nil, tooLargeDelivery()
@@ -281,8 +281,8 @@ func (c *call) ignored(why string) error {
 	return c.reply(http.StatusOK, api.HookAnswer{Ignored: why})
 }
 
-// pushRounds is how many times a rejected delivery can be redelivered.
-const pushRounds = 16
+// pushAttempts is how many times a rejected delivery can be redelivered.
+const pushAttempts = 16
 
 // pushed commits a push. The command ID is derived from the delivery, so a redelivery through any node is deduplicated.
 // If the earlier attempt was rejected (for example, because the queue was full or a credential was missing) or its
@@ -301,7 +301,7 @@ func (s *server) pushed(c *call, push fsm.HookPush) error {
 			cmd.ID += "#" + strconv.Itoa(round)
 		}
 		result, err := s.commit(c, cmd)
-		if err != nil && result.Replayed && round < pushRounds {
+		if err != nil && result.Replayed && round < pushAttempts {
 			continue
 		}
 		if err != nil {
@@ -312,7 +312,7 @@ func (s *server) pushed(c *call, push fsm.HookPush) error {
 			return errs.New(errs.Internal, "decode the result of the push: %w", err)
 		}
 		state := s.Replica.State()
-		if d := state.Deployment(made.ID); result.Replayed && round < pushRounds && d != nil && d.Status.InVain() && state.LastPush(push.Project, push.Commit) != nil {
+		if d := state.Deployment(made.ID); result.Replayed && round < pushAttempts && d != nil && d.Status.InVain() && state.LastPush(push.Project, push.Commit) != nil {
 			continue
 		}
 		if made.ID == "" {

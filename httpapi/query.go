@@ -27,7 +27,7 @@ func (c *call) parseQuery() error {
 	values, err := url.ParseQuery(raw)
 	for _, name := range []string{"token", "access_token"} {
 		if values.Has(name) {
-			return unauthorised("tokens are not accepted in the URL, where they could be logged").(*errs.Error).WithField(name)
+			return unauthorized("tokens are not accepted in the URL, where they could be logged").(*errs.Error).WithField(name)
 		}
 	}
 	if err != nil {

@@ -17,8 +17,8 @@ const paramReport = "report"
 // paramDiscard discards restored volume data that is still waiting on the node.
 const paramDiscard = "discard_kept_volumes"
 
-// askOwner is how long a node may take to list its containers and volumes.
-const askOwner = 3 * time.Second
+// queryOwner is how long a node may take to list its containers and volumes.
+const queryOwner = 3 * time.Second
 
 func (s *server) removePeer(c *call) error {
 	id := c.Param("id")
@@ -115,7 +115,7 @@ func (s *server) removalOf(ctx context.Context, state *fsm.State, id string) (ap
 	case n == nil || s.Belongings == nil:
 		out.Unknown = "the node is no longer a member of the cluster"
 	default:
-		ctx, cancel := context.WithTimeout(ctx, askOwner)
+		ctx, cancel := context.WithTimeout(ctx, queryOwner)
 		defer cancel()
 		var has inventory.Belongings
 		if out.Engine, has, err = s.Belongings(ctx, id); err != nil {

@@ -45,7 +45,7 @@ func (s *server) usage(c *call) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				out.Unknown[n.ID] = whyUnmeasured(c.Request.Context(), err)
+				out.Unknown[n.ID] = missingUsageReason(c.Request.Context(), err)
 				return
 			}
 			out.Nodes, out.Containers = append(out.Nodes, found.Nodes...), append(out.Containers, found.Containers...)
@@ -60,9 +60,9 @@ func (s *server) usage(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// whyUnmeasured returns the reason why a node reported no usage. It omits the node's address, which not every caller
+// missingUsageReason returns the reason why a node reported no usage. It omits the node's address, which not every caller
 // may see.
-func whyUnmeasured(ctx context.Context, err error) string {
+func missingUsageReason(ctx context.Context, err error) string {
 	if ctx.Err() == nil && errs.CodeOf(err) == errs.NotFound {
 		return "the node's version of Kontiki does not report usage"
 	}

@@ -139,7 +139,7 @@ func (s *server) serve(g *gin.Context, r *route) {
 	h["Cache-Control"] = noStore
 	defer s.finished(c, began)
 	if err := s.run(c); err != nil {
-		s.noteRefusal(c, err)
+		s.recordDenial(c, err)
 		s.fail(c, err)
 	}
 }

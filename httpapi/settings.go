@@ -20,8 +20,8 @@ func (s *server) getSettings(c *call) error {
 	return c.reply(http.StatusOK, c.settingsFor(state.Settings()))
 }
 
-// settingsRounds is the maximum number of attempts when a settings update conflicts with concurrent ones.
-const settingsRounds = 16
+// settingsAttempts is the maximum number of attempts when a settings update conflicts with concurrent ones.
+const settingsAttempts = 16
 
 // settingsChange is the body of a settings update. Omitted fields are unchanged, and a null duration is unset.
 type settingsChange struct {
@@ -65,7 +65,7 @@ func (s *server) updateSettings(c *call) error {
 	}
 	for {
 		result, err := s.putSettings(c)
-		if errs.CodeOf(err) == errs.Conflict && c.round+1 < settingsRounds {
+		if errs.CodeOf(err) == errs.Conflict && c.round+1 < settingsAttempts {
 			c.round++
 			c.Writer.Header().Del(api.HeaderReplayed)
 			continue

@@ -187,9 +187,9 @@ func (s *server) commandOf(c *call, body fsm.Body, actor string) fsm.Command {
 
 // Limits on the failed sign-ins that one node adds to the audit log.
 const (
-	failuresSpan = 10 * time.Minute
-	mostFailures = 30 // distinct usernames per failuresSpan
-	failureWait  = 2 * time.Second
+	failureWindow      = 10 * time.Minute
+	maxAuditedFailures = 30 // distinct usernames per failureWindow
+	failureWait        = 2 * time.Second
 )
 
 // failures holds the usernames whose failed sign-ins were recently audited.
@@ -202,10 +202,10 @@ type failures struct {
 func (f *failures) first(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if now := time.Now(); now.Sub(f.since) >= failuresSpan {
+	if now := time.Now(); now.Sub(f.since) >= failureWindow {
 		f.since, f.names = now, map[string]bool{}
 	}
-	if f.names[name] || len(f.names) >= mostFailures {
+	if f.names[name] || len(f.names) >= maxAuditedFailures {
 		return false
 	}
 	f.names[name] = true

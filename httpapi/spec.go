@@ -52,7 +52,7 @@ func checkEnv(field string, env map[string]string) error {
 func checkSpec(field string, in api.Spec, base fsm.Spec) (fsm.Spec, error) {
 	for i, v := range in.Volumes {
 		if isHostPath(v.Name) {
-			return fsm.Spec{}, againstPolicy(fmt.Sprintf("%s.volumes[%d].name", field, i))
+			return fsm.Spec{}, policyError(fmt.Sprintf("%s.volumes[%d].name", field, i))
 		}
 	}
 	if in.Port != nil && *in.Port == 0 {

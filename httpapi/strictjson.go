@@ -19,7 +19,7 @@ func checkValues(doc []byte) error {
 		return errs.New(errs.InvalidJSON, `the body contains an unpaired surrogate (%s) at offset %d`, doc[at:at+6], at).
 			WithHint(`write the character itself, or both halves, as in \ud83d\ude00`)
 	}
-	return checkTwice(doc)
+	return checkDuplicateKeys(doc)
 }
 
 // level is an object or array that is being read. An unauthenticated client can nest ten thousand of them, so each
@@ -31,8 +31,8 @@ type level struct {
 	index int             // current element
 }
 
-// checkTwice rejects duplicate keys in an object. doc must be valid JSON.
-func checkTwice(doc []byte) error {
+// checkDuplicateKeys rejects duplicate keys in an object. doc must be valid JSON.
+func checkDuplicateKeys(doc []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(doc))
 	dec.UseNumber()
 	levels := []level{{index: -1}}

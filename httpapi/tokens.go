@@ -27,17 +27,17 @@ func (s *server) listTokens(c *call) error {
 	}
 	p := &page[*fsm.Token]{listing: l}
 	for t := range state.Tokens() {
-		if t.ID > l.after && c.governs(t) && !p.add(t, t.ID) {
+		if t.ID > l.after && c.managesToken(t) && !p.add(t, t.ID) {
 			break
 		}
 	}
 	return p.answer(c)
 }
 
-// governs reports whether the caller may see and revoke a token. A cluster administrator governs all tokens. Other
+// managesToken reports whether the caller may see and revoke a token. A cluster administrator governs all tokens. Other
 // callers govern their own tokens, those created with the current token, and those limited to projects that they
 // administer.
-func (c *call) governs(t *fsm.Token) bool {
+func (c *call) managesToken(t *fsm.Token) bool {
 	switch {
 	case t.Session:
 		return false
@@ -81,7 +81,7 @@ func (s *server) createToken(c *call) error {
 	}
 	made := s.Replica.State().TokenByHash(token.Hash)
 	if made == nil {
-		return goneSince("token", in.Name)
+		return deletedSince("token", in.Name)
 	}
 	c.Writer.Header().Set("Location", "/api/tokens/"+made.ID)
 	return c.reply(http.StatusCreated, api.TokenCreated{Token: *made, Secret: secret})
@@ -100,7 +100,7 @@ func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 	if t.Actions, err = actionsOf(in.Actions); err != nil {
 		return t, err
 	}
-	if in.TTL != 0 && (in.TTL < shortestTTL || in.TTL > longestToken) {
+	if in.TTL != 0 && (in.TTL < minJoinTTL || in.TTL > maxTokenLifetime) {
 		return t, errs.New(errs.Invalid, "invalid token lifetime %s", in.TTL.Std()).WithField("ttl").WithHint("use a duration from 1m to 87600h, or omit it")
 	}
 	if in.TTL != 0 {
@@ -203,10 +203,10 @@ func actionsOf(actions []string) ([]string, error) {
 // revokeToken revokes the token with the ID or name in the path.
 func (s *server) revokeToken(c *call) error {
 	t := s.Replica.State().Token(c.Param("id"))
-	if t == nil || !c.governs(t) {
+	if t == nil || !c.managesToken(t) {
 		err := s.catchUp(c) // the token may just have been created through another node
 		if err == nil {
-			t, err = c.governedToken(s.Replica.State(), c.Param("id"))
+			t, err = c.managedToken(s.Replica.State(), c.Param("id"))
 		}
 		if err != nil {
 			return err
@@ -218,13 +218,13 @@ func (s *server) revokeToken(c *call) error {
 	return c.empty()
 }
 
-// governedToken finds a token by ID or name among those that the caller may revoke. A name refers to a revoked or expired token only
+// managedToken finds a token by ID or name among those that the caller may revoke. A name refers to a revoked or expired token only
 // if no valid one has it.
-func (c *call) governedToken(state *fsm.State, ref string) (*fsm.Token, error) {
+func (c *call) managedToken(state *fsm.State, ref string) (*fsm.Token, error) {
 	var found *fsm.Token
 	var valid []string
 	for t := range state.Tokens() {
-		if t.ID != ref && t.Name != ref || !c.governs(t) {
+		if t.ID != ref && t.Name != ref || !c.managesToken(t) {
 			continue
 		}
 		if _, err := state.RightsOf(t, fsm.Now()); errs.CodeOf(err) != errs.Unauthorized {
@@ -244,10 +244,10 @@ func (c *call) governedToken(state *fsm.State, ref string) (*fsm.Token, error) {
 }
 
 const (
-	defaultJoinTTL = fsm.Millis(60 * 60 * 1000)
-	shortestTTL    = fsm.Millis(60 * 1000)
-	longestTTL     = fsm.Millis(7 * 24 * 60 * 60 * 1000)
-	longestToken   = fsm.Millis(10 * 365 * 24 * 60 * 60 * 1000)
+	defaultJoinTTL   = fsm.Millis(60 * 60 * 1000)
+	minJoinTTL       = fsm.Millis(60 * 1000)
+	maxJoinTTL       = fsm.Millis(7 * 24 * 60 * 60 * 1000)
+	maxTokenLifetime = fsm.Millis(10 * 365 * 24 * 60 * 60 * 1000)
 )
 
 func (s *server) createJoinToken(c *call) error {
@@ -255,7 +255,7 @@ func (s *server) createJoinToken(c *call) error {
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
-	if in.TTL < shortestTTL || in.TTL > longestTTL {
+	if in.TTL < minJoinTTL || in.TTL > maxJoinTTL {
 		return errs.New(errs.Invalid, "invalid join token lifetime %s", in.TTL.Std()).WithField("ttl").
 			WithHint("use a duration from 1m to 168h")
 	}

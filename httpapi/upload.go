@@ -18,10 +18,10 @@ import (
 var archiveTypes = []string{"application/gzip", "application/x-gzip", "application/x-tar", "application/tar", "application/x-gtar",
 	"application/zstd", "application/x-zstd", "application/x-xz", "application/x-bzip2", "application/x-bzip", "application/zip", "application/x-zip-compressed", "application/octet-stream"}
 
-// uploadPause is how long an upload may stall, and uploadAnswer is how long its response may take.
+// uploadIdleTimeout is how long an upload may stall, and uploadResponseTimeout is how long its response may take.
 const (
-	uploadPause  = 30 * time.Second
-	uploadAnswer = 5 * time.Minute
+	uploadIdleTimeout     = 30 * time.Second
+	uploadResponseTimeout = 5 * time.Minute
 )
 
 // deployQuery parses the deployment options in the query.
@@ -150,7 +150,7 @@ func (s *server) store(c *call, archive io.Reader, media string) (Stored, error)
 		return Stored{}, err
 	}
 	stored, err := s.Uploads.StoreUpload(c.Request.Context(), io.MultiReader(bytes.NewReader(head[:n]), body), s.MaxUpload)
-	c.extend(time.Time{}, time.Now().Add(uploadAnswer))
+	c.extend(time.Time{}, time.Now().Add(uploadResponseTimeout))
 	if body.err != nil {
 		return Stored{}, body.err
 	}
@@ -181,7 +181,7 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 	}
 	if now := time.Now(); now.Sub(b.extended) > time.Second {
 		b.extended = now
-		b.call.extend(now.Add(uploadPause), now.Add(uploadAnswer))
+		b.call.extend(now.Add(uploadIdleTimeout), now.Add(uploadResponseTimeout))
 	}
 	n, err := b.from.Read(p)
 	b.n += int64(n)
@@ -191,7 +191,7 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 		b.err = b.over()
 		return 0, b.err
 	case err != nil && !b.ended:
-		b.err = brokenBody(b.call.Request, b.n, err)
+		b.err = bodyReadError(b.call.Request, b.n, err)
 		return n, b.err
 	}
 	return n, err

@@ -14,8 +14,8 @@ import (
 	"kontiki/fsm"
 )
 
-// inviteSpan is how long a one-time link is valid.
-const inviteSpan = fsm.Time(3 * 24 * 60 * 60 * 1000)
+// inviteLifetime is how long a one-time link is valid.
+const inviteLifetime = fsm.Time(3 * 24 * 60 * 60 * 1000)
 
 // administers reports whether the caller has the admin role on the project, or on the cluster for "".
 func (c *call) administers(project string) bool { return c.rights.Role(project) == fsm.Admin }
@@ -65,8 +65,8 @@ func mergeGrants(grants []fsm.Grant) (out []fsm.Grant) {
 	return out
 }
 
-// mayGive returns an error if the grants are invalid or the caller may not assign them.
-func (c *call) mayGive(grants []fsm.Grant) error {
+// mayGrant returns an error if the grants are invalid or the caller may not assign them.
+func (c *call) mayGrant(grants []fsm.Grant) error {
 	if _, err := fsm.CheckGrants(grants); err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (s *server) addUser(c *call) error {
 	if err := fsm.CheckUserName(in.Name); err != nil {
 		return err
 	}
-	if err := c.mayGive(in.Grants); err != nil {
+	if err := c.mayGrant(in.Grants); err != nil {
 		return err
 	}
 	if err := s.catchUp(c); err != nil { // a similar name may just have been added through another node
@@ -168,14 +168,14 @@ func (s *server) invite(c *call, status int, put fsm.UserPut) error {
 		return err
 	}
 	sum := sha256.Sum256([]byte(secret))
-	put.Invite, put.InviteUntil = sum[:], fsm.Now()+inviteSpan
+	put.Invite, put.InviteUntil = sum[:], fsm.Now()+inviteLifetime
 	if _, err := s.propose(c, put, c.doc); err != nil {
 		return err
 	}
 	state := s.Replica.State()
 	u := state.User(put.Name)
 	if u == nil {
-		return goneSince("user", put.Name)
+		return deletedSince("user", put.Name)
 	}
 	// Browsers do not send the fragment, so no server or proxy can log the key.
 	link := s.dashboardURL(c, state) + "/invite#" + url.Values{"name": {u.Name}, "key": {secret}}.Encode()
@@ -231,7 +231,7 @@ func (s *server) setUser(c *call) error {
 	}
 	others := partOf(u.Grants, func(project string) bool { return !c.administers(project) })
 	if len(in.Grants) > 0 || len(others) == 0 {
-		if err := c.mayGive(in.Grants); err != nil {
+		if err := c.mayGrant(in.Grants); err != nil {
 			return err
 		}
 	}
@@ -240,7 +240,7 @@ func (s *server) setUser(c *call) error {
 	}
 	made := s.Replica.State().User(u.Name)
 	if made == nil {
-		return goneSince("user", u.Name)
+		return deletedSince("user", u.Name)
 	}
 	shown := *made
 	shown.Grants = c.ownGrants(made.Grants)

@@ -151,7 +151,7 @@ func (s *server) restoreVolumes(c *call) error {
 	}
 	body := &uploadBody{call: c, from: c.Request.Body, limit: math.MaxInt64} // the store refuses what the disk has no room for
 	data, release, err := s.VolumeData.Stage(c.Request.Context(), body, slices.Compact(names))
-	c.extend(time.Time{}, time.Now().Add(uploadAnswer))
+	c.extend(time.Time{}, time.Now().Add(uploadResponseTimeout))
 	if err != nil {
 		if body.err != nil {
 			return body.err

@@ -181,7 +181,7 @@ func (n *Node) openServers(engine served, local sites) error {
 	releases := releases{sites: engine, apps: n.containers, state: n.fsm.State, early: n.early, rules: newSiteRules(n.local.Server()),
 		plain: &plainSites{changed: n.fsm.Changed}}
 	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: releases, Peers: peers{n}, Start: n.startOnDemand, Renew: n.Renew,
-		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, Vouch: n.certs.Vouch,
+		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, Vouch: n.certs.CheckOnDemand,
 		API: n.throughIngress(), Logger: n.cfg.Logger})
 	n.traffic = in
 	n.serveUsers(in.Handler())

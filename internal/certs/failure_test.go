@@ -179,7 +179,7 @@ func TestAHostOfACustomerIsServedWhenItsProjectKnowsIt(t *testing.T) {
 	}
 	asked.Store(0)
 	for range 3 {
-		if err := r.members[0].now().Vouch(t.Context(), "stranger.example.net"); errs.CodeOf(err) != errs.NotFound {
+		if err := r.members[0].now().CheckOnDemand(t.Context(), "stranger.example.net"); errs.CodeOf(err) != errs.NotFound {
 			t.Errorf("a host that nobody knows: %v", err)
 		}
 	}
@@ -209,13 +209,13 @@ func TestAProjectThatHangsKeepsNoOthersCustomersWaiting(t *testing.T) {
 		r.project(name, fsm.Edge{DomainCheck: "/domains"})
 	}
 	r.run()
-	if err := r.members[0].now().Vouch(t.Context(), "customer.example.net"); err != nil {
+	if err := r.members[0].now().CheckOnDemand(t.Context(), "customer.example.net"); err != nil {
 		t.Error(err)
 	}
 	if p := r.State().ProjectOfHost("customer.example.net"); p == nil || p.Name != "shop" {
 		t.Errorf("it leads to %+v", p)
 	}
-	if err := r.members[0].now().Vouch(t.Context(), "other.example.net"); errs.CodeOf(err) != errs.Unavailable {
+	if err := r.members[0].now().CheckOnDemand(t.Context(), "other.example.net"); errs.CodeOf(err) != errs.Unavailable {
 		t.Errorf("a host that nobody can say anything about: %v", err)
 	}
 }

@@ -21,10 +21,10 @@ const (
 	maxCachedHosts      = 10_000          // maximum number of cached hosts
 )
 
-// Vouch is the on-demand TLS check: it asks the projects with a domain_check whether host is a customer domain. It
+// CheckOnDemand is the on-demand TLS check: it asks the projects with a domain_check whether host is a customer domain. It
 // returns nil once the host is routed to a project, which triggers its certificate order. It returns errs.NotFound if
 // no project accepts the host, and errs.TooMany if too many checks are running.
-func (c *Certs) Vouch(ctx context.Context, host string) error {
+func (c *Certs) CheckOnDemand(ctx context.Context, host string) error {
 	host = hostName(host)
 	if c.cfg.State().ProjectOfHost(host) != nil {
 		return nil

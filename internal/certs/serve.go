@@ -70,7 +70,7 @@ func (c *Certs) awaited(ctx context.Context, host string, found func(*fsm.State)
 	}
 	ctx, cancel := context.WithTimeout(ctx, handshakeWait)
 	defer cancel()
-	if projectOf(c.cfg.State(), host) == nil && host != c.cfg.State().Settings().APIDomain && c.Vouch(ctx, host) != nil {
+	if projectOf(c.cfg.State(), host) == nil && host != c.cfg.State().Settings().APIDomain && c.CheckOnDemand(ctx, host) != nil {
 		return false
 	}
 	for {

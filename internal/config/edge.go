@@ -49,12 +49,12 @@ func redirects(d *decoder, it *item) error {
 	}
 	d.below = ""
 	edge(d.p).Redirects = all
-	d.warnOfHosts(all)
+	d.warnAboutHosts(all)
 	return nil
 }
 
-// warnOfHosts warns about redirects from hosts that are not routed to the project. It runs after domains is decoded.
-func (d *decoder) warnOfHosts(all []fsm.Redirect) {
+// warnAboutHosts warns about redirects from hosts that are not routed to the project. It runs after domains is decoded.
+func (d *decoder) warnAboutHosts(all []fsm.Redirect) {
 	domains := d.p.Spec.Domains
 	for _, r := range all {
 		host, _, _ := strings.Cut(r.From, "/")

@@ -66,13 +66,13 @@ func inFile(file string, before []byte, err error) error {
 	return bad(file, 1+bytes.Count(before, []byte("\n")), "", e.Hint, "%s", e.Message)
 }
 
-// mostTried is the maximum number of lines that firstBad searches.
-const mostTried = 1000
+// maxProbes is the maximum number of lines that firstBad searches.
+const maxProbes = 1000
 
 // firstBad returns the first invalid line: the one after the longest prefix that parses.
 func firstBad(content []byte, lookup func(string) (string, bool)) int {
 	lines := bytes.SplitAfter(content, []byte("\n"))
-	if len(lines) > mostTried {
+	if len(lines) > maxProbes {
 		return 1
 	}
 	good, end := 0, 0

@@ -49,8 +49,8 @@ var instead = map[string]string{
 	"buildpack":      "write a Dockerfile",
 }
 
-// misformed has the hints for known keys whose value is written as another tool expects it.
-var misformed = map[string]string{
+// malformed has the hints for known keys whose value is written as another tool expects it.
+var malformed = map[string]string{
 	"build": "remove it: the folder or repository that is deployed is the context; build.dockerfile is the Dockerfile's path in it",
 }
 

@@ -41,7 +41,7 @@ func TestWhatOtherToolsKeysAreCalledHereIsThere(t *testing.T) {
 			t.Errorf("there is a key %s", theirs)
 		}
 	}
-	for known := range misformed {
+	for known := range malformed {
 		if !ours[known] {
 			t.Errorf("there is no key %s", known)
 		}

@@ -98,7 +98,7 @@ func check(file string, keys []key, it *item, path string) error {
 		}
 		if e.value.form != mapping {
 			err := errs.From(errForm(e.value, mapping))
-			return bad(file, e.line, at, cmp.Or(misformed[plain(at)], err.Hint), "%s", err.Message)
+			return bad(file, e.line, at, cmp.Or(malformed[plain(at)], err.Hint), "%s", err.Message)
 		}
 		if err := check(file, k.keys, e.value, at); err != nil {
 			return err

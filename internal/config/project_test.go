@@ -313,8 +313,8 @@ func TestDocumentsThatGrow(t *testing.T) {
 		"aliases":  laughs,
 		"nesting":  "x-a: " + strings.Repeat("[", 1000) + strings.Repeat("]", 1000),
 		"itself":   "x-a: &a [*a]\n",
-		"length":   "# " + strings.Repeat("x", largestFile),
-		"many":     "x-a: [" + strings.Repeat("1,", mostNodes) + "1]",
+		"length":   "# " + strings.Repeat("x", maxFileSize),
+		"many":     "x-a: [" + strings.Repeat("1,", maxNodes) + "1]",
 		"mappings": "x-a: &a {b: {c: *a}}\n",
 	} {
 		if _, err := ReadProject([]byte(content), here("", nil)); errs.CodeOf(err) != errs.Invalid {
@@ -327,12 +327,12 @@ func TestDocumentsThatGrow(t *testing.T) {
 func TestWhatTheParserCannotTakeIsRefusedBeforeIt(t *testing.T) {
 	indented := func(sign string) string {
 		var b strings.Builder
-		for i := 0; b.Len() < largestFile-400; i++ {
+		for i := 0; b.Len() < maxFileSize-400; i++ {
 			b.WriteString(strings.Repeat(" ", i) + sign + "\n")
 		}
 		return b.String()
 	}
-	fill := func(part string) string { return strings.Repeat(part, largestFile/len(part)) }
+	fill := func(part string) string { return strings.Repeat(part, maxFileSize/len(part)) }
 	for name, content := range map[string]string{
 		"brackets": fill("["), "brackets on lines": fill("[\n"), "braces": fill("{a: "), "dashes": fill("- "), "questions": fill("? "),
 		"keys": fill("a:\n"), "indented keys": indented("a:"), "indented dashes": indented("-"), "indented both": indented("- a:"),

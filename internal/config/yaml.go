@@ -20,10 +20,10 @@ import (
 // Limits on a document's size, including after alias expansion. The YAML parser needs quadratic time and memory for
 // some documents, so tokens are counted before parsing.
 const (
-	mostNodes   = 20_000
-	mostTokens  = 10_000
-	mostNested  = 32
-	largestFile = 64 << 10 // bytes
+	maxNodes    = 20_000
+	maxTokens   = 10_000
+	maxNesting  = 32
+	maxFileSize = 64 << 10 // bytes
 )
 
 // form is the type of a YAML node.
@@ -80,15 +80,15 @@ var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 // parse parses a document whose root is a mapping. An empty document is an empty mapping.
 func parse(file string, content []byte, example string) (*item, error) {
 	hint := "see the example: " + example
-	if len(content) > largestFile {
-		return nil, bad(file, 1, "", "make it shorter", "the file is longer than %d bytes", largestFile)
+	if len(content) > maxFileSize {
+		return nil, bad(file, 1, "", "make it shorter", "the file is longer than %d bytes", maxFileSize)
 	}
 	content, err := textfile.Decode(file, content)
 	if err != nil {
 		return nil, err
 	}
 	tokens := lexer.Tokenize(string(content))
-	if line := tooMuch(tokens); line > 0 {
+	if line := limitError(tokens); line > 0 {
 		return nil, bad(file, line, "", "make it shorter and flatter", "the file has too many values")
 	}
 	if i := slices.IndexFunc(tokens, replaced); i >= 0 {
@@ -128,8 +128,8 @@ func replaced(t *token.Token) bool {
 	return t.Type == token.DoubleQuoteType && strings.Count(t.Value, "\ufffd") > strings.Count(t.Origin, "\ufffd")
 }
 
-// tooMuch returns the line at which a document exceeds the token or nesting limit, or 0 if it does not.
-func tooMuch(tokens token.Tokens) int {
+// limitError returns the line at which a document exceeds the token or nesting limit, or 0 if it does not.
+func limitError(tokens token.Tokens) int {
 	brackets := 0
 	var columns []int // columns of the enclosing lists and keys
 	for i, t := range tokens {
@@ -155,7 +155,7 @@ func tooMuch(tokens token.Tokens) int {
 			}
 			columns = append(columns, at.Position.Column)
 		}
-		if i >= mostTokens || brackets > mostNested || len(columns) > mostNested {
+		if i >= maxTokens || brackets > maxNesting || len(columns) > maxNesting {
 			return t.Position.Line
 		}
 	}
@@ -178,7 +178,7 @@ func lineOf(n ast.Node) int {
 }
 
 func (b *builder) build(n ast.Node, depth int) (*item, error) {
-	if b.nodes++; b.nodes > mostNodes || depth > mostNested {
+	if b.nodes++; b.nodes > maxNodes || depth > maxNesting {
 		return nil, bad(b.file, lineOf(n), "", "make it shorter and flatter", "the file has too many values")
 	}
 	it := &item{line: lineOf(n)}

@@ -96,7 +96,7 @@ func (s *session) comparePart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if mended := found.Mended(); mended > 0 || found.Altered > 0 {
+	if mended := found.Repaired(); mended > 0 || found.Altered > 0 {
 		s.m.cfg.Logger.Warn("mirror rows were modified externally", "database", s.m.where(), "missing", found.Missing,
 			"differing", found.Differing, "foreign", found.Foreign, "altered_history", found.Altered)
 	}

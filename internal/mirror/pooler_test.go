@@ -33,7 +33,7 @@ func TestThroughAPoolerOfSessions(t *testing.T) {
 		m.fail(m.begin(next, "shop"))
 		caught(t, mirror, m)
 	}
-	if found, err := mirror.Verify(t.Context()); err != nil || found.Mended() != 0 {
+	if found, err := mirror.Verify(t.Context()); err != nil || found.Repaired() != 0 {
 		t.Errorf("compared: %+v, %v", found, err)
 	}
 	if past, err := mirror.History(t.Context(), HistoryQuery{Project: "shop"}); err != nil || len(past) != 2 {

@@ -71,7 +71,7 @@ func TestTheMirrorIsTheStateAtItsIndexWhateverHappens(t *testing.T) {
 		t.Errorf("at the end the mirror is at %d, the state at %d", at, w.State().Index)
 	}
 	found, err := w.leader().Verify(t.Context())
-	if err != nil || found.Mended() != 0 || found.Altered != 0 {
+	if err != nil || found.Repaired() != 0 || found.Altered != 0 {
 		t.Errorf("at the end %+v differs, %v", found, err)
 	}
 	t.Logf("%d entries, term %d, %d lives, harm %v", w.Applied(), w.term, len(w.lives), harmed)

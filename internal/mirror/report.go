@@ -95,10 +95,10 @@ func (r *Reporter) observe() Status {
 	s := r.Mirror.Status()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if repaired := s.Verified.Mended(); repaired > r.repaired {
+	if repaired := s.Verified.Repaired(); repaired > r.repaired {
 		r.repairedAt = time.Now()
 	}
-	r.repaired = s.Verified.Mended()
+	r.repaired = s.Verified.Repaired()
 	return s
 }
 

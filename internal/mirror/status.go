@@ -65,8 +65,8 @@ type Verification struct {
 	Altered uint64 `json:"altered"`
 }
 
-// Mended returns the number of repaired rows.
-func (v Verification) Mended() uint64 { return v.Missing + v.Differing + v.Foreign }
+// Repaired returns the number of repaired rows.
+func (v Verification) Repaired() uint64 { return v.Missing + v.Differing + v.Foreign }
 
 // progress is the data behind a Status.
 type progress struct {

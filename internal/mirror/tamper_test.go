@@ -59,7 +59,7 @@ func TestRowsThatAreChangedByHandAreSetRight(t *testing.T) {
 		agree(t, m, db.DSN())
 	}
 	verified(t, mirror, Verification{})
-	if got := mirror.Status().Verified; got.Passes < 15 || got.Mended() == 0 || got.Rows == 0 || got.At.IsZero() {
+	if got := mirror.Status().Verified; got.Passes < 15 || got.Repaired() == 0 || got.Rows == 0 || got.At.IsZero() {
 		t.Errorf("the status says %+v", got)
 	}
 }
@@ -132,7 +132,7 @@ func TestHistoryThatIsChangedByHandIsReported(t *testing.T) {
 	verified(t, mirror, Verification{Altered: 2})
 	db.Exec(t, "UPDATE deployment_events SET message = 'x' WHERE deployment = '"+nth(2)+"' AND phase = 'active'")
 	verified(t, mirror, Verification{Altered: 3})
-	if got := mirror.Status().Verified; got.Altered != 3 || got.Mended() != 0 {
+	if got := mirror.Status().Verified; got.Altered != 3 || got.Repaired() != 0 {
 		t.Errorf("the status says %+v", got)
 	}
 	if got := db.Exec(t, "SELECT status FROM deployments WHERE id = '"+nth(1)+"'"); got != "failed" {
@@ -203,7 +203,7 @@ func TestALongTimeline(t *testing.T) {
 	middle := m.State().Deployment(id).Events[50].Index
 	db.Exec(t, "UPDATE deployment_events SET node = 'n7' WHERE index = (SELECT min(index) FROM deployment_events e WHERE index > "+number(middle)+
 		" AND NOT index = ANY('{"+strings.Join(indexesOf(m.State().Deployment(id)), ",")+"}'::bigint[]))")
-	if got, err = mirror.Verify(t.Context()); err != nil || got.Altered == 0 || got.Mended() != 0 {
+	if got, err = mirror.Verify(t.Context()); err != nil || got.Altered == 0 || got.Repaired() != 0 {
 		t.Errorf("of the middle it has found %+v, %v", got, err)
 	}
 }
