@@ -143,7 +143,7 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.awaitsStart() || d.OneShot && d.pinned() { // on another node, a one-shot service would run twice
+	if d.Immovable() {
 		return nil, errs.New(errs.StaleReport, "service %s of deployment %s cannot be reassigned in %s", d.Service, d.Parent, d.Phase)
 	}
 	d.Builder, d.Targets = b.Builder, targets

@@ -15,8 +15,8 @@ type Service struct {
 	ServiceConfig
 	// Image is the image to pull. If it is nil, the image is built from the parent's source as Spec.Build describes.
 	Image *Image `json:"image,omitempty"`
-	// Spec is complete: Env holds only the variables that the service uses. Domains, Edge and RollbackWindow must be
-	// empty, because they belong to the parent.
+	// Spec is complete: Env holds only the variables that the service uses. Domains, RollbackWindow and all of Edge
+	// but Protocol must be empty, because they belong to the parent.
 	Spec Spec `json:"spec"`
 	// Input identifies everything that the service's containers are created from: the image reference or the build
 	// context, the spec, the values of the variables and the mounted files. A service whose Input equals that of its

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"path"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -69,8 +70,8 @@ func (s Service) checkSpec() error {
 	switch {
 	case s.Input == "" || len(s.Input) > maxInput:
 		return errs.New(errs.BadCommand, "its input digest is empty or longer than %d bytes", maxInput)
-	case s.Spec.Domains != nil || s.Spec.RollbackWindow != 0:
-		return errs.New(errs.BadCommand, "domains and the rollback window are settings of the project")
+	case s.Spec.Domains != nil || s.Spec.RollbackWindow != 0 || !reflect.DeepEqual(s.Spec.Edge, Edge{Protocol: s.Spec.Edge.Protocol}):
+		return errs.New(errs.BadCommand, "domains, ingress rules and the rollback window are settings of the project")
 	case s.Spec.Container.Compose != nil && s.Spec.Container.OneShot() != s.OneShot:
 		return errs.New(errs.BadCommand, "its restart policy does not match its one-shot flag")
 	case several && s.OneShot:

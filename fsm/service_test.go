@@ -75,7 +75,7 @@ func (m *machine) runServices(id string, paused ...string) {
 	for again := true; again; {
 		again = false
 		for _, c := range m.state().Workloads(m.deployment(id)) {
-			if r, ok := m.serviceStep(m.deployment(c.ID)); ok && (!slices.Contains(paused, c.Service) || !c.pinned()) {
+			if r, ok := m.serviceStep(m.deployment(c.ID)); ok && (!slices.Contains(paused, c.Service) || c.Phase.Order() <= PhaseBuilding.Order()) {
 				m.ok(r)
 				again = true
 				break

@@ -60,7 +60,7 @@ func (t *tx) placeChildren(d *Deployment) *errs.Error {
 func (s *State) groupNode(d *Deployment, group []*Deployment) (string, *errs.Error) {
 	var nodes, names []string // the nodes that have the data of all members so far
 	for _, w := range group {
-		have := s.dataNodes(w)
+		have := s.VolumeNodes(w)
 		if len(have) == 0 {
 			continue
 		}
@@ -104,9 +104,11 @@ func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
 	return groups
 }
 
-// pinned reports whether d is a running child that placeChildren has already placed.
-func (d *Deployment) pinned() bool {
-	return d.IsChild() && d.Status == StatusRunning && d.Phase.Order() > PhaseBuilding.Order()
+// Immovable reports whether d is a running child that cannot be reassigned to other nodes: it waits to start, or it has
+// started and is a one-shot service, which would run twice, or has volumes, which it may share with other services.
+func (d *Deployment) Immovable() bool {
+	started := d.IsChild() && d.Status == StatusRunning && d.Phase.Order() > PhaseBuilding.Order()
+	return d.awaitsStart() || started && (d.OneShot || d.HasVolumes())
 }
 
 // Predecessor returns the active workload whose data w is expected to find, or nil: that of the same service or else, if w

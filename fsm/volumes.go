@@ -8,16 +8,7 @@ func (d *Deployment) HasVolumes() bool { return d.IsImage() && len(d.Spec.Contai
 // VolumeNodes returns the sorted members that have the deployment's volume data, or none if it starts with empty
 // volumes. These are the nodes of the project's last successful deployment that shared a volume with it, excluding
 // nodes that are leaving. If history names no node, they are the nodes on which its volumes are recorded.
-// A service that has started stays on its node, because it may share new volumes with other services there.
-func (s *State) VolumeNodes(d *Deployment) []string {
-	if d.HasVolumes() && d.pinned() {
-		return slices.DeleteFunc(slices.Clone(d.Targets), func(n string) bool { return !s.staying(n) })
-	}
-	return s.dataNodes(d)
-}
-
-// dataNodes is like VolumeNodes, but considers only deployments that went live.
-func (s *State) dataNodes(d *Deployment) (nodes []string) {
+func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if len(d.Spec.Container.Volumes) == 0 || d.Artifact != nil && !d.IsImage() {
 		return nil
 	}

@@ -1,6 +1,8 @@
 package fsmtest
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -25,3 +27,55 @@ func (l *Log) DeployImage(t testing.TB, project, node string, spec fsm.Spec) {
 		l.Must(t, r)
 	}
 }
+
+// Service returns a service that is built from the source, with the given input and routes.
+func Service(name, input string, routes ...fsm.Route) fsm.Service {
+	return fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, Routes: routes}, Spec: fsm.DefaultSpec(), Input: input}
+}
+
+// DeployServices creates a project and reports every step of a multi-service deployment that is built on the node, until
+// it is live. It returns the ID of the parent. The cluster must be at level 8.
+func (l *Log) DeployServices(t testing.TB, project, node string, spec fsm.Spec, services ...fsm.Service) string {
+	t.Helper()
+	id := fsm.NewID()
+	l.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: spec, Nodes: []string{node},
+		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digestOf(id), Size: 5, Format: "tar"}},
+		fsm.DeploymentStart{ID: id, Builder: node, Targets: []string{node}})
+	for l.State().Deployment(id).Status == fsm.StatusRunning {
+		for _, w := range l.State().Workloads(l.State().Deployment(id)) {
+			if reports := ServiceReports(w, services); len(reports) > 0 {
+				l.Must(t, reports[0])
+				break
+			}
+		}
+	}
+	if d := l.State().Deployment(id); d.Status != fsm.StatusActive {
+		t.Fatalf("the deployment is %s: %+v", d.Status, d.Failure)
+	}
+	return id
+}
+
+// ServiceReports returns a successful report for each pending step of a child, or of a deployment that is about to declare
+// the services.
+func ServiceReports(d *fsm.Deployment, services []fsm.Service) (out []fsm.StepReport) {
+	for _, step := range d.Steps {
+		if d.Status != fsm.StatusRunning || step.Phase != d.Phase || step.State != fsm.StepPending {
+			continue
+		}
+		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: step.Attempt, Node: step.Node}}
+		switch {
+		case !d.IsChild() && d.Phase == fsm.PhaseBuilding:
+			r.Services = services
+		case !d.IsChild():
+		case d.RoleIn(d.Phase) == fsm.RoleBuilder:
+			image := digestOf(d.Input)
+			r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image, Reference: "registry.example.org/app@" + image}}
+		default:
+			r.Instance = &fsm.Instance{Node: step.Node, Endpoint: "http://" + step.Node + ":80", Container: digestOf(d.ID)[len("sha256:"):]}
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+func digestOf(text string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text))) }

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"net/http"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +24,20 @@ type place struct {
 	closed *fsm.Maintenance // of the project
 	rules  *rules.Rules     // nil without any
 	limits fsm.EdgeLimits
+	// services holds the place for each of Route.Services.
+	services []*place
+}
+
+// placeOf is like place, but selects the service that handles the request.
+func (g *Ingress) placeOf(r *http.Request) (*place, <-chan struct{}) {
+	p, changed := g.place(r.Host)
+	if i := p.service(r.URL.Path); i >= 0 {
+		return p.services[i], changed
+	}
+	if len(p.Services) > 0 || p.Private && !g.isProbe(r) {
+		return &place{Route: Route{Project: p.Project}, name: p.name}, changed
+	}
+	return p, changed
 }
 
 // sameRules reports whether a request admitted for p may be sent to o without another check.
@@ -100,6 +115,11 @@ func (g *Ingress) look(s *fsm.State, host string) *place {
 			"Strict-Transport-Security": "max-age=" + strconv.FormatInt(int64(age.Std()/time.Second), 10)}}}})
 	}
 	p.rules = g.rules.of(s, d, active)
+	for _, r := range p.Services { // the rules of the parent apply to all of its services
+		service := *p
+		service.Route, service.services = r.To, nil
+		p.services = append(p.services, &service)
+	}
 	return p
 }
 

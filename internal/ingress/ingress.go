@@ -135,7 +135,7 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 	if g.cfg.Challenge != nil && g.cfg.Challenge(w, r) {
 		return
 	}
-	to, changed := g.place(r.Host)
+	to, changed := g.placeOf(r)
 	if !to.found && to.moved == "" {
 		var err error
 		if to, changed, err = g.seek(r, to); err != nil {
@@ -173,7 +173,7 @@ func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, err
 	again := func() bool { return g.cfg.Renew != nil && g.cfg.Renew(r.Context()) == nil }
 	var changed <-chan struct{}
 	look := func() bool {
-		to, changed = g.place(r.Host)
+		to, changed = g.placeOf(r)
 		return to.found || to.moved != ""
 	}
 	if again() && look() {
@@ -259,7 +259,7 @@ func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, ch
 		if route, changed, moved = g.follow(r, route, changed, limit); !moved {
 			break
 		}
-		if next, since := g.place(r.Host); admit != nil && next.found && !next.sameRules(to) {
+		if next, since := g.placeOf(r); admit != nil && next.found && !next.sameRules(to) {
 			admit(body, next, since)
 			return
 		}
@@ -288,7 +288,7 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 			return was, nil, false
 		}
 		changed = g.cfg.States.Changed()
-		now, ok := Resolve(g.cfg.States.State(), r.Host)
+		now, ok := resolveRequest(g.cfg.States.State(), r)
 		if !ok {
 			return was, nil, false
 		}

@@ -141,6 +141,12 @@ func ask(client *http.Client, req *http.Request, meant func(*http.Response) erro
 // reject all others.
 func shownHost(s *fsm.State, d *fsm.Deployment) string {
 	domains := d.Spec.Domains
+	if owner := s.Owner(d); d.IsChild() && owner != nil {
+		domains = owner.Spec.Domains
+		if m := owner.Member(d.Service); m != nil && len(m.Routes) > 0 && m.Routes[0].Host != "" {
+			domains = []string{m.Routes[0].Host}
+		}
+	}
 	if p := s.Project(d.Project); domains == nil && p != nil {
 		domains = p.Domains
 	}

@@ -1,6 +1,8 @@
 package ingress
 
 import (
+	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,6 +20,33 @@ type Route struct {
 	Ready      int      // number of leading Instances on ready nodes
 	OnDemand   bool     // a replaced deployment that runs only while requested; without Instances it must be started
 	Drains     bool     // its containers are stopping, so a missing one will soon leave Instances
+	// Private is set for a service's own host, which only health checks may use.
+	Private bool
+	// Services are the routes of a deployment with services, in order of precedence. It has no Instances itself.
+	Services []ServiceRoute
+}
+
+// ServiceRoute is the destination of a path prefix.
+type ServiceRoute struct {
+	Match fsm.Route
+	To    Route
+}
+
+// service returns the index in Services of the route for a request path, or -1.
+func (r Route) service(path string) int {
+	return slices.IndexFunc(r.Services, func(x ServiceRoute) bool { return x.Match.MatchesPath(path) })
+}
+
+// resolveRequest is like Resolve, but returns the route of the service that handles the request.
+func resolveRequest(s *fsm.State, r *http.Request) (Route, bool) {
+	route, ok := Resolve(s, r.Host)
+	if len(route.Services) == 0 {
+		return route, ok
+	}
+	if i := route.service(r.URL.Path); i >= 0 {
+		return route.Services[i].To, true
+	}
+	return Route{Project: route.Project}, false
 }
 
 // Resolve returns the route of a host, ignoring the port, a trailing dot and letter case. These hosts have routes:
@@ -35,12 +64,12 @@ func Resolve(s *fsm.State, host string) (Route, bool) {
 	}
 	label, below := strings.CutSuffix(host, "."+s.Settings().BaseDomain)
 	if !below || strings.Contains(label, ".") {
-		return activeRoute(s, s.ProjectOfHost(host))
+		return activeRoute(s, s.ProjectOfHost(host), host)
 	}
 	if name, project, release := strings.Cut(label, "--"); release {
-		return releaseRoute(s, s.Project(project), name)
+		return releaseRoute(s, s.Project(project), name, host)
 	}
-	return activeRoute(s, s.Project(label))
+	return activeRoute(s, s.Project(label), host)
 }
 
 // normalize returns the lower-case name without port or trailing dot, and whether it is a valid host name.
@@ -63,7 +92,7 @@ func normalize(host string) (string, bool) {
 	return strings.ToLower(host), true
 }
 
-func activeRoute(s *fsm.State, p *fsm.Project) (Route, bool) {
+func activeRoute(s *fsm.State, p *fsm.Project, host string) (Route, bool) {
 	if p == nil {
 		return Route{}, false
 	}
@@ -71,10 +100,10 @@ func activeRoute(s *fsm.State, p *fsm.Project) (Route, bool) {
 	if d == nil {
 		return Route{Project: p.Name}, false
 	}
-	return routeTo(s, d), true
+	return hostRoute(s, d, host)
 }
 
-func releaseRoute(s *fsm.State, p *fsm.Project, name string) (Route, bool) {
+func releaseRoute(s *fsm.State, p *fsm.Project, name, host string) (Route, bool) {
 	if p == nil {
 		return Route{}, false
 	}
@@ -82,7 +111,7 @@ func releaseRoute(s *fsm.State, p *fsm.Project, name string) (Route, bool) {
 	if d == nil || d.Project != p.Name || !d.Routable() && !s.StartsOnDemand(d) {
 		return Route{Project: p.Name}, false
 	}
-	return routeTo(s, d), true
+	return hostRoute(s, d, host)
 }
 
 // findRelease finds a deployment by its ID in lower case, or by "d" and its number without leading zeros.
@@ -102,6 +131,23 @@ func findRelease(s *fsm.State, project, name string) *fsm.Deployment {
 		break
 	}
 	return nil
+}
+
+// hostRoute returns the route of one of a deployment's hosts. It returns false if no service has a route for that host.
+func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
+	if !d.IsParent() || d.Status == fsm.StatusSuperseded { // starting a superseded parent fails with an explanation
+		route := routeTo(s, d)
+		route.Private = d.IsChild()
+		return route, true
+	}
+	route := Route{Project: d.Project, Deployment: d.ID}
+	for _, r := range d.RoutesFor(host) {
+		route.Services = append(route.Services, ServiceRoute{r.Route, routeTo(s, s.Deployment(r.Deployment))})
+	}
+	if len(route.Services) == 0 {
+		return Route{Project: d.Project}, false
+	}
+	return route, true
 }
 
 func routeTo(s *fsm.State, d *fsm.Deployment) Route {

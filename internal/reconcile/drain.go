@@ -37,7 +37,7 @@ func (p *planner) planDrains(r *removals) {
 // Instances with volumes stay and wait for the engine.
 func (p *planner) planEngines(r *removals) {
 	for _, d := range p.examined() {
-		if !d.IsImage() || p.displaced(d.Project) {
+		if !d.IsImage() || p.displaced(d) {
 			continue
 		}
 		for _, i := range d.Instances {
@@ -126,7 +126,7 @@ func (p *planner) replicas(d *fsm.Deployment) int {
 // move retires the deployment from a draining node once all possible replacements are serving. An instance with volumes
 // stays.
 func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
-	if placement.Pinned(d, n) || p.displaced(d.Project) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
+	if placement.Pinned(d, n) || p.displaced(d) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 		return
 	}
 	if p.replicas(d) >= want || len(p.placing(d)) == 0 && len(p.free(d)) == 0 {
@@ -163,7 +163,7 @@ func (p *planner) planBalance(r *removals) {
 	}
 	for _, d := range p.examined() {
 		want := p.desired(d)
-		if d.Status != fsm.StatusActive || len(d.Instances) <= want || d.Artifact == nil || p.displaced(d.Project) {
+		if d.Status != fsm.StatusActive || len(d.Instances) <= want || d.Artifact == nil || p.displaced(d) {
 			continue
 		}
 		if surplus := p.replicas(d) - want; surplus > 0 {

@@ -27,15 +27,22 @@ func (p *planner) unschedulable(d *fsm.Deployment) *fsm.Failure {
 		Hint: cmp.Or(p.o.EngineHint, "install Docker on a node and restart its kontiki server, or deploy a static site")}
 }
 
-// displaced reports whether a running deployment has stopped, or is about to stop, the containers of the project's
-// active deployment because the two must not overlap. If it fails, Apply orders those containers to be started again.
-func (p *planner) displaced(project string) bool {
-	for _, d := range p.running()[project] {
-		if d.IsImage() && d.Spec.Exclusive() && d.Phase.Order() > fsm.PhaseBuilding.Order() {
-			return true
-		}
+// displaced reports whether a running deployment has stopped, or is about to stop, the containers of a live one because
+// the two must not overlap. If it fails, Apply orders those containers to be started again.
+func (p *planner) displaced(d *fsm.Deployment) bool {
+	return slices.ContainsFunc(p.running()[d.Project], func(next *fsm.Deployment) bool { return p.displaces(next, d) })
+}
+
+func (p *planner) displaces(next, d *fsm.Deployment) bool {
+	switch {
+	case !next.IsImage() || !next.Spec.Exclusive() || next.Phase.Order() <= fsm.PhaseBuilding.Order():
+		return false
+	case !next.IsChild() && !d.IsChild():
+		return true
+	case d.OwnHostOnly():
+		return !d.IsChild() && next.Spec.SharesVolume(d.Spec)
 	}
-	return false
+	return slices.Contains(p.s.Displaced(next), d)
 }
 
 // scheduler returns the planner's view of the nodes for placement decisions.

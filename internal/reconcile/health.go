@@ -19,7 +19,7 @@ func (p *planner) planHealth() {
 	held := p.holdings()
 	for _, d := range p.examined() {
 		after := slices.Clone(d.Instances)
-		if !p.displaced(d.Project) {
+		if !p.displaced(d) {
 			for i := range after {
 				p.updateInstance(d, &after[i], held[InstanceID{after[i].Node, d.ID}])
 			}
@@ -35,6 +35,9 @@ func (p *planner) planHealth() {
 		}
 		note.Status, note.Reason = overall(after, p.desired(d))
 		was := p.s.Project(d.Project).Health
+		if d.IsChild() {
+			was = d.Health
+		}
 		if len(note.Instances) > 0 || d.Status == fsm.StatusActive && (note.Status != was.Status || note.Reason != was.Reason) {
 			p.emit(note)
 		}
@@ -45,7 +48,7 @@ func (p *planner) planHealth() {
 // It reports whether there are any.
 func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) (stopped bool) {
 	for _, next := range p.running()[d.Project] {
-		if d.Status != fsm.StatusActive || !d.HasVolumes() || next.Preview || !next.Spec.Exclusive() || next.Phase.Order() <= fsm.PhaseCopyingFiles.Order() {
+		if d.Status != fsm.StatusActive || !d.HasVolumes() || next.Preview || !p.displaces(next, d) || next.Phase.Order() <= fsm.PhaseCopyingFiles.Order() {
 			continue
 		}
 		for i := range instances {
@@ -127,7 +130,9 @@ func (p *planner) examine() []*fsm.Deployment {
 		}
 	}
 	for project := range p.o.Scope {
-		add(p.active(project))
+		for _, d := range p.active(project) {
+			add(d)
+		}
 	}
 	slices.SortFunc(out, func(a, b *fsm.Deployment) int { return cmp.Compare(a.ID, b.ID) })
 	return out

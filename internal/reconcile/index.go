@@ -82,9 +82,9 @@ func (p *planner) running() map[string][]*fsm.Deployment {
 	return p.byName
 }
 
-// active returns the project's active deployment, or nil.
-func (p *planner) active(project string) *fsm.Deployment {
-	return p.s.ActiveOf(p.s.Project(project))
+// active returns the project's active workloads.
+func (p *planner) active(project string) []*fsm.Deployment {
+	return p.s.ActiveWorkloads(p.s.Project(project))
 }
 
 // actives returns all active deployments.
@@ -117,10 +117,8 @@ func (p *planner) placed() (out []*fsm.Deployment) {
 		return p.actives()
 	}
 	for name := range p.o.Scope {
-		if d := p.active(name); d != nil {
-			out = append(out, d)
-		}
+		out = append(out, p.active(name)...)
 	}
-	slices.SortFunc(out, func(a, b *fsm.Deployment) int { return strings.Compare(a.Project, b.Project) })
+	slices.SortStableFunc(out, func(a, b *fsm.Deployment) int { return strings.Compare(a.Project, b.Project) })
 	return out
 }

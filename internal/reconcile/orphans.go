@@ -51,7 +51,7 @@ func (p *planner) deploymentOf(x inventory.Zombie) (of *fsm.Deployment) {
 	if x.Kind != inventory.ZombieImage {
 		return p.s.Deployment(x.Deployment)
 	}
-	for d := range p.s.DeploymentsOf(x.Project, 0) {
+	for d := range p.s.WorkloadsOf(x.Project) {
 		if d.Artifact == nil || d.Artifact.Image == nil || !d.Artifact.Image.Is(x.ID) && !slices.ContainsFunc(x.Also, d.Artifact.Image.Is) {
 			continue
 		}

@@ -130,15 +130,22 @@ func (p *planner) ready(id string) bool {
 
 // planRunning checks every running deployment for missing content, lost nodes, and failed or stuck steps.
 func (p *planner) planRunning() {
+	building := map[string]bool{} // parents whose services hold a build slot
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
+		if d.WaitingFor != "" && d.Phase == fsm.PhaseBuilding {
+			continue // no node works on it; its nodes are checked when it starts
+		}
 		if failure := p.missingContent(d); failure != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 			continue
 		}
-		if d.RoleIn(d.Phase) == fsm.RoleBuilder {
+		if d.RoleIn(d.Phase) == fsm.RoleBuilder && !building[d.Parent] {
 			p.load[d.Builder]++ // a deployment occupies a build slot only until it is built
+			building[d.Parent] = d.IsChild()
 		}
-		if !p.reassign(d) {
+		if d.Immovable() {
+			p.planImmovable(d)
+		} else if !p.reassign(d) {
 			p.planSteps(d)
 		}
 	}

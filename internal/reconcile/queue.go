@@ -39,8 +39,11 @@ func (p *planner) turns() []*fsm.Deployment {
 		since uint64
 	}
 	var turns []turn
-	passed := map[string]bool{}
+	var passed map[string]bool
 	for d := range p.s.DeploymentsIn(fsm.StatusQueued) {
+		if passed == nil {
+			passed = p.stoppingOneShots()
+		}
 		if passed[d.Project] || len(p.running()[d.Project]) > 0 {
 			continue
 		}

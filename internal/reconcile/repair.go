@@ -116,7 +116,7 @@ func (p *planner) planRepairs() {
 // heldDeployment returns the deployment of a holding, or nil if the node should not serve it.
 func (p *planner) heldDeployment(n *fsm.Node, h *inventory.Holding) *fsm.Deployment {
 	d := p.s.Deployment(h.Deployment)
-	if d == nil || d.Project != h.Project || !p.live(d) || d.Artifact == nil || !d.Serves(n.ID) || p.displaced(d.Project) ||
+	if d == nil || d.Project != h.Project || !p.live(d) || d.Artifact == nil || !d.Serves(n.ID) || p.displaced(d) ||
 		d.IsImage() && n.Engine == fsm.EngineEmbedded {
 		return nil
 	}

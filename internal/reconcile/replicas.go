@@ -55,7 +55,7 @@ func (p *planner) desired(d *fsm.Deployment) int {
 
 // replenish places the deployment's missing replicas.
 func (p *planner) replenish(d *fsm.Deployment) {
-	if d.Artifact == nil || p.displaced(d.Project) {
+	if d.Artifact == nil || p.displaced(d) {
 		return
 	}
 	if lacking := p.desired(d) - p.replicas(d); lacking > 0 {

@@ -105,6 +105,9 @@ func (p *planner) rollbacks() map[string]bool {
 				p.pinned[d.RollbackOf] = true
 			}
 		}
+		for d := range p.s.ParentsIn(fsm.StatusRunning) {
+			p.pinned[d.RollbackOf] = true
+		}
 	}
 	return p.pinned
 }

@@ -39,7 +39,8 @@ type window struct {
 // window starts now, unless it has expired by the log's time. Clock skew can only close such a window early or restart
 // it.
 func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first bool) {
-	if d.Status != fsm.StatusActive || d.Spec.RollbackWindow <= 0 {
+	length := rollbackWindow(s, d)
+	if length <= 0 {
 		delete(t.of, d.ID)
 		return
 	}
@@ -50,7 +51,7 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 		t.of = map[string]*window{}
 	}
 	t.of[d.ID] = &window{since: now, told: map[string]time.Time{},
-		over: first && s.LogTime-d.FinishedAt > fsm.Time(d.Spec.RollbackWindow)}
+		over: first && s.LogTime-d.FinishedAt > fsm.Time(length)}
 }
 
 // due returns the deployments with open windows if it is time to poll their nodes, and nil otherwise.
@@ -87,11 +88,11 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 	out := map[string]string{}
 	for id, x := range t.of {
 		d := s.Deployment(id)
-		if d == nil {
+		if d == nil || rollbackWindow(s, d) <= 0 {
 			delete(t.of, id)
 			continue
 		}
-		x.over = x.over || now.Sub(x.since) > d.Spec.RollbackWindow.Std()
+		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()
 		if reason := x.round(id, now, inventories); reason != "" && !x.over {
 			out[id] = reason
 		}
@@ -127,24 +128,39 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 // planRollbacks orders one rollback for each active deployment that failed in its rollback window. The loop assigns the
 // new deployment's ID.
 func (p *planner) planRollbacks() {
+	ordered := map[string]bool{} // projects; several services of one may fail at once
 	for _, id := range slices.Sorted(maps.Keys(p.o.Failing)) {
 		d := p.s.Deployment(id)
 		target := p.rollbackTarget(d)
-		if target == nil {
+		if target == nil || ordered[d.Project] {
 			continue
 		}
-		p.emit(fsm.DeploymentRollback{Project: d.Project, Target: target.ID, Automatic: true, From: d.ID,
-			Reason: fmt.Sprintf("queued to roll back from deployment %d: %s", d.Number, p.o.Failing[id])})
+		ordered[d.Project] = true
+		reason := p.o.Failing[id]
+		if d.IsChild() {
+			reason = d.DisplayName() + " " + reason
+		}
+		p.emit(fsm.DeploymentRollback{Project: d.Project, Target: target.ID, Automatic: true, From: p.s.Owner(d).ID,
+			Reason: fmt.Sprintf("queued to roll back from deployment %d: %s", d.Number, reason)})
 	}
 }
 
 // rollbackTarget returns the target for an automatic rollback of the deployment, or nil. A rollback is never rolled back,
 // because that would return to the deployment that failed. Nor is a deployment that a newer one is about to replace.
 func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
-	if d == nil || d.Status != fsm.StatusActive || p.isRollback(d) || p.hasNewer(d) {
+	if d == nil || d.Status != fsm.StatusActive {
 		return nil
 	}
-	return p.s.RollbackTarget(p.s.Project(d.Project))
+	if owner := p.s.Owner(d); p.isRollback(owner) || p.hasNewer(owner) {
+		return nil
+	}
+	project := p.s.Project(d.Project)
+	if next, err := p.s.Redeployment(project, fsm.DeploymentRollback{Automatic: true}); err == nil {
+		if p.s.CheckStateful(next) != nil || slices.Contains(p.s.StatefulChanges(next), d) {
+			return nil // changing the image of a stateful service requires confirmation
+		}
+	}
+	return p.s.RollbackTarget(project)
 }
 
 // isRollback reports whether the deployment restores one that was active before. Promoting a preview is not a rollback.

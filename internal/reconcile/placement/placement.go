@@ -54,7 +54,7 @@ func (s Scheduler) Builders(d *fsm.Deployment) []*fsm.Node {
 // volumes are unavailable.
 func (s Scheduler) Targets(d *fsm.Deployment) []string {
 	preferred := s.State.VolumeNodes(d)
-	if active := s.State.ActiveOf(s.State.Project(d.Project)); active != nil && len(preferred) == 0 {
+	if active := s.State.ActiveFor(d); active != nil && len(preferred) == 0 {
 		for _, i := range active.Instances {
 			preferred = append(preferred, i.Node)
 		}

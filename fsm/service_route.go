@@ -1,0 +1,39 @@
+package fsm
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+)
+
+// ServiceRoute is a route with the child that serves it.
+type ServiceRoute struct {
+	Route
+	Deployment string
+}
+
+// RoutesFor returns the routes of a parent that apply to a host, in order of precedence.
+func (d *Deployment) RoutesFor(host string) (out []ServiceRoute) {
+	for _, m := range d.Members {
+		for _, r := range m.Routes {
+			if r.Host == "" || r.Host == host {
+				out = append(out, ServiceRoute{r, m.Deployment})
+			}
+		}
+	}
+	slices.SortStableFunc(out, func(a, b ServiceRoute) int {
+		return cmp.Or(cmp.Compare(len(b.Host), len(a.Host)), cmp.Compare(len(b.Path), len(a.Path)))
+	})
+	return out
+}
+
+// MatchesPath reports whether a decoded request path is below the route's prefix, both as it was sent and with its dot
+// segments resolved. A service therefore gets no path outside its prefix, whether or not it resolves them.
+func (r Route) MatchesPath(requested string) bool {
+	below := func(p string) bool {
+		rest, ok := strings.CutPrefix(p, r.Path)
+		return ok && (rest == "" || rest[0] == '/')
+	}
+	return r.Path == "" || below(requested) && below(path.Clean(requested))
+}
