@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -235,9 +236,17 @@ func TestNoPackageHasAnEmptyName(t *testing.T) {
 	}
 }
 
-// parseTree reads every Go file of the module, also those below testdata that are packages.
+// parseTree returns every Go file of the module, including packages below testdata.
 func parseTree(t *testing.T) []sourceFile {
 	t.Helper()
+	files, err := parsedTree()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+var parsedTree = sync.OnceValues(func() ([]sourceFile, error) {
 	var files []sourceFile
 	err := fs.WalkDir(os.DirFS("."), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -250,15 +259,12 @@ func parseTree(t *testing.T) []sourceFile {
 			return nil
 		}
 		f := sourceFile{name: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go")}
-		f.syntax, err = parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		f.syntax, err = parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
 		files = append(files, f)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return files
-}
+	return files, err
+})
 
 // testOnlyPackages returns the directories that contain only test files. These are system tests, which may import any
 // package of the module.

@@ -3,11 +3,14 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"kontiki/internal/base/testtier"
 )
 
 // Large entries trigger a snapshot by their size, so that a node that restarts after a burst does not have to replay
 // thousands of them.
 func TestLargeEntriesBringASnapshot(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, true, func(c *Config) { c.Snapshots.Interval = time.Hour })
 	g.form(1)
 	n := g.leader()

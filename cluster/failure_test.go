@@ -17,6 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -280,6 +281,7 @@ func TestNothingIsHandedOverWhenTheStoreHasFailed(t *testing.T) {
 
 // Normal operation reaches every fault point, and an error at any of them loses no write.
 func TestFaultPoints(t *testing.T) {
+	testtier.Slow(t)
 	for _, point := range []string{"cluster.store.before", "cluster.store.after", "cluster.term.before", "cluster.term.after"} {
 		t.Run(point, func(t *testing.T) {
 			g := newGroup(t, false, nil)

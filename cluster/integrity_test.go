@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // lone returns the configuration of a single-node group on disk, with its own network.
@@ -94,6 +95,7 @@ func change(t *testing.T, path string, edit func([]byte) []byte) {
 }
 
 func TestOpensWhatItWrote(t *testing.T) {
+	testtier.Slow(t)
 	dir := t.TempDir()
 	want := fill(t, lone(t, dir), 300)
 	for range 2 {
@@ -137,6 +139,7 @@ func stored(dir string) (logs []raft.Log, values []string, err error) {
 
 // A flipped bit is either detected or harmless. It never removes or changes stored data.
 func TestFlippedBits(t *testing.T) {
+	testtier.Slow(t)
 	dir := t.TempDir()
 	fill(t, lone(t, dir), 120)
 	logs, values, err := stored(dir)
@@ -194,6 +197,7 @@ func interestingBytes(file []byte) (at []int) {
 }
 
 func TestDamagedFilesAreRefused(t *testing.T) {
+	testtier.Slow(t)
 	dir := t.TempDir()
 	fill(t, lone(t, dir), 200)
 	for name, edit := range map[string]func(dir string){
@@ -304,6 +308,7 @@ func withSnapshots(t *testing.T, dir string, trailing uint64) (want []string) {
 }
 
 func TestTornSnapshot(t *testing.T) {
+	testtier.Slow(t)
 	for name, c := range map[string]struct {
 		trailing uint64
 		spoil    func(dirs []string) []string // returns the snapshots to corrupt

@@ -6,11 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // A node that starts alone restores its last committed state, with or without a snapshot, and continues from there once
 // there is a quorum. No entry is applied twice, which the test state machine would detect.
 func TestRecall(t *testing.T) {
+	testtier.Slow(t)
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot=%v", snapshot), func(t *testing.T) {
 			g := newGroup(t, false, nil)
@@ -46,6 +49,7 @@ func TestRecall(t *testing.T) {
 
 // Only entries known to be committed are replayed, and a commit marker from another log is ignored.
 func TestRecallNeedsTheMarkOfThisLog(t *testing.T) {
+	testtier.Slow(t)
 	for name, edit := range map[string]func([]byte) []byte{
 		"none":    func([]byte) []byte { return nil },
 		"torn":    func(b []byte) []byte { b[3] ^= 1; return b },

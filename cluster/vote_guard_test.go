@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kontiki/internal/base/testtier"
 )
 
 func TestANodeThatLacksEntriesVotesOnlyForThoseWhoHaveThem(t *testing.T) {
@@ -66,6 +68,7 @@ func restore(t *testing.T, from, to string) {
 // A node with an older copy of its log must not help elect a lagging node that lacks writes which it acknowledged.
 // Here, the node that has those writes is slow to start an election.
 func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
+	testtier.Slow(t)
 	slow := ""
 	g := newGroup(t, false, func(cfg *Config) {
 		if cfg.NodeID == slow {

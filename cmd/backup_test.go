@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kontiki/internal/backup"
+	"kontiki/internal/base/testtier"
 )
 
 func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
@@ -67,6 +68,7 @@ func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
 
 // A silently truncated download does not replace an existing backup. Only regular files are replaced.
 func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
+	testtier.Slow(t)
 	var whole bytes.Buffer
 	to, err := backup.For("a passphrase for tests", nil)
 	if err != nil {

@@ -11,11 +11,13 @@ import (
 	"testing"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/ingress/rules"
 )
 
 // The printed hash can be used in a project file unchanged.
 func TestHashPasswordMakesWhatAProjectFileTakes(t *testing.T) {
+	testtier.Slow(t)
 	code, out, problems := cmdline{args: []string{"hash-password"}, in: canary + "\n"}.run(t)
 	hash := strings.TrimSuffix(out, "\n")
 	if code != ExitOK || problems != "" || !strings.HasPrefix(hash, "$2a$") || strings.Contains(out, canary) {

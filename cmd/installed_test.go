@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/node"
 )
 
@@ -44,6 +45,7 @@ func (m *installedMachine) run(wantCode int, args ...string) string {
 }
 
 func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
+	testtier.Slow(t)
 	m := newInstalledMachine(t)
 	m.env["KONTIKI_DATA"] = filepath.Join(t.TempDir(), "other")
 	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "node is missing") {

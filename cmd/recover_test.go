@@ -5,11 +5,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // The suggested next step depends on who runs the node: the package's service, another user, or the user who recovered
 // it.
 func TestWhatStartsARecoveredNode(t *testing.T) {
+	testtier.Slow(t)
 	m := newInstalledMachine(t)
 	m.run(ExitOK, "init", "--node", "n1")
 	for _, args := range [][]string{{"recover", "--yes"}, {"recover", "--yes", "--data", m.data + "/"}} {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // told returns the events that are queued for a channel.
@@ -69,6 +70,7 @@ func TestASilencedAlertIsToldOnceTheSilenceIsOverOrItGetsWorse(t *testing.T) {
 }
 
 func TestAlertsThatAreOverAreForgottenInTheEnd(t *testing.T) {
+	testtier.Slow(t)
 	m := atLevel(t, Level6)
 	for i := range keepAlerts + 10 {
 		m.ok(AlertsNote{Alerts: []AlertNote{alert(i, SeverityWarning, "disk_low", "n1")}})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func TestRepairOrderRefusals(t *testing.T) {
@@ -127,6 +128,7 @@ func TestRepairReportAfterItsObjectIsGone(t *testing.T) {
 
 // The newest thousand finished repairs are kept for reference. Pending repairs are always kept.
 func TestRepairsArePruned(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	open := m.order(RepairOrder{Repair: RepairFetchBlob, Node: "n3", Digest: digest("open")})
 	oldest, newest := "", ""

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // Readers can read at any time. Every view is consistent, has one live deployment per project, and never goes back in
@@ -69,6 +70,7 @@ func TestRestoreWakesWhoWaits(t *testing.T) {
 
 // The queue of the whole cluster is bounded too.
 func TestQueueOfTheClusterIsBounded(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	x := m.f.begin(m.index+1, 1)
 	for i := range maxQueuedTotal {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func keyed(c Command, key, request string) Command {
@@ -145,6 +146,7 @@ func TestClockAheadDoesNotShortenRetention(t *testing.T) {
 
 // Commands from nodes do not evict clients' keys, however many there are.
 func TestNodeResultsDoNotPushOutClients(t *testing.T) {
+	testtier.Slow(t)
 	m := newMemory()
 	m.remember(remembered{Key: keyOf("client"), Request: []byte("r"), Time: 1})
 	for i := range maxNodeResults + 2*ringChunk {
@@ -166,6 +168,7 @@ func TestNodeResultsDoNotPushOutClients(t *testing.T) {
 }
 
 func TestClientResultsAreBoundedInNumber(t *testing.T) {
+	testtier.Slow(t)
 	m := newMemory()
 	for i := range maxClientResults + 2*ringChunk {
 		var k dedupKey

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -166,6 +167,7 @@ func TestAudit(t *testing.T) {
 }
 
 func TestAuditIsBounded(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	for range (keepAudit + 2*ringChunk) / 100 {
 		cmds := make([]Command, 100)

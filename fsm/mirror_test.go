@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // entry applies an entry that runs fn.
@@ -78,6 +80,7 @@ func TestStateIsOfExactlyItsIndex(t *testing.T) {
 }
 
 func TestAuditWaitsForTheMirror(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	m.ok(MirrorReport{})
 	fill := func(n int) {
@@ -118,6 +121,7 @@ func TestAuditWaitsForTheMirror(t *testing.T) {
 }
 
 func TestTombstonesWaitForTheMirror(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	m.ok(MirrorReport{Applied: m.index})
 	began := m.index
@@ -146,6 +150,7 @@ func TestTombstonesWaitForTheMirror(t *testing.T) {
 
 // The total size of the objects in tombstones is bounded.
 func TestRemovedObjectsWaitWithinBounds(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	m.ok(MirrorReport{Applied: m.index})
 	const size = waitBytes / 16

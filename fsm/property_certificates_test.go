@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"kontiki/internal/base/testtier"
 )
 
 var (
@@ -91,5 +93,6 @@ func checkCertificates(t *rapid.T, before, after *State) {
 }
 
 func TestAnyCommandsAboutCertificatesKeepTheInvariants(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) { keepInvariants(t, rt, busyWithHTTPS, true) })
 }

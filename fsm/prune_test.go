@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // A project's newest deployments are kept, as are older ones that still serve or are in progress.
@@ -62,6 +64,7 @@ func (f *FSM) stones(index uint64, n int) {
 
 // The same newest tombstones are kept whether or not the state was restored from a snapshot along the way.
 func TestOldTombstonesAreForgotten(t *testing.T) {
+	testtier.Slow(t)
 	f, g := New(), New()
 	f.stones(1, keepTombstones-10)
 	f.stones(2, 20)

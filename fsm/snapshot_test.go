@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // full returns a machine with something in every table and ring.
@@ -117,6 +118,7 @@ func TestTruncatedSnapshotIsRefused(t *testing.T) {
 }
 
 func TestFlippedSnapshotIsRefused(t *testing.T) {
+	testtier.Slow(t)
 	stream, m := snapshotBytes(t, full(t).f), three(t)
 	for at := 0; at < len(stream); at += 1 + at/60 {
 		bad := bytes.Clone(stream)

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"kontiki/internal/base/testtier"
 )
 
 // touch adds a line to a deployment's timeline.
@@ -76,6 +78,7 @@ func TestEventsWaitForTheMirror(t *testing.T) {
 }
 
 func TestEventsWaitWithinBounds(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	id := m.start(1, "blog")
 	m.ok(MirrorReport{Applied: m.index})
@@ -96,6 +99,7 @@ func TestEventsWaitWithinBounds(t *testing.T) {
 // A finished deployment's timeline gets no new events, but those retained for the mirror are still freed, a few
 // deployments per entry. Nothing else in the deployments changes.
 func TestEventsOfWhatIsOverGoWhenTheMirrorHasThem(t *testing.T) {
+	testtier.Slow(t)
 	for name, end := range map[string]func(m *machine){
 		"the mirror has them": func(m *machine) { m.ok(MirrorReport{Applied: m.index}) },
 		"there is none":       func(m *machine) { m.ok(MirrorForget{}) },
@@ -136,6 +140,7 @@ func TestEventsOfWhatIsOverGoWhenTheMirrorHasThem(t *testing.T) {
 // The events retained for the mirror are limited in total, not only per timeline. Excess events are dropped and
 // counted, starting with the least recently changed timelines.
 func TestEventsOfAllDeploymentsWaitWithinBounds(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	m.ok(MirrorReport{Applied: m.index})
 	const number, each = 16, 300
@@ -178,6 +183,7 @@ func TestEventsOfAllDeploymentsWaitWithinBounds(t *testing.T) {
 // Whatever happens to long timelines, retained events are counted correctly, and so is every dropped event that the
 // mirror lacks.
 func TestLongTimelinesAreCountedRight(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		m := three(t)
 		m.ok(MirrorReport{Applied: m.index})

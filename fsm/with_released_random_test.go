@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 	"kontiki/systemtest/released"
 )
 
@@ -19,6 +20,7 @@ const seedEnv = "KONTIKI_SEED"
 // duplicate and malformed commands of every kind, also with fields of later levels. Each ends with a command of a later level,
 // at which both versions halt with the same message.
 func TestTheReleasedVersionAppliesRandomLogs(t *testing.T) {
+	testtier.Slow(t)
 	seed, logs := rand.Uint64N(1<<32), 14
 	if s := os.Getenv(seedEnv); s != "" {
 		var err error

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/systemtest/released"
 )
 
@@ -178,6 +179,7 @@ func withinLevels(entry []byte, from, to Level) []byte {
 // The logs of the package's other tests mean the same to the released versions, also when the cluster is at a higher or a lower
 // level than the test chose. Without other tests, the logs are those of the golden scripts.
 func TestTheReleasedVersionAppliesWhatTestsHaveSent(t *testing.T) {
+	testtier.Slow(t)
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no golden scripts: %v", err)

@@ -16,6 +16,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/base/testtier"
 )
 
 // failing is a node on which nothing works.
@@ -40,6 +41,7 @@ func (f failing) Propose(context.Context, fsm.Command) (r fsm.Result, e error) {
 
 // A known error from the node is returned unchanged; an unexpected one becomes an internal error.
 func TestFailuresOfTheNode(t *testing.T) {
+	testtier.Slow(t)
 	for _, row := range []struct {
 		err    error
 		code   errs.Code

@@ -15,6 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/base/testtier"
 )
 
 // memory is a fake mirror with every deployment that existed at any call to look.
@@ -77,6 +78,7 @@ func past(t *testing.T, m httpapi.Mirror, look func(*group)) (g *group, all []st
 // Paging lists every deployment once and in order, even when those in the cluster and those only in the mirror are
 // interleaved. The response shows which is which.
 func TestListsGoOnInTheMirror(t *testing.T) {
+	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
 	for _, limit := range []int{7, 50, 200} {
@@ -117,6 +119,7 @@ func TestListsGoOnInTheMirror(t *testing.T) {
 
 // No past deployment is skipped with a filter, for a deleted project, or for a project recreated with the same name.
 func TestListsWithAFilterGoOnInTheMirror(t *testing.T) {
+	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
 	g.must(t, fsm.ProjectDelete{Name: "quiet"})

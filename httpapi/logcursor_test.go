@@ -10,13 +10,14 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/logs"
 )
 
 // A node's streams, spanning days, are read in pages of any size, serializing the cursor between pages. Each line
 // arrives once and in the node's order, and the cursor stays small regardless of the number of streams.
 func TestCursorsStaySmallAndLoseNothing(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range testtier.Size[uint64](3, 30) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		all := linesOf(rng, 80)
 		k := &logCursor{Project: "app", Since: fsm.Time(rng.IntN(2)) * all[0].At}

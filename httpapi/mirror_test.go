@@ -10,6 +10,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/base/testtier"
 )
 
 // mirrored returns a leader with a healthy mirror.
@@ -96,6 +97,7 @@ func TestMirrorForget(t *testing.T) {
 
 // Mirror problems make the cluster degraded but never critical, because no deployment depends on the mirror.
 func TestMirrorAlerts(t *testing.T) {
+	testtier.Slow(t)
 	late := fsm.Now()
 	for name, tt := range map[string]struct {
 		change func(*api.LeaderStatus)

@@ -7,9 +7,11 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/auth"
+	"kontiki/internal/base/testtier"
 )
 
 func TestAGuessablePasswordCannotBeSetButStillSignsIn(t *testing.T) {
+	testtier.Slow(t)
 	g, admin := withPeople(t, 1)
 	const weak = "password1234"
 	invited, err := admin.AddUser(t.Context(), api.UserAdd{Name: "ann", Grants: []fsm.Grant{in(fsm.Viewer)}})

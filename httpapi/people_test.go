@@ -17,6 +17,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/base/testtier"
 )
 
 const herPassword = "four words in a row"
@@ -144,6 +145,7 @@ func TestASessionIsGoodOnAllNodesAndEndsOnAll(t *testing.T) {
 }
 
 func TestANewPasswordEndsAllSessions(t *testing.T) {
+	testtier.Slow(t)
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
 	session, _ := g.enter(t, "ann", 0)
@@ -162,6 +164,7 @@ func TestANewPasswordEndsAllSessions(t *testing.T) {
 
 // A client cannot choose its session secret. The node generates it at sign-in.
 func TestNobodyChoosesASecret(t *testing.T) {
+	testtier.Slow(t)
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
 	const planted = "kt_PLANTED"
@@ -196,6 +199,7 @@ func TestSignInsOfOtherPagesAreRefused(t *testing.T) {
 }
 
 func TestGuessingIsSlowAndLocksNobodyOut(t *testing.T) {
+	testtier.Slow(t)
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
 	before, hers := g.enter(t, "ann", 0)
@@ -222,6 +226,7 @@ func TestGuessingIsSlowAndLocksNobodyOut(t *testing.T) {
 }
 
 func TestAWrongNameIsAnsweredAsAWrongPasswordIs(t *testing.T) {
+	testtier.Slow(t)
 	_, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
 	if _, err := admin.AddUser(t.Context(), api.UserAdd{Name: "invited", Grants: []fsm.Grant{{Role: fsm.Viewer}}}); err != nil {
@@ -250,6 +255,7 @@ func (g *group) direct(t *testing.T, url, from, body string) (status int, answer
 }
 
 func TestTheAuditHasSignInsAndFewFailures(t *testing.T) {
+	testtier.Slow(t)
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
 	g.enter(t, "ann", 0)
@@ -304,6 +310,7 @@ func TestWhoIsRemovedIsOutAtOnce(t *testing.T) {
 }
 
 func TestNobodyGivesRolesBeyondHisOwn(t *testing.T) {
+	testtier.Slow(t)
 	g, root := withPeople(t, 1)
 	of := func(role fsm.UserRole, projects ...string) fsm.Grant {
 		return fsm.Grant{Role: role, Projects: projects}

@@ -12,6 +12,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/plantext"
 	"kontiki/internal/reconcile"
 )
@@ -25,6 +26,7 @@ func protectedSpec() api.Spec {
 }
 
 func TestPlanAndResponseWarnOfRemovals(t *testing.T) {
+	testtier.Slow(t)
 	const (
 		volume   = "remove volume data from /data: its data stays on the node, unmounted"
 		variable = "remove variable DATABASE_URL"

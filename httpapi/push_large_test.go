@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // Anyone can start a large delivery. One that stalls must not block others.
 func TestSlowDeliveriesDoNotKeepLargeOnesOut(t *testing.T) {
+	testtier.Slow(t)
 	g := hooked(t, 1)
 	for range 4 {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(g.replicas[0].url, "http://"))

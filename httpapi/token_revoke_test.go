@@ -6,9 +6,11 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 func TestRevokeATokenByName(t *testing.T) {
+	testtier.Slow(t)
 	x := newTenants(t, fsm.Level7)
 	for range 2 { // the second token reuses the name of a revoked one
 		ci := x.token(x.admin, "ci")

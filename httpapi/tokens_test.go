@@ -14,6 +14,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 func TestTokensWithLimits(t *testing.T) {
@@ -138,6 +139,7 @@ func TestWhoSeesAndRevokesWhichTokens(t *testing.T) {
 // A personal token, even an administrator's, is valid only as long as its user. A token created with a role is for
 // automation and outlives the user.
 func TestWhatEndsWithAPerson(t *testing.T) {
+	testtier.Slow(t)
 	g, root := withPeople(t, 1)
 	add(t, root, "boss", in(fsm.Admin))
 	add(t, root, "dora", in(fsm.Deployer, "shop"))

@@ -11,6 +11,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/base/testtier"
 )
 
 // measures configures each node to report one shop container and one blog container, or its error from fails.
@@ -76,6 +77,7 @@ func TestUsageIsToldByRole(t *testing.T) {
 }
 
 func TestUsageOfNodesThatDoNotTell(t *testing.T) {
+	testtier.Slow(t)
 	for _, row := range []struct {
 		err  error
 		says string

@@ -21,6 +21,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/blob"
 	"kontiki/internal/secret"
 	"kontiki/pki"
@@ -28,6 +29,7 @@ import (
 
 // A random cluster is backed up, verified and restored, and the two states are compared. KONTIKI_SEED=n repeats a run.
 func TestARandomClusterSurvivesBackupAndRestore(t *testing.T) {
+	testtier.Slow(t)
 	seed := rand.Uint64()
 	if text := os.Getenv("KONTIKI_SEED"); text != "" {
 		var err error
@@ -53,6 +55,7 @@ func TestARandomClusterSurvivesBackupAndRestore(t *testing.T) {
 }
 
 func TestVerifyRejectsWhatRestoreRejects(t *testing.T) {
+	testtier.Slow(t)
 	source := newRandomCluster(t, rand.New(rand.NewPCG(1, 1)), fsm.LevelNewest)
 	for name, damage := range map[string]func(*backup.Content){
 		"a later level":      func(c *backup.Content) { c.Level = fsm.LevelNewest + 1 },

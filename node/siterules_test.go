@@ -13,6 +13,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/static"
 )
 
@@ -118,6 +119,7 @@ func TestASiteOfBeforeItsLevelIsServedAsItIs(t *testing.T) {
 }
 
 func TestRulesAreReadOnceAndKeptWithinBounds(t *testing.T) {
+	testtier.Slow(t)
 	dir, asked := t.TempDir(), 0
 	server := static.NewServer(dir)
 	t.Cleanup(server.Close)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 const year = 365 * 24 * time.Hour
@@ -34,6 +35,7 @@ func renewed(t *testing.T, b *Bundle, w Wish) *Bundle {
 // A cluster runs for forty years. One node is always up, another is down for a while, and a client context has only the
 // first CA's fingerprint.
 func TestAuthoritiesFollowEachOther(t *testing.T) {
+	testtier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		first := newCA(t, "c1")
 		fingerprints, err := first.DeriveKey("request fingerprints")

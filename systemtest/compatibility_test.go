@@ -15,6 +15,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/systemtest/released"
 )
 
@@ -59,6 +60,7 @@ func TestReleasedInterfaceIsPreserved(t *testing.T) {
 
 // This version reads the example files of each released version as that version does.
 func TestFilesOfTheReleasedVersionAreRead(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, v := range released.All {
 		t.Run(v.Commit, func(t *testing.T) {

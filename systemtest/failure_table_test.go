@@ -5,10 +5,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // TestEveryRowOfWhatGoesWrongIsTried checks that the tests in the documentation's table of failures exist.
 func TestEveryRowOfWhatGoesWrongIsTried(t *testing.T) {
+	testtier.Slow(t)
 	text, err := os.ReadFile("../docs/DEVELOPMENT-WORKFLOW.md")
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // covered lists the fault points that no scenario reaches, by prefix, with the test that does, as package.Function.
@@ -74,6 +76,7 @@ func coveredBy(point string) string {
 
 // TestEveryFaultPointIsReachedOrCovered compares the fault points in the source code with the scenarios and with covered.
 func TestEveryFaultPointIsReachedOrCovered(t *testing.T) {
+	testtier.Slow(t)
 	all, tests := allPoints(t), testLiterals(t)
 	reached := map[string]bool{}
 	for _, s := range slices.Concat(embeddedScenarios, engineScenarios) {

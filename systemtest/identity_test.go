@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // refused runs a node command that must exit by itself with the given code, and returns its output.
@@ -153,6 +154,7 @@ func TestSystemCorruptLogIsRejected(t *testing.T) {
 
 // A killed init leaves a node that cannot start. The next init explains how to remove the leftovers.
 func TestSystemInterruptedInit(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, point := range []string{"pki.save.before", "pki.save.after", "secret.save.before", "secret.save.after"} {
 		t.Run(point, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -38,6 +39,7 @@ timeout 300 sh -c 'until curl -fs http://127.0.0.1:7410/readyz; do sleep 0.1; do
 
 // The guide's commands install the tarball as a node that starts at boot.
 func TestSystemTarballInstallsService(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	deb, err := debianPackage()
 	if err != nil {

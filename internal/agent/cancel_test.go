@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // Cancelling stops any running work within a second and removes what it created. The previous deployment stays live.
@@ -225,6 +226,7 @@ func (s *stage) queueElsewhere(n int) {
 
 // Both the line length and the total size of a step's log are limited.
 func TestLogsAreBounded(t *testing.T) {
+	testtier.Slow(t)
 	var b strings.Builder
 	l := &stepLog{w: writer{&b}}
 	for range 1000 {

@@ -18,6 +18,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/testtier"
 )
 
 // The current link follows the newest live release, however long a switch takes and whatever goes live in the meantime.
@@ -260,6 +261,7 @@ var ofApps = regexp.MustCompile(`^agent\.(app|build|clone|container|fetch|load|p
 
 // Like TestFaultAtEveryPoint, for the points that only images, builds and repositories reach.
 func TestFaultAtEveryPointOfApps(t *testing.T) {
+	testtier.Slow(t)
 	for _, name := range []string{"agent.app.remove.before", "agent.app.remove.after", "agent.build.before", "agent.build.after",
 		"agent.clone.before", "agent.clone.after", "agent.container.before", "agent.container.after",
 		"agent.container.stop.before", "agent.container.stop.after", "agent.fetch.before", "agent.fetch.after",

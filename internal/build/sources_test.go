@@ -20,6 +20,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/agent"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/secret/credential"
 	"kontiki/internal/source"
 )
@@ -164,6 +165,7 @@ func TestProjectFileSelectsArtifactKind(t *testing.T) {
 }
 
 func TestCloneFetchesResolvedCommit(t *testing.T) {
+	testtier.Slow(t)
 	dir, clones := t.TempDir(), filepath.Join(t.TempDir(), "clones")
 	for _, args := range [][]string{{"init", "-q", "-b", "main"}, {"add", "-A"}, {"-c", "user.name=a", "-c", "user.email=a@example.org", "commit", "-q", "-m", "x"}} {
 		if err := os.WriteFile(filepath.Join(dir, "index.html"), []byte("x"), 0o600); err != nil {

@@ -16,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 func ptr[T any](v T) *T { return &v }
@@ -325,6 +326,7 @@ func TestDocumentsThatGrow(t *testing.T) {
 
 // The parser needs quadratic time and memory for some deep or long documents, so they are rejected before parsing.
 func TestWhatTheParserCannotTakeIsRefusedBeforeIt(t *testing.T) {
+	testtier.Slow(t)
 	indented := func(sign string) string {
 		var b strings.Builder
 		for i := 0; b.Len() < maxFileSize-400; i++ {

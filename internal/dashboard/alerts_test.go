@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 func has(t *testing.T, page string, words ...string) {
@@ -19,6 +20,7 @@ func has(t *testing.T, page string, words ...string) {
 }
 
 func TestAlertsAreSilencedOnTheirPage(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t)
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level6})
 	c.fill(t)

@@ -23,6 +23,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/monitor/notify"
 	"kontiki/internal/monitor/notify/notifytest"
 )
@@ -87,6 +88,7 @@ func (x *receivers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // User input is always treated as text: in pages, emails, chat messages, webhooks and spreadsheet exports.
 func TestUsersTextStaysTextEverywhere(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t)
 	got := &receivers{webhook: map[string]notify.Webhook{}, chat: map[string]string{}}
 	server := httptest.NewServer(got)

@@ -9,10 +9,12 @@ import (
 
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/deadline/deadlinetest"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/dashboard"
 )
 
 func TestIdleStreamsStayOpen(t *testing.T) {
+	testtier.Slow(t)
 	for _, path := range []string{"/api/events", "/api/deployments/{id}/events", "/api/projects/shop/logs?follow=true", "/page/events", "/page/logs/shop"} {
 		t.Run(path, func(t *testing.T) {
 			deadlinetest.EachProtocol(t, func(t *testing.T, serve func(*http.Server) *http.Client) {

@@ -20,6 +20,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/dashboard"
 	"kontiki/internal/logs"
 )
@@ -423,6 +424,7 @@ func (w *slowly) Write(b []byte) (int, error) {
 }
 
 func TestADownloadWaitsForASlowReader(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t)
 	c.fill(t)
 	for range 500 {

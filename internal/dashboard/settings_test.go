@@ -8,9 +8,11 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t)
 	c.newest(t)
 	me := c.signIn(t)

@@ -10,6 +10,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/testtier"
 )
 
 const herPassword = "four words in a row"
@@ -112,6 +113,7 @@ func (b browser) wantOut(t *testing.T) {
 }
 
 func TestTheFirstAdministratorAddsPeople(t *testing.T) {
+	testtier.Slow(t)
 	_, admin := withPeople(t)
 	ann := admin.add(t, "ann", "viewer:", "deployer:shop docs", ":ignored")
 	_, body := admin.send(t, "/people", nil)
@@ -152,6 +154,7 @@ func TestACorrectedFormIsAnotherRequest(t *testing.T) {
 }
 
 func TestWhoHasProjectsOnlyHasAFirstPage(t *testing.T) {
+	testtier.Slow(t)
 	c, admin := withPeople(t)
 	c.Must(t, fsm.ProjectCreate{Name: "shop"})
 	res, body := admin.add(t, "otto", "deployer:shop").send(t, "/", nil)
@@ -192,6 +195,7 @@ func TestAPersonIsChangedAndRemoved(t *testing.T) {
 
 // A cookie planted before sign-in never becomes the session (session fixation).
 func TestASessionHasASecretOfItsOwn(t *testing.T) {
+	testtier.Slow(t)
 	c, admin := withPeople(t)
 	ann := admin.add(t, "ann", "viewer:")
 	first := ann.token()
@@ -231,6 +235,7 @@ func TestSigningOutEndsTheSessionItself(t *testing.T) {
 }
 
 func TestOwnSessionsAndPassword(t *testing.T) {
+	testtier.Slow(t)
 	c, admin := withPeople(t)
 	ann, other := admin.add(t, "ann", "viewer:"), c.browser()
 	other.send(t, "/sign-in", url.Values{"name": {"ann"}, "password": {herPassword}})
@@ -252,6 +257,7 @@ func TestOwnSessionsAndPassword(t *testing.T) {
 }
 
 func TestFormsOfOtherSitesDoNothing(t *testing.T) {
+	testtier.Slow(t)
 	c, admin := withPeople(t)
 	ann := admin.add(t, "ann", "viewer:")
 	before := c.Applied()

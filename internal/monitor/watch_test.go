@@ -9,6 +9,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -104,6 +105,7 @@ func TestAnAlertBeginsAndEndsOnceThatHasLasted(t *testing.T) {
 
 // An alert that flaps for a day causes only a few notifications, whatever the interval.
 func TestAnAlertThatFlapsIsNoFlood(t *testing.T) {
+	testtier.Slow(t)
 	for _, every := range []time.Duration{40 * time.Second, 5 * time.Minute, 30 * time.Minute} {
 		x := lead(atLevel6(t))
 		told, since := 0, x.at

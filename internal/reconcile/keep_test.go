@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -100,6 +101,7 @@ func TestHintsOfOtherKinds(t *testing.T) {
 // A part that fails again after each repair is repaired with backoff and does not flood the log. From the fifth
 // failure, the replica is degraded.
 func TestARestartLoopIsMendedSeldom(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		s.lost("d1")
@@ -185,6 +187,7 @@ func TestFlappingHealthIsDebounced(t *testing.T) {
 
 // Nodes run a deep check once an hour, without blocking regular passes.
 func TestDeepPass(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		var deep []time.Time

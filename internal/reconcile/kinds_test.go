@@ -13,11 +13,13 @@ import (
 	"testing"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // The scripts cover every kind of command that Plan can return according to the package's source: each command, repair
 // kind, repaired part, orphan kind, node state, failure reason and recorded condition.
 func TestScriptsCoverEveryKindOfCommand(t *testing.T) {
+	testtier.Slow(t)
 	shown := map[string]bool{}
 	for _, file := range scripts(t) {
 		text, err := os.ReadFile(file)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // replaced returns a world in which d1 of blog was replaced by d2 and has stopped.
@@ -93,6 +94,7 @@ func TestAReleaseOnDemandDespiteClocks(t *testing.T) {
 // Any leader places an on-demand deployment at once. It stops when its combined idle time under both leaders reaches
 // the limit.
 func TestReleasesOnDemandUnderTwoLeaders(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.set(func() {
 			for _, n := range []string{"n1", "n2", "n3"} {

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // deploying starts an image deployment, runs it up to copying_files, and returns its target node.
@@ -55,6 +56,7 @@ func (s *stage) loses(name, node string) {
 // A deployment waits for an engine that is down, even with few attempts allowed and across a leader change. Failures
 // just after the engine returns do not count either.
 func TestADeploymentWaitsForTheEngine(t *testing.T) {
+	testtier.Slow(t)
 	for _, attempts := range []int{1, 3} {
 		for _, successor := range []bool{false, true} {
 			onStage(t, func(s *fsm.Settings) { s.MaxAttempts = attempts }, func(s *stage) {
@@ -105,6 +107,7 @@ func TestAnEngineThatStaysAwayEndsTheDeployment(t *testing.T) {
 
 // A flapping engine also fails the deployment.
 func TestAnEngineThatComesAndGoesEndsTheDeployment(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.engines(nil)
 		node := s.deploying("d1", "n2")

@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -76,6 +77,7 @@ func (s *stage) activate(name, project string) {
 
 // The next full pass detects a missing server and orders one repair.
 func TestWhatIsNotWholeIsPlacedAgain(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		pass(time.Minute)

@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -85,6 +86,7 @@ func (c *crasher) publish() {
 
 // An application exits every 12 s. The leader changes every 40 s, and no leader sees the restart that coincides with that.
 func TestStatusOfACrashLoopAcrossLeaders(t *testing.T) {
+	testtier.Slow(t)
 	for _, level := range []fsm.Level{fsm.Level7, fsm.Level8} {
 		onStage(t, nil, func(s *stage) {
 			s.do(fsm.ClusterLevel{Level: level})

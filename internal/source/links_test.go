@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func linkItem(name, to string) item { return item{name: name, kind: tar.TypeSymlink, link: to} }
@@ -53,6 +54,7 @@ func TestLinksInACircleEnd(t *testing.T) {
 
 // Each directory has two links to the next, so the last one appears 2^30 times.
 func TestLinksThatMultiplyEnd(t *testing.T) {
+	testtier.Slow(t)
 	items := []item{{name: "index.html", body: "x"}, {name: "d30/", kind: tar.TypeDir, mode: 0o755}}
 	for i := range 30 {
 		items = append(items, linkItem(fmt.Sprintf("d%d/a", i), fmt.Sprintf("../d%d", i+1)), linkItem(fmt.Sprintf("d%d/b", i), fmt.Sprintf("../d%d", i+1)))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // linked adds symbolic links to a directory, given as name and target pairs.
@@ -43,6 +44,7 @@ func TestAFolderWithLinksInACircleIsRefused(t *testing.T) {
 
 // Each directory has two links to the next, so the file in the last one would appear 2^24 times.
 func TestAFolderWhoseLinksMultiplyIsRefusedSoon(t *testing.T) {
+	testtier.Slow(t)
 	usual := DefaultLimits
 	defer func() { DefaultLimits = usual }()
 	DefaultLimits.Files = 500

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"kontiki/internal/base/testtier"
 )
 
 func TestPointersOfAFolderAndOfAnArchive(t *testing.T) {
@@ -69,6 +71,7 @@ func TestAboutPointers(t *testing.T) {
 }
 
 func TestPointersOfManyFilesTakeNoTime(t *testing.T) {
+	testtier.Slow(t)
 	const many = 60_000
 	s, site := Survey{}, Manifest{}
 	for i := range many {

@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func ignoreEntry(Entry, io.Reader) error { return nil }
@@ -204,6 +205,7 @@ func TestWhatIsNoArchiveIsRefused(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
+	testtier.Slow(t)
 	var many []item
 	for i := range 11 {
 		many = append(many, item{name: fmt.Sprint(i), body: "0123456789"})
@@ -230,6 +232,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestBombsAreStopped(t *testing.T) {
+	testtier.Slow(t)
 	zeros := strings.Repeat("\x00", 12<<20)
 	for format, b := range formats(t, []item{{name: "index.html", body: zeros}}) {
 		if format == Tar {

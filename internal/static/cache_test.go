@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // held returns the memory in use, the size of the cached documents, and their number.
@@ -20,6 +22,7 @@ func (m *memory) held() (used, kept int64, documents int) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
+	testtier.Slow(t)
 	f := files{}
 	for i := range 40 {
 		f[fmt.Sprintf("%d.txt", i)] = text(fmt.Sprint("file ", i), 10<<10)

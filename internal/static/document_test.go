@@ -14,6 +14,8 @@ import (
 	br "github.com/andybalholm/brotli"
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"kontiki/internal/base/testtier"
 )
 
 // reply is a raw HTTP response.
@@ -116,6 +118,7 @@ func text(what string, size int) string {
 }
 
 func TestTheClientGetsTheFormItWants(t *testing.T) {
+	testtier.Slow(t)
 	app, page, large, binary := text("app", 5000), text("page", 3000), text("large", maxCachedSize+1000), text("binary", 2*maxCachedSize)
 	f := files{
 		"index.html": page, "small.txt": "small", "photo.png": text("photo", 5000), "drawing.svgz": packed(t, gzipped, "<svg/>"),

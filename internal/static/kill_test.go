@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // points is every fault point of this package that a redeploy passes.
@@ -55,6 +57,7 @@ func TestKilledRun(t *testing.T) {
 }
 
 func TestSIGKILLAtEveryPointThenEnsureAgain(t *testing.T) {
+	testtier.Slow(t)
 	for _, point := range append([]string{"static.leave.before", "static.leave.removed", "static.leave.after"}, points...) {
 		data, marks := t.TempDir(), t.TempDir()
 		run := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestKilledRun$")

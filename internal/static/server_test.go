@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"kontiki/internal/base/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -247,6 +249,7 @@ func TestHostileLinksAreNotServed(t *testing.T) {
 
 // While a node switches, repairs and removes releases, concurrent readers always get the complete old or new release.
 func TestFlipsUnderConcurrentReaders(t *testing.T) {
+	testtier.Slow(t)
 	sites := openSites(t, t.TempDir())
 	activate(t, sites, "p", "D0")
 	elsewhere := NewServer(sites.static) // as the project's container serves
@@ -326,6 +329,7 @@ func TestAReplacedReleaseIsServedAtOnceByAllServers(t *testing.T) {
 }
 
 func TestOpenDirectoriesAreBounded(t *testing.T) {
+	testtier.Slow(t)
 	sites := openSites(t, t.TempDir())
 	ensure(t, sites, "p", "D0")
 	held, err := sites.server.roots.acquire(sites.static, filepath.Join(sites.releases("p"), "D0"))

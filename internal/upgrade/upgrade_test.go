@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // TestMain runs as a helper process that replaces a binary if UPGRADE_TEST_DIR is set.
@@ -74,6 +75,7 @@ func names(t *testing.T, dir string) (out []string) {
 
 // Whenever an upgrade is killed, the path holds a complete binary. The next upgrade succeeds and leaves nothing behind.
 func TestAWholeBinaryAtEachMoment(t *testing.T) {
+	testtier.Slow(t)
 	for _, tt := range []struct {
 		point string
 		fails bool // the node does not serve with the new binary

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/volume"
 )
 
@@ -54,6 +55,7 @@ func described(t *testing.T, root string) string {
 }
 
 func TestWhatIsUnpackedIsWhatWasPacked(t *testing.T) {
+	testtier.Slow(t)
 	from, to := t.TempDir(), t.TempDir()
 	at := func(name string) string { return filepath.Join(from, "data", name) }
 	must(t, os.MkdirAll(at("deep/er"), 0o750))

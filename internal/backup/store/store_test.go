@@ -23,6 +23,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/backup/store"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/testtier"
 )
 
 var content = bytes.Repeat([]byte("0123456789abcdef"), 10_000)
@@ -266,6 +267,7 @@ func TestWhatTheServiceRefusesIsExplained(t *testing.T) {
 
 // A failed multipart upload is aborted, so that it leaves no billable parts.
 func TestAnUploadThatFailsIsAborted(t *testing.T) {
+	testtier.Slow(t)
 	var parts, aborted atomic.Int32
 	p := inBucket(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodDelete && r.URL.Query().Has("uploadId") {

@@ -19,6 +19,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
 )
 
@@ -37,6 +38,7 @@ var wholeBinary = sync.OnceValues(func() (string, error) {
 })
 
 func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
+	testtier.Slow(t)
 	bin, err := wholeBinary()
 	if err != nil {
 		t.Fatal(err)

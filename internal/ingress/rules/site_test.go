@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf16"
+
+	"kontiki/internal/base/testtier"
 )
 
 // files serves a site like package static: 404 for missing files, 405 for other methods, and a redirect for
@@ -252,6 +254,7 @@ func TestTheFilesAreBounded(t *testing.T) {
 
 // Callers that cache sites need their memory size, and short lines use far more memory than their text.
 func TestTheSizeOfASite(t *testing.T) {
+	testtier.Slow(t)
 	for _, files := range [][2]string{
 		{strings.Repeat("/a /b\n", 10_000), ""},
 		{strings.Repeat("/:a/:b/:c/:d/* e=:e f=:f /b\n", 10_000), ""},

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
 )
 
@@ -149,6 +150,7 @@ func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
 }
 
 func TestAnHourAndNoMoreIsKept(t *testing.T) {
+	testtier.Slow(t)
 	e := &fakeEngine{}
 	for i := range maxSamples + 5 {
 		e.names = append(e.names, fmt.Sprintf("%04d", i))
