@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAwaitTellsTheLastAnswer(t *testing.T) {
+func TestAwaitReportsTheLastError(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	asked := 0
 	err := Await(ctx, "a ship", func(context.Context) (bool, error) {

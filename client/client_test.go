@@ -53,7 +53,7 @@ func dead(t *testing.T) string {
 	return s.URL
 }
 
-func TestNewRefusesWhatIsNoAddress(t *testing.T) {
+func TestNewRejectsInvalidAddresses(t *testing.T) {
 	for _, bad := range [][]string{nil, {""}, {"ftp://x"}, {"http://"}, {"http://user:pw@x"}, {"http://x?y"}, {"a b"}, {"http://a", "::"}} {
 		if _, err := New(Config{Addresses: bad}); errs.CodeOf(err) != errs.Invalid {
 			t.Errorf("%q: %v", bad, err)
@@ -153,7 +153,7 @@ func TestPatienceEnds(t *testing.T) {
 }
 
 // A node closes connections to its cluster port, because the client presents no certificate.
-func TestThePortForNodesIsToldFromTheAPIs(t *testing.T) {
+func TestClusterPortIsDistinguishedFromAPIPort(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.NotFoundHandler())
 	s.TLS = &tls.Config{MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAnyClientCert}
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -214,7 +214,7 @@ func TestMinIndexIsSentBack(t *testing.T) {
 }
 
 // An interrupted upload is resent in full to the next node, from a reader that allows only one read at a time.
-func TestUploadIsSentAgainWhole(t *testing.T) {
+func TestUploadIsResentCompletely(t *testing.T) {
 	archive := bytes.Repeat([]byte("kontiki "), 1<<17) // 1 MiB
 	half := start(t, func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.CopyN(io.Discard, r.Body, int64(len(archive)/2))

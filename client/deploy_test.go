@@ -19,7 +19,7 @@ import (
 )
 
 // An interrupted multipart upload is resent in full to the next node, with the same idempotency key.
-func TestFormIsSentAgainWhole(t *testing.T) {
+func TestFormIsResentCompletely(t *testing.T) {
 	archive := bytes.Repeat([]byte("kontiki "), 1<<17) // 1 MiB
 	var mu sync.Mutex
 	var keys, types []string

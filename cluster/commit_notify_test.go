@@ -16,7 +16,7 @@ import (
 
 // Followers learn of a commit promptly even if no further entry follows, without the idle leader sending requests every
 // few milliseconds.
-func TestFollowersHearOfACommitWhenNothingFollows(t *testing.T) {
+func TestFollowersLearnOfTheLastCommit(t *testing.T) {
 	g := newGroup(t, true, func(c *Config) { c.Timing.Commit = 2 * patience })
 	g.form(3)
 	g.propose(g.leader(), "a")
@@ -109,7 +109,7 @@ func TestNotices(t *testing.T) {
 	}
 }
 
-func TestANoticeThatFailedIsGivenAgain(t *testing.T) {
+func TestFailedCommitNotificationIsRetried(t *testing.T) {
 	n := newCommitNotifier()
 	n.taken("n2", "n2@x", &raft.AppendEntriesRequest{Term: 1, Entries: []*raft.Log{{Index: 1, Term: 1}}})
 	for _, result := range []error{errors.New("lost"), nil} {

@@ -142,7 +142,7 @@ func TestCloseHandsOver(t *testing.T) {
 	}
 }
 
-func TestNobodyToHandOverTo(t *testing.T) {
+func TestLeadershipTransferWithoutACandidate(t *testing.T) {
 	g := newGroup(t, true, nil)
 	g.form(1)
 	n := g.leader()

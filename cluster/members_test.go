@@ -65,7 +65,7 @@ func TestNextStep(t *testing.T) {
 }
 
 // A removal that waits for other nodes to return reports why, and does not block other membership changes.
-func TestALeavingNodeThatIsNeededSaysWhy(t *testing.T) {
+func TestBlockedRemovalReportsItsReason(t *testing.T) {
 	s := survey{self: "a", members: []Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}},
 		desired: []DesiredMember{{ID: "a"}, {ID: "b"}, {ID: "c", Leaving: true}}, silent: map[string]time.Duration{"b": 1}}
 	if got := nextStep(s); got.kind != stepNone || got.member.ID != "c" || got.why == "" {
@@ -317,7 +317,7 @@ func TestManageMembersStopsWithItsContext(t *testing.T) {
 }
 
 // A leader that has transferred leadership does not check the members in a busy loop while its role winds down.
-func TestWhoHasHandedOverLooksNowAndThen(t *testing.T) {
+func TestFormerLeaderPollsPeriodically(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		old, looks := g.leader(), 0
 		ctx, cancel := context.WithTimeout(t.Context(), 20*old.cfg.Timing.Try)
@@ -336,7 +336,7 @@ func TestWhoHasHandedOverLooksNowAndThen(t *testing.T) {
 }
 
 // A new leader does not report nodes as reachable before it has had time to notice that they are silent.
-func TestAFreshLeaderCallsNobodyPresent(t *testing.T) {
+func TestNewLeaderAssumesNoPeerIsReachable(t *testing.T) {
 	c := &Cluster{cfg: Config{NodeID: "n1", Timing: Timing{Try: time.Second}}}
 	c.view.since = time.Now()
 	if got := c.aged(map[string]time.Duration{"n2": 0, "n3": time.Minute}); got["n2"] != 1 || got["n3"] != time.Minute {

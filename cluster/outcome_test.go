@@ -85,7 +85,7 @@ func (h *halting) Apply(index, term uint64, entry []byte) []fsm.Result {
 }
 
 // If a leader on an old version cannot apply a command, the other nodes apply it and report the result.
-func TestAHaltedLeaderAnswersNothing(t *testing.T) {
+func TestHaltedLeaderDoesNotRespond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		machines := map[string]*halting{}
 		g := newGroup(t, true, func(c *Config) {
@@ -111,7 +111,7 @@ func TestAHaltedLeaderAnswersNothing(t *testing.T) {
 }
 
 // An unreachable member is polled periodically, not on every write.
-func TestWritesDoNotHaveAbsentNodesAsked(t *testing.T) {
+func TestWritesDoNotPollUnreachableNodes(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		var asked atomic.Int32
 		away := g.memory.Node("away")

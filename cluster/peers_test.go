@@ -62,7 +62,7 @@ func TestAUsersLoginReachesTheNodeOfThatName(t *testing.T) {
 
 // A node that has stopped serving HTTP rejects connections before a request is sent, so that the sender knows that it
 // can retry on another node.
-func TestAPortWithoutHTTPSaysSoBeforeARequestIsSent(t *testing.T) {
+func TestPortWithoutHTTPFailsBeforeSending(t *testing.T) {
 	n1, n2, server := servedPort(t, func(http.ResponseWriter, *http.Request) {})
 	server.Close()
 	resp, err := n1.Client().Post(PeerURL("n2", n2.Addr(), "/"), "", nil)

@@ -74,7 +74,7 @@ func TestACommittedEntryIsAppliedBeforeTheNextIsStored(t *testing.T) {
 
 // A write through a follower is visible there as soon as it returns, without waiting for the next entry or for
 // Timing.Commit.
-func TestTheAnswerToAForwardedWriteShowsIt(t *testing.T) {
+func TestForwardedWriteIsVisibleAfterItsResponse(t *testing.T) {
 	g := newGroup(t, true, func(c *Config) { c.Timing.Commit = 2 * patience })
 	g.form(3)
 	n := g.follower()

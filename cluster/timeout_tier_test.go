@@ -88,7 +88,7 @@ type levelled struct{ *record }
 
 func (levelled) Level() fsm.Level { return fsm.Level2 }
 
-func TestALeaderThatIsAnsweredLateProposesTheNextStep(t *testing.T) {
+func TestSlowFollowersRaiseTheTimeoutTier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, true, func(c *Config) { c.Machine = levelled{c.Machine.(*record)} })
 		g.form(3)

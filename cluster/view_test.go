@@ -7,7 +7,7 @@ import (
 
 // A heartbeat from an earlier term that fails after the node is re-elected is ignored. Otherwise the follower would
 // count as lost for the whole new term.
-func TestALateHeartbeatOfAnEarlierTermSaysNothing(t *testing.T) {
+func TestHeartbeatOfAnEarlierTermIsIgnored(t *testing.T) {
 	var v view
 	v.init()
 	now := time.Now()
@@ -21,7 +21,7 @@ func TestALateHeartbeatOfAnEarlierTermSaysNothing(t *testing.T) {
 
 // Silence is measured from the last acknowledged heartbeat, or the first of the term, and ends with the next
 // acknowledgement.
-func TestSilenceIsCountedFromTheLastAnswer(t *testing.T) {
+func TestSilenceIsCountedFromTheLastResponse(t *testing.T) {
 	var v view
 	v.init()
 	at := func(seconds int) time.Time { return time.Unix(int64(seconds), 0) }

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestWhoHasToAnswerBeforeANodeVotes(t *testing.T) {
+func TestVoteGuardRequiredResponses(t *testing.T) {
 	others := []Member{{ID: "n2"}, {ID: "n3"}, {ID: "n4"}, {ID: "n5"}}
 	set := func(ids ...string) map[string]bool {
 		out := map[string]bool{}
@@ -39,7 +39,7 @@ func TestWhoHasToAnswerBeforeANodeVotes(t *testing.T) {
 }
 
 // If a node's files were moved while the membership changed, it learns from the leader which members to ask.
-func TestAMovedLogAsksTheMembersOfNow(t *testing.T) {
+func TestMovedLogPollsTheCurrentMembers(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(3)
 	leader, moved := g.leader(), g.follower()
@@ -104,7 +104,7 @@ func TestMovedLogsDoNotVoteTwiceInATerm(t *testing.T) {
 	}
 }
 
-func TestACandidateIsToldOfALaterTerm(t *testing.T) {
+func TestCandidateLearnsOfALaterTerm(t *testing.T) {
 	b := &voteGuard{open: true, voted: 9}
 	answer := make(chan raft.RPCResponse, 1)
 	if !b.intercept(raft.RPC{Command: &raft.RequestPreVoteRequest{Term: 6}, RespChan: answer}) {

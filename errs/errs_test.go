@@ -41,11 +41,11 @@ func TestJoinIsOneLine(t *testing.T) {
 
 func madeHere() *Error { return New(Internal, "made").WithHint("look") }
 
-func TestStackNamesWhereTheErrorWasMade(t *testing.T) {
+func TestStackShowsWhereTheErrorWasCreated(t *testing.T) {
 	stack := madeHere().Stack()
 	lines := strings.Split(stack, "\n")
 	if len(lines) < 2 || len(lines) > maxFrames || !strings.HasPrefix(lines[0], "kontiki/errs.madeHere (errs_test.go:") ||
-		!strings.HasPrefix(lines[1], "kontiki/errs.TestStackNamesWhereTheErrorWasMade (errs_test.go:") {
+		!strings.HasPrefix(lines[1], "kontiki/errs.TestStackShowsWhereTheErrorWasCreated (errs_test.go:") {
 		t.Errorf("the stack is\n%s", stack)
 	}
 	for _, line := range lines {

@@ -49,7 +49,7 @@ func TestTheAuditNamesTheProject(t *testing.T) {
 }
 
 // Revoking a token also revokes everything created with it, transitively.
-func TestWithATokenEndsWhatWasMadeWithIt(t *testing.T) {
+func TestRevokingATokenRevokesDerivedTokens(t *testing.T) {
 	m := atLevel(t, Level6)
 	limited := func(id, maker string) TokenCreate {
 		return TokenCreate{Token: Token{ID: id, Name: id, Hash: hashed(id), Role: TokenLimited, Grants: []Grant{{Role: Deployer, Projects: []string{"shop"}}}, Maker: maker}}

@@ -25,7 +25,7 @@ func alert(n int, severity, kind, object string) AlertNote {
 	return AlertNote{ID: nth(n), Severity: severity, Kind: kind, Object: object, Project: object, Message: "it is so", Hint: "do this"}
 }
 
-func TestAnAlertIsToldWhenItBeginsGetsWorseAndIsOver(t *testing.T) {
+func TestAlertNotifiesOnFiringEscalationAndResolution(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(chat("ops", "", EventsAlerts))
 	m.ok(chat("deploys", "", EventsFailed))
@@ -49,7 +49,7 @@ func TestAnAlertIsToldWhenItBeginsGetsWorseAndIsOver(t *testing.T) {
 	m.refuse(errs.BadCommand, AlertsNote{Alerts: []AlertNote{{ID: nth(5), Kind: "x", Severity: "awful"}}})
 }
 
-func TestASilencedAlertIsToldOnceTheSilenceIsOverOrItGetsWorse(t *testing.T) {
+func TestSilencedAlertNotifiesOnExpiryOrEscalation(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(chat("ops", "", EventsAlerts))
 	m.refuse(errs.Invalid, AlertSilence{Alert: "disk_low", Object: "n1", Until: 2_000_000_000})

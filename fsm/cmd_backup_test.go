@@ -29,7 +29,7 @@ func at(text string) Time {
 	return Time(t.UnixMilli())
 }
 
-func TestABackupIsOrderedMadeAndRemoved(t *testing.T) {
+func TestBackupLifecycle(t *testing.T) {
 	m := scheduled(t)
 	m.ok(BackupOrder{ID: nth(1), At: at("2026-12-24 02:30"), Node: "n1", Attempt: 1})
 	b := m.state().OpenBackup()
@@ -125,7 +125,7 @@ func TestAnotherServiceIsAnotherPlace(t *testing.T) {
 	here("with another address", false)
 }
 
-func TestWhoAsksForABackupGetsTheOneThatIsUnderWay(t *testing.T) {
+func TestBackupRequestReturnsTheOneInProgress(t *testing.T) {
 	m := three(t)
 	m.ok(ClusterLevel{Level: Level7})
 	if err := m.refuse(errs.Conflict, BackupAsk{ID: nth(1), At: 1}); !strings.Contains(err.Hint, "kontiki backup key") {

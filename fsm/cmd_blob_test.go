@@ -43,7 +43,7 @@ func TestBlobHeld(t *testing.T) {
 	m.ok(BlobHeld{Digest: d, Node: "n3", Gone: true})
 }
 
-func TestBlobHeldKnowsASizeOnceItIsTold(t *testing.T) {
+func TestBlobHeldRecordsTheReportedSize(t *testing.T) {
 	m := three(t)
 	m.ok(BlobHeld{Digest: digest("x"), Node: "n1"})
 	m.ok(BlobHeld{Digest: digest("x"), Node: "n1", Size: 12})

@@ -164,7 +164,7 @@ func TestHostsOfCustomersLeaveRoomForOthers(t *testing.T) {
 	m.ok(CertificateOrdered{Name: "shop.org", Node: "n1", Attempt: 1})
 }
 
-func TestSealedKeysOfCertificatesAreSealedAnew(t *testing.T) {
+func TestCertificateKeysAreResealed(t *testing.T) {
 	m := atLevel(t, Level5)
 	m.ok(CertificateSet{Name: "shop.org", Issued: issued("shop.org", 5000)})
 	m.ok(ACMEAccountSet{Account: ACMEAccount{Directory: "https://ca.example.org/dir", URL: "https://ca.example.org/1", Key: box("account")}})

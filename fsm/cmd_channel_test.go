@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestADeploymentIsToldToThoseWhoWantIt(t *testing.T) {
+func TestDeploymentNotifiesSubscribedChannels(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(ProjectCreate{Name: "shop"})
 	m.ok(ProjectCreate{Name: "blog"})
@@ -35,7 +35,7 @@ func TestADeploymentIsToldToThoseWhoWantIt(t *testing.T) {
 }
 
 // A channel that was notified of a deployment is also notified if it fails later, whether or not it is rolled back.
-func TestWhatFailsAfterItWasDeployedIsTold(t *testing.T) {
+func TestFailureAfterGoingLiveIsNotified(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(ProjectCreate{Name: "shop"})
 	m.ok(chat("deploys", "shop", EventsDeployed))
@@ -69,7 +69,7 @@ func TestWhatFailsAfterItWasDeployedIsTold(t *testing.T) {
 }
 
 // A new channel is notified once of each open alert, so that later resolutions make sense.
-func TestANewChannelIsToldOfWhatLasts(t *testing.T) {
+func TestNewChannelIsNotifiedOfActiveAlerts(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(AlertSilence{Alert: "stuck", Until: 1_100_000_000, Reason: "it is known"})
 	m.ok(AlertsNote{Alerts: []AlertNote{alert(1, SeverityWarning, "disk_low", "n1"), alert(2, SeverityWarning, "disk_low", "n2"), alert(3, SeverityInfo, "node_drained", "n2"), alert(4, SeverityWarning, "stuck", "n1")}})

@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestClusterInitMakesClusterNodeAndToken(t *testing.T) {
+func TestClusterInitCreatesClusterNodeAndToken(t *testing.T) {
 	m := empty(t)
 	if got := m.state().Settings(); got.BaseDomain != DefaultSettings().BaseDomain {
 		t.Errorf("an empty state has the settings %+v", got)

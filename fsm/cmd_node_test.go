@@ -39,7 +39,7 @@ func TestJoinTokenAdmitsOneNodeOnce(t *testing.T) {
 
 // If the response to a join is lost, along with the node's data, the node can join again as long as it has never been
 // in contact, whatever status the leader has given it.
-func TestLostJoinAnswerCanBeRepeated(t *testing.T) {
+func TestJoinCanBeRetriedAfterALostResponse(t *testing.T) {
 	m := three(t)
 	m.ok(JoinTokenCreate{ID: secret("x"), ExpiresAt: 2_000_000_000})
 	m.ok(NodeJoin{TokenID: secret("x"), Node: node("n4")})

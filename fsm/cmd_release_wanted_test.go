@@ -181,7 +181,7 @@ func TestVolumesKeepReleasesFromStartingOnDemand(t *testing.T) {
 }
 
 // An on-demand deployment affects neither a rollback to it nor the deletion of its project.
-func TestReleasesOnDemandAreInNobodysWay(t *testing.T) {
+func TestOnDemandDeploymentsBlockNothing(t *testing.T) {
 	m, id := drained(t)
 	m.ok(ReleaseWanted{ID: id})
 	m.place(id, "n2")

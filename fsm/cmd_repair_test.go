@@ -65,7 +65,7 @@ func TestRepairReport(t *testing.T) {
 	m.refuse(errs.StaleReport, RepairReport{ID: id, Node: "n1", Attempt: 2})
 }
 
-func TestRepairsChangeWhatANodeIsSaidToHave(t *testing.T) {
+func TestRepairsUpdateANodesRecordedContent(t *testing.T) {
 	m := three(t)
 	d := m.activate(1, "blog")
 	place := m.order(RepairOrder{Repair: RepairPlace, Node: "n3", Project: "blog", Deployment: d})

@@ -21,7 +21,7 @@ func TestSettingsPut(t *testing.T) {
 }
 
 // Of two changes based on the same settings, the second would undo the first, so it is rejected, even within one entry.
-func TestSettingsMadeFromOldOnesAreRefused(t *testing.T) {
+func TestStaleSettingsUpdatesAreRejected(t *testing.T) {
 	m := three(t)
 	one, two := DefaultSettings(), DefaultSettings()
 	one.Keep, two.Builds = 9, 3
@@ -165,7 +165,7 @@ func TestSettingsRefusals(t *testing.T) {
 }
 
 // The URLs that Go's parser accepts vary by Go version, and nodes may be built with different versions.
-func TestAnAuthoritysAddressIsReadAlikeByAllNodes(t *testing.T) {
+func TestACMEDirectoryURLIsParsedDeterministically(t *testing.T) {
 	for address, want := range map[string]bool{
 		"https://ca.example.org/dir": true, "https://127.0.0.1:14000/dir": true, "https://ca.example.org:8443/acme/acme/directory?x=1": true,
 		"http://ca.example.org/dir": false, "https://ca.example.org:1234567/dir": false, "https://me:pass@ca.example.org/dir": false,
@@ -179,7 +179,7 @@ func TestAnAuthoritysAddressIsReadAlikeByAllNodes(t *testing.T) {
 	}
 }
 
-func TestTheHostOfTheAPIIsNoProjects(t *testing.T) {
+func TestAPIDomainCannotBeAProjectDomain(t *testing.T) {
 	m := atLevel(t, Level5)
 	m.ok(ProjectCreate{Name: "shop", Domains: []string{"shop.org"}})
 	s := m.state().Settings()

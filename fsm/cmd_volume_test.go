@@ -67,7 +67,7 @@ func TestANodeThatKeepsDataStays(t *testing.T) {
 	}
 }
 
-func TestDataThatWaitAreGivenUp(t *testing.T) {
+func TestPendingVolumeDataCanBeDiscarded(t *testing.T) {
 	m := three(t)
 	m.ok(ClusterLevel{Level: Level7})
 	m.ok(ProjectCreate{Name: "shop"})

@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestNoHostOfTheClusterTakesThatOfAProject(t *testing.T) {
+func TestClusterHostsCannotTakeAProjectDomain(t *testing.T) {
 	m := atLevel(t, Level5)
 	m.ok(ProjectCreate{Name: "shop", Domains: []string{"shop.example.org"}})
 	set := func(change func(*Settings)) SettingsPut {

@@ -134,7 +134,7 @@ func TestEveryBodyHasLevelsThatThereAre(t *testing.T) {
 	}
 }
 
-func TestASpecNeedsTheLevelOfWhatItSays(t *testing.T) {
+func TestSpecRequiresTheLevelOfItsFields(t *testing.T) {
 	spec := DefaultSpec()
 	if got := spec.Needs(); got != 0 {
 		t.Errorf("the usual spec needs level %d", got)

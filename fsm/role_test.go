@@ -54,7 +54,7 @@ func TestATokenOfALaterVersionIsRefused(t *testing.T) {
 	}
 }
 
-func TestNobodyGivesMoreThanHeHas(t *testing.T) {
+func TestCallersCannotGrantMoreThanTheyHave(t *testing.T) {
 	m := atLevel(t, Level6)
 	tok := Token{Role: TokenLimited, Grants: []Grant{{Role: Deployer}, {Role: Admin, Projects: []string{"shop"}}}}
 	r, err := m.state().RightsOf(&tok, 1)

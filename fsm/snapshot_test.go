@@ -197,7 +197,7 @@ func (w *failing) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestSnapshotWriteErrorIsGiven(t *testing.T) {
+func TestSnapshotWriteErrorIsReturned(t *testing.T) {
 	m := full(t)
 	for i := range 3 * ringChunk {
 		m.ok(ProjectUpdate{Name: "blog", Metadata: map[string]string{"x": strings.Repeat(fmt.Sprint(i%10), 1000)}})
@@ -226,7 +226,7 @@ func TestHashTellsStatesApart(t *testing.T) {
 }
 
 // A snapshot from a later version is not reported as corrupt, so that nobody discards a valid snapshot.
-func TestASnapshotOfALaterVersionAsksForAnUpdate(t *testing.T) {
+func TestSnapshotOfALaterVersionRequiresAnUpgrade(t *testing.T) {
 	head := rec(recordHead, encode(snapshotHead{Version: 2}))
 	for name, stream := range map[string][]byte{
 		"format": sealed(rec(recordHead, encode(snapshotHead{Version: LevelNewest.Format() + 1}))),

@@ -188,7 +188,7 @@ func TestNothingOfOtherProjectsIsShown(t *testing.T) {
 	}
 }
 
-func TestListsAreWholeAfterLeavingOthersOut(t *testing.T) {
+func TestFilteredListsAreComplete(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
 	var want []string
@@ -249,7 +249,7 @@ func TestTheStreamOfEventsShowsOnesOwn(t *testing.T) {
 	}
 }
 
-func TestProjectsAreMadeByThoseWhoMay(t *testing.T) {
+func TestCreatingAProjectRequiresARole(t *testing.T) {
 	g := current(t, 1, nil)
 	c := g.client(t, g.limited(t, "ci", in(fsm.Deployer, "shop")), 0)
 	_, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "other"})

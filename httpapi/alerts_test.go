@@ -88,7 +88,7 @@ func TestAlertsAreSilencedForAWhile(t *testing.T) {
 }
 
 // Health reports when an alert started and until when it is silenced.
-func TestHealthSaysSinceWhen(t *testing.T) {
+func TestHealthReportsWhenAProblemBegan(t *testing.T) {
 	l := twoNodesReport()
 	low := l.status.Nodes["n2"]
 	low.Disk.Free = 5 << 30

@@ -71,7 +71,7 @@ type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
-func TestOnlyAnAdministratorSaysWhoOpensBackups(t *testing.T) {
+func TestOnlyAdminsChangeBackupRecipients(t *testing.T) {
 	g := newGroup(t, 1, func(d *httpapi.Deps) {
 		d.CheckRecipients = func(keys []string) error {
 			if len(keys) > 1 {

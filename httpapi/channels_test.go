@@ -38,7 +38,7 @@ func (g *group) operator(t *testing.T, project string) *client.Client {
 	return g.client(t, secret, 0)
 }
 
-func TestAChannelIsMadeChangedTriedAndRemoved(t *testing.T) {
+func TestChannelLifecycle(t *testing.T) {
 	g := channelGroup(t)
 	c, ctx := g.client(t, adminSecret, 0), t.Context()
 	var status atomic.Int32

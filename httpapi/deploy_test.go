@@ -22,7 +22,7 @@ const canary = "canary-51f0c9-do-not-tell"
 
 func pointer[T any](v T) *T { return &v }
 
-func TestGitIsDeployedAsAsked(t *testing.T) {
+func TestGitDeploymentRequest(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)
 	spec := api.Spec{Port: pointer(8080), Env: map[string]string{"PASSWORD": canary}, Health: &api.HealthSpec{Path: pointer("/healthz")},
@@ -52,7 +52,7 @@ func TestGitIsDeployedAsAsked(t *testing.T) {
 	g.clear(t, canary)
 }
 
-func TestImageIsDeployedAsAsked(t *testing.T) {
+func TestImageDeploymentRequest(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	d, err := c.DeploySource(t.Context(), "app", api.Deploy{Create: true, Preview: true, Complete: true, Image: &fsm.Image{Reference: "nginx:1.27", Pull: fsm.PullAlways}})

@@ -247,7 +247,7 @@ func TestRevokedTokenEndsItsStreams(t *testing.T) {
 }
 
 // A revoked token receives no further events, even before the next heartbeat.
-func TestRevokedTokenIsToldNothing(t *testing.T) {
+func TestRevokedTokenReceivesNothing(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	made, err := c.CreateToken(t.Context(), api.TokenCreate{Name: "ci"})

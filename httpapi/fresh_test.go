@@ -48,7 +48,7 @@ func TestMinIndexWaits(t *testing.T) {
 }
 
 // A write through a lagging node returns once that node has applied it.
-func TestWriteWaitsForTheNodeThatAnswers(t *testing.T) {
+func TestWriteWaitsForTheRespondingNode(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	g.replicas[1].hold(true)
 	c := g.client(t, adminSecret, 1)
@@ -177,7 +177,7 @@ func (s *stuck) Propose(ctx context.Context, _ fsm.Command) (fsm.Result, error) 
 func (s *stuck) ReadIndex(context.Context) (uint64, error) { return 1000, nil }
 
 // A panic produces a response with the request ID, and a log line.
-func TestPanicIsAnAnswer(t *testing.T) {
+func TestPanicReturnsAnErrorResponse(t *testing.T) {
 	logs := &syncBuffer{}
 	g := newGroup(t, 1, func(d *httpapi.Deps) {
 		d.Logs = panicking{}

@@ -77,7 +77,7 @@ func past(t *testing.T, m httpapi.Mirror, look func(*group)) (g *group, all []st
 
 // Paging lists every deployment once and in order, even when those in the cluster and those only in the mirror are
 // interleaved. The response shows which is which.
-func TestListsGoOnInTheMirror(t *testing.T) {
+func TestListsContinueInTheMirror(t *testing.T) {
 	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
@@ -118,7 +118,7 @@ func TestListsGoOnInTheMirror(t *testing.T) {
 }
 
 // No past deployment is skipped with a filter, for a deleted project, or for a project recreated with the same name.
-func TestListsWithAFilterGoOnInTheMirror(t *testing.T) {
+func TestFilteredListsContinueInTheMirror(t *testing.T) {
 	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
@@ -228,7 +228,7 @@ func TestTheBeginningOfTheListOfAllIsTheStates(t *testing.T) {
 }
 
 // A new cluster has its full history, with or without a mirror.
-func TestAListThatIsWholeAsksNobody(t *testing.T) {
+func TestCompleteListDoesNotQueryTheMirror(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.Mirror = m })
 	g.must(t, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "blog", Create: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},
@@ -239,7 +239,7 @@ func TestAListThatIsWholeAsksNobody(t *testing.T) {
 	}
 }
 
-func TestWithoutAMirrorAListSaysWhereItEnds(t *testing.T) {
+func TestListWithoutAMirrorReportsMissingHistory(t *testing.T) {
 	g, _ := past(t, nil, func(*group) {})
 	for path, said := range map[string]bool{"/api/projects/busy/deployments?limit=200": true, "/api/projects/quiet/deployments": false, "/api/projects/busy/deployments?limit=20": false, "/api/deployments?limit=200": true} {
 		res := g.ask(t, "GET", path, "")

@@ -89,7 +89,7 @@ func TestHealthIsOneWordWithReasons(t *testing.T) {
 	}
 }
 
-func TestHealthSaysWhenTheLeaderCannotBeAsked(t *testing.T) {
+func TestHealthReportsAnUnreachableLeader(t *testing.T) {
 	l := twoNodesReport()
 	l.err = errs.New(errs.Unavailable, "n1 does not answer")
 	c := monitored(t, l).client(t, adminSecret, 1)
@@ -240,7 +240,7 @@ func TestDrainsArePlannedAndOrdered(t *testing.T) {
 	}
 }
 
-func TestWithoutALeadersAccountItIsSaid(t *testing.T) {
+func TestMissingLeaderStatusIsReported(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	for _, ask := range [][3]string{{"POST", "/api/monitoring/reconcile/trigger", ""}, {"GET", "/api/monitoring/deployments/stuck", ""}, {"PUT", "/api/nodes/n1/log-level", `{"level":"info"}`}} {
 		if res := g.ask(t, ask[0], ask[1], ask[2]); res.StatusCode != http.StatusServiceUnavailable {

@@ -163,7 +163,7 @@ func TestANewPasswordEndsAllSessions(t *testing.T) {
 }
 
 // A client cannot choose its session secret. The node generates it at sign-in.
-func TestNobodyChoosesASecret(t *testing.T) {
+func TestCallersCannotChooseASecret(t *testing.T) {
 	testtier.Slow(t)
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
@@ -198,7 +198,7 @@ func TestSignInsOfOtherPagesAreRefused(t *testing.T) {
 	}
 }
 
-func TestGuessingIsSlowAndLocksNobodyOut(t *testing.T) {
+func TestGuessingIsThrottledWithoutLockout(t *testing.T) {
 	testtier.Slow(t)
 	g, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
@@ -225,7 +225,7 @@ func TestGuessingIsSlowAndLocksNobodyOut(t *testing.T) {
 	}
 }
 
-func TestAWrongNameIsAnsweredAsAWrongPasswordIs(t *testing.T) {
+func TestUnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	testtier.Slow(t)
 	_, admin := withPeople(t, 1)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
@@ -309,7 +309,7 @@ func TestWhoIsRemovedIsOutAtOnce(t *testing.T) {
 	}
 }
 
-func TestNobodyGivesRolesBeyondHisOwn(t *testing.T) {
+func TestUsersCannotGrantRolesBeyondTheirOwn(t *testing.T) {
 	testtier.Slow(t)
 	g, root := withPeople(t, 1)
 	of := func(role fsm.UserRole, projects ...string) fsm.Grant {
@@ -365,7 +365,7 @@ func TestNobodyGivesRolesBeyondHisOwn(t *testing.T) {
 }
 
 // A lagging node that does not know an object's owner yet must not assume that it is the caller.
-func TestANodeThatLagsLetsNobodyChangeWhatIsOthers(t *testing.T) {
+func TestLaggingNodeStillEnforcesOwnership(t *testing.T) {
 	g, root := withPeople(t, 2)
 	of := []fsm.Grant{{Role: fsm.Admin, Projects: []string{"shop"}}}
 	add(t, root, "shopkeeper", of...)

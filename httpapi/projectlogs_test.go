@@ -175,7 +175,7 @@ func TestFollowedLogsSurviveBrokenConnections(t *testing.T) {
 	}
 }
 
-func TestFollowedLogsTellOfSilenceAndOfTheEnd(t *testing.T) {
+func TestFollowedLogsReportUnreachableNodesAndTheEnd(t *testing.T) {
 	g, l := logged(t, 1)
 	l.deaf = map[string]bool{"n2": true}
 	c := g.client(t, adminSecret, 0)

@@ -66,7 +66,7 @@ func TestPushesOfAzureDevOpsDeploy(t *testing.T) {
 }
 
 // Without patterns, the repository's default branch is deployed. Azure DevOps sends it as a full ref name.
-func TestAzureDevOpsTellsTheDefaultBranch(t *testing.T) {
+func TestAzureDevOpsDefaultBranch(t *testing.T) {
 	g := hooked(t, 1)
 	if _, err := g.client(t, adminSecret, 0).SetHook(t.Context(), "app", api.HookSet{Git: fsm.Git{URL: "https://dev.azure.com/contoso/Shop/_git/site"}, Secret: hookSecret}); err != nil {
 		t.Fatal(err)

@@ -134,7 +134,7 @@ func TestANewDeliveryOfACommitLeadsToItsDeployment(t *testing.T) {
 	}
 }
 
-func TestADeliveryThatIsLateTakesNoPlaceOfANewerOne(t *testing.T) {
+func TestLateDeliveryDoesNotReplaceANewerOne(t *testing.T) {
 	g := hooked(t, 1)
 	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
 	old, next := pushBody("refs/heads/main", commitA), pushBody("refs/heads/main", commitB)
@@ -303,7 +303,7 @@ func TestDeliveriesAreBounded(t *testing.T) {
 }
 
 // A delivery refused because the queue was full deploys when it is resent after the queue has room.
-func TestADeliveryThatWasTurnedAwayCanBeSentAgain(t *testing.T) {
+func TestRejectedDeliveryCanBeResent(t *testing.T) {
 	g := hooked(t, 1)
 	g.must(t, fsm.SettingsPut{From: 1, Settings: func() fsm.Settings { s := fsm.DefaultSettings(); s.Queue = "all"; return s }()})
 	var queued []string

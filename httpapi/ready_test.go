@@ -82,7 +82,7 @@ func lagging(t *testing.T) *group {
 }
 
 // Objects and tokens created through one node are immediately usable through the others.
-func TestANodeAsksBeforeItSaysNo(t *testing.T) {
+func TestNodeCatchesUpBeforeRejecting(t *testing.T) {
 	g := lagging(t)
 	c := g.client(t, adminSecret, 0)
 	behind := g.replicas[1]

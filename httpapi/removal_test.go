@@ -16,7 +16,7 @@ import (
 
 // A removal response lists which of the node's resources are removed and which remain, or the command that removes them
 // on that machine.
-func TestARemovalSaysWhatStays(t *testing.T) {
+func TestRemovalReportsWhatRemains(t *testing.T) {
 	has := inventory.Belongings{Containers: []inventory.Belonging{{ID: "c", Name: "shop"}}, Volumes: []inventory.Belonging{{ID: "v", Name: "data", Project: "shop"}}}
 	silent := map[string]bool{}
 	g := newGroup(t, 2, func(d *httpapi.Deps) {

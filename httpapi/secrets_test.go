@@ -42,7 +42,7 @@ func TestEnvironmentIsWriteOnly(t *testing.T) {
 	wantCode(t, err, errs.NotFound)
 }
 
-func TestAWholeFileOfVariablesIsRead(t *testing.T) {
+func TestEnvFileIsReadCompletely(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	g.must(t, fsm.ProjectCreate{Name: "app"})

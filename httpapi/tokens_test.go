@@ -58,7 +58,7 @@ func TestTokensWithLimits(t *testing.T) {
 
 // A token cannot have more permissions or a longer lifetime than its creator, and ends with the credential that created
 // it.
-func TestNobodyGivesMoreThanHeHas(t *testing.T) {
+func TestCallersCannotGrantMoreThanTheyHave(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
 	week := fsm.Millis(7 * 24 * 60 * 60 * 1000)
@@ -138,7 +138,7 @@ func TestWhoSeesAndRevokesWhichTokens(t *testing.T) {
 
 // A personal token, even an administrator's, is valid only as long as its user. A token created with a role is for
 // automation and outlives the user.
-func TestWhatEndsWithAPerson(t *testing.T) {
+func TestRemovingAUserRevokesTheirAccess(t *testing.T) {
 	testtier.Slow(t)
 	g, root := withPeople(t, 1)
 	add(t, root, "boss", in(fsm.Admin))

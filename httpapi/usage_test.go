@@ -41,7 +41,7 @@ func (g *group) token(t *testing.T, secret string, role fsm.UserRole, project st
 	g.must(t, fsm.TokenCreate{Token: fsm.Token{ID: fsm.NewID(), Name: secret, Hash: hash[:], Role: fsm.TokenLimited, Grants: []fsm.Grant{{Role: role, Projects: []string{project}}}}})
 }
 
-func TestUsageIsToldByRole(t *testing.T) {
+func TestUsageIsFilteredByRole(t *testing.T) {
 	g := newGroup(t, 1, measures(nil))
 	g.must(t, fsm.ClusterLevel{Level: fsm.Level6}, fsm.ProjectCreate{Name: "shop"}, fsm.ProjectCreate{Name: "blog"})
 	g.token(t, "of-the-shop", fsm.Viewer, "shop")
@@ -76,7 +76,7 @@ func TestUsageIsToldByRole(t *testing.T) {
 	}
 }
 
-func TestUsageOfNodesThatDoNotTell(t *testing.T) {
+func TestUsageOfNodesThatDoNotReport(t *testing.T) {
 	testtier.Slow(t)
 	for _, row := range []struct {
 		err  error

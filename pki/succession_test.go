@@ -91,7 +91,7 @@ func TestAuthoritiesFollowEachOther(t *testing.T) {
 }
 
 // In an immediate CA replacement, the old CA first stops signing and is then no longer trusted.
-func TestAnAuthorityIsGivenUp(t *testing.T) {
+func TestCAIsRetired(t *testing.T) {
 	old := newCA(t, "c1")
 	next := successor(t, old)
 	n1, thief := issue(t, old, "n1"), issue(t, old, "n2")
@@ -111,7 +111,7 @@ func TestAnAuthorityIsGivenUp(t *testing.T) {
 	}
 }
 
-func TestNobodyMakesHimselfASuccessor(t *testing.T) {
+func TestCACannotDeclareItselfASuccessor(t *testing.T) {
 	ca, other := newCA(t, "c1"), newCA(t, "c1")
 	forged := successor(t, other)
 	n1 := issue(t, forged, "n1")
@@ -144,7 +144,7 @@ func TestABundleIsWholeBetweenItsFiles(t *testing.T) {
 }
 
 // A node was down when the CA expired, but had already received the next one.
-func TestANodeComesBackAfterItsCertificateHasEnded(t *testing.T) {
+func TestNodeReturnsAfterItsCertificateExpired(t *testing.T) {
 	dir, late := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		first := newCA(t, "c1")

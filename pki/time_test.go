@@ -39,7 +39,7 @@ func TestAClockThatIsDaysBehind(t *testing.T) {
 
 // A wrong clock is reported as such, not as a wrong server for a joining node or as corrupt keys. A certificate from
 // another cluster is still reported as foreign.
-func TestAWrongClockIsSaidToBeOne(t *testing.T) {
+func TestWrongClockIsReported(t *testing.T) {
 	ca, other := newCA(t, "c1"), newCA(t, "c1")
 	n1, n2, stranger := issue(t, ca, "n1"), issue(t, ca, "n2"), issue(t, other, "n2")
 	dir := t.TempDir()

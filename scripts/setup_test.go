@@ -171,7 +171,7 @@ func TestWhatIsMissingIsInstalledAndFoundTheNextTime(t *testing.T) {
 	}
 }
 
-func TestWhereNothingCanBeInstalledItSaysWhatToInstall(t *testing.T) {
+func TestSetupListsPackagesWhenItCannotInstall(t *testing.T) {
 	for name, tt := range map[string]struct {
 		machine *machine
 		says    string
@@ -396,7 +396,7 @@ mkdir -p usr/bin && printf '#!/bin/sh\n' >usr/bin/`+filepath.Base(program)+` && 
 }
 
 // The Debian root file system is created once. Leftovers from an interrupted run are not mistaken for it.
-func TestTheFilesOfADebianAreMadeOnce(t *testing.T) {
+func TestDebianTreeIsCreatedOnce(t *testing.T) {
 	m := newMachine(t, "0").debian(t)
 	m.write(t, "mmdebstrap", `echo "mmdebstrap $*" >>"$ASKED"
 for last; do file=$target target=$last; done

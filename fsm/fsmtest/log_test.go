@@ -6,6 +6,6 @@ import (
 	"kontiki/fsm"
 )
 
-func TestTheLogAnswersAsACluster(t *testing.T) {
+func TestLogBehavesLikeACluster(t *testing.T) {
 	CheckPropose(t, New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1"}).Propose)
 }

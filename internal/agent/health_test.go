@@ -85,7 +85,7 @@ func (restarting) Restarting() bool { return true }
 func (f restarting) Unwrap() error  { return f.error }
 
 // A container in a crash loop mostly refuses connections. The failure must report why it exits instead.
-func TestAContainerThatEndsAgainAndAgainSaysWhy(t *testing.T) {
+func TestCrashLoopReportsItsCause(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		checks := 0
 		s.disk.set(func() {

@@ -50,7 +50,7 @@ func TestTheNextVersionTakesOverTheImagesData(t *testing.T) {
 }
 
 // Repairing a container created before level 4 keeps its data, although its deployment lists no volumes yet.
-func TestWhatIsMendedKeepsTheImagesData(t *testing.T) {
+func TestRepairKeepsImageVolumes(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.declares = []string{"/data"} })
 		s.run(1)
@@ -107,7 +107,7 @@ func TestDescribingImagesHoldsUpNothing(t *testing.T) {
 
 // The project adopts the data of a container created before level 4 before anything stops it. This also holds if the
 // image's volumes are not yet recorded in the state, and if the next deployment has no volumes or is a site.
-func TestNoStopTakesTheImagesData(t *testing.T) {
+func TestStoppingKeepsImageVolumes(t *testing.T) {
 	for _, described := range []bool{true, false} {
 		for name, stop := range map[string]func(s *stage){
 			"it is ill": func(s *stage) {

@@ -72,7 +72,7 @@ func TestInventory(t *testing.T) {
 }
 
 // An engine or disk error is not reported as a missing server or release.
-func TestInventoryOfWhatCannotBeLookedAt(t *testing.T) {
+func TestInventoryOfUnreadableObjects(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		s.deploy(2, "shop")
@@ -116,7 +116,7 @@ func TestInventoryWaitsForTheAgent(t *testing.T) {
 
 // After a reboot, the agent restarts the server and restores anything else that is missing, without an order from the
 // leader.
-func TestStartMakesSureOfWhatIsActive(t *testing.T) {
+func TestStartRestoresLiveDeployments(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		s.stop()
@@ -128,7 +128,7 @@ func TestStartMakesSureOfWhatIsActive(t *testing.T) {
 }
 
 // A failure to restore a deployment at startup is logged and left to the leader. The node's other work continues.
-func TestStartGoesOnWhenTheEngineFails(t *testing.T) {
+func TestStartContinuesWhenTheEngineFails(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		s.stop()
@@ -144,7 +144,7 @@ func TestStartGoesOnWhenTheEngineFails(t *testing.T) {
 
 // An order to place a deployment that is already live here repairs whatever is missing, including a current link that
 // the agent assumed was correct.
-func TestPlaceMends(t *testing.T) {
+func TestPlaceRepairs(t *testing.T) {
 	for name, lose := range map[string]func(d *disk){
 		"server":  func(d *disk) { clear(d.servers) },
 		"release": func(d *disk) { clear(d.releases) },

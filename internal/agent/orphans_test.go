@@ -153,7 +153,7 @@ func TestNoZombiesOfAnEmptyStateOrAnEngineThatFails(t *testing.T) {
 }
 
 // A deep check finds changes that a quick one misses and reports corrupt or missing blobs. A repair fixes both.
-func TestDeepLook(t *testing.T) {
+func TestDeepInventory(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		d := s.get(1)

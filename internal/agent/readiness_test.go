@@ -21,7 +21,7 @@ func refusing(call string, unhealthy func() bool) func(context.Context, string) 
 }
 
 // A placed release gets no traffic until it has passed its health check.
-func TestPlaceWaitsUntilItAnswers(t *testing.T) {
+func TestPlaceWaitsUntilTheReplicaResponds(t *testing.T) {
 	for name, image := range map[string]bool{"site": false, "image": true} {
 		t.Run(name, func(t *testing.T) {
 			onStage(t, nil, func(s *stage) {

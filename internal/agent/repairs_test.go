@@ -91,7 +91,7 @@ func TestPlaceRetries(t *testing.T) {
 }
 
 // A repair that failed because the engine was down is retried as soon as the engine is back, and its backoff is reset.
-func TestRepairsGoOnWhenTheEngineIsBack(t *testing.T) {
+func TestRepairsResumeWhenTheEngineReturns(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
 		s.disk.failing("Sites.EnsureWebroot", math.MaxInt64, errs.New(errs.DockerError, "the engine does not answer"))

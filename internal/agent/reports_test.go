@@ -54,7 +54,7 @@ func TestReportsSurviveAMissingLeader(t *testing.T) {
 
 // Applying a report ends its step, which on a follower can happen before the response arrives. The report still counts
 // as sent.
-func TestReportIsAppliedBeforeItIsAnswered(t *testing.T) {
+func TestReportIsAppliedBeforeTheResponse(t *testing.T) {
 	const point = "agent.report.after"
 	dir := t.TempDir()
 	if err := fault.Arm("", dir); err != nil {

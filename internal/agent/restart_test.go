@@ -34,7 +34,7 @@ func TestRestart(t *testing.T) {
 }
 
 // A container that is paused while its volumes are copied is not reported as unhealthy.
-func TestACopiedContainerIsNotIll(t *testing.T) {
+func TestCopiedContainerIsNotUnhealthy(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
 		for copied, want := range map[bool]int{false: 1, true: 0} {

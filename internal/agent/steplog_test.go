@@ -51,7 +51,7 @@ func TestFailureIsReported(t *testing.T) {
 	})
 }
 
-func TestPanicGivesItsStack(t *testing.T) {
+func TestPanicReportsItsStack(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(func(_ context.Context, call string) error {
 			if call == "Sites.EnsureRelease" {
@@ -61,7 +61,7 @@ func TestPanicGivesItsStack(t *testing.T) {
 		})
 		s.deploy(1, "blog")
 		f := s.failed(1, errs.Internal)
-		if f.Transient || f.Message != "panic: index out of range" || !strings.Contains(f.Stack, "TestPanicGivesItsStack") || strings.Contains(f.Stack, "/agent/") {
+		if f.Transient || f.Message != "panic: index out of range" || !strings.Contains(f.Stack, "TestPanicReportsItsStack") || strings.Contains(f.Stack, "/agent/") {
 			t.Errorf("failure %+v", f)
 		}
 		s.disk.on(nil)

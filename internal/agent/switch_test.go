@@ -78,7 +78,7 @@ func (s *stage) reportOfN2(n int) fsm.StepReport {
 
 // A failing switch of a project that has since been redeployed does not block other projects. It is reported to the
 // leader regardless of other state changes.
-func TestASwitchThatCannotBeMadeHoldsUpNothing(t *testing.T) {
+func TestFailedSwitchBlocksNothing(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(func(_ context.Context, call string) error {
 			if call == "Sites.EnsureCurrent" {
@@ -110,7 +110,7 @@ func TestSwitchRetriesUntilItWorks(t *testing.T) {
 
 // A release that is lost before the current link points to it is reported. Otherwise the leader would never find out,
 // because the switch waits for the release and the inventory waits for the switch.
-func TestASwitchThatWaitsForItsReleaseIsTold(t *testing.T) {
+func TestWaitingSwitchIsNotifiedOfItsRelease(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		var hints atomic.Int32
 		s.agent.cfg.Hint = func(string, string) { hints.Add(1) }

@@ -24,7 +24,7 @@ func TestRightAndWrong(t *testing.T) {
 }
 
 // An unknown user is checked against a dummy hash, so that response times do not reveal which users exist.
-func TestNobodyCostsWhatSomebodyDoes(t *testing.T) {
+func TestUnknownUserCostsAsMuchAsAKnownOne(t *testing.T) {
 	somebody, ok := parse(newHash("p"))
 	if !ok || dummyHash.cost != somebody.cost || len(dummyHash.key) != len(somebody.key) || len(dummyHash.salt) != len(somebody.salt) {
 		t.Errorf("a wrong name is compared with %+v, a right one with %+v", dummyHash, somebody)

@@ -129,7 +129,7 @@ func TestWrongTokens(t *testing.T) {
 	})
 }
 
-func TestTheCountTakesNoEndOfMemory(t *testing.T) {
+func TestFailureCountersUseBoundedMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		guesser := Attempt{Client: "guesser", Account: "ann", Known: "x"}

@@ -69,7 +69,7 @@ func TestLateCallersShareTheNextSync(t *testing.T) {
 	})
 }
 
-func TestAFailureIsToldToTheNextRoundToo(t *testing.T) {
+func TestFailureIsReportedToTheNextRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan error)
 		s := newSyncer(t, func(int) error { return <-results })

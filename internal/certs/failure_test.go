@@ -31,7 +31,7 @@ func refuseOrders(refuse *atomic.Bool, status int, kind, detail string, header h
 	}
 }
 
-func TestAWrongRecordIsToldAndMendedWithoutTheAuthority(t *testing.T) {
+func TestWrongDNSRecordIsReportedWithoutContactingTheCA(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{})
 	r.settings(func(s *fsm.Settings) {
@@ -57,7 +57,7 @@ func TestAWrongRecordIsToldAndMendedWithoutTheAuthority(t *testing.T) {
 	r.issued("shop.example.org", 0)
 }
 
-func TestARefusalByCAARecordsIsTold(t *testing.T) {
+func TestCAARejectionIsReported(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{})
 	r.dns.Lead("shop.example.org", "127.0.0.1")
@@ -75,7 +75,7 @@ func TestARefusalByCAARecordsIsTold(t *testing.T) {
 }
 
 // The leader that receives the rate limit is replaced before the limit expires.
-func TestALimitOfTheAuthorityIsKeptByTheNextLeader(t *testing.T) {
+func TestCARateLimitSurvivesALeaderChange(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 2, acmetest.Options{})
 	r.dns.Lead("*.example.org", "127.0.0.1")
@@ -101,7 +101,7 @@ func TestALimitOfTheAuthorityIsKeptByTheNextLeader(t *testing.T) {
 	}
 }
 
-func TestAnAuthorityThatIsAwayLeavesWhatServes(t *testing.T) {
+func TestUnavailableCAKeepsExistingCertificates(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{Lifetime: 12 * time.Second})
 	r.dns.Lead("shop.example.org", "127.0.0.1")
@@ -221,7 +221,7 @@ func TestAProjectThatHangsKeepsNoOthersCustomersWaiting(t *testing.T) {
 }
 
 // No public addresses are configured, so the order goes to the CA, whose own error does not explain the problem.
-func TestAWrongRecordIsToldWithoutPublicAddressesToo(t *testing.T) {
+func TestWrongDNSRecordIsReportedWithoutPublicAddresses(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{})
 	r.dns.Lead("shop.example.org", "127.0.0.77")

@@ -67,7 +67,7 @@ func TestAPauseCountsBeforeThereIsAnAccount(t *testing.T) {
 }
 
 // An unreachable CA is asked about renewals only occasionally, not on every poll.
-func TestAnAuthorityThatIsAwayIsNotAskedAgainAtOnce(t *testing.T) {
+func TestUnavailableCAIsRetriedWithBackoff(t *testing.T) {
 	ca := acmetest.Start(t, acmetest.Options{})
 	var asked atomic.Int32
 	directory := ca.Front(t, func(w http.ResponseWriter, _ *http.Request) bool {
@@ -99,7 +99,7 @@ func TestARefusedOrderKeepsNoOtherWaiting(t *testing.T) {
 }
 
 // A user removes a certificate to force a new order.
-func TestACertificateThatIsRemovedAndOrderedAnewIsPlaced(t *testing.T) {
+func TestRemovedCertificateCanBeOrderedAgain(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	c, order := p.leading(), fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 1}
 	p.Must(t, order)

@@ -101,7 +101,7 @@ func TestAWildcardIsOneCertificateForAllProjects(t *testing.T) {
 	}
 }
 
-func TestAnAuthorityThatKnowsItsCustomersIsShownTheCredential(t *testing.T) {
+func TestExternalAccountBinding(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{Accounts: map[string]string{"customer-7": "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W"}})
 	r.dns.Lead("shop.example.org", "127.0.0.1")

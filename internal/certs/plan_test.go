@@ -139,7 +139,7 @@ func TestAFirstCertificateWaitsForNoRenewal(t *testing.T) {
 	}
 }
 
-func TestAnOrderOfALostNodeIsGivenToAnother(t *testing.T) {
+func TestOrderOfALostNodeIsReassigned(t *testing.T) {
 	p, now := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" }), fsm.Now()
 	expect(t, "first", p.plan(now, Seen{}), "api.example.org>n1")
 	p.Must(t, fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 1})
@@ -191,7 +191,7 @@ func TestANewHostWaitsForNoneThatHasFailed(t *testing.T) {
 }
 
 // The state would reject further orders, and each attempt would add a log entry.
-func TestNoMoreIsOrderedThanTheStateTakes(t *testing.T) {
+func TestOrdersRespectTheCertificateLimit(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	planner := planner{state: p.State(), now: fsm.Now(), wanted: map[string]bool{}, load: map[string]*load{}}
 	if got := planner.due([]string{"api.example.org"}); len(got) != 0 {

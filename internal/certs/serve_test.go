@@ -18,7 +18,7 @@ import (
 )
 
 // The CA may reach a node that has not yet applied the challenge.
-func TestANodeThatLagsBehindAsksTheLeaderBeforeItSaysNo(t *testing.T) {
+func TestLaggingNodeCatchesUpBeforeRejecting(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	state, renewals, leaderless := p.State(), 0, true
 	c := New(Config{Node: "n2", State: func() *fsm.State { return state }, Renew: func(context.Context) error {

@@ -13,7 +13,7 @@ import (
 
 const hash = "$2a$10$Xl0yhvzLIaJCDdKBS0Lld.ksK7c2Zytg/ZKFdtIYYQUv8rUfvCR4W"
 
-func TestRulesInTheFormsThatPeopleWrite(t *testing.T) {
+func TestRulesInCommonForms(t *testing.T) {
 	for content, want := range map[string]api.EdgeSpec{
 		"https: on":     {HTTPS: ptr(fsm.HTTPSOn)},
 		"https: true":   {HTTPS: ptr(fsm.HTTPSOn)},

@@ -56,7 +56,7 @@ func TestFlatRefuses(t *testing.T) {
 	}
 }
 
-func TestFlatComesBack(t *testing.T) {
+func TestFlatRoundTrip(t *testing.T) {
 	hard := "a: b # \"c\"\n\t'd' {} ${x}"
 	text, err := WriteFlat([2]string{"one", hard}, [2]string{"two", "0644"}, [2]string{"three", ""})
 	if err != nil {

@@ -99,7 +99,7 @@ func everyKey(keys []key, path string, visit func(path string, k key)) {
 	}
 }
 
-func TestTheDocsTellOfEveryKey(t *testing.T) {
+func TestDocsDescribeEveryKey(t *testing.T) {
 	docs := ProjectDocs()
 	everyKey(projectKeys, "", func(path string, k key) {
 		if k.doc == "" || k.form == "" || (k.set == nil) == (k.keys == nil) && k.name != keyEnvironments {

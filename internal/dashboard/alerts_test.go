@@ -49,7 +49,7 @@ func TestAlertsAreSilencedOnTheirPage(t *testing.T) {
 	}
 }
 
-func TestWhatIsOverIsTold(t *testing.T) {
+func TestResolvedAlertsAreShown(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level6})
 	id := fsm.NewID()

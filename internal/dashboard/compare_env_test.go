@@ -8,7 +8,7 @@ import (
 
 // Log indexes determine whether a variable was set between two deployments. A rollback has the variables of the
 // deployment that it restores.
-func TestAVariableThatWasSetAnewBetweenTwoVersions(t *testing.T) {
+func TestVariableResetBetweenTwoDeployments(t *testing.T) {
 	version := func(made, env uint64) fsm.Deployment {
 		d := fsm.Deployment{Indexes: fsm.Indexes{CreateIndex: made}}
 		d.EnvIndex, d.Spec.Env = env, map[string]fsm.Sealed{"A": {Key: "k"}}

@@ -223,7 +223,7 @@ func TestThePlanOfAFolder(t *testing.T) {
 	}
 }
 
-func TestAViewerSeesWhichRoleDeployingTakes(t *testing.T) {
+func TestViewerSeesTheRoleRequiredToDeploy(t *testing.T) {
 	c := newCluster(t)
 	_, running := c.fill(t)
 	viewer := c.may(t, fsm.Viewer)

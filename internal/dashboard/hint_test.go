@@ -19,7 +19,7 @@ func TestHintsShowTheirCommands(t *testing.T) {
 	}
 }
 
-func TestWhatSeveralHostsLackIsSaidOnce(t *testing.T) {
+func TestCommonCertificateProblemIsShownOnce(t *testing.T) {
 	rows := make([]hostRow, 4)
 	rows[0].Reason, rows[1].Reason, rows[2].Reason = "one", "two", "two"
 	if once := extractCommonReason(rows); once.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {

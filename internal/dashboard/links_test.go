@@ -10,7 +10,7 @@ import (
 )
 
 // A user with a role for one project sees links only to pages that the role allows.
-func TestLinksLeadNobodyToARefusal(t *testing.T) {
+func TestLinksLeadOnlyToPermittedPages(t *testing.T) {
 	c := newCluster(t)
 	c.bring(t, c.deploy(t, "shop", ""))
 	hash := sha256.Sum256([]byte("one"))

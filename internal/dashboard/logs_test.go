@@ -50,7 +50,7 @@ func TestLogsOfOneVersionNodeOrWriter(t *testing.T) {
 	check(t, "another version", http.StatusNotFound, res, body)
 }
 
-func TestLinesOfANodeThatWasAwayComeWhenItIsBack(t *testing.T) {
+func TestLogsOfAnUnreachableNodeArriveLater(t *testing.T) {
 	c := newCluster(t)
 	c.image(t, "shop")
 	c.write("n1", "of n1")

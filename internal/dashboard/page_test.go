@@ -138,7 +138,7 @@ func TestPagesOfAnEmptyAndOfAFullCluster(t *testing.T) {
 	}
 }
 
-func TestWhatNobodyKnowsIsUnknown(t *testing.T) {
+func TestMissingValuesAreShownAsUnknown(t *testing.T) {
 	c := newCluster(t)
 	id := c.deploy(t, "shop", "")
 	c.bring(t, id)
@@ -235,7 +235,7 @@ func TestSigningInAndOut(t *testing.T) {
 	}
 }
 
-func TestNobodySignsInWhereAProjectIsServed(t *testing.T) {
+func TestSignInIsRejectedAtAProjectHost(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level5})
 	settings := c.State().Settings()
@@ -274,7 +274,7 @@ func TestAnotherHostCannotSetTheToken(t *testing.T) {
 	}
 }
 
-func TestProgramsAreAnsweredByTheAPI(t *testing.T) {
+func TestNonBrowserRequestsGoToTheAPI(t *testing.T) {
 	c := newCluster(t)
 	for _, row := range []struct{ method, path, accept string }{
 		{"GET", "/", "*/*"}, {"GET", "/", ""}, {"GET", "/nodes", "application/json"}, {"POST", "/", "text/html"}, {"POST", "/sign-in", "*/*"}, {"DELETE", "/nodes", "text/html"},
@@ -401,7 +401,7 @@ func TestLogs(t *testing.T) {
 	}
 }
 
-func TestSearchForWhatIsNoText(t *testing.T) {
+func TestSearchForInvalidText(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	c.write("n1", "a caf\uFFFD in another encoding")
@@ -518,7 +518,7 @@ func (c *cluster) follow(t *testing.T, path string, wanted func(event, data stri
 	t.Error("the stream ended without what was wanted")
 }
 
-func TestAnOpenPageHearsWhetherItIsUpToDate(t *testing.T) {
+func TestOpenPageReceivesHeartbeats(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	pulse := regexp.MustCompile(`data-pulse="([^"]+)"`)

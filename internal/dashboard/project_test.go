@@ -105,7 +105,7 @@ func done(t *testing.T, what string, res *http.Response, body, to string) {
 	}
 }
 
-func TestAProjectIsMadeChangedAndDeletedWithoutScript(t *testing.T) {
+func TestProjectLifecycleWithoutJavaScript(t *testing.T) {
 	c := newCluster(t)
 	c.newest(t)
 	me := c.signIn(t)
@@ -229,7 +229,7 @@ func TestAWebhookShowsItsSecretOnce(t *testing.T) {
 	}
 }
 
-func TestMaintenanceGivesALinkThatShowsTheProject(t *testing.T) {
+func TestMaintenanceBypassLink(t *testing.T) {
 	c := newCluster(t)
 	c.newest(t)
 	me := c.signIn(t)
@@ -254,7 +254,7 @@ func TestMaintenanceGivesALinkThatShowsTheProject(t *testing.T) {
 	}
 }
 
-func TestAViewerSeesWhichRoleAButtonTakes(t *testing.T) {
+func TestViewerSeesTheRoleThatAButtonRequires(t *testing.T) {
 	c := newCluster(t)
 	c.newest(t)
 	c.image(t, "shop")

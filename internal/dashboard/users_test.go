@@ -112,7 +112,7 @@ func (b browser) wantOut(t *testing.T) {
 	}
 }
 
-func TestTheFirstAdministratorAddsPeople(t *testing.T) {
+func TestFirstAdminAddsUsers(t *testing.T) {
 	testtier.Slow(t)
 	_, admin := withPeople(t)
 	ann := admin.add(t, "ann", "viewer:", "deployer:shop docs", ":ignored")
@@ -164,7 +164,7 @@ func TestWhoHasProjectsOnlyHasAFirstPage(t *testing.T) {
 	}
 }
 
-func TestAPersonIsChangedAndRemoved(t *testing.T) {
+func TestUserIsUpdatedAndRemoved(t *testing.T) {
 	c, admin := withPeople(t)
 	ann := admin.add(t, "анна+1@example.org", "viewer:")
 	at := "/people/" + url.PathEscape("анна+1@example.org")
@@ -300,7 +300,7 @@ func TestATokenIsShownOnceAndRevoked(t *testing.T) {
 	}
 }
 
-func TestLoginsNeedAWholeAddress(t *testing.T) {
+func TestLoginRequiresACompleteURL(t *testing.T) {
 	_, admin := withPeople(t)
 	for _, q := range []string{"", "?hash=abc", "?hash=" + strings.Repeat("z", 64)} {
 		if res, body := admin.send(t, "/login"+q, nil); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "run kontiki login again") {

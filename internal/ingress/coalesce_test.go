@@ -52,7 +52,7 @@ func TestWhatIsWrittenInPartsLeavesTogether(t *testing.T) {
 }
 
 // The server treats a buffered response as sent. It must not write the next response after a partial one.
-func TestAConnectionThatDoesNotTakeAnAnswerIsClosed(t *testing.T) {
+func TestConnectionThatStopsReadingIsClosed(t *testing.T) {
 	c, _ := connected(t)
 	c.hold()
 	_, _ = io.WriteString(c, "page")
@@ -67,7 +67,7 @@ func TestAConnectionThatDoesNotTakeAnAnswerIsClosed(t *testing.T) {
 	}
 }
 
-func TestAnswersOfAllSizesArriveWhole(t *testing.T) {
+func TestResponsesOfAllSizesArriveIntact(t *testing.T) {
 	w := level5(t, "n1")
 	n := w.nodes("n1")["n1"]
 	page := bytes.Repeat([]byte("0123456789abcdef"), 8<<10)

@@ -11,7 +11,7 @@ import (
 )
 
 // This checks the client information that applications receive, on this node and on another.
-func TestNobodySaysWhoHeIs(t *testing.T) {
+func TestClientsCannotForgeTheirAddress(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	here, there := w.deploy("shop", fsm.PhaseActive, "n1"), w.deploy("blog", fsm.PhaseActive, "n2")
 	n := w.nodes("n1", "n2")
@@ -54,7 +54,7 @@ func TestNoProjectGetsTheDashboardsCookie(t *testing.T) {
 	}
 }
 
-func TestWhoAsksBehindProxies(t *testing.T) {
+func TestClientAddressBehindProxies(t *testing.T) {
 	trusted := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	for _, tt := range []struct {
 		name string

@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestACertificateAuthorityIsAnsweredFirst(t *testing.T) {
+func TestACMEChallengesTakePrecedence(t *testing.T) {
 	w := level5(t, "n1")
 	w.deploySpec("shop", withEdge(fsm.Edge{HTTPS: fsm.HTTPSOnly}), fsm.PhaseActive, "n1")
 	w.certify(time.Hour, shop)
@@ -32,7 +32,7 @@ func TestACertificateAuthorityIsAnsweredFirst(t *testing.T) {
 	}
 }
 
-func TestAProjectVouchesForAHost(t *testing.T) {
+func TestProjectApprovesAnOnDemandHost(t *testing.T) {
 	w := level5(t, "n1")
 	id := w.deploy("shop", fsm.PhaseActive, "n1")
 	n := w.nodes("n1")["n1"]

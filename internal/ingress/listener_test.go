@@ -41,7 +41,7 @@ func TestATrustedLoadBalancerPassesConnectionsOn(t *testing.T) {
 	}
 }
 
-func TestNobodyElseSaysWhoseAConnectionIs(t *testing.T) {
+func TestOnlyTrustedProxiesSetTheClientAddress(t *testing.T) {
 	w := level5(t, "n1")
 	n := w.nodes("n1")["n1"]
 	n.site.add(w.deploy("shop", fsm.PhaseActive, "n1"))

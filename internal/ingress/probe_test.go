@@ -16,7 +16,7 @@ import (
 
 func (n *node) prober() *Prober { return n.Prober(n.users.Listener.Addr().String()) }
 
-func TestProbeAsksThisNodeOnly(t *testing.T) {
+func TestProbeQueriesOnlyThisNode(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	id := w.deploy("shop", fsm.PhaseHealthCheck, "n1", "n2")
 	n := w.nodes("n1", "n2")
@@ -41,7 +41,7 @@ func TestProbeAsksThisNodeOnly(t *testing.T) {
 }
 
 // Many applications respond only to hosts that they know.
-func TestProbeAsksForAHostThatIsKnown(t *testing.T) {
+func TestProbeUsesAKnownHost(t *testing.T) {
 	w := newWorld(t, "n1")
 	id := w.deploy("shop", fsm.PhaseHealthCheck, "n1")
 	n := w.nodes("n1")["n1"]
@@ -60,7 +60,7 @@ func TestProbeAsksForAHostThatIsKnown(t *testing.T) {
 	}
 }
 
-func TestProbeSaysWhatWasAnswered(t *testing.T) {
+func TestProbeReportsTheResponse(t *testing.T) {
 	w := newWorld(t, "n1")
 	id := w.deploy("shop", fsm.PhaseHealthCheck, "n1")
 	n := w.nodes("n1")["n1"]
@@ -92,7 +92,7 @@ func TestProbeSaysWhatWasAnswered(t *testing.T) {
 	}
 }
 
-func TestProbeTakesARedirectAsAnAnswer(t *testing.T) {
+func TestProbeAcceptsARedirect(t *testing.T) {
 	w := newWorld(t, "n1")
 	id := w.deploy("shop", fsm.PhaseHealthCheck, "n1")
 	n := w.nodes("n1")["n1"]
@@ -196,7 +196,7 @@ func TestReachable(t *testing.T) {
 }
 
 // A release that is being placed is probed before the state lists the node as serving it.
-func TestProbeOfANodeThatIsNoInstanceYet(t *testing.T) {
+func TestProbeBeforeTheInstanceIsRecorded(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	id := w.deploy("shop", fsm.PhaseActive, "n2")
 	n := w.nodes("n1", "n2")

@@ -55,7 +55,7 @@ func TestRequestsThatChangeSomethingAreSentOnce(t *testing.T) {
 }
 
 // A slow application would be as slow on another replica, and a retry would make it do the work twice.
-func TestAnApplicationThatIsTooSlowIsAskedOnce(t *testing.T) {
+func TestSlowApplicationIsNotRetried(t *testing.T) {
 	for _, at := range []string{"n1", "n2"} {
 		w := newWorld(t, "n1", "n2", "n3")
 		id := w.deploy("shop", fsm.PhaseActive, at, "n3")
@@ -105,7 +105,7 @@ func TestAtMostThreeInstancesAreTried(t *testing.T) {
 	}
 }
 
-func TestAnUnknownPeerIsNoTry(t *testing.T) {
+func TestUnknownPeerDoesNotCountAsAnAttempt(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3", "n4")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3", "n4")
 	n := w.nodes("n1", "n4")
@@ -164,7 +164,7 @@ func (a asking) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // A request that takes longer than two seconds is not retried on the next node, which would make the application repeat
 // the work.
-func TestASlowPageIsAskedForOnce(t *testing.T) {
+func TestSlowPageIsRequestedOnce(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3")
 	n := w.nodes("n1", "n2", "n3")
@@ -184,7 +184,7 @@ func TestASlowPageIsAskedForOnce(t *testing.T) {
 	}
 }
 
-func TestAnAnswerThatBrokeOffIsNotContinuedByAnother(t *testing.T) {
+func TestInterruptedResponseIsNotRetried(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3")
 	n := w.nodes("n1", "n2", "n3")

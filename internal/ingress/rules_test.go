@@ -22,7 +22,7 @@ func access(t *testing.T, user, password string) fsm.Access {
 
 // Rules are enforced on the node that receives the request, wherever the deployment runs, and also for the hosts of
 // other deployments.
-func TestRulesHoldAtTheNodeThatIsAsked(t *testing.T) {
+func TestRulesApplyAtTheReceivingNode(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	own := access(t, "old", "pw")
 	first := w.deploySpec("shop", withEdge(fsm.Edge{Access: own}), fsm.PhaseActive, "n2")

@@ -60,7 +60,7 @@ func TestUsersAreWaitedFor(t *testing.T) {
 }
 
 // A node that knows that a peer is shutting down tries the other peers first.
-func TestANodeThatLeavesIsAskedLast(t *testing.T) {
+func TestLeavingNodeIsTriedLast(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3")
 	n := w.nodes("n1", "n2", "n3")

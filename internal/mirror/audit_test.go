@@ -8,7 +8,7 @@ import (
 )
 
 // A mirror created by an earlier version gains the columns for the caller, and keeps its records and their checksums.
-func TestTheAuditSaysWhoAsked(t *testing.T) {
+func TestAuditRecordsTheCaller(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
 	m.ok(fsm.ProjectCreate{Name: "early"})

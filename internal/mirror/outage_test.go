@@ -88,7 +88,7 @@ func TestOutages(t *testing.T) {
 
 // The cluster may learn that its mirror was restored to an earlier state before anything is written to it. Records that
 // the cluster no longer retained are still missing from the mirror's history.
-func TestAMirrorThatWasSetBackSaysWhatItMayMiss(t *testing.T) {
+func TestRewoundMirrorReportsMissingHistory(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	db := s.Database(t)
 	m := newMachine(t)

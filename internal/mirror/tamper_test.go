@@ -83,7 +83,7 @@ func TestTamperingIsFoundByItself(t *testing.T) {
 
 // Verification resumes after a broken connection. If it restarted, frequent disconnects would keep it from ever
 // finishing.
-func TestAPassGoesOnInTheNextSession(t *testing.T) {
+func TestPassResumesInTheNextSession(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
 	m.deploy(1, "blog")

@@ -168,7 +168,7 @@ func TestLostContentIsCritical(t *testing.T) {
 	}
 }
 
-func TestProjectsThatAreIllAreAlerts(t *testing.T) {
+func TestUnhealthyProjectsRaiseAlerts(t *testing.T) {
 	for status, want := range map[fsm.HealthStatus]string{fsm.HealthUnhealthy: api.SeverityCritical, fsm.HealthDegraded: api.SeverityWarning,
 		fsm.HealthUnknown: api.SeverityCritical, fsm.HealthHealthy: "", fsm.HealthStarting: api.SeverityCritical, "": ""} {
 		kind := "project_" + strings.Replace(string(status), "starting", "unhealthy", 1)

@@ -47,7 +47,7 @@ func (l *log) order(name string, r *fsm.CertificateReport) {
 
 func withEmail(s *fsm.Settings) { s.ACMEEmail = "admin@example.org" }
 
-func TestEveryHostSaysWhatItIsServedWithAndWhyNot(t *testing.T) {
+func TestEveryHostReportsItsCertificateOrProblem(t *testing.T) {
 	got := issued(60*day, "www.example.org")
 	for _, tt := range []struct {
 		name   string

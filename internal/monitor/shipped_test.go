@@ -255,7 +255,7 @@ func promtool(t *testing.T, args ...string) {
 	}
 }
 
-func TestPrometheusTakesTheRules(t *testing.T) {
+func TestPrometheusAcceptsTheRules(t *testing.T) {
 	promtool(t, "check", "rules", shipped+"prometheus-rules.yaml")
 	promtool(t, "test", "rules", "testdata/rules.yaml")
 }

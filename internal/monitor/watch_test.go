@@ -104,7 +104,7 @@ func TestAnAlertBeginsAndEndsOnceThatHasLasted(t *testing.T) {
 }
 
 // An alert that flaps for a day causes only a few notifications, whatever the interval.
-func TestAnAlertThatFlapsIsNoFlood(t *testing.T) {
+func TestFlappingAlertNotifiesOnce(t *testing.T) {
 	testtier.Slow(t)
 	for _, every := range []time.Duration{40 * time.Second, 5 * time.Minute, 30 * time.Minute} {
 		x := lead(atLevel6(t))
@@ -189,7 +189,7 @@ func TestANewLeaderEndsNothingThatItDoesNotKnowOf(t *testing.T) {
 	want(t, "it has led for long", next.looks(time.Minute, sure), "over "+all[4])
 }
 
-func TestNumbersAloneMakeNoNewText(t *testing.T) {
+func TestChangedNumbersDoNotUpdateAnAlert(t *testing.T) {
 	for _, same := range [][2]string{{"draining for 12m0s, still 3", "draining for 2h0m0s, still 1"}, {"9.4 GiB free", "11 GiB free"}, {"takes 1.5s", "takes 312ms"}} {
 		if plain(same[0]) != plain(same[1]) {
 			t.Errorf("%q is not as %q", same[0], same[1])

@@ -68,7 +68,7 @@ func TestWhatANodeRefusesArrivesWithItsCode(t *testing.T) {
 	}
 }
 
-func TestAnAnswerIsReadAndItsTimeTold(t *testing.T) {
+func TestResponseIsDecodedAndTimed(t *testing.T) {
 	base, told := node(t), 0
 	c := Client{HTTP: http.DefaultClient, Answered: func(node string, asked, answered time.Time, header http.Header) {
 		if told++; !strings.Contains(base, node) || answered.Before(asked) || header.Get("Date") == "" {

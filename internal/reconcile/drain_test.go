@@ -13,7 +13,7 @@ import (
 	"kontiki/inventory"
 )
 
-func TestElsewhereSaysWhereADrainLeads(t *testing.T) {
+func TestElsewhereReturnsDrainDestinations(t *testing.T) {
 	w := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3")
 	for _, n := range []string{"n1", "n2", "n3"} {
 		if err := w.engine(n, map[bool]string{true: fsm.EngineDocker, false: fsm.EngineEmbedded}[n != "n3"]); err != nil {

@@ -51,7 +51,7 @@ func (s *stage) whole(name, project string) {
 }
 
 // A hint causes an immediate poll of that node for that project, and no other poll.
-func TestAHintIsLookedAfterAtOnce(t *testing.T) {
+func TestHintTriggersAnImmediatePoll(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		s.activate("d2", "shop")
@@ -100,7 +100,7 @@ func TestHintsOfOtherKinds(t *testing.T) {
 
 // A part that fails again after each repair is repaired with backoff and does not flood the log. From the fifth
 // failure, the replica is degraded.
-func TestARestartLoopIsMendedSeldom(t *testing.T) {
+func TestCrashLoopRepairsBackOff(t *testing.T) {
 	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")

@@ -10,7 +10,7 @@ import (
 
 // Like any other pass, a manually triggered one does not remove a node that is still a voter. In a group of two, that
 // would lose the quorum.
-func TestAPassThatWasAskedForKeepsALeavingVoter(t *testing.T) {
+func TestTriggeredPassKeepsALeavingVoter(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.set(func() { s.voters = []string{"n1", "n2", "n3"} })
 		s.do(fsm.NodeRemove{ID: "n3"})

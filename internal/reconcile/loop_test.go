@@ -276,7 +276,7 @@ func orders(s *fsm.State, node string) (open []*fsm.Repair) {
 
 // A new leader restarts its timers and ignores what its predecessor observed. Commands that the predecessor commits
 // late are rejected.
-func TestNewLeaderCountsAnew(t *testing.T) {
+func TestNewLeaderRestartsItsTimers(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue("d1", "blog")
 		pass(4 * time.Minute)
@@ -306,7 +306,7 @@ func TestWhatAnOldTermDecidedIsRefused(t *testing.T) {
 }
 
 // A decision that could not be committed is logged and made again.
-func TestFailedProposalsAreMadeAgain(t *testing.T) {
+func TestFailedProposalsAreRetried(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.f.Interrupt(func(fsm.Command) error { return errs.New(errs.NoLeader, "cut off") }, nil)
 		s.queue("d1", "blog")

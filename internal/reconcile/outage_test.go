@@ -91,7 +91,7 @@ func TestADeploymentWaitsForTheEngine(t *testing.T) {
 }
 
 // If the engine stays down, the deployment fails with the resulting error.
-func TestAnEngineThatStaysAwayEndsTheDeployment(t *testing.T) {
+func TestLongEngineOutageFailsTheDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.engines(nil)
 		node := s.deploying("d1", "n2")

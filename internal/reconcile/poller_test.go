@@ -76,7 +76,7 @@ func (s *stage) activate(name, project string) {
 }
 
 // The next full pass detects a missing server and orders one repair.
-func TestWhatIsNotWholeIsPlacedAgain(t *testing.T) {
+func TestIncompleteReplicaIsPlacedAgain(t *testing.T) {
 	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
@@ -100,7 +100,7 @@ func TestWhatIsNotWholeIsPlacedAgain(t *testing.T) {
 }
 
 // A failed poll does not change a node's health, and a node that hangs does not block the others.
-func TestNoAnswerIsNoHealthStatus(t *testing.T) {
+func TestMissingResponseIsNotAHealthStatus(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		s.lost("d1")
@@ -119,7 +119,7 @@ func TestNoAnswerIsNoHealthStatus(t *testing.T) {
 
 // A node with a failing engine gets no new work. Only that node is polled again, with capped exponential backoff, even
 // if it does not respond. Once the engine is healthy, it gets the pending work.
-func TestANodeWhoseEngineFailsIsAskedAgainSoon(t *testing.T) {
+func TestNodeWithAFailingEngineIsPolledAgainSoon(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		failing, asked := true, []time.Duration(nil)
 		start := time.Now()
@@ -160,7 +160,7 @@ func TestANodeWhoseEngineFailsIsAskedAgainSoon(t *testing.T) {
 }
 
 // All reachable nodes are polled when a leader starts, soon after a node returns, and then every minute.
-func TestWhoIsAsked(t *testing.T) {
+func TestWhichNodesArePolled(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.hush("n3", time.Minute)
 		pass(time.Second)
@@ -199,7 +199,7 @@ func TestARoundThatWasWantedFollows(t *testing.T) {
 
 // If a node omits a deployment that it serves, or does not respond to a full poll, it is polled again before the next
 // full pass. A node that has just restarted may still be restoring it.
-func TestWhatANodeLeavesOutIsAskedForAgain(t *testing.T) {
+func TestOmittedDeploymentIsPolledAgain(t *testing.T) {
 	for what, change := range map[string]func(s *stage){
 		"it is left out": func(s *stage) { s.hints <- inventory.Hint{Node: "n2", Project: "blog"} },
 		"no answer": func(s *stage) {
@@ -224,7 +224,7 @@ func TestWhatANodeLeavesOutIsAskedForAgain(t *testing.T) {
 }
 
 // A flapping engine, or a disk that hovers at its limit, does not cause polls of other nodes.
-func TestANodeThatComesAndGoesHasNobodyElseAsked(t *testing.T) {
+func TestFlappingNodeDoesNotTriggerOtherPolls(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		s.whole("d1", "blog")

@@ -11,7 +11,7 @@ import (
 
 // A preview that a node serves but omits is polled again, like a live deployment. Nothing is retained about a removed
 // preview.
-func TestAPreviewThatANodeLeavesOutIsAskedForAgain(t *testing.T) {
+func TestOmittedPreviewIsPolledAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, fsm.DefaultSettings(), "n1")
 		b := w.creation("d1", "blog", fsm.ReplicasAll)

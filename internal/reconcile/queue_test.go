@@ -35,7 +35,7 @@ func TestQueueIsFairAndBuildersLimited(t *testing.T) {
 
 // A project with a backlog gets one turn per round. A project that joins mid-round waits for at most one start by each
 // of the others, and so does one whose queued deployments replace each other.
-func TestABacklogHoldsUpNobody(t *testing.T) {
+func TestBacklogDoesNotBlockOtherProjects(t *testing.T) {
 	onStage(t, func(s *fsm.Settings) { s.Builds, s.Queue = 1, "all" }, func(s *stage) {
 		s.hush("n2", time.Minute)
 		s.hush("n3", time.Minute)

@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestABoxOpensWhereItWasMadeForOnly(t *testing.T) {
+func TestBoxOpensOnlyInItsScope(t *testing.T) {
 	k, id := create(t)
 	other, err := k.Make()
 	if err != nil {
@@ -43,7 +43,7 @@ func TestABoxOpensWhereItWasMadeForOnly(t *testing.T) {
 	}
 }
 
-func TestABoxTellsLittleOfItsValue(t *testing.T) {
+func TestBoxRevealsLittleAboutItsValue(t *testing.T) {
 	k, id := create(t)
 	sizes := map[int]bool{}
 	seen := map[string]bool{}

@@ -109,7 +109,7 @@ func TestADroppedKeyIsGone(t *testing.T) {
 	}
 }
 
-func TestDamageIsToldAndNotTakenForAbsence(t *testing.T) {
+func TestDamageIsNotMistakenForAbsence(t *testing.T) {
 	for name, spoil := range map[string]func(b []byte) []byte{
 		"empty":      func([]byte) []byte { return nil },
 		"cut short":  func(b []byte) []byte { return b[:len(b)-10] },

@@ -53,7 +53,7 @@ func TestRotationResealsEverythingAndTheOldKeyGoes(t *testing.T) {
 
 // The leader re-encrypts a value that was encrypted before a key rotation and committed after it. Until then, the old
 // key is kept.
-func TestAValueThatWasOnItsWayIsSealedAnew(t *testing.T) {
+func TestInFlightValueIsResealed(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()
 	l.f.Must(t, fsm.ProjectCreate{Name: "p"})
@@ -90,7 +90,7 @@ func TestAValueThatWasOnItsWayIsSealedAnew(t *testing.T) {
 }
 
 // A value that cannot be decrypted is reported and does not block the others.
-func TestResealingGoesOnPastDamage(t *testing.T) {
+func TestResealingContinuesPastDamage(t *testing.T) {
 	l := newLone(t, true)
 	l.f.Must(t, fsm.ProjectCreate{Name: "p"}, fsm.ProjectCreate{Name: "q"})
 	env, err := l.SealEnv(t.Context(), map[string]string{"A": "a", "B": "b"})

@@ -118,7 +118,7 @@ func TestAnOlderClusterGetsItsFirstKey(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeOpenedIsSaid(t *testing.T) {
+func TestDecryptionFailuresAreReported(t *testing.T) {
 	l := newLone(t, true)
 	sealed, err := l.SealSecret(t.Context(), scopeHook("p"), "value")
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // Whatever the cluster's settings, a deployment cannot reach the machines' link-local and metadata addresses.
-func TestAddressesThatAreNeverAsked(t *testing.T) {
+func TestForbiddenAddresses(t *testing.T) {
 	for _, bad := range []string{
 		"169.254.169.254", "169.254.0.1", "fe80::1", "fe80::1%eth0", "febf::1", "fd00:ec2::254", "fd20:ce::254", "fd00:42::42",
 		"100.100.100.200", "192.0.0.192", "168.63.129.16",

@@ -142,7 +142,7 @@ func TestADockerfileIsFoundAsDockerFindsIt(t *testing.T) {
 }
 
 // A site may have a Dockerfile that serves another purpose.
-func TestADockerfileThatIsLeftOutIsNone(t *testing.T) {
+func TestIgnoredDockerfileDoesNotCount(t *testing.T) {
 	dir := folder(t, "index.html", "Dockerfile")
 	if err := os.WriteFile(filepath.Join(dir, ignoreFile), []byte("Dockerfile\n"), 0o644); err != nil {
 		t.Fatal(err)

@@ -80,7 +80,7 @@ func TestCloneByEveryWay(t *testing.T) {
 	}
 }
 
-func TestAServerThatGivesNoCommitByNameIsAskedForEverything(t *testing.T) {
+func TestFullFetchWhenTheServerRejectsCommitIDs(t *testing.T) {
 	s := newGitServer(t)
 	r := s.repo(t, "x")
 	old, _, _ := history(t, r)
@@ -212,7 +212,7 @@ func TestEmptyRepository(t *testing.T) {
 	refused(t, sshd.request(t, "x", ""), errs.GitFailed, "empty")
 }
 
-func TestWhatIsNoGitServer(t *testing.T) {
+func TestServersThatAreNotGit(t *testing.T) {
 	s := newGitServer(t)
 	for status, code := range map[int]errs.Code{200: errs.GitFailed, 410: errs.GitFailed, 404: errs.GitFailed, 503: errs.Unavailable} {
 		s.on(func(w http.ResponseWriter, _ *http.Request) bool {
@@ -347,7 +347,7 @@ func TestAFaultAtEveryPointLeavesNothing(t *testing.T) {
 }
 
 // A server must not be able to fill a node's memory with data other than objects.
-func TestEndlessAnswers(t *testing.T) {
+func TestEndlessResponses(t *testing.T) {
 	s := newGitServer(t)
 	line := func(text string) string { return fmt.Sprintf("%04x%s", len(text)+4, text) }
 	sha := strings.Repeat("ab", 20)

@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestCheckGitTakesWhatGitUsersWrite(t *testing.T) {
+func TestCheckGitAcceptsCommonURLs(t *testing.T) {
 	for _, address := range []string{
 		"https://git.example.org/team/site.git", "https://git.example.org:8443/team/site", "https://git.example.org/~user/site",
 		"ssh://git@git.example.org/team/site.git", "ssh://git.example.org:2222/team/site.git", "git@git.example.org:team/site.git",

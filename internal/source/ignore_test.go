@@ -17,7 +17,7 @@ import (
 )
 
 // The results are compared with git's, for random patterns built from the special characters.
-func TestIgnoreFilesMeanWhatGitMakesOfThem(t *testing.T) {
+func TestIgnoreFilesMatchGit(t *testing.T) {
 	testtier.Slow(t)
 	dir := t.TempDir()
 	run := func(input string, args ...string) []byte {

@@ -40,7 +40,7 @@ func TestLFSConfigNamesTheServer(t *testing.T) {
 	}
 }
 
-func TestLFSServersThatAreNotAsked(t *testing.T) {
+func TestForbiddenLFSServers(t *testing.T) {
 	s := newGitServer(t)
 	_, text := pointer("a large file")
 	for address, want := range map[string]struct {

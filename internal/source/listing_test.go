@@ -32,7 +32,7 @@ func listingOf(t *testing.T, dir string) Listing {
 }
 
 // A directory uploaded by a browser deploys the same files as a local one.
-func TestAListingIsChosenFromAsAFolderIs(t *testing.T) {
+func TestListingIsFilteredLikeAFolder(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		files  []string

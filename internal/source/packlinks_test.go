@@ -26,7 +26,7 @@ func linked(t *testing.T, dir string, links ...string) string {
 	return dir
 }
 
-func TestAFolderWithLinksInACircleIsRefused(t *testing.T) {
+func TestFolderWithASymlinkLoopIsRejected(t *testing.T) {
 	dir := folder(t, "index.html")
 	for i := range 5 {
 		for j := range 5 {

@@ -24,7 +24,7 @@ func archiveOf(t *testing.T, files map[string]string) *os.File {
 	return asFile(t, tarOf(t, items...))
 }
 
-func TestWhatATreeIsMadeInto(t *testing.T) {
+func TestTreeKindDetection(t *testing.T) {
 	for name, tt := range map[string]struct {
 		files              string
 		dockerfile, output string

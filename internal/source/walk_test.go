@@ -177,7 +177,7 @@ func TestFlippedBitsInCompressedContentAreRefused(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoArchiveIsRefused(t *testing.T) {
+func TestNonArchivesAreRejected(t *testing.T) {
 	good := tarOf(t, item{name: "index.html", body: "x"})
 	for name, c := range map[string]struct {
 		format Format

@@ -278,7 +278,7 @@ func TestConditionsAndRangesOfCompressedForms(t *testing.T) {
 	}
 }
 
-func TestHowLongAnswersAreKept(t *testing.T) {
+func TestCacheLifetimes(t *testing.T) {
 	f := files{"index.html": "home", "app.3f9a1c2b.js": text("app", 2000), "app.js": "app", "404.html": "lost"}
 	ask := browse(t, served(t, f))
 	for _, c := range []struct {

@@ -9,7 +9,7 @@ import (
 
 // A file that was deleted from a release is a 503, so that another node can be tried. A file that the site never had is
 // a 404.
-func TestWhatIsDeletedIsNotSaidToBeAbsent(t *testing.T) {
+func TestDeletedFilesAreNotReportedAsNotFound(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)
 	f := files{"index.html": "home", "404.html": "lost", "docs/a.html": "a", "docs/deep/b.html": "b", "other/c.html": "c"}
@@ -76,7 +76,7 @@ func TestAnEditorInAReleaseLeaves404(t *testing.T) {
 }
 
 // A release is complete even if its file list cannot be written. Every missing file is then a 404.
-func TestAReleaseIsMadeThoughItsNamesCannotBeKept(t *testing.T) {
+func TestReleaseIsCreatedWithoutItsFileList(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)
 	if err := os.MkdirAll(filepath.Join(data, "static/p/names/D/in-the-way"), 0o755); err != nil {

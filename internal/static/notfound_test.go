@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestWhatASiteAnswersForWhatIsNotThere(t *testing.T) {
+func TestSiteResponsesForMissingFiles(t *testing.T) {
 	const (
 		spa   = SPAHeader
 		other = NotFoundHeader
@@ -54,7 +54,7 @@ func TestWhatASiteAnswersForWhatIsNotThere(t *testing.T) {
 }
 
 // Users who can reach the server directly cannot control how it responds.
-func TestOnlyNodesSayWhatASiteAnswers(t *testing.T) {
+func TestOnlyNodesSetSiteControlHeaders(t *testing.T) {
 	sites := openSites(t, t.TempDir())
 	activate(t, sites, "p", "D")
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/users/7", nil)

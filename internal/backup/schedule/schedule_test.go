@@ -288,7 +288,7 @@ func TestARemovalThatIsCutOff(t *testing.T) {
 	}
 }
 
-func TestAFailureIsToldAndTheNextNodeTries(t *testing.T) {
+func TestFailureIsReportedAndTheNextNodeRetries(t *testing.T) {
 	r := newRig(t, nil)
 	r.fail["n1"] = errs.New(errs.Unavailable, "there is no folder /backups").WithHint("make it")
 	r.node(t, "n1", true)

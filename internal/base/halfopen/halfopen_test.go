@@ -37,7 +37,7 @@ func refusing(t *testing.T) string {
 	return "http://" + l.Addr().String()
 }
 
-func TestAnEarlyAnswerIsHeard(t *testing.T) {
+func TestEarlyResponseIsRead(t *testing.T) {
 	address := refusing(t)
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, network, addr)

@@ -21,7 +21,7 @@ import (
 	"kontiki/internal/secret/credential"
 )
 
-func TestAReplyThatIsLostMakesNoSecondApplication(t *testing.T) {
+func TestLostResponseCreatesNoSecondContainer(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	for _, path := range []string{"/containers/create", "/start", "/tag", "/volumes/create"} {

@@ -171,7 +171,7 @@ func TestTheBuildCacheIsBoundedAndOthersPartStays(t *testing.T) {
 
 // Build cache counts towards the limit even if an image has the same layers, on engines that store them twice. The
 // image can be run and transferred without the cache.
-func TestAnImageIsWholeWithoutTheBuildCache(t *testing.T) {
+func TestImageIsCompleteWithoutTheBuildCache(t *testing.T) {
 	e := open(t, func(c *engine.Config) { c.BuildCache = 1 })
 	text := fsm.NewID()
 	ref, err := e.Build(t.Context(), tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \""+text+"\"]\nENTRYPOINT [\"/app\"]\n", nil), (&lines{}).progress)

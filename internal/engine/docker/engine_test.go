@@ -137,7 +137,7 @@ func TestAnEngineThatFails(t *testing.T) {
 	}
 }
 
-func TestAFullDiskIsSaidSo(t *testing.T) {
+func TestFullDiskIsReported(t *testing.T) {
 	t.Parallel()
 	f := failingEngine(t, "write /var/lib/docker/x: no space left on device")
 	if _, err := openAt(t, f).EnsureServer(t.Context(), "shop", health, discardProgress); errs.CodeOf(err) != errs.DiskFull {
@@ -220,7 +220,7 @@ func realEngine(t *testing.T) *httputil.ReverseProxy {
 	return p
 }
 
-func TestAReplyThatIsLostMakesNoSecondServer(t *testing.T) {
+func TestLostResponseCreatesNoSecondServer(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	for _, path := range []string{"/images/create", "/containers/create", "/start", "/stop", "/rename", "DELETE"} {
@@ -266,7 +266,7 @@ func TestAReplyThatIsLostMakesNoSecondServer(t *testing.T) {
 	}
 }
 
-func TestAServerGoesOnWhileTheEngineHangs(t *testing.T) {
+func TestServerKeepsServingWhileTheEngineHangs(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	var hangs atomic.Bool
@@ -305,7 +305,7 @@ func TestUsable(t *testing.T) {
 	}
 }
 
-func TestOpenAsksTheEngine(t *testing.T) {
+func TestOpenQueriesTheEngine(t *testing.T) {
 	t.Parallel()
 	bin, err := testBinary()
 	if err != nil {

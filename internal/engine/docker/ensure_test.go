@@ -20,7 +20,7 @@ import (
 	"kontiki/inventory"
 )
 
-func TestServerIsMadeOnceAndHardened(t *testing.T) {
+func TestServerIsCreatedOnceAndHardened(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	e.release(t, "shop", "r1")
@@ -60,7 +60,7 @@ func TestServerIsMadeOnceAndHardened(t *testing.T) {
 	}
 }
 
-func TestWhatHappenedToTheServerIsMended(t *testing.T) {
+func TestDamagedServerIsRepaired(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	e.release(t, "shop", "r1")
@@ -322,7 +322,7 @@ func TestAForeignContainerIsNeverTouched(t *testing.T) {
 	}
 }
 
-func TestManyEnsureAtOnceMakeOneServer(t *testing.T) {
+func TestConcurrentEnsureCreatesOneServer(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	var all sync.WaitGroup

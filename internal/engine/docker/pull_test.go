@@ -378,7 +378,7 @@ func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
 }
 
 // CheckRegistry checks whether a registry has an image without pulling it.
-func TestAskRegistry(t *testing.T) {
+func TestCheckRegistry(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)

@@ -127,7 +127,7 @@ func TestPullsAreSettledLater(t *testing.T) {
 }
 
 // An image that existed before a pull still belongs to the user, even if the pull is interrupted and repeated.
-func TestAPullThatIsMadeAgainClaimsNothing(t *testing.T) {
+func TestRepeatedPullClaimsNothing(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
@@ -157,7 +157,7 @@ func TestAPullThatIsMadeAgainClaimsNothing(t *testing.T) {
 }
 
 // A node removes the image that it built if the build was reassigned to another node.
-func TestABuildThatWasGivenToAnotherNodeGoes(t *testing.T) {
+func TestReassignedBuildIsRemoved(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	b := tree(t, "FROM scratch\nCOPY app /app\nENV VERSION=mine\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n", nil)

@@ -69,7 +69,7 @@ func TestImagesThatLostTheirNameGo(t *testing.T) {
 }
 
 // The first site on an engine is slow to start, so a progress message explains the delay.
-func TestMakingTheServersImageIsSaid(t *testing.T) {
+func TestCreatingTheServerImageIsLogged(t *testing.T) {
 	t.Parallel()
 	e := open(t, func(c *engine.Config) { c.Binary = ownBinary(t, c.ClusterID) })
 	var lines []string

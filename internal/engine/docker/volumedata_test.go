@@ -129,7 +129,7 @@ func TestNamelessDataAreTakenOver(t *testing.T) {
 
 // When a node is removed, the user sees both the anonymous volume and the volume that refers to it, and can discard
 // them in any order.
-func TestNamelessDataAreAmongTheBelongings(t *testing.T) {
+func TestAnonymousVolumesAreOwnedResources(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, declaring)

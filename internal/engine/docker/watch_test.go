@@ -57,7 +57,7 @@ func (e *Engine) watchAll(t *testing.T) *heard {
 
 // Events of our containers are reported with their owner, and those of other containers are not. While events are being
 // received, a container is inspected again only if it has changed.
-func TestWatchTellsWhatHappensToContainers(t *testing.T) {
+func TestWatchReportsContainerEvents(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)

@@ -85,7 +85,7 @@ func TestAccess(t *testing.T) {
 }
 
 // Otherwise a browser would prompt for the password once per host.
-func TestAWholeHostIsLedElsewhereBeforeThePassword(t *testing.T) {
+func TestHostRedirectPrecedesAuthentication(t *testing.T) {
 	r := New(fsm.Edge{Access: fsm.Access{Users: map[string]string{"team": quick(t, "x")}},
 		Redirects: redirectsOf("www.example.org", "https://example.org", "example.net/*", "https://example.org/:splat", "/secret", "https://secret.example.org/token")})
 	for address, status := range map[string]int{"http://www.example.org/a": 308, "http://example.net/secret": 308, "http://example.org/secret": 401} {
@@ -96,7 +96,7 @@ func TestAWholeHostIsLedElsewhereBeforeThePassword(t *testing.T) {
 	}
 }
 
-func TestBrowsersAreGivenAPage(t *testing.T) {
+func TestBrowsersGetAnErrorPage(t *testing.T) {
 	req := httptest.NewRequest(http.MethodGet, "http://app.example.org/", nil)
 	req.Header.Set("Accept", "text/html,*/*")
 	res := ask(New(fsm.Edge{Access: fsm.Access{Networks: []string{"10.0.0.0/8"}}}), req, somebody)

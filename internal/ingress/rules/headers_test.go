@@ -91,7 +91,7 @@ func TestWithoutHeadersTheWriterIsTheSame(t *testing.T) {
 }
 
 // This covers every way to start a response, over a real connection.
-func TestHeadersOfEveryKindOfAnswer(t *testing.T) {
+func TestHeadersApplyToEveryResponse(t *testing.T) {
 	rules := New(fsm.Edge{Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{"X-Ours": "yes", "X-App": ""}}}})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, rw, err := http.NewResponseController(w).Hijack()

@@ -123,7 +123,7 @@ func TestUsersTextStaysTextInEveryChat(t *testing.T) {
 	}
 }
 
-func TestNoServiceSaysASecretWhenItFails(t *testing.T) {
+func TestChatErrorsContainNoSecrets(t *testing.T) {
 	for _, name := range ChatServices() {
 		t.Run(name, func(t *testing.T) {
 			log, n := cluster(t)

@@ -236,7 +236,7 @@ func TestAReportThatIsNotTakenSendsNothingAgain(t *testing.T) {
 }
 
 // A channel that was notified of a deployment is also notified when it enters a crash loop and when it recovers.
-func TestADeployedVersionThatKeepsFailingIsTold(t *testing.T) {
+func TestFailingLiveDeploymentIsNotified(t *testing.T) {
 	log, _ := cluster(t)
 	set := hook("shop")
 	set.Project, set.Events = "shop", []string{fsm.EventsDeployed}
@@ -255,7 +255,7 @@ func TestADeployedVersionThatKeepsFailingIsTold(t *testing.T) {
 }
 
 // A rollback after a deployment has failed is announced as a rollback, not as a new deployment.
-func TestARollbackIsToldAsWhatItIs(t *testing.T) {
+func TestRollbackNotificationText(t *testing.T) {
 	log, _ := cluster(t)
 	c := &fsm.Channel{Name: "ops", Kind: fsm.ChannelEmail}
 	m := compose(log.State(), c, []*fsm.Notice{

@@ -63,7 +63,7 @@ func TestMailIsNotSentInClear(t *testing.T) {
 	}
 }
 
-func TestWhatAMailServerRefusesIsSaidWithoutThePassword(t *testing.T) {
+func TestSMTPErrorsOmitThePassword(t *testing.T) {
 	log, n := cluster(t)
 	s := &notifytest.SMTP{T: t, Login: "kontiki:" + canary}
 	s.Encryption, n.roots = authority(t)

@@ -60,7 +60,7 @@ func cmpErr(all ...error) error {
 	return nil
 }
 
-func TestWhatAWebhookDoesNotTakeIsSaidWithoutItsURL(t *testing.T) {
+func TestWebhookErrorsOmitTheURL(t *testing.T) {
 	log, n := cluster(t)
 	var asked atomic.Int32
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -11,7 +11,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-func TestAnEngineOfOnesOwnTakesAnImage(t *testing.T) {
+func TestPrivateEngineLoadsAnImage(t *testing.T) {
 	t.Parallel()
 	d := dockertest.Start(t)
 	if id := dockertest.Load(t, d.Host, dockertest.Image{Tag: "app:1"}); len(id) != len("sha256:")+64 {
@@ -30,7 +30,7 @@ func TestTheSameImageHasTheSameID(t *testing.T) {
 }
 
 // A recorder forwards all requests, and records the mutating ones with the labels of the affected container.
-func TestARecorderTellsWhatChanges(t *testing.T) {
+func TestRecorderReportsChanges(t *testing.T) {
 	t.Parallel()
 	r := dockertest.Record(t, "")
 	name := "kontiki-recorded-" + strings.ToLower(rand.Text()[:8]) // another run may have left one
