@@ -37,7 +37,7 @@ var (
 )
 
 // The demo runs as it does for users, with a statically linked release build.
-func TestDemo(t *testing.T) {
+func TestSystemDemo(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	run := exec.CommandContext(t.Context(), program(t), "demo")
 	var out, said bytes.Buffer

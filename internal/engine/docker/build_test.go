@@ -222,7 +222,7 @@ func TestADockerfileElsewhereAndWhatIsIgnored(t *testing.T) {
 	}
 }
 
-func TestBuildCutOffAtEveryPointAndRunAgain(t *testing.T) {
+func TestSystemBuildResumesAfterEveryFault(t *testing.T) {
 	e := open(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"docker.build.before", "docker.build.after"} {

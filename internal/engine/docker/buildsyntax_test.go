@@ -91,7 +91,7 @@ func TestAnotherSyntaxIsUsedWhereItCanBeHad(t *testing.T) {
 }
 
 // A build step's resources are limited, and it is killed if it exceeds the memory limit.
-func TestAGreedyStepIsBounded(t *testing.T) {
+func TestSystemBuildStepMemoryIsLimited(t *testing.T) {
 	t.Parallel()
 	e := open(t, func(c *engine.Config) { c.BuildMemory = 256 << 20 })
 	var said lines

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAMachineRunsServicesAndTakesFiles(t *testing.T) {
+func TestSystemMachineRunsServicesAndReceivesFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "hello.service"), []byte("[Service]\nExecStart=/bin/echo ahoy\nType=oneshot\n"), 0o600); err != nil {
