@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// arrows lists the module's packages that each package may import. Only cmd imports node.
+// arrows lists the module's packages that each package may import. TestLayers limits what may be added here.
 var arrows = map[string][]string{
 	"errs":                               {},
 	"internal/base/fault":                {},
@@ -82,7 +82,7 @@ var arrows = map[string][]string{
 	"internal/monitor/loglevel":          {"api", "errs", "internal/peer"},
 	"internal/leader":                    {"api", "errs", "fsm", "internal/peer", "internal/reconcile", "internal/reconcile/placement", "inventory", "pki"},
 	"node":                               {"api", "client", "cluster", "errs", "fsm", "httpapi", "internal/agent", "internal/backup", "internal/backup/create", "internal/backup/schedule", "internal/base/deadline", "internal/base/disk", "internal/base/fault", "internal/base/listen", "internal/base/lock", "internal/blob", "internal/blob/replicate", "internal/build", "internal/carotate", "internal/certs", "internal/dashboard", "internal/engine", "internal/engine/docker", "internal/engine/teardown", "internal/engine/transfer", "internal/fence", "internal/ingress", "internal/ingress/rules", "internal/leader", "internal/logs", "internal/member", "internal/member/readiness", "internal/member/statecheck", "internal/mirror", "internal/monitor", "internal/monitor/loglevel", "internal/monitor/notify", "internal/monitor/usage", "internal/peer", "internal/reconcile", "internal/secret", "internal/source", "internal/static", "internal/upgrade", "internal/volume", "internal/volume/transfer", "inventory", "pki"},
-	"cmd":                                {"api", "client", "cmd/demo", "errs", "fsm", "internal/auth", "internal/backup", "internal/base/backoff", "internal/base/disk", "internal/base/loopback", "internal/base/textfile", "internal/config", "internal/engine/teardown", "internal/ingress/rules", "internal/plantext", "internal/source", "internal/static", "internal/upgrade", "internal/upload", "internal/volume", "inventory", "node", "pki"},
+	"cmd":                                {"internal/build", "api", "client", "cmd/demo", "errs", "fsm", "internal/auth", "internal/backup", "internal/base/backoff", "internal/base/disk", "internal/base/loopback", "internal/base/textfile", "internal/config", "internal/engine/teardown", "internal/ingress/rules", "internal/plantext", "internal/source", "internal/static", "internal/upgrade", "internal/upload", "internal/volume", "inventory", "node", "pki"},
 	"cmd/demo":                           {"api", "internal/certs/testca", "client", "errs", "fsm", "internal/base/loopback", "internal/mirror/pgserver", "pki", "internal/source", "testdata"},
 	"internal/upload":                    {"api", "errs", "fsm", "internal/base/textfile", "internal/config", "internal/engine", "internal/ingress/rules", "internal/source"},
 	"cmd/kontiki":                        {"cmd"},
@@ -204,6 +204,23 @@ func TestEveryImportFollowsTheArrows(t *testing.T) {
 				t.Errorf("%s imports node: only cmd and system tests may", f.name)
 			case !ours && isLibrary(imported):
 				checkLibrary(t, f, imported)
+			}
+		}
+	}
+}
+
+// TestLayers checks the rules that every row of arrows must follow. Tests may import more, except for node.
+func TestLayers(t *testing.T) {
+	onlyImporter := map[string]string{"node": "cmd", "httpapi": "node", "internal/engine/docker": "node"}
+	isBase := func(dir string) bool { return strings.HasPrefix(dir, "internal/base/") }
+	for dir, imports := range arrows {
+		for _, imported := range imports {
+			if only := onlyImporter[imported]; only != "" && only != dir {
+				t.Errorf("%s must not import %s, only %s may: declare an interface in %[1]s and let node wire it", dir, imported, only)
+			}
+			// This also keeps base from importing fsm indirectly.
+			if (isBase(dir) || dir == "errs") && !isBase(imported) && imported != "errs" {
+				t.Errorf("%s must not import %s: base packages may import only errs and each other", dir, imported)
 			}
 		}
 	}

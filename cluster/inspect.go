@@ -31,10 +31,10 @@ type Inspection struct {
 	Members []Member // the Raft configuration at that entry
 }
 
-// Review inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is read-only,
+// Inspect inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is read-only,
 // because the caller may be a different user than the node's, and the directory must stay intact for the next start.
 // The node must not be running.
-func Review(cfg Config) (out Inspection, err error) {
+func Inspect(cfg Config) (out Inspection, err error) {
 	cfg.Network = struct{ Network }{} // placeholder; no peer is contacted
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return out, err

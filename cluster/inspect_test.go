@@ -23,7 +23,7 @@ func TestAReviewOnlyReads(t *testing.T) {
 	g.propose(n1, "in the log")
 	review := func(dir string, expect bool) (*record, error) {
 		machine := newRecord()
-		_, err := Review(Config{NodeID: "n1", ClusterID: "c1", Dir: dir, Expect: expect, Machine: machine})
+		_, err := Inspect(Config{NodeID: "n1", ClusterID: "c1", Dir: dir, Expect: expect, Machine: machine})
 		return machine, err
 	}
 	if _, err := review(dir, true); errs.CodeOf(err) != errs.Conflict {
@@ -65,7 +65,7 @@ func TestAReviewGivesTheMembers(t *testing.T) {
 	check := func(want ...string) {
 		t.Helper()
 		g.stop()
-		found, err := Review(Config{NodeID: "n1", ClusterID: "c1", Dir: filepath.Join(g.dir, "n1"), Expect: true, Machine: newRecord()})
+		found, err := Inspect(Config{NodeID: "n1", ClusterID: "c1", Dir: filepath.Join(g.dir, "n1"), Expect: true, Machine: newRecord()})
 		var got []string
 		for _, m := range found.Members {
 			if got = append(got, m.ID); !m.Voter || m.Addr != g.nodes[m.ID].addr {

@@ -31,7 +31,7 @@ func TestRecall(t *testing.T) {
 			}
 			alone := g.open("n1")
 			if got := alone.machine.ids(); len(got) == len(want) {
-				t.Error("the node has everything before it recalls it: this test shows nothing")
+				t.Error("the node has everything before the replay, so this test proves nothing")
 			}
 			g.must(alone.ReplayLocal(soon(t)))
 			if got := alone.machine.ids(); !slices.Equal(got, want) {
@@ -70,7 +70,7 @@ func TestRecallNeedsTheMarkOfThisLog(t *testing.T) {
 			alone := g.open("n1")
 			g.must(alone.ReplayLocal(soon(t)))
 			if got := alone.machine.ids(); len(got) > 0 {
-				t.Errorf("it has recalled %v", got)
+				t.Errorf("it has replayed %v", got)
 			}
 			g.open("n2")
 			g.propose(g.leader(), "b")

@@ -6,9 +6,9 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/build"
 	"kontiki/internal/source"
 	"kontiki/internal/upload"
-	"kontiki/node"
 )
 
 // sourceArgs returns the source as command-line arguments.
@@ -70,7 +70,7 @@ func checkContent(ctx context.Context, c *upload.Content, in api.Deploy) error {
 	if _, err := source.Detect(f, ""); err != nil {
 		return err
 	}
-	if err := node.CheckArchive(ctx, f, in); err != nil {
+	if err := build.CheckArchive(ctx, f, in); err != nil {
 		return &exitError{code: ExitDeployment, err: err} // scripts get the same exit code as for a failed deployment
 	}
 	return nil

@@ -16,8 +16,8 @@ import (
 // its data directory administers the machine, and may have lost every token.
 const pathAdminToken = "/admin-token"
 
-// adminTokenTime is the timeout for creating an admin token.
-const adminTokenTime = 30 * time.Second
+// adminTokenTimeout is the timeout for creating an admin token.
+const adminTokenTimeout = 30 * time.Second
 
 // adminToken is the request for an admin token. It carries only the hash of the secret.
 type adminToken struct {
@@ -28,35 +28,35 @@ type adminToken struct {
 // AdminToken creates an admin token using the identity in dataDir, and returns it with its secret. That node must be
 // running.
 func AdminToken(ctx context.Context, dataDir, name string) (token fsm.Token, secret string, err error) {
-	v, err := visit(dataDir)
+	lc, err := newLocalClient(dataDir)
 	if err != nil {
 		return token, "", err
 	}
-	defer v.HTTP.CloseIdleConnections()
+	defer lc.HTTP.CloseIdleConnections()
 	secret = newTokenSecret()
-	err = v.Ask(ctx, cluster.PeerURL(v.id.NodeID, v.id.clusterAddr(), ""),
-		peer.Call{Method: http.MethodPost, Path: pathAdminToken, In: adminToken{Name: name, Hash: hashSecret(secret)}, Within: adminTokenTime}, &token)
+	err = lc.Ask(ctx, cluster.PeerURL(lc.id.NodeID, lc.id.clusterAddr(), ""),
+		peer.Call{Method: http.MethodPost, Path: pathAdminToken, In: adminToken{Name: name, Hash: hashSecret(secret)}, Within: adminTokenTimeout}, &token)
 	switch errs.CodeOf(err) {
 	case errs.Unavailable:
-		return token, "", errs.New(errs.Unavailable, "node %q must be running, but is unreachable: %w", v.id.NodeID, err).WithHint("start it, and run this command again")
+		return token, "", errs.New(errs.Unavailable, "node %q must be running, but is unreachable: %w", lc.id.NodeID, err).WithHint("start it, and run this command again")
 	case errs.NotFound:
-		return token, "", errs.New(errs.Unavailable, "node %q is running an earlier version: %w", v.id.NodeID, err).WithHint("restart it with this version, and run this command again")
+		return token, "", errs.New(errs.Unavailable, "node %q is running an earlier version: %w", lc.id.NodeID, err).WithHint("restart it with this version, and run this command again")
 	}
 	return token, secret, err
 }
 
-// makeAdminToken serves pathAdminToken.
-func (n *Node) makeAdminToken(r *http.Request, in adminToken) (fsm.Token, error) {
-	if asker := pki.NodeID(*r.TLS); asker != n.ID() {
-		return fsm.Token{}, errs.New(errs.Forbidden, "node %q creates admin tokens only for its own machine, not for node %q", n.ID(), asker)
+// createAdminToken serves pathAdminToken.
+func (n *Node) createAdminToken(r *http.Request, in adminToken) (fsm.Token, error) {
+	if caller := pki.NodeID(*r.TLS); caller != n.ID() {
+		return fsm.Token{}, errs.New(errs.Forbidden, "node %q creates admin tokens only for its own machine, not for node %q", n.ID(), caller)
 	}
-	made := fsm.Token{ID: fsm.NewID(), Name: in.Name, Role: fsm.TokenAdmin, Hash: in.Hash}
-	if _, err := n.cluster.Propose(r.Context(), fsm.NewCommand(fsm.TokenCreate{Token: made}, fsm.NodeActor(n.ID()))); err != nil {
+	token := fsm.Token{ID: fsm.NewID(), Name: in.Name, Role: fsm.TokenAdmin, Hash: in.Hash}
+	if _, err := n.cluster.Propose(r.Context(), fsm.NewCommand(fsm.TokenCreate{Token: token}, fsm.NodeActor(n.ID()))); err != nil {
 		return fsm.Token{}, err
 	}
-	n.cfg.Logger.Warn("admin token created from this node's machine", "name", in.Name, "token", made.ID)
-	if now := n.fsm.State().Token(made.ID); now != nil {
-		made = *now
+	n.cfg.Logger.Warn("admin token created from this node's machine", "name", in.Name, "token", token.ID)
+	if stored := n.fsm.State().Token(token.ID); stored != nil {
+		token = *stored
 	}
-	return made, nil
+	return token, nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Only the node itself, meaning anyone with its data directory, may request an admin token.
-func TestAnotherNodeGetsNoAdminToken(t *testing.T) {
+func TestAdminTokenIsDeniedToOtherNodes(t *testing.T) {
 	ca, err := pki.NewCA(fsm.NewID())
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestAnotherNodeGetsNoAdminToken(t *testing.T) {
 	n := &Node{}
 	n.identity.NodeID = "n1"
 	r := &http.Request{TLS: &tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}}
-	if made, err := n.makeAdminToken(r, adminToken{Name: "x", Hash: hashSecret("x")}); errs.CodeOf(err) != errs.Forbidden {
-		t.Errorf("it makes %+v, %v", made, err)
+	if created, err := n.createAdminToken(r, adminToken{Name: "x", Hash: hashSecret("x")}); errs.CodeOf(err) != errs.Forbidden {
+		t.Errorf("got %+v, %v", created, err)
 	}
 }

@@ -24,7 +24,7 @@ import (
 // An alert raised by one leader persists under the next, which resolves it when the condition clears.
 func TestAlertsOutliveTheirLeader(t *testing.T) {
 	nodes := group(t, 2)
-	makeLead(t, nodes[0], nodes...)
+	makeLeader(t, nodes[0], nodes...)
 	settings := nodes[0].fsm.State().Settings()
 	settings.Alerts.Hold = 1
 	nodes[0].propose(t, fsm.SettingsPut{From: nodes[0].fsm.State().Cluster().ModifyIndex, Settings: settings}, fsm.NodeDrain{ID: "n2"})
@@ -43,18 +43,18 @@ func TestAlertsOutliveTheirLeader(t *testing.T) {
 		}
 	}
 	await(t, "the alert", drained(false))
-	makeLead(t, nodes[1], nodes...)
+	makeLeader(t, nodes[1], nodes...)
 	nodes[1].propose(t, fsm.NodeDrain{ID: "n2", Undrain: true})
-	await(t, "the same alert to be over", drained(true))
+	await(t, "the same alert to be resolved", drained(true))
 }
 
-// told records the events that a webhook received, in order.
-type told struct {
+// webhookLog records the events that a webhook received, in order.
+type webhookLog struct {
 	mu     sync.Mutex
 	events []notify.Event
 }
 
-func (x *told) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (x *webhookLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var in notify.Webhook
 	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
 		w.WriteHeader(http.StatusBadRequest)
@@ -65,7 +65,7 @@ func (x *told) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // of returns a project's distinct events, and the number of redeliveries with the same ID.
-func (x *told) of(project string) (events []string, again int) {
+func (x *webhookLog) of(project string) (events []string, duplicates int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	ids := map[string]bool{}
@@ -74,15 +74,15 @@ func (x *told) of(project string) (events []string, again int) {
 			events = append(events, strings.TrimSpace(e.Event+" "+e.Kind))
 		}
 		if ids[e.ID] {
-			again++
+			duplicates++
 		}
 		ids[e.ID] = true
 	}
-	return events, again
+	return events, duplicates
 }
 
-// spoil deletes a release and holds its repair at a fault point until the returned function is called.
-func spoil(t *testing.T, n *started, project, marks, point string) (release func()) {
+// deleteRelease deletes a release and holds its repair at a fault point until the returned function is called.
+func deleteRelease(t *testing.T, n *started, project, marks, point string) (release func()) {
 	t.Helper()
 	if err := os.RemoveAll(filepath.Join(n.cfg.DataDir, "static", project, "releases", n.fsm.State().Project(project).Active)); err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ func idle(t *testing.T, leader *started) error {
 	t.Helper()
 	loop, at := leader.leader.Loop(), leader.fsm.Applied()
 	if loop == nil {
-		return errors.New("it has just begun")
+		return errors.New("the reconciliation loop has not started")
 	}
 	until := loop.Status().Passes + uint64(2*monitor.AlertInterval/leader.cfg.FullPass)
 	await(t, "passes", func() error {
@@ -117,16 +117,16 @@ func idle(t *testing.T, leader *started) error {
 
 // If a deployed site later fails, a channel is notified once of the failure and once of the recovery, even across
 // leader changes. A healthy cluster with a channel commits nothing.
-func TestWhatWasDeployedAndFailsIsTold(t *testing.T) {
+func TestFailureAndRecoveryAreNotifiedOnce(t *testing.T) {
 	change := func(cfg *Config) { cfg.FullPass, cfg.Distance = 100*time.Millisecond, time.Second }
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	change(&cfg)
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	nodes := []*started{n1, joinAs(t, c, n1, "n2", change)}
 	awaitVoters(t, 2, nodes...)
-	makeLead(t, n1, nodes...)
-	var got told
+	makeLeader(t, n1, nodes...)
+	var got webhookLog
 	receiver := httptest.NewServer(&got)
 	defer receiver.Close()
 	settings := n1.fsm.State().Settings()
@@ -135,11 +135,11 @@ func TestWhatWasDeployedAndFailsIsTold(t *testing.T) {
 	if _, err := c.SetChannel(t.Context(), "ops", api.ChannelSet{Kind: fsm.ChannelWebhook, URL: receiver.URL, Events: []string{fsm.EventsDeployed}}); err != nil {
 		t.Fatal(err)
 	}
-	awaitTold := func(project string, want ...string) {
+	awaitEvents := func(project string, want ...string) {
 		t.Helper()
-		await(t, "what is told of "+project, func() error {
+		await(t, "the events of "+project, func() error {
 			if events, _ := got.of(project); !slices.Equal(events, want) {
-				return fmt.Errorf("%v; it is %+v, and %d alerts last", events, n1.fsm.State().Project(project).Health, len(slices.Collect(n1.fsm.State().OpenAlerts())))
+				return fmt.Errorf("events %v, health %+v, %d open alerts", events, n1.fsm.State().Project(project).Health, len(slices.Collect(n1.fsm.State().OpenAlerts())))
 			}
 			return nil
 		})
@@ -149,12 +149,12 @@ func TestWhatWasDeployedAndFailsIsTold(t *testing.T) {
 	for _, project := range []string{"hello", "quiet"} {
 		deploy(t, c, project, "first")
 	}
-	awaitTold("hello", "deployed")
-	awaitTold("quiet", "deployed")
+	awaitEvents("hello", "deployed")
+	awaitEvents("quiet", "deployed")
 	if _, err := c.Silence(t.Context(), api.SilenceSet{Kind: "project_degraded", Object: "quiet", For: 3_600_000, Reason: "it is known"}); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the cluster to be idle while the leader looks around twice", func() error { return idle(t, leaderOf(t, nodes...)) })
+	await(t, "the cluster to be idle for two alert checks", func() error { return idle(t, leaderOf(t, nodes...)) })
 
 	const first, second = "static.extract.before", "static.release.rename.before"
 	marks := t.TempDir()
@@ -162,11 +162,11 @@ func TestWhatWasDeployedAndFailsIsTold(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = fault.Arm("", "") }()
-	mend := []func(){spoil(t, n1, "hello", marks, first), spoil(t, n1, "quiet", marks, second)}
-	defer func() { mend[0](); mend[1]() }()
-	awaitTold("hello", "deployed", "alert project_degraded")
-	if _, again := got.of("hello"); again > 0 && term() == began {
-		t.Errorf("%d events were told twice by one leader", again)
+	repair := []func(){deleteRelease(t, n1, "hello", marks, first), deleteRelease(t, n1, "quiet", marks, second)}
+	defer func() { repair[0](); repair[1]() }()
+	awaitEvents("hello", "deployed", "alert project_degraded")
+	if _, duplicates := got.of("hello"); duplicates > 0 && term() == began {
+		t.Errorf("%d events were delivered twice by one leader", duplicates)
 	}
 	silenced := func(over bool) func() error {
 		return func() error {
@@ -175,14 +175,14 @@ func TestWhatWasDeployedAndFailsIsTold(t *testing.T) {
 					return nil
 				}
 			}
-			return errors.New("there is none, or somebody was told")
+			return errors.New("the alert is missing, or a notification was sent")
 		}
 	}
 	await(t, "the silenced alert", silenced(false))
-	makeLead(t, nodes[1], nodes...)
-	mend[0]()
-	mend[1]()
-	awaitTold("hello", "deployed", "alert project_degraded", "alert_over project_degraded")
-	await(t, "the silenced alert to be over", silenced(true))
-	awaitTold("quiet", "deployed")
+	makeLeader(t, nodes[1], nodes...)
+	repair[0]()
+	repair[1]()
+	awaitEvents("hello", "deployed", "alert project_degraded", "alert_over project_degraded")
+	await(t, "the silenced alert to be resolved", silenced(true))
+	awaitEvents("quiet", "deployed")
 }

@@ -3,10 +3,8 @@ package node
 import (
 	"context"
 	"io"
-	"os"
 	"time"
 
-	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/httpapi"
 	"kontiki/internal/backup/create"
@@ -62,11 +60,6 @@ func (n *Node) Version() string { return Version }
 
 // Audit returns the newest audit records, newest first.
 func (n *Node) Audit(most int) []fsm.Audit { return n.fsm.Audit(most) }
-
-// CheckArchive validates an archive before it is uploaded; see build.CheckArchive.
-func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
-	return build.CheckArchive(ctx, archive, in)
-}
 
 // apiOperations returns the API's dependencies for cluster administration.
 func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {

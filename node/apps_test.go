@@ -35,7 +35,7 @@ func engineOf(t *testing.T, clusterID, node string) *docker.Engine {
 }
 
 // An image on one node's engine is sent to another node in docker save format, by name or by ID.
-func TestImagesOfOtherNodes(t *testing.T) {
+func TestImageIsFetchedFromAnotherNode(t *testing.T) {
 	nodes := group(t, 2)
 	asks, gives := nodes[0], nodes[1]
 	tag := "kontiki-nodetest/app-" + strings.ToLower(rand.Text()[:8]) + ":1"
@@ -43,7 +43,7 @@ func TestImagesOfOtherNodes(t *testing.T) {
 	peers := asks.images
 
 	if _, _, err := peers.FetchImage(t.Context(), id); errs.CodeOf(err) != errs.ImageMissing {
-		t.Errorf("no node has an engine, and the answer is %v", err)
+		t.Errorf("with no engine on any node: %v", err)
 	}
 	withEngine(t, gives)
 	await(t, "node "+asks.ID()+" to know", func() error {
@@ -72,7 +72,7 @@ func TestImagesOfOtherNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := peers.FetchImage(t.Context(), id); errs.CodeOf(err) != errs.Unavailable && errs.CodeOf(err) != errs.ImageMissing {
-		t.Errorf("nobody answers: %v", err)
+		t.Errorf("with the other node stopped: %v", err)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestWithoutAnEngine(t *testing.T) {
 }
 
 // Tail returns a container's last log lines from the engine, and nothing for a missing container.
-func TestTailOfAContainer(t *testing.T) {
+func TestContainerLogTail(t *testing.T) {
 	id := fsm.NewID()
 	c := engineOf(t, fsm.NewID(), "n1")
 	if lines, err := c.Tail(t.Context(), "shop", id, 5); err != nil || len(lines) != 0 {
@@ -153,18 +153,18 @@ func TestTailOfAContainer(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	await(t, "the container's last words", func() error {
+	await(t, "the container's last output", func() error {
 		lines, err := c.Tail(t.Context(), "shop", id, 1)
 		if err == nil && (len(lines) != 1 || !strings.Contains(lines[0], "no database")) {
 			err = errs.New(errs.Unavailable, "it wrote %q", lines)
 		}
 		return err
 	})
-	await(t, "its check to say that it has ended", func() error {
+	await(t, "its health check to report the exit", func() error {
 		_, err := c.CheckContainer(t.Context(), d)
 		var e interface{ Ended() bool }
 		if errs.CodeOf(err) != errs.Unhealthy || !errors.As(err, &e) || !e.Ended() {
-			return errs.New(errs.Unavailable, "the check gives %v", err)
+			return errs.New(errs.Unavailable, "the check returns %v", err)
 		}
 		return nil
 	})

@@ -19,10 +19,10 @@ import (
 
 // A cluster restored from a scheduled backup creates new backups and leaves the earlier ones alone, because the
 // original cluster may still be running.
-func TestABackupOfTheClustersOwnIsRestored(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestScheduledBackupIsRestored(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
-	c := dial(t, made.Token, first)
+	c := dial(t, created.Token, first)
 	deploy(t, c, "shop", "as it was")
 	public, private, err := backup.NewKey(time.Now())
 	if err != nil {
@@ -47,7 +47,7 @@ func TestABackupOfTheClustersOwnIsRestored(t *testing.T) {
 	}
 	second := start(t, next)
 	if b := awaitBackup(t, second, old.ID); b.Name == old.Name || b.Node != "n2" {
-		t.Errorf("the restored cluster makes %+v", b)
+		t.Errorf("the restored cluster created %+v", b)
 	}
 	if _, err := os.Stat(file); err != nil {
 		t.Errorf("the backup that it was restored from: %v", err)
@@ -56,11 +56,11 @@ func TestABackupOfTheClustersOwnIsRestored(t *testing.T) {
 }
 
 // awaitBackup waits for a backup other than but, and returns the newest one.
-func awaitBackup(t *testing.T, n *started, but string) (last fsm.Backup) {
+func awaitBackup(t *testing.T, n *started, previous string) (last fsm.Backup) {
 	t.Helper()
 	await(t, "a backup", func() error {
 		b := n.fsm.State().LastBackup()
-		if b == nil || b.ID == but {
+		if b == nil || b.ID == previous {
 			return errs.New(errs.Unavailable, "there is none yet")
 		}
 		last = *b
@@ -71,10 +71,10 @@ func awaitBackup(t *testing.T, n *started, but string) (last fsm.Backup) {
 
 // The abandoned nodes may come back and prune the same list. A recovered cluster creates its own backup immediately,
 // unless the share with the earlier backups is not mounted.
-func TestARecoveredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestRecoveredClusterKeepsEarlierBackups(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
-	c := dial(t, made.Token, first)
+	c := dial(t, created.Token, first)
 	second := join(t, c, first, "n2")
 	public, _, err := backup.NewKey(time.Now())
 	if err != nil {
@@ -109,7 +109,7 @@ func TestARecoveredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
 	if err := errors.Join(os.Remove(to), os.Rename(away, to)); err != nil {
 		t.Fatal(err)
 	}
-	c = dial(t, made.Token, first)
+	c = dial(t, created.Token, first)
 	last := ""
 	for range 2 {
 		if _, err := c.AskBackup(t.Context()); err != nil {
@@ -117,7 +117,7 @@ func TestARecoveredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
 		}
 		last = awaitBackup(t, first, last).ID
 	}
-	await(t, "the older one of its own to go", func() error {
+	await(t, "its own older backup to be removed", func() error {
 		for b := range first.fsm.State().Backups() {
 			if b.ID != old.ID && b.ID != last {
 				return fmt.Errorf("there is %+v", b)
@@ -129,14 +129,14 @@ func TestARecoveredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
 		t.Errorf("the list has %+v", b)
 	}
 	if _, err := os.Stat(filepath.Join(to, old.Name)); err != nil {
-		t.Errorf("the backup of before: %v", err)
+		t.Errorf("the earlier backup: %v", err)
 	}
 }
 
 func TestNoNodeWritesToAnUnmountedBackupFolder(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
-	c := dial(t, made.Token, first)
+	c := dial(t, created.Token, first)
 	join(t, c, first, "n2")
 	await(t, "n2 to be ready", func() error {
 		if n := first.fsm.State().Node("n2"); n == nil || !n.TakesWork() {
@@ -176,9 +176,9 @@ func TestNoNodeWritesToAnUnmountedBackupFolder(t *testing.T) {
 }
 
 func TestABackupWithoutABlobIsRefusedUnlessAllowed(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n := start(t, cfg)
-	c := dial(t, made.Token, n)
+	c := dial(t, created.Token, n)
 	deploy(t, c, "shop", "text")
 	for b := range n.fsm.State().Blobs() {
 		if err := n.blobs.Local.Remove(b.Digest); err != nil {

@@ -38,7 +38,7 @@ func TestBenchMirrorCost(t *testing.T) {
 			}
 		}
 	}
-	without, with := middle(rates[0]), middle(rates[1])
+	without, with := median(rates[0]), median(rates[1])
 	cost := 1 - with/without
 	fmt.Printf("\nPropose on the leader of three nodes, %d proposers, real fsync, mirrored and not in turns; medians\n%16s%16s%16s%16s%16s\n%16.0f%16.0f%15.1f%%%16d%16s\n",
 		benchProposers, "without/s", "with/s", "cost", "rows mirrored", "target", without, with, 100*cost, rows, "5%")
@@ -53,7 +53,7 @@ func TestBenchMirrorCost(t *testing.T) {
 
 const mirrorTurns = 11
 
-func middle(rates [mirrorTurns]float64) float64 {
+func median(rates [mirrorTurns]float64) float64 {
 	slices.Sort(rates[:])
 	return rates[len(rates)/2]
 }

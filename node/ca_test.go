@@ -17,12 +17,12 @@ import (
 	"kontiki/pki"
 )
 
-// awaitAuthority waits until all nodes have a certificate from the newest CA and trust the given number of CAs.
-func awaitAuthority(t *testing.T, trusted int, nodes ...*started) string {
+// awaitCA waits until all nodes have a certificate from the newest CA and trust the given number of CAs.
+func awaitCA(t *testing.T, trusted int, nodes ...*started) string {
 	t.Helper()
 	newest := ""
 	for _, n := range nodes {
-		await(t, "node "+n.ID()+" to have a certificate of the new authority", func() error {
+		await(t, "node "+n.ID()+" to have a certificate from the new CA", func() error {
 			last := n.fsm.State().Authority()
 			if last == nil {
 				return errors.New("there is none")
@@ -40,10 +40,10 @@ func awaitAuthority(t *testing.T, trusted int, nodes ...*started) string {
 
 // An operator replaces the CA immediately, and an interrupted replacement resumes. Joins, clients with the old
 // fingerprint and restarted nodes keep working. Certificates from the old CA are rejected.
-func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestCAIsReplacedImmediately(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2 := join(t, c, n1, "n2")
 	old := n1.bundle()
 	down := join(t, c, n1, "down")
@@ -56,7 +56,7 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 		}
 		return nil
 	})
-	thief, err := old.CA.Issue("n2", nil)
+	oldCert, err := old.CA.Issue("n2", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,9 +75,9 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	newest := awaitAuthority(t, 1, n1, n2)
-	if newest == made.Fingerprint {
-		t.Fatal("the authority is the old one")
+	newest := awaitCA(t, 1, n1, n2)
+	if newest == created.Fingerprint {
+		t.Fatal("the CA was not replaced")
 	}
 	for _, point := range points {
 		if _, err := os.Stat(filepath.Join(marks, point+".fired")); err != nil {
@@ -85,7 +85,7 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 		}
 	}
 
-	shake := func(config *tls.Config, addr string) error {
+	handshake := func(config *tls.Config, addr string) error {
 		conn, err := tls.Dial("tcp", addr, config)
 		if err != nil {
 			return err
@@ -98,31 +98,31 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 		_, err = conn.Read(make([]byte, 1)) // a rejected client certificate shows up on the first read
 		return err
 	}
-	if shake(thief.ClientTLS("n1", "http/1.1"), n1.port.Addr()) == nil {
-		t.Error("a certificate of the old authority is good for the other nodes")
+	if handshake(oldCert.ClientTLS("n1", "http/1.1"), n1.port.Addr()) == nil {
+		t.Error("a certificate from the old CA is still accepted")
 	}
-	if err := shake(n2.bundle().ClientTLS("n1", "http/1.1"), n1.port.Addr()); err != nil {
-		t.Errorf("one of the new authority is not: %v", err)
+	if err := handshake(n2.bundle().ClientTLS("n1", "http/1.1"), n1.port.Addr()); err != nil {
+		t.Errorf("a certificate from the new CA is rejected: %v", err)
 	}
 
 	learned := ""
-	pinned, err := client.New(client.Config{Addresses: []string{"https://" + n1.api}, Token: made.Token,
-		TLS: pki.FollowingTLS(made.Fingerprint, errs.New(errs.IdentityMismatch, "stranger"), func(f string) { learned = f })})
+	pinned, err := client.New(client.Config{Addresses: []string{"https://" + n1.api}, Token: created.Token,
+		TLS: pki.FollowingTLS(created.Fingerprint, errs.New(errs.IdentityMismatch, "stranger"), func(f string) { learned = f })})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer pinned.Close()
 	if _, err := pinned.Peers(t.Context()); err != nil || learned != newest {
-		t.Errorf("who knows the old fingerprint learns %q: %v", learned, err)
+		t.Errorf("a client with the old fingerprint learned %q: %v", learned, err)
 	}
 	third := config(filepath.Join(t.TempDir(), "n3"))
 	if _, err := Join(t.Context(), JoinOptions{Config: third, NodeID: "n3", URL: "https://" + n1.api, Token: token.Token}); err != nil {
-		t.Fatalf("a join token from before: %v", err)
+		t.Fatalf("a join token created before the replacement: %v", err)
 	}
 	n3 := start(t, third)
 	down = begin(t, down.cfg)
 	if _, err := down.announcer.Announce(t.Context()); errs.CodeOf(err) != errs.Unauthorized || !strings.Contains(errs.From(err).Hint, "kontiki peers remove down") {
-		t.Errorf("who was down is told %v", err)
+		t.Errorf("the node that was down gets %v", err)
 	}
 	if err := errors.Join(down.stop(), c.RemovePeer(t.Context(), "down")); err != nil {
 		t.Fatal(err)
@@ -131,7 +131,7 @@ func TestAnAuthorityIsReplacedAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	n2 = start(t, n2.cfg)
-	awaitAuthority(t, 1, n1, n2, n3)
+	awaitCA(t, 1, n1, n2, n3)
 	deploy(t, c, "hello", "there")
 	await(t, "the nodes to be in contact", func() error {
 		for node := range n1.fsm.State().Nodes() {

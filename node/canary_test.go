@@ -26,19 +26,19 @@ import (
 	"kontiki/testdata/canary"
 )
 
-// written is a log buffer that is safe for concurrent use.
-type written struct {
+// logBuffer is a log buffer that is safe for concurrent use.
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (w *written) Write(p []byte) (int, error) {
+func (w *logBuffer) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.b.Write(p)
 }
 
-func (w *written) bytes() []byte {
+func (w *logBuffer) bytes() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.b.Bytes())
@@ -46,14 +46,14 @@ func (w *written) bytes() []byte {
 
 // Planted secrets never appear in plaintext in the data directory, the logs or API responses. Keys appear only in their
 // own files.
-func TestSecretsAreNowhereInClear(t *testing.T) {
-	cfg, made := initNode(t, "n1")
-	var log written
+func TestSecretsNeverAppearInPlaintext(t *testing.T) {
+	cfg, created := initNode(t, "n1")
+	var log logBuffer
 	cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	n1 := start(t, cfg)
 	values := secrettest.Planted{Env: canary.New("env"), Credential: canary.New("credential"), Hook: canary.New("hook")}
 	secrettest.Plant(t, n1.secrets, values, func(b ...fsm.Body) { n1.propose(t, b...) })
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	d := plantByAPI(t, c, values)
 	visible := canary.New("visible") // proves that the search works
 	n1.propose(t, fsm.ProjectUpdate{Name: "hello", Metadata: map[string]string{"note": visible}})
@@ -73,12 +73,12 @@ func TestSecretsAreNowhereInClear(t *testing.T) {
 	hidden := []string{values.Env, values.Credential, values.Hook}
 
 	seen := false
-	for path, body := range answers(t, n1, made.Token, map[string]string{"project": "hello", "id": d.ID, "name": "forge"}) {
+	for path, body := range responses(t, n1, created.Token, map[string]string{"project": "hello", "id": d.ID, "name": "forge"}) {
 		clean(t, canary.In("GET "+path, body, hidden...))
 		seen = seen || len(canary.In(path, body, visible)) > 0
 	}
 	if !seen {
-		t.Error("no answer has even what is meant to be seen")
+		t.Error("no response contains the visible marker")
 	}
 	keys := n1.keys.Keys()
 	if err := n1.stop(); err != nil {
@@ -167,8 +167,8 @@ func clean(t *testing.T, found []string) {
 
 var parameter = regexp.MustCompile(`\{(\w+)\}`)
 
-// answers requests every route in the OpenAPI document with the given parameters. Streams are read briefly.
-func answers(t *testing.T, n *started, token string, parameters map[string]string) map[string][]byte {
+// responses requests every route in the OpenAPI document with the given parameters. Streams are read briefly.
+func responses(t *testing.T, n *started, token string, parameters map[string]string) map[string][]byte {
 	t.Helper()
 	document, err := get(n, token, "/api/openapi.json", false)
 	if err != nil {

@@ -17,7 +17,7 @@ func (n *Node) openCerts() error {
 	}
 	n.certs = certs.New(certs.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Renew: n.Renew, Tickets: tickets, Logger: n.cfg.Logger,
 		Propose: n.proposeCommand,
-		Seal:    n.secrets.SealSecret, Open: n.secrets.OpenSecret, Ask: n.askProject,
+		Seal:    n.secrets.SealSecret, Open: n.secrets.OpenSecret, Ask: n.requestProject,
 		Secret: func(ctx context.Context, name string) (server, username, secret string, err error) {
 			c, err := n.secrets.Credential(ctx, name)
 			return c.Server, c.Username, c.Secret, err
@@ -25,8 +25,8 @@ func (n *Node) openCerts() error {
 	return nil
 }
 
-// askProject sends a GET request to a project through the ingress, as if over HTTPS, and returns the status code.
-func (n *Node) askProject(ctx context.Context, project, path string) (status int, err error) {
+// requestProject sends a GET request to a project through the ingress, as if over HTTPS, and returns the status code.
+func (n *Node) requestProject(ctx context.Context, project, path string) (status int, err error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+project+"."+n.fsm.State().Settings().BaseDomain+path, http.NoBody)
 	if err != nil {
 		return 0, err

@@ -96,7 +96,7 @@ func (n *Node) openMembership() {
 		CatchUp: n.catchUp, Bundle: n.bundle, SecretKeys: n.keys.Keys, Tokens: &member.TokenAges{}}
 	n.announcer = &member.Announcer{Node: id.NodeID, Incarnation: id.Incarnation, PreviousAddr: id.clusterAddr(), Book: n.addresses,
 		Replica: n.fsm, Raft: n.cluster, Port: n.port, Client: n.peers().Client, SplitFrom: n.fence.SplitFrom,
-		CaughtUp: n.readiness.IsCaughtUp, SaveAddrs: n.rememberAddresses, Logger: logger}
+		CaughtUp: n.readiness.IsCaughtUp, SaveAddrs: n.saveAddresses, Logger: logger}
 }
 
 // The following methods are for components that are opened before the cluster, and use it only once the node runs.

@@ -161,8 +161,8 @@ func (c Config) validate() error {
 // SettingsFile stores the settings given at init, join or restore in the data directory, for later starts.
 const SettingsFile = "settings.yaml"
 
-// keepSettings writes SettingsFile. It must be written before the identity, which marks the node as created.
-func (c Config) keepSettings() error {
+// saveSettings writes SettingsFile. It must be written before the identity, which marks the node as created.
+func (c Config) saveSettings() error {
 	if len(c.Settings) == 0 {
 		return nil
 	}
@@ -193,4 +193,14 @@ func (c Config) advertised(listen string) string {
 		host = c.Advertise
 	}
 	return net.JoinHostPort(host, port)
+}
+
+// withIdentity fills in missing addresses from the identity, and applies the defaults.
+func (c Config) withIdentity(id Identity) Config {
+	c.Advertise = cmp.Or(c.Advertise, id.Advertise)
+	c.ClusterAddr = cmp.Or(c.ClusterAddr, id.ClusterAddr)
+	c.APIAddr = cmp.Or(c.APIAddr, id.APIAddr)
+	c.IngressAddr = cmp.Or(c.IngressAddr, id.IngressAddr)
+	c.IngressTLSAddr = cmp.Or(c.IngressTLSAddr, id.IngressTLSAddr)
+	return c.withDefaults()
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Every way of starting Raft uses the configured timings. Invalid ones are refused, and nothing is left behind.
-func TestRaftTimingsReachTheGroup(t *testing.T) {
+func TestRaftTimingsAreApplied(t *testing.T) {
 	impossible := cluster.Timing{Lease: time.Second}
 	dir := filepath.Join(t.TempDir(), "n1")
 	cfg := config(dir)

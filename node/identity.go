@@ -36,8 +36,8 @@ type Identity struct {
 	Docker bool `json:"docker,omitempty"`
 }
 
-// noted is the identity as currently stored on disk.
-type noted struct {
+// storedIdentity is the identity as currently stored on disk.
+type storedIdentity struct {
 	sync.Mutex
 	Identity
 }
@@ -80,30 +80,30 @@ func (id Identity) save(dataDir string) error {
 
 // remember updates the identity on disk. n.identity keeps its value from startup.
 func (n *Node) remember(change func(*Identity)) error {
-	n.noted.Lock()
-	defer n.noted.Unlock()
-	id := n.noted.Identity
+	n.stored.Lock()
+	defer n.stored.Unlock()
+	id := n.stored.Identity
 	change(&id)
-	if id == n.noted.Identity {
+	if id == n.stored.Identity {
 		return nil
 	}
 	if err := id.save(n.cfg.DataDir); err != nil {
 		return err
 	}
-	n.noted.Identity = id
+	n.stored.Identity = id
 	return nil
 }
 
-// claim creates the data directory. It fails if the directory is not empty.
-func claim(dataDir string) error {
+// createDataDir creates the data directory. It fails if the directory is not empty.
+func createDataDir(dataDir string) error {
 	if err := os.MkdirAll(dataDir, 0o711); err != nil {
 		return errs.New(errs.Invalid, "create the data directory: %w", err).WithField("data")
 	}
-	return vacant(dataDir)
+	return checkEmpty(dataDir)
 }
 
-// vacant returns an error if the data directory is not empty.
-func vacant(dataDir string) error {
+// checkEmpty returns an error if the data directory is not empty.
+func checkEmpty(dataDir string) error {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read data directory: %w", err)
@@ -118,8 +118,8 @@ func vacant(dataDir string) error {
 	return nil
 }
 
-// rememberAddresses saves the current addresses as the defaults for the next start.
-func (n *Node) rememberAddresses() error {
+// saveAddresses saves the current addresses as the defaults for the next start.
+func (n *Node) saveAddresses() error {
 	for _, addr := range []string{n.cfg.ClusterAddr, n.cfg.APIAddr, n.cfg.IngressAddr} {
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "0" {
 			return nil // ephemeral ports change at every start

@@ -19,34 +19,25 @@ import (
 	"kontiki/inventory"
 )
 
-// secured holds the HTTPS ingress server and the API that is served through it.
-type secured struct {
-	ingressTLS *http.Server // the HTTPS counterpart of Node.ingress
-
-	apiListener net.Listener
-	api         http.Handler
-	apiEnds     context.Context // cancelled to end API streams that go through the ingress
-	endAPI      context.CancelFunc
-}
-
-// ingressListeners holds the ingress listeners.
+// ingressListeners holds the ingress listeners and their servers.
 type ingressListeners struct {
-	plain, overTLS ingressListener
-	// checks is a loopback address for health checks, used if another process held the HTTP port at startup; otherwise
+	plain, overTLS      ingressListener
+	ingress, ingressTLS *http.Server // they serve once the node has a state
+	// probes is a loopback address for health checks, used if another process held the HTTP port at startup; otherwise
 	// nil.
-	checks *listen.Reservation
+	probes *listen.Reservation
 }
 
 // ingressListener is an HTTP or HTTPS ingress address.
 type ingressListener struct {
-	scheme string
-	want   string                             // configured host:port
-	held   atomic.Pointer[listen.Reservation] // nil while another process holds the address
+	scheme      string
+	configured  string                             // configured host:port
+	reservation atomic.Pointer[listen.Reservation] // nil while another process holds the address
 }
 
 // addr returns the bound address, or "" while another process holds it.
 func (e *ingressListener) addr() string {
-	if r := e.held.Load(); r != nil {
+	if r := e.reservation.Load(); r != nil {
 		return r.Addr().String()
 	}
 	return ""
@@ -56,36 +47,36 @@ func (e *ingressListener) addr() string {
 // machine compete for it. A node that has served traffic before also starts without its HTTP port: the cluster needs
 // its vote and its containers, and other nodes relay traffic to it.
 func (n *Node) bind() error {
-	n.plain.scheme, n.plain.want = "http", n.cfg.IngressAddr
-	n.overTLS.scheme, n.overTLS.want = "https", n.cfg.tlsAddr()
-	err := n.hold(&n.plain)
+	n.plain.scheme, n.plain.configured = "http", n.cfg.IngressAddr
+	n.overTLS.scheme, n.overTLS.configured = "https", n.cfg.tlsAddr()
+	err := n.reserve(&n.plain)
 	if errors.Is(err, unix.EADDRINUSE) && n.identity.Served {
 		n.reportPortInUse(&n.plain, err)
-		if n.checks, err = listen.Reserve("127.0.0.1:0"); err == nil {
-			n.onClose(n.checks.Close)
+		if n.probes, err = listen.Reserve("127.0.0.1:0"); err == nil {
+			n.onClose(n.probes.Close)
 		}
 	}
 	if err != nil {
-		return taken("ingress_addr", n.plain.want, err)
+		return listenError("ingress_addr", n.plain.configured, err)
 	}
 	if n.apiListener, err = net.Listen("tcp", n.cfg.APIAddr); err != nil {
-		return taken("api_addr", n.cfg.APIAddr, err)
+		return listenError("api_addr", n.cfg.APIAddr, err)
 	}
 	n.onClose(func() { _ = n.apiListener.Close() }) // a server that ran has closed it already
-	switch err := n.hold(&n.overTLS); {
+	switch err := n.reserve(&n.overTLS); {
 	case errors.Is(err, unix.EADDRINUSE):
 		n.reportPortInUse(&n.overTLS, err)
 	case err != nil:
-		return taken("ingress_tls_addr", n.overTLS.want, err)
+		return listenError("ingress_tls_addr", n.overTLS.configured, err)
 	}
 	return nil
 }
 
-// hold reserves a listener's address. It fails with EADDRINUSE if another process holds it.
-func (n *Node) hold(e *ingressListener) error {
-	r, err := listen.Reserve(e.want)
+// reserve reserves a listener's address. It fails with EADDRINUSE if another process holds it.
+func (n *Node) reserve(e *ingressListener) error {
+	r, err := listen.Reserve(e.configured)
 	if err == nil {
-		e.held.Store(r)
+		e.reservation.Store(r)
 		n.onClose(r.Close)
 	}
 	return err
@@ -93,7 +84,7 @@ func (n *Node) hold(e *ingressListener) error {
 
 // reportPortInUse logs, and tells the leader, that an ingress address is in use by another process.
 func (n *Node) reportPortInUse(e *ingressListener, err error) {
-	n.cfg.Logger.Warn("ingress port is in use by another process; this node cannot serve traffic on it until it is free", "address", e.want, "scheme", e.scheme, "error", err)
+	n.cfg.Logger.Warn("ingress port is in use by another process; this node cannot serve traffic on it until it is free", "address", e.configured, "scheme", e.scheme, "error", err)
 	n.hints.Notify("", "another process is using the port for "+e.scheme)
 }
 
@@ -101,16 +92,16 @@ func (n *Node) reportPortInUse(e *ingressListener, err error) {
 func (n *Node) unserved() (out []inventory.Unserved) {
 	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
 		if e.addr() == "" {
-			out = append(out, inventory.Unserved{Scheme: e.scheme, Address: e.want})
+			out = append(out, inventory.Unserved{Scheme: e.scheme, Address: e.configured})
 		}
 	}
 	return out
 }
 
-// probed returns the ingress address for this node's health checks.
-func (n *Node) probed() string {
-	if n.checks != nil {
-		return n.checks.Addr().String()
+// probeAddr returns the ingress address for this node's health checks.
+func (n *Node) probeAddr() string {
+	if n.probes != nil {
+		return n.probes.Addr().String()
 	}
 	return n.plain.addr()
 }
@@ -126,27 +117,27 @@ func (n *Node) tlsPort() int {
 // startIngress starts the HTTP and HTTPS ingress servers. If another process holds an address, that server starts once it
 // is free.
 func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal context.CancelCauseFunc) error {
-	if n.checks != nil {
-		l, err := n.checks.Listen()
+	if n.probes != nil {
+		l, err := n.probes.Listen()
 		if err != nil {
 			return err
 		}
 		wg.Go(func() { server{name: "ingress", http: n.ingress, listener: ingress.Listener(l, nil)}.run(fatal) })
 	}
 	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
-		known := e.addr() == ""
-		s, err := n.enter(e)
+		reported := e.addr() == ""
+		s, err := n.startListening(e)
 		switch {
 		case err == nil:
 			wg.Go(func() { s.run(fatal) })
 			continue
-		case !errors.Is(err, unix.EADDRINUSE) || e == &n.plain && n.checks == nil:
+		case !errors.Is(err, unix.EADDRINUSE) || e == &n.plain && n.probes == nil:
 			return err
-		case !known: // two nodes that start at once can both have bound it
+		case !reported: // two nodes that start at once can both have bound it
 			n.reportPortInUse(e, err)
 		}
 		wg.Go(func() {
-			if s, free := n.enterLater(ctx, e); free {
+			if s, free := n.listenWhenFree(ctx, e); free {
 				s.run(fatal)
 			}
 		})
@@ -154,20 +145,20 @@ func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal conte
 	return nil
 }
 
-// enter starts listening on an ingress address. It fails with EADDRINUSE if another process holds it.
-func (n *Node) enter(e *ingressListener) (s server, err error) {
-	r := e.held.Load()
+// startListening starts listening on an ingress address. It fails with EADDRINUSE if another process holds it.
+func (n *Node) startListening(e *ingressListener) (s server, err error) {
+	r := e.reservation.Load()
 	if r == nil {
-		if r, err = listen.Reserve(e.want); err != nil {
+		if r, err = listen.Reserve(e.configured); err != nil {
 			return s, err
 		}
 	}
 	l, err := r.Listen()
 	if err != nil {
-		e.held.Store(nil)
+		e.reservation.Store(nil)
 		return s, err
 	}
-	e.held.Store(r)
+	e.reservation.Store(r)
 	s = server{name: "ingress", http: n.ingress, listener: ingress.Listener(l, n.cfg.Trusted)}
 	if e == &n.overTLS {
 		s.http, s.listener = n.ingressTLS, tls.NewListener(s.listener, n.certs.TLS())
@@ -175,8 +166,8 @@ func (n *Node) enter(e *ingressListener) (s server, err error) {
 	return s, nil
 }
 
-// enterLater waits until the address is free and starts listening. It returns false if ctx is cancelled first.
-func (n *Node) enterLater(ctx context.Context, e *ingressListener) (server, bool) {
+// listenWhenFree waits until the address is free and starts listening. It returns false if ctx is cancelled first.
+func (n *Node) listenWhenFree(ctx context.Context, e *ingressListener) (server, bool) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
@@ -185,26 +176,26 @@ func (n *Node) enterLater(ctx context.Context, e *ingressListener) (server, bool
 		case <-ctx.Done():
 			return server{}, false
 		}
-		s, err := n.enter(e)
+		s, err := n.startListening(e)
 		if err != nil {
 			continue
 		}
-		n.cfg.Logger.Info("ingress port is free again; serving traffic on it", "address", e.want, "scheme", e.scheme)
+		n.cfg.Logger.Info("ingress port is free again; serving traffic on it", "address", e.configured, "scheme", e.scheme)
 		n.hints.Notify("", "the port for "+e.scheme+" is available again")
 		return s, true
 	}
 }
 
-// handshakeWithin is the TLS handshake timeout. It is long because a handshake may wait for a host's first certificate
+// handshakeTimeout is the TLS handshake timeout. It is long because a handshake may wait for a host's first certificate
 // to be issued.
-const handshakeWithin = 30 * time.Second
+const handshakeTimeout = 30 * time.Second
 
-// serveUsers creates the HTTP and HTTPS ingress servers.
-func (n *Node) serveUsers(h http.Handler) {
+// createIngressServers creates the HTTP and HTTPS ingress servers.
+func (n *Node) createIngressServers(h http.Handler) {
 	n.ingress, n.ingressTLS = n.httpServer(h), n.httpServer(h)
 	n.ingress.Protocols, n.ingressTLS.Protocols = ingress.Protocols(), ingress.Protocols()
 	n.ingress.ConnContext, n.ingressTLS.ConnContext = ingress.ConnContext, ingress.ConnContext
-	n.ingressTLS.ReadHeaderTimeout = handshakeWithin
+	n.ingressTLS.ReadHeaderTimeout = handshakeTimeout
 }
 
 // checkListening returns an error while another process holds the HTTP port.
@@ -212,5 +203,5 @@ func (n *Node) checkListening() error {
 	if n.plain.addr() != "" {
 		return nil
 	}
-	return errs.New(errs.Unavailable, "another process is using %s, where node %q should serve traffic", n.plain.want, n.ID()).WithHint("for details, run: kontiki status")
+	return errs.New(errs.Unavailable, "another process is using %s, where node %q should serve traffic", n.plain.configured, n.ID()).WithHint("for details, run: kontiki status")
 }

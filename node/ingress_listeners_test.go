@@ -76,10 +76,10 @@ func (s toNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	return s.RoundTripper.RoundTrip(r)
 }
 
-func TestEveryNodeServesUsersOverTLS(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestEveryNodeServesHTTPS(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2 := join(t, c, n1, "n2")
 	deploy(t, c, "hello", "first")
 	const host = "hello.kontiki.localhost"
@@ -103,16 +103,16 @@ func TestEveryNodeServesUsersOverTLS(t *testing.T) {
 	}
 	if conn, err := net.Dial("tcp", addr); err == nil {
 		_ = conn.Close()
-		t.Error("a node that has stopped takes connections over TLS")
+		t.Error("a stopped node accepts HTTPS connections")
 	}
 }
 
 // The HTTPS port may be in use: nodes can share a machine, and older data directories do not configure it. Other nodes
 // report the problem, and the node binds the port once it is free.
-func TestATakenPortForTLSIsNoFailure(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestNodeStartsWhileHTTPSPortIsInUse(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	l, err := net.Listen("tcp", freeAddr())
 	if err != nil {
 		t.Fatal(err)
@@ -133,11 +133,11 @@ func TestATakenPortForTLSIsNoFailure(t *testing.T) {
 		return err
 	})
 	if n2.TLSAddr() != "" {
-		t.Errorf("it says that it listens on %s", n2.TLSAddr())
+		t.Errorf("it reports the HTTPS address %s", n2.TLSAddr())
 	}
-	awaitPortTaken(t, c, api.SeverityInfo, "node n2 cannot serve traffic over HTTPS at "+l.Addr().String()+": the port is in use by another process")
+	awaitPortAlert(t, c, api.SeverityInfo, "node n2 cannot serve traffic over HTTPS at "+l.Addr().String()+": the port is in use by another process")
 	roots := certify(t, n1, host)
-	awaitPortTaken(t, c, api.SeverityWarning, "over HTTPS at "+l.Addr().String())
+	awaitPortAlert(t, c, api.SeverityWarning, "over HTTPS at "+l.Addr().String())
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func TestATakenPortForTLSIsNoFailure(t *testing.T) {
 		}
 		return res.Body.Close()
 	})
-	awaitPortTaken(t, c, "", "")
+	awaitPortAlert(t, c, "", "")
 	if err := n2.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -160,8 +160,8 @@ func TestATakenPortForTLSIsNoFailure(t *testing.T) {
 	}
 }
 
-// awaitPortTaken waits for an ingress port alert of the given severity, or for none if severity is "".
-func awaitPortTaken(t *testing.T, c *client.Client, severity, message string) {
+// awaitPortAlert waits for an ingress port alert of the given severity, or for none if severity is "".
+func awaitPortAlert(t *testing.T, c *client.Client, severity, message string) {
 	t.Helper()
 	await(t, "an alert about a port: "+severity, func() error {
 		health, err := c.MonitoringHealth(t.Context())
@@ -181,8 +181,8 @@ func awaitPortTaken(t *testing.T, c *client.Client, severity, message string) {
 
 // On its first start, a node exits if its ingress port is in use, so that the operator can choose another. On later
 // starts it runs without the port: it deploys, its API responds, and load balancers send users elsewhere.
-func TestATakenPortForUsers(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestHTTPPortInUse(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	occupy := func() net.Listener {
 		l, err := net.Listen("tcp", cfg.IngressAddr)
 		if err != nil {
@@ -197,20 +197,20 @@ func TestATakenPortForUsers(t *testing.T) {
 	}
 	_ = l.Close()
 	n := start(t, cfg)
-	await(t, "the node to let users in", n.Serves)
+	await(t, "the node to accept traffic", n.Serves)
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
 
 	l = occupy()
 	n = start(t, cfg)
-	c := dial(t, made.Token, n)
-	awaitPortTaken(t, c, api.SeverityCritical, "node n1 cannot serve traffic over HTTP at "+cfg.IngressAddr)
+	c := dial(t, created.Token, n)
+	awaitPortAlert(t, c, api.SeverityCritical, "node n1 cannot serve traffic over HTTP at "+cfg.IngressAddr)
 	if d := deploy(t, c, "hello", "first"); d.Status != fsm.StatusActive {
 		t.Errorf("a deployment there: %+v", d.Failure)
 	}
 	if err := c.Ready(t.Context()); errs.CodeOf(err) != errs.Unavailable || !strings.Contains(err.Error(), cfg.IngressAddr) {
-		t.Errorf("load balancers are told %v", err)
+		t.Errorf("the readiness check returns %v", err)
 	}
 	_ = l.Close()
 	await(t, "the node to serve users", n.Serves)
@@ -218,21 +218,21 @@ func TestATakenPortForUsers(t *testing.T) {
 	if got, err := browse(n, "hello.kontiki.localhost", "/about.html"); err != nil || got != "about.html first" {
 		t.Errorf("answered %q, %v", got, err)
 	}
-	awaitPortTaken(t, c, "", "")
+	awaitPortAlert(t, c, "", "")
 }
 
-func TestTheDefaultAddressForTLS(t *testing.T) {
+func TestDefaultHTTPSAddress(t *testing.T) {
 	for plain, want := range map[string]string{":7480": ":7443", "127.0.0.1:9000": "127.0.0.1:7443", "[::1]:80": "[::1]:7443"} {
 		if got := (Config{IngressAddr: plain}).tlsAddr(); got != want {
-			t.Errorf("beside %s it is %s, want %s", plain, got, want)
+			t.Errorf("for the HTTP address %s: got %s, want %s", plain, got, want)
 		}
 	}
-	if got := (Config{}).from(Identity{IngressTLSAddr: "127.0.0.1:9443"}).tlsAddr(); got != "127.0.0.1:9443" {
+	if got := (Config{}).withIdentity(Identity{IngressTLSAddr: "127.0.0.1:9443"}).tlsAddr(); got != "127.0.0.1:9443" {
 		t.Errorf("the data directory's own address becomes %s", got)
 	}
 	cfg := Config{DataDir: "d", APIAddr: ":7443"}.withDefaults()
 	if err := cfg.validate(); err != nil {
-		t.Errorf("a configuration from before with the same port is refused: %v", err)
+		t.Errorf("an older configuration that uses the default HTTPS port is rejected: %v", err)
 	}
 	cfg.IngressTLSAddr = ":7443"
 	if err := cfg.validate(); err == nil {
@@ -242,14 +242,14 @@ func TestTheDefaultAddressForTLS(t *testing.T) {
 
 // The API behaves the same through its ingress host as on its own port, for uploads, streams and errors.
 func TestTheAPIThroughTheIngress(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n := start(t, cfg)
 	const host = "kontiki.example.org"
 	if _, err := n.cluster.Propose(t.Context(), fsm.NewCommand(fsm.SettingsPut{From: n.fsm.State().Cluster().ModifyIndex, Settings: apiDomain(n, host)}, "test")); err != nil {
 		t.Fatal(err)
 	}
 	roots := certify(t, n, host)
-	c, err := client.New(client.Config{Addresses: []string{"https://" + host}, Token: made.Token, HTTPClient: overTLS(t, n, roots, host)})
+	c, err := client.New(client.Config{Addresses: []string{"https://" + host}, Token: created.Token, HTTPClient: overTLS(t, n, roots, host)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,14 +259,14 @@ func TestTheAPIThroughTheIngress(t *testing.T) {
 		t.Errorf("the deployment is %s", d.Status)
 	}
 	if _, err := c.Deployment(t.Context(), "01ARZ3NDEKTSV4RRFFQ69G5FAV"); err == nil {
-		t.Error("a deployment that is not there is answered")
+		t.Error("a missing deployment was found")
 	}
 
 	ended := make(chan error, 1)
 	begun := make(chan struct{}, 1)
 	go func() { // an endless stream must not block shutdown
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+host+"/api/events", nil)
-		r.Header.Set("Authorization", "Bearer "+made.Token)
+		r.Header.Set("Authorization", "Bearer "+created.Token)
 		res, err := overTLS(t, n, roots, host).Do(r)
 		if err == nil && res.Header.Get("Content-Type") != api.ContentTypeEvent {
 			err = errors.New(res.Status)

@@ -12,11 +12,11 @@ import (
 )
 
 // Anything removed from what a node serves is restored by a committed repair after the leader's next full pass.
-func TestWhatIsTakenAwayComesBack(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestDeletedSiteFilesAreRepaired(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	cfg.FullPass = 100 * time.Millisecond
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2 := join(t, c, n1, "n2")
 	await(t, "n2 to be ready", func() error {
 		if n := n1.fsm.State().Node("n2"); n == nil || n.State != fsm.NodeReady {
@@ -42,13 +42,13 @@ func TestWhatIsTakenAwayComesBack(t *testing.T) {
 			}
 		}
 	}
-	mended := map[string]bool{}
+	repaired := map[string]bool{}
 	for r := range n1.fsm.State().Repairs() {
 		if r.Kind == fsm.RepairPlace && r.Deployment == d.ID {
-			mended[r.Node] = true
+			repaired[r.Node] = true
 		}
 	}
-	if !mended["n1"] || !mended["n2"] {
-		t.Errorf("repairs were ordered of %v", mended)
+	if !repaired["n1"] || !repaired["n2"] {
+		t.Errorf("repairs were ordered for %v", repaired)
 	}
 }

@@ -17,10 +17,10 @@ import (
 	"kontiki/internal/peer"
 )
 
-func TestANodeThatWasRemovedStopsAndStaysOut(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestRemovedNodeStopsAndCannotRejoin(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2, _ := join(t, c, n1, "n2"), join(t, c, n1, "n3")
 	await(t, "n2 to vote", func() error {
 		if n1.voters() != 3 {
@@ -66,9 +66,9 @@ func TestANodeThatWasRemovedStopsAndStaysOut(t *testing.T) {
 
 // A node that has joined but never started is in the state but not yet in the Raft group.
 func TestANodeThatNeverStartedCanBeRemoved(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	tok, err := c.CreateJoinToken(t.Context(), 0)
 	if err != nil {
 		t.Fatal(err)
@@ -88,9 +88,9 @@ func TestANodeThatNeverStartedCanBeRemoved(t *testing.T) {
 }
 
 func TestAJoinTokenAdmitsOneNode(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	tok, err := c.CreateJoinToken(t.Context(), 0)
 	if err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestAJoinTokenAdmitsOneNode(t *testing.T) {
 	}
 	at = n1.port.Addr()
 	if err := ask("n2", tok.Token); errs.CodeOf(err) != errs.Unavailable || !strings.Contains(err.Error(), at) || !strings.Contains(err.Error(), "use the API port") {
-		t.Errorf("at the port for nodes: %v", err)
+		t.Errorf("at the cluster port: %v", err)
 	}
 	at = n1.api
 	if err := ask("n2", tok.Token); err != nil {
@@ -119,15 +119,15 @@ func TestAJoinTokenAdmitsOneNode(t *testing.T) {
 		t.Errorf("a used token: %v", err)
 	}
 	if err := ask("n3", "kj1."+strings.Repeat("0", 64)+".x"); err == nil {
-		t.Error("a token with another CA's fingerprint admits")
+		t.Error("a token with another CA's fingerprint was accepted")
 	}
 }
 
 func TestJoinAttemptsWithoutATokenWriteNothing(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
-	await(t, "the node to have introduced itself", func() error {
+	c := dial(t, created.Token, n1)
+	await(t, "the node to register", func() error {
 		if me := n1.fsm.State().Node("n1"); me.Engine != EngineEmbedded || me.Certificate.Latest == "" {
 			return errs.New(errs.Unavailable, "not yet")
 		}
@@ -135,7 +135,7 @@ func TestJoinAttemptsWithoutATokenWriteNothing(t *testing.T) {
 	})
 	before := n1.fsm.Applied()
 	for range 3 {
-		_, err := c.Join(t.Context(), api.JoinRequest{Token: "kj1." + made.Fingerprint + ".guess", CSR: []byte("no request"),
+		_, err := c.Join(t.Context(), api.JoinRequest{Token: "kj1." + created.Fingerprint + ".guess", CSR: []byte("no request"),
 			Node: api.JoinNode{ID: "n2", ClusterAddr: "127.0.0.1:1", APIAddr: "127.0.0.1:2", IngressAddr: "127.0.0.1:3"}})
 		if err == nil {
 			t.Fatal("admitted")
@@ -148,12 +148,12 @@ func TestJoinAttemptsWithoutATokenWriteNothing(t *testing.T) {
 
 // A removed node with an open connection gets an error that it recognizes. Otherwise a node that missed its removal
 // would run forever.
-func TestARemovedNodeIsToldOnAnOpenConnection(t *testing.T) {
+func TestRemovalIsReportedOnAnOpenConnection(t *testing.T) {
 	w := httptest.NewRecorder()
 	peer.Refuse(w, errs.New(errs.RemovedPeer, "node %q was removed from this cluster", "n2").WithHint("join under a new ID"))
 	var told api.ErrorBody
 	if err := json.Unmarshal(w.Body.Bytes(), &told); err != nil || told.Error.Code != errs.RemovedPeer || told.Error.Hint == "" ||
 		w.Code != errs.Status(errs.RemovedPeer) {
-		t.Errorf("it is told %d %s, %v", w.Code, w.Body, err)
+		t.Errorf("got %d %s, %v", w.Code, w.Body, err)
 	}
 }

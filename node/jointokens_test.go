@@ -12,7 +12,7 @@ import (
 
 // A join token is created by a node whose clock is behind by more than the token's lifetime, and is used immediately on
 // another node.
-func TestAJoinTokenOfANodeWhoseClockIsBehind(t *testing.T) {
+func TestJoinTokenToleratesClockSkew(t *testing.T) {
 	cfg, _ := initNode(t, "n1")
 	n1 := start(t, cfg)
 	cmd := fsm.NewCommand(fsm.JoinTokenCreate{ID: member.JoinTokenID("secret"), ExpiresAt: fsm.Now() - 5*60_000}, "test")
@@ -29,9 +29,9 @@ func TestAJoinTokenOfANodeWhoseClockIsBehind(t *testing.T) {
 
 // The leader tracks the other nodes' clocks without any client request.
 func TestALeaderComparesClocks(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	join(t, dial(t, made.Token, n1), n1, "n2")
+	join(t, dial(t, created.Token, n1), n1, "n2")
 	await(t, "the leader knows the clock of n2", func() error {
 		status, _, _ := n1.leader.Local()
 		if ahead, known := status.Clocks["n2"]; !known || ahead < -3000 || ahead > 3000 {

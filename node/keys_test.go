@@ -22,10 +22,10 @@ func group(t *testing.T, count int) []*started {
 // groupOf is like group, with a modified configuration.
 func groupOf(t *testing.T, count int, change func(*Config)) []*started {
 	t.Helper()
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	change(&cfg)
 	nodes := []*started{start(t, cfg)}
-	c := dial(t, made.Token, nodes[0])
+	c := dial(t, created.Token, nodes[0])
 	for i := 2; i <= count; i++ {
 		nodes = append(nodes, joinAs(t, c, nodes[0], fmt.Sprintf("n%d", i), change))
 	}
@@ -51,7 +51,7 @@ func (s *started) propose(t *testing.T, bodies ...fsm.Body) {
 }
 
 func TestANodeThatJoinsHasTheKeys(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	n1.propose(t, fsm.ProjectCreate{Name: "p"})
 	if _, err := n1.secrets.Rotate(t.Context(), "root"); err != nil {
@@ -61,13 +61,13 @@ func TestANodeThatJoinsHasTheKeys(t *testing.T) {
 	if len(ids) != 2 || !slices.Contains(ids, n1.fsm.State().Cluster().SecretKey) {
 		t.Fatalf("%v", ids)
 	}
-	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
+	n2 := join(t, dial(t, created.Token, n1), n1, "n2")
 	if got := n2.keys.IDs(); !slices.Equal(got, ids) {
 		t.Errorf("n2 has the keys %v, n1 %v", got, ids)
 	}
 }
 
-func TestANodeGetsAKeyItLacksFromTheOthers(t *testing.T) {
+func TestMissingKeyIsFetchedFromPeers(t *testing.T) {
 	nodes := group(t, 2)
 	n1, n2 := nodes[0], nodes[1]
 	sealed, err := n2.secrets.SealSecret(t.Context(), "hook/p", "value")
@@ -92,13 +92,13 @@ func TestANodeGetsAKeyItLacksFromTheOthers(t *testing.T) {
 		}
 	}
 	if _, err := n1.secrets.SealEnv(t.Context(), map[string]string{"A": "a"}); errs.CodeOf(err) != errs.KeyMissing || !errs.Transient(err) {
-		t.Errorf("a key that nobody has: %v", err)
+		t.Errorf("a key that no node has: %v", err)
 	}
 	if err := n2.keys.Add(sealed.Key, key); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n1.secrets.SealEnv(t.Context(), map[string]string{"A": "a"}); err != nil {
-		t.Errorf("a key that somebody has again: %v", err)
+		t.Errorf("a key that is available again: %v", err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -106,7 +106,7 @@ func TestANodeGetsAKeyItLacksFromTheOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := n1.secrets.OpenSecret(ended, "hook/p", sealed); err == nil {
-		t.Error("a caller that is gone is answered")
+		t.Error("a cancelled request succeeded")
 	}
 }
 
@@ -162,7 +162,7 @@ func TestRotationNeedsAMajority(t *testing.T) {
 }
 
 // A removed node cannot fetch a key, even though its certificate is valid for years.
-func TestARemovedNodeIsGivenNoKey(t *testing.T) {
+func TestRemovedNodeCannotFetchKeys(t *testing.T) {
 	nodes := group(t, 3)
 	n1, n2 := nodes[0], nodes[1]
 	url := "https://" + n1.port.Addr() + "/keys/" + n1.fsm.State().Cluster().SecretKey
@@ -185,7 +185,7 @@ func TestARemovedNodeIsGivenNoKey(t *testing.T) {
 		return nil
 	})
 	if status, err := ask(); err != nil || status != http.StatusForbidden {
-		t.Errorf("a removed node is answered %d, %v", status, err)
+		t.Errorf("the response to a removed node is %d, %v", status, err)
 	}
 	if err := n2.stop(); err != nil && errs.CodeOf(err) != errs.RemovedPeer {
 		t.Fatal(err)

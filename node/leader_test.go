@@ -15,7 +15,7 @@ import (
 )
 
 // Only the leader receives inventories and hints. Any node can report the leader's status.
-func TestWhoIsToldWhat(t *testing.T) {
+func TestOnlyTheLeaderReceivesInventoriesAndHints(t *testing.T) {
 	nodes := group(t, 2)
 
 	await(t, "a leader's full pass", func() error {
@@ -45,7 +45,7 @@ func TestWhoIsToldWhat(t *testing.T) {
 		t.Errorf("the leader is refused: %v", err)
 	}
 	if err := ask(follower, leader); err == nil {
-		t.Error("a follower is told what the leader has")
+		t.Error("a follower can read the leader's inventory")
 	}
 	r, err := leader.inventories.Fetch(t.Context(), follower.ID(), inventory.Query{})
 	if err != nil || r.Disk.Total == 0 || r.Disk.Free == 0 {
@@ -62,7 +62,7 @@ func TestWhoIsToldWhat(t *testing.T) {
 	}
 	hint := peer.Call{Method: http.MethodPost, Path: "/hint", In: []inventory.Hint{}}
 	if err := leader.askPeer(t.Context(), follower.ID(), hint, nil); errs.CodeOf(err) != errs.NotLeader {
-		t.Errorf("a follower takes hints: %v", err)
+		t.Errorf("a follower accepts hints: %v", err)
 	}
 }
 
@@ -76,9 +76,9 @@ func TestLogLevelOfAnotherNode(t *testing.T) {
 		t.Errorf("%+v, %v, level %s", out, err, level.Level())
 	}
 	if _, err := nodes[0].logLevel.Set(t.Context(), nodes[1].ID(), api.LogLevel{Level: "loud"}); errs.CodeOf(err) != errs.Invalid {
-		t.Errorf("a level that is none: %v", err)
+		t.Errorf("an invalid level: %v", err)
 	}
 	if _, err := nodes[0].logLevel.Set(t.Context(), "nobody", api.LogLevel{Level: "info"}); errs.CodeOf(err) != errs.NotFound {
-		t.Errorf("a node that is none: %v", err)
+		t.Errorf("an unknown node: %v", err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 // The only node that serves a project is removed while the project is continuously requested through another node. The
 // project is moved first, and no request fails.
 func TestRemovingTheOnlyNodeThatServesDropsNoRequest(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, sent := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, sent.Token, n1)
 	nodes := map[string]*started{"n1": n1, "n2": join(t, c, n1, "n2"), "n3": join(t, c, n1, "n3")}
 	await(t, "three voters in contact", func() error {
 		for id := range nodes {
@@ -36,23 +36,23 @@ func TestRemovingTheOnlyNodeThatServesDropsNoRequest(t *testing.T) {
 		return nil
 	})
 	only := d.Instances[0].Node
-	var asked *started
+	var entry *started
 	for id, n := range nodes {
 		if id != only {
-			asked = n
+			entry = n
 		}
 	}
-	await(t, "the switch to be applied there", func() error { _, err := browse(asked, "hello.kontiki.localhost", "/about.html"); return err })
+	await(t, "the switch to be applied there", func() error { _, err := browse(entry, "hello.kontiki.localhost", "/about.html"); return err })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- askUntil(ctx, asked) }()
+	go func() { ended <- requestUntil(ctx, entry) }()
 
-	if err := dial(t, made.Token, asked).RemovePeer(t.Context(), only); err != nil {
+	if err := dial(t, sent.Token, entry).RemovePeer(t.Context(), only); err != nil {
 		t.Fatal(err)
 	}
 	await(t, "the node to be gone", func() error {
-		if n := asked.fsm.State().Node(only); n != nil {
+		if n := entry.fsm.State().Node(only); n != nil {
 			return fmt.Errorf("it is %s", n.State)
 		}
 		return nil
@@ -61,7 +61,7 @@ func TestRemovingTheOnlyNodeThatServesDropsNoRequest(t *testing.T) {
 		t.Error(err)
 	}
 	for range 100 {
-		if _, err := browse(asked, "hello.kontiki.localhost", "/"); err != nil {
+		if _, err := browse(entry, "hello.kontiki.localhost", "/"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,12 +71,12 @@ func TestRemovingTheOnlyNodeThatServesDropsNoRequest(t *testing.T) {
 	}
 }
 
-// askUntil requests a page repeatedly until ctx is done or a request fails.
-func askUntil(ctx context.Context, n *started) error {
-	for made := 0; ctx.Err() == nil; made++ {
+// requestUntil requests a page repeatedly until ctx is done or a request fails.
+func requestUntil(ctx context.Context, n *started) error {
+	for sent := 0; ctx.Err() == nil; sent++ {
 		body, err := browse(n, "hello.kontiki.localhost", "/about.html")
 		if err != nil || body != "about.html first" {
-			return fmt.Errorf("request %d is answered %q, %w", made, body, err)
+			return fmt.Errorf("request %d returned %q, %w", sent, body, err)
 		}
 	}
 	return nil

@@ -32,16 +32,16 @@ func admit(t *testing.T, c *client.Client, seed *started, id string) Config {
 func oldCluster(t *testing.T) (*started, InitResult) {
 	t.Helper()
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
-	made, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: fsm.Level1})
+	created, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: fsm.Level1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return start(t, cfg), made
+	return start(t, cfg), created
 }
 
-func TestTheLevelRisesWhenTheLastNodeIsThere(t *testing.T) {
-	n1, made := oldCluster(t)
-	c := dial(t, made.Token, n1)
+func TestLevelIsRaisedOnceAllNodesAreReady(t *testing.T) {
+	n1, created := oldCluster(t)
+	c := dial(t, created.Token, n1)
 	all := []Config{n1.cfg, admit(t, c, n1, "n2"), admit(t, c, n1, "n3")}
 	if err := n1.stop(); err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestTheLevelRisesWhenTheLastNodeIsThere(t *testing.T) {
 		all[i].Steady = 100 * time.Millisecond // set only now that the first node is no longer alone
 	}
 	n1, n2 := start(t, all[0]), start(t, all[1])
-	asked := dial(t, made.Token, n2)
+	asked := dial(t, created.Token, n2)
 	await(t, "two nodes that are steady", func() error {
 		up, err := asked.Upgrade(t.Context())
 		if err != nil || up.Level != fsm.Level1 || up.Newest != fsm.LevelNewest || up.Next != 0 {
@@ -78,9 +78,9 @@ func TestTheLevelRisesWhenTheLastNodeIsThere(t *testing.T) {
 // Losing the leader does not reset a node's ready time, so a cluster with flapping leadership can still raise its
 // level.
 func TestANodeStaysReadyWithoutALeader(t *testing.T) {
-	n1, made := oldCluster(t)
-	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
-	await(t, "two voters, and n1 to be ready for users", func() error {
+	n1, created := oldCluster(t)
+	n2 := join(t, dial(t, created.Token, n1), n1, "n2")
+	await(t, "two voters, and n1 to serve traffic", func() error {
 		if v := n1.voters(); v != 2 || n1.uptime.Duration() == 0 {
 			return fmt.Errorf("%d vote, it is ready for %s", v, n1.uptime.Duration())
 		}
@@ -103,9 +103,9 @@ func TestANodeStaysReadyWithoutALeader(t *testing.T) {
 }
 
 func TestAnUpgradeIsFinishedThroughAnyNode(t *testing.T) {
-	n1, made := oldCluster(t)
-	n2 := start(t, admit(t, dial(t, made.Token, n1), n1, "n2"))
-	c := dial(t, made.Token, n2)
+	n1, created := oldCluster(t)
+	n2 := start(t, admit(t, dial(t, created.Token, n1), n1, "n2"))
+	c := dial(t, created.Token, n2)
 	for range 2 { // the second time there is nothing to do
 		up, err := c.FinishUpgrade(t.Context())
 		if err != nil || up.Level != fsm.LevelNewest || up.Pending() || up.Next != 0 {
@@ -115,13 +115,13 @@ func TestAnUpgradeIsFinishedThroughAnyNode(t *testing.T) {
 }
 
 // A new cluster is at the newest level, and refuses a joining node of an earlier version without using up its token.
-func TestAnEarlierVersionIsToldAtTheDoor(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestOlderVersionCannotJoin(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	if l := n1.fsm.Level(); l != fsm.LevelNewest {
 		t.Fatalf("a new cluster is at level %d", l)
 	}
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	tok, err := c.CreateJoinToken(t.Context(), 0)
 	if err != nil {
 		t.Fatal(err)

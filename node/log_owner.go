@@ -19,20 +19,20 @@ const ownerFile = "owner"
 // claimLog checks that the Raft log in dir belongs to this node, or marks a new directory as its own. A mismatch is
 // errs.IdentityMismatch.
 func claimLog(dir string, id Identity) error {
-	mine := strings.Join([]string{id.ClusterID, id.NodeID, id.Incarnation}, " ") + "\n"
+	want := strings.Join([]string{id.ClusterID, id.NodeID, id.Incarnation}, " ") + "\n"
 	found, err := os.ReadFile(filepath.Join(dir, ownerFile))
-	if err == nil && string(found) == mine {
+	if err == nil && string(found) == want {
 		return nil
 	}
 	if err == nil {
-		return notMine(dir, id, "belongs to "+strings.TrimSpace(string(found)))
+		return logOwnerError(dir, id, "belongs to "+strings.TrimSpace(string(found)))
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read the owner of the Raft log: %w", err)
 	}
 	_, err = os.Lstat(filepath.Join(dir, "raft.db"))
 	if err == nil {
-		return notMine(dir, id, "has no owner file")
+		return logOwnerError(dir, id, "has no owner file")
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("look for a Raft log: %w", err)
@@ -40,11 +40,11 @@ func claimLog(dir string, id Identity) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create the directory for the Raft log: %w", err)
 	}
-	return disk.Replace(filepath.Join(dir, ownerFile), []byte(mine))
+	return disk.Replace(filepath.Join(dir, ownerFile), []byte(want))
 }
 
-func notMine(dir string, id Identity, what string) error {
-	return errs.New(errs.IdentityMismatch, "the Raft log in %s %s, but this is node %q of cluster %s", dir, what, id.NodeID, id.ClusterID).
+func logOwnerError(dir string, id Identity, problem string) error {
+	return errs.New(errs.IdentityMismatch, "the Raft log in %s %s, but this is node %q of cluster %s", dir, problem, id.NodeID, id.ClusterID).
 		WithHint("restore the directory as it was; if it is lost, move the data directory away, remove the node with "+
 			"kontiki peers remove %s on another one, and join again under a new ID", id.NodeID)
 }

@@ -18,10 +18,10 @@ func TestMain(m *testing.M) { os.Exit(postgrestest.Main(m)) }
 // mirroredNode starts a node with a mirror in an empty database.
 func mirroredNode(t *testing.T) (*started, *client.Client, *postgrestest.Database) {
 	db := postgrestest.Shared(t).Database(t)
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	cfg.Mirror.DSN = db.DSN()
 	n := start(t, cfg)
-	return n, dial(t, made.Token, n), db
+	return n, dial(t, created.Token, n), db
 }
 
 func awaitMirrored(t *testing.T, c *client.Client, index uint64) (s api.MirrorStatus) {
@@ -35,7 +35,7 @@ func awaitMirrored(t *testing.T, c *client.Client, index uint64) (s api.MirrorSt
 	return s
 }
 
-func TestTheLeaderMirrorsAndAnyNodeAsks(t *testing.T) {
+func TestMirrorIsManagedThroughAnyNode(t *testing.T) {
 	n, c, db := mirroredNode(t)
 	if _, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "hello"}); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestTheLeaderMirrorsAndAnyNodeAsks(t *testing.T) {
 	if status.Node != "n1" || status.Rows == 0 || status.LagEntries > 5 || status.LastError != nil || status.Reported == nil {
 		t.Errorf("%+v", status)
 	}
-	await(t, "the cluster to know how far the mirror is", func() error {
+	await(t, "the mirror's progress to be committed", func() error {
 		if m := n.fsm.State().Mirror(); m == nil || m.Applied == 0 {
 			return fmt.Errorf("%+v", m)
 		}
@@ -60,7 +60,7 @@ func TestTheLeaderMirrorsAndAnyNodeAsks(t *testing.T) {
 	if err != nil || found.Missing != 1 || db.Exec(t, "SELECT name FROM projects") != "hello" {
 		t.Errorf("verify through the follower: %+v, %v", found, err)
 	}
-	await(t, "what was found to be shown", func() error {
+	await(t, "the verification result to be shown", func() error {
 		s, err := c.Mirror(t.Context())
 		if err == nil && (s.Verified == nil || s.Verified.Missing != 1 || s.Verified.Found == 0) {
 			err = fmt.Errorf("%+v", s.Verified)
@@ -72,15 +72,15 @@ func TestTheLeaderMirrorsAndAnyNodeAsks(t *testing.T) {
 		t.Errorf("rebuild through the follower: %+v, %v", rebuilt, err)
 	}
 	if err := c.ForgetMirror(t.Context()); errs.CodeOf(err) != errs.Conflict {
-		t.Errorf("forgotten while there is one: %v", err)
+		t.Errorf("forgetting a configured mirror: %v", err)
 	}
 }
 
 // A node reports that its leader has no mirror configured.
 func TestALeaderWithoutAMirror(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n := start(t, cfg)
-	c := dial(t, made.Token, n)
+	c := dial(t, created.Token, n)
 	if _, err := n.verifyMirror(t.Context()); errs.CodeOf(err) != errs.Unavailable {
 		t.Errorf("verify: %v", err)
 	}
@@ -93,8 +93,8 @@ func TestALeaderWithoutAMirror(t *testing.T) {
 }
 
 // An invalid connection string prevents startup, but an unreachable database does not delay it.
-func TestWhatAMirrorNeedsToStart(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestStartupRequiresAValidDSNButNoDatabase(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	cfg.Mirror = MirrorConfig{DSN: "postgres://u:geheim@h:x/d"}
 	if _, err := Open(t.Context(), cfg); errs.CodeOf(err) != errs.Invalid || strings.Contains(fmt.Sprint(err, errs.From(err).Hint), "geheim") {
 		t.Errorf("%v", err)
@@ -104,11 +104,11 @@ func TestWhatAMirrorNeedsToStart(t *testing.T) {
 	}
 	cfg.Mirror = MirrorConfig{DSN: "host=" + filepath.Join(t.TempDir(), "none"), Password: "geheim"}
 	n := start(t, cfg)
-	c := dial(t, made.Token, n)
+	c := dial(t, created.Token, n)
 	if _, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "hello"}); err != nil {
 		t.Errorf("a write waits for the mirror: %v", err)
 	}
-	await(t, "the failure to be told", func() error {
+	await(t, "the failure to be reported", func() error {
 		s, err := c.Mirror(t.Context())
 		if err == nil && (s.LastError == nil || s.LagEntries == 0 || s.Reported == nil || s.Reported.Applied != 0) {
 			err = fmt.Errorf("%+v", s)

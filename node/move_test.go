@@ -14,8 +14,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// elsewhere returns the node's configuration with different ports.
-func (s *started) elsewhere() Config { return config(s.cfg.DataDir) }
+// withNewPorts returns the node's configuration with different ports.
+func (s *started) withNewPorts() Config { return config(s.cfg.DataDir) }
 
 func awaitSettled(t *testing.T, nodes ...*started) {
 	t.Helper()
@@ -34,19 +34,19 @@ func awaitSettled(t *testing.T, nodes ...*started) {
 
 // A node is restarted with new ports, and then without specifying any. Then all nodes move at once, and the only known
 // address is one that an operator gives to two of them.
-func TestNodesMove(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestNodesChangeAddress(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2 := join(t, c, n1, "n2")
 	n3 := join(t, c, n1, "n3")
 	awaitSettled(t, n1, n2, n3)
 	if err := n2.stop(); err != nil {
 		t.Fatal(err)
 	}
-	n2 = begin(t, n2.elsewhere())
+	n2 = begin(t, n2.withNewPorts())
 	awaitSettled(t, n1, n2, n3)
-	await(t, "the new address to be remembered", func() error {
+	await(t, "the new address to be saved", func() error {
 		if id, err := LoadIdentity(n2.cfg.DataDir); err != nil || id.clusterAddr() != n2.port.Addr() {
 			return fmt.Errorf("%+v, %v", id, err)
 		}
@@ -58,7 +58,7 @@ func TestNodesMove(t *testing.T) {
 	n2 = begin(t, Config{DataDir: n2.cfg.DataDir, Engine: EngineEmbedded})
 	awaitSettled(t, n1, n2, n3)
 
-	moved := []Config{n1.elsewhere(), n2.elsewhere(), n3.elsewhere()}
+	moved := []Config{n1.withNewPorts(), n2.withNewPorts(), n3.withNewPorts()}
 	for _, n := range []*started{n1, n2, n3} {
 		if err := n.stop(); err != nil {
 			t.Fatal(err)
@@ -72,10 +72,10 @@ func TestNodesMove(t *testing.T) {
 		}
 	})
 	awaitSettled(t, all...)
-	deploy(t, dial(t, made.Token, all[2]), "hello", "there")
+	deploy(t, dial(t, created.Token, all[2]), "hello", "there")
 
 	for _, n := range all { // all at once, without announcing the new addresses
-		await(t, "the others' addresses to be written down", func() error {
+		await(t, "the peer addresses to be saved", func() error {
 			text, err := os.ReadFile(n.cfg.path("peers.json"))
 			for _, other := range all {
 				if n != other && err == nil && !strings.Contains(string(text), other.port.Addr()) {
@@ -98,17 +98,17 @@ func TestNodesMove(t *testing.T) {
 }
 
 // A node that reaches no peer cannot tell whether they are down or have moved, so its log gives advice for both cases.
-func TestANodeThatFindsNoneNamesPeers(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestIsolatedNodeSuggestsPeersFlag(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2, n3 := join(t, c, n1, "n2"), join(t, c, n1, "n3")
 	awaitSettled(t, n1, n2, n3)
 	names := func(want bool) {
 		t.Helper()
 		reached, err := n1.announcer.Announce(t.Context())
 		if named := err != nil && strings.Contains(err.Error(), "--peers n2=<host>:<port>"); named != want || reached == want {
-			t.Errorf("reached %t, and it says %v", reached, err)
+			t.Errorf("reached %t, error %v", reached, err)
 		}
 	}
 	if err := n2.stop(); err != nil {
@@ -122,7 +122,7 @@ func TestANodeThatFindsNoneNamesPeers(t *testing.T) {
 }
 
 // An interrupted move is completed at the next check.
-func TestTheOnlyNodeMoves(t *testing.T) {
+func TestSingleNodeChangesAddress(t *testing.T) {
 	cfg, _ := initNode(t, "n1")
 	n := start(t, cfg)
 	if err := n.stop(); err != nil {
@@ -134,7 +134,7 @@ func TestTheOnlyNodeMoves(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = fault.Arm("", "") }()
-	moved := n.elsewhere()
+	moved := n.withNewPorts()
 	moved.Advertise = "127.0.0.2"
 	n = begin(t, moved)
 	awaitSettled(t, n)
@@ -150,12 +150,12 @@ func TestTheOnlyNodeMoves(t *testing.T) {
 }
 
 // A copy of a node's data has taken over at another address. The original is refused before it starts Raft.
-func TestAnOriginalIsRefusedWhereItsCopyHasMoved(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestDuplicateNodeIsDetectedThroughPeers(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
+	n2 := join(t, dial(t, created.Token, n1), n1, "n2")
 	awaitSettled(t, n1, n2)
-	await(t, "n1's address to be written down", func() error {
+	await(t, "n1's address to be saved", func() error {
 		_, err := os.Stat(n2.cfg.path("peers.json"))
 		return err
 	})

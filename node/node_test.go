@@ -11,9 +11,9 @@ import (
 )
 
 func TestThreeNodesDeployASite(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2, n3 := join(t, c, n1, "n2"), join(t, c, n1, "n3")
 	nodes := []*started{n1, n2, n3}
 	await(t, "three voters in contact", func() error {
@@ -31,7 +31,7 @@ func TestThreeNodesDeployASite(t *testing.T) {
 		}
 		return nil
 	})
-	through := dial(t, made.Token, n2)
+	through := dial(t, created.Token, n2)
 	for _, text := range []string{"first", "second"} {
 		d := deploy(t, through, "hello", text)
 		if d.Status != fsm.StatusActive || len(d.Instances) != 3 {

@@ -13,9 +13,9 @@ import (
 )
 
 func TestOrphanBlobsAreReportedInOneBatch(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	_, err := c.Deploy(t.Context(), client.DeployRequest{Project: "p", Archive: strings.NewReader("no archive"), How: client.How{Create: true}})
 	if errs.CodeOf(err) != errs.InvalidArchive {
 		t.Fatal(err)

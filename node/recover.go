@@ -49,40 +49,40 @@ func PreviewRecovery(ctx context.Context, dataDir, start string) (Recovery, erro
 	return r, err
 }
 
-func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, v visitor, err error) {
-	if v, err = visit(dataDir); err != nil {
-		return r, v, err
+func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, lc localClient, err error) {
+	if lc, err = newLocalClient(dataDir); err != nil {
+		return r, lc, err
 	}
-	defer v.HTTP.CloseIdleConnections()
-	dir, id := v.cfg.path("raft"), v.id
-	if anew, err := cluster.ResyncPending(dir); err != nil {
-		return r, v, err
-	} else if anew {
-		return r, v, errs.New(errs.Conflict, "the state of node %q differed from that of the other nodes, and was about to be replaced", id.NodeID).
+	defer lc.HTTP.CloseIdleConnections()
+	dir, id := lc.cfg.path("raft"), lc.id
+	if resync, err := cluster.ResyncPending(dir); err != nil {
+		return r, lc, err
+	} else if resync {
+		return r, lc, errs.New(errs.Conflict, "the state of node %q differed from that of the other nodes, and was about to be replaced", id.NodeID).
 			WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
 	machine := fsm.New()
-	log, err := cluster.Review(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: dir, Expect: true, Machine: machine, Logger: v.cfg.Logger})
+	log, err := cluster.Inspect(cluster.Config{NodeID: id.NodeID, ClusterID: id.ClusterID, Dir: dir, Expect: true, Machine: machine, Logger: lc.cfg.Logger})
 	if err != nil {
-		return r, v, err
+		return r, lc, err
 	}
 	s := machine.State()
 	switch n := s.Node(id.NodeID); {
 	case n == nil:
-		return r, v, errs.New(errs.RemovedPeer, "node %q is no longer a member of its cluster", id.NodeID).WithHint("recover the cluster on a node that is still a member")
+		return r, lc, errs.New(errs.RemovedPeer, "node %q is no longer a member of its cluster", id.NodeID).WithHint("recover the cluster on a node that is still a member")
 	case n.State == fsm.NodeLeaving: // it could not lead a cluster that it is about to leave
-		return r, v, errs.New(errs.Conflict, "node %q was being removed from its cluster", id.NodeID).WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
+		return r, lc, errs.New(errs.Conflict, "node %q was being removed from its cluster", id.NodeID).WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
-	r = whatIsLeft(s, id)
+	r = describeRecovery(s, id)
 	r.Index = log.Last
-	if r.Running, err = member.Survivors(ctx, v.Client, id.NodeID, s); err != nil {
-		return r, v, err
+	if r.Running, err = member.Survivors(ctx, lc.Client, id.NodeID, s); err != nil {
+		return r, lc, err
 	}
-	return r, v, member.CheckQuorumLost(id.NodeID, log.Members, r.Running, start)
+	return r, lc, member.CheckQuorumLost(id.NodeID, log.Members, r.Running, start)
 }
 
-// whatIsLeft summarises what survives on a node and what is lost with the others.
-func whatIsLeft(s *fsm.State, id Identity) Recovery {
+// describeRecovery summarises what survives on a node and what is lost with the others.
+func describeRecovery(s *fsm.State, id Identity) Recovery {
 	r := Recovery{Cluster: id.ClusterID, Node: id.NodeID, At: s.LogTime, Missing: []string{}, Leave: []string{}, Volumes: []LostVolumes{}}
 	for b := range s.Blobs() {
 		if len(b.Nodes) > 0 && !slices.Contains(b.Nodes, id.NodeID) {
@@ -96,9 +96,9 @@ func whatIsLeft(s *fsm.State, id Identity) Recovery {
 	}
 	for p := range s.Projects("") {
 		r.Projects++
-		for _, gone := range r.Leave {
-			if names := s.VolumesOn(gone, p); len(names) > 0 {
-				r.Volumes = append(r.Volumes, LostVolumes{p.Name, gone, names})
+		for _, removed := range r.Leave {
+			if names := s.VolumesOn(removed, p); len(names) > 0 {
+				r.Volumes = append(r.Volumes, LostVolumes{p.Name, removed, names})
 			}
 		}
 	}
@@ -108,11 +108,11 @@ func whatIsLeft(s *fsm.State, id Identity) Recovery {
 // Recover turns one node's data into a single-node cluster after the quorum is permanently lost. It does not start the
 // node. It copies the log first, and repeats the checks of PreviewRecovery, because other nodes may have been started since.
 func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
-	r, v, err := previewRecovery(ctx, dataDir, start)
+	r, lc, err := previewRecovery(ctx, dataDir, start)
 	if err != nil {
 		return r, err
 	}
-	cfg, id := v.cfg, v.id
+	cfg, id := lc.cfg, lc.id
 	bundle, err := pki.Load(cfg.path("tls"))
 	if err != nil {
 		return r, fmt.Errorf("load the node's keys: %w", err)
@@ -133,25 +133,25 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 		return r, err
 	}
 	machine := fsm.New()
-	return r, groupOfOne(ctx, cfg, id, bundle, machine, restoreTime, func(ctx context.Context, c *cluster.Cluster) error {
+	return r, withSingleVoter(ctx, cfg, id, bundle, machine, restoreTimeout, func(ctx context.Context, c *cluster.Cluster) error {
 		if _, err := c.ReadIndex(ctx); err != nil {
 			return err
 		}
 		if err := fence.RecordRecovery(cfg.DataDir, machine.State(), id.NodeID, bundle.Authorities()[0].Fingerprint()); err != nil {
 			return err
 		}
-		return proposeAll(ctx, c, id, goOnAlone(machine.State(), id.NodeID))
+		return proposeAll(ctx, c, id, recoveryCommands(machine.State(), id.NodeID))
 	})
 }
 
-// goOnAlone returns the commands that make a recovered node the only member. The other nodes may return as a majority and continue as
+// recoveryCommands returns the commands that make a recovered node the only member. The other nodes may return as a majority and continue as
 // the former cluster, so its backups are left alone, as after a restore.
-func goOnAlone(s *fsm.State, id string) (out []fsm.Body) {
-	leave := leaveBehind(s, id, "the cluster permanently lost its quorum")
+func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
+	leave := removeOtherNodes(s, id, "the cluster permanently lost its quorum")
 	if len(leave) > 0 && s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{})
 	}
-	if s.Level() < fsm.Level8 && len(whatIsLeft(s, Identity{NodeID: id}).Volumes) > 0 {
+	if s.Level() < fsm.Level8 && len(describeRecovery(s, Identity{NodeID: id}).Volumes) > 0 {
 		// Level 8 records the volumes while their nodes are still members. Otherwise their services would start with empty ones.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
 	}

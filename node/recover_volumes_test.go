@@ -23,14 +23,14 @@ func TestRecoverReportsLostVolumesAtEveryLevel(t *testing.T) {
 		t.Run(fmt.Sprint(level), func(t *testing.T) {
 			spec := fsm.DefaultSpec()
 			plain := liveOnN2(t, level, spec)
-			plain.Must(t, goOnAlone(plain.State(), "n1")...)
+			plain.Must(t, recoveryCommands(plain.State(), "n1")...)
 			if got := plain.State().Level(); got != level {
 				t.Errorf("a recovery that loses no volume raised the level to %d", got)
 			}
 
 			spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
 			log := liveOnN2(t, level, spec)
-			log.Must(t, goOnAlone(log.State(), "n1")...)
+			log.Must(t, recoveryCommands(log.State(), "n1")...)
 			s := log.State()
 			if _, err := s.SelectMissing("shop", "data", "n2"); err != nil {
 				t.Errorf("the volume is not reported as missing: %v", err)

@@ -27,8 +27,8 @@ type RestoreOptions struct {
 	With   backup.Openers
 }
 
-// restoreTime is the timeout for committing the first log entries of a restored cluster.
-const restoreTime = 10 * time.Minute
+// restoreTimeout is the timeout for committing the first log entries of a restored cluster.
+const restoreTimeout = 10 * time.Minute
 
 // Restore creates a single-node cluster from a backup in an empty data directory. It does not start the node. It
 // verifies the whole file before it writes anything. The cluster keeps its ID, CA, tokens and secrets; its former nodes
@@ -38,18 +38,18 @@ func Restore(ctx context.Context, o RestoreOptions) (backup.Manifest, error) {
 	if err := errors.Join(o.Config.validate(), fsm.CheckName("node", o.NodeID)); err != nil {
 		return backup.Manifest{}, errs.From(err)
 	}
-	if err := vacant(o.DataDir); err != nil { // fail early, before reading the whole file
+	if err := checkEmpty(o.DataDir); err != nil { // fail early, before reading the whole file
 		return backup.Manifest{}, err
 	}
 	m, err := o.read(o.dryRun)
 	if err != nil {
 		return m, err
 	}
-	if err := claim(o.DataDir); err != nil {
+	if err := createDataDir(o.DataDir); err != nil {
 		return m, err
 	}
 	if err := o.restore(ctx, m); err != nil {
-		removeClaim(o.DataDir)
+		clearDataDir(o.DataDir)
 		return m, err
 	}
 	return m, nil
@@ -76,7 +76,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	var id Identity
 	write := backup.Visitor{
 		Keys: func(k backup.Keys) (err error) {
-			if bundle, err = o.trust(k); err != nil {
+			if bundle, err = o.saveCredentials(k); err != nil {
 				return err
 			}
 			id = identityOf(o.Config, bundle.ClusterID(), o.NodeID, bundle.CA.Fingerprint())
@@ -101,17 +101,17 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 		return err
 	}
 	machine := fsm.New()
-	err = groupOfOne(ctx, o.Config, id, bundle, machine, restoreTime, func(ctx context.Context, c *cluster.Cluster) error {
+	err = withSingleVoter(ctx, o.Config, id, bundle, machine, restoreTimeout, func(ctx context.Context, c *cluster.Cluster) error {
 		if _, err := c.ReadIndex(ctx); err != nil { // wait until it leads and has applied the whole log
 			return err
 		}
-		return proposeAll(ctx, c, id, takeOver(machine.State(), id, m))
+		return proposeAll(ctx, c, id, restoreCommands(machine.State(), id, m))
 	})
 	if err != nil {
 		return fmt.Errorf("write the first log entries: %w", err)
 	}
 	id.Started = true
-	if err := o.keepSettings(); err != nil {
+	if err := o.saveSettings(); err != nil {
 		return err
 	}
 	return cmp.Or(id.save(o.DataDir), fault.Point("restore.after"))
@@ -130,8 +130,8 @@ func (o RestoreOptions) issue(k backup.Keys) (*pki.Bundle, error) {
 	return bundle, nil
 }
 
-// trust saves this node's certificate and the backup's keys.
-func (o RestoreOptions) trust(k backup.Keys) (*pki.Bundle, error) {
+// saveCredentials saves this node's certificate and the backup's keys.
+func (o RestoreOptions) saveCredentials(k backup.Keys) (*pki.Bundle, error) {
 	bundle, err := o.issue(k)
 	if err != nil {
 		return nil, err
@@ -142,11 +142,11 @@ func (o RestoreOptions) trust(k backup.Keys) (*pki.Bundle, error) {
 	return bundle, saveKeys(o.path(secretsDir), k.Secrets)
 }
 
-// takeOver returns the commands that make this node the only member: it joins, and all other nodes are marked lost and
+// restoreCommands returns the commands that make this node the only member: it joins, and all other nodes are marked lost and
 // removed. It first joins under a placeholder address, because a former node may have had its real one.
-func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
+func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	token := rand.Text()
-	expires := max(fsm.Now(), s.LogTime) + fsm.Time(restoreTime.Milliseconds())
+	expires := max(fsm.Now(), s.LogTime) + fsm.Time(restoreTimeout.Milliseconds())
 	first := id.node("")
 	first.ClusterAddr, first.Incarnation = "restored.invalid:1", first.Incarnation+"-restored"
 	out := []fsm.Body{fsm.JoinTokenCreate{ID: member.JoinTokenID(token), ExpiresAt: expires}, fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: first}}
@@ -157,18 +157,18 @@ func takeOver(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 		// Level 8 accepts the names of image volumes, and records the volumes while their nodes are still members.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
 	}
-	out = append(out, keepVolumes(id.NodeID, m.Data)...)
+	out = append(out, stagingCommands(id.NodeID, m.Data)...)
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
 	}
-	return append(append(out, leaveBehind(s, id.NodeID, "the cluster was restored from a backup")...), fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: id.node("")})
+	return append(append(out, removeOtherNodes(s, id.NodeID, "the cluster was restored from a backup")...), fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: id.node("")})
 }
 
-// leaveBehind returns the commands that remove all nodes but one.
-func leaveBehind(s *fsm.State, but, reason string) (out []fsm.Body) {
+// removeOtherNodes returns the commands that remove all nodes but one.
+func removeOtherNodes(s *fsm.State, keep, reason string) (out []fsm.Body) {
 	for n := range s.Nodes() {
 		switch {
-		case n.ID == but:
+		case n.ID == keep:
 		case n.State == fsm.NodeLeaving:
 			out = append(out, fsm.NodeLeft{ID: n.ID})
 		default:
@@ -178,8 +178,8 @@ func leaveBehind(s *fsm.State, but, reason string) (out []fsm.Body) {
 	return out
 }
 
-// keepVolumes returns the commands that record which volume data is waiting on a restored cluster's first node.
-func keepVolumes(holder string, data []backup.VolumeData) (out []fsm.Body) {
+// stagingCommands returns the commands that record which volume data is waiting on a restored cluster's first node.
+func stagingCommands(holder string, data []backup.VolumeData) (out []fsm.Body) {
 	for _, d := range data {
 		kept := fsm.KeptVolumes{Digest: d.Digest, Size: d.Size, Names: d.Names, From: d.Node, Holder: holder}
 		if last := len(out) - 1; last >= 0 && out[last].(fsm.VolumesKeep).Project == d.Project {

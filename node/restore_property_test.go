@@ -103,7 +103,7 @@ func openRestored(t *testing.T, cfg Config) *fsm.FSM {
 	bundle, err := pki.Load(cfg.path("tls"))
 	must(t, err)
 	machine := fsm.New()
-	must(t, groupOfOne(t.Context(), cfg.withDefaults(), id, bundle, machine, time.Minute, func(ctx context.Context, c *cluster.Cluster) error {
+	must(t, withSingleVoter(t.Context(), cfg.withDefaults(), id, bundle, machine, time.Minute, func(ctx context.Context, c *cluster.Cluster) error {
 		_, err := c.ReadIndex(ctx)
 		return err
 	}))

@@ -33,10 +33,10 @@ func restoreInto(t *testing.T, file saved, cfg Config, id string) (backup.Manife
 	return Restore(t.Context(), RestoreOptions{Config: cfg, NodeID: id, Open: file.open, With: with})
 }
 
-func TestARestoredClusterServesAsBefore(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestRestoredClusterServesItsProjects(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
-	c := dial(t, made.Token, first)
+	c := dial(t, created.Token, first)
 	second := join(t, c, first, "n2")
 	deployed := deploy(t, c, "shop", "as it was")
 	if _, err := c.ChangeEnv(t.Context(), "shop", api.EnvChange{Set: map[string]string{"KEY": "a secret value"}}); err != nil {
@@ -56,12 +56,12 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 	}
 	// The first attempt fails before sending anything, so the client retries. The second fails after sending data.
 	if n, _, err := c.Backup(t.Context(), api.Backup{Passphrase: passphrase}, io.Discard); errs.CodeOf(err) != errs.Unavailable || n == 0 {
-		t.Errorf("a backup of which %d bytes came is taken for a whole one: %v", n, err)
+		t.Errorf("a backup truncated at %d bytes was accepted: %v", n, err)
 	}
 	if err := fault.Arm("", ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := dial(t, made.Token, second).Backup(t.Context(), api.Backup{Passphrase: passphrase}, &file); err != nil {
+	if _, _, err := dial(t, created.Token, second).Backup(t.Context(), api.Backup{Passphrase: passphrase}, &file); err != nil {
 		t.Fatal(err)
 	}
 	if bytes.Contains(file.Bytes(), []byte("shop")) {
@@ -80,18 +80,18 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 
 	next := config(filepath.Join(t.TempDir(), "n3"))
 	next.ClusterAddr = cfg.ClusterAddr // a replacement machine reuses the address
-	cutOff := saved(file.Bytes()[:file.Len()-100])
+	truncated := saved(file.Bytes()[:file.Len()-100])
 	if _, err := restoreInto(t, saved(file.Bytes()), next, "n1"); errs.CodeOf(err) != errs.Conflict {
-		t.Errorf("the ID of a node of before: %v", err)
+		t.Errorf("the ID of a former node: %v", err)
 	}
-	if _, err := restoreInto(t, cutOff, cfg, "n3"); errs.CodeOf(err) != errs.Exists { // reported before the file is read
+	if _, err := restoreInto(t, truncated, cfg, "n3"); errs.CodeOf(err) != errs.Exists { // reported before the file is read
 		t.Errorf("the data directory of another node: %v", err)
 	}
-	if _, err := restoreInto(t, cutOff, next, "n3"); errs.CodeOf(err) != errs.StateCorrupt {
-		t.Errorf("a file that is cut off: %v", err)
+	if _, err := restoreInto(t, truncated, next, "n3"); errs.CodeOf(err) != errs.StateCorrupt {
+		t.Errorf("a truncated file: %v", err)
 	}
 	if _, err := os.Stat(next.DataDir); !os.IsNotExist(err) {
-		t.Errorf("a refusal leaves something: %v", err)
+		t.Errorf("a failed attempt left files: %v", err)
 	}
 	for _, point := range []string{"restore.before", "restore.after"} {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
@@ -111,11 +111,11 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.Cluster != made.ClusterID || m.Projects != 1 || len(m.Blobs) == 0 {
+	if m.Cluster != created.ClusterID || m.Projects != 1 || len(m.Blobs) == 0 {
 		t.Errorf("the backup has %+v", m)
 	}
 	third := start(t, next)
-	c = dial(t, made.Token, third) // the original token
+	c = dial(t, created.Token, third) // the original token
 	await(t, "the site to be served", func() error { return wantPage(third, "shop", "as it was") })
 	p, err := c.Project(t.Context(), "shop")
 	if err != nil || p.Active != deployed.ID {
@@ -126,16 +126,16 @@ func TestARestoredClusterServesAsBefore(t *testing.T) {
 	}
 	state := third.fsm.State()
 	if !state.Removed("n1") || !state.Removed("n2") || state.Node("n3") == nil {
-		t.Error("the nodes of before are members")
+		t.Error("the former nodes are still members")
 	}
 	deploy(t, c, "shop", "and goes on")
 	join(t, c, third, "n4")
 }
 
-func TestASurvivorBecomesAClusterOfItsOwn(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestRecoverCreatesASingleNodeCluster(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
-	c := dial(t, made.Token, first)
+	c := dial(t, created.Token, first)
 	second, third := join(t, c, first, "n2"), join(t, c, first, "n3")
 	await(t, "all to vote", func() error { return votes(first, 3) })
 	deploy(t, c, "shop", "it survives")
@@ -175,9 +175,9 @@ func TestASurvivorBecomesAClusterOfItsOwn(t *testing.T) {
 	first = start(t, cfg)
 	await(t, "the site to be served", func() error { return wantPage(first, "shop", "it survives") })
 	if s := first.fsm.State(); !s.Removed("n2") || !s.Removed("n3") {
-		t.Error("those that were lost are members")
+		t.Error("the lost nodes are still members")
 	}
-	deploy(t, dial(t, made.Token, first), "shop", "and goes on")
+	deploy(t, dial(t, created.Token, first), "shop", "and goes on")
 }
 
 // wantPage compares a project's page with what was deployed.
@@ -223,12 +223,12 @@ func holdAt(t *testing.T, point string) (release func()) {
 func TestABackupOfAnEarlierLevelIsRestored(t *testing.T) {
 	for _, level := range []fsm.Level{fsm.Level1, fsm.Level5} {
 		cfg := config(filepath.Join(t.TempDir(), "n1"))
-		made, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: level})
+		created, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: level})
 		if err != nil {
 			t.Fatal(err)
 		}
 		first := start(t, cfg)
-		c := dial(t, made.Token, first)
+		c := dial(t, created.Token, first)
 		deploy(t, c, "shop", "as it was")
 		active := first.fsm.State().ActiveOf(first.fsm.State().Project("shop"))
 		again := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Source: active.Source, Spec: active.Spec, Nodes: []string{"n1"}}
@@ -259,13 +259,13 @@ func TestABackupOfAnEarlierLevelIsRestored(t *testing.T) {
 		if got := second.fsm.State().Level(); got != level {
 			t.Errorf("it has level %d, want %d", got, level)
 		}
-		await(t, "the deployment that was under way to be made again", func() error {
+		await(t, "the interrupted deployment to be repeated", func() error {
 			if d := second.fsm.State().ActiveOf(second.fsm.State().Project("shop")); d.ID != again.ID || !d.Serves("n2") {
 				return fmt.Errorf("the project has %+v, and that one is %+v", d, second.fsm.State().Deployment(again.ID))
 			}
 			return nil
 		})
-		deploy(t, dial(t, made.Token, second), "shop", "and goes on")
+		deploy(t, dial(t, created.Token, second), "shop", "and goes on")
 		if err := second.stop(); err != nil {
 			t.Error(err)
 		}

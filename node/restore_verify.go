@@ -25,7 +25,7 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 	machine := fsm.New()
 	var id Identity
 	m, err := backup.Read(r, o.With, backup.Visitor{
-		Manifest: o.suits,
+		Manifest: o.checkManifest,
 		Keys: func(k backup.Keys) error {
 			for keyID, key := range k.Secrets {
 				if len(key) != secret.KeySize || secret.IDOf(key) != keyID {
@@ -53,7 +53,7 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 	if machine.State().Removed(o.NodeID) {
 		return m, nodeIDTaken(o.NodeID)
 	}
-	for _, body := range takeOver(machine.State(), id, m) {
+	for _, body := range restoreCommands(machine.State(), id, m) {
 		cmd, level := fsm.NewCommand(body, fsm.NodeActor(o.NodeID)), machine.Level()
 		if cmd.Needs > level {
 			return m, unrestorable(fmt.Errorf("%s requires level %d", body.Kind(), cmd.Needs))
@@ -69,8 +69,8 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 	return m, nil
 }
 
-// suits rejects a backup that this version or this node ID cannot restore.
-func (o RestoreOptions) suits(m backup.Manifest) error {
+// checkManifest rejects a backup that this version or this node ID cannot restore.
+func (o RestoreOptions) checkManifest(m backup.Manifest) error {
 	switch {
 	case m.Level > fsm.LevelNewest:
 		return errs.New(errs.UnknownCommand, "the backup is of a cluster at level %d, but this version supports only levels up to %d", m.Level, fsm.LevelNewest).

@@ -35,18 +35,18 @@ func Init(ctx context.Context, o InitOptions) (InitResult, error) {
 	if err := settings.Validate(fsm.Level1); err != nil {
 		return InitResult{}, err
 	}
-	if err := claim(o.DataDir); err != nil {
+	if err := createDataDir(o.DataDir); err != nil {
 		return InitResult{}, err
 	}
 	r, err := initIn(ctx, o, settings)
 	if err != nil {
-		removeClaim(o.DataDir)
+		clearDataDir(o.DataDir)
 	}
 	return r, err
 }
 
-// removeClaim empties a data directory that was empty before, so that a failed setup leaves nothing behind.
-func removeClaim(dataDir string) {
+// clearDataDir empties a data directory that was empty before, so that a failed setup leaves nothing behind.
+func clearDataDir(dataDir string) {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil {
 		return
@@ -81,7 +81,7 @@ func initIn(ctx context.Context, o InitOptions, settings fsm.Settings) (InitResu
 		return InitResult{}, fmt.Errorf("write the first log entries: %w", err)
 	}
 	id.Started = true
-	if err := cmp.Or(o.keepSettings(), id.save(o.DataDir)); err != nil {
+	if err := cmp.Or(o.saveSettings(), id.save(o.DataDir)); err != nil {
 		return InitResult{}, err
 	}
 	return InitResult{ClusterID: clusterID, NodeID: o.NodeID, Token: token, Fingerprint: ca.Fingerprint()}, nil
@@ -92,7 +92,7 @@ func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bund
 	if err := claimLog(cfg.path("raft"), id); err != nil {
 		return err
 	}
-	return groupOfOne(ctx, cfg, id, bundle, fsm.New(), 30*time.Second, func(ctx context.Context, c *cluster.Cluster) error {
+	return withSingleVoter(ctx, cfg, id, bundle, fsm.New(), 30*time.Second, func(ctx context.Context, c *cluster.Cluster) error {
 		if err := c.Bootstrap(body.Node.ClusterAddr); err != nil {
 			return err
 		}
@@ -104,9 +104,9 @@ func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bund
 	})
 }
 
-// groupOfOne runs a Raft group with this node as the only voter while do runs. Other nodes cannot reach it, and it
+// withSingleVoter runs a Raft group with this node as the only voter while do runs. Other nodes cannot reach it, and it
 // serves nothing.
-func groupOfOne(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, machine *fsm.FSM, within time.Duration, do func(context.Context, *cluster.Cluster) error) error {
+func withSingleVoter(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, machine *fsm.FSM, timeout time.Duration, do func(context.Context, *cluster.Cluster) error) error {
 	port, err := cluster.NewPort(cluster.PortConfig{Bind: "127.0.0.1:0", Bundle: bundle, Logger: cfg.Logger})
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func groupOfOne(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return errors.Join(do(ctx, c), c.Close(ctx))
 }
@@ -142,12 +142,12 @@ func Join(ctx context.Context, o JoinOptions) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
-	if err := claim(o.DataDir); err != nil {
+	if err := createDataDir(o.DataDir); err != nil {
 		return JoinResult{}, err
 	}
 	r, err := joinIn(ctx, o, fingerprint)
 	if err != nil {
-		removeClaim(o.DataDir)
+		clearDataDir(o.DataDir)
 	}
 	return r, err
 }
@@ -161,21 +161,21 @@ func joinIn(ctx context.Context, o JoinOptions, fingerprint string) (JoinResult,
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("create a certificate signing request: %w", err)
 	}
-	stranger := errs.New(errs.JoinToken, "the server does not belong to the cluster that the join token names").
+	wrongCluster := errs.New(errs.JoinToken, "the server does not belong to the cluster that the join token names").
 		WithHint("check the address, or create a new token with `kontiki token join` on a node of the cluster")
-	c, err := client.New(client.Config{Addresses: []string{o.URL}, TLS: pki.PinnedTLS(fingerprint, stranger)})
+	c, err := client.New(client.Config{Addresses: []string{o.URL}, TLS: pki.PinnedTLS(fingerprint, wrongCluster)})
 	if err != nil {
 		return JoinResult{}, err
 	}
 	defer c.Close()
 	id := identityOf(o.Config, "", o.NodeID, fingerprint)
-	me := id.node("")
-	answer, err := c.Join(ctx, api.JoinRequest{Token: o.Token, CSR: csr, Level: fsm.LevelNewest, Node: api.JoinNode{ID: me.ID, ClusterAddr: me.ClusterAddr,
-		APIAddr: me.APIAddr, IngressAddr: me.IngressAddr, Version: me.Version, Incarnation: me.Incarnation}})
+	self := id.node("")
+	response, err := c.Join(ctx, api.JoinRequest{Token: o.Token, CSR: csr, Level: fsm.LevelNewest, Node: api.JoinNode{ID: self.ID, ClusterAddr: self.ClusterAddr,
+		APIAddr: self.APIAddr, IngressAddr: self.IngressAddr, Version: self.Version, Incarnation: self.Incarnation}})
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", o.URL, err)
 	}
-	authorities, err := pki.ParseAuthorities(answer.CACert, answer.CAKey)
+	authorities, err := pki.ParseAuthorities(response.CACert, response.CAKey)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("read the cluster's CA: %w", err)
 	}
@@ -183,20 +183,20 @@ func joinIn(ctx context.Context, o JoinOptions, fingerprint string) (JoinResult,
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("encode the key: %w", err)
 	}
-	bundle, err := pki.BundleOf(authorities, answer.Certificate, keyPEM)
+	bundle, err := pki.BundleOf(authorities, response.Certificate, keyPEM)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("read the node's certificate: %w", err)
 	}
 	if err := bundle.Save(o.path("tls")); err != nil {
 		return JoinResult{}, err
 	}
-	if err := saveKeys(o.path(secretsDir), answer.SecretKeys); err != nil {
+	if err := saveKeys(o.path(secretsDir), response.SecretKeys); err != nil {
 		return JoinResult{}, err
 	}
-	if err := o.keepSettings(); err != nil {
+	if err := o.saveSettings(); err != nil {
 		return JoinResult{}, err
 	}
-	id.ClusterID, id.Fingerprint = answer.ClusterID, bundle.CA.Fingerprint()
+	id.ClusterID, id.Fingerprint = response.ClusterID, bundle.CA.Fingerprint()
 	return JoinResult{ClusterID: id.ClusterID, NodeID: o.NodeID}, id.save(o.DataDir)
 }
 

@@ -10,20 +10,20 @@ import (
 	"kontiki/errs"
 )
 
-func TestOpenRefusesADirectoryThatIsNotWhatItWas(t *testing.T) {
+func TestOpenRejectsACorruptDataDirectory(t *testing.T) {
 	for name, c := range map[string]struct {
 		spoil func(cfg Config) error
 		code  errs.Code
 	}{
-		"no identity":       {func(cfg Config) error { return os.Remove(cfg.path("identity.json")) }, errs.NotFound},
-		"broken identity":   {func(cfg Config) error { return os.WriteFile(cfg.path("identity.json"), []byte("{"), 0o600) }, errs.StateCorrupt},
-		"another's keys":    {func(cfg Config) error { return rename(cfg, "n9") }, errs.IdentityMismatch},
-		"another's log":     {func(cfg Config) error { return os.WriteFile(cfg.path("raft", "owner"), []byte("c n9 x\n"), 0o600) }, errs.IdentityMismatch},
-		"a log of nobody":   {func(cfg Config) error { return os.Remove(cfg.path("raft", "owner")) }, errs.IdentityMismatch},
-		"a damaged key":     {spoilKey, errs.StateCorrupt},
-		"an empty log":      {func(cfg Config) error { return os.RemoveAll(cfg.path("raft")) }, errs.StateCorrupt},
-		"a log cut short":   {func(cfg Config) error { return os.Truncate(cfg.path("raft", "raft.db"), 8192) }, errs.StateCorrupt},
-		"a log of no bytes": {func(cfg Config) error { return os.Truncate(cfg.path("raft", "raft.db"), 0) }, errs.StateCorrupt},
+		"no identity":            {func(cfg Config) error { return os.Remove(cfg.path("identity.json")) }, errs.NotFound},
+		"broken identity":        {func(cfg Config) error { return os.WriteFile(cfg.path("identity.json"), []byte("{"), 0o600) }, errs.StateCorrupt},
+		"another node's keys":    {func(cfg Config) error { return rename(cfg, "n9") }, errs.IdentityMismatch},
+		"another node's log":     {func(cfg Config) error { return os.WriteFile(cfg.path("raft", "owner"), []byte("c n9 x\n"), 0o600) }, errs.IdentityMismatch},
+		"a log without an owner": {func(cfg Config) error { return os.Remove(cfg.path("raft", "owner")) }, errs.IdentityMismatch},
+		"a damaged key":          {corruptKey, errs.StateCorrupt},
+		"an empty log":           {func(cfg Config) error { return os.RemoveAll(cfg.path("raft")) }, errs.StateCorrupt},
+		"a truncated log":        {func(cfg Config) error { return os.Truncate(cfg.path("raft", "raft.db"), 8192) }, errs.StateCorrupt},
+		"a zero-length log":      {func(cfg Config) error { return os.Truncate(cfg.path("raft", "raft.db"), 0) }, errs.StateCorrupt},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg, _ := initNode(t, "n1")
@@ -38,7 +38,7 @@ func TestOpenRefusesADirectoryThatIsNotWhatItWas(t *testing.T) {
 	}
 }
 
-func spoilKey(cfg Config) error {
+func corruptKey(cfg Config) error {
 	files, err := filepath.Glob(cfg.path(secretsDir, "*.key"))
 	if err != nil || len(files) != 1 {
 		return fmt.Errorf("the keys are %v: %w", files, err)
@@ -55,7 +55,7 @@ func rename(cfg Config, id string) error {
 	return identity.save(cfg.DataDir)
 }
 
-func TestInitLeavesNothingBehindWhenItIsRefused(t *testing.T) {
+func TestFailedInitLeavesNoFiles(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	for name, o := range map[string]InitOptions{
 		"name":      {Config: config(dir), NodeID: "N 1"},
@@ -78,7 +78,7 @@ func TestInitLeavesNothingBehindWhenItIsRefused(t *testing.T) {
 	}
 }
 
-func TestATakenPortIsToldBeforeAnythingRuns(t *testing.T) {
+func TestOpenReportsAPortInUse(t *testing.T) {
 	cfg, _ := initNode(t, "n1")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -33,9 +33,9 @@ func TestSlowResponsesPassThroughTheIngress(t *testing.T) {
 					}
 				})
 				if api {
-					n.api, h = h, n.throughIngress()
+					n.api, h = h, n.apiOnIngress()
 				}
-				n.serveUsers(h)
+				n.createIngressServers(h)
 				res, err := serve(n.ingress).Get("http://kontiki.example.org/")
 				if err != nil {
 					t.Fatal(err)

@@ -1,73 +1,74 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log"
-	"log/slog"
-	"net/http"
 	"sync"
-	"time"
 
-	"kontiki/cluster"
 	"kontiki/errs"
-	"kontiki/fsm"
 )
 
-// from fills in missing addresses from the identity, and applies the defaults.
-func (c Config) from(id Identity) Config {
-	c.Advertise = cmp.Or(c.Advertise, id.Advertise)
-	c.ClusterAddr = cmp.Or(c.ClusterAddr, id.ClusterAddr)
-	c.APIAddr = cmp.Or(c.APIAddr, id.APIAddr)
-	c.IngressAddr = cmp.Or(c.IngressAddr, id.IngressAddr)
-	c.IngressTLSAddr = cmp.Or(c.IngressTLSAddr, id.IngressTLSAddr)
-	return c.withDefaults()
-}
+// ErrResync is returned by Run when the leader has found that this node's state has diverged. The caller must open the
+// node again, in the same or a new process. It then starts with an empty log and receives the leader's snapshot.
+var ErrResync = errors.New("the node's state differs from that of the other nodes: it restarts to resync from the leader")
 
-// introduce commits the node's current addresses, engine and version, and records that it has state. A rejection is
-// fatal, because it means that the cluster does not recognise this node.
-func (n *Node) introduce(ctx context.Context, fatal context.CancelCauseFunc) {
-	cmd := fsm.NewCommand(n.account(), fsm.NodeActor(n.ID()))
-	for ctx.Err() == nil {
-		r, err := n.cluster.Propose(ctx, cmd)
-		if r.Err != nil {
-			fatal(r.Err) // a rejection by the state machine is final
-			return
-		}
-		if err == nil {
-			n.rememberStart(fatal)
-			return
-		}
-		if err := n.announcer.CheckRemoved(ctx); err != nil {
-			fatal(err)
-			return
-		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-		}
+// Run runs the node until ctx is cancelled or a fatal error occurs: a disk failure under the log, a log that this
+// version does not support, the node's removal, or the leader's command to resync (ErrResync). It returns nil only if ctx
+// was cancelled.
+func (n *Node) Run(ctx context.Context) error {
+	run, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	var wg sync.WaitGroup
+	for _, s := range n.servers {
+		wg.Go(func() { s.run(cancel) })
 	}
-}
+	wg.Go(func() {
+		if err := n.cluster.Run(run, n.lead); err != nil && run.Err() == nil {
+			cancel(fmt.Errorf("cluster: %w", err))
+		}
+	})
+	wg.Go(func() { n.runWorkloads(run, cancel) })
+	wg.Go(func() { n.register(run, cancel) })
+	wg.Go(func() { n.registerPlatform(run) })
+	wg.Go(func() { n.watchFatalErrors(run, cancel) })
+	wg.Go(func() {
+		if err := n.announcer.Run(run); err != nil {
+			cancel(err)
+		}
+	})
+	wg.Go(func() { n.uptime.Track(run, n.Serves) })
+	wg.Go(func() { n.ca.Run(run) })
+	wg.Go(func() { n.usage.Run(run) })
+	wg.Go(func() { n.fence.Run(run) })
+	wg.Go(func() { n.ledger.Run(run) })
+	n.cfg.Logger.Info("node is running", "version", Version, "engine", n.engine)
 
-// account returns the node's current addresses, engine and version.
-func (n *Node) account() fsm.NodeUpdate {
-	return fsm.NodeUpdate{ID: n.ID(), APIAddr: n.cfg.advertised(n.cfg.APIAddr), IngressAddr: n.cfg.advertised(n.cfg.IngressAddr),
-		Engine: n.engine, Version: Version, Incarnation: n.identity.Incarnation}
-}
-
-// run serves until the server is shut down.
-func (s server) run(fatal context.CancelCauseFunc) {
-	if err := s.http.Serve(s.listener); err != nil && !errors.Is(err, http.ErrServerClosed) {
-		fatal(fmt.Errorf("serve %s: %w", s.name, err))
+	select {
+	case <-ctx.Done():
+		n.drainTraffic(run)
+		cancel(nil)
+	case <-n.resync:
+		n.drainTraffic(run)
+		cancel(ErrResync)
+	case <-run.Done():
 	}
+	n.stop()
+	wg.Wait()
+	if n.removed(context.Cause(run)) {
+		n.cfg.owner(n.identity.ClusterID, n.ID()).RemoveContainers(ctx)
+	}
+	n.close()
+	if ctx.Err() != nil {
+		return nil
+	}
+	return context.Cause(run)
 }
 
-// work accepts user traffic once there is a state to serve it from, and starts the agent once the node has caught up.
+// runWorkloads accepts user traffic once there is a state to serve it from, and starts the agent once the node has caught up.
 // The state is stale while the log is replayed: routes would lead to old deployments, and the agent would repeat
 // finished work.
-func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
+func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { n.readiness.CatchUpAtStart(ctx, func() { n.admission.Tokens.Start(n.fsm.Applied()) }) })
@@ -114,19 +115,13 @@ func (n *Node) work(ctx context.Context, fatal context.CancelCauseFunc) {
 	wg.Go(func() { n.volumes.PruneStaged(ctx) })
 }
 
-func (n *Node) rememberStart(fatal context.CancelCauseFunc) {
-	if err := n.remember(func(id *Identity) { id.Started = true }); err != nil {
-		fatal(err)
-	}
-}
-
-// watch stops the node if its log fails, if the log has commands that this version does not support, or if the node is
+// watchFatalErrors stops the node if its log fails, if the log has commands that this version does not support, or if the node is
 // removed.
-func (n *Node) watch(ctx context.Context, fatal context.CancelCauseFunc) {
-	cut := map[string]bool{}
+func (n *Node) watchFatalErrors(ctx context.Context, fatal context.CancelCauseFunc) {
+	disconnected := map[string]bool{}
 	for {
 		changed := n.fsm.Changed()
-		n.cutOff(cut)
+		n.disconnectRemoved(disconnected)
 		n.cluster.SetStep(n.fsm.Timing())
 		n.admission.Tokens.Observe(n.fsm.State())
 		if c := n.fsm.State().Cluster(); c != nil && c.ID != n.identity.ClusterID {
@@ -153,35 +148,12 @@ func (n *Node) watch(ctx context.Context, fatal context.CancelCauseFunc) {
 	}
 }
 
-// cutOff closes the Raft connections of removed nodes that are not in cut yet.
-func (n *Node) cutOff(cut map[string]bool) {
-	for gone := range n.fsm.State().RemovedNodes() {
-		if !cut[gone.ID] {
-			cut[gone.ID] = true
-			n.port.Disconnect(gone.ID)
+// disconnectRemoved closes the Raft connections of removed nodes that are not in disconnected yet.
+func (n *Node) disconnectRemoved(disconnected map[string]bool) {
+	for removed := range n.fsm.State().RemovedNodes() {
+		if !disconnected[removed.ID] {
+			disconnected[removed.ID] = true
+			n.port.Disconnect(removed.ID)
 		}
 	}
-}
-
-// peers reaches the other nodes for the ingress.
-type peers struct{ n *Node }
-
-// Peer implements ingress.Peers.
-func (p peers) Peer(id string) (string, http.RoundTripper, bool) {
-	node := p.n.fsm.State().Node(id)
-	if node == nil {
-		return "", nil, false
-	}
-	return cluster.PeerURL(id, node.ClusterAddr, ""), p.n.port.Client().Transport, true
-}
-
-// startOnDemand requests that a superseded deployment is started, because its own hostname has received a request.
-func (n *Node) startOnDemand(ctx context.Context, deployment string) error {
-	_, err := n.cluster.Propose(ctx, fsm.NewCommand(fsm.ReleaseWanted{ID: deployment}, fsm.NodeActor(n.ID())))
-	return err
-}
-
-// quiet returns a logger that sends net/http's errors, which are mostly client disconnects, to the debug log.
-func quiet(l *slog.Logger) *log.Logger {
-	return slog.NewLogLogger(l.Handler(), slog.LevelDebug)
 }

@@ -16,22 +16,22 @@ import (
 )
 
 // A new leader does not restore a vote that the previous leader removed because of diverged state.
-func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
+func TestNewLeaderVerifiesStateBeforePromoting(t *testing.T) {
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
 	settings := fsm.DefaultSettings()
 	settings.FullPass = fsm.Millis(time.Second.Milliseconds())
-	made, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: fsm.Level1, Settings: settings})
+	created, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: fsm.Level1, Settings: settings})
 	if err != nil {
 		t.Fatal(err)
 	}
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	n2, n3 := join(t, c, n1, "n2"), join(t, c, n1, "n3")
 	all := []*started{n1, n2, n3}
 	awaitVoters(t, 3, all...)
-	goAstray(n3.Node)
+	diverge(n3.Node)
 	if leaderOf(t, all...) == n3 {
-		makeLead(t, n1, all...)
+		makeLeader(t, n1, all...)
 	}
 	await(t, "n3 to lose its vote", func() error {
 		l := leaderOf(t, all...)
@@ -47,7 +47,7 @@ func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
 	if leaderOf(t, all...) == n2 {
 		next = n1
 	}
-	makeLead(t, next, all...)
+	makeLeader(t, next, all...)
 	diverged := peer.Call{Method: http.MethodPost, Path: "/astray", Within: time.Minute}
 	await(t, "n3 to stop serving", func() error { // it may not know the leader yet
 		if err := leaderOf(t, all...).askPeer(t.Context(), "n3", diverged, nil); err != nil || n3.Serves() == nil || n3.Ready() == nil {
@@ -56,7 +56,7 @@ func TestANewLeaderAsksBeforeItGivesAVote(t *testing.T) {
 		return nil
 	})
 	if err := n3.askPeer(t.Context(), "n1", diverged, nil); err == nil || n1.stateCheck.Diverged() != nil {
-		t.Errorf("a node that does not lead has another one serve nobody: %v, %v", err, n1.stateCheck.Diverged())
+		t.Errorf("a follower stopped another node from serving: %v, %v", err, n1.stateCheck.Diverged())
 	}
 	from := uint64(0)
 	for range 3 {
@@ -99,8 +99,8 @@ func awaitVoters(t *testing.T, want int, nodes ...*started) {
 	})
 }
 
-// makeLead transfers leadership to a node if necessary, and waits until it is the leader.
-func makeLead(t *testing.T, to *started, nodes ...*started) {
+// makeLeader transfers leadership to a node if necessary, and waits until it is the leader.
+func makeLeader(t *testing.T, to *started, nodes ...*started) {
 	t.Helper()
 	await(t, to.ID()+" to lead", func() error {
 		if l := leaderOf(t, nodes...); l != to {
@@ -110,14 +110,14 @@ func makeLead(t *testing.T, to *started, nodes ...*started) {
 	})
 }
 
-// goAstray makes a node diverge by applying an entry that no other node has.
-func goAstray(n *Node) {
+// diverge makes a node diverge by applying an entry that no other node has.
+func diverge(n *Node) {
 	extra := fsm.NewCommand(fsm.ProjectCreate{Name: "astray"}, "test")
 	n.fsm.Apply(n.fsm.Applied(), 1, fsm.EncodeEntry([][]byte{extra.Encode()}))
 }
 
-// again runs a node and restarts it when it must resync, as the server command does.
-func again(t *testing.T, cfg Config) *atomic.Pointer[Node] {
+// runWithRestarts runs a node and restarts it when it must resync, as the server command does.
+func runWithRestarts(t *testing.T, cfg Config) *atomic.Pointer[Node] {
 	t.Helper()
 	var now atomic.Pointer[Node]
 	ctx, cancel := context.WithCancel(context.Background())
@@ -150,49 +150,49 @@ func again(t *testing.T, cfg Config) *atomic.Pointer[Node] {
 
 // Below Level2, divergence only raises an alert, because earlier versions cannot resync. From Level2 on, a diverged
 // leader steps down and resyncs from the others.
-func TestALeaderWithAnotherStateMakesWay(t *testing.T) {
+func TestDivergedLeaderStepsDownAndResyncs(t *testing.T) {
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
 	settings := fsm.DefaultSettings()
 	settings.FullPass = fsm.Millis(time.Second.Milliseconds())
-	made, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: fsm.Level1, Settings: settings})
+	created, err := Init(t.Context(), InitOptions{Config: cfg, NodeID: "n1", Level: fsm.Level1, Settings: settings})
 	if err != nil {
 		t.Fatal(err)
 	}
-	now := again(t, cfg)
-	odd := now.Load()
-	n1 := &started{Node: odd, api: cfg.APIAddr}
-	c := dial(t, made.Token, n1)
+	now := runWithRestarts(t, cfg)
+	diverged := now.Load()
+	n1 := &started{Node: diverged, api: cfg.APIAddr}
+	c := dial(t, created.Token, n1)
 	n2, n3 := join(t, c, n1, "n2"), join(t, c, n1, "n3")
 	all := []*started{n1, n2, n3}
 	awaitVoters(t, 3, all...)
-	makeLead(t, n1, all...)
-	goAstray(odd)
+	makeLeader(t, n1, all...)
+	diverge(diverged)
 	found := uint64(0)
 	for range 6 { // at Level2, the leader would step down after two checks and n1 would resync
-		await(t, "the difference to be found, again and again", func() error {
+		await(t, "the next comparison to find the difference", func() error {
 			check := leaderOf(t, all...).stateCheck.Result()
 			if check.Differ["n1"] == "" || check.Index <= found {
 				return fmt.Errorf("%+v after %d", check, found)
 			}
 			if check.Differ["n1"] != api.StateFound {
-				t.Fatalf("at level 1 it is mended: %+v", check)
+				t.Fatalf("a resync started at level 1: %+v", check)
 			}
 			found = check.Index
 			return nil
 		})
 	}
-	makeLead(t, n1, all...)
+	makeLeader(t, n1, all...)
 
-	if r, err := odd.cluster.Propose(t.Context(), fsm.NewCommand(fsm.ClusterLevel{Level: fsm.Level2}, "test")); err != nil || r.Err != nil {
+	if r, err := diverged.cluster.Propose(t.Context(), fsm.NewCommand(fsm.ClusterLevel{Level: fsm.Level2}, "test")); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	await(t, "n1 to begin anew and to vote again", func() error {
-		if n := now.Load(); n == odd || n.Ready() != nil || n.fsm.State().Project("astray") != nil || len(n2.cluster.Voters()) != 3 {
+	await(t, "n1 to resync and vote again", func() error {
+		if n := now.Load(); n == diverged || n.Ready() != nil || n.fsm.State().Project("astray") != nil || len(n2.cluster.Voters()) != 3 {
 			return fmt.Errorf("n2 sees %v vote", n2.cluster.Voters())
 		}
 		return nil
 	})
-	others := dial(t, made.Token, n2, n3)
+	others := dial(t, created.Token, n2, n3)
 	await(t, "equal states", func() error {
 		if h, err := others.Hashes(t.Context()); err != nil || !h.Equal {
 			return fmt.Errorf("%+v: %w", h, err)

@@ -8,10 +8,10 @@ import (
 )
 
 // Anyone with a node's data directory can get the cluster status, whether or not the node is running.
-func TestHowANodeOfThisMachineIs(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestLocalNodeStatus(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	n2 := join(t, dial(t, made.Token, n1), n1, "n2")
+	n2 := join(t, dial(t, created.Token, n1), n1, "n2")
 	s, err := Look(t.Context(), n2.cfg.DataDir)
 	if err != nil || s.Process == "" || s.Version != Version || s.MaxLevel != fsm.LevelNewest || s.Level != fsm.LevelNewest || s.Node != "n2" || len(s.ClusterStatus.Peers) != 2 || s.Unready != "" {
 		t.Errorf("while it runs: %+v %v", s, err)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// streams is how long endless responses, such as event and log streams, may continue during shutdown.
-const streams = 3 * time.Second
+// streamGrace is how long endless responses, such as event and log streams, may continue during shutdown.
+const streamGrace = 3 * time.Second
 
 // drainTraffic marks the node as not ready and keeps serving normally until load balancers have moved its traffic, for at
 // most half of StopWithin.
@@ -32,30 +32,30 @@ func (n *Node) stop() {
 	if n.cluster.IsLeader() && len(n.cluster.Members()) > 1 {
 		n.warn("hand over leadership", n.cluster.TransferLeadership(ctx))
 	}
-	answers, cut := context.WithTimeout(context.Background(), n.cfg.StopWithin/2)
-	defer cut()
+	inFlight, abort := context.WithTimeout(context.Background(), n.cfg.StopWithin/2)
+	defer abort()
 	var wg sync.WaitGroup
-	wg.Go(func() { n.shut(answers, "ingress") })
+	wg.Go(func() { n.shutdown(inFlight, "ingress") })
 	wg.Go(func() {
-		told, enough := context.WithTimeout(answers, n.cfg.StopWithin/4) // a relayed stream would keep the other nodes from ever confirming
-		n.traffic.Leave(told)
-		enough()
+		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4) // a relayed stream would keep the other nodes from ever confirming
+		n.traffic.Leave(leaving)
+		cancelLeave()
 		go func() {
-			n.traffic.Finish(answers)
-			time.AfterFunc(streams, cut)
+			n.traffic.Finish(inFlight)
+			time.AfterFunc(streamGrace, abort)
 		}()
-		n.shut(answers, "cluster")
+		n.shutdown(inFlight, "cluster")
 	})
-	soon, cancel := context.WithTimeout(ctx, streams)
+	apiCtx, cancel := context.WithTimeout(ctx, streamGrace)
 	defer cancel()
-	n.shut(soon, "api")
-	n.endAPI()
+	n.shutdown(apiCtx, "api")
+	n.cancelAPI()
 	n.warn("close the cluster", n.cluster.Close(ctx))
 	wg.Wait()
 }
 
-// shut gracefully shuts down the named servers, and closes any connections that remain when ctx ends.
-func (n *Node) shut(ctx context.Context, names ...string) {
+// shutdown gracefully shuts down the named servers, and closes any connections that remain when ctx ends.
+func (n *Node) shutdown(ctx context.Context, names ...string) {
 	var wg sync.WaitGroup
 	for _, s := range append(slices.Clip(n.servers), server{name: "ingress", http: n.ingress}, server{name: "ingress", http: n.ingressTLS}) {
 		if !slices.Contains(names, s.name) {

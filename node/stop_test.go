@@ -17,12 +17,12 @@ import (
 	"kontiki/fsm"
 )
 
-// three starts three voters.
-func three(t *testing.T) (*client.Client, []*started) {
+// threeVoters starts three voters.
+func threeVoters(t *testing.T) (*client.Client, []*started) {
 	t.Helper()
-	cfg, made := initNode(t, "n1")
+	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
-	c := dial(t, made.Token, n1)
+	c := dial(t, created.Token, n1)
 	nodes := []*started{n1, join(t, c, n1, "n2"), join(t, c, n1, "n3")}
 	await(t, "three voters in contact", func() error {
 		for _, n := range nodes {
@@ -65,16 +65,16 @@ func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSee
 
 // Non-idempotent requests relayed to a stopping node are not lost if another node can serve them.
 func TestAStoppingNodeDropsNoRelayedRequest(t *testing.T) {
-	c, nodes := three(t)
+	c, nodes := threeVoters(t)
 	nodes = placed(t, c, nodes, site(t, "first"))
-	asked := nodes[0]
+	entry := nodes[0]
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				if status, err := post(asked); err != nil || status != http.StatusMethodNotAllowed { // a static site's response to POST
+				if status, err := post(entry); err != nil || status != http.StatusMethodNotAllowed { // a static site's response to POST
 					t.Errorf("answered %d, %v", status, err)
 					return
 				}
@@ -108,8 +108,8 @@ func post(n *started) (int, error) {
 }
 
 // A stopping node finishes its responses, even those that take longer than three seconds.
-func TestAStoppingNodeFinishesItsAnswers(t *testing.T) {
-	c, nodes := three(t)
+func TestStoppingNodeFinishesItsResponses(t *testing.T) {
+	c, nodes := threeVoters(t)
 	large := make([]byte, 32<<20) // larger than the socket buffers
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
 	var archive bytes.Buffer
@@ -122,7 +122,7 @@ func TestAStoppingNodeFinishesItsAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes = placed(t, c, nodes, bytes.NewReader(archive.Bytes()))
-	var answers []*http.Response
+	var responses []*http.Response
 	for _, n := range nodes[:2] { // one relayed request and one served locally
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.ingress+"/", nil)
 		if err != nil {
@@ -134,7 +134,7 @@ func TestAStoppingNodeFinishesItsAnswers(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		answers = append(answers, resp)
+		responses = append(responses, resp)
 	}
 	ended := make(chan error, 2)
 	for _, n := range nodes[:2] {
@@ -143,12 +143,12 @@ func TestAStoppingNodeFinishesItsAnswers(t *testing.T) {
 	for _, n := range nodes[:2] { // only the requests in flight delay the shutdown
 		await(t, n.ID()+" to have left the group", func() error {
 			if state := n.cluster.Stats().State; state != "Shutdown" {
-				return fmt.Errorf("it is a %s there", state)
+				return fmt.Errorf("its Raft state is %s", state)
 			}
 			return nil
 		})
 	}
-	for _, resp := range answers {
+	for _, resp := range responses {
 		if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, large) {
 			t.Errorf("%d bytes of %d arrive, %v", len(got), len(large), err)
 		}

@@ -10,10 +10,10 @@ import (
 )
 
 // Recovery is refused if the cluster has a quorum without the node, or would have one with it.
-func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
-	cfg, made := initNode(t, "n1")
+func TestRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
+	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
-	c := dial(t, made.Token, first)
+	c := dial(t, created.Token, first)
 	all := []*started{first}
 	for i := 2; i <= 5; i++ {
 		all = append(all, join(t, c, first, fmt.Sprint("n", i)))
@@ -34,7 +34,7 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 		for _, err := range []error{looked, err} {
 			for _, word := range words {
 				if errs.CodeOf(err) != code || !strings.Contains(err.Error(), word) {
-					t.Errorf("it says %v, want %q", err, word)
+					t.Errorf("got %v, want %q", err, word)
 				}
 			}
 		}
@@ -67,9 +67,9 @@ func TestAMajorityThatIsThereIsNotGivenUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	start(t, cfg)
-	await(t, "the node that still runs to be turned away", func() error {
+	await(t, "the running former node to be rejected", func() error {
 		if err := all[1].announcer.CheckRemoved(t.Context()); errs.CodeOf(err) != errs.RemovedPeer {
-			return fmt.Errorf("it is told %w", err)
+			return fmt.Errorf("got %w", err)
 		} else if all[1].removed(err) {
 			t.Errorf("the recovery makes it remove its containers: %v", err)
 		}

@@ -18,8 +18,8 @@ func (n *Node) openUsage() {
 	n.usage = usage.New(cfg)
 }
 
-// answerUsage serves this node's resource usage: GET /usage?project=…
-func (n *Node) answerUsage(r *http.Request) (api.Usage, error) {
+// serveUsage serves this node's resource usage: GET /usage?project=…
+func (n *Node) serveUsage(r *http.Request) (api.Usage, error) {
 	return n.usage.Report(r.URL.Query().Get("project")), nil
 }
 

@@ -129,7 +129,7 @@ func TestEmptyListKeepsProjectFileSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := found.Spec; len(s.Domains) != 1 || len(s.Container.Command) != 1 || len(s.Container.Volumes) != 1 || len(s.Health.Command) != 1 {
-		t.Errorf("the project file's are lost: %+v", s)
+		t.Errorf("the project file's settings are lost: %+v", s)
 	}
 }
 
@@ -141,19 +141,19 @@ func TestProjectFileSelectsArtifactKind(t *testing.T) {
 		code        errs.Code
 		message     string
 	}{
-		"output":         {map[string]string{"Dockerfile": "x", "dist/index.html": "x", "kontiki.yaml": "build: {output: dist}"}, "", fsm.ArtifactStatic, "", ""},
-		"dockerfile":     {map[string]string{"index.html": "x", "a/Dockerfile": "x", "kontiki.yaml": "build: {dockerfile: a/Dockerfile}"}, "", fsm.ArtifactImage, "", ""},
-		"no file":        {map[string]string{"index.html": "x"}, "", fsm.ArtifactStatic, "", ""},
-		"unknown key":    {map[string]string{"index.html": "x", "kontiki.yaml": "prt: 1"}, "", "", errs.Invalid, "kontiki.yaml:1:prt: unknown key"},
-		"no environment": {map[string]string{"index.html": "x"}, "live", "", errs.Invalid, "the source has no kontiki.yaml"},
-		"other one":      {map[string]string{"index.html": "x", "kontiki.yaml": "environments: {a: }"}, "live", "", errs.Invalid, "it has: a"},
-		"variable":       {map[string]string{"index.html": "x", "kontiki.yaml": "env: {A: \"${HOME}\"}"}, "", "", errs.Invalid, "not available on a node"},
-		"neither":        {map[string]string{"main.go": "x"}, "", "", errs.NoIndex, "looked for Dockerfile and index.html"},
-		"together bad":   {map[string]string{"Dockerfile": "x", "kontiki.yaml": "volumes: [\"d:/d\"]"}, "", "", errs.Invalid, "several replicas"},
+		"output":              {map[string]string{"Dockerfile": "x", "dist/index.html": "x", "kontiki.yaml": "build: {output: dist}"}, "", fsm.ArtifactStatic, "", ""},
+		"dockerfile":          {map[string]string{"index.html": "x", "a/Dockerfile": "x", "kontiki.yaml": "build: {dockerfile: a/Dockerfile}"}, "", fsm.ArtifactImage, "", ""},
+		"no file":             {map[string]string{"index.html": "x"}, "", fsm.ArtifactStatic, "", ""},
+		"unknown key":         {map[string]string{"index.html": "x", "kontiki.yaml": "prt: 1"}, "", "", errs.Invalid, "kontiki.yaml:1:prt: unknown key"},
+		"no environment":      {map[string]string{"index.html": "x"}, "live", "", errs.Invalid, "the source has no kontiki.yaml"},
+		"unknown environment": {map[string]string{"index.html": "x", "kontiki.yaml": "environments: {a: }"}, "live", "", errs.Invalid, "it has: a"},
+		"variable":            {map[string]string{"index.html": "x", "kontiki.yaml": "env: {A: \"${HOME}\"}"}, "", "", errs.Invalid, "not available on a node"},
+		"neither":             {map[string]string{"main.go": "x"}, "", "", errs.NoIndex, "looked for Dockerfile and index.html"},
+		"invalid combination": {map[string]string{"Dockerfile": "x", "kontiki.yaml": "volumes: [\"d:/d\"]"}, "", "", errs.Invalid, "several replicas"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			requested := &api.Spec{}
-			if name == "together bad" {
+			if name == "invalid combination" {
 				requested.Replicas = ptr(fsm.Replicas(2))
 			}
 			found, err := Sources{}.Inspect(t.Context(), treeOf(t, tt.files), uploadOf(t, tt.environment, requested))
@@ -185,7 +185,7 @@ func TestCloneFetchesResolvedCommit(t *testing.T) {
 	rules.Local = true
 	tree, err := s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "gone"}, credential.Credential{}, progress)
 	if errs.CodeOf(err) != errs.GitFailed {
-		t.Errorf("a branch that is not there: %v, %v", tree, err)
+		t.Errorf("a missing branch: %v, %v", tree, err)
 	}
 	if tree, err = s.Clone(t.Context(), fsm.Git{URL: dir, Ref: "main"}, credential.Credential{}, progress); err != nil {
 		t.Fatal(err)

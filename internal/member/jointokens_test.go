@@ -21,13 +21,13 @@ func TestJoinTokenExpiry(t *testing.T) {
 		want    fsm.Time // when it is used
 		message string
 	}{
-		"good":                              {time.Minute, true, created + minute, created + minute, ""},
-		"good, the clock here is ahead":     {time.Minute, true, created + 90*minute, created + minute, ""},
-		"good, the clock here is behind":    {time.Minute, true, created - 90*minute, created - 90*minute, ""},
-		"too old":                           {61 * time.Minute, true, created + 61*minute, 0, "was valid for 1h0m0s and was created 1h1m0s ago"},
-		"too old, the clock here is behind": {61 * time.Minute, true, created, 0, "was created 1h1m0s ago"},
-		"made before this process, good":    {0, false, created + 59*minute, created + 59*minute, ""},
-		"made before this process, too old": {0, false, created + 61*minute, 0, "until 2023-11-14 23:13:20 UTC by the clock of the node that created it, and the clock of node \"n2\" shows 2023-11-14 23:14:20 UTC"},
+		"valid":                       {time.Minute, true, created + minute, created + minute, ""},
+		"valid, local clock ahead":    {time.Minute, true, created + 90*minute, created + minute, ""},
+		"valid, local clock behind":   {time.Minute, true, created - 90*minute, created - 90*minute, ""},
+		"expired":                     {61 * time.Minute, true, created + 61*minute, 0, "was valid for 1h0m0s and was created 1h1m0s ago"},
+		"expired, local clock behind": {61 * time.Minute, true, created, 0, "was created 1h1m0s ago"},
+		"unknown age, valid":          {0, false, created + 59*minute, created + 59*minute, ""},
+		"unknown age, expired":        {0, false, created + 61*minute, 0, "until 2023-11-14 23:13:20 UTC by the clock of the node that created it, and the clock of node \"n2\" shows 2023-11-14 23:14:20 UTC"},
 	} {
 		at, err := checkExpiry(tok, c.age, c.known, c.now, "n2")
 		if at != c.want || c.message == "" != (err == nil) || err != nil && (!strings.Contains(err.Error(), c.message) || errs.CodeOf(err) != errs.JoinToken) {
@@ -41,12 +41,12 @@ func TestJoinTokenAge(t *testing.T) {
 	f.Must(t, fsm.JoinTokenCreate{ID: JoinTokenID("old"), ExpiresAt: fsm.Now() + 60_000})
 	var ages TokenAges
 	if _, known := ages.age(f.State(), JoinTokenID("old")); known {
-		t.Error("a node that has not caught up says how old a token is")
+		t.Error("a token's age is known before the node has caught up")
 	}
 	ages.Start(2)
 	f.Must(t, fsm.JoinTokenCreate{ID: JoinTokenID("new"), ExpiresAt: fsm.Now() + 60_000})
 	if _, known := ages.age(f.State(), JoinTokenID("old")); known {
-		t.Error("the age of what was made before is known")
+		t.Error("the age of an earlier token is known")
 	}
 	if age, known := ages.age(f.State(), JoinTokenID("new")); !known || age < 0 || age > time.Minute {
 		t.Errorf("it is %s old, %v", age, known)

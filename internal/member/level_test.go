@@ -25,16 +25,16 @@ func TestUpgradeProgress(t *testing.T) {
 		in           time.Duration
 		lacks        []string
 	}{
-		{"nothing is new", 1, []*cluster.Status{status(0, steady), status(0, steady)}, 1, 0, 0, []string{"", ""}},
-		{"and one is silent", 1, []*cluster.Status{status(0, steady), nil}, 1, 0, 0, []string{"", ""}},
+		{"no node is updated", 1, []*cluster.Status{status(0, steady), status(0, steady)}, 1, 0, 0, []string{"", ""}},
+		{"no node is updated, one is unreachable", 1, []*cluster.Status{status(0, steady), nil}, 1, 0, 0, []string{"", ""}},
 		{"one is updated", 1, []*cluster.Status{status(2, steady), status(0, steady)}, 2, 0, 0, []string{"", "update"}},
-		{"a silent one holds it back", 1, []*cluster.Status{status(2, steady), nil, status(2, 0)}, 2, 0, 0, []string{"", "contact", "time"}},
-		{"all follow since a moment ago", 1, []*cluster.Status{status(2, steady), status(2, 4*time.Minute)}, 2, 2, 6 * time.Minute, []string{"", "time"}},
-		{"all follow, and one is not ready", 1, []*cluster.Status{status(2, steady), status(2, 0)}, 2, 2, steady, []string{"", "time"}},
+		{"an unreachable node blocks the upgrade", 1, []*cluster.Status{status(2, steady), nil, status(2, 0)}, 2, 0, 0, []string{"", "contact", "time"}},
+		{"all are updated, one only recently", 1, []*cluster.Status{status(2, steady), status(2, 4*time.Minute)}, 2, 2, 6 * time.Minute, []string{"", "time"}},
+		{"all are updated, one is not ready", 1, []*cluster.Status{status(2, steady), status(2, 0)}, 2, 2, steady, []string{"", "time"}},
 		{"all are steady", 1, []*cluster.Status{status(2, steady), status(2, 2*steady)}, 2, 2, 0, []string{"", ""}},
-		{"they follow different levels", 1, []*cluster.Status{status(3, steady), status(2, steady)}, 3, 2, 0, []string{"", "update"}},
+		{"they support different levels", 1, []*cluster.Status{status(3, steady), status(2, steady)}, 3, 2, 0, []string{"", "update"}},
 		{"it is done", 2, []*cluster.Status{status(2, 0), status(2, steady)}, 2, 0, 0, []string{"", ""}},
-		{"one does not follow the cluster any more", 2, []*cluster.Status{status(2, steady), status(0, steady)}, 2, 0, 0, []string{"", ""}},
+		{"one was downgraded", 2, []*cluster.Status{status(2, steady), status(0, steady)}, 2, 0, 0, []string{"", ""}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			peers, lacks := make([]api.Peer, len(tt.statuses)), []string(nil)

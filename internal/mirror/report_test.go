@@ -21,16 +21,16 @@ func TestNextReport(t *testing.T) {
 		want   fsm.MirrorReport
 		due    bool
 	}{
-		"there is one":                    {nil, Status{State: StateConnecting}, fsm.MirrorReport{}, true},
-		"it goes on":                      {known(5, 6), streaming(9), fsm.MirrorReport{Applied: 9}, true},
+		"not registered yet":              {nil, Status{State: StateConnecting}, fsm.MirrorReport{}, true},
+		"it has advanced":                 {known(5, 6), streaming(9), fsm.MirrorReport{Applied: 9}, true},
 		"nothing but the report happened": {known(5, 6), streaming(6), fsm.MirrorReport{Applied: 6}, false},
 		// An entry committed before a report but mirrored after it is reported, even if nothing else happens.
-		"an entry came between":         {known(0, 9), streaming(9), fsm.MirrorReport{Applied: 9}, true},
-		"it is told then":               {known(9, 10), streaming(10), fsm.MirrorReport{Applied: 10}, false},
-		"nothing happened":              {known(5, 6), streaming(5), fsm.MirrorReport{Applied: 5}, false},
-		"it was emptied":                {known(5, 6), streaming(0), fsm.MirrorReport{Reset: true}, true},
-		"nobody has read how far it is": {known(5, 6), Status{State: StateConnecting}, fsm.MirrorReport{}, false},
-		"it must not be written":        {known(5, 6), Status{State: StateStopped, Applied: 99}, fsm.MirrorReport{}, false},
+		"an entry came between":   {known(0, 9), streaming(9), fsm.MirrorReport{Applied: 9}, true},
+		"that entry was reported": {known(9, 10), streaming(10), fsm.MirrorReport{Applied: 10}, false},
+		"nothing happened":        {known(5, 6), streaming(5), fsm.MirrorReport{Applied: 5}, false},
+		"it was emptied":          {known(5, 6), streaming(0), fsm.MirrorReport{Reset: true}, true},
+		"its position is unknown": {known(5, 6), Status{State: StateConnecting}, fsm.MirrorReport{}, false},
+		"it must not be written":  {known(5, 6), Status{State: StateStopped, Applied: 99}, fsm.MirrorReport{}, false},
 	} {
 		if got, due := nextReport(tt.known, tt.status); due != tt.due || due && got != tt.want {
 			t.Errorf("%s: %+v, %v", name, got, due)

@@ -14,7 +14,7 @@ import (
 // An image is definitely unavailable only if every node has responded that it is.
 func TestImageIsMissingOnlyIfAllNodesSaySo(t *testing.T) {
 	gone := errs.New(errs.ImageMissing, "it is not there")
-	unknown := errs.New(errs.Unavailable, "it does not answer")
+	unknown := errs.New(errs.Unavailable, "unreachable")
 	type node struct {
 		state  fsm.NodeState
 		result error
@@ -25,13 +25,13 @@ func TestImageIsMissingOnlyIfAllNodesSaySo(t *testing.T) {
 		nodes []node
 		gone  int // nodes that report it missing; 0 if uncertain
 	}{
-		"no node has an engine":        {nodes: []node{{fsm.NodeReady, gone, "embedded"}}},
-		"all say no":                   {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeDraining, gone), {fsm.NodeReady, nil, "embedded"}}, gone: 2},
-		"one has it":                   {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeReady, nil)}},
-		"one does not answer":          {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeReady, unknown)}},
-		"one is away":                  {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeAway, nil)}},
-		"a lost and a leaving had it":  {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeLost, nil), with(fsm.NodeLeaving, nil)}, gone: 1},
-		"only lost nodes have engines": {nodes: []node{with(fsm.NodeLost, nil)}},
+		"no node has an engine":                  {nodes: []node{{fsm.NodeReady, gone, "embedded"}}},
+		"none has it":                            {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeDraining, gone), {fsm.NodeReady, nil, "embedded"}}, gone: 2},
+		"one has it":                             {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeReady, nil)}},
+		"one does not respond":                   {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeReady, unknown)}},
+		"one is away":                            {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeAway, nil)}},
+		"only a lost and a leaving node have it": {nodes: []node{with(fsm.NodeReady, gone), with(fsm.NodeLost, nil), with(fsm.NodeLeaving, nil)}, gone: 1},
+		"only lost nodes have engines":           {nodes: []node{with(fsm.NodeLost, nil)}},
 	} {
 		var nodes []*fsm.Node
 		results := map[*fsm.Node]error{}
@@ -52,7 +52,7 @@ func TestAvailabilityCheckTimesOut(t *testing.T) {
 		began := time.Now()
 		err := checkAny(t.Context(), []*fsm.Node{{State: fsm.NodeReady, Engine: fsm.EngineDocker}}, func(ctx context.Context, _ *fsm.Node) error {
 			<-ctx.Done()
-			return errs.New(errs.Unavailable, "it did not answer")
+			return errs.New(errs.Unavailable, "timed out")
 		})
 		if took := time.Since(began); err != nil || took != availableTimeout {
 			t.Errorf("%v after %s", err, took)

@@ -16,16 +16,16 @@ func TestCompareHashes(t *testing.T) {
 		hashes map[string]string
 		want   verdict
 	}{
-		"all have the same":              {three, map[string]string{"n1": "a", "n2": "a", "n3": "a"}, verdict{majority: "a"}},
-		"one differs":                    {three, map[string]string{"n1": "a", "n2": "b", "n3": "a"}, verdict{majority: "a", differ: []string{"n2"}}},
-		"one does not answer":            {three, map[string]string{"n1": "a", "n3": "a"}, verdict{majority: "a"}},
-		"two do not answer":              {three, map[string]string{"n1": "a"}, verdict{}},
-		"two answer and differ":          {three, map[string]string{"n1": "a", "n2": "b"}, verdict{split: true}},
-		"each has another":               {three, map[string]string{"n1": "a", "n2": "b", "n3": "c"}, verdict{split: true}},
-		"of two voters":                  {three[:2], map[string]string{"n1": "a", "n2": "b"}, verdict{split: true}},
-		"one without a vote differs":     {three[:1], map[string]string{"n1": "a", "n4": "b", "n3": "c"}, verdict{majority: "a", differ: []string{"n3", "n4"}}},
-		"those without a vote are right": {three, map[string]string{"n1": "a", "n2": "b", "n4": "b", "n5": "b"}, verdict{split: true}},
-		"nobody answers":                 {three, nil, verdict{}},
+		"all equal":               {three, map[string]string{"n1": "a", "n2": "a", "n3": "a"}, verdict{majority: "a"}},
+		"one differs":             {three, map[string]string{"n1": "a", "n2": "b", "n3": "a"}, verdict{majority: "a", differ: []string{"n2"}}},
+		"one does not respond":    {three, map[string]string{"n1": "a", "n3": "a"}, verdict{majority: "a"}},
+		"two do not respond":      {three, map[string]string{"n1": "a"}, verdict{}},
+		"two respond and differ":  {three, map[string]string{"n1": "a", "n2": "b"}, verdict{split: true}},
+		"all differ":              {three, map[string]string{"n1": "a", "n2": "b", "n3": "c"}, verdict{split: true}},
+		"of two voters":           {three[:2], map[string]string{"n1": "a", "n2": "b"}, verdict{split: true}},
+		"non-voters differ":       {three[:1], map[string]string{"n1": "a", "n4": "b", "n3": "c"}, verdict{majority: "a", differ: []string{"n3", "n4"}}},
+		"non-voters do not count": {three, map[string]string{"n1": "a", "n2": "b", "n4": "b", "n5": "b"}, verdict{split: true}},
+		"none responds":           {three, nil, verdict{}},
 	} {
 		if diff := cmp.Diff(c.want, compare(c.voters, c.hashes), cmp.AllowUnexported(verdict{})); diff != "" {
 			t.Errorf("%s: %s", name, diff)
@@ -46,7 +46,7 @@ func TestUnresponsiveDivergedNodeStaysExcluded(t *testing.T) {
 		hashes["n3"] = "a"
 		c.record(api.Hashes{Index: 8, Hashes: hashes}, compare([]string{"n1", "n2"}, hashes))
 		if c.Excluded("n3") {
-			t.Errorf("%s: it has the others' state and no vote", what)
+			t.Errorf("%s: the node's state matches, but it is still excluded", what)
 		}
 	}
 }

@@ -26,19 +26,19 @@ func TestLogLevel(t *testing.T) {
 		change("error", 1000, slog.LevelError)
 		time.Sleep(999 * time.Millisecond)
 		if l.Var.Level() != slog.LevelError {
-			t.Errorf("it went back too early, to %s", l.Var.Level())
+			t.Errorf("the level reverted too early, to %s", l.Var.Level())
 		}
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
 		if l.Var.Level() != slog.LevelInfo {
-			t.Errorf("it did not go back, it is %s", l.Var.Level())
+			t.Errorf("the level did not revert: %s", l.Var.Level())
 		}
 		change("warn", 0, slog.LevelWarn)
 		change("debug", 1000, slog.LevelDebug)
 		time.Sleep(1001 * time.Millisecond)
 		synctest.Wait()
 		if l.Var.Level() != slog.LevelWarn {
-			t.Errorf("it did not go back to the permanent level, it is %s", l.Var.Level())
+			t.Errorf("the level did not revert to the permanent one: %s", l.Var.Level())
 		}
 		for _, bad := range []api.LogLevel{{Level: "loud"}, {Level: ""}, {Level: "info", For: -1}} {
 			if _, err := l.set(bad); errs.CodeOf(err) != errs.Invalid || l.Var.Level() != slog.LevelWarn {

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"kontiki/fsm"
+)
+
+// register commits the node's current addresses, engine and version, and records that it has state. A rejection is
+// fatal, because it means that the cluster does not recognise this node.
+func (n *Node) register(ctx context.Context, fatal context.CancelCauseFunc) {
+	cmd := fsm.NewCommand(n.registration(), fsm.NodeActor(n.ID()))
+	for ctx.Err() == nil {
+		r, err := n.cluster.Propose(ctx, cmd)
+		if r.Err != nil {
+			fatal(r.Err) // a rejection by the state machine is final
+			return
+		}
+		if err == nil {
+			n.recordStarted(fatal)
+			return
+		}
+		if err := n.announcer.CheckRemoved(ctx); err != nil {
+			fatal(err)
+			return
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// registration returns the node's current addresses, engine and version.
+func (n *Node) registration() fsm.NodeUpdate {
+	return fsm.NodeUpdate{ID: n.ID(), APIAddr: n.cfg.advertised(n.cfg.APIAddr), IngressAddr: n.cfg.advertised(n.cfg.IngressAddr),
+		Engine: n.engine, Version: Version, Incarnation: n.identity.Incarnation}
+}
+
+func (n *Node) recordStarted(fatal context.CancelCauseFunc) {
+	if err := n.remember(func(id *Identity) { id.Started = true }); err != nil {
+		fatal(err)
+	}
+}
+
+// registerPlatform commits the platform of this node's Docker engine, once the engine responds and the cluster's level
+// supports it.
+func (n *Node) registerPlatform(ctx context.Context) {
+	if n.containers == nil {
+		return
+	}
+	tick := time.NewTicker(2 * time.Second)
+	defer tick.Stop()
+	for !n.tryRegisterPlatform(ctx) {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *Node) tryRegisterPlatform(ctx context.Context) bool {
+	s := n.fsm.State()
+	own := s.Node(n.ID())
+	if s.Level() < fsm.Level4 || own == nil || own.Engine == "" { // the node must register itself first
+		return false
+	}
+	platform, err := n.containers.Platform(ctx)
+	if err != nil {
+		return false // an unreachable engine is reported elsewhere
+	}
+	if own.Platform == platform {
+		return true
+	}
+	body := n.registration()
+	body.Platform = platform
+	r, err := n.cluster.Propose(ctx, fsm.NewCommand(body, fsm.NodeActor(n.ID())))
+	return err == nil && r.Err == nil
+}
