@@ -57,6 +57,9 @@ type VolumesClaim struct {
 	Node    string `cbor:"node"`
 	// Fresh means that the node has no volumes of the project yet. Otherwise it gets only data that it claimed earlier.
 	Fresh bool `cbor:"fresh,omitempty"`
+	// Volume limits the claim to a set that contains it. Services keep different volumes on different nodes, so one node
+	// may claim several sets.
+	Volume string `cbor:"volume,omitempty" level:"8"`
 }
 
 // Kind implements Body.
@@ -66,6 +69,7 @@ func (VolumesClaim) Kind() Kind { return "volumes.claim" }
 type VolumesBack struct {
 	Project string `cbor:"project"`
 	Node    string `cbor:"node"`
+	Volume  string `cbor:"volume,omitempty" level:"8"` // as in the claim
 }
 
 // Kind implements Body.
@@ -114,11 +118,13 @@ func applyVolumesClaim(t *tx, _ Command, b VolumesClaim) (any, error) {
 	if t.state().Node(b.Node) == nil {
 		return nil, notFound("node", b.Node)
 	}
-	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node })
+	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.Contains(b.Volume) })
 	if mine >= 0 {
 		return p.Kept[mine], nil
 	}
-	free := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.waits() && (k.Node == "" || t.state().Node(k.Node) == nil) })
+	free := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool {
+		return k.waits() && k.Contains(b.Volume) && (k.Node == "" || t.state().Node(k.Node) == nil)
+	})
 	if free < 0 || !b.Fresh {
 		return KeptVolumes{}, nil
 	}
@@ -132,7 +138,7 @@ func applyVolumesBack(t *tx, _ Command, b VolumesBack) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.waits() })
+	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.waits() && k.Contains(b.Volume) })
 	if mine < 0 {
 		return nil, errs.New(errs.StaleReport, "node %q has no volume data to restore for project %q", b.Node, b.Project)
 	}
@@ -144,6 +150,11 @@ func applyVolumesBack(t *tx, _ Command, b VolumesBack) (any, error) {
 	put(t, tableProjects, p, &p.Indexes)
 	t.recordRestored(b.Project, restored)
 	return nil, nil
+}
+
+// Contains reports whether the set has data of the volume. Every set contains "".
+func (k KeptVolumes) Contains(volume string) bool {
+	return volume == "" || slices.Contains(k.Names, volume)
 }
 
 // waits reports whether the data has not been restored yet.

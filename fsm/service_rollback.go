@@ -102,13 +102,4 @@ func (t *tx) collectMembers(d *Deployment, reason string) {
 			t.collect(w, reason)
 		}
 	}
-	if !d.Preview {
-		return
-	}
-	members := s.Workloads(d)
-	t.editVolumes(d.Project, func(p *Project) {
-		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool {
-			return slices.ContainsFunc(members, func(w *Deployment) bool { return w.mounts(r.Name) })
-		})
-	})
 }

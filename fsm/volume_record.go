@@ -172,10 +172,12 @@ func (d *Deployment) mounts(name string) bool {
 }
 
 // createdVolumes returns the volumes that the deployment's containers are certain to have. It omits those that keepImageData assumed for
-// an image from before Level4.
+// an image from before Level4, and those of a multi-service preview, whose data is disposable.
 func (d *Deployment) createdVolumes() []Volume {
 	declared, _ := d.declared()
-	return slices.DeleteFunc(slices.Clone(d.Spec.Container.Volumes), func(v Volume) bool { return v.OfImage() && !slices.Contains(declared, v.Path) })
+	return slices.DeleteFunc(slices.Clone(d.Spec.Container.Volumes), func(v Volume) bool {
+		return v.OfPreview() || v.OfImage() && !slices.Contains(declared, v.Path)
+	})
 }
 
 // volume returns the index of a record in p.Volumes, or -1.

@@ -152,13 +152,11 @@ func ContentOf(snapshot *fsm.Snapshot, term uint64, version string, bundle *pki.
 
 // volumesOf returns the volumes of the project's live deployment.
 func volumesOf(s *fsm.State, p *fsm.Project) (out []backup.Volume) {
-	d := s.ActiveOf(p)
-	if d == nil {
-		return nil
-	}
-	d = d.Keeping()
-	for _, v := range d.Spec.Container.Volumes {
-		out = append(out, backup.Volume{Project: p.Name, Path: v.Path, Nodes: s.VolumeNodes(d)})
+	for _, d := range s.ActiveWorkloads(p) {
+		d = d.Keeping()
+		for _, v := range d.Spec.Container.Volumes {
+			out = append(out, backup.Volume{Project: p.Name, Path: v.Path, Nodes: s.VolumeNodes(d)})
+		}
 	}
 	return out
 }

@@ -42,7 +42,7 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 			data := backup.VolumeData{Project: p.Name, Node: node}
 			var err error
 			if s.Node(node) != nil {
-				err = readVolumes(ctx, volumes, &data, hold, progress)
+				err = readVolumes(ctx, currentVolumes(volumes, s, p), &data, hold, progress)
 			}
 			if err == nil {
 				err = checkExpected(p, expected, &data)
@@ -122,8 +122,13 @@ func readStaged(ctx context.Context, volumes Volumes, k fsm.KeptVolumes, hold *b
 // nodesWithVolumes returns the nodes that have, or should have, the project's current data, sorted. If the live deployment has no
 // volumes, they are the nodes with the data that a rollback would use.
 func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord) (nodes []string) {
-	if d := s.ActiveOf(p); d != nil {
-		nodes = s.VolumeNodes(d.Keeping())
+	for _, d := range s.ActiveWorkloads(p) {
+		nodes = append(nodes, s.VolumeNodes(d.Keeping())...)
+	}
+	for _, r := range p.Volumes { // a rollback may bring back a removed service, whose data is on a node of its own
+		if active := s.ActiveOf(p); active != nil && active.IsParent() && r.Missing == "" && !s.VolumeInUse(p.Name, r.Name) {
+			nodes = append(nodes, r.Node)
+		}
 	}
 	for _, r := range expected {
 		nodes = append(nodes, r.Node)
@@ -156,7 +161,9 @@ func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, 
 	if err != nil {
 		return err
 	}
-	data.Names, data.Digest, data.Size = names(), ref.Digest, ref.Size
+	if found := names(); len(found) > 0 {
+		data.Names, data.Digest, data.Size = found, ref.Digest, ref.Size
+	}
 	return nil
 }
 

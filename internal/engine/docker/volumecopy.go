@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 )
 
@@ -45,7 +46,7 @@ func (e *Engine) ReadVolumes(ctx context.Context, project string, w io.Writer) (
 	var mounts []mount.Mount
 	for _, v := range all {
 		name := v.Labels[labelVolume]
-		if name == "" || v.Name != e.volumeName(project, name) {
+		if name == "" || v.Name != e.volumeName(project, name) || (fsm.Volume{Name: name}).OfPreview() {
 			continue
 		}
 		names = append(names, name)

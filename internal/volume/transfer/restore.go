@@ -23,13 +23,49 @@ func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
 	if p == nil || len(p.Kept) == 0 {
 		return nil
 	}
+	if !d.IsChild() {
+		return t.restoreSet(ctx, d, "")
+	}
+	for _, v := range d.Spec.Container.Volumes {
+		if err := t.restoreVolume(ctx, d, v.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restoreVolume restores the set that contains one volume of a service, if it is waiting. The set may also contain the
+// volumes of other services, so they take turns: none may start while its data is being written.
+func (t *Volumes) restoreVolume(ctx context.Context, d *fsm.Deployment, name string) error {
+	waiting := func() bool {
+		p := t.Replica.State().Project(d.Project)
+		return p != nil && slices.ContainsFunc(p.Kept, func(k fsm.KeptVolumes) bool { return !k.Done && k.Contains(name) })
+	}
+	if !waiting() {
+		return nil
+	}
+	t.restoring.Lock()
+	defer t.restoring.Unlock()
+	if err := t.restoreSet(ctx, d, name); err != nil || !waiting() {
+		return err
+	}
+	return errs.New(errs.Conflict, "volume %q of project %q cannot be restored on node %s: another node is restoring it, or this one already has volumes of that backup", name, d.Project, t.Node).
+		WithHint("follow the restore with: kontiki volume list %s", d.Project)
+}
+
+// restoreSet claims and restores one set of data that contains the volume, or any set if volume is "".
+func (t *Volumes) restoreSet(ctx context.Context, d *fsm.Deployment, volume string) error {
+	p := t.Replica.State().Project(d.Project)
+	if p == nil {
+		return nil
+	}
 	owned, err := t.Engine.Belongings(ctx)
 	if err != nil {
 		return err
 	}
-	claim := fsm.VolumesClaim{Project: d.Project, Node: t.Node, Fresh: true}
+	claim := fsm.VolumesClaim{Project: d.Project, Node: t.Node, Fresh: true, Volume: volume}
 	for _, v := range owned.Volumes {
-		pending := func(k fsm.KeptVolumes) bool { return !k.Done && slices.Contains(k.Names, v.Name) }
+		pending := func(k fsm.KeptVolumes) bool { return !k.Done && k.Contains(volume) && slices.Contains(k.Names, v.Name) }
 		claim.Fresh = claim.Fresh && (v.Project != d.Project || !slices.ContainsFunc(p.Kept, pending))
 	}
 	result, err := t.Propose(ctx, fsm.NewCommand(claim, fsm.NodeActor(t.Node)))
@@ -52,7 +88,7 @@ func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
 	if err := fault.Point("restore.volumes.after"); err != nil {
 		return err
 	}
-	result, err = t.Propose(ctx, fsm.NewCommand(fsm.VolumesBack{Project: d.Project, Node: t.Node}, fsm.NodeActor(t.Node)))
+	result, err = t.Propose(ctx, fsm.NewCommand(fsm.VolumesBack{Project: d.Project, Node: t.Node, Volume: volume}, fsm.NodeActor(t.Node)))
 	if err != nil && errs.CodeOf(err) != errs.StaleReport {
 		return err
 	}

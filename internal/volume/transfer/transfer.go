@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"kontiki/errs"
@@ -32,6 +33,8 @@ type Volumes struct {
 	Engine  Engine // nil if the node has none
 	Staging *Staging
 	Logger  *slog.Logger
+
+	restoring sync.Mutex // held while a service restores a set of data
 }
 
 // Serve registers the handlers for other nodes' requests.

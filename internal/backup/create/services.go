@@ -1,0 +1,60 @@
+package create
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"kontiki/fsm"
+	"kontiki/internal/volume"
+)
+
+// currentVolumes returns the source of a project's volume data. A restore finds the data of a service by the volume's name,
+// so for a project with services it omits what a node has left over under the name of a volume that is now elsewhere.
+func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project) Volumes {
+	if active := s.ActiveOf(p); active == nil || !active.IsParent() {
+		return all
+	}
+	expected := s.ExpectedVolumes(p)
+	names := map[string][]string{}
+	for _, r := range p.Volumes {
+		if slices.Contains(expected, r) || !slices.ContainsFunc(expected, func(e fsm.VolumeRecord) bool { return e.Name == r.Name }) {
+			names[r.Node] = append(names[r.Node], r.Name)
+		}
+	}
+	return selectedVolumes{all, names}
+}
+
+// selectedVolumes reads only some of a project's volumes.
+type selectedVolumes struct {
+	Volumes
+	names map[string][]string // by node
+}
+
+func (v selectedVolumes) Open(ctx context.Context, node, project string) (io.ReadCloser, func() []string, error) {
+	source, _, err := v.Volumes.Open(ctx, node, project)
+	if err != nil {
+		return nil, nil, err
+	}
+	r, w := io.Pipe()
+	var found []string // set before the pipe is closed
+	go func() {
+		defer source.Close()
+		archive := bufio.NewReader(source)
+		_, err := archive.Peek(1)
+		if errors.Is(err, io.EOF) { // the node has no volumes
+			w.Close()
+			return
+		}
+		if err == nil {
+			found, err = volume.Select(w, archive, v.names[node])
+		}
+		if err == nil { // the node reports a failure after the end of the archive
+			_, err = io.Copy(io.Discard, archive)
+		}
+		w.CloseWithError(err)
+	}()
+	return r, func() []string { return found }, nil
+}
