@@ -124,6 +124,12 @@ protocol: http1
 # For applications with customer domains: Kontiki requests this path with ?domain=<host> to check whether to serve a host.
 domain_check: /internal/domains
 
+# A private network for the project. The linked projects must list this one too. Ports listen on every node.
+network:
+  private: true
+  links: [billing]
+  ports: ["2222:22", 5353/udp]
+
 # How the source is built into an image.
 build:
   dockerfile: deploy/Dockerfile

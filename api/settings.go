@@ -36,6 +36,7 @@ var SettingGroups = []SettingGroup{
 		{"api_domain", "hostname at which the ingress serves the API, webhooks and the dashboard"},
 		{"public_addresses", "comma-separated public addresses of the cluster, if they differ from the nodes' addresses"},
 		{"https_port", "port for redirects to HTTPS, if not 443"},
+		{"network_pool", "private IPv4 /16 for the project networks; if unset, a free one is chosen when first needed"},
 		{"resolver", "DNS server (host:port) that nodes use to check domains"},
 	}},
 	{"certificates", "Certificates", []Setting{

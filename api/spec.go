@@ -32,6 +32,8 @@ type Spec struct {
 	RollbackWindow *fsm.Millis  `json:"rollback_window,omitempty"`
 	// Edge configures how the ingress handles requests.
 	Edge *EdgeSpec `json:"edge,omitempty"`
+	// Network attaches the container to the project network. It replaces the project file's value as a whole.
+	Network *fsm.Network `json:"network,omitempty"`
 }
 
 // EdgeSpec configures how the ingress handles requests; see fsm.Edge. An empty list clears the project file's value.
@@ -77,6 +79,7 @@ type RuntimeSpec struct {
 func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
+	set(&base.Network, s.Network)
 	c := &base.Container
 	set(&c.Port, s.Port)
 	set(&c.Resources, s.Resources)

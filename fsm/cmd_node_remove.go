@@ -99,6 +99,7 @@ func (t *tx) forgetNode(id string) {
 		t.lost(b.Digest, id)
 	}
 	t.loseVolumes(id)
+	t.leaveNetwork(id)
 	for _, d := range collect(s.Deployments("")) {
 		if !d.Serves(id) {
 			continue

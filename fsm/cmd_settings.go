@@ -146,6 +146,9 @@ func applySettingsPut(t *tx, _ Command, b SettingsPut) (any, error) {
 		return nil, errs.New(errs.Conflict, "the settings were changed at log index %d, after you read them at index %d", old.ModifyIndex, b.From).
 			WithHint("read them again and repeat the change with a new Idempotency-Key")
 	}
+	if err := t.state().checkPoolChange(b.Settings.NetworkPool); err != nil {
+		return nil, err
+	}
 	c := *old
 	if t.level() >= Level5 {
 		if err := t.state().checkOwnHosts(b.Settings, old.Settings); err != nil {

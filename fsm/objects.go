@@ -117,6 +117,8 @@ type Settings struct {
 	WantedIdle Millis `json:"wanted_idle"`
 	// OnDemand is "on" if a request for a superseded deployment's own host starts it, and otherwise "off".
 	OnDemand string `json:"on_demand"`
+	// NetworkPool is the address range of the project networks; see Pool. If it is empty, the first node that needs one sets it.
+	NetworkPool string `json:"network_pool,omitempty" level:"8"`
 	HTTPSSettings
 	Alerts AlertRules `json:"alerts,omitzero" level:"6"`
 	MailSettings

@@ -47,6 +47,8 @@ func idOf(o any) (string, bool) {
 		return o.ID, true
 	case *Mirrored:
 		return "mirror", true
+	case *NetworkState:
+		return "network", true
 	case *Credential:
 		return o.Name, true
 	case *Certificate:

@@ -31,6 +31,7 @@ const (
 	tableNotices  = "notices"
 
 	tableBackups = "backups"
+	tableNetwork = "network"
 
 	byID      = "id"
 	byHash    = "hash"
@@ -151,6 +152,7 @@ func schema() *memdb.DBSchema {
 		table(tableChannels, unique(byID, func(c *Channel) []byte { return key(c.Name) })),
 		table(tableNotices, unique(byID, func(n *Notice) []byte { return key(n.ID) })),
 		table(tableBackups, unique(byID, func(b *Backup) []byte { return key(b.ID) })),
+		table(tableNetwork, unique(byID, func(*NetworkState) []byte { return key("network") })),
 		table(tableMirror, unique(byID, func(*Mirrored) []byte { return key("mirror") })),
 		table(tableTombstones, unique(byID, stoneKey), maybe(byHeld, heldKey)),
 	} {

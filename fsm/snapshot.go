@@ -59,6 +59,7 @@ var tables = []struct {
 	{'L', tableChannels, func() any { return new(Channel) }},
 	{'I', tableNotices, func() any { return new(Notice) }},
 	{'F', tableBackups, func() any { return new(Backup) }},
+	{'W', tableNetwork, func() any { return new(NetworkState) }},
 	{'M', tableMirror, func() any { return new(Mirrored) }},
 	{'S', tableTombstones, func() any { return new(Tombstone) }},
 }

@@ -88,10 +88,10 @@ func (n Network) Validate() error {
 	}{{"networks", len(n.Networks), maxMemberships}, {"aliases", len(n.Aliases), maxAliases}, {"links", len(n.Links), maxLinks},
 		{"ports", len(n.Ports), maxPublishedPorts}, {"dns", len(n.DNS), maxDNSServers}} {
 		if list.size > list.limit {
-			return invalid(list.field, "%s has %d entries; the limit is %d", list.field, list.size, list.limit)
+			return invalid("network."+list.field, "%s has %d entries; the limit is %d", list.field, list.size, list.limit)
 		}
 		if list.size > 0 && !n.Private {
-			return invalid(list.field, "%s requires the project network", list.field).WithHint("set network.private to true")
+			return invalid("network."+list.field, "%s requires the project network", list.field).WithHint("set network.private to true")
 		}
 	}
 	if err := n.validateNames(); err != nil {
@@ -99,7 +99,7 @@ func (n Network) Validate() error {
 	}
 	for _, server := range n.DNS {
 		if addr, err := netip.ParseAddr(server); err != nil || !addr.Is4() {
-			return invalid("dns", "DNS server %q is not an IPv4 address", clip(server))
+			return invalid("network.dns", "DNS server %q is not an IPv4 address", clip(server))
 		}
 	}
 	return validatePorts(n.Ports)
@@ -109,24 +109,24 @@ func (n Network) validateNames() error {
 	aliases := slices.Clone(n.Aliases)
 	for i, m := range n.Networks {
 		if !networkName.MatchString(m.Name) {
-			return invalid("networks", "invalid network name %q", clip(m.Name)).WithHint("use letters, digits, dots, dashes and underscores")
+			return invalid("network.networks", "invalid network name %q", clip(m.Name)).WithHint("use letters, digits, dots, dashes and underscores")
 		}
 		if slices.ContainsFunc(n.Networks[:i], func(o NetworkMembership) bool { return o.Name == m.Name }) {
-			return invalid("networks", "network %q is listed twice", m.Name)
+			return invalid("network.networks", "network %q is listed twice", m.Name)
 		}
 		aliases = append(aliases, m.Aliases...)
 	}
 	if len(aliases) > maxAliases {
-		return invalid("aliases", "aliases has %d entries; the limit is %d", len(aliases), maxAliases)
+		return invalid("network.aliases", "aliases has %d entries; the limit is %d", len(aliases), maxAliases)
 	}
 	for _, alias := range aliases {
 		if len(alias) > 253 || !networkName.MatchString(alias) {
-			return invalid("aliases", "alias %q is not a valid host name", clip(alias)).WithHint("use letters, digits, dots, dashes and underscores")
+			return invalid("network.aliases", "alias %q is not a valid host name", clip(alias)).WithHint("use letters, digits, dots, dashes and underscores")
 		}
 	}
 	for _, project := range n.Links {
 		if CheckName("project", project) != nil {
-			return invalid("links", "link %q is not a valid project name", clip(project))
+			return invalid("network.links", "link %q is not a valid project name", clip(project))
 		}
 	}
 	return nil
@@ -136,11 +136,11 @@ func validatePorts(ports []PublishedPort) error {
 	for i, p := range ports {
 		switch {
 		case p.Protocol != TCP && p.Protocol != UDP:
-			return invalid("ports", "unsupported protocol %q", clip(string(p.Protocol))).WithHint("use tcp or udp")
+			return invalid("network.ports", "unsupported protocol %q", clip(string(p.Protocol))).WithHint("use tcp or udp")
 		case p.Port < 1 || p.Port > 65535 || p.Target < 1 || p.Target > 65535:
-			return invalid("ports", "invalid port mapping %d:%d", p.Port, p.Target).WithHint("use ports from 1 to 65535")
+			return invalid("network.ports", "invalid port mapping %d:%d", p.Port, p.Target).WithHint("use ports from 1 to 65535")
 		case slices.ContainsFunc(ports[:i], func(o PublishedPort) bool { return o.Port == p.Port && o.Protocol == p.Protocol }):
-			return invalid("ports", "port %s is published twice", p)
+			return invalid("network.ports", "port %s is published twice", p)
 		}
 	}
 	return nil

@@ -22,6 +22,8 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 				Mounts: []fsm.Mount{{Type: fsm.MountVariable, Source: "DATABASE_URL", Target: "/run/secrets/database", Mode: 0o400}}},
 			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20,
 				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1024, Hard: 2048}}}},
+		Network: fsm.Network{Private: true, Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"api"}, Internal: true}}, Aliases: []string{"www"},
+			Links: []string{"billing"}, Ports: []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}}, DNS: []string{"192.0.2.53"}},
 		Build: fsm.Build{Dockerfile: "app/Dockerfile", Target: "final", Args: map[string]string{"A": "b"}, NoCache: true, Credential: "registry", SSH: "key", Output: "dist"},
 		Edge: fsm.Edge{HTTPS: fsm.HTTPSOnly, HSTS: 3_600_000, Redirects: []fsm.Redirect{{From: "/old", To: "/new", Status: 301}},
 			Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{"X-Team": "shop"}}}, SPA: true, NotFound: "/missing.html",

@@ -101,6 +101,7 @@ func versionKeys() []key {
 		{name: "ulimits", form: "name: number, or soft:hard", doc: "Limits of each process, such as nofile: 65536.", set: ulimits},
 		{name: "overlap", form: "true or false", doc: "Let the old and the new container run at the same time, although they share volumes.",
 			set: value(parseBool, func(p *Project, v bool) { p.Spec.Overlap = &v })},
+		{name: "network", form: "keys", doc: "The project's private network, its links to other projects, and published ports.", keys: networkKeys()},
 		{name: "build", form: "keys", doc: "How the source is built into an image or a site.", keys: buildKeys()},
 		{name: "rollback_window", form: "duration", doc: "Roll back automatically if the deployment becomes unhealthy within this time after going live. Default: never.",
 			flag: Flag{Name: "rollback-window", Form: Duration, Help: "roll back automatically if the deployment becomes unhealthy within this time after going live"},

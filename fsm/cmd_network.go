@@ -1,0 +1,201 @@
+package fsm
+
+import (
+	"encoding/base64"
+	"slices"
+
+	"kontiki/errs"
+)
+
+// NetworkPoolChoose sets the setting network_pool, unless it is already set. The first node that needs the project
+// networks proposes a range that it has no route to.
+type NetworkPoolChoose struct {
+	Pool string `cbor:"pool"`
+}
+
+// Kind implements Body.
+func (NetworkPoolChoose) Kind() Kind { return "network.pool" }
+
+// NetworkJoin allocates a node's subnet, or updates its identity.
+type NetworkJoin struct {
+	Node     string          `cbor:"node"`
+	Identity NetworkIdentity `cbor:"identity"`
+}
+
+// Kind implements Body.
+func (NetworkJoin) Kind() Kind { return "network.join" }
+
+// NetworkAttach allocates the address of a container that a node is about to create, and the addresses of the project's
+// services. It changes nothing that is already allocated.
+type NetworkAttach struct {
+	Node     string      `cbor:"node"`
+	Endpoint EndpointKey `cbor:"endpoint"`
+}
+
+// Kind implements Body.
+func (NetworkAttach) Kind() Kind { return "network.attach" }
+
+// NetworkRelease releases the addresses of containers that a node no longer has. It keeps those for which
+// State.NeedsAddress is true.
+type NetworkRelease struct {
+	Node      string     `cbor:"node"`
+	Endpoints []Endpoint `cbor:"endpoints"`
+}
+
+// Kind implements Body.
+func (NetworkRelease) Kind() Kind { return "network.release" }
+
+func init() {
+	registerAt(Level8, true, applyNetworkPoolChoose, func(b NetworkPoolChoose) string { return b.Pool })
+	registerAt(Level8, false, applyNetworkJoin, func(b NetworkJoin) string { return b.Node })
+	registerAt(Level8, false, applyNetworkAttach, func(b NetworkAttach) string { return b.Node })
+	registerAt(Level8, false, applyNetworkRelease, func(b NetworkRelease) string { return b.Node })
+}
+
+func applyNetworkPoolChoose(t *tx, _ Command, b NetworkPoolChoose) (any, error) {
+	pool, err := ParsePool(b.Pool)
+	if err != nil {
+		return nil, err
+	}
+	if old := t.state().Cluster(); old != nil && old.Settings.NetworkPool == "" {
+		c := *old
+		c.Settings.NetworkPool = pool.String()
+		put(t, tableCluster, &c, &c.Indexes)
+	}
+	return nil, nil
+}
+
+// checkPoolChange rejects an invalid pool, and a change while the current one is in use.
+func (s *State) checkPoolChange(pool string) error {
+	current := s.Settings().NetworkPool
+	if pool == current {
+		return nil
+	}
+	if _, err := ParsePool(pool); pool != "" && err != nil {
+		return err
+	}
+	if current != "" && s.NetworkInUse() {
+		return errs.New(errs.Conflict, "network_pool cannot change while containers use %s", current).WithField("network_pool").
+			WithHint("stop the projects that use the project network, change the setting, and deploy them again")
+	}
+	return nil
+}
+
+// The range of link MTUs. The minimum leaves 576 bytes inside the tunnel.
+const (
+	MinNetworkMTU = 656
+	MaxNetworkMTU = 1500
+)
+
+func applyNetworkJoin(t *tx, _ Command, b NetworkJoin) (any, error) {
+	if t.state().Node(b.Node) == nil {
+		return nil, notFound("node", b.Node)
+	}
+	id := b.Identity
+	key, err := base64.StdEncoding.DecodeString(id.PublicKey)
+	if err != nil || len(key) != 32 || id.Bridge == "" || len(id.Bridge) > 128 || !Printable(id.Bridge) || id.MTU < MinNetworkMTU || id.MTU > MaxNetworkMTU {
+		return nil, errs.New(errs.BadCommand, "node %q reported an invalid network identity", b.Node)
+	}
+	n := *t.state().Network()
+	var node NetworkNode
+	if old := n.Nodes[b.Node]; old != nil {
+		node = *old
+	} else {
+		used := map[Subnet]bool{}
+		for _, other := range n.Nodes {
+			used[other.Subnet] = true
+		}
+		var ok bool
+		if node.Subnet, ok = nextFree(n.LastSubnet, 1, MaxNetworkNodes, used); !ok {
+			return nil, errs.New(errs.Conflict, "the project network already has %d nodes, which is its limit", MaxNetworkNodes).
+				WithHint("remove a node that is no longer used")
+		}
+		n.LastSubnet = node.Subnet
+	}
+	node.NetworkIdentity = id
+	t.putNetworkNode(n, b.Node, &node)
+	return nil, nil
+}
+
+func applyNetworkAttach(t *tx, _ Command, b NetworkAttach) (any, error) {
+	s := t.state()
+	n, d := *s.Network(), s.Deployment(b.Endpoint.Deployment)
+	switch {
+	case d == nil:
+		return nil, notFound("deployment", b.Endpoint.Deployment)
+	case n.Nodes[b.Node] == nil:
+		return nil, errs.New(errs.Conflict, "node %q has not joined the project network", clip(b.Node))
+	case !d.Spec.Network.Private || b.Endpoint.Replica < 0:
+		return nil, errs.New(errs.BadCommand, "invalid endpoint for deployment %s", d.ID)
+	}
+	node := *n.Nodes[b.Node]
+	if _, ok := node.Endpoint(b.Endpoint); ok {
+		return nil, nil
+	}
+	if err := n.allocateServices(s, d.Project); err != nil {
+		return nil, err
+	}
+	used := map[Offset]bool{}
+	for _, e := range node.Endpoints {
+		used[e.Offset] = true
+	}
+	base := Offset(node.Subnet * subnetSize)
+	offset, ok := nextFree(node.LastEndpoint, base+2, base+subnetSize-1, used)
+	if !ok {
+		return nil, errs.New(errs.Conflict, "node %q has no free address for another container", b.Node).WithHint("add a node, or reduce the number of replicas")
+	}
+	node.Endpoints, node.LastEndpoint = append(slices.Clip(node.Endpoints), Endpoint{b.Endpoint, offset}), offset
+	t.putNetworkNode(n, b.Node, &node)
+	return nil, nil
+}
+
+// allocateServices gives an address to each service of the project's retained deployments. When it allocates one, it
+// also releases those of the project's former services and of deleted projects.
+func (n *NetworkState) allocateServices(s *State, project string) error {
+	own, missing := map[string]Offset{}, []string(nil)
+	for w := range s.WorkloadsOf(project) {
+		offset, ok := n.Services[project][w.Service]
+		if ok {
+			own[w.Service] = offset
+		} else if w.Spec.Network.Private {
+			missing = with(missing, w.Service)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	all, used := map[string]map[string]Offset{}, map[Offset]bool{}
+	for name, services := range n.Services {
+		if s.Project(name) != nil {
+			all[name] = services
+		}
+	}
+	all[project] = own
+	for _, services := range all {
+		for _, offset := range services {
+			used[offset] = true
+		}
+	}
+	for _, service := range missing {
+		offset, ok := nextFree(n.LastService, firstService, lastService, used)
+		if !ok {
+			return errs.New(errs.Conflict, "the project network has no free address for another service").WithHint("delete projects that are no longer used")
+		}
+		own[service], used[offset], n.LastService = offset, true, offset
+	}
+	n.Services = all
+	return nil
+}
+
+func applyNetworkRelease(t *tx, _ Command, b NetworkRelease) (any, error) {
+	n := *t.state().Network()
+	if n.Nodes[b.Node] == nil {
+		return nil, nil
+	}
+	node := *n.Nodes[b.Node]
+	node.Endpoints = slices.DeleteFunc(slices.Clone(node.Endpoints), func(e Endpoint) bool {
+		return slices.Contains(b.Endpoints, e) && !t.state().NeedsAddress(b.Node, e.EndpointKey)
+	})
+	t.putNetworkNode(n, b.Node, &node)
+	return nil, nil
+}

@@ -1,0 +1,122 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+)
+
+// NetworkState holds the addresses and keys of the project networks; from Level8 on.
+type NetworkState struct {
+	Nodes map[string]*NetworkNode `json:"nodes,omitempty"` // by node ID
+	// Services holds the address of each service, by project and service. A plain deployment is the service "".
+	Services    map[string]map[string]Offset `json:"services,omitempty"`
+	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated
+	LastService Offset                       `json:"last_service,omitempty"`
+	Indexes
+}
+
+// NetworkNode is a node that has joined the project networks.
+type NetworkNode struct {
+	NetworkIdentity
+	Subnet       Subnet     `json:"subnet"`
+	Endpoints    []Endpoint `json:"endpoints,omitempty"`
+	LastEndpoint Offset     `json:"last_endpoint,omitempty"` // the most recently allocated
+}
+
+// NetworkIdentity is what other nodes need to reach a node's containers.
+type NetworkIdentity struct {
+	PublicKey string `json:"public_key"` // WireGuard key in base64
+	Bridge    string `json:"bridge"`     // ID of the engine's network; nodes that share an engine have the same
+	MTU       int    `json:"mtu"`        // of the interface that has the node's cluster address
+}
+
+// EndpointKey identifies a container on a node.
+type EndpointKey struct {
+	Deployment string `json:"deployment"`
+	Replica    int    `json:"replica,omitempty"` // distinguishes the deployment's replicas on the node
+}
+
+// Endpoint is the address of a container.
+type Endpoint struct {
+	EndpointKey
+	Offset Offset `json:"offset"`
+}
+
+// Endpoint returns the container's offset, and whether it has one. n may be nil.
+func (n *NetworkNode) Endpoint(key EndpointKey) (Offset, bool) {
+	if n == nil {
+		return 0, false
+	}
+	i := slices.IndexFunc(n.Endpoints, func(e Endpoint) bool { return e.EndpointKey == key })
+	if i < 0 {
+		return 0, false
+	}
+	return n.Endpoints[i].Offset, true
+}
+
+// Network returns the state of the project networks. It is empty until a node has joined them.
+func (s *State) Network() *NetworkState {
+	if n := get[NetworkState](s, tableNetwork, byID, "network"); n != nil {
+		return n
+	}
+	return &NetworkState{}
+}
+
+// NetworkPool returns the address pool, or false if none has been configured or chosen yet.
+func (s *State) NetworkPool() (Pool, bool) {
+	pool, err := ParsePool(s.Settings().NetworkPool)
+	return pool, err == nil
+}
+
+// NetworkInUse reports whether a container has an address in the pool, or a running or live deployment may need one.
+func (s *State) NetworkInUse() bool {
+	for _, n := range s.Network().Nodes {
+		if len(n.Endpoints) > 0 {
+			return true
+		}
+	}
+	for _, deployments := range []func(func(*Deployment) bool){s.DeploymentsIn(StatusRunning), s.DeploymentsIn(StatusActive), s.OwnHostOnly()} {
+		for d := range deployments {
+			if d.OnProjectNetwork() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// OnProjectNetwork reports whether the deployment runs containers on its project's network.
+func (d *Deployment) OnProjectNetwork() bool { return d.Spec.Network.Private && d.IsImage() }
+
+// NeedsAddress reports whether the node may be about to create the container: its deployment is running, or the node
+// serves it or has been ordered to.
+func (s *State) NeedsAddress(node string, key EndpointKey) bool {
+	d := s.Deployment(key.Deployment)
+	if d == nil {
+		return false
+	}
+	for r := range s.PendingRepairs(node) {
+		if r.Deployment == d.ID && (r.Kind == RepairPlace || r.Kind == RepairRestart) {
+			return true
+		}
+	}
+	return d.Status == StatusRunning || d.Live() && d.Serves(node)
+}
+
+// putNetworkNode stores a node's record in n, a copy of the network state, or removes the record if it is nil.
+func (t *tx) putNetworkNode(n NetworkState, id string, node *NetworkNode) {
+	nodes := make(map[string]*NetworkNode, len(n.Nodes)+1)
+	maps.Copy(nodes, n.Nodes)
+	if nodes[id] = node; node == nil {
+		delete(nodes, id)
+	}
+	n.Nodes = nodes
+	put(t, tableNetwork, &n, &n.Indexes)
+}
+
+// leaveNetwork removes a node's key, subnet and addresses.
+func (t *tx) leaveNetwork(id string) {
+	if n := t.state().Network(); n.Nodes[id] != nil {
+		t.putNetworkNode(*n, id, nil)
+	}
+}

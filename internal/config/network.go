@@ -1,0 +1,61 @@
+package config
+
+import (
+	"strconv"
+	"strings"
+
+	"kontiki/fsm"
+)
+
+// networkKeys returns the keys below network. Each of them attaches the container to the project network, unless private
+// is false.
+func networkKeys() []key {
+	return []key{
+		{name: "private", form: "true or false", doc: "Attach the container to the project's own network instead of the shared bridge. Default: true if links or ports are set, otherwise false.",
+			set: value(parseBool, func(p *Project, v bool) { projectNetwork(p).Private = v })},
+		{name: "links", form: "list or text", doc: "Projects that the container may connect to, and accept connections from. They must list this project too.",
+			set: texts(func(p *Project, v []string) { projectNetwork(p).Links = v })},
+		{name: "ports", form: "list of port[:container port][/udp]", doc: "TCP or UDP ports that every node listens on and forwards to the container.", set: publishedPorts},
+	}
+}
+
+func projectNetwork(p *Project) *fsm.Network {
+	if p.Spec.Network == nil {
+		p.Spec.Network = &fsm.Network{Private: true}
+	}
+	return p.Spec.Network
+}
+
+func publishedPorts(d *decoder, it *item) error {
+	all, err := d.all(it)
+	if err != nil {
+		return err
+	}
+	n := projectNetwork(d.p)
+	for _, text := range all {
+		port, err := parsePublishedPort(text)
+		if err != nil {
+			return err
+		}
+		n.Ports = append(n.Ports, port)
+	}
+	return nil
+}
+
+// parsePublishedPort reads a port such as 25, 2222:22 or 53/udp.
+func parsePublishedPort(s string) (fsm.PublishedPort, error) {
+	numbers, protocol, hasProtocol := strings.Cut(s, "/")
+	if !hasProtocol {
+		protocol = string(fsm.TCP)
+	}
+	first, second, mapped := strings.Cut(numbers, ":")
+	if !mapped {
+		second = first
+	}
+	port, errPort := strconv.Atoi(first)
+	target, errTarget := strconv.Atoi(second)
+	if errPort != nil || errTarget != nil {
+		return fsm.PublishedPort{}, invalid("write it as 5432, 2222:22 or 53/udp", "%q is not a port", s)
+	}
+	return fsm.PublishedPort{Port: port, Target: target, Protocol: fsm.PortProtocol(protocol)}, nil
+}
