@@ -14,7 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
-	projectfile "kontiki/internal/config" // the tests of this package have a config of their own
+	"kontiki/internal/config"
 	"kontiki/internal/engine"
 	"kontiki/internal/plantext"
 	"kontiki/internal/secret/credential"
@@ -64,7 +64,7 @@ func (s Sources) Clone(ctx context.Context, g fsm.Git, c credential.Credential, 
 // outputOf returns the build output directory in a project file, or "". Errors in the file are reported later, by
 // Inspect.
 func outputOf(text []byte) string {
-	p, err := projectfile.ReadProject(text, projectfile.Reading{File: source.ProjectFile})
+	p, err := config.ReadProject(text, config.Reading{File: source.ProjectFile})
 	if err != nil || p.Spec.Build == nil {
 		return ""
 	}
@@ -139,7 +139,7 @@ func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, 
 		return agent.Inspection{}, errs.New(errs.Invalid, "the environment %q does not exist, because the source has no %s", d.Environment, source.ProjectFile).
 			WithField("environment").WithHint("omit the environment, or add the file to the root of the source")
 	}
-	p, err := projectfile.ReadProject(file, projectfile.Reading{File: source.ProjectFile, Environment: d.Environment})
+	p, err := config.ReadProject(file, config.Reading{File: source.ProjectFile, Environment: d.Environment})
 	if err != nil {
 		return agent.Inspection{}, err
 	}
