@@ -73,7 +73,7 @@ var arrows = map[string][]string{
 	"internal/engine/transfer":           {"errs", "fsm", "internal/agent", "internal/engine", "internal/peer"},
 	"internal/engine/teardown":           {"internal/base/disk", "internal/engine", "inventory"},
 	"internal/volume/transfer":           {"errs", "fsm", "internal/base/fault", "internal/blob", "internal/peer", "internal/volume", "inventory"},
-	"internal/backup/create":             {"api", "errs", "fsm", "internal/backup", "internal/backup/schedule", "internal/backup/store", "internal/base/fault", "internal/blob", "internal/reconcile", "internal/secret/credential", "pki"},
+	"internal/backup/create":             {"api", "errs", "fsm", "internal/backup", "internal/backup/schedule", "internal/backup/store", "internal/base/fault", "internal/blob", "internal/reconcile", "internal/secret/credential", "internal/volume", "pki"},
 	"internal/base/listen":               {},
 	"internal/member":                    {"api", "cluster", "errs", "fsm", "internal/base/disk", "internal/base/fault", "internal/peer", "pki"},
 	"internal/member/statecheck":         {"api", "errs", "fsm", "internal/peer", "pki"},

@@ -21,8 +21,10 @@ func (s *Store) Hold() (*Hold, error) {
 	if err != nil {
 		return nil, disk.Error(err, "hold blobs")
 	}
-	if err := os.Mkdir(filepath.Join(dir, tempDir), 0o700); err != nil {
-		return nil, disk.Error(err, "hold blobs")
+	for _, sub := range []string{tempDir, algorithm} {
+		if err := os.Mkdir(filepath.Join(dir, sub), 0o700); err != nil {
+			return nil, disk.Error(err, "hold blobs")
+		}
 	}
 	return &Hold{Store: &Store{dir: dir, durable: map[string]bool{}}, from: s}, nil
 }
