@@ -120,7 +120,7 @@ func TestWrongSources(t *testing.T) {
 		{"health path", []string{site, "--health-path", "x"}, "slash"},
 		{"zero timeout", []string{site, "--health-timeout", "0s"}, "above zero"},
 		{"health", []string{"--image", "nginx", "--health", "ping"}, "http, tcp"},
-		{"domain", []string{site, "--domain", "nodots"}, "not a domain"},
+		{"domain", []string{site, "--domain", "nodots"}, "not a valid domain"},
 		{"env", []string{"--image", "nginx", "--env", "a b=" + canary}, "not the name"},
 		{"env that is not set", []string{"--image", "nginx", "--env", "UNSET_HERE"}, "UNSET_HERE is not set"},
 		{"env file", []string{"--image", "nginx", "--env-file", env}, "bad.env:2"},

@@ -91,7 +91,7 @@ func (t *tx) crew(builder string, targets []string) ([]string, error) {
 		sorted = with(sorted, n)
 	}
 	if len(sorted) == 0 {
-		return nil, errs.New(errs.BadCommand, "a deployment needs a target")
+		return nil, errs.New(errs.BadCommand, "a deployment needs at least one target node")
 	}
 	for _, n := range append([]string{builder}, sorted...) {
 		if s.Node(n) == nil {
@@ -183,7 +183,7 @@ func applyDeploymentRetry(t *tx, _ Command, b DeploymentRetry) (any, error) {
 	}
 	s := d.Step(b.Phase, b.Node)
 	if s == nil || s.Attempt != b.Attempt || s.State != StepFailed && s.State != StepPending {
-		return nil, errs.New(errs.StaleReport, "attempt %d of %s on node %q is over", b.Attempt, b.Phase, b.Node)
+		return nil, errs.New(errs.StaleReport, "attempt %d of phase %s on node %q has already ended", b.Attempt, b.Phase, b.Node)
 	}
 	s.Attempt++
 	s.State, s.StartedAt, s.FinishedAt, s.Term = StepPending, t.now, 0, t.term
@@ -200,7 +200,7 @@ func applyDeploymentFail(t *tx, _ Command, b DeploymentFail) (any, error) {
 		return nil, notFound("deployment", b.ID)
 	}
 	if d.Status.Terminal() || d.Phase != b.Phase {
-		return nil, errs.New(errs.StaleReport, "deployment %s is %s in %s, no longer at work in %s", b.ID, d.Status, d.Phase, b.Phase)
+		return nil, errs.New(errs.StaleReport, "deployment %s is %s in phase %s and has left phase %s", b.ID, d.Status, d.Phase, b.Phase)
 	}
 	d = d.clone()
 	f := b.Failure

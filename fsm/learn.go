@@ -13,7 +13,7 @@ func (b StepReport) checkResolved(d *Deployment) error {
 	r := b.Resolved
 	if r == nil {
 		if b.Phase == PhasePullingSource && d.Source.Type == SourceGit && d.Source.Digest == "" {
-			return errs.New(errs.BadCommand, "nothing is said of what commit and archive the repository gave")
+			return errs.New(errs.BadCommand, "the report lacks the repository's commit and archive")
 		}
 		return nil
 	}
@@ -25,7 +25,7 @@ func (b StepReport) checkResolved(d *Deployment) error {
 		ok = *r == Resolved{ImageDigest: r.ImageDigest} && (r.ImageDigest == "" || ValidDigest(r.ImageDigest))
 	}
 	if !ok || b.Phase != PhasePullingSource {
-		return errs.New(errs.BadCommand, "%s of a source of the type %s is not resolved to %+v", b.Phase, d.Source.Type, *r)
+		return errs.New(errs.BadCommand, "phase %s cannot resolve a source of type %s to %+v", b.Phase, d.Source.Type, *r)
 	}
 	return nil
 }
@@ -40,17 +40,17 @@ func (b StepReport) checkArtifact(d *Deployment) error {
 	a := b.Artifact
 	switch {
 	case a == nil && ofImage && b.Phase == from:
-		return errs.New(errs.BadCommand, "nothing is said of what image it is")
+		return errs.New(errs.BadCommand, "the report lacks the image")
 	case a == nil:
 		return nil
 	case b.Phase != from:
-		return errs.New(errs.BadCommand, "an artifact does not come from %s", b.Phase)
+		return errs.New(errs.BadCommand, "phase %s must not report an artifact", b.Phase)
 	case a.Bytes < 0 || a.Files < 0:
-		return errs.New(errs.BadCommand, "an artifact of %d bytes and %d files", a.Bytes, a.Files)
+		return errs.New(errs.BadCommand, "invalid artifact: %d bytes, %d files", a.Bytes, a.Files)
 	case a.Kind == ArtifactImage:
 		return a.checkImage()
 	case a.Kind != ArtifactStatic && a.Kind != "" || ofImage || a.Image != nil: // versions that predate images leave Kind empty
-		return errs.New(errs.BadCommand, "an artifact of the kind %q is not made of a source of the type %s", clip(string(a.Kind)), d.Source.Type)
+		return errs.New(errs.BadCommand, "an artifact of kind %q cannot be built from a source of type %s", clip(string(a.Kind)), d.Source.Type)
 	case !ValidDigest(a.Content) || !ValidDigest(a.Manifest):
 		return errs.New(errs.BadCommand, "an artifact needs the digests of its content and its manifest")
 	}
@@ -62,14 +62,14 @@ func (a *Artifact) checkImage() error {
 	case a.Image == nil || !ValidDigest(a.Image.ID) || a.Image.Bytes < 0:
 		return errs.New(errs.BadCommand, "an image needs its ID")
 	case a.Manifest != "" || a.Files != 0:
-		return errs.New(errs.BadCommand, "an image has no manifest of files")
+		return errs.New(errs.BadCommand, "an image artifact must not have a file manifest")
 	case a.Image.Declares.check() != nil:
 		return a.Image.Declares.check()
 	case a.Content == "" && a.Format != "" || a.Content != "" && (!ValidDigest(a.Content) || a.Format != FormatImage):
-		return errs.New(errs.BadCommand, "an image saved as %q in the format %q is none", clip(a.Content), clip(a.Format))
+		return errs.New(errs.BadCommand, "invalid saved image: digest %q, format %q", clip(a.Content), clip(a.Format))
 	}
 	if _, digest, found := strings.Cut(a.Image.Reference, "@"); a.Image.Reference != "" && (!found || !ValidDigest(digest) || !Printable(a.Image.Reference)) {
-		return errs.New(errs.BadCommand, "the reference %q does not name an image exactly", clip(a.Image.Reference))
+		return errs.New(errs.BadCommand, "the image reference %q is not pinned to a digest", clip(a.Image.Reference))
 	}
 	return nil
 }
@@ -154,16 +154,16 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 		have := s.VolumeNodes(d)
 		fit = slices.DeleteFunc(slices.Clone(have), func(id string) bool { return !d.Artifact.Image.RunsOn(s.Node(id).Platform) })
 		if len(fit) == 0 {
-			return errs.New(errs.NoEngine, "the image is for %s, and its volumes are on %s, which does not run that", strings.Join(d.Artifact.Image.Platforms, ", "),
-				strings.Join(have, ", ")).WithHint("build it for the platform of that node")
+			return errs.New(errs.NoEngine, "the image is built for %s, but its volumes are on %s, which has a different platform", strings.Join(d.Artifact.Image.Platforms, ", "),
+				strings.Join(have, ", ")).WithHint("build the image for that node's platform")
 		}
 	}
 	if platforms := d.Artifact.Image.Platforms; len(fit) == 0 && slices.ContainsFunc(unfit, func(id string) bool { n := s.Node(id); return n != nil && n.HasDocker() }) {
-		return errs.New(errs.NoEngine, "the image is for %s, and no node runs that: %s", strings.Join(platforms, ", "), strings.Join(unfit, ", ")).
-			WithHint("build it for the platform of a node, or add a node of the image's")
+		return errs.New(errs.NoEngine, "the image is built for %s, which none of these nodes can run: %s", strings.Join(platforms, ", "), strings.Join(unfit, ", ")).
+			WithHint("build the image for the nodes' platform, or add a node with the image's platform")
 	}
 	if len(fit) == 0 {
-		return errs.New(errs.NoEngine, "it takes a Docker engine to run, and none of its nodes has one: %s", strings.Join(unfit, ", ")).
+		return errs.New(errs.NoEngine, "the deployment requires Docker, which none of its nodes has: %s", strings.Join(unfit, ", ")).
 			WithHint("start kontiki with Docker on one of them, or deploy a static site")
 	}
 	if d.Spec.Replicas > 0 {

@@ -12,7 +12,7 @@ import (
 	"kontiki/api"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the reference in docs/API.md anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the reference in docs/API.md")
 
 // subjects lists the sections of the reference with their path prefixes. The first match wins.
 var subjects = []struct {
@@ -23,8 +23,8 @@ var subjects = []struct {
 	{"Deployments", []string{"/api/deployments", "/api/events"}},
 	{"Nodes and cluster", []string{"/api/cluster", "/api/nodes", "/api/version", "/api/openapi.json", "/healthz", "/readyz"}},
 	{"Monitoring", []string{"/api/monitoring", "/api/alerts", "/api/channels", "/api/repairs", "/metrics"}},
-	{"People and tokens", []string{"/api/users", "/api/sessions", "/api/password", "/api/me", "/api/tokens", "/api/audit"}},
-	{"Keys, backups and the rest", []string{"/"}},
+	{"Users and tokens", []string{"/api/users", "/api/sessions", "/api/password", "/api/me", "/api/tokens", "/api/audit"}},
+	{"Keys, backups and other routes", []string{"/"}},
 }
 
 // The API reference in the documentation matches the route table and api.Rules.
@@ -43,7 +43,7 @@ func TestTheManualHasEveryRoute(t *testing.T) {
 		return
 	}
 	if !*rewrite {
-		t.Fatalf("the reference in %s is not that of the routes; write it anew with: go test ./httpapi -run Manual -rewrite", manual)
+		t.Fatalf("the reference in %s is out of date; regenerate it with: go test ./httpapi -run Manual -rewrite", manual)
 	}
 	if err := os.WriteFile(manual, []byte(want), 0o644); err != nil {
 		t.Fatal(err)
@@ -58,9 +58,9 @@ func reference(routes []route) string {
 		fmt.Fprintf(part, "| `%s %s` | %s | %s | %s |\n", r.method, r.path, r.who(), r.about, r.takes())
 	}
 	var out strings.Builder
-	out.WriteString("\nMade from the table of routes. *Who* is the lowest role that may ask, and the command that does the same. A `:name` in a\npath stands for a value.\n")
+	out.WriteString("\nThis reference is generated from the route table. *Role and command* lists the minimum role and the equivalent CLI\ncommand. `:name` in a path is a parameter.\n")
 	for i, s := range subjects {
-		fmt.Fprintf(&out, "\n### %s\n\n| request | who | what it does | takes |\n|---|---|---|---|\n%s", s.title, parts[i].String())
+		fmt.Fprintf(&out, "\n### %s\n\n| Request | Role and command | Description | Parameters |\n|---|---|---|---|\n%s", s.title, parts[i].String())
 	}
 	return out.String()
 }

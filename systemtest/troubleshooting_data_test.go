@@ -28,7 +28,7 @@ func TestSystemTroubleshootingDataLoss(t *testing.T) {
 	first.strangeBlobs(t, 7)
 	first.start(t)
 	c.awaitReady(t, first)
-	c.runbook(t, "Removals that wait")
+	c.runbook(t, "Removals need confirmation")
 
 	leader := c.leader(t)
 	wrong := c.others(leader)[0]
@@ -38,7 +38,7 @@ func TestSystemTroubleshootingDataLoss(t *testing.T) {
 	c.mislead(t, wrong, "before")
 	c.runbook(t, "One node differs", here...)
 	leader.touch(t, mends, "release")
-	c.runbook(t, "The node was given the others' state", here...)
+	c.runbook(t, "The node was resynced from a snapshot", here...)
 	c.awaitMembers(t)
 	c.awaitEqual(t)
 
@@ -51,7 +51,7 @@ func TestSystemTroubleshootingDataLoss(t *testing.T) {
 		n.start(t)
 	}
 	c.runbook(t, "A node does not vote")
-	c.runbook(t, "The nodes that it waits for are lost for good")
+	c.runbook(t, "The required nodes are permanently lost")
 	c.awaitMembers(t)
 
 	leader = c.leader(t)

@@ -42,7 +42,7 @@ func TestSystemTroubleshooting(t *testing.T) {
 	id, is = fails("kontiki deploy --image " + image + " --project shop --yes --health-path /read --health-interval 100ms --health-start-period 1s --health-retries 1")
 	c.runbook(t, "The health check fails", id, is)
 	id, is = fails("kontiki deploy --image registry.example.org/shop/shop:2 --project shop --yes")
-	c.runbook(t, "The image cannot be had", id, is)
+	c.runbook(t, "The image cannot be pulled", id, is)
 	c.runbook(t, "A host has no certificate")
 
 	out, err := c.shell(t, first, `mkdir silent && printf 'FROM `+image+`\nRUN ["/app"]\n' > silent/Dockerfile && kontiki deploy silent --project shop --yes --detach 2> /dev/null`)
@@ -63,7 +63,7 @@ func TestSystemTroubleshooting(t *testing.T) {
 	c.nodes[1].kill(t)
 	c.runbook(t, "Most nodes are down")
 	first.stop(t)
-	c.runbook(t, "The majority is lost for good")
+	c.runbook(t, "Recover from quorum loss")
 	first.start(t)
 	c.nodes = c.nodes[:1]
 	c.awaitReady(t, first)
