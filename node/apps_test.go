@@ -129,7 +129,7 @@ func TestWithoutAnEngine(t *testing.T) {
 	image := fsm.DeploymentCreate{ID: d, Project: "shop", Create: true, Spec: fsm.DefaultSpec(),
 		Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "docker.io/library/nginx:1.27", Pull: fsm.PullMissing}}}
 	n.propose(t, image)
-	local := releases{state: n.fsm.State}
+	local := n.localServer()
 	if err := local.ServeRelease(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "shop", d); errs.CodeOf(err) != errs.NoEngine {
 		t.Errorf("serve: %v", err)
 	}

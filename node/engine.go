@@ -5,18 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"sync"
 	"time"
 
-	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/agent/sites"
 	"kontiki/internal/build"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker"
-	"kontiki/internal/ingress"
-	"kontiki/internal/static"
+	"kontiki/internal/ingress/local"
+	"kontiki/internal/ingress/proxy"
 )
 
 // openContainerEngine opens the engine at cfg.Host. To support another kind of engine, add a package like docker and
@@ -46,16 +44,10 @@ func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Re
 	return docker.HoldPaused(ctx, ids, lease, in, out)
 }
 
-// served is an engine the ingress can serve sites from.
-type served interface {
-	engine.SiteServers
-	ingress.Local
-}
-
 // openEngine selects the engine that serves sites; a Docker engine also runs applications. A node that has used Docker
 // keeps it even while it is unreachable, because Docker may start later than the node after a reboot, and nothing else
 // can serve its containers.
-func (n *Node) openEngine(ctx context.Context, local *static.Sites) (served, error) {
+func (n *Node) openEngine(ctx context.Context) (engine.SiteServers, error) {
 	n.engine = EngineEmbedded
 	if n.cfg.Engine != EngineEmbedded {
 		e, err := n.openContainers(ctx)
@@ -73,7 +65,7 @@ func (n *Node) openEngine(ctx context.Context, local *static.Sites) (served, err
 		return nil, err
 	}
 	if n.containers == nil {
-		return embedded{local.Server()}, nil
+		return sites.Embedded{}, nil
 	}
 	return n.containers, nil
 }
@@ -87,13 +79,17 @@ func (n *Node) rememberEngine() error {
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
 		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker,
+		Drain: func(ctx context.Context, deployment string, limit time.Duration) (bool, error) {
+			return n.proxy.Drain(ctx, deployment, limit)
+		},
 		Probe: func(ctx context.Context, d *fsm.Deployment, addr string) error {
 			return n.traffic.ProbeAt(ctx, d, addr)
 		}})
 	if err != nil {
 		return nil, fmt.Errorf("open the Docker engine: %w", err)
 	}
-	e = n.multiplex(e)
+	n.proxy = proxy.New(e, n.cfg.Logger)
+	n.onClose(n.proxy.Close)
 	n.onClose(func() { n.warn("close the Docker engine", e.Close()) })
 	return e, nil
 }
@@ -106,94 +102,18 @@ func (n *Node) agentApps() agent.Apps {
 		Mask: maskSecrets, Builds: n.cfg.Builds}
 	if n.containers != nil {
 		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.volumes.Restore
-		apps.FindVolumes = n.containers.FindVolumes
+		apps.FindVolumes, apps.Traffic = n.containers.FindVolumes, n.proxy
 	}
 	return apps
 }
 
-// releases serves local deployments: applications from their containers, and sites from the site server.
-type releases struct {
-	sites ingress.Local
-	apps  engine.Engine // nil if the node has no Docker engine
-	state func() *fsm.State
-	early func() ingress.Local // fallback for sites whose servers are not running; returns nil once the agent manages them
-	rules *siteRules           // nil ignores _redirects and _headers
-	plain *plainSites          // nil disables the cache
-}
-
-// plainSites caches which deployments are static sites without rules, because looking that up in the state takes longer
-// than finding the file. The cache is valid until the next log entry is applied.
-type plainSites struct {
-	changed func() <-chan struct{} // see fsm.FSM.Changed
-
-	mu    sync.RWMutex
-	as    <-chan struct{}
-	known map[string]bool // by deployment; bounded, because it holds only deployments in the state
-}
-
-// has reports whether the deployment is cached as a plain site, and returns the cache generation to pass to remember.
-func (p *plainSites) has(deployment string) (known bool, as <-chan struct{}) {
-	if p == nil {
-		return false, nil
+// localServer returns the server for the deployments on this node.
+func (n *Node) localServer() *local.Server {
+	cfg := local.Config{States: n.fsm, Files: n.local.Server(), AgentStarted: n.readiness.IsCaughtUp}
+	if n.proxy != nil {
+		cfg.Containers = n.proxy
 	}
-	as = p.changed()
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	return p.as == as && p.known[deployment], as
-}
-
-func (p *plainSites) remember(d *fsm.Deployment, as <-chan struct{}) {
-	if p == nil || d == nil || d.Artifact == nil || d.Artifact.Rules || d.Spec.Edge.SPA || d.Spec.Edge.NotFound != "" {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.as != as {
-		p.as, p.known = as, map[string]bool{}
-	}
-	p.known[d.ID] = true
-}
-
-// early returns the embedded site server until the agent starts. After a reboot the sites' servers are not running, and
-// without a leader they are not started.
-func (n *Node) early() ingress.Local {
-	if n.readiness.IsCaughtUp() {
-		return nil
-	}
-	return n.local.Server()
-}
-
-// ServeRelease implements ingress.Local.
-func (l releases) ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error {
-	plain, as := l.plain.has(deployment)
-	if plain {
-		return l.serveSite(w, r, project, deployment)
-	}
-	d := l.state().Deployment(deployment)
-	if d == nil || !d.IsImage() {
-		l.plain.remember(d, as)
-		return l.rules.serve(w, r, d, func(w http.ResponseWriter, r *http.Request, instead bool) error {
-			if instead {
-				r = askedOfSite(r, d)
-			}
-			return l.serveSite(w, r, project, deployment)
-		})
-	}
-	if l.apps == nil {
-		return errs.New(errs.NoEngine, "this node has no Docker engine and serves only static sites")
-	}
-	return l.apps.ServeContainer(w, r, project, deployment, d.Spec.Container.AnswersWithin())
-}
-
-func (l releases) serveSite(w http.ResponseWriter, r *http.Request, project, deployment string) error {
-	err := l.sites.ServeRelease(w, r, project, deployment)
-	if err == nil || l.early == nil {
-		return err
-	}
-	if own := l.early(); own != nil && own.ServeRelease(w, r, project, deployment) == nil {
-		return nil
-	}
-	return err
+	return local.New(cfg)
 }
 
 // sweepPulls cleans up after image pulls that a killed process left unfinished. It must run before the agent starts.

@@ -9,6 +9,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi"
 	"kontiki/internal/agent"
+	"kontiki/internal/agent/sites"
 	"kontiki/internal/backup/create"
 	"kontiki/internal/backup/schedule"
 	"kontiki/internal/base/listen"
@@ -20,6 +21,7 @@ import (
 	imagetransfer "kontiki/internal/engine/transfer"
 	"kontiki/internal/fence"
 	"kontiki/internal/ingress"
+	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/leader"
 	"kontiki/internal/logs"
 	"kontiki/internal/member"
@@ -67,6 +69,7 @@ type Node struct {
 	agent       *agent.Agent
 	engine      string        // EngineDocker or EngineEmbedded
 	containers  engine.Engine // nil if the node serves only static sites
+	proxy       *proxy.Proxy  // forwards requests to containers; nil without an engine
 	local       *static.Sites
 	images      *imagetransfer.Images
 	blobs       *replicate.Store
@@ -146,7 +149,7 @@ func (n *Node) open(ctx context.Context) error {
 	}
 	n.logLevel = &loglevel.Setter{Node: n.ID(), Var: n.cfg.LogLevel, Peers: n.peers(), Logger: n.cfg.Logger}
 	n.onClose(n.logLevel.Close)
-	engine, err := n.openEngine(ctx, n.local)
+	servers, err := n.openEngine(ctx)
 	if err != nil {
 		return err
 	}
@@ -156,7 +159,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.bind(); err != nil {
 		return err
 	}
-	return n.openServers(engine, sites{n.local})
+	return n.openServers(servers)
 }
 
 // output returns the engine to read container logs from, or nil.
@@ -168,10 +171,8 @@ func (n *Node) output() logs.Engine {
 }
 
 // openServers creates the HTTP handlers and the agent.
-func (n *Node) openServers(engine served, local sites) error {
-	releases := releases{sites: engine, apps: n.containers, state: n.fsm.State, early: n.early, rules: newSiteRules(n.local.Server()),
-		plain: &plainSites{changed: n.fsm.Changed}}
-	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: releases, Peers: peers{n}, Start: n.startOnDemand, Renew: n.Renew,
+func (n *Node) openServers(servers engine.SiteServers) error {
+	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: n.localServer(), Peers: peers{n}, Start: n.startOnDemand, Renew: n.Renew,
 		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, Vouch: n.certs.CheckOnDemand,
 		API: n.apiOnIngress(), Logger: n.cfg.Logger})
 	n.traffic = in
@@ -184,8 +185,9 @@ func (n *Node) openServers(engine served, local sites) error {
 	apiServer := n.serve("api", listen.TLSOrLoopback(n.apiListener, pki.APITLS(n.bundle)), n.api)
 	apiServer.ReadTimeout, apiServer.WriteTimeout = apiReadTimeout, apiWriteTimeout
 	n.serve("cluster", n.port.HTTP(), n.peerHandler(in))
-	n.agent = agent.New(agent.Config{Node: n.ID(), Replica: n.fsm, Proposer: n.cluster, Blobs: n.blobs, Sites: local, SiteServers: engine,
-		Inspector: local, Prober: in.Prober(n.probeAddr()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.Notify, Logger: n.cfg.Logger})
+	store := sites.Store{Sites: n.local}
+	n.agent = agent.New(agent.Config{Node: n.ID(), Replica: n.fsm, Proposer: n.cluster, Blobs: n.blobs, Sites: store, SiteServers: servers,
+		Inspector: store, Prober: in.Prober(n.probeAddr()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.Notify, Logger: n.cfg.Logger})
 	return nil
 }
 

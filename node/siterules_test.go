@@ -1,19 +1,18 @@
 package node
 
 import (
+	"archive/tar"
 	"fmt"
+	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/internal/base/testtier"
 	"kontiki/internal/static"
 )
 
@@ -23,7 +22,7 @@ var ruledSite = map[string]string{
 	"_headers":   "/dist/*\n  Cache-Control: max-age=600\n  Basic-Auth: team:hunter2\n",
 }
 
-func TestASiteBringsItsRules(t *testing.T) {
+func TestDeployedSiteAppliesItsRules(t *testing.T) {
 	cfg, made := initNode(t, "n1")
 	n := start(t, cfg)
 	c := dial(t, made.Token, n)
@@ -77,108 +76,25 @@ func TestASiteBringsItsRules(t *testing.T) {
 	}
 }
 
-func builtSite(id string, rules bool) *fsm.Deployment {
-	d := &fsm.Deployment{ID: id, Project: "shop"}
-	d.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Rules: rules}
-	return d
-}
-
-// released writes a release to disk in the layout that the server expects.
-func released(t *testing.T, dir string, d *fsm.Deployment, files map[string]string) {
+// treeOf returns an archive of a source tree.
+func treeOf(t *testing.T, files map[string]string) *os.File {
 	t.Helper()
-	for name, text := range files {
-		file := filepath.Join(dir, d.Project, "releases", d.ID, name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+	f, err := os.Create(filepath.Join(t.TempDir(), "tree.tar"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = f.Close() })
+	w := tar.NewWriter(f)
+	for name, content := range files {
+		if err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: int64(len(content))}); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+		if _, err := io.WriteString(w, content); err != nil {
 			t.Fatal(err)
 		}
 	}
-}
-
-// A site built before the cluster level supported rules is still served without them.
-func TestASiteOfBeforeItsLevelIsServedAsItIs(t *testing.T) {
-	dir := t.TempDir()
-	server := static.NewServer(dir)
-	t.Cleanup(server.Close)
-	rules := newSiteRules(server)
-	for i, ruled := range []bool{false, true} {
-		d := builtSite(fmt.Sprintf("d%d", i), ruled)
-		released(t, dir, d, ruledSite)
-		for path, want := range map[string][2]int{"/old": {404, 301}, "/_redirects": {200, 404}, "/_headers": {200, 404}, "/": {200, 200}} {
-			w := httptest.NewRecorder()
-			err := rules.serve(w, httptest.NewRequest(http.MethodGet, path, nil), d, func(w http.ResponseWriter, r *http.Request, _ bool) error {
-				return server.ServeRelease(w, r, d.Project, d.ID)
-			})
-			if err != nil || w.Code != want[i] {
-				t.Errorf("%s with rules %t: %d, %v", path, ruled, w.Code, err)
-			}
-		}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
 	}
-}
-
-func TestRulesAreReadOnceAndKeptWithinBounds(t *testing.T) {
-	testtier.Slow(t)
-	dir, asked := t.TempDir(), 0
-	server := static.NewServer(dir)
-	t.Cleanup(server.Close)
-	rules := newSiteRules(counted{server, &asked})
-	give := func(w http.ResponseWriter, _ *http.Request, _ bool) error { w.WriteHeader(http.StatusOK); return nil }
-	large := strings.Repeat("/a /b\n", 10_000) // takes 25 times as much in memory
-	for i := range 40 {
-		d := builtSite(fmt.Sprintf("d%d", i), true)
-		released(t, dir, d, map[string]string{"_redirects": large})
-		for range 3 {
-			w := httptest.NewRecorder()
-			if err := rules.serve(w, httptest.NewRequest(http.MethodGet, "/a", nil), d, give); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if asked != 2*(i+1) || rules.bytes > mostSiteRules || len(rules.known) == 0 {
-			t.Fatalf("after %d sites: %d files read, %d bytes of %d kept", i+1, asked, rules.bytes, len(rules.known))
-		}
-	}
-	if len(rules.known) > 25 {
-		t.Errorf("the rules of %d sites are kept", len(rules.known))
-	}
-	gone := builtSite("gone", true)
-	if err := rules.serve(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), gone, give); err == nil || rules.known["gone"].site != nil {
-		t.Errorf("a release that is not here: %v", err)
-	}
-}
-
-func TestRulesAreReadOnceForAllWhoComeAtOnce(t *testing.T) {
-	dir, asked := t.TempDir(), 0
-	server := static.NewServer(dir)
-	t.Cleanup(server.Close)
-	rules := newSiteRules(counted{server, &asked})
-	d := builtSite("d1", true)
-	released(t, dir, d, map[string]string{"_redirects": strings.Repeat("/a/:b/* /b/:b/:splat\n", 10_000)})
-	var all sync.WaitGroup
-	begin := make(chan struct{})
-	for range 50 {
-		all.Go(func() {
-			<-begin
-			if _, err := rules.of(t.Context(), d); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	close(begin)
-	all.Wait()
-	if asked != 2 {
-		t.Errorf("%d files were read", asked)
-	}
-}
-
-// counted counts the requests for files.
-type counted struct {
-	*static.Server
-	asked *int
-}
-
-func (c counted) ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error {
-	*c.asked++
-	return c.Server.ServeRelease(w, r, project, deployment)
+	return f
 }

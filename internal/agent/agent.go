@@ -43,6 +43,7 @@ type Apps struct {
 	Output     engine.Output
 	Secrets    Secrets
 	Peers      Peers
+	Traffic    Traffic // nil without an engine
 	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It
 	// may be nil.
 	PutBack func(ctx context.Context, d *fsm.Deployment) error
@@ -202,7 +203,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these take their slot together with the project lock, which may be a long wait
 				a.runRepair(ctx, r)
 			case fsm.RepairRetire:
-				if a.awaitDrained(ctx, r.Project, r.Deployment) != nil {
+				if a.awaitDrained(ctx, r.Deployment) != nil {
 					return
 				}
 				a.drains.Do(ctx, func() { a.runRepair(ctx, r) })

@@ -87,7 +87,7 @@ func plain(values []string) func(string) string {
 }
 
 func (d *disk) apps() Apps {
-	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1, FindVolumes: d.findVolumes}
+	return Apps{Sources: apps{d}, Images: d, Containers: apps{d}, Traffic: apps{d}, Output: d, Secrets: d, Peers: d, Mask: plain, Builds: 1, FindVolumes: d.findVolumes}
 }
 
 func (d *disk) tell(progress engine.ProgressFunc) {
@@ -301,8 +301,8 @@ func (endedError) Ended() bool { return true }
 
 func (e endedError) Unwrap() error { return e.error }
 
-// Busy implements Containers.
-func (a apps) Busy(_, deployment string) bool {
+// Busy implements Traffic.
+func (a apps) Busy(deployment string) bool {
 	a.d.mu.Lock()
 	defer a.d.mu.Unlock()
 	return time.Now().Before(a.d.busy[deployment])

@@ -107,6 +107,12 @@ type Prober interface {
 	Probe(ctx context.Context, d *fsm.Deployment) error
 }
 
+// Traffic reports on the requests that this node forwards to its containers.
+type Traffic interface {
+	// Busy reports whether the deployment's container has requests in flight.
+	Busy(deployment string) bool
+}
+
 // Logs stores the log of each step.
 type Logs interface {
 	// Create opens the log of one attempt of a phase for appending.

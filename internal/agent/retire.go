@@ -25,9 +25,9 @@ const quietTime = 500 * time.Millisecond
 
 // awaitDrained waits for a replaced container to finish its requests, up to the project's drain timeout. It holds no
 // lock or slot, and returns early if the deployment is live here again or has been deleted.
-func (a *Agent) awaitDrained(ctx context.Context, project, deployment string) error {
+func (a *Agent) awaitDrained(ctx context.Context, deployment string) error {
 	began := time.Now()
-	for a.cfg.Apps.Containers.Busy(project, deployment) {
+	for a.cfg.Apps.Traffic != nil && a.cfg.Apps.Traffic.Busy(deployment) {
 		d := a.cfg.Replica.State().Deployment(deployment)
 		if d == nil || !d.IsImage() || d.Live() && d.Serves(a.cfg.Node) {
 			return nil

@@ -22,8 +22,6 @@ type Containers interface {
 	// has exited, or a Young method if it started too recently to be judged. If the container was stopped by an engine
 	// shutdown, the error is an engine error with an Interrupted method.
 	CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error)
-	// Busy reports whether the deployment's container on this node has requests in flight.
-	Busy(project, deployment string) bool
 	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
 	// container is not an error.
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error

@@ -17,7 +17,6 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"net/http"
 	"time"
 
 	"kontiki/fsm"
@@ -32,13 +31,10 @@ type Engine interface {
 	Containers  // applications, with their volumes
 	Output      // the last lines of an application
 
-	// ServeRelease serves the request from exactly that release of a static site, through the project's server. It
-	// returns an error only if it has written nothing.
-	ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error
-	// ServeContainer proxies the request to an application, whose response must start within the given time. It returns
-	// an error only if it has written nothing. The error has a Sent method if the application may have received the
-	// request, and a Slow method if it timed out.
-	ServeContainer(w http.ResponseWriter, r *http.Request, project, deployment string, within time.Duration) error
+	// Endpoint returns the local URL of a deployment's container, or of the project's site server if deployment is "".
+	// It returns errs.Unavailable if that is not running. Endpoints are cached until the container changes. To look one
+	// up again after a failed request, pass it as stale; such lookups are rate limited.
+	Endpoint(ctx context.Context, project, deployment, stale string) (string, error)
 
 	// FindImage returns the image with the given name or ID, or errs.ImageMissing.
 	FindImage(ctx context.Context, name string) (fsm.ImageRef, error)
@@ -99,6 +95,9 @@ type Config struct {
 	// SaveOutput receives the last output of an application's container, after it is stopped and before it is removed. It is
 	// called again if the removal is retried. It may be nil.
 	SaveOutput func(ctx context.Context, last FinalOutput) error
+	// Drain waits up to limit for the requests of a deployment's running container to finish, before it is stopped. It
+	// reports whether they did. It may be nil.
+	Drain func(ctx context.Context, deployment string, limit time.Duration) (bool, error)
 	// Probe runs an HTTP health check of a deployment's container at a local host:port, before it replaces another
 	// container. It may be nil.
 	Probe func(ctx context.Context, d *fsm.Deployment, addr string) error

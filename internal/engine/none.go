@@ -76,9 +76,6 @@ func (n None) CheckContainer(context.Context, *fsm.Deployment) (bool, error) {
 	return false, n.err()
 }
 
-// Busy implements Containers.
-func (n None) Busy(string, string) bool { return false }
-
 // StopContainer implements Containers.
 func (n None) StopContainer(context.Context, string, string, time.Duration) error { return n.err() }
 

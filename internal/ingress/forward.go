@@ -9,18 +9,17 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
-	"sync"
-	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/ingress/proxy"
 )
 
 // Kontiki's own headers. Responses carry HeaderRelease and HeaderNode; the others are used only between nodes. All are
 // stripped from client requests.
 const (
-	HeaderRelease = "Kontiki-Release" // ID of the responding deployment, or of the requested one between nodes
-	HeaderNode    = "Kontiki-Node"    // ID of the responding node
+	HeaderRelease = proxy.HeaderRelease // ID of the responding deployment, or of the requested one between nodes
+	HeaderNode    = "Kontiki-Node"      // ID of the responding node
 
 	headerPrefix  = "Kontiki-"
 	headerProject = "Kontiki-Project" // the deployment's project
@@ -40,10 +39,6 @@ var (
 	errSent    = errors.New("an application may have received the request")
 	errHangs   = errors.New("the node accepts requests but does not respond")
 )
-
-// flushAfter is the flush interval for relayed responses of known length, which may also be streams. Responses of
-// unknown length are flushed immediately.
-const flushAfter = 10 * time.Millisecond
 
 // forward proxies a request to another node.
 func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) error {
@@ -65,8 +60,8 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	proxy := httputil.ReverseProxy{
 		Rewrite:       func(pr *httputil.ProxyRequest) { address(pr, target, a.Route) },
 		Transport:     transport,
-		BufferPool:    buffers,
-		FlushInterval: flushAfter,
+		BufferPool:    proxy.Buffers,
+		FlushInterval: proxy.FlushInterval,
 		ErrorLog:      slog.NewLogLogger(g.cfg.Logger.Handler(), slog.LevelDebug),
 		ModifyResponse: func(res *http.Response) error {
 			if !begins() {
@@ -115,7 +110,7 @@ func address(pr *httputil.ProxyRequest, target *url.URL, route Route) {
 	out := pr.Out
 	out.URL.Scheme, out.URL.User, out.URL.Host, out.Host = target.Scheme, target.User, target.Host, target.Host
 	out.URL.RawQuery = pr.In.URL.RawQuery
-	for _, name := range forwarded {
+	for _, name := range proxy.ForwardedHeaders {
 		out.Header[name] = pr.In.Header[name]
 	}
 	out.Header.Set(headerProject, route.Project)
@@ -182,18 +177,3 @@ func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, errs.New(errs.Unavailable, "deployment %s of project %q is not served on node %q: %w", deployment, project, g.cfg.NodeID, err))
 	}
 }
-
-// buffers is shared by all proxied responses.
-var buffers = &bufferPool{}
-
-// bufferPool is a pool of 32 KiB buffers.
-type bufferPool struct{ pool sync.Pool }
-
-func (p *bufferPool) Get() []byte {
-	if b, ok := p.pool.Get().(*[]byte); ok {
-		return *b
-	}
-	return make([]byte, 32<<10)
-}
-
-func (p *bufferPool) Put(b []byte) { p.pool.Put(&b) }

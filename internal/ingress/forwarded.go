@@ -8,15 +8,14 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"kontiki/internal/ingress/proxy"
 )
 
 const (
 	schemeHTTP  = "http"
 	schemeHTTPS = "https"
 )
-
-// forwarded lists the headers that describe the original request to applications. The ingress always sets all of them.
-var forwarded = []string{"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Real-Ip"}
 
 // sender describes the client and its original request, as seen through trusted proxies.
 type sender struct {
@@ -126,7 +125,7 @@ func userRequest(r *http.Request, by sender) *http.Request {
 		withoutToken(r)
 	}
 	values := [...]string{by.chain, by.host, by.scheme, by.port, by.user}
-	for i, name := range forwarded {
+	for i, name := range proxy.ForwardedHeaders {
 		r.Header[name] = values[i : i+1 : i+1]
 	}
 	if r.Body == http.NoBody {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"kontiki/fsm"
+	"kontiki/internal/ingress/proxy"
 )
 
 // echoes is a gRPC service that echoes its input and rejects empty requests.
@@ -47,6 +48,24 @@ func (echoes) FullDuplexCall(s pb.TestService_FullDuplexCallServer) error {
 	}
 }
 
+// fixedEndpoint finds every container at the same URL.
+type fixedEndpoint string
+
+func (e fixedEndpoint) Endpoint(context.Context, string, string, string) (string, error) {
+	return string(e), nil
+}
+
+// h2cProxy returns a function that forwards requests to the h2c server at addr.
+func h2cProxy(t *testing.T, addr string, timeout time.Duration) func(w http.ResponseWriter, r *http.Request, deployment string) error {
+	p := proxy.New(fixedEndpoint("http://"+addr), slog.New(slog.DiscardHandler))
+	t.Cleanup(p.Close)
+	return func(w http.ResponseWriter, r *http.Request, deployment string) error {
+		d := &fsm.Deployment{ID: deployment}
+		d.Spec.Edge.Protocol, d.Spec.Container.ResponseTimeout = fsm.ProtocolH2C, fsm.Millis(timeout.Milliseconds())
+		return p.ServeApp(w, r, d)
+	}
+}
+
 func TestGRPC(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -56,10 +75,9 @@ func TestGRPC(t *testing.T) {
 	pb.RegisterTestServiceServer(server, echoes{})
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
-	h2c := NewH2C(slog.New(slog.DiscardHandler))
-	t.Cleanup(h2c.Close)
+	serve := h2cProxy(t, l.Addr().String(), time.Minute)
 	plain, secure := apps(t, func(w http.ResponseWriter, r *http.Request, deployment string) {
-		if err := h2c.Pass(w, r, "http://"+l.Addr().String(), deployment, time.Minute); err != nil {
+		if err := serve(w, r, deployment); err != nil {
 			t.Error(err)
 		}
 	})
@@ -105,14 +123,12 @@ func talk(t *testing.T, c pb.TestServiceClient) {
 	}
 }
 
-func TestAnApplicationOverH2CThatDoesNotAnswer(t *testing.T) {
-	h2c := NewH2C(slog.New(slog.DiscardHandler))
-	t.Cleanup(h2c.Close)
+func TestH2CApplicationThatDoesNotRespond(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &http.Server{Protocols: onlyH2C(), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })}
+	s := &http.Server{Protocols: proxy.OnlyH2C(), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })}
 	done := make(chan struct{})
 	go func() { defer close(done); _ = s.Serve(l) }()
 	t.Cleanup(func() { _ = s.Close(); <-done })
@@ -124,8 +140,9 @@ func TestAnApplicationOverH2CThatDoesNotAnswer(t *testing.T) {
 		id := w.deploy("shop", fsm.PhaseActive, "n1")
 		n := w.nodes("n1")["n1"]
 		n.site.add(id)
+		serve := h2cProxy(t, tt.endpoint, 50*time.Millisecond)
 		n.site.handle = func(w http.ResponseWriter, r *http.Request, deployment string) {
-			err := h2c.Pass(w, r, "http://"+tt.endpoint, deployment, 50*time.Millisecond)
+			err := serve(w, r, deployment)
 			if err == nil || wasSent(err) != tt.sent || (wasSlow(err) != nil) != tt.slow {
 				t.Errorf("%s: %v", name, err)
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/ingress/proxy"
 )
 
 func TestUsersAreServedOverTLS(t *testing.T) {
@@ -26,7 +27,7 @@ func TestUsersAreServedOverTLS(t *testing.T) {
 			t.Errorf("answered %s %q; the application sees %v", res.Proto, got, n.site.last().Header)
 		}
 	}
-	if res := browse(t, browser(t, plain, onlyH2C()), "http://"+shop+"/"); res.Proto != "HTTP/2.0" || body(t, res) != id {
+	if res := browse(t, browser(t, plain, proxy.OnlyH2C()), "http://"+shop+"/"); res.Proto != "HTTP/2.0" || body(t, res) != id {
 		t.Errorf("a load balancer that speaks HTTP/2 is answered %s %s", res.Proto, res.Status)
 	}
 }

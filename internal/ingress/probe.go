@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/ingress/proxy"
 )
 
 // Prober runs health checks through the node's own ingress listener, the same path that clients take.
@@ -87,7 +88,7 @@ func (p *Prober) Probe(ctx context.Context, d *fsm.Deployment) error {
 // direct and directH2C reach replicas without the ingress, over HTTP/1 and unencrypted HTTP/2.
 var (
 	direct    = checking(&http.Transport{DisableCompression: true, DisableKeepAlives: true})
-	directH2C = checking(&http.Transport{DisableCompression: true, DisableKeepAlives: true, Protocols: onlyH2C()})
+	directH2C = checking(&http.Transport{DisableCompression: true, DisableKeepAlives: true, Protocols: proxy.OnlyH2C()})
 )
 
 // ProbeAt runs the same health check directly against a local host:port. It is for a replacement container that is not

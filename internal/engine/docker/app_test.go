@@ -20,6 +20,7 @@ import (
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/ingress/proxy"
 )
 
 // deploy loads a unique image into the test's engine and returns a deployment of it.
@@ -67,14 +68,16 @@ func (e *Engine) onlyApp(t *testing.T) container.InspectResponse {
 	return found[0]
 }
 
-// get sends a request through the engine to the deployment's container.
+// get sends a request through a proxy to the deployment's container.
 func (e *Engine) get(d *fsm.Deployment, path string) (*httptest.ResponseRecorder, error) {
 	rec := httptest.NewRecorder()
 	r := httptest.NewRequest(http.MethodGet, path, nil)
 	r.Host = "shop.example"
 	r.Header.Set("X-Forwarded-For", "10.1.2.3")
-	r.Header.Set(headerRelease, d.ID)
-	return rec, e.ServeContainer(rec, r, d.Project, d.ID, time.Minute)
+	r.Header.Set(proxy.HeaderRelease, d.ID)
+	p := proxy.New(e, e.cfg.Logger)
+	defer p.Close()
+	return rec, p.ServeApp(rec, r, d)
 }
 
 func TestAnApplicationIsMadeOnceAndHardened(t *testing.T) {
@@ -116,7 +119,7 @@ func TestAnApplicationIsMadeOnceAndHardened(t *testing.T) {
 		t.Errorf("the secret is in %s", text)
 	}
 	rec, err := e.get(d, "/a//b%2Fc?x=1;y=%zz")
-	if err != nil || rec.Body.String() != "one" || !slices.Equal(rec.Header()[headerRelease], []string{d.ID}) {
+	if err != nil || rec.Body.String() != "one" || !slices.Equal(rec.Header()[proxy.HeaderRelease], []string{d.ID}) {
 		t.Errorf("answered %d %q with %v, %v", rec.Code, rec.Body, rec.Header(), err)
 	}
 	if got := rec.Header().Get("Asked"); got != "shop.example /a//b%2Fc?x=1;y=%zz 10.1.2.3" { // no release is sent

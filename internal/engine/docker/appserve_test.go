@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
@@ -20,13 +19,17 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/ingress/proxy"
 )
 
 // front serves the deployment's container as the ingress does.
 func (e *Engine) front(t *testing.T, d *fsm.Deployment) *httptest.Server {
 	t.Helper()
+	p := proxy.New(e, e.cfg.Logger)
+	t.Cleanup(p.Close)
+	e.cfg.Drain = p.Drain
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := e.ServeContainer(w, r, d.Project, d.ID, time.Minute); err != nil {
+		if err := p.ServeApp(w, r, d); err != nil {
 			w.Header().Set("Failed", err.Error())
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
@@ -95,7 +98,7 @@ func (e *Engine) output(t *testing.T, d *fsm.Deployment) string {
 	return out.String()
 }
 
-func TestARequestWithoutEndHoldsAStopUpForGraceOnly(t *testing.T) {
+func TestEndlessRequestDelaysStopOnlyForTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
@@ -199,7 +202,7 @@ func TestAContainerThatMovedIsFound(t *testing.T) {
 	}
 }
 
-func TestStreamsArePassedOnAsTheyCome(t *testing.T) {
+func TestResponsesAreStreamed(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
@@ -270,14 +273,15 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { return len(b), nil }
 
-func TestAnApplicationThatDoesNotAnswerIsGivenUp(t *testing.T) {
+func TestResponseTimeout(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
 	e.ensureApp(t, d, nil)
-	rec := httptest.NewRecorder()
-	err := e.ServeContainer(rec, httptest.NewRequest(http.MethodGet, "/slow?ms=5000", nil), d.Project, d.ID, 200*time.Millisecond)
-	if errs.CodeOf(err) != errs.Timeout || rec.Body.Len() != 0 || !errors.As(err, new(slowError)) {
+	d.Spec.Container.ResponseTimeout = fsm.Millis(200)
+	rec, err := e.get(d, "/slow?ms=5000")
+	var timeout interface{ Slow() bool }
+	if errs.CodeOf(err) != errs.Timeout || rec.Body.Len() != 0 || !errors.As(err, &timeout) || !timeout.Slow() {
 		t.Errorf("answered %q, %v", rec.Body, err)
 	}
 }
@@ -286,7 +290,7 @@ func TestAnUnknownContainerIsUnavailable(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop"}
-	if rec, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable || rec.Body.Len() != 0 || errors.As(err, new(sentError)) {
+	if rec, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable || rec.Body.Len() != 0 || errors.As(err, new(interface{ Sent() bool })) {
 		t.Errorf("answered %q, %v", rec.Body, err)
 	}
 	d.Project = "../x"
@@ -295,7 +299,7 @@ func TestAnUnknownContainerIsUnavailable(t *testing.T) {
 	}
 }
 
-func TestWhatIsGoneIsForgotten(t *testing.T) {
+func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
@@ -328,44 +332,6 @@ func TestWhatIsGoneIsForgotten(t *testing.T) {
 	other := application("shop", fsm.NewID())
 	if _, err := e.tracked(other); err != nil || len(e.parts) != 1 || e.parts[other] == nil {
 		t.Errorf("remembered are %v, %v", e.parts, err)
-	}
-}
-
-func TestTrafficIsQuiet(t *testing.T) {
-	const pause = 300 * time.Millisecond
-	for name, c := range map[string]struct {
-		play  func(*traffic) // what happens meanwhile
-		limit time.Duration
-		quiet bool
-		took  time.Duration
-	}{
-		"nothing ever": {play: func(*traffic) {}, limit: time.Minute, quiet: true, took: pause},
-		"one that ends": {play: func(tr *traffic) { tr.begin(); time.Sleep(time.Second); tr.end() }, limit: time.Minute, quiet: true,
-			took: time.Second + pause},
-		"one without end": {play: func(tr *traffic) { tr.begin() }, limit: 5 * time.Second, took: 5 * time.Second},
-		"one after the other": {play: func(tr *traffic) {
-			for range 10 {
-				tr.begin()
-				tr.end()
-				time.Sleep(200 * time.Millisecond)
-			}
-		}, limit: time.Minute, quiet: true, took: 1800*time.Millisecond + pause},
-		"no time": {play: func(*traffic) {}, limit: 0, took: 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				tr := &traffic{}
-				go c.play(tr)
-				synctest.Wait()
-				began := time.Now()
-				quiet, err := tr.quiet(t.Context(), pause, c.limit)
-				took := time.Since(began)
-				if quiet != c.quiet || err != nil || took < c.took || took > c.took+pause/5 {
-					t.Errorf("quiet %v after %s, %v; want %v after %s", quiet, took, err, c.quiet, c.took)
-				}
-				time.Sleep(time.Minute) // until play has finished
-			})
-		})
 	}
 }
 

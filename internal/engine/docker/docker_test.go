@@ -24,6 +24,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
+	"kontiki/internal/ingress/proxy"
 )
 
 //go:embed testdata/server.go.txt
@@ -217,13 +218,15 @@ func (e *Engine) only(t *testing.T) container.InspectResponse {
 	return all[0]
 }
 
-// ask sends a request for the release through the engine.
+// ask sends a request for the release through a proxy.
 func (e *Engine) ask(project, deployment string) (*httptest.ResponseRecorder, error) {
 	rec := httptest.NewRecorder()
 	r := httptest.NewRequest(http.MethodGet, "/a//b%2Fc?x=1;y=%zz", nil)
 	r.Host = "shop.example"
 	r.Header.Set("X-Forwarded-For", "10.1.2.3")
-	err := e.ServeRelease(rec, r, project, deployment)
+	p := proxy.New(e, e.cfg.Logger)
+	defer p.Close()
+	err := p.ServeRelease(rec, r, project, deployment)
 	return rec, err
 }
 

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
 )
 
 // endpointCache caches the endpoint of a server or an application.
@@ -31,6 +33,26 @@ func (p *endpointCache) set(endpoint string) { p.url.Store(&endpoint) }
 func (p *endpointCache) forget() {
 	p.stale.Store(true)
 	p.set("")
+}
+
+// Endpoint implements engine.Engine.
+func (e *Engine) Endpoint(ctx context.Context, project, deployment, stale string) (string, error) {
+	p := application(project, deployment)
+	if deployment == "" {
+		p = server(project)
+	}
+	t, err := e.tracked(p)
+	if err != nil {
+		return "", err
+	}
+	if cached := t.cached.endpoint(); cached != "" && cached != stale {
+		return cached, nil
+	}
+	endpoint, err := e.locate(ctx, p, t)
+	if err == nil && endpoint == "" {
+		err = errs.New(errs.Unavailable, "%s is not running on node %q", p, e.cfg.NodeID)
+	}
+	return endpoint, err
 }
 
 // locate looks up the part's endpoint in the engine. It reuses a very recent result.

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"net/http"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -48,14 +47,13 @@ type limits struct {
 	steady   time.Duration // uptime after which a container without a check is healthy
 	grace    time.Duration // for a stopping server to finish its requests
 	again    time.Duration // minimum interval between address lookups of a container
-	quiet    time.Duration // idle time after which an application counts as drained
 	output   time.Duration // saving a container's output before its removal
 	hasty    time.Duration // the same, for a removal without a grace period
 	idle     time.Duration // a transfer without progress for this long is aborted
 }
 
 var defaultLimits = limits{ping: 2 * time.Second, start: 10 * time.Second, call: 20 * time.Second, stats: 5 * time.Second, image: 2 * time.Minute, registry: time.Minute, ready: 20 * time.Second,
-	steady: 5 * time.Second, grace: 10 * time.Second, again: 500 * time.Millisecond, quiet: 300 * time.Millisecond,
+	steady: 5 * time.Second, grace: 10 * time.Second, again: 500 * time.Millisecond,
 	output: 5 * time.Second, hasty: 500 * time.Millisecond, idle: 2 * time.Minute}
 
 // Engine runs one node's site servers and applications, and manages its images.
@@ -64,8 +62,6 @@ type Engine struct {
 	api    *client.Client
 	binary binary
 	limits limits
-	http   *http.Transport // to the servers
-	apps   *http.Transport // to the applications
 
 	image   chan struct{} // held while the server image is created
 	making  atomic.Bool   // whether the server image is being created, which is slow
@@ -85,11 +81,10 @@ type Engine struct {
 
 // tracked holds the in-memory state of one server or application.
 type tracked struct {
-	work    chan struct{} // held while its container is changed
-	cached  endpointCache
-	traffic traffic
-	check   atomic.Pointer[string] // exec ID of a health check that timed out
-	copied  atomic.Int64           // when its container was paused for a volume copy, in Unix seconds; 0 if it is not paused
+	work   chan struct{} // held while its container is changed
+	cached endpointCache
+	check  atomic.Pointer[string] // exec ID of a health check that timed out
+	copied atomic.Int64           // when its container was paused for a volume copy, in Unix seconds; 0 if it is not paused
 }
 
 func (t *tracked) release() { <-t.work }
@@ -158,7 +153,7 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	if err != nil {
 		return nil, errors.Join(err, api.Close())
 	}
-	e := &Engine{cfg: cfg, api: api, binary: bin, limits: defaultLimits, http: newTransport(10 * time.Second), apps: newTransport(0),
+	e := &Engine{cfg: cfg, api: api, binary: bin, limits: defaultLimits,
 		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, orders: map[string]inventory.ContainerOrder{}}
 	e.builder = e.newBuilder()
 	return e, nil
@@ -174,11 +169,9 @@ func (e *Engine) Platform(ctx context.Context) (platform string, err error) {
 	return platform, err
 }
 
-// Close closes the connections to the engine and the containers, which keep running.
+// Close closes the connections to the engine. Containers keep running.
 func (e *Engine) Close() error {
 	e.builder.Close()
-	e.http.CloseIdleConnections()
-	e.apps.CloseIdleConnections()
 	if err := e.api.Close(); err != nil {
 		return fmt.Errorf("close the Docker client: %w", err)
 	}
@@ -326,7 +319,7 @@ func (t *tracked) absent() bool {
 	default:
 		return false
 	}
-	return t.cached.endpoint() == "" && !t.cached.asked.IsZero() && time.Since(t.cached.asked) > absentFor && !t.traffic.underWay()
+	return t.cached.endpoint() == "" && !t.cached.asked.IsZero() && time.Since(t.cached.asked) > absentFor
 }
 
 // acquire takes a lock implemented as a channel of capacity one, or fails when ctx is done.

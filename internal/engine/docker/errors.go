@@ -31,22 +31,3 @@ type youngError struct{ error }
 func (youngError) Young() bool { return true }
 
 func (e youngError) Unwrap() error { return e.error }
-
-// slowError wraps an errs.Error for an application that received a request and did not respond in time.
-type slowError struct{ error }
-
-// Sent reports that the application received the request. A retry on another replica would take just as long.
-func (slowError) Sent() bool { return true }
-
-// Slow reports that the response timed out.
-func (slowError) Slow() bool { return true }
-
-func (e slowError) Unwrap() error { return e.error }
-
-// sentError wraps an errs.Error for a request that got no response but may have reached the application.
-type sentError struct{ error }
-
-// Sent reports that the application may have received the request, so a retry may be unsafe.
-func (sentError) Sent() bool { return true }
-
-func (e sentError) Unwrap() error { return e.error }

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/errs"
+	"kontiki/internal/ingress/proxy"
 )
 
 func TestServeRelease(t *testing.T) {
@@ -18,7 +19,7 @@ func TestServeRelease(t *testing.T) {
 	e.ensure(t, "shop")
 	for _, id := range []string{"r1", "r2"} {
 		rec, err := e.ask("shop", id)
-		if err != nil || rec.Body.String() != id || !slices.Equal(rec.Header()[headerRelease], []string{id}) {
+		if err != nil || rec.Body.String() != id || !slices.Equal(rec.Header()[proxy.HeaderRelease], []string{id}) {
 			t.Errorf("answered %q with %v, %v", rec.Body, rec.Header(), err)
 		}
 		if got := rec.Header().Get("Asked"); got != "shop.example /a//b%2Fc?x=1;y=%zz 10.1.2.3" {

@@ -78,6 +78,8 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 	return published(c), nil
 }
 
+var probeTransport = &http.Transport{DisableKeepAlives: true, DisableCompression: true}
+
 // answers returns an error unless the server responds to HTTP, with any status. An accepted connection proves nothing,
 // because the engine's proxy accepts it.
 func (e *Engine) answers(ctx context.Context, endpoint string) error {
@@ -90,7 +92,7 @@ func (e *Engine) answers(ctx context.Context, endpoint string) error {
 	if err != nil {
 		return fmt.Errorf("probe the server: %w", err)
 	}
-	res, err := e.http.RoundTrip(req)
+	res, err := probeTransport.RoundTrip(req)
 	if err != nil {
 		return fmt.Errorf("probe the server: %w", err)
 	}

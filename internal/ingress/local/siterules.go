@@ -1,4 +1,4 @@
-package node
+package local
 
 import (
 	"bytes"
@@ -16,53 +16,53 @@ import (
 )
 
 const (
-	mostSiteRules = 32 << 20 // memory limit in bytes for the rules of all sites
-	siteCost      = 200      // fixed overhead in bytes per site
+	maxCacheBytes = 32 << 20 // memory limit in bytes for the rules of all sites
+	siteOverhead  = 200      // fixed overhead in bytes per site
 )
 
 // siteRules applies the rules in a site's _redirects and _headers files. A release is immutable, so its rules are
-// parsed once and cached up to mostSiteRules.
+// parsed once and cached up to maxCacheBytes.
 type siteRules struct {
 	files   ingress.Local // serves files without applying rules
-	reading lock.Locks    // by deployment
+	loading lock.Locks    // by deployment
 
 	mu    sync.Mutex
-	known map[string]readRules // by deployment
+	known map[string]cacheEntry // by deployment
 	bytes int
 }
 
-type readRules struct {
+type cacheEntry struct {
 	site  *rules.Site
 	bytes int
 }
 
 func newSiteRules(files ingress.Local) *siteRules {
-	return &siteRules{files: files, known: map[string]readRules{}}
+	return &siteRules{files: files, known: map[string]cacheEntry{}}
 }
 
 // serve serves a request to a site, applying its rules if it has any. If it returns an error, nothing was written.
-func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deployment, give rules.Give) error {
-	if s == nil || d == nil || d.Artifact == nil || !d.Artifact.Rules {
-		return give(w, r, true)
+func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deployment, serveFile rules.Give) error {
+	if d == nil || d.Artifact == nil || !d.Artifact.Rules {
+		return serveFile(w, r, true)
 	}
-	site, err := s.of(r.Context(), d)
+	site, err := s.load(r.Context(), d)
 	if err != nil {
 		return err
 	}
-	return site.Serve(w, r, give)
+	return site.Serve(w, r, serveFile)
 }
 
-// of returns the rules of a site on this node.
-func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*rules.Site, error) {
-	if site := s.recall(d.ID); site != nil {
+// load returns the rules of a site on this node.
+func (s *siteRules) load(ctx context.Context, d *fsm.Deployment) (*rules.Site, error) {
+	if site := s.cached(d.ID); site != nil {
 		return site, nil
 	}
-	release, err := s.reading.Alone(ctx, d.ID, nil)
+	release, err := s.loading.Alone(ctx, d.ID, nil)
 	if err != nil {
 		return nil, fmt.Errorf("wait for the rules of release %s: %w", d.ID, err)
 	}
 	defer release()
-	if site := s.recall(d.ID); site != nil { // a concurrent request has loaded them
+	if site := s.cached(d.ID); site != nil { // a concurrent request has loaded them
 		return site, nil
 	}
 	var texts [2]string
@@ -74,12 +74,12 @@ func (s *siteRules) of(ctx context.Context, d *fsm.Deployment) (*rules.Site, err
 		texts[i] = text
 	}
 	site, _ := rules.ReadSite(texts[0], texts[1]) // invalid lines were reported at build time
-	s.keep(d.ID, readRules{site, siteCost + site.Size()})
+	s.store(d.ID, cacheEntry{site, siteOverhead + site.Size()})
 	return site, nil
 }
 
-// recall returns the cached rules, or nil.
-func (s *siteRules) recall(deployment string) *rules.Site {
+// cached returns the cached rules, or nil.
+func (s *siteRules) cached(deployment string) *rules.Site {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.known[deployment].site
@@ -88,7 +88,7 @@ func (s *siteRules) recall(deployment string) *rules.Site {
 // read returns the content of a file in a release's root directory, or "" if it does not exist.
 func (s *siteRules) read(ctx context.Context, d *fsm.Deployment, name string) (string, error) {
 	r := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/" + name}, Header: http.Header{}}).WithContext(ctx)
-	file := &fileText{header: http.Header{}}
+	file := &responseBuffer{header: http.Header{}}
 	if err := s.files.ServeRelease(file, r, d.Project, d.ID); err != nil {
 		return "", err
 	}
@@ -101,13 +101,13 @@ func (s *siteRules) read(ctx context.Context, d *fsm.Deployment, name string) (s
 	return "", fmt.Errorf("status %d", file.status)
 }
 
-func (s *siteRules) keep(deployment string, read readRules) {
+func (s *siteRules) store(deployment string, read cacheEntry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bytes += read.bytes - s.known[deployment].bytes
 	s.known[deployment] = read
 	for other, x := range s.known {
-		if s.bytes <= mostSiteRules {
+		if s.bytes <= maxCacheBytes {
 			return
 		}
 		if other != deployment {
@@ -117,18 +117,18 @@ func (s *siteRules) keep(deployment string, read readRules) {
 	}
 }
 
-// fileText is an http.ResponseWriter that buffers the body, up to the size limit of a rules file.
-type fileText struct {
+// responseBuffer is an http.ResponseWriter that buffers the body, up to the size limit of a rules file.
+type responseBuffer struct {
 	header http.Header
 	status int
 	text   bytes.Buffer
 }
 
-func (f *fileText) Header() http.Header { return f.header }
+func (f *responseBuffer) Header() http.Header { return f.header }
 
-func (f *fileText) WriteHeader(status int) { f.status = cmp.Or(f.status, status) }
+func (f *responseBuffer) WriteHeader(status int) { f.status = cmp.Or(f.status, status) }
 
-func (f *fileText) Write(b []byte) (int, error) {
+func (f *responseBuffer) Write(b []byte) (int, error) {
 	f.WriteHeader(http.StatusOK)
 	f.text.Write(b[:min(len(b), rules.MaxFileBytes+1-f.text.Len())])
 	return len(b), nil

@@ -1,0 +1,139 @@
+// Package sites gives the agent access to the static sites on this node: their releases on disk and, without a
+// container engine, their server.
+package sites
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/build"
+	"kontiki/internal/source"
+	"kontiki/internal/static"
+	"kontiki/inventory"
+)
+
+var (
+	_ agent.Sites     = Store{}
+	_ agent.Inspector = Store{}
+)
+
+// Store manages static releases for the agent.
+type Store struct{ *static.Sites }
+
+// Manifest implements agent.Sites.
+func (s Store) Manifest(ctx context.Context, archive *os.File, format, root string) (agent.Manifest, error) {
+	m, err := source.Build(ctx, archive, source.Format(format), source.DefaultLimits, root)
+	if err != nil {
+		return agent.Manifest{}, err
+	}
+	return *build.ManifestOf(m), nil
+}
+
+// EnsureRelease implements agent.Sites.
+func (s Store) EnsureRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error {
+	return extractRelease(ctx, d, archive, manifest, s.Sites.EnsureRelease)
+}
+
+// RepairRelease implements agent.Sites.
+func (s Store) RepairRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error {
+	return extractRelease(ctx, d, archive, manifest, s.Sites.RepairRelease)
+}
+
+func extractRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File,
+	ensure func(ctx context.Context, project, deployment string, m source.Manifest, extract func(dst string) error) error) error {
+	m, err := build.ReadManifest(manifest)
+	if err != nil {
+		return err
+	}
+	return ensure(ctx, d.Project, d.ID, m, func(dst string) error {
+		return source.Extract(ctx, archive, source.Format(d.Artifact.Format), m, dst)
+	})
+}
+
+// Prune implements agent.Sites.
+func (s Store) Prune(ctx context.Context, project string, keep func(deployment string) bool) error {
+	inv, err := s.Inventory(project)
+	if err != nil {
+		return err
+	}
+	kept := 0
+	for _, id := range inv.Releases {
+		if keep(id) {
+			kept++
+		}
+	}
+	if kept == 0 {
+		return s.RemoveProject(ctx, project)
+	}
+	for _, id := range inv.Releases {
+		if keep(id) {
+			continue
+		}
+		if err := s.RemoveRelease(ctx, project, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Inspect implements agent.Inspector.
+func (s Store) Inspect(_ context.Context, project, deployment string) (inventory.Holding, error) {
+	inv, err := s.Inventory(project)
+	if err != nil {
+		return inventory.Holding{}, err
+	}
+	return inventory.Holding{Project: project, Deployment: deployment, Release: slices.Contains(inv.Releases, deployment),
+		Current: inv.Current == deployment, Webroot: inv.Webroot}, nil
+}
+
+// Verify implements agent.Inspector.
+func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace agent.Pace) error {
+	m, err := build.ReadManifest(manifest)
+	if err != nil {
+		return err
+	}
+	if pace == nil {
+		return s.Sites.Verify(d.Project, d.ID, m, nil)
+	}
+	return s.Sites.Verify(d.Project, d.ID, m, func(r io.Reader) io.Reader { return pacedReader{ctx, r, pace} })
+}
+
+// pacedReader is a rate-limited reader.
+type pacedReader struct {
+	ctx  context.Context
+	r    io.Reader
+	pace agent.Pace
+}
+
+func (s pacedReader) Read(b []byte) (int, error) {
+	n, err := s.r.Read(b)
+	if n > 0 && err == nil {
+		err = s.pace(s.ctx, n)
+	}
+	return n, err
+}
+
+// Releases implements agent.Inspector.
+func (s Store) Releases(ctx context.Context) (map[string][]string, error) {
+	projects, err := s.Projects()
+	if err != nil {
+		return nil, err
+	}
+	out := map[string][]string{}
+	for _, p := range projects {
+		if ctx.Err() != nil {
+			return nil, fmt.Errorf("list the releases: %w", ctx.Err())
+		}
+		inv, err := s.Inventory(p)
+		if err != nil {
+			return nil, err
+		}
+		out[p] = inv.Releases
+	}
+	return out, nil
+}

@@ -1,0 +1,102 @@
+package docker
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
+
+	"kontiki/errs"
+	"kontiki/internal/engine"
+)
+
+// openListing returns an Engine whose fake daemon lists the container of deployment D on the port that list returns.
+// Port 0 makes the request fail.
+func openListing(t *testing.T, list func() uint16) *Engine {
+	t.Helper()
+	var e *Engine
+	daemon := newEngine(t, oldestAPI, func(w http.ResponseWriter, _ *http.Request) {
+		port := list()
+		if port == 0 {
+			w.WriteHeader(http.StatusInternalServerError)
+			return
+		}
+		_ = json.NewEncoder(w).Encode([]container.Summary{{Labels: e.labels(application("shop", "D")), State: container.StateRunning,
+			Ports: []container.Port{{IP: "127.0.0.1", PublicPort: port}}}})
+	})
+	e, err := Open(t.Context(), engine.Config{Host: daemon.host(), ClusterID: "c", NodeID: "n1", Leave: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = e.Close() })
+	e.limits.again = time.Hour
+	return e
+}
+
+// A restarted engine reassigns ports, so a container's old port may now belong to a container of any project.
+func TestEndpointIsCachedUntilTheContainerChanges(t *testing.T) {
+	var lookups atomic.Int32
+	e := openListing(t, func() uint16 { return uint16(8000 + lookups.Add(1)) })
+	expect := func(when, stale, want string) {
+		t.Helper()
+		if got, err := e.Endpoint(t.Context(), "shop", "D", stale); got != want || err != nil {
+			t.Errorf("%s: got %q, %v; want %q", when, got, err, want)
+		}
+	}
+	die := func(deployment string) {
+		e.changed(t.Context(), events.Message{Type: events.ContainerEventType, Action: events.ActionDie,
+			Actor: events.Actor{ID: deployment, Attributes: e.labels(application("shop", deployment))}})
+	}
+	expect("first request", "", "http://127.0.0.1:8001")
+	expect("second request", "", "http://127.0.0.1:8001")
+	expect("stale, within the rate limit", "http://127.0.0.1:8001", "http://127.0.0.1:8001")
+	die("E")
+	expect("after another container died", "", "http://127.0.0.1:8001")
+	die("D")
+	expect("after the container died", "", "http://127.0.0.1:8002")
+	e.invalidateEndpoints()
+	expect("after the engine was unreachable", "", "http://127.0.0.1:8003")
+	e.limits.again = 0
+	expect("stale", "http://127.0.0.1:8003", "http://127.0.0.1:8004")
+	expect("stale, but already replaced", "http://127.0.0.1:8003", "http://127.0.0.1:8004")
+}
+
+// A canceled request does not wait for a hanging engine, and the next request does not query it again.
+func TestHangingEngineIsQueriedOnce(t *testing.T) {
+	queries, respond := make(chan struct{}, 2), make(chan struct{})
+	e := openListing(t, func() uint16 {
+		queries <- struct{}{}
+		<-respond
+		return 0
+	})
+	lookUp := func(ctx context.Context) chan error {
+		done := make(chan error, 1)
+		go func() {
+			_, err := e.Endpoint(ctx, "shop", "D", "")
+			done <- err
+		}()
+		return done
+	}
+	first := lookUp(t.Context())
+	<-queries
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := <-lookUp(canceled); err == nil {
+		t.Error("a canceled lookup succeeded")
+	}
+	second := lookUp(t.Context())
+	close(respond)
+	for _, done := range []chan error{first, second} {
+		if err := <-done; errs.CodeOf(err) != errs.DockerError {
+			t.Errorf("got %v, want the engine's error", err)
+		}
+	}
+	if len(queries) > 0 {
+		t.Error("the engine was queried twice")
+	}
+}

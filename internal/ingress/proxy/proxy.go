@@ -1,0 +1,116 @@
+// Package proxy forwards requests to the containers on this node, over HTTP/1.1 or cleartext HTTP/2 (h2c). It counts
+// the requests in flight, so that a container can be drained before it is stopped.
+//
+// A Proxy is safe for concurrent use.
+package proxy
+
+import (
+	"context"
+	"errors"
+	"log"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"kontiki/fsm"
+)
+
+// HeaderRelease names the requested deployment in a request to a site server, and the responding one in a response.
+const HeaderRelease = "Kontiki-Release"
+
+// FlushInterval applies to responses of known length, which may also be streams. Responses of unknown length are
+// flushed immediately, and those that arrive in one piece cost one write.
+const FlushInterval = 10 * time.Millisecond
+
+// ForwardedHeaders describe the original request to applications. The ingress always sets all of them.
+var ForwardedHeaders = []string{"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Real-Ip"}
+
+// Endpoints finds containers. See engine.Engine.
+type Endpoints interface {
+	Endpoint(ctx context.Context, project, deployment, stale string) (string, error)
+}
+
+// Proxy forwards requests to applications and site servers.
+type Proxy struct {
+	endpoints Endpoints
+	errorLog  *log.Logger
+	sites     *http.Transport
+	http1     *http.Transport
+	h2c       *http.Transport
+	traffic   traffic
+}
+
+// New returns a Proxy for the containers that endpoints finds.
+func New(endpoints Endpoints, logger *slog.Logger) *Proxy {
+	return &Proxy{
+		endpoints: endpoints,
+		errorLog:  slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+		sites:     newHTTP1Transport(10 * time.Second),
+		http1:     newHTTP1Transport(0),
+		h2c:       newH2CTransport(),
+		traffic:   traffic{counters: map[string]counter{}},
+	}
+}
+
+// Close closes idle connections.
+func (p *Proxy) Close() {
+	p.sites.CloseIdleConnections()
+	p.http1.CloseIdleConnections()
+	p.h2c.CloseIdleConnections()
+}
+
+// ServeRelease serves the request from exactly that release of a static site, through the project's server. It returns
+// an error (errs.Unavailable or an engine error) only if it has written nothing, because the server or the release is
+// missing.
+func (p *Proxy) ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error {
+	endpoint, err := p.endpoints.Endpoint(r.Context(), project, "", "")
+	if err != nil {
+		return err
+	}
+	if err = p.forwardToSite(w, r, endpoint, deployment); err != nil {
+		if moved := p.moved(r, project, "", endpoint); moved != "" && repeatable(r) {
+			return p.forwardToSite(w, r, moved, deployment)
+		}
+	}
+	return err
+}
+
+// ServeApp forwards the request to the deployment's container, with support for upgrades, streaming and trailers.
+//
+// It returns an error (errs.Unavailable, errs.Timeout or an engine error) only if it has written nothing. The error has
+// a Sent method if the application may have received the request. Its Slow method reports whether the response timed
+// out.
+func (p *Proxy) ServeApp(w http.ResponseWriter, r *http.Request, d *fsm.Deployment) error {
+	p.traffic.begin(d.ID)
+	defer p.traffic.end(d.ID)
+	endpoint, err := p.endpoints.Endpoint(r.Context(), d.Project, d.ID, "")
+	if err != nil {
+		return err
+	}
+	if err = p.forwardToApp(w, r, endpoint, d); err != nil {
+		// Every gRPC call is a POST, so an h2c request is also retried if it was never sent.
+		retry := repeatable(r) || d.Spec.Edge.Protocol == fsm.ProtocolH2C && !errors.As(err, new(sentError))
+		if moved := p.moved(r, d.Project, d.ID, endpoint); moved != "" && retry {
+			return p.forwardToApp(w, r, moved, d)
+		}
+	}
+	return err
+}
+
+// moved returns the new endpoint of a container after a request to it failed, or "" if it has none. A restarted
+// container has a different port. The lookup also corrects the endpoint for later requests.
+func (p *Proxy) moved(r *http.Request, project, deployment, stale string) string {
+	if r.Context().Err() != nil {
+		return ""
+	}
+	endpoint, err := p.endpoints.Endpoint(r.Context(), project, deployment, stale)
+	if err != nil || endpoint == stale {
+		return ""
+	}
+	return endpoint
+}
+
+// repeatable reports whether the request is safe to send twice.
+func repeatable(r *http.Request) bool {
+	return (r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions) && r.ContentLength == 0
+}

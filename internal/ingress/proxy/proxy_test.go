@@ -1,0 +1,119 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// movable is a container whose cached endpoint is replaced by the current one when it is reported as stale.
+type movable struct{ cached, current string }
+
+func (m *movable) Endpoint(_ context.Context, _, _, stale string) (string, error) {
+	if stale == m.cached {
+		m.cached = m.current
+	}
+	return m.cached, nil
+}
+
+// startApp starts a server that supports only the given protocol.
+func startApp(t *testing.T, protocol fsm.Protocol, h http.HandlerFunc) *httptest.Server {
+	s := httptest.NewUnstartedServer(h)
+	if protocol == fsm.ProtocolH2C {
+		s.Config.Protocols = OnlyH2C()
+	}
+	s.Start()
+	t.Cleanup(s.Close)
+	return s
+}
+
+// newClient returns a Proxy for deployment D, and a function that sends it a request and returns the body or error code.
+func newClient(t *testing.T, endpoints Endpoints, protocol fsm.Protocol) (*Proxy, func(method, path string) string) {
+	p := New(endpoints, slog.New(slog.DiscardHandler))
+	t.Cleanup(p.Close)
+	d := &fsm.Deployment{ID: "D", Project: "shop"}
+	d.Spec.Edge.Protocol = protocol
+	return p, func(method, path string) string {
+		r, w := httptest.NewRequest(method, path, nil), httptest.NewRecorder()
+		r.Header.Set("X-Real-Ip", "203.0.113.9")
+		r.Header.Set(HeaderRelease, d.ID)
+		if err := p.ServeApp(w, r, d); err != nil {
+			return string(errs.CodeOf(err))
+		}
+		return w.Body.String()
+	}
+}
+
+func TestRequestsAreForwardedAndCounted(t *testing.T) {
+	for protocol, version := range map[fsm.Protocol]string{"": "HTTP/1.1", fsm.ProtocolH2C: "HTTP/2.0"} {
+		t.Run(version, func(t *testing.T) {
+			started, finish := make(chan struct{}), make(chan struct{})
+			app := startApp(t, protocol, func(w http.ResponseWriter, r *http.Request) {
+				close(started)
+				<-finish
+				fmt.Fprint(w, r.Proto, " ", r.Header.Get("X-Real-Ip"), r.Header.Get(HeaderRelease))
+			})
+			p, send := newClient(t, &movable{cached: app.URL}, protocol)
+			response := make(chan string)
+			go func() { response <- send(http.MethodGet, "/") }()
+			<-started
+			if !p.Busy("D") || p.Busy("E") {
+				t.Errorf("with a request to D in flight, Busy(D) = %t and Busy(E) = %t", p.Busy("D"), p.Busy("E"))
+			}
+			if drained, err := p.Drain(t.Context(), "D", time.Millisecond); drained || err != nil {
+				t.Errorf("with a request in flight, Drain = %t, %v", drained, err)
+			}
+			close(finish)
+			if got, want := <-response, version+" 203.0.113.9"; got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+			if p.Busy("D") || len(p.traffic.counters) != 0 {
+				t.Errorf("counters after the request: %v", p.traffic.counters)
+			}
+		})
+	}
+}
+
+// A restarted container has another port.
+func TestRetryAfterAContainerMoved(t *testing.T) {
+	const unavailable = string(errs.Unavailable)
+	for name, tt := range map[string]struct {
+		protocol     fsm.Protocol
+		method, want string
+		sent         bool // the request reaches the old container
+	}{
+		"GET":            {method: http.MethodGet, want: "new"},
+		"GET, sent":      {method: http.MethodGet, sent: true, want: "new"},
+		"POST":           {method: http.MethodPost, want: unavailable},
+		"POST, sent":     {method: http.MethodPost, sent: true, want: unavailable},
+		"h2c POST":       {protocol: fsm.ProtocolH2C, method: http.MethodPost, want: "new"},
+		"h2c POST, sent": {protocol: fsm.ProtocolH2C, method: http.MethodPost, sent: true, want: unavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			current := startApp(t, tt.protocol, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "new") })
+			old := "http://127.0.0.1:0" // no server can listen on port 0
+			if tt.sent {
+				old = startApp(t, tt.protocol, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }).URL
+			}
+			endpoints := &movable{cached: old, current: old}
+			_, send := newClient(t, endpoints, tt.protocol)
+			if got := send(tt.method, "/"); got != unavailable {
+				t.Errorf("before the restart: got %q", got)
+			}
+			endpoints.current = current.URL
+			if got := send(tt.method, "/"); got != tt.want {
+				t.Errorf("first request: got %q, want %q", got, tt.want)
+			}
+			if got := send(tt.method, "/"); got != "new" {
+				t.Errorf("second request: got %q", got)
+			}
+		})
+	}
+}
