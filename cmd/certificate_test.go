@@ -179,7 +179,7 @@ func TestAPublicCertificateNeedsNoFingerprint(t *testing.T) {
 				t.Fatalf("exit code %d: %s", code, said.String())
 			}
 			x, err := (&app{Env: env}).loadContext()
-			if err != nil || (x.ca != "") != tt.keeps || x.token != "kt" || strings.Contains(said.String(), "no fingerprint is needed") == tt.keeps {
+			if err != nil || (x.CA != "") != tt.keeps || x.Token != "kt" || strings.Contains(said.String(), "no fingerprint is needed") == tt.keeps {
 				t.Errorf("%+v, %v; it says %s", x, err, said.String())
 			}
 		})

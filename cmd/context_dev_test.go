@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/internal/config/contexts"
 )
 
 // storedContext writes a user context for a nonexistent cluster, and returns the home directory and the file.
@@ -77,11 +79,11 @@ func TestCommandsFindADevNode(t *testing.T) {
 func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
-	place, err := (&app{Env: Env{Getenv: func(key string) string { return env[key] }}}).claimDev()
+	place, err := (&app{Env: Env{Getenv: func(key string) string { return env[key] }}}).contexts().LockDev()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer place.retract()
+	defer place.Release()
 	fails := func(says string) {
 		t.Helper()
 		code, _, said := cmdline{args: []string{"status"}, env: env}.run(t)
@@ -90,7 +92,7 @@ func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 		}
 	}
 	fails("the --dev node that is starting is not responding")
-	if err := place.publish(access{servers: []string{"https://127.0.0.1:3"}}); err != nil {
+	if err := place.Publish(contexts.Context{Servers: []string{"https://127.0.0.1:3"}}); err != nil {
 		t.Fatal(err)
 	}
 	fails("the --dev node at https://127.0.0.1:3 is not responding")
@@ -98,12 +100,12 @@ func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 	there := httptest.NewServer(http.NotFoundHandler())
 	defer there.Close()
 	published := make(chan error, 1)
-	go func() { published <- place.publish(access{servers: []string{there.URL}}) }()
+	go func() { published <- place.Publish(contexts.Context{Servers: []string{there.URL}}) }()
 	out, _ := live{t, env}.run(ExitOK, "context")
 	if err := <-published; err != nil || !strings.Contains(out, there.URL) {
 		t.Errorf("a command that waits for the node finds %s (%v)", out, err)
 	}
-	place.retract()
+	place.Release()
 	if out, said := (live{t, env}).run(ExitOK, "context"); !strings.Contains(out, "https://127.0.0.1:1") || said != "" {
 		t.Errorf("after the node it finds %s%s", out, said)
 	}
@@ -126,7 +128,7 @@ func TestWhichDevContextsCount(t *testing.T) {
 		if tt.owner != os.Geteuid() && os.Geteuid() != 0 {
 			continue // only root can create such a file; the same code checks the mode
 		}
-		file := filepath.Join(filepath.Dir(stored), devPrefix+"1"+devSuffix)
+		file := filepath.Join(filepath.Dir(stored), "dev-1.yaml")
 		if err := os.WriteFile(file, []byte("server: https://127.0.0.1:3\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/internal/config/contexts"
 )
 
 func TestContextSetAndShow(t *testing.T) {
@@ -44,9 +46,9 @@ func TestEachPartOfTheAccessHasItsOrder(t *testing.T) {
 	file := writeFile(t, "context.yaml", "server: https://file:1\ntoken: from-file\nca: ca-file\n")
 	env := map[string]string{"KONTIKI_CONTEXT": file, "KONTIKI_TOKEN": "from-env"}
 	a := &app{Env: Env{Getenv: func(key string) string { return env[key] }}}
-	a.access.ca = "ca-flag"
+	a.access.CA = "ca-flag"
 	x, err := a.resolve()
-	if err != nil || x.token != "from-env" || x.ca != "ca-flag" || strings.Join(x.servers, ",") != "https://file:1" {
+	if err != nil || x.Token != "from-env" || x.CA != "ca-flag" || strings.Join(x.Servers, ",") != "https://file:1" {
 		t.Errorf("%+v, %v", x, err)
 	}
 }
@@ -60,8 +62,8 @@ func TestABrokenContextFileIsNamed(t *testing.T) {
 }
 
 func TestACertificateFileIsTrusted(t *testing.T) {
-	x := access{servers: []string{"https://127.0.0.1:1"}, ca: writeFile(t, "ca.crt", "no certificate")}
-	if _, err := x.client(0); err == nil || !strings.Contains(err.Error(), "contains no certificate") {
+	x := contexts.Context{Servers: []string{"https://127.0.0.1:1"}, CA: writeFile(t, "ca.crt", "no certificate")}
+	if _, err := x.Client(0); err == nil || !strings.Contains(err.Error(), "contains no certificate") {
 		t.Errorf("rubbish: %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/cmd/demo"
+	"kontiki/internal/config/nodeconf"
 	"kontiki/node"
 )
 
@@ -45,7 +46,7 @@ demo cleans up after itself unless --keep is set; with --engine docker the file 
 }
 
 func (d *demoCmd) run(ctx context.Context) error {
-	if err := oneOf(node.EngineEmbedded, node.EngineDocker, node.EngineAuto)(d.engine); err != nil {
+	if err := nodeconf.OneOf(node.EngineEmbedded, node.EngineDocker, node.EngineAuto)(d.engine); err != nil {
 		return configError(err)
 	}
 	left, err := demo.Run(ctx, demo.Config{Engine: d.engine, Keep: d.keep, Say: d.app.say, Report: d.report,

@@ -122,7 +122,7 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	if err != nil {
 		return err
 	}
-	a.learnNodes(peers.Items)
+	a.cacheNodes(peers.Items)
 	host := end.Project + "." + settings.BaseDomain
 	if end.Status == fsm.StatusPreview {
 		host = releaseHost(end, settings)

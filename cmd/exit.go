@@ -13,6 +13,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/internal/config/nodeconf"
 )
 
 // The exit codes.
@@ -144,8 +145,8 @@ func (a *app) showError(err error) {
 	}
 	e.Hint = withoutKeys(e.Code, e.Hint)
 	next := nextSteps[e.Code]
-	if e.Code == errs.Unavailable && a.systemConfig() != "" {
-		next = "check this machine's node: systemctl status " + packageUnit + "; or specify another one with --server"
+	if e.Code == errs.Unavailable && a.nodeSources().PackageConfig() != "" {
+		next = "check this machine's node: systemctl status " + nodeconf.PackageUnit + "; or specify another one with --server"
 	}
 	if e.Hint == "" || strings.Contains(e.Hint, "kontiki ") {
 		e.Hint, next = cmp.Or(e.Hint, next), ""

@@ -1,15 +1,13 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"net"
-	"os"
-	"os/user"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"kontiki/internal/config/contexts"
 	"kontiki/node"
 )
 
@@ -55,23 +53,20 @@ type initAnswer struct {
 }
 
 func (i *initCmd) run(ctx context.Context) error {
-	if err := i.node.load("data", "node"); err != nil {
+	if err := i.node.loadForNewNode(); err != nil {
 		return err
 	}
-	if err := cmp.Or(i.node.refuseFreePorts(), i.node.refuseSystem()); err != nil {
-		return err
-	}
-	i.node.prefer("log_level", "warn") // hide the startup log messages
+	i.node.SetDefault("log_level", "warn") // hide the startup log messages
 	cfg, err := i.node.config()
 	if err != nil {
 		return err
 	}
-	owner := i.node.owner()
-	made, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.text("node"), BaseDomain: i.baseDomain})
+	owner := i.node.Owner()
+	made, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: i.baseDomain})
 	if err != nil {
 		return configError(err)
 	}
-	if err := owner.take(cfg.DataDir); err != nil {
+	if err := owner.Chown(cfg.DataDir); err != nil {
 		return err
 	}
 	id, err := node.LoadIdentity(cfg.DataDir)
@@ -102,37 +97,17 @@ func reachable(listen, advertise string) string {
 // storeContexts writes a context file for the current user and for the user who ran sudo, unless they have one. It
 // records the paths in out.
 func (a *app) storeContexts(out *initAnswer) (err error) {
-	if out.Context, err = a.storeContext(*out); err != nil {
+	x := contexts.Context{Servers: []string{out.Server}, Token: out.Token, CA: out.Fingerprint}
+	if out.Context, err = a.contexts().Create(x); err != nil {
 		return err
 	}
-	out.UserContext, err = a.storeSudoersContext(*out)
+	out.UserContext, err = a.contexts().CreateForSudoer(x)
 	return err
 }
 
 // stored returns the context files that were written.
 func (out initAnswer) stored() []string {
 	return slices.DeleteFunc([]string{out.Context, out.UserContext}, func(file string) bool { return file == "" })
-}
-
-// storeContext writes the context file and returns its path, or "" if it already exists. Files that root creates in the
-// home directory of the user who ran sudo are owned by that user.
-func (a *app) storeContext(made initAnswer) (string, error) {
-	return a.storeContextFor(a.sudoer(), made)
-}
-
-func (a *app) storeContextFor(sudoer *user.User, made initAnswer) (string, error) {
-	file, err := a.contextPath()
-	if err != nil {
-		return "", nil // without a home folder there is no context
-	}
-	if _, err := os.Stat(file); !os.IsNotExist(err) {
-		return "", nil
-	}
-	written := writtenBelow(sudoer, file)
-	if file, err = a.saveContext(access{servers: []string{made.Server}, token: made.Token, ca: made.Fingerprint}); err != nil {
-		return "", err
-	}
-	return file, giveTo(sudoer, written)
 }
 
 func (i *initCmd) print(out initAnswer) error {
@@ -147,6 +122,6 @@ func (i *initCmd) print(out initAnswer) error {
 	if len(out.stored()) == 0 {
 		i.app.say("\nto use this cluster: kontiki context set --server %s --ca %s --token-file -", out.Server, out.Fingerprint)
 	}
-	i.app.say("\n  next: %s", i.node.serverLine())
+	i.app.say("\n  next: %s", i.node.StartCommand())
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kontiki/internal/base/testtier"
+	"kontiki/internal/config/nodeconf"
 	"kontiki/node"
 )
 
@@ -69,7 +70,7 @@ func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
 	if name, _, _ := strings.Cut(strings.ToLower(host), "."); id.NodeID != name {
 		t.Errorf("the node of machine %s is called %s", host, id.NodeID)
 	}
-	if want := machineAddress(); want != "" && id.Advertise != want {
+	if want := nodeconf.MachineAddress(); want != "" && id.Advertise != want {
 		t.Errorf("it is found at %s, not at %s", id.Advertise, want)
 	}
 	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "this machine is already a node") {
@@ -113,7 +114,7 @@ func TestWhatRootMakesBelongsToTheServicesUser(t *testing.T) {
 	if err := os.Chown(m.data, nobody, nobody); err != nil {
 		t.Fatal(err)
 	}
-	owner := ownerOf(m.data, true) // the package's user, where there is one
+	owner := nodeconf.OwnerOf(m.data, true) // the package's user, where there is one
 	if owner == nil {
 		t.Fatal("it is nobody's")
 	}
@@ -123,7 +124,7 @@ func TestWhatRootMakesBelongsToTheServicesUser(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if stat, ok := info.Sys().(*syscall.Stat_t); !ok || int(stat.Uid) != owner.uid || int(stat.Gid) != owner.gid {
+		if stat, ok := info.Sys().(*syscall.Stat_t); !ok || int(stat.Uid) != owner.UID || int(stat.Gid) != owner.GID {
 			t.Errorf("%s belongs to %d", name, stat.Uid)
 		}
 	}

@@ -36,10 +36,7 @@ a password are not saved; the command lists those that you must pass to kontiki 
 }
 
 func (j *joinCmd) run(ctx context.Context, server string) error {
-	if err := j.node.load("data", "node"); err != nil {
-		return err
-	}
-	if err := cmp.Or(j.node.refuseFreePorts(), j.node.refuseSystem()); err != nil {
+	if err := j.node.loadForNewNode(); err != nil {
 		return err
 	}
 	cfg, err := j.node.config()
@@ -50,18 +47,18 @@ func (j *joinCmd) run(ctx context.Context, server string) error {
 	if err != nil {
 		return err
 	}
-	owner := j.node.owner()
-	made, err := node.Join(ctx, node.JoinOptions{Config: cfg, NodeID: j.node.text("node"), URL: server, Token: token})
+	owner := j.node.Owner()
+	made, err := node.Join(ctx, node.JoinOptions{Config: cfg, NodeID: j.node.Text("node"), URL: server, Token: token})
 	if err != nil {
 		return configError(err)
 	}
-	if err := owner.take(cfg.DataDir); err != nil {
+	if err := owner.Chown(cfg.DataDir); err != nil {
 		return err
 	}
 	if j.app.json {
 		return j.app.printJSON(map[string]string{"cluster": made.ClusterID, "node": made.NodeID})
 	}
-	j.app.say("node %s has joined cluster %s\n  next: %s", made.NodeID, made.ClusterID, j.node.serverLine())
+	j.app.say("node %s has joined cluster %s\n  next: %s", made.NodeID, made.ClusterID, j.node.StartCommand())
 	return nil
 }
 
@@ -71,7 +68,7 @@ func (j *joinCmd) token() (string, error) {
 		text, err := j.app.secret(j.tokenFile, "join token", false)
 		return strings.TrimSpace(text), err
 	}
-	if token := cmp.Or(j.app.access.token, j.app.Getenv("KONTIKI_JOIN_TOKEN")); token != "" {
+	if token := cmp.Or(j.app.access.Token, j.app.Getenv("KONTIKI_JOIN_TOKEN")); token != "" {
 		return token, nil
 	}
 	return "", usage("create one on the cluster with kontiki token join, and pass it with --token-file", "a join token is required")

@@ -18,6 +18,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/config/contexts"
 )
 
 const (
@@ -58,7 +59,7 @@ func (l *loginCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if stored.token != "" && !strings.HasPrefix(stored.token, loginSecret) {
+	if stored.Token != "" && !strings.HasPrefix(stored.Token, loginSecret) {
 		if err := a.confirm(l.yes, "This replaces the stored API token, which may be your only copy. Continue?"); err != nil {
 			return err
 		}
@@ -67,16 +68,16 @@ func (l *loginCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(a.access.servers) > 0 && a.access.ca == "" && x.ca != "" && a.public(ctx, x.servers) {
-		x.ca = "" // the stored CA is for another cluster, or for this cluster's node addresses
+	if len(a.access.Servers) > 0 && a.access.CA == "" && x.CA != "" && x.IsPublic(ctx) {
+		x.CA = "" // the stored CA is for another cluster, or for this cluster's node addresses
 	}
 	server, err := l.answering(ctx, x)
 	if err != nil {
 		return err
 	}
 	// The secret is generated here and sent only to nodes. The browser sees only its hash.
-	x.token = loginSecret + rand.Text() + rand.Text()
-	sum := sha256.Sum256([]byte(x.token))
+	x.Token = loginSecret + rand.Text() + rand.Text()
+	sum := sha256.Sum256([]byte(x.Token))
 	hash := hex.EncodeToString(sum[:])
 	address := strings.TrimSuffix(server, "/") + "/login?" + url.Values{"hash": {hash}, "name": {loginName(os.Hostname())}}.Encode()
 	if a.json {
@@ -96,15 +97,15 @@ func (l *loginCmd) run(ctx context.Context) error {
 }
 
 // answering returns the URL of the first server that responds.
-func (l *loginCmd) answering(ctx context.Context, x access) (string, error) {
+func (l *loginCmd) answering(ctx context.Context, x contexts.Context) (string, error) {
 	var last error
-	for _, server := range x.servers {
+	for _, server := range x.Servers {
 		if !strings.Contains(server, "://") {
 			server = "https://" + server
 		}
 		one := x
-		one.servers, one.token = []string{server}, ""
-		c, err := one.client(l.app.patience())
+		one.Servers, one.Token = []string{server}, ""
+		c, err := l.app.clientFor(one)
 		if err != nil {
 			return "", err
 		}
@@ -121,8 +122,8 @@ func (l *loginCmd) answering(ctx context.Context, x access) (string, error) {
 }
 
 // awaitLogin waits until the token is approved in the browser.
-func (a *app) awaitLogin(ctx context.Context, x access) (api.Me, error) {
-	c, err := x.client(a.patience())
+func (a *app) awaitLogin(ctx context.Context, x contexts.Context) (api.Me, error) {
+	c, err := a.clientFor(x)
 	if err != nil {
 		return api.Me{}, err
 	}
@@ -144,11 +145,11 @@ func (a *app) awaitLogin(ctx context.Context, x access) (api.Me, error) {
 }
 
 // store saves the token and the servers that were used to log in.
-func (l *loginCmd) store(stored, x access, me api.Me) error {
-	if !slices.Equal(x.servers, slices.Concat(stored.servers, stored.nodes)) {
-		stored.servers, stored.nodes = x.servers, nil
+func (l *loginCmd) store(stored, x contexts.Context, me api.Me) error {
+	if !slices.Equal(x.Servers, slices.Concat(stored.Servers, stored.Nodes)) {
+		stored.Servers, stored.Nodes = x.Servers, nil
 	}
-	stored.token, stored.ca = x.token, x.ca
+	stored.Token, stored.CA = x.Token, x.CA
 	file, err := l.app.saveContext(stored)
 	if err != nil {
 		return err

@@ -22,15 +22,15 @@ func runLogout(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	if !strings.HasPrefix(stored.token, loginSecret) {
+	if !strings.HasPrefix(stored.Token, loginSecret) {
 		return usage("kontiki login", "not logged in: no token from kontiki login is stored")
 	}
 	x, err := a.resolveStored()
 	if err != nil {
 		return err
 	}
-	x.token = stored.token
-	c, err := x.client(a.patience())
+	x.Token = stored.Token
+	c, err := a.clientFor(x)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func runLogout(ctx context.Context, a *app) error {
 			return err
 		}
 	}
-	stored.token = ""
+	stored.Token = ""
 	file, err := a.saveContext(stored)
 	if err != nil {
 		return err

@@ -126,8 +126,8 @@ func TestWhereTheMirrorIs(t *testing.T) {
 	if _, err := settingsOf(t, nil, "--config", yaml); err == nil || exitCode(err) != ExitUsage || !strings.Contains(err.Error(), yaml+":3:postgres: ") || strings.Contains(err.Error(), "geheim") {
 		t.Errorf("in a file: %v", err)
 	}
-	if n, err := settingsOf(t, nil, base...); err != nil || n.mirror.DSN != "" {
-		t.Errorf("without one: %+v, %v", n.mirror, err)
+	if n, err := settingsOf(t, nil, base...); err != nil || n.Mirror.DSN != "" {
+		t.Errorf("without one: %+v, %v", n.Mirror, err)
 	}
 }
 

@@ -1,14 +1,21 @@
 package cmd
 
 import (
+	"bytes"
+	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
+
+	"kontiki/internal/config/nodeconf"
+	"kontiki/node"
 )
 
 // settingsOf loads node settings as a command with these flags would.
@@ -38,9 +45,9 @@ func TestTheExampleFileIsGood(t *testing.T) {
 		t.Fatal(err)
 	}
 	unset := []string{"peers", "docker_host", "trusted_proxies", "builds", "postgres", "postgres_password_file", "raft_heartbeat", "raft_election", "raft_lease"}
-	for _, s := range nodeSettings {
-		if _, there := n.values[s.key]; !there || !strings.Contains(n.values[s.key].Origin, "kontiki.example.yaml:") && !slices.Contains(unset, s.key) {
-			t.Errorf("the example does not show %s (it comes from %q)", s.key, n.values[s.key].Origin)
+	for _, s := range nodeconf.Settings {
+		if !strings.Contains(n.Origin(s.Key), "kontiki.example.yaml:") && !slices.Contains(unset, s.Key) {
+			t.Errorf("the example does not show %s (it comes from %q)", s.Key, n.Origin(s.Key))
 		}
 	}
 	cfg, err := n.config()
@@ -117,7 +124,7 @@ func TestFlagsWinOverEnvironmentOverFileOverDefault(t *testing.T) {
 	}
 	got := map[string]string{}
 	for _, key := range []string{"data", "node", "engine", "log_level", "log_format", "cluster_addr"} {
-		got[key] = n.text(key)
+		got[key] = n.Text(key)
 	}
 	want := map[string]string{"data": "/flag", "node": "n1", "engine": "embedded", "log_level": "debug", "log_format": "auto", "cluster_addr": ""}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -133,5 +140,113 @@ func TestBadFlagsAndEnvironmentAreNamed(t *testing.T) {
 	_, err = settingsOf(t, map[string]string{"KONTIKI_API_ADDR": "x", "KONTIKI_DATA": "/d", "KONTIKI_NODE": "n1"})
 	if err == nil || !strings.Contains(err.Error(), `KONTIKI_API_ADDR: "x"`) {
 		t.Errorf("environment: %v", err)
+	}
+}
+
+// Saved flags override the file as it was when the node was created. Once a setting is changed in the file, the file
+// wins, even if the change is reverted.
+func TestSavedSettingsOverrideTheFileUntilItIsEdited(t *testing.T) {
+	const other = "postgres://kontiki:hunter2@other/kontiki"
+	file := writeFile(t, "kontiki.yaml", "engine: docker\nbuilds: 2\ntrusted_proxies: 10.0.0.1\ndocker_host: unix:///a.sock\napi_addr: :9000\nnode: n7\npostgres: "+other+"\n")
+	data := filepath.Join(t.TempDir(), "d")
+	env := map[string]string{"HOME": t.TempDir(), "KONTIKI_DOCKER_HOST": "unix:///b.sock", "KONTIKI_POSTGRES": "postgres://kontiki:hunter3@db/kontiki"}
+	code, _, problems := cmdline{args: []string{"init", "--config", file, "--data", data, "--node", "n1", "--engine", "embedded", "--trusted-proxies", "10.0.0.2", "--api-addr", ":9001"}, env: env}.run(t)
+	if code != ExitOK {
+		t.Fatal(problems)
+	}
+	settings := filepath.Join(data, node.SettingsFile)
+	if text, err := os.ReadFile(settings); err != nil || strings.Contains(string(text), "hunter") {
+		t.Errorf("it keeps\n%s%v", text, err)
+	}
+	start := func(want map[string]string, args ...string) (log string) {
+		t.Helper()
+		n, err := settingsOf(t, nil, append([]string{"--data", data}, args...)...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for key, want := range want {
+			if got := n.Text(key); got != want {
+				t.Errorf("%s is %q, want %q", key, got, want)
+			}
+		}
+		var logged bytes.Buffer
+		n.ApplyFileEdits(slog.New(slog.NewTextHandler(&logged, nil)))
+		return logged.String()
+	}
+	edit := func(old, new string) {
+		t.Helper()
+		text, err := os.ReadFile(file)
+		if err == nil {
+			err = os.WriteFile(file, []byte(strings.Replace(string(text), old, new, 1)), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	saved := map[string]string{"engine": "embedded", "builds": "2", "trusted_proxies": "10.0.0.2", "docker_host": "unix:///b.sock", "api_addr": ":9001", "node": "n1", "postgres": ""}
+	if log := start(saved); !strings.Contains(log, "setting=engine used="+settings) || !strings.Contains(log, "unused="+file+":1:engine") || strings.Contains(log, "setting=builds") {
+		t.Errorf("it says\n%s", log)
+	}
+	start(map[string]string{"engine": "docker", "api_addr": ":9000", "postgres": other}, "--config", file, "--node", "n1")
+
+	edit("engine: docker", "engine: auto")
+	edit("api_addr: :9000", "api_addr: :9002")
+	edit("hunter2", "hunter4")
+	changed := maps.Clone(saved)
+	changed["engine"], changed["api_addr"], changed["postgres"] = "auto", ":9002", strings.Replace(other, "hunter2", "hunter4", 1)
+	if log := start(changed); !strings.Contains(log, "setting=engine used="+file+":1:engine") {
+		t.Errorf("after a change it says\n%s", log)
+	}
+	edit("engine: auto", "engine: docker")
+	changed["engine"] = "docker"
+	start(changed)
+}
+
+func TestRaftTimingsComeFromFileFlagAndEnvironment(t *testing.T) {
+	file := writeFile(t, "kontiki.yaml", "data: /d\nnode: n1\nraft_election: 2s\n")
+	n, err := settingsOf(t, map[string]string{"KONTIKI_RAFT_HEARTBEAT": "500ms"}, "--config", file, "--raft-lease", "20ms")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := n.config()
+	if got := cfg.Timing; err != nil || got.Lease != 20*time.Millisecond || got.Heartbeat != 500*time.Millisecond || got.Election != 2*time.Second {
+		t.Errorf("the timing is %+v, %v", got, err)
+	}
+}
+
+func TestRaftTimingsOfNobodyAreTheDefaults(t *testing.T) {
+	n, err := settingsOf(t, nil, "--data", "/d", "--node", "n1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := n.config()
+	if got := cfg.Timing; err != nil || got.Lease != 120*time.Millisecond || got.Heartbeat != 150*time.Millisecond || got.Election != 150*time.Millisecond {
+		t.Errorf("the timing is %+v, %v", got, err)
+	}
+}
+
+func TestBadRaftTimingsAreRefusedAtTheDoor(t *testing.T) {
+	for _, tt := range []struct{ name, lines, want, hint string }{
+		{"no duration", "raft_lease: 100\n", `:3:raft_lease: "100" is not a valid Raft timeout`, "from 20ms to 2s"},
+		{"too short", "raft_lease: 19ms\n", `:3:raft_lease: "19ms" is not a valid Raft timeout`, "from 20ms to 2s"},
+		{"negative", "raft_heartbeat: -1s\n", `:3:raft_heartbeat: "-1s" is not a valid Raft timeout`, "from 20ms to 2s"},
+		{"too long", "raft_election: 2001ms\n", `:3:raft_election: "2001ms" is not a valid Raft timeout`, "from 20ms to 2s"},
+		{"lease above heartbeat", "raft_heartbeat: 200ms\nraft_election: 200ms\nraft_lease: 300ms\n",
+			":5:raft_lease: raft_lease is 300ms, which is longer than raft_heartbeat, 200ms", "raft_lease <= raft_heartbeat <= raft_election"},
+		{"heartbeat above election", "raft_heartbeat: 300ms\nraft_election: 200ms\n",
+			":3:raft_heartbeat: raft_heartbeat is 300ms, which is longer than raft_election, 200ms", "raft_lease <= raft_heartbeat"},
+		{"below the default lease", "raft_heartbeat: 100ms\n",
+			":3:raft_heartbeat: raft_lease is 120ms, which is longer than raft_heartbeat, 100ms", "the defaults are 120ms, 150ms and 150ms"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			file := writeFile(t, "kontiki.yaml", "data: /d\nnode: n1\n"+tt.lines)
+			_, err := settingsOf(t, nil, "--config", file)
+			if err == nil || exitCode(err) != ExitUsage {
+				t.Fatalf("error %v with exit code %d", err, exitCode(err))
+			}
+			if text := err.Error(); !strings.Contains(text, file+tt.want) || !strings.Contains(text, tt.hint) {
+				t.Errorf("the error is %q; want %q and %q in it", text, file+tt.want, tt.hint)
+			}
+		})
 	}
 }

@@ -29,6 +29,6 @@ func runPeers(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	a.learnNodes(peers.Items)
+	a.cacheNodes(peers.Items)
 	return printList(a, peers.Items, peersHead, func(p api.Peer) []string { return peerRows([]api.Peer{p})[0] })
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kontiki/internal/config"
+	"kontiki/internal/config/nodeconf"
 	"kontiki/node"
 )
 
@@ -44,16 +44,16 @@ If they come back and form a cluster, the recovered one raises an alert and fenc
 
 func (r *recoverCmd) run(ctx context.Context) (err error) {
 	if r.data == "" {
-		if r.data, err = r.app.systemData(); err != nil {
-			return err
+		if r.data, err = r.app.nodeSources().PackageData("sudo kontiki recover"); err != nil {
+			return configError(err)
 		}
 	}
 	if r.data == "" {
 		return usage("kontiki recover --data /var/lib/kontiki", "--data is required")
 	}
-	owner := ownerOf(r.data, false)
-	defer func() { err = cmp.Or(err, owner.take(r.data)) }() // also after a partial failure
-	start := r.startLine(owner)
+	owner := nodeconf.OwnerOf(r.data, false)
+	defer func() { err = cmp.Or(err, owner.Chown(r.data)) }() // also after a partial failure
+	start := r.app.nodeSources().StartCommand(r.data, owner)
 	found, err := node.PreviewRecovery(ctx, r.data, start)
 	if err != nil {
 		return err
@@ -78,16 +78,6 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 		r.app.say("  then: node %s will stop because it is no longer a member; rejoin its machine with a new ID and an empty data directory", other.Node)
 	}
 	return nil
-}
-
-// startLine returns the command that starts the node as the owner of its files. Running it as root would create files
-// that the owner cannot use.
-func (r *recoverCmd) startLine(owner *owner) string {
-	n := nodeConfig{app: r.app, values: map[string]config.Value{"data": {Text: r.data}}}
-	if n.system = n.ofPackage(); n.system || owner == nil {
-		return n.serverLine()
-	}
-	return "runuser -u " + owner.name + " -- " + n.serverLine()
 }
 
 // show prints the node's state and what the recovery would lose.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kontiki/internal/base/testtier"
+	"kontiki/internal/config/nodeconf"
 )
 
 // The suggested next step depends on who runs the node: the package's service, another user, or the user who recovered
@@ -33,7 +34,7 @@ func TestWhatStartsARecoveredNode(t *testing.T) {
 	if err := os.Chown(other, nobody, nobody); err != nil {
 		t.Fatal(err)
 	}
-	if out := m.run(ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: runuser -u "+ownerOf(other, false).name+" -- kontiki server --data "+other) {
+	if out := m.run(ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: runuser -u "+nodeconf.OwnerOf(other, false).Name+" -- kontiki server --data "+other) {
 		t.Errorf("of another user's it says %s", out)
 	}
 }

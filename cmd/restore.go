@@ -1,7 +1,6 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"os"
@@ -41,13 +40,10 @@ a password are not saved; the command lists those that you must pass to kontiki 
 }
 
 func (r *restoreCmd) run(ctx context.Context, file string) error {
-	if err := r.node.load("data", "node"); err != nil {
+	if err := r.node.loadForNewNode(); err != nil {
 		return err
 	}
-	if err := cmp.Or(r.node.refuseFreePorts(), r.node.refuseSystem()); err != nil {
-		return err
-	}
-	r.node.prefer("log_level", "warn") // hide the startup log messages
+	r.node.SetDefault("log_level", "warn") // hide the startup log messages
 	cfg, err := r.node.config()
 	if err != nil {
 		return err
@@ -56,12 +52,12 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
-	owner := r.node.owner()
-	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) }})
+	owner := r.node.Owner()
+	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.Text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) }})
 	if err != nil {
 		return configError(err)
 	}
-	if err := owner.take(cfg.DataDir); err != nil {
+	if err := owner.Chown(cfg.DataDir); err != nil {
 		return err
 	}
 	id, err := node.LoadIdentity(cfg.DataDir)
@@ -79,6 +75,6 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 restored cluster %s with node %s
   next: %s
   then, with an existing token: kontiki context set --server %s --ca %s --token-file -
-  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.serverLine(), server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
+  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.StartCommand(), server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
 	return nil
 }

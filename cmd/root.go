@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"kontiki/internal/config/contexts"
 	"kontiki/node"
 )
 
@@ -36,11 +37,11 @@ type Env struct {
 type app struct {
 	Env
 	json    bool
-	started bool // the arguments were valid and a command has started
-	access  access
+	started bool             // the arguments were valid and a command has started
+	access  contexts.Context // the values of --server, --token and --ca
 
 	devSought bool // whether the lookup of a --dev node has been done
-	devFound  *devContext
+	devFound  *contexts.Dev
 	devErr    error
 }
 
@@ -110,7 +111,7 @@ nodes form a Raft group: if one fails, the others continue.
 	}
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON; streaming commands print one document per line")
 	root.Flags().Bool("version", false, "print the version of this program")
-	a.access.addFlags(root.PersistentFlags())
+	a.addAccessFlags(root.PersistentFlags())
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Deploying:"}, &cobra.Group{ID: "operate", Title: "Operating the cluster:"},
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
 	addTo(root, "use", newDeploy(a), newRollback(a), newCancel(a), newStatus(a), newLogs(a), newProjects(a), newDeployments(a),

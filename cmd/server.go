@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/loopback"
+	"kontiki/internal/config/contexts"
 	"kontiki/node"
 )
 
@@ -19,7 +20,7 @@ type serverCmd struct {
 	node *nodeConfig
 	dev  bool
 
-	place *devPlace // of a --dev node
+	devLock *contexts.DevLock // of a --dev node
 }
 
 func newServer(a *app) *cobra.Command {
@@ -59,8 +60,8 @@ func (s *serverCmd) run(ctx context.Context) error {
 	if err := s.node.load("data"); err != nil {
 		return err
 	}
-	if err := s.node.refuseRun(); err != nil {
-		return err
+	if err := s.node.CheckRun(); err != nil {
+		return configError(err)
 	}
 	cfg, err := s.node.config()
 	if err != nil {
@@ -73,11 +74,11 @@ func (s *serverCmd) run(ctx context.Context) error {
 	if err != nil {
 		return configError(err)
 	}
-	if name := s.node.values["node"]; name.Text != "" && name.Text != id.NodeID {
-		return usage("omit the name, or specify that node's data directory", "%s: the data directory belongs to node %s, not %s", name.Origin, id.NodeID, name.Text)
+	if name := s.node.Text("node"); name != "" && name != id.NodeID {
+		return usage("omit the name, or specify that node's data directory", "%s: the data directory belongs to node %s, not %s", s.node.Origin("node"), id.NodeID, name)
 	}
-	s.node.heedFile(cfg)
-	s.node.askAgain(cfg)
+	s.node.ApplyFileEdits(cfg.Logger)
+	s.node.WarnMissing(cfg.Logger)
 	n, err := node.Open(ctx, cfg)
 	if err != nil {
 		return configError(err)

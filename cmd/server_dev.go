@@ -17,6 +17,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/loopback"
+	"kontiki/internal/config/contexts"
 	"kontiki/node"
 )
 
@@ -27,16 +28,16 @@ const devToken = "dev-token"
 // runDev runs a single-node development cluster. Without --data it uses a temporary directory and removes it on exit.
 func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	// This comes first, so that commands that are run during startup wait for this node.
-	if s.place, err = s.app.claimDev(); err != nil {
+	if s.devLock, err = s.app.contexts().LockDev(); err != nil {
 		s.app.notice("other commands will not find this node automatically: %v", err)
 	}
-	defer s.place.retract()
-	defer context.AfterFunc(ctx, s.place.retract)() // before the node ends
+	defer s.devLock.Release()
+	defer context.AfterFunc(ctx, s.devLock.Release)() // before the node ends
 	if err := s.node.load(); err != nil {
 		return err
 	}
-	s.node.prefer("engine", node.EngineEmbedded)
-	s.node.prefer("log_level", "warn")
+	s.node.SetDefault("engine", node.EngineEmbedded)
+	s.node.SetDefault("log_level", "warn")
 	cfg, err := s.node.config()
 	if err != nil {
 		return err
@@ -63,7 +64,7 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	if kept != "" {
 		cfg.EngineHint += " --data " + kept
 	}
-	s.node.askAgain(cfg)
+	s.node.WarnMissing(cfg.Logger)
 	n, err := node.Open(ctx, cfg)
 	if errs.CodeOf(err) == errs.IdentityMismatch && kept != "" {
 		return usage("use it, or stop it first: kontiki status", "the cluster in %s is already running: %s", kept, errs.From(err).Message)
@@ -94,7 +95,7 @@ func (s *serverCmd) beginDev(ctx context.Context, cfg *node.Config) (out serverA
 	if err := devAddresses(cfg, id); err != nil {
 		return out, err
 	}
-	made, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.text("node"), "dev")})
+	made, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.Text("node"), "dev")})
 	if err != nil {
 		return out, err
 	}
@@ -216,8 +217,8 @@ func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverAnswer
 // announce publishes the node's context for other commands and prints how to use it.
 func (s *serverCmd) announce(out serverAnswer) error {
 	out.API = reachable(out.API, "127.0.0.1")
-	out.Context = s.place.file
-	if err := s.place.publish(access{servers: []string{"https://" + out.API}, token: out.Token, ca: out.fingerprint}); err != nil {
+	out.Context = s.devLock.File
+	if err := s.devLock.Publish(contexts.Context{Servers: []string{"https://" + out.API}, Token: out.Token, CA: out.fingerprint}); err != nil {
 		return err
 	}
 	return s.print(out)
@@ -225,7 +226,7 @@ func (s *serverCmd) announce(out serverAnswer) error {
 
 // clear deletes all projects of a temporary node and waits until they are gone.
 func (s *serverCmd) clear(ctx context.Context, out serverAnswer) error {
-	c, err := access{servers: []string{"http://" + out.API}, token: out.Token}.client(time.Second)
+	c, err := contexts.Context{Servers: []string{"http://" + out.API}, Token: out.Token}.Client(time.Second)
 	if err != nil {
 		return err
 	}

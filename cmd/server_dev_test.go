@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kontiki/internal/base/loopback"
+	"kontiki/internal/config/contexts"
 	"kontiki/node"
 )
 
@@ -25,7 +26,7 @@ func TestThrowAwayNodesRemoveWhatTheyHave(t *testing.T) {
 	if had, err := filepath.Glob(there); err != nil || len(had) == 0 {
 		t.Fatalf("%s is nowhere (%v)", there, err)
 	}
-	c, err := access{servers: []string{env["KONTIKI_SERVER"]}, token: env["KONTIKI_TOKEN"]}.client(time.Second)
+	c, err := contexts.Context{Servers: []string{env["KONTIKI_SERVER"]}, Token: env["KONTIKI_TOKEN"]}.Client(time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,7 +41,7 @@ func (s *statusCmd) cluster(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	s.app.learnNodes(status.Peers)
+	s.app.cacheNodes(status.Peers)
 	health, herr := c.MonitoringHealth(ctx)
 	if s.app.json {
 		out := clusterStatus{ClusterStatus: status}

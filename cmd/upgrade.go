@@ -15,6 +15,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/config/nodeconf"
 	"kontiki/internal/upgrade"
 	"kontiki/node"
 )
@@ -127,7 +128,7 @@ func dataDirOf(p upgrade.Process) (string, error) {
 	paths := []string{"data", "config"} // may be relative to the node's working directory
 	settings := addNodeFlags(&app{Env: Env{Getenv: func(key string) string {
 		value := p.Getenv(key)
-		if value != "" && slices.ContainsFunc(paths, func(name string) bool { return envName(name) == key }) {
+		if value != "" && slices.ContainsFunc(paths, func(name string) bool { return nodeconf.EnvName(name) == key }) {
 			return resolvePath(p.Dir, value)
 		}
 		return value
@@ -145,7 +146,7 @@ func dataDirOf(p upgrade.Process) (string, error) {
 	if err := settings.load("data"); err != nil {
 		return "", err
 	}
-	return resolvePath(p.Dir, settings.text("data")), nil
+	return resolvePath(p.Dir, settings.Text("data")), nil
 }
 
 // resolvePath resolves path relative to dir.

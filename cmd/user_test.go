@@ -194,8 +194,8 @@ func loginAndOut(t *testing.T, l live, ann browser) {
 func storedToken(t *testing.T, l live) string {
 	t.Helper()
 	x, err := (&app{Env: Env{Getenv: func(k string) string { return l.env[k] }}}).loadContext()
-	if err != nil || x.token == "" {
+	if err != nil || x.Token == "" {
 		t.Fatalf("the context has no token: %v", err)
 	}
-	return x.token
+	return x.Token
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/config/nodeconf"
 )
 
 // Directories below the data directory.
@@ -54,23 +55,23 @@ type Config struct {
 
 // Values of Config.Engine.
 const (
-	EngineAuto     = "auto"     // docker if it is reachable or the node has used it before, otherwise embedded
-	EngineEmbedded = "embedded" // static sites, served by the node itself
-	EngineDocker   = "docker"
+	EngineAuto     = nodeconf.EngineAuto     // docker if it is reachable or the node has used it before, otherwise embedded
+	EngineEmbedded = nodeconf.EngineEmbedded // static sites, served by the node itself
+	EngineDocker   = nodeconf.EngineDocker
 )
 
 // The default listen addresses.
 const (
-	DefaultAPIAddr     = ":7400"
-	DefaultClusterAddr = ":7401"
-	DefaultIngressAddr = ":7480"
+	DefaultAPIAddr     = nodeconf.DefaultAPIAddr
+	DefaultClusterAddr = nodeconf.DefaultClusterAddr
+	DefaultIngressAddr = nodeconf.DefaultIngressAddr
 	// DefaultIngressTLSAddr supplies only the port. The host comes from IngressAddr, so that HTTPS listens on the same
 	// interfaces as HTTP.
 	DefaultIngressTLSAddr = ":7443"
 )
 
 // DefaultStopWithin is the default time allowed for draining traffic and finishing requests at shutdown.
-const DefaultStopWithin = 30 * time.Second
+const DefaultStopWithin = nodeconf.DefaultStopWithin
 
 // DefaultSteady is the default time that an administrator has to check a new version and still downgrade.
 const DefaultSteady = 10 * time.Minute
@@ -159,7 +160,7 @@ func (c Config) validate() error {
 }
 
 // SettingsFile stores the settings given at init, join or restore in the data directory, for later starts.
-const SettingsFile = "settings.yaml"
+const SettingsFile = nodeconf.SavedFile
 
 // saveSettings writes SettingsFile. It must be written before the identity, which marks the node as created.
 func (c Config) saveSettings() error {

@@ -55,3 +55,8 @@ func unknownHint(key string, keys []string) string {
 	}
 	return "the keys are: " + strings.Join(keys, ", ")
 }
+
+// SplitList splits a value at commas and spaces.
+func SplitList(s string) []string {
+	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
+}

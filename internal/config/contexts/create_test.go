@@ -1,4 +1,4 @@
-package cmd
+package contexts
 
 import (
 	"os"
@@ -9,9 +9,9 @@ import (
 )
 
 // With sudo -E, root writes to the calling user's home directory, and that user must be able to read the files.
-func TestWhatRootStoresBelowAUsersHomeIsTheUsers(t *testing.T) {
+func TestFilesCreatedUnderSudoBelongToTheUser(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Log("NOT AS ROOT: nothing is given to another user")
+		t.Log("not running as root: ownership changes are not tested")
 		return
 	}
 	home := t.TempDir()
@@ -24,9 +24,9 @@ func TestWhatRootStoresBelowAUsersHomeIsTheUsers(t *testing.T) {
 		{map[string]string{"KONTIKI_CONTEXT": home + "/.config/other.yaml"}, map[string]uint32{home + "/.config/other.yaml": 65534}},
 		{map[string]string{"HOME": filepath.Join(home, "..", "root")}, map[string]uint32{filepath.Join(home, "..", "root", ".config"): 0}},
 	} {
-		a := &app{Env: Env{Getenv: func(key string) string { return tt.env[key] }}}
-		if file, err := a.storeContextFor(u, initAnswer{Server: "https://127.0.0.1:1"}); err != nil || file == "" {
-			t.Fatalf("%v: it stores %q, %v", tt.env, file, err)
+		s := Store{Getenv: func(key string) string { return tt.env[key] }}
+		if file, err := s.create(u, Context{Servers: []string{"https://127.0.0.1:1"}}); err != nil || file == "" {
+			t.Fatalf("%v: stored %q, %v", tt.env, file, err)
 		}
 		for file, want := range tt.owner {
 			info, err := os.Stat(file)

@@ -1,4 +1,4 @@
-package cmd
+package nodeconf
 
 import (
 	"net/url"
@@ -7,10 +7,14 @@ import (
 	"slices"
 	"strings"
 
-	"kontiki/errs"
 	"kontiki/internal/base/textfile"
-	"kontiki/node"
 )
+
+// Mirror holds the connection settings of the PostgreSQL mirror.
+type Mirror struct {
+	DSN      string // "" disables the mirror
+	Password string // overrides the password in DSN
+}
 
 // keywordPassword finds the password among key=value pairs.
 var keywordPassword = regexp.MustCompile(`(?i)(^|\s)password\s*=`)
@@ -36,36 +40,32 @@ func hasPassword(dsn string) bool {
 }
 
 // loadMirror reads the mirror settings. Errors never include the connection string, which may contain a secret.
-func (n *nodeConfig) loadMirror() error {
-	dsn, file := n.values["postgres"], n.values["postgres_password_file"]
+func (c *Config) loadMirror() error {
+	dsn, file := c.values["postgres"], c.values["postgres_password_file"]
 	switch {
-	case slices.Contains(n.missing(), "postgres"):
+	case slices.Contains(c.missingSecrets(), "postgres"):
 		return nil // the node logs a warning and starts
 	case dsn.Text == "" && file.Text != "":
-		return usage("set postgres too, or remove this setting", "%s: a password is set, but no database", file.Origin)
+		return invalid("set postgres too, or remove this setting", "%s: a password is set, but no database", file.Origin)
 	case dsn.Text == "":
 		return nil
 	case strings.HasPrefix(dsn.Origin, "--") && hasPassword(dsn.Text):
-		return usage("pass the password with --postgres-password-file, or the entire URL in the environment variable "+envName("postgres"),
+		return invalid("pass the password with --postgres-password-file, or the entire URL in the environment variable "+EnvName("postgres"),
 			"%s: a password on the command line is visible to all users of this machine", dsn.Origin)
 	}
-	n.mirror = node.MirrorConfig{DSN: dsn.Text}
+	c.Mirror = Mirror{DSN: dsn.Text}
 	if file.Text != "" {
 		content, err := os.ReadFile(file.Text)
 		if err != nil {
-			return usage("specify a file that this user can read", "%s: read the password: %v", file.Origin, err)
+			return invalid("specify a file that this user can read", "%s: read the password: %v", file.Origin, err)
 		}
 		if text, err := textfile.Decode(file.Text, content); err == nil { // PostgreSQL also accepts passwords in other encodings
 			content = text
 		}
-		n.mirror.Password = strings.TrimRight(string(content), "\r\n")
-		if n.mirror.Password == "" {
-			return usage("write the password into it", "%s: the file is empty", file.Origin)
+		c.Mirror.Password = strings.TrimRight(string(content), "\r\n")
+		if c.Mirror.Password == "" {
+			return invalid("write the password into it", "%s: the file is empty", file.Origin)
 		}
-	}
-	if err := n.mirror.Check(); err != nil {
-		e := errs.From(err)
-		return usage(e.Hint, "%s: %s", dsn.Origin, e.Message)
 	}
 	return nil
 }

@@ -1,0 +1,138 @@
+// Package contexts stores which cluster the CLI connects to and with which credentials, and creates clients from that.
+// Errors in a context have the code errs.Invalid.
+package contexts
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"kontiki/client"
+	"kontiki/errs"
+	"kontiki/internal/base/textfile"
+	"kontiki/pki"
+)
+
+// Context holds the settings for connecting to a cluster.
+type Context struct {
+	Servers []string
+	Nodes   []string // the cluster's other nodes, as cached in the context file
+	Token   string
+	CA      string         // fingerprint of the cluster's CA, or a file with its certificate
+	Roots   *x509.CertPool // root CAs to trust if CA is empty; nil for the system's
+	// OnNewCA is called with the fingerprint of the CA that replaced CA. It may be nil.
+	OnNewCA func(fingerprint string)
+}
+
+// probeTimeout is the timeout for checking a server.
+const probeTimeout = 5 * time.Second
+
+var fingerprintPattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+// Client returns a client that keeps trying to reach a node for retryFor.
+func (x Context) Client(retryFor time.Duration) (*client.Client, error) {
+	for _, s := range x.Servers {
+		if err := checkPlain(s); err != nil {
+			return nil, err
+		}
+	}
+	trust, err := x.trust()
+	if err != nil {
+		return nil, err
+	}
+	return client.New(client.Config{Addresses: x.Servers, Token: x.Token, TLS: trust, Patience: retryFor})
+}
+
+// trust returns the TLS configuration that verifies the server, or nil to use the system's root CAs.
+func (x Context) trust() (*tls.Config, error) {
+	switch {
+	case x.CA == "" && x.Roots == nil:
+		return nil, nil
+	case x.CA == "":
+		return &tls.Config{RootCAs: x.Roots, MinVersion: tls.VersionTLS12}, nil
+	case fingerprintPattern.MatchString(x.CA):
+		return x.pin(x.CA), nil
+	}
+	pem, err := textfile.Read(x.CA)
+	if err != nil {
+		return nil, invalid("specify the fingerprint that kontiki init printed, or the file <data>/tls/ca.crt", "read the CA certificate: %w", err)
+	}
+	if fingerprint, ok := pki.FingerprintOf(pem); ok { // a copy of ca.crt follows a replaced CA, as its fingerprint does
+		return x.pin(fingerprint), nil
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(pem) {
+		return nil, invalid("specify the file <data>/tls/ca.crt of any node", "%s contains no certificate", x.CA)
+	}
+	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
+}
+
+// pin trusts the cluster CA with the fingerprint, and its successors.
+func (x Context) pin(fingerprint string) *tls.Config {
+	next := x.OnNewCA
+	if next == nil {
+		next = func(string) {}
+	}
+	return pki.FollowingTLS(fingerprint, errs.New(errs.IdentityMismatch, "the server belongs to another cluster: its CA does not have the fingerprint %s…", fingerprint[:12]).
+		WithHint("check the address; to use that cluster, store what its kontiki init printed: kontiki context set --ca … --token-file -"), next)
+}
+
+// checkPlain refuses to send a token over the network unencrypted.
+func checkPlain(server string) error {
+	u, err := url.Parse(server)
+	if err != nil || u.Scheme != "http" {
+		return nil // the client rejects invalid URLs
+	}
+	host := u.Hostname()
+	if ip := net.ParseIP(host); host == "localhost" || ip != nil && ip.IsLoopback() {
+		return nil
+	}
+	return invalid("use https://"+u.Host, "%s would send the token unencrypted", server)
+}
+
+// IsPublic reports whether all servers have certificates from a CA that this machine trusts. An unreachable server counts
+// as untrusted.
+func (x Context) IsPublic(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: x.Roots, MinVersion: tls.VersionTLS12}}
+	defer transport.CloseIdleConnections()
+	for _, server := range x.Servers {
+		if !strings.Contains(server, "://") {
+			server = "https://" + server
+		}
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(server, "/")+"/healthz", nil)
+		if err != nil || req.URL.Scheme != "https" {
+			return false
+		}
+		res, err := transport.RoundTrip(req) // sends no token and follows no redirects
+		if err != nil {
+			return false
+		}
+		_ = res.Body.Close() // any response will do
+	}
+	return true
+}
+
+// Responds reports whether a node responds, whether or not it is ready.
+func (x Context) Responds() bool {
+	c, err := x.Client(probeTimeout)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	defer cancel()
+	return errs.CodeOf(c.Ready(ctx)) != errs.Internal // connection errors have no code
+}
+
+// invalid returns an error with the code Invalid and a hint.
+func invalid(hint, format string, args ...any) error {
+	return errs.New(errs.Invalid, format, args...).WithHint("%s", hint)
+}
