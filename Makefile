@@ -1,4 +1,4 @@
-# Everything that can be made here; `make help` lists it.
+# `make help` lists the targets.
 SHELL   := /bin/bash -o pipefail
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 ENGINE   = env=$$(scripts/setup compiler git docker engines postgres bind prometheus $(ALSO)) && eval "$$env" &&
@@ -19,13 +19,13 @@ build: ## build bin/kontiki, one static binary
 	@command -v go >/dev/null || { echo "Kontiki is built with Go 1.26, and there is none in PATH: see https://go.dev/doc/install"; exit 1; }
 	CGO_ENABLED=0 go build -trimpath -tags nomsgpack,grpcnotrace -ldflags '-s -w -X kontiki/node.Version=$(VERSION)' -o $(BIN) ./cmd/kontiki
 
-install: ## install kontiki, its manual pages and completion for shells below PREFIX, which is /usr/local
+install: ## install kontiki, its man pages and shell completions under PREFIX (default /usr/local)
 	@if command -v go >/dev/null || [[ ! -x bin/kontiki ]]; then $(MAKE) --no-print-directory build; else echo "no Go in PATH: installing bin/kontiki as it was built"; fi
 	install -D -m 755 bin/kontiki "$(DESTDIR)$(PREFIX)/bin/kontiki"
 	packaging/share bin/kontiki "$(DESTDIR)$(PREFIX)/share"
-	@[[ -n "$(DESTDIR)" || ":$$PATH:" == *":$(PREFIX)/bin:"* ]] || echo 'to run it by its name: export PATH=$(PREFIX)/bin:$$PATH'
+	@[[ -n "$(DESTDIR)" || ":$$PATH:" == *":$(PREFIX)/bin:"* ]] || echo 'add it to your PATH: export PATH=$(PREFIX)/bin:$$PATH'
 
-package: build ## make a Debian package and a tarball for amd64 and one for arm64 in bin
+package: build ## build Debian packages and tarballs for amd64 and arm64 in bin
 	GOARCH=amd64 $(MAKE) --no-print-directory build BIN=bin/package/amd64/kontiki
 	GOARCH=arm64 $(MAKE) --no-print-directory build BIN=bin/package/arm64/kontiki
 	packaging/package $(VERSION) bin/kontiki bin amd64 arm64
@@ -46,11 +46,11 @@ demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, conta
 	@go build -o bin/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
 	@env=$$(scripts/setup look) && eval "$$env" && bin/kontiki demo $(if $(filter 1,$(KEEP)),--keep)
 
-screenshots: ## the pictures in docs/images, taken from a cluster of its own
+screenshots: ## retake the screenshots in docs/images, using a temporary cluster
 	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots$$' ./systemtest
 
 bench: ALSO := web chromium
-bench: ## the measured targets, each beside its baseline
+bench: ## run the benchmarks, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 60m -v -run '^TestBench' ./...
 
 faults: ALSO := chromium newer debian haproxy emulator

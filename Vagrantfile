@@ -1,4 +1,4 @@
-# Three virtual machines that become one cluster: n1 makes it, n2 and n3 join. Run: make package && vagrant up
+# Three virtual machines that become one cluster: n1 creates it, n2 and n3 join. Run: make package && vagrant up
 #
 # Each has an address on a private network; from the host:
 #   vagrant ssh n1 -c 'kontiki peers'
@@ -18,7 +18,7 @@ Vagrant.configure("2") do |config|
         machine.vm.provision "node", type: "shell", inline: "#{PROVISION} #{address}"
         next
       end
-      # The join token is made on n1 when this machine is up; it is good for this one node.
+      # Once this machine is up, create a single-use join token on n1.
       machine.trigger.after :up do |trigger|
         trigger.name = "join the cluster"
         trigger.ruby do |_env, node|

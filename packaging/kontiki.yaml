@@ -3,6 +3,6 @@
 
 data: /var/lib/kontiki
 
-# Serve the users of the deployed projects on the web's usual ports. Without this they are 7480 and 7443.
+# Uncomment to serve deployed projects on the standard ports instead of 7480 and 7443.
 #ingress_addr: ":80"
 #ingress_tls_addr: ":443"

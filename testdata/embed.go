@@ -15,7 +15,7 @@ var files embed.FS
 func Site() fs.FS {
 	site, err := fs.Sub(files, "site")
 	if err != nil {
-		panic(err) // cannot be: "site" is a valid path
+		panic(err) // unreachable: "site" is a valid path
 	}
 	return site
 }

@@ -22,7 +22,7 @@ type Machine struct {
 	said *bytes.Buffer // on standard error; read only when the process has failed
 }
 
-// Outcome is how a state machine is after an entry. Two that agree have equal ones.
+// Outcome summarizes a state machine after an entry. State machines that agree have equal outcomes.
 type Outcome struct {
 	Applied  uint64
 	Hash     string // of the state
@@ -59,7 +59,7 @@ func (v Version) Replay(t testing.TB) *Machine {
 		t.Fatalf("start the released state machine: %v", err)
 	}
 	t.Cleanup(func() {
-		_ = stdin.Close() // which ends it
+		_ = stdin.Close() // makes the process exit
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("the released state machine: %v\n%s", err, m.said)
 		}
@@ -68,10 +68,10 @@ func (v Version) Replay(t testing.TB) *Machine {
 	return m
 }
 
-// New begins again with an empty state machine.
+// New resets the state machine to an empty state.
 func (m *Machine) New() Outcome { m.t.Helper(); return m.ask(request{New: true}) }
 
-// Restore takes in a snapshot.
+// Restore loads a snapshot.
 func (m *Machine) Restore(snapshot []byte) Outcome {
 	m.t.Helper()
 	return m.ask(request{Restore: snapshot})
@@ -108,12 +108,12 @@ func (m *Machine) Look(f StateMachine, results []byte) Outcome {
 		return o
 	}
 	all := sha256.New()
-	_, _ = snapshot.WriteTo(all) // only one of a halted state machine fails
+	_, _ = snapshot.WriteTo(all) // fails only if the state machine has halted
 	o.Snapshot = hex.EncodeToString(all.Sum(nil))
 	return o
 }
 
-// StateMachine is what Look asks of one.
+// StateMachine is the part of a state machine that Look needs.
 type StateMachine interface {
 	Applied() uint64
 	Halted() error

@@ -121,7 +121,7 @@ func (v Version) cached(t testing.TB, name string, build func(tree string) error
 	return path
 }
 
-// lock makes a folder and keeps other processes that ask for it waiting until unlock.
+// lock creates a directory and locks it against other processes until unlock is called.
 func lock(dir string) (unlock func(), err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ func lock(dir string) (unlock func(), err error) {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return func() { _ = f.Close() }, nil // which ends the lock
+	return func() { _ = f.Close() }, nil // releases the lock
 }
 
 // repository returns the root of this repository, and an error if its history lacks the version's commit.
@@ -163,7 +163,7 @@ func (v Version) extract(tree string) error {
 	return errors.Join(run(tree, "tar", "-xf", archive), os.Remove(archive))
 }
 
-// run runs a program in a folder; the error has what it said.
+// run runs a program in a directory. The error includes its output.
 func run(dir, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = dir

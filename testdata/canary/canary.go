@@ -1,4 +1,4 @@
-// Package canary makes values that tests plant where secrets are, and looks for them where they must not be.
+// Package canary creates values that tests use as secrets, and searches for leaks of them.
 package canary
 
 import (
@@ -14,23 +14,23 @@ import (
 	"strings"
 )
 
-// New makes a value that is nowhere else. It is the same in URLs and JSON; it begins with the name.
+// New returns a unique value that starts with the name and needs no escaping in URLs or JSON.
 func New(name string) string { return name + "-canary-" + rand.Text() }
 
-// forms are what is looked for of a value: as it is, in hex, and in base64 wherever it begins in what is encoded.
+// forms returns the encodings to search for: plain, hex, and base64 at every alignment.
 func forms(value string) map[string][]byte {
 	out := map[string][]byte{"clear": []byte(value), "hex": []byte(hex.EncodeToString([]byte(value)))}
 	for shift := range 3 {
 		digits := base64.RawStdEncoding.EncodeToString([]byte(strings.Repeat("x", shift) + value))
-		digits = digits[(shift*8+5)/6 : (shift+len(value))*8/6] // those that depend on no neighbour
+		digits = digits[(shift*8+5)/6 : (shift+len(value))*8/6] // only the characters that do not depend on adjacent bytes
 		out[fmt.Sprintf("base64 behind %d bytes", shift)] = []byte(digits)
 		out[fmt.Sprintf("URL base64 behind %d bytes", shift)] = []byte(strings.NewReplacer("+", "-", "/", "_").Replace(digits))
 	}
 	return out
 }
 
-// In lists what of the values is in the content, each with where that is and in which form. It does not repeat
-// the value: what it gives may be printed.
+// In reports which values the content contains, with their location and encoding. It omits the values, so the result is
+// safe to print.
 func In(where string, content []byte, values ...string) []string {
 	var found []string
 	for _, value := range values {

@@ -20,7 +20,7 @@ type article struct {
 	paragraphs               []string
 }
 
-// site gives every file by its path.
+// site returns every file by its path.
 func site() map[string][]byte {
 	all := make([]article, articles)
 	for i := range all {

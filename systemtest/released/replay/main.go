@@ -1,5 +1,5 @@
-// Command replay applies log entries and says after each what has come of it. It is built with the state machine of an earlier
-// version too, so it uses nothing of package fsm but what commit 112726b has. Requests and answers are encoded with gob, on
+// Command replay applies log entries and reports the outcome of each. It is also built with the state machines of released
+// versions, so it may use only the parts of package fsm that commit 112726b has. Requests and responses are encoded with gob, on
 // standard input and output.
 package main
 
@@ -17,7 +17,7 @@ import (
 	"kontiki/fsm"
 )
 
-// request is what to do next. Its fields are those of released.request.
+// request is the next operation. Its fields are those of released.request.
 type request struct {
 	New         bool   // begin with an empty state machine
 	Restore     []byte // a snapshot, when there is one
@@ -26,7 +26,7 @@ type request struct {
 	HashOnly    bool // leave the snapshot out of the answer
 }
 
-// answer is what has come of it. Its fields are those of released.Outcome.
+// answer is the result of a request. Its fields are those of released.Outcome.
 type answer struct {
 	Applied               uint64
 	Hash, Results, Halted string
@@ -68,7 +68,7 @@ func serve(r io.Reader, w io.Writer) error {
 	}
 }
 
-// outcome says how a state machine is after an entry with the results.
+// outcome summarizes a state machine after an entry that had the given results.
 func outcome(f *fsm.FSM, results []fsm.Result, hashOnly bool) answer {
 	a := answer{Applied: f.Applied(), Results: sum(fsm.EncodeResults(results))}
 	snapshot := f.Snapshot().(*fsm.Snapshot)
@@ -81,7 +81,7 @@ func outcome(f *fsm.FSM, results []fsm.Result, hashOnly bool) answer {
 		return a
 	}
 	all := sha256.New()
-	_, _ = snapshot.WriteTo(all) // only one of a halted state machine fails
+	_, _ = snapshot.WriteTo(all) // fails only if the state machine has halted
 	a.Snapshot = hex.EncodeToString(all.Sum(nil))
 	return a
 }
