@@ -59,7 +59,7 @@ func TestAReviewOnlyReads(t *testing.T) {
 }
 
 // The members are read from the log, or from the snapshot if the log has been compacted.
-func TestAReviewGivesTheMembers(t *testing.T) {
+func TestInspectionListsTheMembers(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(1)
 	check := func(want ...string) {

@@ -190,7 +190,7 @@ func TestSetupListsPackagesWhenItCannotInstall(t *testing.T) {
 	if _, said, ok := m.setup(t, "docker"); ok || !strings.Contains(said, "start one and set DOCKER_HOST") {
 		t.Errorf("without root it says %s", said)
 	}
-	if _, said, ok := m.setup(t, "podman"); ok || !strings.Contains(said, "there is no part 'podman'") {
+	if _, said, ok := m.setup(t, "podman"); ok || !strings.Contains(said, "unknown part 'podman'") {
 		t.Errorf("it says %s", said)
 	}
 }
@@ -220,7 +220,7 @@ func TestAPrivateEngineIsInstalledStartedFoundAndStopped(t *testing.T) {
 					t.Errorf("%s, once it runs, prints %q", part, again)
 				}
 			}
-			if _, said, ok := m.setup(t, "stop"); !ok || !strings.Contains(said, "ended the private Docker engine") || !strings.Contains(m.ordered(t), "ip link del kontiki-dev0") {
+			if _, said, ok := m.setup(t, "stop"); !ok || !strings.Contains(said, "stopped the private Docker engine") || !strings.Contains(m.ordered(t), "ip link del kontiki-dev0") {
 				t.Errorf("stop says %s", said)
 			}
 			if _, said, _ := m.setup(t, "stop"); !strings.Contains(said, "no private Docker engine runs") {
@@ -300,7 +300,7 @@ mkdir -p "$3/usr/sbin" && ln -sf /bin/true "$3/usr/sbin/dockerd" && ln -sf /bin/
 	}
 	for round := range 2 {
 		out, said, ok := m.setup(t, "newer")
-		if !ok || out != "export KONTIKI_ENGINES='"+m.state+"/engines'\n" || !strings.Contains(said, "the Docker engine of Debian trixie cannot be had") {
+		if !ok || out != "export KONTIKI_ENGINES='"+m.state+"/engines'\n" || !strings.Contains(said, "the Docker engine of Debian trixie is unavailable") {
 			t.Fatalf("it prints %s and says %s", out, said)
 		}
 		if _, err := os.Stat(filepath.Join(m.state, "engines/forky/usr/sbin/dockerd")); err != nil {
@@ -310,7 +310,7 @@ mkdir -p "$3/usr/sbin" && ln -sf /bin/true "$3/usr/sbin/dockerd" && ln -sf /bin/
 			t.Errorf("round %d fetches it: %v", round, fetched)
 		}
 	}
-	if out, said, ok := newMachine(t, "1000").setup(t, "newer"); !ok || out != "" || !strings.Contains(said, "takes root") {
+	if out, said, ok := newMachine(t, "1000").setup(t, "newer"); !ok || out != "" || !strings.Contains(said, "requires root") {
 		t.Errorf("without root it prints %s and says %s", out, said)
 	}
 }
@@ -416,7 +416,7 @@ echo files >"$file"; exit "$(cat "$BIN/fails")"`)
 	if asked := m.ordered(t); strings.Count(asked, "mmdebstrap ") != 2 {
 		t.Errorf("it is made by\n%s", asked)
 	}
-	if out, said, ok := newMachine(t, "1000").setup(t, "debian"); !ok || out != "" || !strings.Contains(said, "takes root") {
+	if out, said, ok := newMachine(t, "1000").setup(t, "debian"); !ok || out != "" || !strings.Contains(said, "requires root") {
 		t.Errorf("without root it prints %s and says %s", out, said)
 	}
 }

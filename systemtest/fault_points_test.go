@@ -24,9 +24,9 @@ var covered = map[string]string{
 	"authority.":        "node.TestCAIsReplacedImmediately",
 	"backup.file.":      "internal/backup/store.TestAFileIsPutWhereverTheLastOneDied",
 	"backup.hold.":      "node.TestRestoredClusterServesItsProjects",
-	"backup.order.":     "internal/backup/schedule.TestABackupIsMadeWhoeverDies",
+	"backup.order.":     "internal/backup/schedule.TestBackupCompletesAfterAnyNodeFailure",
 	"backup.remove.":    "internal/backup/schedule.TestARemovalThatIsCutOff",
-	"backup.report.":    "internal/backup/schedule.TestABackupIsMadeWhoeverDies",
+	"backup.report.":    "internal/backup/schedule.TestBackupCompletesAfterAnyNodeFailure",
 	"backup.upload.":    "internal/backup/store.TestAFileIsPutWhereverTheLastOneDied",
 	"backup.write.":     "node.TestRestoredClusterServesItsProjects",
 	"certs.":            "internal/certs.TestAnOrderThatIsCutOffAnywhereCostsOneMoreAtMost",
@@ -47,7 +47,7 @@ var covered = map[string]string{
 	"logs.remove.":      "internal/logs.TestLogsOfForgottenDeploymentsGo",
 	"mirror.":           "internal/mirror.TestNoFaultPointLosesOrDoublesAnything",
 	"node.move.":        "node.TestSingleNodeChangesAddress",
-	"notify.":           "internal/monitor/notify.TestTheNextLeaderGoesOn",
+	"notify.":           "internal/monitor/notify.TestNextLeaderResumesDelivery",
 	"pki.save.":         "systemtest.TestSystemInterruptedInit",
 	"recover.":          "node.TestRecoverCreatesASingleNodeCluster",
 	"restore.after":     "node.TestRestoredClusterServesItsProjects",
@@ -61,7 +61,7 @@ var covered = map[string]string{
 	"secret.rotate.":    "internal/secret.TestRotationCutOffAtEveryPoint",
 	"secret.save.":      "systemtest.TestSystemInterruptedInit",
 	"static.leave.":     "internal/static.TestSIGKILLAtEveryPointThenEnsureAgain",
-	"upgrade.":          "internal/upgrade.TestAWholeBinaryAtEachMoment",
+	"upgrade.":          "internal/upgrade.TestBinaryIsAlwaysComplete",
 }
 
 // coveredBy returns the test that covered lists for a point, or "".

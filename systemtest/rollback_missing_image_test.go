@@ -53,7 +53,7 @@ func TestSystemRollbackToDeletedImage(t *testing.T) {
 				c.ends(t, d, fsm.StatusFailed)
 				return errors.New("it was accepted")
 			}
-			if e := errs.From(err); e.Code != errs.Conflict || !strings.Contains(e.Message, "what deployment 1 was made of cannot be had any more") ||
+			if e := errs.From(err); e.Code != errs.Conflict || !strings.Contains(e.Message, "the content of deployment #1 is no longer available") ||
 				!strings.Contains(e.Message, registry.Host) || !strings.Contains(e.Hint, "bring back a node or the registry that has the image") {
 				return err
 			}

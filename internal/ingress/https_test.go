@@ -113,7 +113,7 @@ func TestWhoComesByTLSToATrustedProxyIsNotRedirected(t *testing.T) {
 	}
 }
 
-func TestHSTSIsSaidOverTLSOnly(t *testing.T) {
+func TestHSTSIsSentOnlyOverTLS(t *testing.T) {
 	w := level5(t, "n1")
 	id := w.deploySpec("shop", withEdge(fsm.Edge{HSTS: 3_600_000}), fsm.PhaseActive, "n1")
 	n := w.nodes("n1")["n1"]

@@ -74,7 +74,7 @@ func names(t *testing.T, dir string) (out []string) {
 }
 
 // Whenever an upgrade is killed, the path holds a complete binary. The next upgrade succeeds and leaves nothing behind.
-func TestAWholeBinaryAtEachMoment(t *testing.T) {
+func TestBinaryIsAlwaysComplete(t *testing.T) {
 	testtier.Slow(t)
 	for _, tt := range []struct {
 		point string

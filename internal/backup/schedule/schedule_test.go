@@ -233,7 +233,7 @@ func TestTheNewestCompleteBackupStays(t *testing.T) {
 }
 
 // Whenever the leader or the node that creates the backup crashes, exactly one backup results.
-func TestABackupIsMadeWhoeverDies(t *testing.T) {
+func TestBackupCompletesAfterAnyNodeFailure(t *testing.T) {
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"backup.order.before", "backup.order.after", "backup.report.before"} {
 		t.Run(point, func(t *testing.T) {

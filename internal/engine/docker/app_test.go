@@ -80,7 +80,7 @@ func (e *Engine) get(d *fsm.Deployment, path string) (*httptest.ResponseRecorder
 	return rec, p.ServeApp(rec, r, d)
 }
 
-func TestAnApplicationIsMadeOnceAndHardened(t *testing.T) {
+func TestContainerIsCreatedOnceAndHardened(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Resources.MilliCPU = 500 })
@@ -299,7 +299,7 @@ func TestAForeignContainerWithTheApplicationsNameStays(t *testing.T) {
 	}
 }
 
-func TestWhatAnApplicationCannotBeMadeFrom(t *testing.T) {
+func TestInvalidContainerInputs(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	many := dockertest.Image{Ports: []string{"9090/tcp", "8080/tcp", "53/udp"}}
@@ -377,7 +377,7 @@ func TestAWorkerHasNoPort(t *testing.T) {
 	}
 }
 
-func TestContainersTellsHowTheyAre(t *testing.T) {
+func TestContainersReportsTheirState(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	well := e.deploy(t, serving)
@@ -401,7 +401,7 @@ func TestContainersTellsHowTheyAre(t *testing.T) {
 	})
 }
 
-func TestAnApplicationIsRunAsItsProjectSays(t *testing.T) {
+func TestContainerFollowsItsSpec(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving, func(s *fsm.Spec) {

@@ -185,7 +185,7 @@ func TestAFailingChannelIsTriedAgain(t *testing.T) {
 }
 
 // If a leader stops before it records a delivery, the next leader sends the message. Delivery is at least once.
-func TestTheNextLeaderGoesOn(t *testing.T) {
+func TestNextLeaderResumesDelivery(t *testing.T) {
 	for point, sent := range map[string]int{"notify.send.before": 0, "notify.send.after": 1} {
 		t.Run(point, func(t *testing.T) {
 			marks := t.TempDir()
