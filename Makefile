@@ -56,7 +56,7 @@ bench: ## run the benchmarks, each beside its baseline
 faults: ALSO := chromium newer debian haproxy emulator
 faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
 	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^TestTheReleasedVersion'
-	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestImagesOnNewerEngines'
+	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestSystemImagesOnNewerEngines'
 	$(ENGINE) KONTIKI_FAULTS=all go test -tags faults -count=1 -timeout 150m -v ./systemtest
 
 sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEED=n replays one)

@@ -244,7 +244,7 @@ func TestAnApplicationRenamedOrStoppedByHandIsAdopted(t *testing.T) {
 	}
 }
 
-func TestApplicationCutOffAtEveryPointAndRunAgain(t *testing.T) {
+func TestSystemContainerCreationResumesAfterEveryFault(t *testing.T) {
 	e := open(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"docker.tag.before", "docker.tag.after", "docker.volume.before", "docker.volume.after", "docker.create.before",

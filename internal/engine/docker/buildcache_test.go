@@ -58,7 +58,7 @@ func TestABuildIsAdoptedAndLayersAreFoundAgain(t *testing.T) {
 }
 
 // The engine cancels the build of a process that has exited.
-func TestAKilledProcessesBuildEnds(t *testing.T) {
+func TestSystemBuildEndsWhenProcessIsKilled(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	ctx, kill := context.WithCancel(t.Context())
@@ -122,7 +122,7 @@ func (e *Engine) records(t *testing.T) map[string]*control.UsageRecord {
 	return found
 }
 
-func TestTheBuildCacheIsBoundedAndOthersPartStays(t *testing.T) {
+func TestSystemBuildCacheLimitKeepsForeignEntries(t *testing.T) {
 	e := open(t)
 	others := open(t)
 	build := func(e *Engine, text string) {
@@ -171,7 +171,7 @@ func TestTheBuildCacheIsBoundedAndOthersPartStays(t *testing.T) {
 
 // Build cache counts towards the limit even if an image has the same layers, on engines that store them twice. The
 // image can be run and transferred without the cache.
-func TestImageIsCompleteWithoutTheBuildCache(t *testing.T) {
+func TestSystemImageIsCompleteWithoutTheBuildCache(t *testing.T) {
 	e := open(t, func(c *engine.Config) { c.BuildCache = 1 })
 	text := fsm.NewID()
 	ref, err := e.Build(t.Context(), tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \""+text+"\"]\nENTRYPOINT [\"/app\"]\n", nil), (&lines{}).progress)
@@ -196,7 +196,7 @@ func TestImageIsCompleteWithoutTheBuildCache(t *testing.T) {
 
 // The cache of a build that was interrupted by a node crash is ours: it counts towards the limit and is pruned when
 // over it. Other users' cache is kept.
-func TestTheCacheOfABuildThatWasCutOffIsBounded(t *testing.T) {
+func TestSystemInterruptedBuildCacheIsBounded(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	ctx, kill := context.WithCancel(t.Context())

@@ -238,7 +238,7 @@ func TestAServerThatDoesNotListen(t *testing.T) {
 	}
 }
 
-func TestCutOffAtEveryPointAndRunAgain(t *testing.T) {
+func TestSystemSiteServerResumesAfterEveryFault(t *testing.T) {
 	e := open(t)
 	e.release(t, "shop", "r1")
 	other := health

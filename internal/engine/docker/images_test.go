@@ -69,7 +69,7 @@ func (e *Engine) forget(t *testing.T, name string) {
 	})
 }
 
-func TestAnImageGoesFromOneEngineToAnother(t *testing.T) {
+func TestSystemImageSaveAndLoadAcrossEngines(t *testing.T) {
 	t.Parallel()
 	one := open(t)
 	daemon := dockertest.Start(t)
@@ -293,7 +293,7 @@ func TestStalledTransferTimesOut(t *testing.T) {
 	}
 }
 
-func TestLoadAndRemovalCutOffAtEveryPointAndRunAgain(t *testing.T) {
+func TestSystemImageLoadAndRemovalResumeAfterEveryFault(t *testing.T) {
 	e := open(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"docker.load.before", "docker.load.after", "docker.tag.before", "docker.tag.after", "docker.untag.before", "docker.untag.after"} {

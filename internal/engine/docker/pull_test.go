@@ -260,7 +260,7 @@ func TestWhatCannotBePulled(t *testing.T) {
 	}
 }
 
-func TestPullCutOffAtEveryPointAndRunAgain(t *testing.T) {
+func TestSystemPullResumesAfterEveryFault(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
@@ -290,7 +290,7 @@ func TestPullCutOffAtEveryPointAndRunAgain(t *testing.T) {
 
 // If a node is killed after the engine pulls an image but before Kontiki tags it, the image still belongs to Kontiki
 // and is removed when no deployment needs it.
-func TestAPullThatWasCutOffIsKontikis(t *testing.T) {
+func TestSystemInterruptedPullIsOwned(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })

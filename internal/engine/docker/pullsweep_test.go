@@ -39,7 +39,7 @@ func (e *Engine) age(t *testing.T, exact string) {
 }
 
 // This test is not parallel, because faults apply to the whole process.
-func TestInterruptedPullsAreSettled(t *testing.T) {
+func TestSystemInterruptedPullsAreSettled(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
@@ -72,7 +72,7 @@ func TestInterruptedPullsAreSettled(t *testing.T) {
 
 // An interrupted pull is also cleaned up while the node runs, once the engine has finished it and no other pull of the
 // same image is in progress.
-func TestPullsAreSettledLater(t *testing.T) {
+func TestSystemPullsAreSettledLater(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })

@@ -20,7 +20,7 @@ import (
 
 // An image can be transferred between the two stores and keeps its identity, whatever ID the engine assigns. It is
 // removed with its last deployment, while a user's own image keeps its tags.
-func TestAnImageIsTheSameInBothStores(t *testing.T) {
+func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 	t.Parallel()
 	in := func(d *dockertest.Daemon) *Engine { return open(t, func(c *engine.Config) { c.Host = d.Host }) }
 	engines := []*Engine{in(dockertest.StartOf(t, dockertest.Forky, true)), open(t)}
@@ -77,7 +77,7 @@ func TestAnImageIsTheSameInBothStores(t *testing.T) {
 
 // A user's untagged image, known only by digest, is kept after a deployment of the same image that came from an engine
 // with the other store.
-func TestAUsersNamelessImageStaysInBothStores(t *testing.T) {
+func TestSystemUntaggedUserImageIsKeptInBothStores(t *testing.T) {
 	t.Parallel()
 	newer := dockertest.StartOf(t, dockertest.Forky, true)
 	from, to := open(t, func(c *engine.Config) { c.Host = newer.Host }), open(t)
@@ -129,7 +129,7 @@ func TestAPlatformHasOneName(t *testing.T) {
 }
 
 // This runs the image tests on current engine versions. The full run tests each version with both stores.
-func TestImagesOnNewerEngines(t *testing.T) {
+func TestSystemImagesOnNewerEngines(t *testing.T) {
 	if os.Getenv("KONTIKI_OTHER_ENGINE") != "" {
 		return // already inside such a run
 	}
@@ -137,7 +137,7 @@ func TestImagesOnNewerEngines(t *testing.T) {
 		release    string
 		containerd bool
 	}
-	kinds, tests := []kind{{dockertest.Forky, true}}, "^(TestPull|TestAUsersImageKeepsItsNames|TestImagesGoWithTheirLastDeployment|TestADockerfileIsBuilt|TestRemainsAndTheirRemoval|TestTheBuildCacheIsBounded.*|TestImageIsCompleteWithoutTheBuildCache)$"
+	kinds, tests := []kind{{dockertest.Forky, true}}, "^(TestPull|TestAUsersImageKeepsItsNames|TestImagesGoWithTheirLastDeployment|TestADockerfileIsBuilt|TestRemainsAndTheirRemoval|TestSystemBuildCacheLimitKeepsForeignEntries|TestSystemImageIsCompleteWithoutTheBuildCache)$"
 	if os.Getenv("KONTIKI_FAULTS") == "all" {
 		kinds = []kind{{dockertest.Forky, true}, {dockertest.Forky, false}, {dockertest.Trixie, true}, {dockertest.Trixie, false}}
 		tests = "Image|Pull|Build|Built|Remains|Container"

@@ -34,7 +34,7 @@ func ids(images []image.Summary) []string {
 
 // Versions before BuildKit left build steps behind as images. This test is not parallel, because faults apply to the
 // whole process.
-func TestASweepThatIsCutOff(t *testing.T) {
+func TestSystemInterruptedSweep(t *testing.T) {
 	const point = "docker.sweep.before"
 	e := open(t)
 	dockertest.Load(t, "", dockertest.Image{Env: []string{"FOR=sweep"}, Labels: map[string]string{labelBuild: e.buildMark("shop"),

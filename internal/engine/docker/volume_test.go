@@ -62,7 +62,7 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 	}
 }
 
-func TestARemovalOfVolumesThatIsCutOff(t *testing.T) {
+func TestSystemInterruptedVolumeRemoval(t *testing.T) {
 	e := open(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop"}

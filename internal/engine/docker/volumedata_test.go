@@ -71,7 +71,7 @@ func TestWhatAnImageKeepsOutlivesContainers(t *testing.T) {
 
 // Older containers keep an image's data in anonymous volumes. A new deployment, or a replacement container of the same
 // one, adopts them completely, wherever it is interrupted. They are removed with the project.
-func TestNamelessDataAreTakenOver(t *testing.T) {
+func TestSystemAnonymousVolumesAreAdopted(t *testing.T) {
 	e := open(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"docker.volume.after", "docker.remove.before", "docker.remove.after"} {

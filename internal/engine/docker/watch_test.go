@@ -106,7 +106,7 @@ func (e *Engine) ensureSoon(t *testing.T, d *fsm.Deployment) {
 }
 
 // The watch reports when the engine stops and when it returns. Cached container addresses are dropped.
-func TestWatchOfAnEngineThatRestarts(t *testing.T) {
+func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 	daemon := dockertest.Start(t)
 	e := open(t, func(c *engine.Config) { c.Host = daemon.Host })
 	d := e.deploy(t, serving)
