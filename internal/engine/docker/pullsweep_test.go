@@ -127,7 +127,7 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 }
 
 // An image that existed before a pull still belongs to the user, even if the pull is interrupted and repeated.
-func TestRepeatedPullClaimsNothing(t *testing.T) {
+func TestSystemRepeatedPullClaimsNothing(t *testing.T) {
 	e := open(t)
 	r := dockertest.NewRegistry(t)
 	t.Cleanup(func() { _ = fault.Arm("", "") })

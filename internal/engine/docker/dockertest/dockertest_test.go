@@ -11,7 +11,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-func TestPrivateEngineLoadsAnImage(t *testing.T) {
+func TestSystemPrivateEngineLoadsAnImage(t *testing.T) {
 	t.Parallel()
 	d := dockertest.Start(t)
 	if id := dockertest.Load(t, d.Host, dockertest.Image{Tag: "app:1"}); len(id) != len("sha256:")+64 {
