@@ -125,7 +125,7 @@ func TestANewDeliveryOfACommitLeadsToItsDeployment(t *testing.T) {
 	_, first, _ := g.deliver(t, 0, "app", body, github(body, "one")...)
 	for range 2 {
 		status, again, e := g.deliver(t, 0, "app", body, github(body, "two")...)
-		if status != http.StatusAccepted || again.Deployment != first.Deployment || !strings.Contains(again.Ignored, "of that commit") {
+		if status != http.StatusAccepted || again.Deployment != first.Deployment || !strings.Contains(again.Ignored, "already deployed") {
 			t.Errorf("%d %+v %+v, want deployment %s", status, again, e, first.Deployment)
 		}
 	}

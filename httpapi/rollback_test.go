@@ -95,13 +95,14 @@ func TestRollbackToAnImageThatIsGone(t *testing.T) {
 	one := g.image(t, c, api.Deploy{Label: "one"}, "n1")
 	two := g.image(t, c, api.Deploy{Label: saved}, "n1")
 	g.image(t, c, api.Deploy{Label: "three"}, "n1")
+	g.must(t, fsm.ClusterLevel{Level: fsm.Level8})
 	answer = errs.New(errs.ImageMissing, "no node can get it,\n said twice")
 	for name, try := range map[string]func() error{
 		"plan":     func() error { _, err := c.RollbackPlan(ctx, "app", one.ID); return err },
 		"rollback": func() error { _, err := c.Rollback(ctx, "app", one.ID); return err },
 	} {
 		e := errs.From(try())
-		if e.Code != errs.Conflict || e.Field != "deployment" || e.Message != "what deployment 1 was made of cannot be had any more: no node can get it, said twice" || e.Hint == "" {
+		if e.Code != errs.Conflict || e.Field != "deployment" || e.Message != "the content of deployment #1 is no longer available: no node can get it, said twice" || e.Hint == "" {
 			t.Errorf("%s: %+v", name, e)
 		}
 	}

@@ -39,7 +39,7 @@ func TestNoMoreThanSomeAreStarted(t *testing.T) {
 		w.place(id, "n1")
 	}
 	res := n["n1"].get(t, "d3--"+shop)
-	if status, text := refused(t, res); status != http.StatusServiceUnavailable || !strings.Contains(text, "2 other versions") || res.Header.Get("Retry-After") == "" {
+	if status, text := refused(t, res); status != http.StatusServiceUnavailable || !strings.Contains(text, "the limit of 2 on-demand deployments") || res.Header.Get("Retry-After") == "" {
 		t.Errorf("answered %d, %s", status, text)
 	}
 	d.mu.Lock()
