@@ -48,7 +48,7 @@ type Node struct {
 	fsm         *fsm.FSM
 	port        *cluster.Port
 	cluster     *cluster.Cluster
-	readBarrier readBarrier
+	readBarrier *readBarrier
 	ca          *carotate.Rotator
 	addresses   *member.AddressBook
 	gate        *member.Gate
@@ -115,7 +115,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg.Logger = cfg.Logger.With("node", identity.NodeID)
 	n := &Node{cfg: cfg, identity: identity, fsm: fsm.New(), metrics: monitor.NewNodeMetrics(), resync: make(chan struct{})}
 	n.stored.Identity = identity
-	n.readBarrier.ask = n.catchUp
+	n.readBarrier = newReadBarrier(n.catchUp)
 	if err := n.open(ctx); err != nil {
 		n.close()
 		return nil, err

@@ -2,79 +2,40 @@ package node
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/coalesce"
 )
 
 const (
-	renewPause = 20 * time.Millisecond // minimum interval between requests to the leader
-	renewLimit = time.Second           // timeout for one request, including catching up
+	barrierInterval = 20 * time.Millisecond // minimum interval between requests to the leader
+	barrierTimeout  = time.Second           // timeout for one request, including catching up
 )
 
 // readBarrier is a read barrier for requests that found nothing locally, because the object may just have been created
 // through another node. Any client can trigger it at any rate, so concurrent callers share one rate-limited request to
 // the leader.
 type readBarrier struct {
-	ask func(ctx context.Context) error
-
-	mu   sync.Mutex
-	next *round // the round that new callers join; nil if none is waiting
-	busy bool   // run is active
-	last time.Time
+	catchUp func(ctx context.Context) error
+	calls   coalesce.Group[struct{}, struct{}]
 }
 
-// round is one request to the leader.
-type round struct {
-	done chan struct{} // closed when err is set
-	err  error
+func newReadBarrier(catchUp func(ctx context.Context) error) *readBarrier {
+	b := &readBarrier{catchUp: catchUp}
+	b.calls.Interval = barrierInterval
+	return b
 }
 
-// renew returns once everything committed before the call has been applied locally. It fails if the commit index cannot
+// wait returns once everything committed before the call has been applied locally. It fails if the commit index cannot
 // be obtained.
-func (r *readBarrier) renew(ctx context.Context) error {
-	r.mu.Lock()
-	if r.next == nil {
-		r.next = &round{done: make(chan struct{})}
-	}
-	mine := r.next
-	if !r.busy {
-		r.busy = true
-		go r.run()
-	}
-	r.mu.Unlock()
-	select {
-	case <-mine.done:
-		return mine.err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// run sends rounds while callers are waiting. A caller that arrives during a round waits for the next one, because the
-// current response may predate its call.
-func (r *readBarrier) run() {
-	for {
-		time.Sleep(time.Until(r.last.Add(renewPause)))
-		r.mu.Lock()
-		now := r.next
-		r.next, r.last = nil, time.Now()
-		r.mu.Unlock()
-
-		ctx, cancel := context.WithTimeout(context.Background(), renewLimit)
-		now.err = r.ask(ctx)
-		cancel()
-		close(now.done)
-
-		r.mu.Lock()
-		if r.next == nil {
-			r.busy = false
-			r.mu.Unlock()
-			return
-		}
-		r.mu.Unlock()
-	}
+func (r *readBarrier) wait(ctx context.Context) error {
+	_, err := r.calls.Do(ctx, struct{}{}, func() (struct{}, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), barrierTimeout)
+		defer cancel()
+		return struct{}{}, r.catchUp(ctx)
+	})
+	return err
 }
 
 // Renew returns once this node has applied everything that was committed before the call. It fails at once if there is
@@ -83,5 +44,5 @@ func (n *Node) Renew(ctx context.Context) error {
 	if leader, _, _ := n.cluster.Leader(); leader == "" {
 		return errs.New(errs.NoLeader, "node %q does not know a leader", n.ID())
 	}
-	return n.readBarrier.renew(ctx)
+	return n.readBarrier.wait(ctx)
 }

@@ -11,18 +11,18 @@ import (
 )
 
 // Each caller gets the result of a request sent after it arrived, and concurrent callers share that request.
-func TestRenewalSharesItsQuestions(t *testing.T) {
+func TestReadBarrierCoalescesRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
 		answer := make(chan error)
-		r := &readBarrier{ask: func(context.Context) error { asked.Add(1); return <-answer }}
+		r := newReadBarrier(func(context.Context) error { asked.Add(1); return <-answer })
 		first := make(chan error, 1)
-		go func() { first <- r.renew(t.Context()) }()
+		go func() { first <- r.wait(t.Context()) }()
 		synctest.Wait()
 		var late sync.WaitGroup
 		for range 1000 {
 			late.Go(func() {
-				if err := r.renew(t.Context()); err == nil {
+				if err := r.wait(t.Context()); err == nil {
 					t.Error("it has the answer to an earlier question")
 				}
 			})
@@ -41,35 +41,35 @@ func TestRenewalSharesItsQuestions(t *testing.T) {
 }
 
 // Requests to the leader are rate-limited.
-func TestRenewalPauses(t *testing.T) {
+func TestReadBarrierIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
-		r := &readBarrier{ask: func(context.Context) error { asked++; return nil }}
+		r := newReadBarrier(func(context.Context) error { asked++; return nil })
 		began := time.Now()
 		for time.Since(began) < time.Minute {
-			if err := r.renew(t.Context()); err != nil {
+			if err := r.wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if most := int(time.Minute/renewPause) + 1; asked > most || asked < 2 {
+		if most := int(time.Minute/barrierInterval) + 1; asked > most || asked < 2 {
 			t.Errorf("the leader was asked %d times in a minute, over %d", asked, most)
 		}
 	})
 }
 
 // A caller that cancels does not affect the others, and a request to an unresponsive leader times out.
-func TestRenewalIsBounded(t *testing.T) {
+func TestReadBarrierTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &readBarrier{ask: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }}
+		r := newReadBarrier(func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() })
 		gone, leave := context.WithCancel(t.Context())
 		left := make(chan error, 1)
-		go func() { left <- r.renew(gone) }()
+		go func() { left <- r.wait(gone) }()
 		synctest.Wait()
 		leave()
 		if err := <-left; !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		if err := r.renew(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
+		if err := r.wait(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
 	})

@@ -2,13 +2,13 @@ package blob
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
+	"kontiki/internal/base/coalesce"
 	"kontiki/internal/base/disk"
 )
 
@@ -18,16 +18,8 @@ type Syncer struct {
 	dir  *os.File
 	sync func(fd int) error
 
-	mu      sync.Mutex
-	waiting *round // callers that arrived since the running sync started, or nil
-	running bool
-	idle    sync.WaitGroup
-}
-
-// round is one sync, shared by the callers that wait for it.
-type round struct {
-	done chan struct{}
-	err  error
+	calls       coalesce.Group[struct{}, struct{}]
+	lastFailure atomic.Pointer[error]
 }
 
 // NewSyncer returns a Syncer for the file system of dir. Close it after its last use.
@@ -42,54 +34,27 @@ func NewSyncer(dir string) (*Syncer, error) {
 // Sync returns when everything written before the call is durable, or when ctx is done. Callers that arrive during a
 // sync share the next one, because the running one may have missed their files.
 func (s *Syncer) Sync(ctx context.Context) error {
-	r := s.join()
-	select {
-	case <-r.done:
-		return r.err
-	case <-ctx.Done():
-		return fmt.Errorf("sync: %w", ctx.Err())
-	}
-}
-
-func (s *Syncer) join() *round {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.waiting == nil {
-		s.waiting = &round{done: make(chan struct{})}
-	}
-	r := s.waiting
-	if !s.running {
-		s.running = true
-		s.idle.Go(s.run)
-	}
-	return r
-}
-
-// run performs rounds until no caller is waiting. The kernel reports a writeback error only once, possibly to a round
-// that started before the affected writer arrived, so a failure is also reported to the next round.
-func (s *Syncer) run() {
-	var before error
-	for {
-		s.mu.Lock()
-		r := s.waiting
-		s.waiting = nil
-		s.running = r != nil
-		s.mu.Unlock()
-		if r == nil {
-			return
+	// The kernel reports a writeback error only once, possibly to the sync that is already running, so a failure of
+	// that one counts too.
+	before := s.lastFailure.Load()
+	_, err := s.calls.Do(ctx, struct{}{}, func() (struct{}, error) {
+		if err := s.sync(int(s.dir.Fd())); err != nil {
+			s.lastFailure.Store(&err)
 		}
-		err := s.sync(int(s.dir.Fd()))
-		if either := errors.Join(err, before); either != nil {
-			r.err = disk.Error(either, "sync file system of %s", s.dir.Name())
-		}
-		before = err
-		close(r.done)
+		return struct{}{}, nil
+	})
+	if err != nil {
+		return fmt.Errorf("sync: %w", err)
 	}
+	if failure := s.lastFailure.Load(); failure != before {
+		return disk.Error(*failure, "sync file system of %s", s.dir.Name())
+	}
+	return nil
 }
 
 // Close waits for a running sync and frees the Syncer.
 func (s *Syncer) Close() error {
-	s.idle.Wait()
+	s.calls.Wait()
 	if err := s.dir.Close(); err != nil {
 		return fmt.Errorf("close data directory: %w", err)
 	}

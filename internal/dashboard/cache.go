@@ -3,28 +3,23 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"log/slog"
+	"runtime/debug"
 	"sync"
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/coalesce"
 )
 
-// slowFetch is the timeout of a round. It is independent of the callers' contexts.
+// slowFetch is the timeout of a shared read. It is independent of the callers' contexts.
 const slowFetch = 30 * time.Second
 
-// rounds coalesces slow reads for many open pages. Callers that arrive during a read share the next one, so the work
+// sharedRead coalesces slow reads for many open pages. Callers that arrive during a read share the next one, so the work
 // does not grow with the number of pages and no caller gets data older than its request. Results are shared and must
 // not be modified.
-type rounds[T any] struct {
-	mu   sync.Mutex
-	last map[string]*round[T] // by token, because responses depend on permissions
-}
-
-type round[T any] struct {
-	began bool
-	done  chan struct{}
-	found T
-	err   error
+type sharedRead[T any] struct {
+	group coalesce.Group[string, T] // by token, because responses depend on permissions
 }
 
 // cacheKey identifies the callers that get the same answers: all sessions of one API token do.
@@ -39,54 +34,32 @@ func cachedResponse[T any](path string) func(*apiClient) (T, error) {
 }
 
 // get returns the result of a read that starts after the call.
-func (r *rounds[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
-	r.mu.Lock()
-	last := r.last[v.ask.cacheKey()]
-	if last != nil && !last.began {
-		r.mu.Unlock()
-		select {
-		case <-last.done:
-			return last.found, last.err
-		case <-v.Context().Done():
-			var none T
-			return none, errs.New(errs.Unavailable, "request cancelled: %w", v.Context().Err())
-		}
+func (r *sharedRead[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
+	client := &apiClient{api: v.ask.api, token: v.ask.token}
+	request := v.Clone(context.WithoutCancel(v.Context())) // the read may outlive the request
+	found, err := r.group.Do(v.Context(), v.ask.cacheKey(), func() (found T, err error) {
+		defer func() { // net/http does not recover from a panic in this goroutine
+			if cause := recover(); cause != nil {
+				slog.Error("panic while loading dashboard data", "panic", cause, "stack", string(debug.Stack()))
+				err = errs.New(errs.Internal, "cannot load the page data")
+			}
+		}()
+		ctx, cancel := context.WithTimeout(request.Context(), slowFetch)
+		defer cancel()
+		client.of = request.WithContext(ctx)
+		return read(client)
+	})
+	if err != nil && v.Context().Err() != nil {
+		err = errs.New(errs.Unavailable, "request cancelled: %w", v.Context().Err())
 	}
-	mine := &round[T]{done: make(chan struct{}), err: errs.New(errs.Internal, "cannot load the page data")}
-	if r.last == nil {
-		r.last = map[string]*round[T]{}
-	}
-	r.last[v.ask.cacheKey()] = mine
-	r.mu.Unlock()
-	if last != nil {
-		<-last.done
-	}
-	r.run(v, mine, read)
-	return mine.found, mine.err
+	return found, err
 }
 
-func (r *rounds[T]) run(v *visit, mine *round[T], read func(*apiClient) (T, error)) {
-	r.mu.Lock()
-	mine.began = true
-	r.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.Context()), slowFetch)
-	defer cancel()
-	defer func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.last[v.ask.cacheKey()] == mine {
-			delete(r.last, v.ask.cacheKey())
-		}
-		close(mine.done)
-	}()
-	mine.found, mine.err = read(&apiClient{api: v.ask.api, of: v.WithContext(ctx), token: v.ask.token})
-}
-
-// kept caches reads that depend only on the replicated state, until that state changes.
-type kept[T any] struct {
-	rounds rounds[dated[T]]
-	mu     sync.Mutex
-	by     map[string]dated[T] // by token
+// cachedRead caches reads that depend only on the replicated state, until that state changes.
+type cachedRead[T any] struct {
+	reads sharedRead[dated[T]]
+	mu    sync.Mutex
+	by    map[string]dated[T] // by token
 }
 
 // dated is a result read at the given log index or later.
@@ -100,14 +73,14 @@ type dated[T any] struct {
 const cacheTTL = time.Minute
 
 // get returns a result that is at least as recent as the state v has seen.
-func (k *kept[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
+func (k *cachedRead[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
 	k.mu.Lock()
 	have, ok := k.by[v.ask.cacheKey()]
 	k.mu.Unlock()
 	if ok && have.index != 0 && have.index >= v.ask.latest && v.now.Sub(have.at) < cacheTTL {
 		return have.found, nil
 	}
-	now, err := k.rounds.get(v, func(a *apiClient) (out dated[T], err error) {
+	now, err := k.reads.get(v, func(a *apiClient) (out dated[T], err error) {
 		out.at = time.Now()
 		out.found, err = read(a)
 		out.index = a.earliest

@@ -4,17 +4,19 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"kontiki/errs"
 )
 
-func TestAFinishedRoundIsForgotten(t *testing.T) {
-	var r rounds[int]
+func TestSharedReadSurvivesAPanic(t *testing.T) {
+	var r sharedRead[int]
 	for _, client := range []*apiClient{{token: "secret"}, {token: "session", tokenID: "t1"}} {
 		v := &visit{Request: httptest.NewRequest(http.MethodGet, "/", nil), ask: client}
+		if _, err := r.get(v, func(*apiClient) (int, error) { panic("broken") }); errs.CodeOf(err) != errs.Internal {
+			t.Errorf("got %v, want an internal error", err)
+		}
 		if got, err := r.get(v, func(*apiClient) (int, error) { return 7, nil }); got != 7 || err != nil {
 			t.Fatalf("got %d, %v", got, err)
 		}
-	}
-	if len(r.last) > 0 {
-		t.Errorf("%d finished rounds are kept", len(r.last))
 	}
 }

@@ -24,14 +24,14 @@ type site struct {
 	origin *http.CrossOriginProtection
 
 	// Reads that are slow in a large cluster or contact other nodes, shared by all open pages.
-	health       rounds[api.MonitoringHealth]
-	stats        rounds[api.Stats]
-	cluster      rounds[api.ClusterStatus]
-	deployed     kept[deployed]
-	certificates kept[[]api.Certificate]
-	counted      kept[api.Stats] // only for the fields derived from the replicated state
-	usage        rounds[api.Usage]
-	pulses       rounds[pulse]
+	health       sharedRead[api.MonitoringHealth]
+	stats        sharedRead[api.Stats]
+	cluster      sharedRead[api.ClusterStatus]
+	deployed     cachedRead[deployed]
+	certificates cachedRead[[]api.Certificate]
+	counted      cachedRead[api.Stats] // only for the fields derived from the replicated state
+	usage        sharedRead[api.Usage]
+	pulses       sharedRead[pulse]
 }
 
 // New returns a handler that serves the dashboard to browsers and passes all other requests to the API.
