@@ -146,7 +146,7 @@ func (f *logFiles) writeResync(note resync) error {
 	if err != nil {
 		return err
 	}
-	return writeSynced(f.path(resyncFile), text)
+	return disk.Replace(f.path(resyncFile), text)
 }
 
 // recount updates the resync marker with what the node stored between the resync request and its shutdown. end is the
@@ -251,19 +251,6 @@ func newEmptyLog(path, fresh string) (end logPos, err error) {
 		}
 	}
 	return (&guard{stores: stores{log: from, path: path}}).last()
-}
-
-// writeSynced replaces a file atomically: after a crash it has either the old or the new content.
-func writeSynced(path string, data []byte) error {
-	f, err := os.Create(path + ".new")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return errors.Join(os.Rename(f.Name(), path), disk.SyncDir(filepath.Dir(path)))
 }
 
 // end returns the position of the last log entry, or the zero value if the log is empty.

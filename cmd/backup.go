@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/internal/backup"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/textfile"
 	"kontiki/node"
 )
@@ -136,24 +136,19 @@ func (b *backupCmd) mayWrite(file string) error {
 
 // replaceWith writes a file atomically, readable only by its owner. An existing file is kept unless write succeeds.
 func replaceWith(file string, write func(*os.File) (int64, error)) (int64, error) {
-	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+"-*")
+	f, err := disk.CreateAtomic(file)
 	if err != nil {
 		return 0, usage("specify a file in a writable directory", "write %s: %w", file, err)
 	}
-	n, err := write(f)
+	defer f.Discard()
+	n, err := write(f.File)
 	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), file)
+		err = f.Commit()
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		err = errs.New(errs.DiskFull, "%w", err).WithHint("free up disk space, or specify a file on another disk")
 	}
-	if err != nil {
-		return n, errs.Join(err, os.Remove(f.Name()))
-	}
-	return n, nil
+	return n, err
 }
 
 // newPassphrase reads the passphrase for a new backup. At a prompt it must be typed twice.

@@ -196,34 +196,8 @@ func writeFile(path string, data []byte, mode fs.FileMode) error {
 	if err := fault.Point("pki.save.before"); err != nil {
 		return err
 	}
-	temp, err := writeTemp(filepath.Dir(path), data, mode)
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(temp, path); err != nil {
-		return errors.Join(err, os.Remove(temp))
-	}
-	if err := disk.SyncDir(filepath.Dir(path)); err != nil {
+	if err := disk.ReplaceMode(path, data, mode); err != nil {
 		return err
 	}
 	return fault.Point("pki.save.after")
-}
-
-// writeTemp writes and syncs a temporary file in dir and returns its path. On error it removes the file.
-func writeTemp(dir string, data []byte, mode fs.FileMode) (string, error) {
-	f, err := os.CreateTemp(dir, ".new-*")
-	if err != nil {
-		return "", err
-	}
-	_, err = f.Write(data)
-	if err == nil {
-		err = f.Chmod(mode)
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return "", errors.Join(err, os.Remove(f.Name()))
-	}
-	return f.Name(), nil
 }

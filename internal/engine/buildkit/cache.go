@@ -11,11 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	control "github.com/moby/buildkit/api/services/control"
+
+	"kontiki/internal/base/disk"
 )
 
 // cacheEntry is a BuildKit cache record that only this node's builds have used.
@@ -249,9 +250,5 @@ func (b *Builder) saveIndex(owned map[string]cacheEntry) error {
 	if err := os.MkdirAll(filepath.Dir(b.indexFile()), 0o700); err != nil {
 		return fmt.Errorf("save the build cache index: %w", err)
 	}
-	next := strings.TrimSuffix(b.indexFile(), ".json") + ".next"
-	if err := os.WriteFile(next, text, 0o600); err != nil {
-		return fmt.Errorf("save the build cache index: %w", err)
-	}
-	return os.Rename(next, b.indexFile())
+	return disk.Replace(b.indexFile(), text)
 }

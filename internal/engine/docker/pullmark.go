@@ -13,6 +13,7 @@ import (
 
 	"github.com/docker/docker/api/types/image"
 
+	"kontiki/internal/base/disk"
 	"kontiki/internal/engine"
 )
 
@@ -36,7 +37,7 @@ func (e *Engine) begun() (exact []string, err error) {
 		return nil, fmt.Errorf("list unfinished pulls: %w", err)
 	}
 	for _, x := range entries {
-		if name, err := url.QueryUnescape(x.Name()); err == nil && !strings.HasPrefix(name, temporaryMark) {
+		if name, err := url.QueryUnescape(x.Name()); err == nil && !strings.HasPrefix(name, ".") { // not a temporary file
 			exact = append(exact, name)
 		}
 	}
@@ -60,8 +61,6 @@ func (i intent) open() bool {
 	return err == nil
 }
 
-const temporaryMark = ".begin-" // name prefix of a marker file that is being written
-
 // begin records the start of a pull and returns the images that the engine had before it. For a repeated pull it
 // returns those in the marker, because the earlier attempt may have added images.
 func (i intent) begin(has []string) (before []string, err error) {
@@ -69,14 +68,9 @@ func (i intent) begin(has []string) (before []string, err error) {
 		before, err = i.before()
 		return before, errors.Join(err, i.touch())
 	}
-	dir, name := filepath.Split(string(i))
-	temp := filepath.Join(dir, temporaryMark+name)
-	err = os.MkdirAll(dir, 0o700)
+	err = os.MkdirAll(filepath.Dir(string(i)), 0o700)
 	if err == nil {
-		err = os.WriteFile(temp, []byte(strings.Join(has, "\n")), 0o600)
-	}
-	if err == nil {
-		err = os.Rename(temp, string(i))
+		err = disk.Replace(string(i), []byte(strings.Join(has, "\n")))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("record the start of a pull: %w", err)
