@@ -1,8 +1,10 @@
 package static
 
 import (
-	"container/list"
+	"math"
 	"sync"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 const (
@@ -17,7 +19,23 @@ type memory struct {
 	mu    sync.Mutex
 	most  int64
 	used  int64
-	order list.List // of *document, most recently used first
+	order *simplelru.LRU[*document, struct{}] // bounded by most, not by count
+}
+
+func newMemory() *memory {
+	m := &memory{most: memoryLimit}
+	m.order, _ = simplelru.NewLRU(math.MaxInt, m.evicted) // fails only for a size below 1
+	return m
+}
+
+// evicted is called for each document that leaves the cache. m.mu is held.
+func (m *memory) evicted(d *document, _ struct{}) {
+	delete(d.root.documents, d.name)
+	d.root = nil
+	if d.users == 0 {
+		m.used -= d.cost
+		d.cost = 0
+	}
 }
 
 // find returns a file's cached document, or nil. The caller must pass it to unref.
@@ -26,7 +44,7 @@ func (m *memory) find(root *openRoot, name string) *document {
 	defer m.mu.Unlock()
 	d := root.documents[name]
 	if d != nil {
-		m.order.MoveToFront(d.element)
+		m.order.Get(d)
 		d.users++
 	}
 	return d
@@ -41,12 +59,13 @@ func (m *memory) keep(root *openRoot, d *document) {
 		return
 	}
 	if before := root.documents[d.name]; before != nil {
-		m.drop(before)
+		m.order.Remove(before)
 	}
 	if root.documents == nil {
 		root.documents = map[string]*document{}
 	}
-	d.root, d.element = root, m.order.PushFront(d)
+	d.root = root
+	m.order.Add(d, struct{}{})
 	root.documents[d.name] = d
 }
 
@@ -54,11 +73,12 @@ func (m *memory) keep(root *openRoot, d *document) {
 func (m *memory) room(d *document, n int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for e := m.order.Back(); e != nil && m.used+n > m.most; {
-		idle := e.Value.(*document)
-		e = e.Prev()
-		if idle.users == 0 && idle != d {
-			m.drop(idle)
+	for left := m.order.Len(); left > 0 && m.used+n > m.most; left-- {
+		oldest, _, _ := m.order.GetOldest()
+		if oldest.users == 0 && oldest != d {
+			m.order.Remove(oldest)
+		} else {
+			m.order.Get(oldest) // in use, which counts as recently used
 		}
 	}
 	if m.used+n > m.most {
@@ -81,18 +101,7 @@ func (m *memory) shrink(d *document, n int64) {
 func (m *memory) unref(d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if d.users--; d.users == 0 && d.element == nil {
-		m.used -= d.cost
-		d.cost = 0
-	}
-}
-
-// drop evicts a document. m.mu must be held.
-func (m *memory) drop(d *document) {
-	m.order.Remove(d.element)
-	delete(d.root.documents, d.name)
-	d.element = nil
-	if d.users == 0 {
+	if d.users--; d.users == 0 && d.root == nil {
 		m.used -= d.cost
 		d.cost = 0
 	}
@@ -104,6 +113,6 @@ func (m *memory) forget(root *openRoot) {
 	defer m.mu.Unlock()
 	root.forgotten = true
 	for _, d := range root.documents {
-		m.drop(d)
+		m.order.Remove(d)
 	}
 }

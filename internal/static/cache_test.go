@@ -15,8 +15,8 @@ import (
 func (m *memory) held() (used, kept int64, documents int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for e := m.order.Front(); e != nil; e = e.Next() {
-		kept += e.Value.(*document).cost
+	for _, d := range m.order.Keys() {
+		kept += d.cost
 	}
 	return m.used, kept, m.order.Len()
 }
@@ -28,7 +28,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		f[fmt.Sprintf("%d.txt", i)] = text(fmt.Sprint("file ", i), 10<<10)
 	}
 	s := served(t, f)
-	m := &s.roots.memory
+	m := s.roots.memory
 	m.most = 100 << 10
 	var wg sync.WaitGroup
 	for worker := range 4 {
@@ -73,7 +73,7 @@ func TestSlowClientsDoNotMakeMemoryGrow(t *testing.T) {
 		f[fmt.Sprintf("%d.txt", i)] = text(fmt.Sprint("file ", i), 10<<10)
 	}
 	s := served(t, f)
-	m := &s.roots.memory
+	m := s.roots.memory
 	m.most = 50 << 10
 	writing, free := make(chan struct{}), make(chan struct{})
 	var wg sync.WaitGroup

@@ -2,7 +2,6 @@ package static
 
 import (
 	"bytes"
-	"container/list"
 	"crypto/sha256"
 	"encoding/hex"
 	"io"
@@ -36,10 +35,9 @@ type document struct {
 	making sync.Mutex
 
 	// The remaining fields are managed by memory.
-	root    *openRoot
-	element *list.Element // nil if it is not cached
-	users   int
-	cost    int64
+	root  *openRoot // nil if it is not cached
+	users int
+	cost  int64
 }
 
 // field is a response header whose value is shared between responses.

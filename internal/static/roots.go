@@ -1,7 +1,6 @@
 package static
 
 import (
-	"container/list"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 const (
@@ -28,12 +29,27 @@ const (
 type roots struct {
 	notified bool // notified of all changes except manual ones
 	mu       sync.Mutex
-	open     map[string]*openRoot
-	order    list.List // of *openRoot, the last used in front
-	files    int       // total files in the loaded listings
-	most     int       // limit for files, unless a single release exceeds it
+	open     *simplelru.LRU[string, *openRoot] // by path
+	files    int                               // total files in the loaded listings
+	most     int                               // limit for files, unless a single release exceeds it
 	// memory caches the files of open releases. Lock order: roots.mu, then memory.mu.
-	memory memory
+	memory *memory
+}
+
+func newRoots() *roots {
+	c := &roots{most: maxFiles, memory: newMemory()}
+	c.open, _ = simplelru.NewLRU(maxRoots, c.evicted) // fails only for a size below 1
+	return c
+}
+
+// evicted is called for each directory that leaves the cache; its last user closes it. c.mu is held.
+func (c *roots) evicted(_ string, o *openRoot) {
+	c.files -= o.files
+	o.dropped = true
+	c.memory.forget(o)
+	if o.users == 0 {
+		_ = o.Close() // opened read-only
+	}
 }
 
 // openRoot is a release's directory, held open.
@@ -45,7 +61,6 @@ type openRoot struct {
 	listed  atomic.Pointer[listing]
 	reading sync.Mutex // held while the listing loads, which is slow for a large site
 	info    fs.FileInfo
-	element *list.Element
 	looked  time.Time // when the path was last verified
 	users   int
 	files   int  // its share of roots.files
@@ -93,8 +108,8 @@ func (c *roots) recent(path string, now time.Time) *openRoot {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o := c.open[path]
-	if o == nil || now.Sub(o.looked) > lookupTTL {
+	o, ok := c.open.Peek(path)
+	if !ok || now.Sub(o.looked) > lookupTTL {
 		return nil
 	}
 	o.users++
@@ -111,15 +126,14 @@ func (c *roots) invalidate(o *openRoot) {
 func (c *roots) known(path string, info fs.FileInfo, now time.Time) *openRoot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o := c.open[path]
-	if o == nil {
+	o, ok := c.open.Get(path)
+	if !ok {
 		return nil
 	}
 	if !os.SameFile(o.info, info) {
-		c.drop(o)
+		c.open.Remove(path)
 		return nil
 	}
-	c.order.MoveToFront(o.element)
 	o.looked = now
 	o.users++
 	return o
@@ -150,30 +164,9 @@ func openRelease(base, path string, info fs.FileInfo) (*os.Root, error) {
 func (c *roots) add(o *openRoot) *openRoot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open == nil {
-		c.open = map[string]*openRoot{}
-	}
-	if other := c.open[o.path]; other != nil {
-		c.drop(other) // opened by two requests concurrently
-	}
-	o.element = c.order.PushFront(o)
-	c.open[o.path] = o
-	for c.order.Len() > maxRoots {
-		c.drop(c.order.Back().Value.(*openRoot))
-	}
+	c.open.Remove(o.path) // two requests may have opened it concurrently
+	c.open.Add(o.path, o)
 	return o
-}
-
-// drop forgets a directory; its last user closes it. c.mu is held.
-func (c *roots) drop(o *openRoot) {
-	c.order.Remove(o.element)
-	delete(c.open, o.path)
-	c.files -= o.files
-	o.dropped = true
-	c.memory.forget(o)
-	if o.users == 0 {
-		_ = o.Close() // opened read-only
-	}
 }
 
 func (c *roots) release(o *openRoot) {
@@ -182,8 +175,8 @@ func (c *roots) release(o *openRoot) {
 	if l := o.listed.Load(); l != nil && o.files == 0 && !o.dropped {
 		o.files = len(l.marks)
 		c.files += o.files
-		for c.files > c.most && c.order.Len() > 1 {
-			c.drop(c.order.Back().Value.(*openRoot))
+		for c.files > c.most && c.open.Len() > 1 {
+			c.open.RemoveOldest()
 		}
 	}
 	if o.users--; o.users == 0 && o.dropped {
@@ -195,9 +188,9 @@ func (c *roots) release(o *openRoot) {
 func (c *roots) forget(path string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for p, o := range c.open {
+	for _, p := range c.open.Keys() {
 		if p == path || strings.HasPrefix(p, path+string(filepath.Separator)) {
-			c.drop(o)
+			c.open.Remove(p)
 		}
 	}
 }

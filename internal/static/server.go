@@ -29,12 +29,12 @@ const (
 // so that the caller can try another node. A file that the release never had is a 404.
 type Server struct {
 	dir   string
-	roots roots
+	roots *roots
 }
 
 // NewServer serves from dir, which holds <project>/releases/<deployment> and <project>/current.
 func NewServer(dir string) *Server {
-	return &Server{dir: filepath.Clean(dir), roots: roots{most: maxFiles, memory: memory{most: memoryLimit}}}
+	return &Server{dir: filepath.Clean(dir), roots: newRoots()}
 }
 
 // Close closes the open directories. The Server remains usable.
@@ -133,7 +133,7 @@ func (s *Server) respond(w http.ResponseWriter, r *http.Request, root *openRoot,
 		http.Error(w, "405 method not allowed", http.StatusMethodNotAllowed)
 		return nil
 	}
-	a := &responder{w: w, r: r, root: root, memory: &s.roots.memory, asked: what}
+	a := &responder{w: w, r: r, root: root, memory: s.roots.memory, asked: what}
 	err := a.respond()
 	if errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -343,7 +343,7 @@ func TestOpenDirectoriesAreBounded(t *testing.T) {
 			t.Fatalf("%d", w.Code)
 		}
 	}
-	if n := len(sites.server.roots.open); n != maxRoots || sites.server.roots.order.Len() != n {
+	if n := sites.server.roots.open.Len(); n != maxRoots {
 		t.Fatalf("%d directories are open", n)
 	}
 	if _, err := held.Stat("index.html"); err != nil || !held.dropped {
@@ -354,7 +354,7 @@ func TestOpenDirectoriesAreBounded(t *testing.T) {
 		t.Fatal("it is not closed after its last use:", err)
 	}
 	sites.Close()
-	if n := len(sites.server.roots.open); n != 0 {
+	if n := sites.server.roots.open.Len(); n != 0 {
 		t.Fatalf("%d directories are open after Close", n)
 	}
 }
@@ -433,14 +433,14 @@ func TestTheFilesOfOpenReleasesAreBounded(t *testing.T) {
 		if w := get(s, "GET", "/7.txt", fmt.Sprintf("D%d", i%10)); w.Code != 200 {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
-		if n := len(s.roots.open); n > 4 || s.roots.files != 50*n {
+		if n := s.roots.open.Len(); n > 4 || s.roots.files != 50*n {
 			t.Fatalf("%d releases are open, with %d files", n, s.roots.files)
 		}
 	}
 	s.roots.most = 10
 	for range 3 {
-		if w := get(s, "GET", "/7.txt", "D0"); w.Code != 200 || len(s.roots.open) != 1 {
-			t.Errorf("%d: one that is larger than all may be stays open as long as it is the last: %d are", w.Code, len(s.roots.open))
+		if w := get(s, "GET", "/7.txt", "D0"); w.Code != 200 || s.roots.open.Len() != 1 {
+			t.Errorf("%d: one that is larger than all may be stays open as long as it is the last: %d are", w.Code, s.roots.open.Len())
 		}
 	}
 }

@@ -5,9 +5,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"sync"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/lock"
@@ -27,7 +30,7 @@ type siteRules struct {
 	loading lock.Locks    // by deployment
 
 	mu    sync.Mutex
-	known map[string]cacheEntry // by deployment
+	cache *simplelru.LRU[string, cacheEntry] // by deployment
 	bytes int
 }
 
@@ -37,7 +40,9 @@ type cacheEntry struct {
 }
 
 func newSiteRules(files ingress.Local) *siteRules {
-	return &siteRules{files: files, known: map[string]cacheEntry{}}
+	s := &siteRules{files: files}
+	s.cache, _ = simplelru.NewLRU(math.MaxInt, func(_ string, e cacheEntry) { s.bytes -= e.bytes }) // fails only for a size below 1
+	return s
 }
 
 // serve serves a request to a site, applying its rules if it has any. If it returns an error, nothing was written.
@@ -82,7 +87,8 @@ func (s *siteRules) load(ctx context.Context, d *fsm.Deployment) (*rules.Site, e
 func (s *siteRules) cached(deployment string) *rules.Site {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.known[deployment].site
+	e, _ := s.cache.Get(deployment)
+	return e.site
 }
 
 // read returns the content of a file in a release's root directory, or "" if it does not exist.
@@ -101,19 +107,14 @@ func (s *siteRules) read(ctx context.Context, d *fsm.Deployment, name string) (s
 	return "", fmt.Errorf("status %d", file.status)
 }
 
-func (s *siteRules) store(deployment string, read cacheEntry) {
+// store caches the rules of a deployment that is not cached yet, and evicts the least recently used beyond the limit.
+func (s *siteRules) store(deployment string, e cacheEntry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.bytes += read.bytes - s.known[deployment].bytes
-	s.known[deployment] = read
-	for other, x := range s.known {
-		if s.bytes <= maxCacheBytes {
-			return
-		}
-		if other != deployment {
-			delete(s.known, other)
-			s.bytes -= x.bytes
-		}
+	s.cache.Add(deployment, e)
+	s.bytes += e.bytes
+	for s.bytes > maxCacheBytes && s.cache.Len() > 1 {
+		s.cache.RemoveOldest()
 	}
 }
 

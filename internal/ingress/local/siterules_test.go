@@ -79,15 +79,15 @@ func TestRulesAreParsedOnceAndTheCacheIsBounded(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if requests != 2*(i+1) || rules.bytes > maxCacheBytes || len(rules.known) == 0 {
-			t.Fatalf("after %d sites: %d files read, %d bytes of %d kept", i+1, requests, rules.bytes, len(rules.known))
+		if requests != 2*(i+1) || rules.bytes > maxCacheBytes || rules.cache.Len() == 0 {
+			t.Fatalf("after %d sites: %d files read, %d bytes of %d kept", i+1, requests, rules.bytes, rules.cache.Len())
 		}
 	}
-	if len(rules.known) > 25 {
-		t.Errorf("the rules of %d sites are kept", len(rules.known))
+	if rules.cache.Len() > 25 {
+		t.Errorf("the rules of %d sites are kept", rules.cache.Len())
 	}
 	gone := builtSite("gone", true)
-	if err := rules.serve(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), gone, serveFile); err == nil || rules.known["gone"].site != nil {
+	if err := rules.serve(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), gone, serveFile); err == nil || rules.cache.Contains("gone") {
 		t.Errorf("a release that is not here: %v", err)
 	}
 }
