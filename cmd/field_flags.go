@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"kontiki/errs"
-	"kontiki/fsm"
 	"kontiki/internal/config"
 )
 
@@ -64,7 +63,7 @@ func (a *app) applyDeployFlags(f *pflag.FlagSet, p *config.Project) error {
 	if err := a.addVariables(p.Spec.Env, given(f, "env"), given(f, "env-file")); err != nil {
 		return err
 	}
-	if err := p.Spec.Over(fsm.DefaultSpec()).Validate(); err != nil {
+	if err := p.Spec.WithDefaults().Validate(); err != nil {
 		e := errs.From(err)
 		return usage(cmp.Or(e.Hint, "kontiki deploy --help"), "%s", e.Message)
 	}

@@ -12,6 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
 )
 
 // say prints a message to standard error, unless --json is set.
@@ -137,21 +138,7 @@ func age(t fsm.Time) string {
 	return fmt.Sprintf("%dd ago", int(d.Hours()/24))
 }
 
-// size formats a byte count in binary units.
-func size(n int64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, name := float64(n)/unit, "KiB"
-	for _, next := range []string{"MiB", "GiB", "TiB"} {
-		if value < unit {
-			break
-		}
-		value, name = value/unit, next
-	}
-	return fmt.Sprintf("%.1f %s", value, name)
-}
+func size(n int64) string { return bytesize.Format(n) }
 
 func count(n int, one, many string) string {
 	if n == 1 {

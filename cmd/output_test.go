@@ -42,11 +42,6 @@ func TestConfirm(t *testing.T) {
 }
 
 func TestTextsForPeople(t *testing.T) {
-	for n, want := range map[int64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 1536: "1.5 KiB", 5 << 20: "5.0 MiB", 3 << 30: "3.0 GiB", 2 << 40: "2.0 TiB"} {
-		if got := size(n); got != want {
-			t.Errorf("size(%d) is %s, want %s", n, got, want)
-		}
-	}
 	now := fsm.Now()
 	for ago, want := range map[time.Duration]string{0: "0s ago", 90 * time.Second: "1m ago", 5 * time.Hour: "5h ago", 72 * time.Hour: "3d ago", -time.Hour: "0s ago"} {
 		if got := age(now - fsm.Time(ago.Milliseconds())); got != want {

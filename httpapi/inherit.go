@@ -102,7 +102,7 @@ func declared(d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 		return spec, setBy
 	}
 	// Nothing was recorded: what the request did not set came from the project file.
-	own := asked.Over(fsm.DefaultSpec())
+	own := asked.WithDefaults()
 	for _, key := range own.ChangedKeys(fsm.DefaultSpec()) {
 		setBy[key] = fsm.SetByRequest
 	}

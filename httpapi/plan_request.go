@@ -203,7 +203,7 @@ func (c *call) planQuery() (planRequest, error) {
 	if err != nil {
 		return in, err
 	}
-	d.Spec = api.Spec{Health: health}.Over(fsm.DefaultSpec())
+	d.Spec = api.Spec{Health: health}.WithDefaults()
 	for name, to := range map[string]*bool{"preview": &d.Preview, "exclusive": &in.exclusive, "unread": &unread} {
 		if *to, err = c.query.flag(name); err != nil {
 			return in, err

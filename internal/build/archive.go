@@ -18,7 +18,7 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 		return err
 	}
 	d := &fsm.Deployment{}
-	d.Environment, d.Spec, d.Source.Format = in.Environment, in.Spec.Over(fsm.DefaultSpec()), string(format)
+	d.Environment, d.Spec, d.Source.Format = in.Environment, in.Spec.WithDefaults(), string(format)
 	in.Spec.Env = nil
 	if d.Requested, err = json.Marshal(in.Spec); err != nil {
 		return fmt.Errorf("encode the spec: %w", err)

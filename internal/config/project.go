@@ -245,7 +245,7 @@ func (p *Project) check(file string, root *item) error {
 	if access := root.get("access"); access != nil && (p.Spec.Edge == nil || p.Spec.Edge.Access == nil || !p.Spec.Edge.Access.Restricted()) {
 		return bad(file, access.line, "access", "list users or networks, or remove access to make the project public", "names neither a user nor a network, so the project would be public")
 	}
-	if err := p.Spec.Over(fsm.DefaultSpec()).Validate(); err != nil {
+	if err := p.Spec.WithDefaults().Validate(); err != nil {
 		return at(file, root, errs.From(err).Field, err)
 	}
 	return nil

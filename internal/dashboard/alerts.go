@@ -1,14 +1,17 @@
 package dashboard
 
 import (
+	"fmt"
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/plantext"
 )
 
 // alertsPage shows alerts, items that need attention and automatic repairs.
@@ -59,7 +62,7 @@ func alerts(v *visit) (view, error) {
 		return view{}, err
 	}
 	for _, r := range repairs.Items {
-		row := repairRow{Repair: r, Does: does(r)}
+		row := repairRow{Repair: r, Does: repairTitle(r)}
 		if r.FinishedAt != 0 {
 			row.Took = fsm.Millis(r.FinishedAt - r.OrderedAt)
 		}
@@ -119,25 +122,9 @@ func (p *alertsPage) list(v *visit, now []api.Alert) error {
 	return nil
 }
 
-// does describes a repair in the imperative.
-func does(r fsm.Repair) string {
-	switch r.Kind {
-	case fsm.RepairPlace:
-		return "Start a replica of " + r.Project
-	case fsm.RepairCleanup:
-		return "Clean up a deployment of " + r.Project
-	case fsm.RepairForget:
-		return "Remove leftovers of " + r.Project
-	case fsm.RepairFetchBlob:
-		return "Fetch a blob"
-	case fsm.RepairDropBlob:
-		return "Remove an unreferenced blob"
-	case fsm.RepairRestart:
-		return "Restart " + r.Project
-	case fsm.RepairRemove:
-		return "Remove the orphan " + r.Object
-	case fsm.RepairRetire:
-		return "Stop the replaced deployment of " + r.Project
-	}
-	return string(r.Kind)
+// repairTitle describes a repair in the imperative.
+func repairTitle(r fsm.Repair) string {
+	r.Digest = fmt.Sprintf("%.12s", strings.TrimPrefix(r.Digest, "sha256:"))
+	text := plantext.Repair(&r)
+	return strings.ToUpper(text[:1]) + text[1:]
 }

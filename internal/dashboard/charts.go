@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/internal/base/bytesize"
 )
 
 // chart is a current value and its history for the last hour.
@@ -94,25 +95,13 @@ func drawMemory(m api.Measured) chart {
 
 // room formats memory usage and its limit (0 for none) in the binary units that limits use.
 func room(used, limit float64) string {
-	number, unit := binary(used)
+	number, unit := bytesize.Compact(used)
 	if limit == 0 {
 		return number + " " + unit
 	}
-	most, of := binary(limit)
+	most, of := bytesize.Compact(limit)
 	if unit == of {
 		return number + " of " + most + " " + of
 	}
 	return number + " " + unit + " of " + most + " " + of
-}
-
-func binary(n float64) (number, unit string) {
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	i := 0
-	for n >= 1023.5 && i < len(units)-1 {
-		n, i = n/1024, i+1
-	}
-	if n >= 9.95 || i == 0 {
-		return fmt.Sprintf("%.0f", n), units[i]
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0"), units[i]
 }

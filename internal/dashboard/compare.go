@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
 )
 
 // comparePage shows the differences between two deployments of a project.
@@ -103,7 +104,7 @@ func sourceOf(d fsm.Deployment) map[string]string {
 	case d.Source.Image != nil:
 		out["image"], out["digest"] = d.Source.Image.Reference, d.Source.Image.Digest
 	default:
-		out["from"], out["upload"] = "an upload", fmt.Sprintf("%.12s, %s", strings.TrimPrefix(d.Source.Digest, "sha256:"), size(d.Source.Size))
+		out["from"], out["upload"] = "an upload", fmt.Sprintf("%.12s, %s", strings.TrimPrefix(d.Source.Digest, "sha256:"), bytesize.Format(d.Source.Size))
 	}
 	return out
 }

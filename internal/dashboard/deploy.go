@@ -143,7 +143,7 @@ func (f deployForm) request() (api.Deploy, error) {
 	if f.HealthPath != "" {
 		in.Spec.Health = &api.HealthSpec{Path: &f.HealthPath}
 	}
-	return in, in.Spec.Over(fsm.DefaultSpec()).Validate()
+	return in, in.Spec.WithDefaults().Validate()
 }
 
 // again returns the form that redeploys from the source of d. It keeps the live settings, or those of d if d is a preview or

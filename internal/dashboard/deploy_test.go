@@ -207,7 +207,7 @@ func TestThePlanOfAFolder(t *testing.T) {
 	}{
 		{`{"files":[{"path":".git/HEAD","size":9},{"path":"index.html","size":2000},{"path":"node_modules/x","size":9},{"path":"z.css","size":1}],
 			"texts":{".kontikiignore":"node_modules/","kontiki.yaml":"project: shop\nreplicas: 1\ndomains: www.example.org\nenv: {MODE: x}\n"}}`,
-			http.StatusOK, []string{"upload 2 files, 2.0 kB", `data-send="1-1,3-3"`, "replace #1", "add domain www.example.org", "add variable MODE", "run deployment #2 on n1<", `value="shop"`}},
+			http.StatusOK, []string{"upload 2 files, 2.0 KiB", `data-send="1-1,3-3"`, "replace #1", "add domain www.example.org", "add variable MODE", "run deployment #2 on n1<", `value="shop"`}},
 		{`{"size":12000000}`, http.StatusBadRequest, []string{"A project is required"}},
 		{`{"files":[{"path":"index.html","size":1}],"texts":{"kontiki.yaml":"project: shop\nenv_file: .env\n"}}`, http.StatusBadRequest, []string{"env_file is not read on a node"}},
 		{`{"files":[{"path":"a","size":1}],"texts":{"kontiki.yaml":"project: shop\nimage: nginx\n"}}`, http.StatusBadRequest, []string{"instead of the folder"}},

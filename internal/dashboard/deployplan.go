@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/config"
 	"kontiki/internal/plantext"
 	"kontiki/internal/source"
@@ -104,7 +105,7 @@ func (f deployForm) look(list *listing) (l uploadInfo, err error) {
 		l.content.Upload = "the selected folder or archive"
 		return l, nil
 	case len(list.Files) == 0 && list.Size > 0:
-		l.content.Upload = fmt.Sprintf("%s, %s", f.Name, size(list.Size))
+		l.content.Upload = fmt.Sprintf("%s, %s", f.Name, bytesize.Format(list.Size))
 		return l, nil
 	}
 	folder := source.Listing{Name: cmp.Or(f.Name, "the folder"), Texts: map[string][]byte{}}
@@ -138,7 +139,7 @@ func (f deployForm) look(list *listing) (l uploadInfo, err error) {
 	case chosen.Dockerfile != "":
 		l.kind = fsm.ArtifactImage
 	}
-	l.content.Upload, l.content.Warnings = fmt.Sprintf("%s, %s", count(len(chosen.Files), "file", "files"), size(bytes)), chosen.Warnings
+	l.content.Upload, l.content.Warnings = fmt.Sprintf("%s, %s", count(len(chosen.Files), "file", "files"), bytesize.Format(bytes)), chosen.Warnings
 	text, _ := folder.ProjectFile()
 	l.listed, l.hasFile, l.send = true, text != nil, places(folder.Files, chosen.Files)
 	return l, nil

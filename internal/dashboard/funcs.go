@@ -11,6 +11,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
 )
 
 // words are the template functions.
@@ -21,7 +22,7 @@ var words = template.FuncMap{
 	"day":   func(t fsm.Time) string { return t.Std().Format("2 Jan 2006") },
 	"now":   clock, "asset": assetURL,
 	"plain": func(s any) string { return strings.ReplaceAll(fmt.Sprint(s), "_", " ") },
-	"size":  size, "took": took, "lasted": func(m fsm.Millis) string { return took(m.Std()) }, "sentence": sentence, "what": what, "why": why, "source": origin, "number": number,
+	"size":  bytesize.Format, "took": took, "lasted": func(m fsm.Millis) string { return took(m.Std()) }, "sentence": sentence, "what": what, "why": why, "source": origin, "number": number,
 	"lasts": func(from, to fsm.Time) string { return took(time.Duration(to-from) * time.Millisecond) },
 	"roles": func() []string {
 		return []string{"", string(fsm.Viewer), string(fsm.Deployer), string(fsm.Operator), string(fsm.Admin)}
@@ -70,17 +71,6 @@ func took(d time.Duration) string {
 		return fmt.Sprintf("%d:%02d", int(d.Minutes()), int(d.Seconds())%60)
 	}
 	return fmt.Sprintf("%d:%02d:%02d", int(d.Hours()), int(d.Minutes())%60, int(d.Seconds())%60)
-}
-
-func size(n int64) string {
-	unit, value := 0, float64(n)
-	for value >= 1000 && unit < 4 {
-		unit, value = unit+1, value/1000
-	}
-	if unit == 0 || value >= 10 {
-		return fmt.Sprintf("%.0f %s", value, []string{"B", "kB", "MB", "GB", "TB"}[unit])
-	}
-	return fmt.Sprintf("%.1f %s", value, []string{"B", "kB", "MB", "GB", "TB"}[unit])
 }
 
 // sentence capitalizes a message and ends it with a period.

@@ -101,7 +101,7 @@ func TestANodeWithItsPlans(t *testing.T) {
 	wants(t, "/nodes/n1?remove=plan", body, "<span>1 container</span>", "data of shop", "Back up their data first", "kontiki peers remove n1</code>")
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level7}, fsm.VolumesKeep{Project: "shop", Kept: []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("a", 64), Size: 3 << 20, Names: []string{"data"}, From: "old", Holder: "n2"}}})
 	_, body = c.get(t, "/nodes/n2?remove=plan")
-	wants(t, "/nodes/n2?remove=plan", body, "Data lost", "3.1 MB of shop", `name="kept"`, "kontiki peers remove n2 --discard-kept-volumes")
+	wants(t, "/nodes/n2?remove=plan", body, "Data lost", "3.0 MiB of shop", `name="kept"`, "kontiki peers remove n2 --discard-kept-volumes")
 	cookie, sure := c.signIn(t), url.Values{"sure": {"yes"}}
 	if res, _ := c.order(t, cookie, "/nodes/n2/remove", sure); res.StatusCode != http.StatusConflict {
 		t.Errorf("a removal that does not say what is lost: %s", res.Status)

@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/plantext"
 	"kontiki/inventory"
 )
 
@@ -232,7 +233,7 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 	for r := range o.State.Repairs() {
 		if r.State == fsm.StepPending && r.Attempt > rules.RepairAttempts {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "repair_failing", Object: r.ID, Project: r.Project,
-				Message: fmt.Sprintf("%s cannot %s: %s; tried %s", r.Node, repairText(r), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node})
+				Message: fmt.Sprintf("%s cannot %s: %s; tried %s", r.Node, plantext.Repair(r), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node})
 		}
 		mends := r.Kind == fsm.RepairRestart || r.Kind == fsm.RepairPlace
 		if mends && r.State != fsm.StepAbandoned && o.now()-r.OrderedAt <= fsm.Time(rules.RestartsWithin) {
@@ -264,27 +265,6 @@ func restartLoop(i instance, count string) api.Alert {
 	return api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: i.project, Project: i.project,
 		Message: fmt.Sprintf("project %s was restarted %s on node %s", i.project, count, i.node),
 		Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or roll back: kontiki rollback %s", i.project, i.project)}
-}
-
-// repairText describes a repair as a verb phrase, as in "n2 cannot run shop".
-func repairText(r *fsm.Repair) string {
-	switch r.Kind {
-	case fsm.RepairPlace:
-		return "run " + r.Project
-	case fsm.RepairRestart:
-		return "restart " + r.Project
-	case fsm.RepairRetire:
-		return "stop the replaced containers of " + r.Project
-	case fsm.RepairCleanup:
-		return "remove an old deployment of " + r.Project
-	case fsm.RepairForget:
-		return "remove the files of the deleted project " + r.Project
-	case fsm.RepairFetchBlob:
-		return "fetch blob " + r.Digest
-	case fsm.RepairDropBlob:
-		return "remove blob " + r.Digest
-	}
-	return "remove " + r.Object
 }
 
 // withoutCode strips the error code that nodes prefix to a repair's message.

@@ -265,11 +265,3 @@ func TestOverflowIsAnAlertUntilTheMirrorIsPastIt(t *testing.T) {
 		}
 	}
 }
-
-func TestARepairOfABlobIsNamedByItsDigest(t *testing.T) {
-	for kind, want := range map[fsm.RepairKind]string{fsm.RepairFetchBlob: "fetch blob sha256:ab", fsm.RepairDropBlob: "remove blob sha256:ab"} {
-		if got := repairText(&fsm.Repair{Kind: kind, Digest: "sha256:ab", Object: "damaged"}); got != want {
-			t.Errorf("%s is %q", kind, got)
-		}
-	}
-}

@@ -1,4 +1,5 @@
-// Package plantext compares a deployment with the live one, and renders plans for the command line and the dashboard.
+// Package plantext compares a deployment with the live one, and renders plans and repairs for the command line, the
+// dashboard and alerts.
 package plantext
 
 import (

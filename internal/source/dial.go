@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/netguard"
 )
 
@@ -112,18 +112,8 @@ func (g *guard) took(n int) error {
 func (g *guard) received() int64 { return g.limit - g.left.Load() }
 
 func tooLarge(format string, limit int64) error {
-	return errs.New(errs.TooLarge, format, sizeText(limit)).
+	return errs.New(errs.TooLarge, format, bytesize.Format(limit)).
 		WithHint("an administrator can change the limit: kontiki settings set sources.limit=<bytes>")
-}
-
-func sizeText(n int64) string {
-	switch {
-	case n >= 1<<30 && n%(1<<30) == 0:
-		return strconv.FormatInt(n>>30, 10) + " GiB"
-	case n >= 1<<20:
-		return strconv.FormatFloat(float64(n)/(1<<20), 'f', 1, 64) + " MiB"
-	}
-	return strconv.FormatInt(n, 10) + " bytes"
 }
 
 type meteredConn struct {

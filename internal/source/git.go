@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
 )
@@ -176,7 +177,7 @@ func (c *clone) run() (*GitTree, error) {
 		return nil, err
 	}
 	tree.Commit, tree.dir = repo.commit.String(), c.dir
-	c.progressf("packed %d files, %s", tree.Files, sizeText(tree.Bytes))
+	c.progressf("packed %d files, %s", tree.Files, bytesize.Format(tree.Bytes))
 	return tree, nil
 }
 

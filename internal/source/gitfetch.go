@@ -19,6 +19,7 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
 )
 
@@ -193,7 +194,7 @@ func (c *clone) receive(r remote, dir string, req *packp.UploadPackRequest, w wa
 	if err != nil {
 		return nil, nil, err
 	}
-	c.progressf("%s is commit %s; %s received", w.what, commit.Hash, sizeText(c.guard.received()))
+	c.progressf("%s is commit %s; %s received", w.what, commit.Hash, bytesize.Format(c.guard.received()))
 	return commit, s, nil
 }
 

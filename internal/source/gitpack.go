@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
 )
 
@@ -149,7 +150,7 @@ func (l *layout) place(name string, n *treeNode, within []*treeNode) error {
 	}
 	limits := l.clone.Limits
 	if l.bytes += n.size; l.bytes > limits.Bytes {
-		return errs.New(errs.TooLarge, "the commit's files exceed %s in total", sizeText(limits.Bytes)).
+		return errs.New(errs.TooLarge, "the commit's files exceed %s in total", bytesize.Format(limits.Bytes)).
 			WithHint("deploy from a smaller repository, or exclude files with %s", ignoreFile)
 	}
 	if l.files = append(l.files, placed{name, n}); len(l.files) > limits.Files {

@@ -16,6 +16,7 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
 )
 
@@ -95,7 +96,7 @@ func (c *clone) checkAllowed(f *os.File) error {
 			}
 		}
 		if h.Length > maxObject || h.Type.IsDelta() && start.target() > maxObject {
-			return errs.New(errs.TooLarge, "the repository has a file larger than %s", sizeText(maxObject)).
+			return errs.New(errs.TooLarge, "the repository has a file larger than %s", bytesize.Format(maxObject)).
 				WithHint("keep large files in git LFS and deploy with LFS, or upload the folder")
 		}
 	}
@@ -198,7 +199,7 @@ func (p *progressReader) Read(b []byte) (int, error) {
 	}
 	n, err := p.r.Read(b)
 	if p.sum += int64(n); p.sum >= p.next {
-		p.clone.progressf("%s received", sizeText(p.sum))
+		p.clone.progressf("%s received", bytesize.Format(p.sum))
 		p.next += progressInterval
 	}
 	return n, err

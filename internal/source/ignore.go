@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/textfile"
 )
 
@@ -94,7 +95,7 @@ func mustParse(lines ...string) ignores {
 
 func parseIgnores(b []byte) (ignores, error) {
 	if len(b) > maxTextSize {
-		return ignores{}, errs.New(errs.Invalid, "%s is longer than %s", ignoreFile, sizeText(maxTextSize)).WithField(ignoreFile).WithHint("make it shorter")
+		return ignores{}, errs.New(errs.Invalid, "%s is longer than %s", ignoreFile, bytesize.Format(maxTextSize)).WithField(ignoreFile).WithHint("make it shorter")
 	}
 	b, err := textfile.Decode(ignoreFile, b)
 	if err != nil {

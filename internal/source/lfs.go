@@ -20,6 +20,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
 )
 
@@ -94,12 +95,12 @@ func (c *clone) fetchLFS(r *repo, root *treeNode) error {
 	var sum int64
 	for o := range pointers {
 		if sum += o.Size; sum < 0 || sum > c.Limits.Bytes {
-			return errs.New(errs.TooLarge, "the LFS files of %s exceed %s in total", r.url, sizeText(c.Limits.Bytes)).
+			return errs.New(errs.TooLarge, "the LFS files of %s exceed %s in total", r.url, bytesize.Format(c.Limits.Bytes)).
 				WithField("git.lfs").WithHint("deploy without LFS, or from a smaller repository")
 		}
 		objects = append(objects, o)
 	}
-	c.progressf("downloading %d LFS files, %s", len(objects), sizeText(sum))
+	c.progressf("downloading %d LFS files, %s", len(objects), bytesize.Format(sum))
 	err = r.lfs.get(c.ctx, objects, func(o lfsObject, content io.Reader) error { return keepLFS(c.ctx, dir, o, content) })
 	if err != nil {
 		return err

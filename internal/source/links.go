@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
 )
 
 // Reasons for rejecting a symbolic link in a site.
@@ -239,5 +240,5 @@ func (s Survey) linkedTexts(ctx context.Context, file *os.File, format Format, t
 }
 
 func tooLong(name string) error {
-	return errs.New(errs.Invalid, "%s is longer than %s", name, sizeText(maxTextSize)).WithField(name).WithHint("make it shorter")
+	return errs.New(errs.Invalid, "%s is longer than %s", name, bytesize.Format(maxTextSize)).WithField(name).WithHint("make it shorter")
 }

@@ -1,0 +1,25 @@
+package api
+
+import "kontiki/fsm"
+
+// WithDefaults returns the complete spec that s describes on its own: the fields that it sets, and the default for
+// every other field. Like Over, it does not apply Env.
+func (s Spec) WithDefaults() fsm.Spec { return s.Over(fsm.DefaultSpec()) }
+
+// OverFile returns the spec of d once its project file is read, without variables, and where its settings came from. s is
+// the request that created d. From lowest to highest precedence the layers are: the spec of d without what an earlier project
+// file set, the new file, inherited overrides of the earlier file, and s.
+func (s Spec) OverFile(file Spec, d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
+	defaults := fsm.DefaultSpec()
+	withFile := file.Over(d.Spec.WithKeys(defaults, d.SetBy.Keys(fsm.SetByFile)...))
+	spec := s.Over(withFile.WithKeys(d.Spec, d.SetBy.Keys(fsm.SetByRequest)...))
+	spec.Env = nil
+	setBy := fsm.SetBy{}
+	for _, key := range file.WithDefaults().ChangedKeys(defaults) {
+		setBy[key] = fsm.SetByFile
+	}
+	for _, key := range spec.ChangedKeys(withFile) {
+		setBy[key] = fsm.SetByRequest
+	}
+	return spec, setBy
+}
