@@ -19,7 +19,7 @@ const (
 	heartbeat = 5 * time.Second
 )
 
-// Watch calls tell for each change, one at a time, until ctx is done. It also invalidates cached endpoints, so that no
+// Watch calls notify for each change, one at a time, until ctx is done. It also invalidates cached endpoints, so that no
 // request goes to a port that another container has taken over.
 func (e *Engine) Watch(ctx context.Context, notify func(engine.Change)) {
 	lost := "" // why the event stream failed
