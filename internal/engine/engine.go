@@ -45,7 +45,7 @@ type Engine interface {
 	// SweepPulls cleans up the pulls of a killed process, before the agent starts. needed is called with all names of
 	// an image and reports whether a deployment needs it.
 	SweepPulls(ctx context.Context, needed func(names []string) bool) error
-	// Tidy periodically cleans up after interrupted builds and pulls, until ctx is done.
+	// CollectGarbage periodically cleans up after interrupted builds and pulls, until ctx is done.
 	CollectGarbage(ctx context.Context, needed func(names []string) bool)
 	// Watch calls notify for each change, one at a time, until ctx is done.
 	Watch(ctx context.Context, notify func(Change))
