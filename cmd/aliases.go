@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -23,8 +24,11 @@ var verbs = map[string]string{"settings get": "list", "env unset": "remove", "to
 // listings are the commands that print a list and have no list subcommand. They accept list and ls as a redundant argument.
 var listings = []string{"alerts", "audit", "removals", "repairs", "stuck"}
 
+// projectListings are like listings, but also take a project as an optional argument.
+var projectListings = []string{"deployments", "previews"}
+
 // listedByPlural are the commands that run their list subcommand when they are called by their plural without arguments.
-var listedByPlural = []string{"backup", "node", "token"}
+var listedByPlural = []string{"backup", "channel", "credential", "node", "token"}
 
 // shorthands are the one-letter forms of flags, on every command that has the flag.
 var shorthands = map[string]string{"yes": "y", "project": "p"}
@@ -52,6 +56,8 @@ func (a *app) addConventions(parent *cobra.Command) {
 		switch path := commandPath(c); {
 		case slices.Contains(listings, path):
 			acceptListArgument(c)
+		case slices.Contains(projectListings, path):
+			a.acceptListBeforeProject(c)
 		case slices.Contains(listedByPlural, path):
 			listByPlural(c)
 		}
@@ -93,11 +99,42 @@ func addShorthands(c *cobra.Command) {
 func acceptListArgument(c *cobra.Command) {
 	validate := c.Args
 	c.Args = func(c *cobra.Command, args []string) error {
-		if len(args) == 1 && (args[0] == "list" || args[0] == "ls") {
+		if len(args) == 1 && startsWithList(args) {
 			return nil
 		}
 		return validate(c, args)
 	}
+}
+
+func startsWithList(args []string) bool {
+	return len(args) > 0 && (args[0] == "list" || args[0] == "ls")
+}
+
+// acceptListBeforeProject lets c take list or ls before its optional project. If the word is the only argument and a
+// project has that name, it means the project.
+func (a *app) acceptListBeforeProject(c *cobra.Command) {
+	validate, run := c.Args, c.RunE
+	c.Args = cobra.ArbitraryArgs
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if startsWithList(args) && (len(args) > 1 || c.Flags().Changed("project") || !a.projectExists(c.Context(), args[0])) {
+			args = args[1:]
+		}
+		if err := validate(c, args); err != nil {
+			return usageError(err, c, nil)
+		}
+		return run(c, args)
+	}
+}
+
+// projectExists reports whether the user can see a project. The command's own request reports any error.
+func (a *app) projectExists(ctx context.Context, name string) bool {
+	c, err := a.client()
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	_, err = c.Project(ctx, name)
+	return err == nil
 }
 
 func listByPlural(c *cobra.Command) {

@@ -1,12 +1,9 @@
 package cmd
 
 import (
-	"errors"
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
 	"kontiki/fsm"
@@ -47,6 +44,33 @@ func TestAliasesSendTheSameRequests(t *testing.T) {
 	}
 	k.run(ExitUsage, "usage shop -p other", "accepts at most 1 arg(s)")
 	k.run(ExitNotFound, "logs -p a/b", `cannot be "a/b"`)
+}
+
+func TestListIsAcceptedBeforeAnOptionalProject(t *testing.T) {
+	k := &fakeCluster{t: t}
+	lastRequest := func(args string) string {
+		k.run(ExitOK, args)
+		return k.asked[len(k.asked)-1]
+	}
+	for _, command := range projectListings {
+		k.project.Name = ""
+		for alias, original := range map[string]string{" list": "", " ls": "", " list shop": " shop", " ls -p shop": " shop"} {
+			if got, want := lastRequest(command+alias), lastRequest(command+original); got != want {
+				t.Errorf("%s%s requests %s, want %s", command, alias, got, want)
+			}
+		}
+		k.run(ExitUsage, command+" list a b", "accepts at most 1 arg(s)", "next: kontiki "+command+" --help")
+		k.project.Name = "list"
+		if got := lastRequest(command + " list"); !strings.Contains(got, "project=list") {
+			t.Errorf("with a project named list, %s list requests %s", command, got)
+		}
+	}
+}
+
+func TestProjectStatusShowsTheURL(t *testing.T) {
+	k := &fakeCluster{t: t, project: fsm.Project{Name: "shop", Active: "D1"}}
+	k.list.Items = []fsm.Deployment{{ID: "D1", Project: "shop", Number: 1, Progress: fsm.Progress{Status: fsm.StatusActive}}}
+	k.run(ExitOK, "status -p shop", "http://shop.example.org/")
 }
 
 func TestVersionFlag(t *testing.T) {
@@ -107,20 +131,4 @@ func TestLogsTail(t *testing.T) {
 		}
 	}
 	k.run(ExitUsage, "logs shop --tail -1", `--tail is "-1"`)
-}
-
-func TestRepeatedErrorsArePrintedOnce(t *testing.T) {
-	var out strings.Builder
-	a := &app{Env: Env{Err: &out}}
-	a.showError(errors.Join(errors.New("refused"), errors.New("refused"), errors.New("refused"), errors.New("timed out")))
-	if diff := cmp.Diff("kontiki: refused (repeated 3 times)\ntimed out\n", out.String()); diff != "" {
-		t.Error(diff)
-	}
-	out.Reset()
-	writeFailure(&out, "D1", &fsm.Failure{LogTail: []string{"start", "no database", "no database"}}, []string{"n1  crash", "n1  crash"})
-	for _, want := range []string{"| start\n    | no database (repeated 2 times)\n", "| n1  crash (repeated 2 times)\n"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("%q is not in:\n%s", want, &out)
-		}
-	}
 }

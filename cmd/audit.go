@@ -64,7 +64,7 @@ func (u *auditCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return printList(u.app, all, []string{"when", "who", "with", "from", "what", "object", "refused"}, auditRow)
+	return printList(u.app, all, []string{"when", "who", "with?", "from?", "what", "object", "refused"}, auditRow)
 }
 
 func auditRow(a fsm.Audit) []string {

@@ -35,7 +35,7 @@ func runBackupList(ctx context.Context, a *app) error {
 	for i, b := range all.Items {
 		rows[i] = []string{b.Name, backupState(b), day(b.At), size(b.Size), orDash(b.Node), b.To}
 	}
-	if err := a.table([]string{"backup", "state", "started", "size", "node", "destination"}, rows); err != nil {
+	if err := a.table([]string{"backup", "state", "started?", "size?", "node?", "destination"}, rows); err != nil {
 		return err
 	}
 	for _, b := range all.Items {

@@ -38,7 +38,7 @@ func runChannelList(ctx context.Context, a *app) error {
 		}
 		all = append(all, o)
 	}
-	return printList(a, all, []string{"channel", "kind", "to", "project", "events", "last message", "waiting", "problem"}, func(o api.Channel) []string {
+	return printList(a, all, []string{"channel", "kind", "to", "project?", "events?", "last message?", "waiting", "problem"}, func(o api.Channel) []string {
 		return []string{o.Name, string(o.Kind), channelTo(o), orDash(o.Project), strings.Join(o.Events, ","), age(o.Delivery.LastAt), fmt.Sprint(o.Waiting), orDash(o.Delivery.Error)}
 	})
 }

@@ -23,6 +23,7 @@ type cmdline struct {
 	env      map[string]string
 	in       string
 	terminal bool
+	screen   bool // standard output is a terminal
 	job      bool // no controlling terminal
 }
 
@@ -32,7 +33,7 @@ func (l cmdline) run(t *testing.T) (code int, out, problems string) {
 		l.env = merge(l.env, map[string]string{"HOME": t.TempDir()})
 	}
 	var stdout, stderr bytes.Buffer
-	code = Execute(t.Context(), l.args, Env{In: strings.NewReader(l.in), Out: &stdout, Err: &stderr, Terminal: l.terminal, Attended: !l.job,
+	code = Execute(t.Context(), l.args, Env{In: strings.NewReader(l.in), Out: &stdout, Err: &stderr, Terminal: l.terminal, Screen: l.screen, Attended: !l.job,
 		Getenv: func(key string) string { return l.env[key] }, Patience: 50 * time.Millisecond})
 	return code, stdout.String(), stderr.String()
 }

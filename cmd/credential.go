@@ -126,7 +126,7 @@ func runCredentialList(ctx context.Context, a *app) error {
 		}
 		all = append(all, o)
 	}
-	return printList(a, all, []string{"credential", "kind", "server", "username", "key", "changed", "projects"}, func(o fsm.Credential) []string {
+	return printList(a, all, []string{"credential", "kind", "server", "username?", "key?", "changed?", "projects"}, func(o fsm.Credential) []string {
 		return []string{o.Name, string(o.Kind), o.Server, orDash(o.Username), o.Secret.Key, age(o.UpdatedAt), cmp.Or(strings.Join(o.Projects, ","), "all")}
 	})
 }

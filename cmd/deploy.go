@@ -120,10 +120,8 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 	if err := d.showPlan(plan, content); err != nil {
 		return err
 	}
-	if d.app.Terminal && !d.app.json {
-		if err := d.app.confirm(d.yes, fmt.Sprintf("Deploy to project %s?", d.project)); err != nil {
-			return err
-		}
+	if err := d.app.confirmOnTerminal(d.yes, fmt.Sprintf("Deploy to project %s?", d.project)); err != nil {
+		return err
 	}
 	created, err := d.send(ctx, c, content, in)
 	if err != nil {

@@ -81,8 +81,11 @@ func (a *app) failed(ctx context.Context, c *client.Client, end fsm.Deployment) 
 // tailLines is the number of log lines shown for a failed container.
 const tailLines = 10
 
-// containerTail returns the last log lines of a failed deployment's containers. Errors are ignored, because the cause
-// of the failure is reported anyway.
+// countedLines is the number of log lines that are searched for repetitions.
+const countedLines = 1000
+
+// containerTail returns the last log lines of a failed deployment's containers, with repetitions collapsed. Errors are
+// ignored, because the cause of the failure is reported anyway.
 func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []string {
 	if !d.IsImage() {
 		return nil
@@ -92,18 +95,19 @@ func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []st
 	for {
 		part, err := c.ProjectLogs(ctx, d.Project, filter)
 		if err != nil {
-			return tail
+			break
 		}
 		for _, line := range part.Lines {
 			if !inLogTail(d.Failure, line.Line) {
 				tail = append(tail, line.Node+"  "+line.Line)
 			}
 		}
-		tail = tail[max(0, len(tail)-tailLines):]
+		tail = tail[max(0, len(tail)-countedLines):]
 		if filter.Cursor = part.Cursor; !part.More {
-			return tail
+			break
 		}
 	}
+	return collapsedTail(tail, tailLines)
 }
 
 // inLogTail reports whether line is already in the failure's log tail, which includes container output after a failed
@@ -239,7 +243,7 @@ func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 	if len(container) > 0 {
 		fmt.Fprintln(w, "  last container log lines:")
 	}
-	for _, line := range collapse(container) {
+	for _, line := range container {
 		fmt.Fprintf(w, "    | %s\n", line)
 	}
 	if f.Hint != "" {

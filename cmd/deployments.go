@@ -61,7 +61,7 @@ func (d *deploymentsCmd) run(ctx context.Context) error {
 	if !d.app.json && slices.ContainsFunc(found, moved) {
 		nodes = members(ctx, c)
 	}
-	head := []string{"deployment", "project", "number", "status", "phase", "progress", "nodes", "created"}
+	head := []string{"deployment", "project", "number", "status", "phase?", "progress?", "nodes?", "created"}
 	err = printList(d.app, found, head, func(o fsm.Deployment) []string {
 		return []string{o.ID, o.Project, fmt.Sprint(o.Number), d.status(o), string(o.Phase), fmt.Sprintf("%d %%", o.PhaseProgress), serving(o, nodes), age(o.CreatedAt)}
 	})

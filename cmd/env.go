@@ -135,7 +135,7 @@ func runEnvList(ctx context.Context, a *app, project string) error {
 	if a.json {
 		return a.printJSON(env)
 	}
-	return printList(a, slices.Concat(env.Items, env.Removed, env.Deployment), []string{"name", "key", "changed", "by", "note"}, func(v api.EnvName) []string {
+	return printList(a, slices.Concat(env.Items, env.Removed, env.Deployment), []string{"name", "key?", "changed", "by?", "note"}, func(v api.EnvName) []string {
 		var notes []string
 		if v.Key == "" {
 			notes = append(notes, "removed")

@@ -2,15 +2,18 @@ package cmd
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"kontiki/api"
 	"kontiki/errs"
 )
 
 type envApplyCmd struct {
 	app    *app
+	yes    bool
 	detach bool
 }
 
@@ -20,10 +23,13 @@ func newEnvApply(a *app) *cobra.Command {
 		Use: "apply <project>", Short: "Redeploy the live deployment with the current variables", Args: cobra.ExactArgs(1),
 		Long: `Redeploys the live deployment with the project's current variables. Nothing is pulled or built.
 
+On a terminal the command asks for confirmation if its plan removes something.
+
 Only the URL is written to standard output, or with --detach only the deployment ID.`,
 		Example: "  kontiki env set app LOG_LEVEL=debug\n  kontiki env apply app",
 		RunE:    func(c *cobra.Command, args []string) error { return e.run(c.Context(), args[0]) },
 	}
+	c.Flags().BoolVar(&e.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&e.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
@@ -36,6 +42,10 @@ func (e *envApplyCmd) run(ctx context.Context, project string) error {
 	switch plan, err := c.ApplyEnvPlan(ctx, project); {
 	case err == nil:
 		e.app.say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
+		removes := slices.ContainsFunc(plan.Changes, func(change api.PlanChange) bool { return change.Action == api.PlanRemove })
+		if err := e.app.confirmOnTerminal(e.yes || !removes, "Apply the variables to project "+project+"?"); err != nil {
+			return err
+		}
 	case errs.From(err).Field != "variables": // older nodes cannot plan this
 		return err
 	}

@@ -156,10 +156,10 @@ func (a *app) showError(err error) {
 		fmt.Fprintln(a.Err, string(line))
 		return
 	}
-	fmt.Fprintln(a.Err, "kontiki:", strings.Join(collapse(strings.Split(e.Message, "\n")), "\n"))
+	fmt.Fprintln(a.Err, a.errColor().paint(red, "kontiki:"), strings.Join(collapse(strings.Split(e.Message, "\n")), "\n"))
 	for _, step := range []string{e.Hint, next} {
 		if step != "" {
-			fmt.Fprintln(a.Err, "  next:", step)
+			fmt.Fprintln(a.Err, a.errColor().message("  next: "+step))
 		}
 	}
 }

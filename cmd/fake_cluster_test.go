@@ -33,6 +33,9 @@ type fakeCluster struct {
 	mirror  api.MirrorStatus
 	list    api.Page[fsm.Deployment]
 	logs    []api.LogLine
+
+	project  fsm.Project // the only project
+	rollback api.RollbackPlan
 }
 
 func (k *fakeCluster) env() map[string]string {
@@ -112,6 +115,16 @@ func (k *fakeCluster) env() map[string]string {
 		}
 		return n
 	}))
+	mux.HandleFunc("GET /api/cluster/settings", answer(func(*http.Request) any { return fsm.Settings{BaseDomain: "example.org"} }))
+	mux.HandleFunc("GET /api/projects/{name}", answer(func(r *http.Request) any {
+		if r.PathValue("name") != k.project.Name {
+			return errs.New(errs.NotFound, "no such project")
+		}
+		return k.project
+	}))
+	mux.HandleFunc("GET /api/deployments/{id}", answer(func(*http.Request) any { return k.list.Items[0] }))
+	mux.HandleFunc("GET /api/projects/{name}/rollback", answer(func(*http.Request) any { return k.rollback }))
+	mux.HandleFunc("POST /api/projects/{name}/rollback", answer(func(*http.Request) any { return fsm.Deployment{ID: "D2"} }))
 	s := httptest.NewServer(mux)
 	k.t.Cleanup(s.Close)
 	return map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}

@@ -80,7 +80,7 @@ func (g *gcCmd) print(found api.Garbage) error {
 	if g.app.json {
 		return g.app.printJSON(found)
 	}
-	head := []string{"deployment", "project", "number", "status", "size", "nodes", "reason"}
+	head := []string{"deployment?", "project", "number", "status?", "size", "nodes?", "reason"}
 	return printList(g.app, found.Items, head, func(o api.Collected) []string {
 		return []string{o.Deployment, o.Project, fmt.Sprint(o.Number), string(o.Status), size(o.Bytes), orDash(strings.Join(o.Nodes, " ")), o.Reason}
 	})

@@ -31,27 +31,8 @@ func wrapText(text string) string {
 	paragraphs := strings.Split(strings.TrimSpace(text), "\n\n")
 	for i, p := range paragraphs {
 		if !strings.HasPrefix(p, " ") && !strings.Contains(p, "\n ") {
-			paragraphs[i] = wrapParagraph(p)
+			paragraphs[i] = strings.Join(wrapWords(p, helpWidth), "\n")
 		}
 	}
 	return strings.Join(paragraphs, "\n\n")
-}
-
-func wrapParagraph(text string) string {
-	var out strings.Builder
-	column := 0
-	for i, word := range strings.Fields(text) {
-		switch width := len([]rune(word)); {
-		case i == 0:
-		case column+1+width > helpWidth:
-			out.WriteByte('\n')
-			column = 0
-		default:
-			out.WriteByte(' ')
-			column++
-		}
-		out.WriteString(word)
-		column += len([]rune(word))
-	}
-	return out.String()
 }

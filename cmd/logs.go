@@ -198,6 +198,9 @@ func (l *logsCmd) printLine(line api.LogLine) error {
 	}
 	text := line.Line
 	if l.app.Screen {
+		if !l.app.colorAllowed() {
+			text = colorCodes.ReplaceAllString(text, "")
+		}
 		text = forTerminal(text)
 	}
 	_, err := fmt.Fprintf(l.app.Out, "%s  %-8s %-17s %s\n", clock(line.At), line.Node, what, text)

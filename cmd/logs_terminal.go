@@ -6,13 +6,11 @@ import (
 	"unicode"
 )
 
-// colours matches escape sequences that only change the color or style of text, except the one that hides it.
-var colours = func() *regexp.Regexp {
+// colorCodes matches escape sequences that only change the color or style of text, except the one that hides it.
+var colorCodes = func() *regexp.Regexp {
 	const one = `(?:0?[0-7]|2[1-79]|[34][0-79]|9[0-7]|10[0-7]|[34]8;5;\d{1,3}|[34]8;2;\d{1,3};\d{1,3};\d{1,3})`
 	return regexp.MustCompile(`\x1b\[(?:` + one + `(?:;` + one + `)*)?m`)
 }()
-
-const plainAgain = "\x1b[0m"
 
 // forTerminal makes a log line safe for a terminal. Colors are kept and reset at the end of the line; all other control
 // characters are replaced with visible symbols.
@@ -20,20 +18,20 @@ func forTerminal(line string) string {
 	line = strings.TrimSuffix(line, "\r")
 	var out strings.Builder
 	from := 0
-	for _, at := range colours.FindAllStringIndex(line, -1) {
-		out.WriteString(harmless(line[from:at[0]]))
+	for _, at := range colorCodes.FindAllStringIndex(line, -1) {
+		out.WriteString(escapeControls(line[from:at[0]]))
 		out.WriteString(line[at[0]:at[1]])
 		from = at[1]
 	}
-	out.WriteString(harmless(line[from:]))
+	out.WriteString(escapeControls(line[from:]))
 	if from > 0 {
-		out.WriteString(plainAgain)
+		out.WriteString(resetStyle)
 	}
 	return out.String()
 }
 
-// harmless replaces control characters with their Unicode control pictures.
-func harmless(text string) string {
+// escapeControls replaces control characters with their Unicode control pictures.
+func escapeControls(text string) string {
 	const pictures, deleted = 0x2400, 0x2421
 	return strings.Map(func(r rune) rune {
 		switch {

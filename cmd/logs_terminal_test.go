@@ -19,7 +19,7 @@ func TestWhatATerminalGetsOfALog(t *testing.T) {
 	} {
 		for _, terminal := range []bool{true, false} {
 			var out bytes.Buffer
-			l := logsCmd{keep: -1, app: &app{Env: Env{Out: &out, Screen: terminal}}}
+			l := logsCmd{keep: -1, app: &app{Env: Env{Out: &out, Screen: terminal, Getenv: func(string) string { return "" }}}}
 			if err := l.printLine(api.LogLine{Node: "n1", Stream: "stdout", Line: line}); err != nil {
 				t.Fatal(err)
 			}

@@ -65,7 +65,7 @@ func TestBadConfigurationNamesFileLineAndKey(t *testing.T) {
 		{"unknown key", good + "ingres_addr: :80\n", ":3:ingres_addr: unknown key", "did you mean ingress_addr?"},
 		{"key like no other", good + "colour: blue\n", ":3:colour: unknown key", "the keys are: data, node,"},
 		{"key twice", good + "node: n2\n", "node", ""},
-		{"bad node name", "data: /d\nnode: N_1\n", `:2:node: "N_1" cannot be the name of a node`, "lower-case"},
+		{"bad node name", "data: /d\nnode: N_1\n", `:2:node: "N_1" is not a valid node name`, "lower-case"},
 		{"not an address", good + "api_addr: 7400\n", `:3:api_addr: "7400" is not a listen address`, "host:port"},
 		{"port too high", good + "api_addr: :70000\n", ":3:api_addr", "0 to 65535"},
 		{"one port used twice", good + "api_addr: :9000\n\ningress_addr: 127.0.0.1:9000\n", ":5:ingress_addr: port 9000 is already used by", ":3:api_addr"},

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"text/tabwriter"
 	"time"
 	"unicode"
 
@@ -18,7 +17,7 @@ import (
 // say prints a message to standard error, unless --json is set.
 func (a *app) say(format string, args ...any) {
 	if !a.json {
-		fmt.Fprintln(a.Err, visible(fmt.Sprintf(format, args...)))
+		fmt.Fprintln(a.Err, a.errColor().message(visible(fmt.Sprintf(format, args...))))
 	}
 }
 
@@ -48,24 +47,6 @@ func (a *app) printJSON(v any) error {
 	enc := json.NewEncoder(a.Out)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(v); err != nil {
-		return fmt.Errorf("write output: %w", err)
-	}
-	return nil
-}
-
-// table writes aligned columns to standard output.
-func (a *app) table(head []string, rows [][]string) error {
-	w := tabwriter.NewWriter(a.Out, 0, 8, 2, ' ', 0)
-	if head != nil {
-		fmt.Fprintln(w, strings.ToUpper(strings.Join(head, "\t")))
-	}
-	for _, row := range rows {
-		for i, cell := range row {
-			row[i] = visible(strings.ReplaceAll(cell, "\n", " "))
-		}
-		fmt.Fprintln(w, strings.Join(row, "\t"))
-	}
-	if err := w.Flush(); err != nil {
 		return fmt.Errorf("write output: %w", err)
 	}
 	return nil
@@ -121,6 +102,11 @@ func (a *app) confirm(yes bool, question string) error {
 	return &exitError{code: ExitFailed, err: fmt.Errorf("aborted: nothing was changed")}
 }
 
+// confirmOnTerminal is like confirm for commands that scripts run without --yes. It asks only on a terminal, and never with --json.
+func (a *app) confirmOnTerminal(yes bool, question string) error {
+	return a.confirm(yes || !a.Terminal || a.json, question)
+}
+
 // age formats the time since t, such as "5m ago".
 func age(t fsm.Time) string {
 	if t == 0 {
@@ -145,21 +131,6 @@ func count(n int, one, many string) string {
 		return "1 " + one
 	}
 	return fmt.Sprintf("%d %s", n, many)
-}
-
-// collapse replaces each run of identical lines with one line and a count.
-func collapse(lines []string) (out []string) {
-	for len(lines) > 0 {
-		line, n := lines[0], 1
-		for n < len(lines) && lines[n] == line && line != "" {
-			n++
-		}
-		if n > 1 {
-			line += fmt.Sprintf(" (repeated %d times)", n)
-		}
-		out, lines = append(out, line), lines[n:]
-	}
-	return out
 }
 
 func orDash(s string) string {

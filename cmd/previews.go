@@ -46,7 +46,7 @@ func runPreviews(ctx context.Context, a *app, project string) error {
 			kept = append(kept, d)
 		}
 	}
-	return printList(a, kept, []string{"deployment", "project", "number", "label", "nodes", "created", "url"}, func(d fsm.Deployment) []string {
+	return printList(a, kept, []string{"deployment", "project?", "number?", "label?", "nodes?", "created?", "url"}, func(d fsm.Deployment) []string {
 		url := "" // a worker has no URL
 		if d.Listens() {
 			url = siteURL(releaseHost(d, settings), peers.Items)

@@ -51,10 +51,11 @@ func (b *bar) clear() {
 
 // watcher prints a deployment's events, with a progress bar below them on a terminal.
 type watcher struct {
-	app *app
-	mu  sync.Mutex // guards the fields below and the output
-	bar *bar
-	at  api.Event // the latest event
+	app    *app
+	mu     sync.Mutex // guards the fields below and the output
+	bar    *bar
+	at     api.Event // the latest event
+	errors repeatedErrors
 }
 
 func (w *watcher) event(e api.Event) error {
@@ -76,7 +77,7 @@ func (w *watcher) event(e api.Event) error {
 // line prints a permanent line.
 func (w *watcher) line(l fsm.Event) {
 	w.bar.clear()
-	fmt.Fprintf(w.app.Err, "%s %3d %%  %-17s %-8s %s\n", clock(l.At), l.Progress, l.Phase, l.Node, l.Message)
+	fmt.Fprintf(w.app.Err, "%s %3d %%  %-17s %-8s %s\n", clock(l.At), l.Progress, l.Phase, l.Node, w.errors.shorten(l.Message))
 }
 
 // step prints a build step of the current phase.

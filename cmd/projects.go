@@ -42,7 +42,7 @@ func runProjects(ctx context.Context, a *app) error {
 		}
 		failed[p.Name] = len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed
 	}
-	return printList(a, all, []string{"project", "health", "active", "deployments", "domains", "changed"}, func(p fsm.Project) []string {
+	return printList(a, all, []string{"project", "health", "active?", "deployments?", "domains", "changed?"}, func(p fsm.Project) []string {
 		made := max(p.NextNumber, 1) - 1
 		health := orDash(string(p.Health.Status))
 		if failed[p.Name] {

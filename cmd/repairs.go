@@ -49,7 +49,7 @@ func (r *repairsCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return printList(r.app, all, []string{"ordered", "kind", "node", "what", "state", "took", "attempt", "reason", "message"}, repairRow)
+	return printList(r.app, all, []string{"ordered", "kind", "node", "what", "state", "took?", "attempt?", "reason?", "message"}, repairRow)
 }
 
 func repairRow(r fsm.Repair) []string {

@@ -52,10 +52,8 @@ func (r *rollbackCmd) run(ctx context.Context, name string) error {
 	if err := r.showPlan(plan); err != nil {
 		return err
 	}
-	if r.app.Terminal && !r.app.json {
-		if err := r.app.confirm(r.yes, fmt.Sprintf("Roll project %s back?", plan.Project)); err != nil {
-			return err
-		}
+	if err := r.app.confirmOnTerminal(r.yes, fmt.Sprintf("Roll project %s back?", plan.Project)); err != nil {
+		return err
 	}
 	made, err := c.Rollback(ctx, plan.Project, plan.Target.ID)
 	if err != nil {

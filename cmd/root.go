@@ -18,13 +18,15 @@ import (
 
 // Env is the environment that a command runs in. Tests supply their own.
 type Env struct {
-	In       io.Reader
-	Out, Err io.Writer
-	Getenv   func(string) string
-	Terminal bool          // interactive: prompts and progress bars can be used
-	Screen   bool          // Out is a terminal
-	Attended bool          // the process has a controlling terminal, even if its input and output are redirected
-	Patience time.Duration // how long to keep trying to reach a node; 0 means 5 s
+	In        io.Reader
+	Out, Err  io.Writer
+	Getenv    func(string) string
+	Terminal  bool          // interactive: prompts and progress bars can be used
+	Screen    bool          // Out is a terminal
+	Width     int           // of that terminal, in columns; 0 if unknown
+	ErrScreen bool          // Err is a terminal
+	Attended  bool          // the process has a controlling terminal, even if its input and output are redirected
+	Patience  time.Duration // how long to keep trying to reach a node; 0 means 5 s
 	// Roots are the CAs that are trusted without a fingerprint; nil for the system's.
 	Roots *x509.CertPool
 	// Browse opens an address in a browser; nil when there is none.
@@ -54,6 +56,8 @@ func Main() int {
 	terminal := term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd()))
 	env := Env{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv, Terminal: terminal, Screen: term.IsTerminal(int(os.Stdout.Fd())),
 		SystemConfig: "/etc/kontiki/kontiki.yaml"}
+	env.ErrScreen = term.IsTerminal(int(os.Stderr.Fd()))
+	env.Width, _, _ = term.GetSize(int(os.Stdout.Fd())) // 0 without a terminal
 	if tty, err := os.Open("/dev/tty"); err == nil {
 		env.Attended = true
 		_ = tty.Close() // nothing was written

@@ -40,22 +40,6 @@ func settingsHelp() string {
 	return strings.TrimRight(out.String(), "\n")
 }
 
-// wrapWords breaks text into lines of at most width characters.
-func wrapWords(text string, width int) []string {
-	lines := []string{""}
-	for _, word := range strings.Fields(text) {
-		switch last := &lines[len(lines)-1]; {
-		case *last == "":
-			*last = word
-		case len(*last)+1+len(word) <= width:
-			*last += " " + word
-		default:
-			lines = append(lines, word)
-		}
-	}
-	return lines
-}
-
 // fromFile converts acme_ca_file=<path> to the acme_ca setting by reading the file. Other settings are returned
 // unchanged.
 func fromFile(name, text string) (setting, value string, err error) {

@@ -85,7 +85,7 @@ type clusterStatus struct {
 
 func (a *app) printAlerts(alerts []api.Alert) {
 	for _, one := range alerts {
-		fmt.Fprintf(a.Out, "\n%s: %s\n", one.Severity, visible(one.Message))
+		fmt.Fprintf(a.Out, "\n%s %s\n", a.outColor().message(one.Severity+":"), visible(one.Message))
 		if one.Hint != "" {
 			fmt.Fprintf(a.Out, "  next: %s\n", visible(one.Hint))
 		}
@@ -259,7 +259,7 @@ func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string)
 	return nil
 }
 
-var stepsHead = []string{"phase", "node", "attempt", "state", "term", "took", "message"}
+var stepsHead = []string{"phase", "node", "attempt?", "state", "term?", "took", "message"}
 
 func stepRows(steps []fsm.Step) [][]string {
 	rows := make([][]string, len(steps))
@@ -291,7 +291,7 @@ func triedRows(events []fsm.Event) [][]string {
 	return rows
 }
 
-var peersHead = []string{"node", "role", "state", "health", "reachable", "index", "lag", "engine", "version", "api", "ingress"}
+var peersHead = []string{"node", "role", "state", "health", "reachable", "index?", "lag?", "engine?", "version?", "api?", "ingress?"}
 
 func peerRows(peers []api.Peer) [][]string {
 	rows := make([][]string, len(peers))

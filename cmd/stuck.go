@@ -29,7 +29,7 @@ func runStuck(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	head := []string{"deployment", "project", "phase", "attempt", "nodes", "idle", "limit", "times"}
+	head := []string{"deployment", "project", "phase", "attempt?", "nodes?", "idle", "limit?", "times?"}
 	return printList(a, found, head, func(d api.StuckDeployment) []string {
 		return []string{d.Deployment, d.Project, string(d.Phase), fmt.Sprint(d.Attempt), orDash(strings.Join(d.Nodes, " ")),
 			d.Idle.Std().String(), d.Limit.Std().String(), fmt.Sprint(d.Times)}

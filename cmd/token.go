@@ -203,7 +203,7 @@ func runTokenList(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	return printList(a, all, []string{"token", "name", "role", "created", "revoked", "owner", "expires", "last used"}, func(t fsm.Token) []string {
+	return printList(a, all, []string{"token", "name", "role", "created?", "revoked", "owner?", "expires?", "last used?"}, func(t fsm.Token) []string {
 		expires := "-"
 		if t.ExpiresAt != 0 {
 			expires = t.ExpiresAt.Std().Local().Format(time.DateTime)

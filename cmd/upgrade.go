@@ -276,7 +276,7 @@ func (u *upgradeCmd) showPlan(p *upgrade.Plan) error {
 		}
 		rows[i] = []string{fmt.Sprint(i + 1), t.Node, orDash(t.Role), orDash(t.Version), state, t.Ready}
 	}
-	if err := u.app.table([]string{"order", "node", "role", "version", "state", "readiness URL"}, rows); err != nil {
+	if err := u.app.table([]string{"order", "node", "role?", "version?", "state", "readiness URL"}, rows); err != nil {
 		return err
 	}
 	u.app.say("\n  Upgrade one node at a time, in this order. Wait for each node's readiness URL to return 200 before you continue.")

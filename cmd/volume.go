@@ -44,7 +44,7 @@ func (a *app) showVolumes(project string, volumes api.Volumes) error {
 	}
 	if len(rows) == 0 {
 		a.say("No volumes are recorded for project %s.", project)
-	} else if err := a.table([]string{"volume", "node", "path", "status", "reason"}, rows); err != nil {
+	} else if err := a.table([]string{"volume", "node", "path?", "status", "reason"}, rows); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Status == api.VolumeMissing }) {

@@ -1,0 +1,44 @@
+package cmd
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/api"
+)
+
+func TestColorIsOnlyForTerminalsThatAllowIt(t *testing.T) {
+	const colored = "\x1b[1mPROJECT\x1b[0m  \x1b[1mHEALTH\x1b[0m\nfailed   \x1b[32mhealthy\x1b[0m\n" +
+		"  \x1b[31m-\x1b[0m remove A\n" + "\x1b[31mkontiki:\x1b[0m refused\n  \x1b[1mnext:\x1b[0m retry\n"
+	for _, tt := range []struct {
+		name   string
+		screen bool
+		vars   map[string]string
+		color  bool
+	}{
+		{"terminal", true, nil, true}, {"pipe", false, nil, false},
+		{"NO_COLOR", true, noColor, false}, {"dumb terminal", true, map[string]string{"TERM": "dumb"}, false},
+	} {
+		var out, log strings.Builder
+		a := &app{Env: Env{Out: &out, Err: &out, Screen: tt.screen, ErrScreen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}}
+		if err := a.table([]string{"project", "health"}, [][]string{{"failed", "healthy"}}); err != nil {
+			t.Fatal(err)
+		}
+		a.say("  - remove A")
+		a.showError(usage("retry", "refused"))
+		want := colored
+		if !tt.color {
+			want = colorCodes.ReplaceAllString(want, "")
+		}
+		if out.String() != want {
+			t.Errorf("%s: got %q, want %q", tt.name, &out, want)
+		}
+		a.Out = &log
+		if err := (&logsCmd{app: a, keep: -1}).printLine(api.LogLine{Line: "\x1b[32mgreen"}); err != nil {
+			t.Fatal(err)
+		}
+		if kept := colorCodes.MatchString(log.String()); kept != (tt.color || !tt.screen) { // a pipe gets the log unmodified
+			t.Errorf("%s: the log line is %q", tt.name, &log)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package cmd
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// maxCycle is the length, in lines, of the longest block whose repetitions collapse finds.
+const maxCycle = 10
+
+// collapse replaces consecutive repetitions of a line, or of a block of lines as a crash loop prints it, with one copy and
+// a count.
+func collapse(lines []string) []string { return collapsedTail(lines, len(lines)) }
+
+// collapsedTail returns the last n lines of collapse(lines), and more if that is needed to start at the beginning of a block.
+func collapsedTail(lines []string, n int) []string {
+	var out []string
+	var starts []int // of the blocks in out
+	for len(lines) > 0 {
+		length, times := cycle(lines)
+		starts, out = append(starts, len(out)), append(out, lines[:length]...)
+		switch {
+		case times > 1 && length == 1:
+			out[len(out)-1] += fmt.Sprintf(" (repeated %d times)", times)
+		case times > 1:
+			out = append(out, fmt.Sprintf("(previous %d lines repeated %d times)", length, times))
+		}
+		lines = lines[length*times:]
+	}
+	for _, start := range slices.Backward(starts) {
+		if len(out)-start >= n {
+			return out[start:]
+		}
+	}
+	return out
+}
+
+// cycle returns the length of the repeated block that covers the most lines at the start, and how often it occurs. It
+// returns 1 and 1 if there is none.
+func cycle(lines []string) (length, times int) {
+	length, times = 1, 1
+	for n := 1; n <= maxCycle && 2*n <= len(lines) && lines[0] != ""; n++ {
+		k := 1
+		for (k+1)*n <= len(lines) && slices.Equal(lines[:n], lines[k*n:(k+1)*n]) {
+			k++
+		}
+		if k > 1 && n*k > length*times {
+			length, times = n, k
+		}
+	}
+	return length, times
+}
+
+// failureEvent matches the event for a failed attempt or a failed deployment, and captures its two parts.
+var failureEvent = regexp.MustCompile(`(?s)^(attempt \d+ failed|failed in \w+): (.+)$`)
+
+// repeatedErrors shortens the events that report the same error as the previous failure.
+type repeatedErrors struct {
+	last  string
+	times int
+}
+
+// shorten returns the message to print for an event.
+func (r *repeatedErrors) shorten(message string) string {
+	parts := failureEvent.FindStringSubmatch(message)
+	switch {
+	case parts == nil:
+		return message
+	case parts[2] != r.last:
+		r.last, r.times = parts[2], 1
+		return message
+	case strings.HasPrefix(message, "failed"): // the result of the last attempt, not another occurrence
+		return parts[1]
+	}
+	r.times++
+	return fmt.Sprintf("%s: same error (repeated %d times)", parts[1], r.times)
+}
