@@ -17,6 +17,9 @@ replicas: 2
 port: 8080
 command: [/app/server, --listen, ":8080"]
 
+# A command that runs once in the new image before its containers start. If it fails, the deployment fails.
+release: [/app/server, migrate]
+
 # Environment variables, as a mapping or a list of NAME=VALUE. ${NAME} expands to a variable from the environment of
 # kontiki deploy. Do not put secrets here: kontiki env set stores them encrypted.
 env:

@@ -146,6 +146,8 @@ type PlanSource struct {
 	// LeavesData lists the VOLUME paths whose data the new deployment does not get. The data stays on its node until
 	// the project is deleted.
 	LeavesData []string `json:"leaves_data,omitempty"`
+	// Release lists the release commands that run before the new containers start.
+	Release []fsm.ReleaseCommand `json:"release,omitempty"`
 	// DownAtMost is the maximum downtime caused by StopFirst. It is 0 if containers on other nodes keep serving.
 	DownAtMost fsm.Millis `json:"down_at_most,omitempty"`
 }

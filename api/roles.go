@@ -49,9 +49,12 @@ var Rules = map[string]Rule{
 	"POST /api/projects/:project/volumes/accept-empty":  {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume accept-empty"}},
 	"POST /api/projects/:project/volumes/accept-change": {Role: fsm.Deployer, Of: OfProject, Commands: []string{"volume accept-change"}},
 
+	"POST /api/projects/:project/host-rights/grant":  {Role: fsm.Admin, Commands: []string{"host-rights grant"}},
+	"POST /api/projects/:project/host-rights/revoke": {Role: fsm.Admin, Commands: []string{"host-rights revoke"}},
+
 	"GET /api/projects":                         {Role: fsm.Viewer, Of: OfAny, Commands: []string{"projects list"}},
 	"POST /api/projects":                        {Role: fsm.Deployer, Of: OfAny, Commands: []string{"projects create"}},
-	"GET /api/projects/:project":                {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy, Commands: []string{"projects domains"}},
+	"GET /api/projects/:project":                {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy, Commands: []string{"projects domains", "host-rights list"}},
 	"PATCH /api/projects/:project":              {Role: fsm.Deployer, Of: OfProject},
 	"DELETE /api/projects/:project":             {Role: fsm.Operator, Of: OfProject, Commands: []string{"projects delete"}},
 	"GET /api/projects/:project/plan":           {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy},

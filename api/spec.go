@@ -26,6 +26,8 @@ type Spec struct {
 	Overlap      *bool             `json:"overlap,omitempty"`
 	// ResponseTimeout is how long the application may take to start a response.
 	ResponseTimeout *fsm.Millis `json:"response_timeout,omitempty"`
+	// Release is a command that runs once in the new image before the containers start. An empty list clears it.
+	Release []string `json:"release,omitzero"`
 	// Runtime is how the container's process is run.
 	Runtime        *RuntimeSpec `json:"runtime,omitempty"`
 	Build          *fsm.Build   `json:"build,omitempty"`
@@ -94,6 +96,11 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	s.overBuild(&base.Build)
 	if s.Command != nil {
 		c.Command = s.Command
+	}
+	if len(s.Release) > 0 {
+		c.Release = []fsm.ReleaseCommand{{Command: s.Release}}
+	} else if s.Release != nil {
+		c.Release = nil
 	}
 	if s.Volumes != nil {
 		c.Volumes = s.Volumes

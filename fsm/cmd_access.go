@@ -42,6 +42,9 @@ func (t *tx) projectOf(kind Kind, object string) string {
 	switch {
 	case what == "project" || what == "hook" || what == "volume" || kind == DeploymentCreate{}.Kind() || kind == DeploymentRollback{}.Kind() || kind == RepairOrder{}.Kind():
 		return clip(object)
+	case what == "host_right":
+		project, _, _ := strings.Cut(object, " ")
+		return clip(project)
 	case what == "deployment":
 		if d := t.state().Deployment(object); d != nil {
 			return d.Project

@@ -95,14 +95,44 @@ type Mount struct {
 }
 
 // privatePrefix starts the names of a compose service's variables that are not part of its environment.
-const privatePrefix = "KONTIKI_PRIVATE."
+const privatePrefix = "KONTIKI_VAR_"
+
+var privateReference = regexp.MustCompile(`\$\{` + privatePrefix + `[A-Za-z0-9_.]+\}`)
 
 // PrivateVariable returns the key in Spec.Env for a sealed value that is not part of the service's environment: the content
-// of a config or secret, or a variable of a release command. name must be valid in a variable's name.
+// of a config or secret, a variable of a release command, or a value that the spec refers to as ${key}. name must be valid in a variable's name.
 func PrivateVariable(name string) string { return privatePrefix + name }
 
-// IsPrivateVariable reports whether a key of Spec.Env was returned by PrivateVariable.
-func IsPrivateVariable(key string) bool { return strings.HasPrefix(key, privatePrefix) }
+// SplitEnv splits decrypted variables into the container's environment and the private variables.
+func (c Container) SplitEnv(all map[string]string) (env, private map[string]string) {
+	env, private = map[string]string{}, map[string]string{}
+	for name, value := range all {
+		if c.Compose != nil && strings.HasPrefix(name, privatePrefix) {
+			private[name] = value
+		} else {
+			env[name] = value
+		}
+	}
+	return env, private
+}
+
+// ExpandPrivate replaces each ${key} in text, where key is a private variable in env, with its value.
+func ExpandPrivate(text string, env map[string]string) string {
+	return privateReference.ReplaceAllStringFunc(text, func(reference string) string {
+		if value, set := env[reference[2:len(reference)-1]]; set {
+			return value
+		}
+		return reference
+	})
+}
+
+// exclusive reports whether two containers of the service would compete for the node's ports or write to the same files.
+// c may be nil.
+func (c *Compose) exclusive() bool {
+	return c != nil && (c.HostNetwork || slices.ContainsFunc(c.Mounts, func(m Mount) bool {
+		return !m.ReadOnly && (m.Type == MountDriver || m.Type == MountHost && m.hostRight() != rightDockerSocket)
+	}))
+}
 
 const maxComposeItems = 128 // per list or map
 

@@ -63,6 +63,7 @@ type Progress struct {
 	Attempt        int               `json:"attempt"`                  // attempt number in the current phase, from 1
 	Failure        *Failure          `json:"failure,omitempty"`
 	Stuck          int               `json:"stuck,omitempty"` // how many times it was found stuck, without progress or a heartbeat
+	Tasks          TaskProgress      `json:"tasks,omitzero"`  // from Level8 on
 }
 
 // Placement lists the nodes that work on a deployment, and what they produced.
@@ -265,15 +266,19 @@ func (d *Deployment) Listens() bool {
 // collected. Only its history needs to be kept.
 func (d *Deployment) GivenUp() bool { return d.Collected || d.Status.InVain() }
 
-// Blobs returns the digests of the deployment's source and artifact, or nil if GivenUp is true.
+// Blobs returns the digests of the deployment's source, artifact and mounted files, or nil if GivenUp is true.
 func (d *Deployment) Blobs() []string {
-	switch {
-	case d.GivenUp():
+	if d.GivenUp() {
 		return nil
-	case d.Artifact == nil:
-		return []string{d.Source.Digest}
 	}
-	return []string{d.Source.Digest, d.Artifact.Content, d.Artifact.Manifest}
+	digests := []string{d.Source.Digest}
+	if d.Artifact != nil {
+		digests = append(digests, d.Artifact.Content, d.Artifact.Manifest)
+	}
+	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
+		digests = append(digests, c.Files)
+	}
+	return digests
 }
 
 // Live reports whether the deployment should currently be serving: it is the active deployment, a retained preview, or

@@ -1,8 +1,11 @@
 package fsm
 
 import (
+	"regexp"
 	"slices"
 	"strings"
+
+	"kontiki/errs"
 )
 
 // DefaultCapabilities are the capabilities of a compose service: Docker's defaults except NET_RAW, which would let a
@@ -42,17 +45,116 @@ func (s Spec) HostRights() (rights []string) {
 	return slices.Compact(rights)
 }
 
-// hostRight returns the host right that the mount requires, or "". Any container may read the node's time zone.
+const rightDockerSocket = "docker-socket"
+
+// IsTimeZoneFile reports whether a path on the node holds its time zone, which any container may read.
+func IsTimeZoneFile(path string) bool { return path == "/etc/localtime" || path == "/etc/timezone" }
+
+// hostRight returns the host right that the mount requires, or "".
 func (m Mount) hostRight() string {
 	switch {
 	case m.Type == MountDriver:
 		return "volume-driver"
-	case m.Type != MountHost, m.ReadOnly && (m.Source == "/etc/localtime" || m.Source == "/etc/timezone"):
+	case m.Type != MountHost, m.ReadOnly && IsTimeZoneFile(m.Source):
 		return ""
 	case strings.TrimPrefix(m.Source, "/var") == "/run/docker.sock": // read-only does not restrict a socket
-		return "docker-socket"
+		return rightDockerSocket
 	case m.ReadOnly:
 		return "path:" + m.Source + ":ro"
 	}
 	return "path:" + m.Source
+}
+
+var hostRightForm = regexp.MustCompile(`^(privileged|host-(network|pid|ipc)|docker-socket|volume-driver|capability:[A-Z_]+|device:/[^:]*|path:/[^:]*(:ro)?|security-opt:.+)$`)
+
+const maxHostRights = 256
+
+// grants reports whether the project has the host right. Write access to a path includes read access, but not access to the
+// paths below it: a container could replace one of those with a symbolic link.
+func (p *Project) grants(right string) bool {
+	return p != nil && (slices.Contains(p.HostRights, right) || strings.HasPrefix(right, "path:") && slices.Contains(p.HostRights, strings.TrimSuffix(right, ":ro")))
+}
+
+// MissingHostRights returns the host rights that the spec requires and the project lacks. p may be nil.
+func (p *Project) MissingHostRights(spec Spec) []string {
+	return slices.DeleteFunc(spec.HostRights(), p.grants)
+}
+
+// CheckHostRights returns a Policy error if the workload requires a host right that its project lacks. A preview has none.
+func (s *State) CheckHostRights(d *Deployment) *errs.Error {
+	if required := d.Spec.HostRights(); d.Preview && len(required) > 0 {
+		return errs.New(errs.Policy, "service %q requires host rights, which a preview cannot have: %s", d.Service, strings.Join(required, ", ")).
+			WithHint("remove these settings from the preview's compose file")
+	}
+	if missing := s.Project(d.Project).MissingHostRights(d.Spec); len(missing) > 0 {
+		return errs.New(errs.Policy, "service %q requires host rights that project %q does not have: %s", d.Service, d.Project, strings.Join(missing, ", ")).
+			WithHint("an administrator can grant them: kontiki host-rights grant %s %s", d.Project, strings.Join(missing, " "))
+	}
+	return nil
+}
+
+// CheckHostRight returns an Invalid error unless right has the form of a host right.
+func CheckHostRight(right string) error {
+	if hostRightForm.MatchString(right) && shortText(right) {
+		return nil
+	}
+	return invalid("right", "unknown host right %q", clip(right)).WithHint("use privileged, host-network, host-pid, host-ipc, docker-socket, " +
+		"volume-driver, capability:NAME, device:PATH, path:PATH, path:PATH:ro or security-opt:OPTION")
+}
+
+// HostRightGrant grants a host right to a project.
+type HostRightGrant struct {
+	Project string `cbor:"project"`
+	Right   string `cbor:"right"`
+}
+
+// Kind implements Body.
+func (HostRightGrant) Kind() Kind { return "host_right.grant" }
+
+// HostRightRevoke revokes a host right. It is rejected while a container of the project uses the right.
+type HostRightRevoke HostRightGrant
+
+// Kind implements Body.
+func (HostRightRevoke) Kind() Kind { return "host_right.revoke" }
+
+func init() {
+	registerAt(Level8, true, applyHostRightGrant, func(b HostRightGrant) string { return b.Project + " " + b.Right })
+	registerAt(Level8, true, applyHostRightRevoke, func(b HostRightRevoke) string { return b.Project + " " + b.Right })
+}
+
+func applyHostRightGrant(t *tx, _ Command, b HostRightGrant) (any, error) {
+	old := t.state().Project(b.Project)
+	if old == nil {
+		return nil, notFound("project", b.Project)
+	}
+	if err := CheckHostRight(b.Right); err != nil {
+		return nil, err
+	}
+	p := *old
+	if p.HostRights, p.UpdatedAt = with(old.HostRights, b.Right), t.now; len(p.HostRights) > maxHostRights {
+		return nil, invalid("right", "a project can have at most %d host rights", maxHostRights).WithHint("revoke those that it no longer needs")
+	}
+	put(t, tableProjects, &p, &p.Indexes)
+	return nil, nil
+}
+
+func applyHostRightRevoke(t *tx, _ Command, b HostRightRevoke) (any, error) {
+	old := t.state().Project(b.Project)
+	if old == nil {
+		return nil, notFound("project", b.Project)
+	}
+	if !slices.Contains(old.HostRights, b.Right) {
+		return nil, errs.New(errs.NotFound, "project %q does not have the host right %q", old.Name, clip(b.Right)).
+			WithHint("list its rights: kontiki host-rights list %s", old.Name)
+	}
+	p := *old
+	p.HostRights, p.UpdatedAt = without(old.HostRights, b.Right), t.now
+	for w := range t.state().WorkloadsOf(p.Name) {
+		if (w.Live() || w.Status == StatusRunning) && len(p.MissingHostRights(w.Spec)) > len(old.MissingHostRights(w.Spec)) {
+			return nil, errs.New(errs.Conflict, "deployment #%d of project %q uses the host right %s", w.Number, p.Name, b.Right).
+				WithHint("deploy the project without it or delete the project, then revoke the right")
+		}
+	}
+	put(t, tableProjects, &p, &p.Indexes)
+	return nil, nil
 }

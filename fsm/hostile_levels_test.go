@@ -71,6 +71,8 @@ func (w *hostile) operations() Body {
 		ClusterTiming{Step: rapid.IntRange(0, TimingSteps).Draw(w.T, "step")},
 		ProjectMaintenance{Project: project, Maintenance: &Maintenance{Pass: hashed("pass"), RetryAfter: 60_000}}, ProjectMaintenance{Project: project},
 		DeploymentRollback{ID: nth(w.created), Project: project, Variables: true},
+		HostRightGrant{Project: project, Right: "privileged"}, HostRightRevoke{Project: project, Right: "privileged"},
+		TaskReport{Deployment: w.anyID(), Node: node, Done: rapid.IntRange(-1, 2).Draw(w.T, "done"), Running: rapid.Bool().Draw(w.T, "running")},
 		AccessRefused{Route: "DELETE /api/projects/:project", Project: project, Role: "operator"},
 		TokensUsed{Uses: []TokenUse{{ID: "t1", At: Time(1_000_000_000 + w.n*1000)}}}, ChannelDelete{Name: "ops"},
 		CredentialAllow{Name: "git", Projects: []string{project}},

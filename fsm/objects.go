@@ -21,6 +21,8 @@ type Project struct {
 	Volumes []VolumeRecord `json:"volumes,omitempty"`
 	// VolumeChange is the ID of the refused deployment whose volume paths an operator has accepted.
 	VolumeChange string `json:"volume_change,omitempty"`
+	// HostRights are the host rights that an administrator has granted, sorted; from Level8 on. See Spec.HostRights.
+	HostRights []string `json:"host_rights,omitempty"`
 	// Kept is the volume data from a backup that is waiting to be restored.
 	Kept      []KeptVolumes `json:"kept_volumes,omitempty"`
 	CreatedAt Time          `json:"created_at"`

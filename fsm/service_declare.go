@@ -32,6 +32,9 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 	members := make([]Member, len(b.Services))
 	for i, service := range b.Services {
 		c := d.newChild(service)
+		if err := s.CheckHostRights(c); err != nil {
+			return err
+		}
 		err := cmp.Or(checkNewID(s, c.ID), s.CheckBuild(d.Project, c.Spec.Build))
 		if service.Image != nil {
 			err = cmp.Or(err, s.CheckSource(d.Project, c.Source))

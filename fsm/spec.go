@@ -128,7 +128,9 @@ func (h Health) HTTPPath() string {
 }
 
 // Exclusive reports whether the old and new containers must not run at the same time.
-func (s Spec) Exclusive() bool { return len(s.Container.Volumes) > 0 && !s.Container.Overlap }
+func (s Spec) Exclusive() bool {
+	return (len(s.Container.Volumes) > 0 || s.Container.Compose.exclusive()) && !s.Container.Overlap
+}
 
 // SharesVolume reports whether the two have a volume in common.
 func (s Spec) SharesVolume(o Spec) bool {

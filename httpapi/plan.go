@@ -31,6 +31,9 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	if len(plan.ImageData) > 0 && !d.Spec.Container.Overlap {
 		in.exclusive, plan.StopGrace = true, live.Spec.Container.StopGrace
 	}
+	if in.kind != fsm.ArtifactStatic && state.RunsTasks(d) {
+		plan.Release = d.Spec.Container.Release
+	}
 	in.exclusive = in.exclusive || d.Keeping().Spec.Exclusive()
 	certain, possible := placement.Predict(state, s.hosts(c), in.queued, in.outcomes(live, plan.ImageData)...)
 	plan.Nodes = possible // any of them may have to stop a container

@@ -52,6 +52,8 @@ func (s *server) routes() []route {
 		{method: del, path: "/api/projects/:project/hook", write: true, serve: (*server).deleteHook, about: "Removes the project's webhook."},
 		{method: put, path: "/api/projects/:project/maintenance", write: true, body: jsonBody, serve: (*server).putMaintenance, about: "Enables maintenance mode. The project's hosts return 503 on all nodes, except to visitors who have the pass."},
 		{method: del, path: "/api/projects/:project/maintenance", write: true, serve: (*server).deleteMaintenance, about: "Disables maintenance mode."},
+		{method: post, path: "/api/projects/:project/host-rights/grant", write: true, body: jsonBody, serve: (*server).grantHostRight, about: "Grants the project a host right, such as docker-socket."},
+		{method: post, path: "/api/projects/:project/host-rights/revoke", write: true, body: jsonBody, serve: (*server).revokeHostRight, about: "Revokes a host right that no container of the project uses."},
 		{method: post, path: "/hooks/:project", open: true, write: true, body: hookBodies, serve: (*server).push, about: "Receives a push event from GitHub, GitLab, Gitea or Azure DevOps. Authenticated by its signature or secret."},
 
 		{method: get, path: "/api/deployments", query: append([]string{"project"}, deployments...), serve: (*server).listDeployments, about: "Lists deployments, newest first. Older deployments come from the PostgreSQL mirror, if one is configured."},

@@ -107,6 +107,8 @@ var shapes = map[string]shape{
 	"POST /api/projects/:project/volumes/restore":       {out: of[api.Volumes]()},
 	"POST /api/projects/:project/volumes/adopt":         {of[api.VolumeAdopt](), of[api.Volumes]()},
 	"POST /api/projects/:project/volumes/accept-empty":  {of[api.VolumeAcceptEmpty](), of[api.Volumes]()},
+	"POST /api/projects/:project/host-rights/grant":     {of[api.HostRight](), of[fsm.Project]()},
+	"POST /api/projects/:project/host-rights/revoke":    {of[api.HostRight](), of[fsm.Project]()},
 	"POST /api/projects/:project/volumes/accept-change": {of[api.VolumeAcceptChange](), of[api.Volumes]()},
 }
 

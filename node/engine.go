@@ -78,7 +78,7 @@ func (n *Node) rememberEngine() error {
 
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
-		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker,
+		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, OpenBlob: n.blobs.Open,
 		Drain: func(ctx context.Context, deployment string, limit time.Duration) (bool, error) {
 			return n.proxy.Drain(ctx, deployment, limit)
 		},

@@ -81,6 +81,9 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 	for i := range 6 + r.IntN(6) {
 		name := fmt.Sprint(c.word(), i)
 		spec := c.spec(name, i%2 == 0)
+		if c.State().Level() >= fsm.Level8 {
+			spec = c.withCompose(t, name, spec, i%2 == 0)
+		}
 		if i >= 2 {
 			spec = c.thinned(spec)
 		}
@@ -140,6 +143,29 @@ func (c *randomCluster) spec(project string, command bool) fsm.Spec {
 			Limits:    fsm.EdgeLimits{Body: number(), Time: millis()}}}
 	if command {
 		s.Health.Type, s.Health.Path, s.Health.Command = fsm.HealthCommand, "", []string{c.word()}
+	}
+	return s
+}
+
+// withCompose adds a release command and the settings of a compose service, and grants the host rights that they require.
+// A one-shot service has no port, and only a service on its own network has a hostname.
+func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, oneShot bool) fsm.Spec {
+	t.Helper()
+	s.Container.Release = []fsm.ReleaseCommand{{Command: []string{c.word()}, User: c.word(), WorkingDir: "/" + c.word(), Env: map[string]string{"STEP": "KEY"}}}
+	compose := &fsm.Compose{NoImageHealthcheck: true, WorkingDir: "/" + c.word(), ExtraHosts: []string{"legacy:192.0.2.7"}, TTY: true, StdinOpen: true,
+		GroupAdd: []string{c.word()}, StopSignal: "SIGQUIT", Labels: map[string]string{c.word(): c.word()}, CapAdd: []string{"NET_ADMIN"}, CapDrop: []string{"MKNOD"},
+		NoNewPrivileges: true, Privileged: true, HostPID: true, HostIPC: true, SecurityOpt: []string{"seccomp=unconfined"}, HostNetwork: true,
+		Devices: []fsm.Device{{Source: "/dev/a", Target: "/dev/b", Permissions: "r"}}, Files: c.blob.Digest,
+		Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/tree", ReadOnly: true},
+			{Type: fsm.MountVariable, Source: "KEY", Target: "/mnt/key", UID: 1, GID: 2, Mode: 0o400},
+			{Type: fsm.MountDriver, Source: "nfs", Target: "/mnt/nfs", Driver: "local", Options: map[string]string{"type": "nfs"}}}}
+	if s.Container.Compose = compose; oneShot {
+		s.Container.Port, compose.Worker, compose.Restart = 0, true, fsm.RestartOnFailure
+		compose.HostNetwork, compose.Hostname, compose.Sysctls = false, "app", map[string]string{"net.core.somaxconn": "1024"}
+	}
+	c.Must(t, fsm.ProjectCreate{Name: project})
+	for _, right := range s.HostRights() {
+		c.Must(t, fsm.HostRightGrant{Project: project, Right: right})
 	}
 	return s
 }

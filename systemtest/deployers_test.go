@@ -18,6 +18,7 @@ type change struct {
 	unhealthy bool   // its health check never passes
 	preview   bool
 	volumes   []fsm.Volume // volumes make the deployment exclusive
+	release   []string     // the release command
 }
 
 func (b *testbed) projectOf(c change) string {
@@ -30,7 +31,7 @@ func (b *testbed) projectOf(c change) string {
 // spec returns the common spec for container deployments. Every node has a replica, so that users are still served when
 // a node is down.
 func (c change) spec(version string) api.Spec {
-	s := api.Spec{Replicas: everywhere(), Health: quick(), StopGrace: ptr(fsm.Millis(2000)), Env: map[string]string{"VERSION": version}, Volumes: c.volumes}
+	s := api.Spec{Replicas: everywhere(), Health: quick(), StopGrace: ptr(fsm.Millis(2000)), Env: map[string]string{"VERSION": version}, Volumes: c.volumes, Release: c.release}
 	if c.volumes != nil {
 		s.Replicas = ptr(fsm.Replicas(1))
 	}

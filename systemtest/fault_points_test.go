@@ -20,6 +20,8 @@ import (
 var covered = map[string]string{
 	"agent.restart.":    "internal/agent.TestFaultAtEveryPointOfApps",
 	"agent.stray.":      "internal/agent.TestFaultAtEveryPoint",
+	"agent.task.stop.":  "internal/agent.TestFaultAtEveryPointOfTasks",
+	"docker.files.":     "internal/engine/docker.TestInterruptedFileCopyLeavesNoVolume",
 	"artifact.refetch.": "internal/blob.TestInjectedFaultsBetweenNodes",
 	"authority.":        "node.TestCAIsReplacedImmediately",
 	"backup.file.":      "internal/backup/store.TestAFileIsPutWhereverTheLastOneDied",

@@ -147,3 +147,16 @@ func exclusive(t *testing.T, b *testbed, f fault) {
 	b.expect(t, d, fsm.StatusActive)
 	b.version = version
 }
+
+// migrating is like exclusive, with a release command that must run exactly once.
+func migrating(t *testing.T, b *testbed, f fault) {
+	b.users.rest(t)
+	version := b.next()
+	f.arm()
+	d := f.during(t, b.deploy(t, b, f.executor, version,
+		change{volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, release: []string{"append", "/data/" + version, "migrated"}}))
+	b.expect(t, d, fsm.StatusActive)
+	b.version = version
+	b.awaitReady(t, b.nodes...)
+	b.serves(t, host(b.project), "/read?path=/data/"+version, "migrated\n")
+}

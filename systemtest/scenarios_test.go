@@ -83,6 +83,8 @@ var engineScenarios = []scenario{
 	{name: "retention of images", steps: collecting, points: []string{"agent.repair.", "agent.app.", "docker.untag."}, sample: []string{"docker.untag.before"}},
 	{name: "volume", prepare: prepareProject("volume", withVolume), steps: exclusive, alone: true, points: []string{"agent.container.", "docker.volume.", "docker.create.", "docker.start.", "docker.remove."},
 		sample: []string{"agent.container.stop.after"}},
+	{name: "release command", steps: migrating, alone: true, points: []string{"agent.task.report.", "agent.task.started", "agent.task.finished", "docker.create.", "docker.start."},
+		sample: []string{"agent.task.finished"}},
 }
 
 func prepareProject(project string, deploy deployer) func(*testing.T, *testbed) {

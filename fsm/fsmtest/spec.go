@@ -19,7 +19,7 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 			Volumes: []fsm.Volume{{Name: "data", Path: "/data", ReadOnly: true}}, StopGrace: 3000, Overlap: true, Drain: 4000, ResponseTimeout: 7000,
 			ImageVolumes: fsm.ImageVolumesFresh, Release: []fsm.ReleaseCommand{{Command: []string{"migrate"}}},
 			Compose: &fsm.Compose{WorkingDir: "/app", Labels: map[string]string{"team": "shop"},
-				Mounts: []fsm.Mount{{Type: fsm.MountVariable, Source: "DATABASE_URL", Target: "/run/secrets/database", Mode: 0o400}}},
+				Mounts: []fsm.Mount{{Type: fsm.MountTmpfs, Target: "/cache"}}},
 			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20,
 				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1024, Hard: 2048}}}},
 		Network: fsm.Network{Private: true, Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"api"}, Internal: true}}, Aliases: []string{"www"},

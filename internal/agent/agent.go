@@ -69,7 +69,7 @@ type Agent struct {
 	done    chan struct{} // signals that a job has ended
 
 	locks   *lock.Locks // per project: shared for normal work, exclusive for removals
-	starts  lock.Locks  // per project: held while one of its containers is started
+	starts  lock.Locks  // see startLock and taskLock
 	copied  copied
 	jobs    map[jobKey]*job
 	current map[string]placing // project → the placement that its current symlink points to
@@ -82,6 +82,10 @@ type Agent struct {
 
 	// identified is the log index up to which sweepVolumes has examined deployments.
 	identified uint64
+
+	tasksSeen uint64          // log index up to which sweepTasks has examined deployments
+	taskLocks map[string]bool // deployments whose task lock this node holds
+	stopOrder stopOrder
 
 	passed   passed
 	verified verified
@@ -128,7 +132,7 @@ func New(cfg Config) *Agent {
 	locks := new(lock.Locks)
 	return &Agent{cfg: cfg, locks: locks, slots: locks.Room(cfg.Jobs),
 		upkeep: locks.Room(few), fetches: locks.Room(2 * few), copies: locks.Room(few), drains: locks.Room(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1),
-		jobs: map[jobKey]*job{}, current: map[string]placing{}, kept: map[string]string{}}
+		jobs: map[jobKey]*job{}, current: map[string]placing{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
 }
 
 // Run works until ctx is done, then waits for its jobs.
@@ -174,6 +178,7 @@ func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	a.sweepActive(ctx, s)
 	a.sweepImages(ctx, s)
 	a.sweepVolumes(ctx, s)
+	a.sweepTasks(ctx, s)
 	for key, j := range a.jobs {
 		if !j.needed && !slices.Contains([]string{jobSwitch, jobResume, jobDescribe, jobKeep, jobIdentify}, key.kind) {
 			j.cancel()
@@ -203,7 +208,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these take their slot together with the project lock, which may be a long wait
 				a.runRepair(ctx, r)
 			case fsm.RepairRetire:
-				if a.awaitDrained(ctx, r.Deployment) != nil {
+				if a.awaitDrained(ctx, r.Deployment) != nil || a.awaitDependents(ctx, r.Deployment) != nil {
 					return
 				}
 				a.drains.Do(ctx, func() { a.runRepair(ctx, r) })
@@ -232,7 +237,10 @@ func (a *Agent) placingOf(d *fsm.Deployment) placing {
 func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
 	waits := uint64(0) // the first log index that must be examined again
 	for d := range s.DeploymentsSince(a.seen) {
-		if d.Status == fsm.StatusActive && d.Serves(a.cfg.Node) && !a.sweepCurrent(ctx, d) && waits == 0 {
+		if d.Status == fsm.StatusActive && d.IsParent() {
+			a.stopOrder.note(d)
+		}
+		if d.Status == fsm.StatusActive && !d.IsChild() && d.Serves(a.cfg.Node) && !a.sweepCurrent(ctx, d) && waits == 0 {
 			waits = d.ModifyIndex
 		}
 		a.seen = d.ModifyIndex

@@ -13,66 +13,101 @@ import (
 // errReplaced is returned for a container that must not start because another deployment replaces it.
 var errReplaced = errs.New(errs.StaleReport, "replaced by another deployment of the project")
 
-// ensureApp ensures that the deployment's container is running. A project's containers start one at a time, so that two
-// that must not overlap always detect each other.
+// ensureApp runs the tasks of a running deployment, then ensures that the deployment's container is running. A one-shot
+// service has only tasks.
 func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) (inst fsm.Instance, held []fsm.Held, err error) {
+	s := a.cfg.Replica.State()
+	if err := s.CheckHostRights(d); err != nil {
+		return inst, nil, err
+	}
 	if held, err = a.ensureImage(ctx, d, log); err != nil {
 		return inst, nil, err
+	}
+	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
+		if err := a.cfg.Blobs.Ensure(ctx, c.Files); err != nil {
+			return inst, nil, fmt.Errorf("fetch the mounted files: %w", err)
+		}
+		held = append(held, fsm.Held{Digest: c.Files, Nodes: []string{a.cfg.Node}})
 	}
 	env, err := a.openEnv(ctx, d, log)
 	if err != nil {
 		return inst, nil, err
 	}
-	release, err := a.starts.Alone(ctx, d.Project, nil)
-	if err != nil {
-		return inst, nil, err
-	}
-	defer release()
-	if a.mustNotStart(d) {
-		return inst, nil, errReplaced
-	}
-	if err := a.requirePort(ctx, d); err != nil {
-		return inst, nil, err
-	}
-	if err := a.checkVolumeChange(d, log); err != nil {
-		return inst, nil, err
-	}
-	if err := a.keepData(ctx, d); err != nil {
-		return inst, nil, err
-	}
-	if err := a.requireVolumes(ctx, d); err != nil {
-		return inst, nil, err
-	}
-	if d.Spec.Exclusive() {
-		if err := a.stopOthers(ctx, d, log); err != nil {
+	if d.Status == fsm.StatusRunning && d.Tasks.Done < s.TaskCount(d) {
+		// The tasks run without the start lock, so that the live container can be repaired meanwhile.
+		if err := a.whenReady(ctx, d, log, func(*fsm.Deployment) error { return nil }); err != nil {
+			return inst, nil, err
+		}
+		if err := a.runTasks(ctx, d, env, log); err != nil {
 			return inst, nil, err
 		}
 	}
+	if d.OneShot {
+		return inst, held, nil
+	}
+	err = a.whenReady(ctx, d, log, func(made *fsm.Deployment) (err error) {
+		if inst, err = a.cfg.Apps.Containers.EnsureContainer(ctx, made, env); err != nil {
+			return fmt.Errorf("start the container of deployment %s: %w", d.ID, err)
+		}
+		return fault.Point("agent.container.after")
+	})
+	return inst, held, err
+}
+
+// startLock returns the key in Agent.starts of the deployment's service. The containers of a service start one at a time, so
+// that two that must not overlap always detect each other.
+func startLock(d *fsm.Deployment) string { return d.Project + "/" + d.Service }
+
+// whenReady checks that a container of the deployment may start, prepares its volumes, and stops the containers that it must
+// not overlap with. It then calls start, with the start lock held and with the deployment to create the container from.
+func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, start func(*fsm.Deployment) error) error {
+	release, err := a.starts.Alone(ctx, startLock(d), nil)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if a.mustNotStart(d) {
+		return errReplaced
+	}
+	if err := a.requirePort(ctx, d); err != nil {
+		return err
+	}
+	if err := a.checkVolumeChange(d, log); err != nil {
+		return err
+	}
+	if err := a.keepData(ctx, d); err != nil {
+		return err
+	}
+	if err := a.requireVolumes(ctx, d); err != nil {
+		return err
+	}
+	if d.Spec.Exclusive() && !d.OneShot {
+		if err := a.stopOthers(ctx, d, log); err != nil {
+			return err
+		}
+	}
 	if err := a.ensureOwnVolumes(ctx, d); err != nil {
-		return inst, nil, err
+		return err
 	}
 	if err := fault.Point("agent.container.before"); err != nil {
-		return inst, nil, err
+		return err
 	}
 	made, err := a.withKeptData(ctx, d)
 	if err != nil {
-		return inst, nil, err
+		return err
 	}
 	if err := a.restoreVolumes(ctx, made); err != nil {
-		return inst, nil, err
+		return err
 	}
-	if inst, err = a.cfg.Apps.Containers.EnsureContainer(ctx, made, env); err != nil {
-		return inst, nil, fmt.Errorf("start the container of deployment %s: %w", d.ID, err)
-	}
-	return inst, held, fault.Point("agent.container.after")
+	return start(made)
 }
 
 // requirePort rejects a deployment without a port if the active one has a port. Usually the image has lost its EXPOSE,
 // and every request would fail. Rollbacks are exempt, because the user asked for that earlier deployment.
 func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
-	active := s.ActiveOf(s.Project(d.Project))
-	if d.Status != fsm.StatusRunning || d.RollbackOf != "" || active == nil || !active.Listens() {
+	active := s.ActiveFor(d)
+	if d.Status != fsm.StatusRunning || d.IsChild() || d.RollbackOf != "" || active == nil || !active.Listens() {
 		return nil
 	}
 	o, err := a.cfg.Apps.Containers.ExpectedContainer(ctx, d)
@@ -91,20 +126,45 @@ func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 	if now == nil || now.Status != fsm.StatusRunning && !now.Live() {
 		return true
 	}
-	other, under := a.exclusive(s, d.Project)
-	return under && now.Live() && !apart(other, now)
+	return now.Live() && a.displaced(s, now)
 }
 
-// exclusive returns the project's deployment that is starting on this node and must not overlap with others, if there
-// is one.
-func (a *Agent) exclusive(s *fsm.State, project string) (*fsm.Deployment, bool) {
-	for d := range s.DeploymentsIn(fsm.StatusRunning) {
-		if d.Project == project && d.IsImage() && d.Spec.Exclusive() && d.Phase.Order() >= fsm.PhaseCopyingFiles.Order() &&
-			slices.Contains(d.Targets, a.cfg.Node) {
-			return d, true
+// displaced reports whether a deployment that is starting on this node must not overlap with the live workload d.
+func (a *Agent) displaced(s *fsm.State, d *fsm.Deployment) bool {
+	for w := range s.DeploymentsIn(fsm.StatusRunning) {
+		if w.Project != d.Project || !w.IsImage() || !w.Spec.Exclusive() || w.Phase.Order() < fsm.PhaseCopyingFiles.Order() || !slices.Contains(w.Targets, a.cfg.Node) {
+			continue
+		}
+		if !w.IsChild() && !d.IsChild() && !apart(w, d) || displaces(s, w, d) {
+			return true
 		}
 	}
-	return nil, false
+	return false
+}
+
+func displaces(s *fsm.State, d, other *fsm.Deployment) bool {
+	return slices.ContainsFunc(s.Displaced(d), func(w *fsm.Deployment) bool { return w.ID == other.ID })
+}
+
+// mustStop reports whether the container of another deployment of the project must stop before one of the exclusive deployment
+// d starts. other is nil if it is no longer in the state. Services that are deployed together may share volumes.
+func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
+	switch {
+	case d.IsChild() && d.Preview: // it has its own volumes
+		return false
+	case other == nil:
+		return true
+	case !d.IsChild() && !other.IsChild():
+		return len(other.Spec.Container.Volumes) > 0 && !apart(d, other)
+	case other.OneShot || other.IsChild() && other.Preview:
+		return false
+	case other.Status == fsm.StatusActive:
+		return d.Status == fsm.StatusRunning && displaces(s, d, other)
+	case other.Service == d.Service:
+		return other.Spec.Exclusive() || other.Spec.SharesVolume(d.Spec)
+	}
+	owner := s.Owner(d)
+	return other.Status != fsm.StatusRunning && other.Spec.SharesVolume(d.Spec) && (owner == nil || owner.Member(other.Service) == nil)
 }
 
 // apart reports whether two deployments may overlap even though one is exclusive: one of them serves only its own
@@ -113,16 +173,25 @@ func apart(d, other *fsm.Deployment) bool {
 	return other != nil && (d.OwnHostOnly() || other.OwnHostOnly()) && !d.Spec.SharesVolume(other.Spec)
 }
 
-// stopOthers stops the project's other containers on this node that have volumes, because all its deployments share
-// them.
+// stopOthers stops the containers on this node that must not overlap with the deployment's. The caller holds its start lock.
 func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
+	for _, old := range a.cfg.Replica.State().Displaced(d) {
+		if old.Service != d.Service { // wait for a start in progress; mustNotStart prevents later ones
+			release, err := a.starts.Alone(ctx, startLock(old), nil)
+			if err != nil {
+				return err
+			}
+			release()
+		}
+	}
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {
 		return fmt.Errorf("list containers that use the same volumes: %w", err)
 	}
 	for _, c := range all {
-		other := a.cfg.Replica.State().Deployment(c.Deployment)
-		if c.Project != d.Project || c.Deployment == d.ID || other != nil && len(other.Spec.Container.Volumes) == 0 || apart(d, other) {
+		s := a.cfg.Replica.State()
+		other := s.Deployment(c.Deployment)
+		if c.Project != d.Project || c.Deployment == d.ID || !mustStop(s, d, other) {
 			continue
 		}
 		if d.Preview {

@@ -13,6 +13,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/engine"
 	"kontiki/internal/secret/credential"
 	"kontiki/inventory"
@@ -43,6 +44,7 @@ type fakeEngine struct {
 	doubles    []inventory.ContainerState       // additional, duplicate containers
 	remains    []inventory.Zombie               // orphans other than containers and servers
 	busy       map[string]time.Time             // deployment → when its in-flight requests end
+	tasks      []string                         // tasks that were started, in order
 	volumes    []engine.Volume
 	deaf       map[string]bool // deployments that have no port
 	declares   []string        // paths that every image declares as VOLUME
@@ -264,6 +266,42 @@ func (a apps) EnsureContainer(ctx context.Context, dep *fsm.Deployment, env map[
 		}
 	})
 	return inst, errors.Join(failed, err)
+}
+
+// StartTask implements Containers. The task runs until the test calls finishTask.
+func (a apps) StartTask(ctx context.Context, dep *fsm.Deployment, n int, _ map[string]string) error {
+	return a.d.call(ctx, "Containers.StartTask", func() {
+		key, name := dep.Project+"/"+dep.ID, fmt.Sprintf("#%d %s %d", dep.Number, dep.Service, n)
+		if c := a.d.containers[key]; c == nil || c.Name != name {
+			a.d.containers[key] = &appContainer{ContainerState: inventory.ContainerState{Project: dep.Project, Deployment: dep.ID, Name: name, Running: true}}
+			a.d.tasks = append(a.d.tasks, name)
+		}
+	})
+}
+
+// WaitTask implements Containers.
+func (a apps) WaitTask(ctx context.Context, project, deployment string, output func(string)) (err error) {
+	var line string
+	for running := true; running; {
+		failed := a.d.call(ctx, "Containers.WaitTask", func() {
+			c := a.d.containers[project+"/"+deployment]
+			switch running = c != nil && c.Running; {
+			case c == nil:
+				err = errs.New(errs.NotFound, "no task")
+			case !running && c.answers != "":
+				line = c.answers
+				err = endedError{errs.New(errs.Unhealthy, "container exited with code 1")}
+			}
+		})
+		if failed == nil && running {
+			failed = backoff.For(ctx, time.Second)
+		}
+		if failed != nil {
+			return failed
+		}
+	}
+	output(line)
+	return err
 }
 
 // AdoptImageVolumes implements Containers.

@@ -20,6 +20,10 @@ const (
 	outputTail = 10                     // lines of container output that are logged for a failed check
 )
 
+// newServiceUptime is how long a service without a port or health check must run if it replaces nothing. It is shorter than the
+// engine's requirement, because no working container depends on the result.
+const newServiceUptime = time.Second
+
 // ensureHealthy checks the deployment through the real serving path until it passes.
 func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	if err := fault.Point("agent.health_check.before"); err != nil {
@@ -65,7 +69,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		if isRestarting(err) {
 			ended = err
 		}
-		if err == nil {
+		if err == nil || isYoung(err) && ended == nil && time.Since(began) >= newServiceUptime && d.IsChild() && a.cfg.Replica.State().ActiveFor(d) == nil {
 			return nil
 		}
 		if ctx.Err() != nil {

@@ -64,27 +64,27 @@ func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 		if d.Undescribed() {
 			img := *d.Artifact.Image
 			a.start(ctx, jobKey{kind: jobDescribe, id: img.ID}, func(ctx context.Context) {
-				a.persist(ctx, "image "+img.ID, func() error { return a.describe(ctx, img) })
+				a.persist(ctx, "inspect image "+img.ID, func() error { return a.describe(ctx, img) })
 			})
 		}
-		if d.Status == fsm.StatusActive && d.Serves(a.cfg.Node) && len(d.Spec.Container.ImageData()) > 0 && a.kept[d.Project] != d.ID {
+		if d.Status == fsm.StatusActive && !d.IsChild() && d.Serves(a.cfg.Node) && len(d.Spec.Container.ImageData()) > 0 && a.kept[d.Project] != d.ID {
 			a.kept[d.Project] = d.ID
 			a.start(ctx, jobKey{kind: jobKeep, id: d.Project}, func(ctx context.Context) {
-				a.persist(ctx, "project "+d.Project, func() error { return a.keepActive(ctx, d.Project) })
+				a.persist(ctx, "preserve the image volumes of project "+d.Project, func() error { return a.keepActive(ctx, d.Project) })
 			})
 		}
 		a.described = d.ModifyIndex
 	}
 }
 
-// persist retries a volume job until it succeeds or is no longer needed.
-func (a *Agent) persist(ctx context.Context, of string, do func() error) {
+// persist retries a background job until it succeeds or is no longer needed.
+func (a *Agent) persist(ctx context.Context, job string, do func() error) {
 	for try := 1; ; try++ {
 		err := do()
 		if err == nil || stale(err) {
 			return
 		}
-		a.cfg.Logger.Warn("volume maintenance failed", "of", of, "error", err)
+		a.cfg.Logger.Warn("background job failed", "job", job, "error", err)
 		if errs.CodeOf(err) == errs.BadCommand || backoff.For(ctx, backoff.Doubled(time.Second, try, time.Minute)) != nil {
 			return // the state machine would reject it again
 		}
@@ -151,7 +151,7 @@ func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deplo
 // with the container, so this must run before it is stopped. The active deployment goes first: if two have such data,
 // its data is the one that is kept.
 func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
-	if d == nil {
+	if d == nil || d.IsChild() { // a service's image volumes are project volumes from the start
 		return nil
 	}
 	s := a.cfg.Replica.State()

@@ -93,7 +93,7 @@ func (a *Agent) serving(s *fsm.State, projects []string) (out []*fsm.Deployment)
 		}
 	}
 	for _, p := range projects {
-		if d := s.ActiveOf(s.Project(p)); d != nil {
+		for _, d := range s.ActiveWorkloads(s.Project(p)) {
 			add(d)
 		}
 	}
@@ -230,7 +230,7 @@ func (a *Agent) inspectApps(ctx context.Context, apps []*fsm.Deployment, seen *s
 // inspectApp returns the status of a deployment's container. It returns nil if the container cannot be inspected, or if
 // another deployment has stopped it to take over its volumes.
 func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) *inventory.Holding {
-	if _, under := a.exclusive(a.cfg.Replica.State(), d.Project); under {
+	if a.displaced(a.cfg.Replica.State(), d) {
 		return nil
 	}
 	c, ok := a.appHealth(ctx, d, all)

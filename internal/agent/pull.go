@@ -213,7 +213,7 @@ func (st *step) obtainFromPeer(ctx context.Context, reference string, c credenti
 // it need not be saved again. It returns the zero value if there is none.
 func (a *Agent) stored(d *fsm.Deployment, img fsm.ImageRef) (fsm.Held, int64) {
 	s := a.cfg.Replica.State()
-	for e := range s.DeploymentsOf(d.Project, 0) {
+	for e := range s.WorkloadsOf(d.Project) {
 		if e.ID == d.ID || !keepsArtifact(e) || e.Artifact.Image == nil || !e.Artifact.Image.Is(img.ID) && !e.Artifact.Image.Is(img.Identity) || e.Artifact.Content == "" {
 			continue
 		}

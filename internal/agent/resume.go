@@ -13,17 +13,17 @@ import (
 // containers run. What it cannot fix is left to the leader, which sees it in the inventory.
 func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	var projects []string
-	ownHost := map[string]string{} // deployment → project
+	byID := map[string]string{} // deployment → project
 	for d := range s.Deployments("") {
 		switch {
 		case !d.Live() || !d.Serves(a.cfg.Node):
-		case d.Status == fsm.StatusActive:
+		case d.Status == fsm.StatusActive && !d.IsChild():
 			projects = append(projects, d.Project)
 		default:
-			ownHost[d.ID] = d.Project
+			byID[d.ID] = d.Project
 		}
 	}
-	a.settled.begin(slices.AppendSeq(slices.Clone(projects), maps.Keys(ownHost)))
+	a.settled.begin(slices.AppendSeq(slices.Clone(projects), maps.Keys(byID)))
 	for _, project := range projects {
 		a.start(ctx, jobKey{kind: jobResume, id: project}, func(ctx context.Context) {
 			defer a.settled.resumed(project)
@@ -32,7 +32,7 @@ func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 			})
 		})
 	}
-	for id, project := range ownHost {
+	for id, project := range byID {
 		a.start(ctx, jobKey{kind: jobResume, id: id}, func(ctx context.Context) {
 			defer a.settled.resumed(id)
 			a.upkeep.Do(ctx, func() { a.resume(ctx, project, func(s *fsm.State) *fsm.Deployment { return s.Deployment(id) }) })

@@ -94,7 +94,7 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	grace := a.graceOf(d)
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
-	} else if d.Status.InVain() {
+	} else if d.Status.InVain() && d.Tasks.Node == "" { // a migration may need its grace period
 		grace = 0 // it never received traffic
 	}
 	if err := fault.Point("agent.app.remove.before"); err != nil {
@@ -104,7 +104,7 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	if err == nil {
 		err = a.cfg.Apps.Containers.RemoveImages(ctx, d, func(names []string) bool { return a.needsImage(names, deployment) })
 	}
-	if err == nil && d.Status.InVain() {
+	if err == nil && (d.Status.InVain() || d.Collected) {
 		err = a.removeVolumes(ctx, d)
 	}
 	if err != nil {
@@ -187,12 +187,16 @@ func (a *Agent) stopGone(ctx context.Context, s *fsm.State, project string) erro
 	if err != nil {
 		return fmt.Errorf("list the containers of project %s: %w", project, err)
 	}
+	var gone []string
 	for _, c := range all {
-		if c.Project != project || s.Deployment(c.Deployment) != nil {
-			continue
+		if c.Project == project && s.Deployment(c.Deployment) == nil {
+			gone = append(gone, c.Deployment)
 		}
-		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, c.Deployment, a.graceOf(nil)); err != nil {
-			return fmt.Errorf("remove the container of deployment %s: %w", c.Deployment, err)
+	}
+	a.stopOrder.sort(project, gone)
+	for _, id := range gone {
+		if err := a.cfg.Apps.Containers.StopContainer(ctx, project, id, a.graceOf(nil)); err != nil {
+			return fmt.Errorf("remove the container of deployment %s: %w", id, err)
 		}
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 type settled struct {
 	mu       sync.Mutex
 	began    bool
-	resuming map[string]bool   // projects, and IDs of previews and on-demand deployments, still being resumed after startup
+	resuming map[string]bool   // projects, and IDs of services, previews and on-demand deployments, still being resumed after startup
 	followed map[string]string // project → deployment that its current symlink was switched to
 }
 
@@ -55,7 +55,7 @@ func (s *settled) behind(project string) {
 func (s *settled) on(d *fsm.Deployment) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d.Status != fsm.StatusActive {
+	if d.Status != fsm.StatusActive || d.IsChild() {
 		return s.began && !s.resuming[d.ID]
 	}
 	return !s.resuming[d.Project] && s.followed[d.Project] == d.ID

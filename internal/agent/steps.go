@@ -180,6 +180,9 @@ func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 		return fsm.StepReport{}, err
 	}
 	report := fsm.StepReport{Instance: &inst, Held: held}
+	if st.d.OneShot {
+		return report, nil
+	}
 	for _, next := range []struct {
 		phase  fsm.Phase
 		ensure func(context.Context, *fsm.Deployment, *stepLog) error

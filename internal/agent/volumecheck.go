@@ -68,7 +68,7 @@ func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck
 }
 
 // requireVolumes returns an error if the deployment's container would get an empty volume in place of one that had data. It runs before
-// another container is stopped for it. The caller holds the project's start lock.
+// another container is stopped for it. The caller holds the deployment's start lock.
 func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	if err := s.CheckVolumePlacement(d, a.cfg.Node); err != nil {
@@ -106,6 +106,11 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if a.cfg.Apps.PutBack == nil || len(d.Spec.Container.Volumes) == 0 {
 		return nil
 	}
+	release, err := a.starts.Alone(ctx, "restore "+d.Project, nil) // services may share the volumes
+	if err != nil {
+		return err
+	}
+	defer release()
 	if err := a.cfg.Apps.PutBack(ctx, d); err != nil {
 		return fmt.Errorf("restore the volumes of project %s from a backup: %w", d.Project, err)
 	}
@@ -149,26 +154,26 @@ func (a *Agent) sweepVolumes(ctx context.Context, s *fsm.State) {
 		known := slices.DeleteFunc(a.recordsOf(s, d), func(r fsm.VolumeRecord) bool { return r.ID == "" && r.Missing == "" })
 		if len(known) < len(d.Spec.Container.Volumes) {
 			a.start(ctx, jobKey{kind: jobIdentify, id: d.ID}, func(ctx context.Context) {
-				a.persist(ctx, "project "+d.Project, func() error { return a.identifyVolumes(ctx, d.Project, d.ID) })
+				a.persist(ctx, "identify the volumes of project "+d.Project, func() error { return a.identifyVolumes(ctx, d) })
 			})
 		}
 	}
 }
 
-func (a *Agent) identifyVolumes(ctx context.Context, project, deployment string) error {
+func (a *Agent) identifyVolumes(ctx context.Context, d *fsm.Deployment) error {
+	project := d.Project
 	unlock, err := a.locks.Shared(ctx, project, a.drains)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	release, err := a.starts.Alone(ctx, project, nil)
+	release, err := a.starts.Alone(ctx, startLock(d), nil)
 	if err != nil {
 		return err
 	}
 	defer release()
 	s := a.cfg.Replica.State()
-	d := s.Deployment(deployment)
-	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
+	if d = s.Deployment(d.ID); d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
 		return nil
 	}
 	if err := a.keepData(ctx, d); err != nil {
@@ -191,7 +196,7 @@ func (a *Agent) identifyVolumes(ctx context.Context, project, deployment string)
 // change is allowed, it logs a notice.
 func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
-	active := s.ActiveOf(s.Project(d.Project))
+	active := s.Predecessor(d)
 	if d.Status != fsm.StatusRunning || active == nil {
 		return nil
 	}

@@ -10,12 +10,16 @@ import (
 )
 
 // removeVolumes removes the volumes created for a failed or canceled deployment, and those that earlier such
-// deployments left behind because this one was using them.
+// deployments left behind because this one was using them. It also removes the volumes of a compose preview, once none of its
+// services is left.
 func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
-	if len(d.Spec.Container.Volumes) == 0 {
+	if len(d.Spec.Container.Volumes) == 0 || !d.Status.InVain() && !(d.IsChild() && d.Preview) {
 		return nil
 	}
 	return a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(v engine.Volume) bool {
+		if d.IsChild() && d.Preview {
+			return !mounts(d, v) || !(fsm.Volume{Name: v.Name}).OfPreview() || a.inUse(v)
+		}
 		return v.Deployment != d.ID && !a.fromFailedDeployment(v) || a.inUse(v)
 	})
 }
@@ -31,14 +35,18 @@ func (a *Agent) fromFailedDeployment(v engine.Volume) bool {
 // inUse reports whether a deployment of the project may have data in the volume: one that lists it and is live, was
 // live or has started on this node.
 func (a *Agent) inUse(v engine.Volume) bool {
-	for d := range a.cfg.Replica.State().DeploymentsOf(v.Project, 0) {
+	for d := range a.cfg.Replica.State().WorkloadsOf(v.Project) {
 		under := d.Status == fsm.StatusQueued || d.Status == fsm.StatusRunning
-		if !d.Status.InVain() && (!under || a.prepares(d)) &&
-			slices.ContainsFunc(d.Spec.Container.Volumes, func(o fsm.Volume) bool { return o.Name == v.Name }) {
+		ended := d.Status.InVain() || d.IsChild() && d.Preview && d.Collected
+		if !ended && (!under || a.prepares(d)) && mounts(d, v) {
 			return true
 		}
 	}
 	return false
+}
+
+func mounts(d *fsm.Deployment, v engine.Volume) bool {
+	return slices.ContainsFunc(d.Spec.Container.Volumes, func(o fsm.Volume) bool { return o.Name == v.Name })
 }
 
 // removeVolumesBefore removes the volumes of a deleted project. The log index distinguishes them from those of a new

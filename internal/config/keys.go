@@ -64,6 +64,8 @@ func versionKeys() []key {
 			set:  value(parseInt, func(p *Project, v int) { p.Spec.Port = &v })},
 		{name: "command", form: "list or text", doc: "Command of the container, instead of the image's own.",
 			set: words(func(p *Project, v []string) { p.Spec.Command = v })},
+		{name: "release", form: "list or text", doc: "Command that runs once in the new image before its containers start, such as a database migration. If it fails, the deployment fails. Rollbacks and previews skip it.",
+			set: words(func(p *Project, v []string) { p.Spec.Release = v })},
 		{name: "env", form: "name: value, or a list of NAME=VALUE", doc: "Environment variables of the container. ${NAME} stands for a variable of the environment that kontiki deploy runs in. " +
 			"Do not write secrets into files: store them with kontiki env set.",
 			flag: Flag{Name: "env", Short: "e", Form: Variables, Help: "environment variable of the container, as `NAME=VALUE`; NAME alone takes the value from this command's environment, where other users of the machine cannot see it; repeatable"},

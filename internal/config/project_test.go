@@ -51,7 +51,7 @@ func TestTheExampleIsGoodAndComplete(t *testing.T) {
 	r.EnvFile = func(string) ([]byte, error) { return []byte("FROM_FILE=1\nLOG_LEVEL=none\n"), nil }
 	p := read(t, string(content), r)
 	want := Project{Name: "shop", Spec: api.Spec{
-		Replicas: ptr(fsm.Replicas(2)), Port: ptr(8080), Command: []string{"/app/server", "--listen", ":8080"},
+		Replicas: ptr(fsm.Replicas(2)), Port: ptr(8080), Command: []string{"/app/server", "--listen", ":8080"}, Release: []string{"/app/server", "migrate"},
 		Env: map[string]string{"LOG_LEVEL": "info", "GREETING": "hello", "PRICE": "5 ${not a variable}", "FROM_FILE": "1"},
 		Health: &api.HealthSpec{Type: ptr(fsm.HealthHTTP), Path: ptr("/healthz"), Interval: ptr(fsm.Millis(10_000)), Timeout: ptr(fsm.Millis(2_000)),
 			Retries: ptr(3), StartPeriod: ptr(fsm.Millis(20_000)), Host: ptr("shop.example.org")},

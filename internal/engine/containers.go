@@ -13,6 +13,13 @@ type Containers interface {
 	// EnsureContainer ensures that the deployment's container exists, matches its spec and is running. The image must
 	// be present.
 	EnsureContainer(ctx context.Context, d *fsm.Deployment, env map[string]string) (fsm.Instance, error)
+	// StartTask starts the deployment's nth task (see fsm.State.TaskCount) in place of its container, unless that task has
+	// already been started.
+	StartTask(ctx context.Context, d *fsm.Deployment, n int, env map[string]string) error
+	// WaitTask waits for the deployment's task to exit, and calls output for each line that it has written. The error has an
+	// Ended method if the exit code is not 0, and is errs.NotFound if no task has been started. The task keeps running if ctx is
+	// canceled.
+	WaitTask(ctx context.Context, project, deployment string, output func(line string)) error
 	// AdoptImageVolumes turns the container's anonymous volumes into project volumes, for the image volumes listed in the spec.
 	AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) error
 	// CheckContainer checks once that the container is running and, depending on the spec, runs the image's health

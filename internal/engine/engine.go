@@ -17,6 +17,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"os"
 	"time"
 
 	"kontiki/fsm"
@@ -101,6 +102,8 @@ type Config struct {
 	// Probe runs an HTTP health check of a deployment's container at a local host:port, before it replaces another
 	// container. It may be nil.
 	Probe func(ctx context.Context, d *fsm.Deployment, addr string) error
+	// OpenBlob opens a local blob: the archive of a service's mounted files.
+	OpenBlob func(digest string) (*os.File, error)
 
 	Lazy  bool // do not require the engine to respond yet; operations fail until it does
 	Leave bool // open only to remove the node's objects; DataDir and Binary are not needed

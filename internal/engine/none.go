@@ -68,6 +68,14 @@ func (n None) EnsureContainer(context.Context, *fsm.Deployment, map[string]strin
 	return fsm.Instance{}, n.err()
 }
 
+// StartTask implements Containers.
+func (n None) StartTask(context.Context, *fsm.Deployment, int, map[string]string) error {
+	return n.err()
+}
+
+// WaitTask implements Containers.
+func (n None) WaitTask(context.Context, string, string, func(string)) error { return n.err() }
+
 // AdoptImageVolumes implements Containers.
 func (n None) AdoptImageVolumes(context.Context, *fsm.Deployment) error { return n.err() }
 

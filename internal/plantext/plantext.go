@@ -87,6 +87,9 @@ func Steps(plan api.Plan) []Line {
 		b.add(Note, "wait for #%d, which is %s; this plan does not include its changes", d.Number, d.Status)
 	}
 	planStopFirst(&b, plan)
+	for _, r := range plan.Release {
+		b.add(New, "run the release command: %s", strings.Join(r.Command, " "))
+	}
 	planNodes(&b, plan)
 	planReplaced(&b, plan)
 	return b
@@ -160,7 +163,9 @@ func planStopFirst(b *lines, plan api.Plan) {
 			b.add(End, "stop the container of #%d on %s %s", c.Number, c.Node, why)
 		}
 	}
-	if plan.DownAtMost > 0 {
+	if plan.DownAtMost > 0 && len(plan.Release) > 0 {
+		b.add(Warning, "%s is down while the release command runs, and then for at most %s", plan.Project, plan.DownAtMost.Std())
+	} else if plan.DownAtMost > 0 {
 		b.add(Warning, "%s is down until the new container is healthy, for at most %s", plan.Project, plan.DownAtMost.Std())
 	}
 	if plan.Supposed {

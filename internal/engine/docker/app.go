@@ -39,9 +39,13 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 	if err != nil {
 		return blueprint{}, err
 	}
+	if c := d.Spec.Container.Compose; check == nil && c != nil && c.NoImageHealthcheck {
+		check = &container.HealthConfig{Test: []string{"NONE"}}
+	}
 	spec, p := d.Spec.Container, application(d.Project, d.ID)
+	env, private := spec.SplitEnv(env)
 	stop := wholeSeconds(spec.StopGrace.Std())
-	b := blueprint{part: p, name: e.name(p), config: &container.Config{
+	b := blueprint{part: p, name: e.name(p), private: private, config: &container.Config{
 		Image: img.ID, Cmd: spec.Command, Env: environment(env), Labels: e.labels(p), Healthcheck: check, StopTimeout: &stop,
 	}, host: &container.HostConfig{
 		Mounts:        e.mounts(d.Project, spec.Volumes),
@@ -57,8 +61,11 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 		b.host.PortBindings = nat.PortMap{port: {{HostIP: "127.0.0.1"}}} // the engine chooses the port
 	}
 	b.run(spec.Runtime)
+	if spec.Compose != nil {
+		e.applyCompose(b, d)
+	}
 	b.config.Labels[labelConfig], err = b.digest()
-	if _, own := env[portVariable]; !own && port != "" && !hasVariable(img, portVariable) {
+	if _, own := env[portVariable]; !own && port != "" && spec.Compose == nil && !hasVariable(img, portVariable) {
 		b.besides = append(b.besides, portVariable+"="+port.Port())
 	}
 	return b, err
@@ -117,6 +124,9 @@ func environment(env map[string]string) []string {
 func appPort(spec fsm.Spec, img image.InspectResponse) (nat.Port, error) {
 	if spec.Container.Port != 0 {
 		return nat.Port(strconv.Itoa(spec.Container.Port) + "/tcp"), nil
+	}
+	if c := spec.Container.Compose; c != nil && c.Worker {
+		return "", nil
 	}
 	exposed := exposedTCP(img)
 	switch len(exposed) {

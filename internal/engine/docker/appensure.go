@@ -39,12 +39,7 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 	}
 	c, err := e.run(ctx, t, goal{blueprint: b, grace: d.Spec.Container.StopGrace.Std(), alone: d.Spec.Exclusive(),
 		limit: e.limits.ready + patience(d.Spec.Health), late: errs.Unhealthy,
-		prepare: func(ctx context.Context) error {
-			if err := e.keepImage(ctx, d, img); err != nil {
-				return err
-			}
-			return e.ensureMounts(ctx, d, b)
-		},
+		prepare: func(ctx context.Context) error { return e.prepareApp(ctx, d, env, img, b) },
 		ready: func(ctx context.Context, c container.InspectResponse) error {
 			http, err := e.check(ctx, d, c)
 			if err == nil && http && e.cfg.Probe != nil {
@@ -52,10 +47,26 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 			}
 			return err
 		}})
+	if hasFiles(d) {
+		if failed := e.removeFiles(ctx, b.part); err == nil {
+			err = failed
+		}
+	}
 	if err != nil {
 		return fsm.Instance{}, err
 	}
 	return fsm.Instance{Node: e.cfg.NodeID, Endpoint: published(c), Container: c.ID}, nil
+}
+
+// prepareApp creates what a new container of the deployment needs, and adds it to the blueprint.
+func (e *Engine) prepareApp(ctx context.Context, d *fsm.Deployment, env map[string]string, img image.InspectResponse, b blueprint) error {
+	if err := e.keepImage(ctx, d, img); err != nil {
+		return err
+	}
+	if err := e.ensureMounts(ctx, d, b); err != nil {
+		return err
+	}
+	return e.ensureFiles(ctx, d, env, b)
 }
 
 // patience returns how long a new container may fail its health checks.

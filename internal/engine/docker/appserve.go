@@ -42,6 +42,9 @@ func (e *Engine) StopContainer(ctx context.Context, project, deployment string, 
 		}
 	}
 	t.cached.set("")
+	if err := e.removeFiles(ctx, p); err != nil {
+		return err
+	}
 	e.drop(p, t)
 	return nil
 }

@@ -18,6 +18,8 @@ type blueprint struct {
 	config  *container.Config
 	host    *container.HostConfig
 	besides []string // extra variables for a new container; an existing one without them still matches
+	// private holds the variables that the configuration refers to; see expand.
+	private map[string]string
 }
 
 // digest hashes the container's configuration, except the values of its variables. Those may be secret, and anyone who

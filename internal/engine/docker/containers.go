@@ -135,7 +135,7 @@ func endpointOf(c container.Summary) string {
 			return "http://" + net.JoinHostPort(p.IP, strconv.Itoa(int(p.PublicPort)))
 		}
 	}
-	return ""
+	return hostEndpoint(c.Labels, c.HostConfig.NetworkMode)
 }
 
 // published returns the URL of a running container, or "" if it publishes no port or is disconnected from its network.
@@ -147,7 +147,10 @@ func published(c container.InspectResponse) string {
 			}
 		}
 	}
-	return ""
+	if c.ContainerJSONBase == nil || c.HostConfig == nil || !c.State.Running {
+		return ""
+	}
+	return hostEndpoint(c.Config.Labels, string(c.HostConfig.NetworkMode))
 }
 
 // make creates a container from the blueprint without starting it. An old container with the same name is renamed and
@@ -167,6 +170,7 @@ func (e *Engine) make(ctx context.Context, want blueprint, old []container.Inspe
 	want.config.Labels[labelImage] = want.config.Image
 	config := *want.config
 	config.Env = slices.Concat(config.Env, want.besides)
+	expand(&config, want.private)
 	var made container.CreateResponse
 	err := call(ctx, e.limits.call, "create container "+want.name, func(ctx context.Context) (err error) {
 		return retryOnRemoval(func() error {

@@ -1,7 +1,6 @@
 package docker
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/pkg/stdcopy"
 
 	"kontiki/errs"
 )
@@ -175,16 +173,15 @@ func outputOf(p part, c container.InspectResponse) string {
 
 // lastLines returns the end of a container's output.
 func (e *Engine) lastLines(ctx context.Context, id string) string {
-	var output bytes.Buffer
-	err := call(ctx, e.limits.call, "read the output of container "+id, func(ctx context.Context) error {
-		r, err := e.api.ContainerLogs(ctx, id, container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: "10"})
-		if err != nil {
-			return err
-		}
-		defer r.Close()
-		_, err = stdcopy.StdCopy(&output, &output, r)
+	var output strings.Builder
+	opts := logsOptions(time.Time{})
+	opts.Tail = "10"
+	ctx, cancel := context.WithTimeout(ctx, e.limits.call)
+	defer cancel()
+	err := e.readLogs(ctx, id, opts, &logLines{fn: func(_ time.Time, _ bool, line string) error {
+		_, err := output.WriteString(line + "\n")
 		return err
-	})
+	}})
 	if err != nil {
 		fmt.Fprintf(&output, "(%v)", err)
 	}

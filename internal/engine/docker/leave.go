@@ -139,7 +139,7 @@ func (e *Engine) takeDown(ctx context.Context, listed container.Summary) error {
 	if p.role == roleStatic {
 		e.dropServerImage(ctx, c.Image)
 	}
-	return nil
+	return e.removeFiles(ctx, p)
 }
 
 // Discard removes volumes of this node, including their data.

@@ -1,9 +1,12 @@
 package docker
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
+	"io"
+	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
@@ -70,7 +73,7 @@ func (e *Engine) readLogs(ctx context.Context, id string, opts container.LogsOpt
 	}
 	defer r.Close()
 	stdout, stderr := &logStream{to: lines}, &logStream{to: lines, stderr: true}
-	_, err = stdcopy.StdCopy(stdout, stderr, r)
+	err = demultiplex(stdout, stderr, r)
 	if err == nil { // a container may end in the middle of a line
 		err = errors.Join(stdout.flush(), stderr.flush())
 	}
@@ -81,6 +84,39 @@ func (e *Engine) readLogs(ctx context.Context, id string, opts container.LogsOpt
 		return nil
 	}
 	return engineFailed(action, err)
+}
+
+// demultiplex passes each message of a log with timestamps to the writer of its stream. The log of a container with a TTY has
+// only one stream and no frames, so it starts with a timestamp.
+func demultiplex(stdout, stderr io.Writer, log io.Reader) error {
+	r := bufio.NewReader(log)
+	if first, err := r.Peek(1); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	} else if err != nil || first[0] <= byte(stdcopy.Systemerr) {
+		_, err := stdcopy.StdCopy(stdout, stderr, r)
+		return err
+	}
+	for {
+		line, err := r.ReadSlice('\n')
+		line = slices.Clone(line)
+		for errors.Is(err, bufio.ErrBufferFull) {
+			var more []byte
+			if more, err = r.ReadSlice('\n'); len(line) < engine.MaxLineBytes { // the rest of a longer line is dropped
+				line = append(line, more...)
+			}
+		}
+		if len(line) > 0 {
+			if _, err := stdout.Write(append(bytes.TrimSuffix(line, []byte("\n")), '\n')); err != nil {
+				return err
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // logLines passes lines to fn.

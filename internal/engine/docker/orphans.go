@@ -158,5 +158,5 @@ func (e *Engine) removeZombieContainer(ctx context.Context, p part, id string, g
 		return err
 	}
 	t.cached.forget()
-	return nil
+	return e.removeFiles(ctx, p)
 }

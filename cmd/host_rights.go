@@ -1,0 +1,93 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/client"
+	"kontiki/fsm"
+)
+
+func newHostRights(a *app) *cobra.Command {
+	list := &cobra.Command{
+		Use: "list <project>", Short: "List a project's host rights", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return runHostRightsList(c.Context(), a, args[0]) },
+	}
+	grant := &cobra.Command{
+		Use: "grant <project> <right>...", Short: "Allow a project's services to access their node", Args: cobra.MinimumNArgs(2),
+		Long: `Grants host rights to a project. A compose service that requires a right which its project does not have is not deployed.
+
+Most rights give root access to the node, and thus to every project's data and secrets, to anyone who can deploy the project.
+
+  docker-socket         mount /var/run/docker.sock
+  path:PATH             mount PATH of the node
+  path:PATH:ro          mount PATH of the node read-only
+  volume-driver         use volumes with driver or driver_opts
+  device:PATH           use the device PATH
+  capability:NAME       add a capability, such as NET_ADMIN
+  security-opt:OPTION   set a security option, such as seccomp=unconfined
+  privileged            run privileged containers
+  host-network          use the node's network
+  host-pid, host-ipc    use the node's process or IPC namespace`,
+		Example: `  kontiki host-rights grant media path:/srv/media:ro device:/dev/dri`,
+		RunE: func(c *cobra.Command, args []string) error {
+			return runHostRightsChange(c.Context(), a, args[0], args[1:], (*client.Client).GrantHostRight, "Granted %s to %s")
+		},
+	}
+	revoke := &cobra.Command{
+		Use: "revoke <project> <right>...", Short: "Revoke host rights that a project no longer uses", Args: cobra.MinimumNArgs(2),
+		RunE: func(c *cobra.Command, args []string) error {
+			return runHostRightsChange(c.Context(), a, args[0], args[1:], (*client.Client).RevokeHostRight, "Revoked %s from %s")
+		},
+	}
+	return group("host-rights", "Manage a project's access to its nodes", nil, list, grant, revoke)
+}
+
+func runHostRightsList(ctx context.Context, a *app, project string) error {
+	c, err := a.client()
+	if err != nil {
+		return err
+	}
+	p, err := c.Project(ctx, project)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return a.printJSON(append([]string{}, p.HostRights...))
+	}
+	if len(p.HostRights) == 0 {
+		a.say("%s has no host rights", project)
+	}
+	for _, right := range p.HostRights {
+		if _, err := fmt.Fprintln(a.Out, right); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func runHostRightsChange(ctx context.Context, a *app, project string, rights []string,
+	change func(*client.Client, context.Context, string, string) (fsm.Project, error), done string) error {
+	for _, right := range rights {
+		if err := fsm.CheckHostRight(right); err != nil {
+			return err
+		}
+	}
+	c, err := a.client()
+	if err != nil {
+		return err
+	}
+	var p fsm.Project
+	for _, right := range rights {
+		if p, err = change(c, ctx, project, right); err != nil {
+			return err
+		}
+		a.say(done, right, project)
+	}
+	if a.json {
+		return a.printJSON(append([]string{}, p.HostRights...))
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package fsm
+
+import (
+	"slices"
+
+	"kontiki/errs"
+)
+
+// A task is a container that runs to completion before the switch: a release command or a one-shot service. Tasks are usually
+// database migrations, which must never run twice at once, so a node needs the deployment's task lock to run one. Only that
+// node releases it, once the container has exited, because no other node can know that. The lock does not expire, but ends
+// when the node is removed from the cluster.
+
+// TaskProgress records a deployment's tasks.
+type TaskProgress struct {
+	Node string `json:"node,omitempty"` // holds the task lock
+	Done int    `json:"done,omitempty"` // number of tasks that have succeeded
+}
+
+// RunsTasks reports whether the deployment runs the tasks in its spec. A rollback does not. Neither does a preview of a
+// single-container project, because it has the variables of the production database; they run when it is promoted.
+func (s *State) RunsTasks(d *Deployment) bool {
+	return (!d.Preview || d.IsChild()) && (d.RollbackOf == "" || s.Promotes(d))
+}
+
+// TaskCount returns the number of tasks that must succeed before the deployment's containers start: its release commands,
+// followed by the service itself if it is a one-shot service.
+func (s *State) TaskCount(d *Deployment) int {
+	switch {
+	case !d.IsImage() || !s.RunsTasks(d):
+		return 0
+	case d.OneShot:
+		return len(d.Spec.Container.Release) + 1
+	}
+	return len(d.Spec.Container.Release)
+}
+
+// TaskBlocker returns the deployment whose task lock prevents the node from running the tasks of d, or nil. That is d itself if
+// another node holds its lock, or an earlier deployment of the project whose task may still be running.
+func (s *State) TaskBlocker(d *Deployment, node string) *Deployment {
+	for w := range s.WorkloadsOf(d.Project) {
+		if w.Tasks.Node != "" && s.Node(w.Tasks.Node) != nil && (w.Number != d.Number || w.ID == d.ID && w.Tasks.Node != node) {
+			return w
+		}
+	}
+	return nil
+}
+
+// TaskReport acquires, keeps or releases a deployment's task lock, and records how many tasks have succeeded.
+type TaskReport struct {
+	Deployment string `cbor:"deployment"`
+	Node       string `cbor:"node"`
+	Done       int    `cbor:"done"`
+	// Running is set before the node starts the next task, and unset once none is running.
+	Running bool `cbor:"running,omitempty"`
+}
+
+// Kind implements Body.
+func (TaskReport) Kind() Kind { return "task.report" }
+
+func init() {
+	registerAt(Level8, false, applyTaskReport, func(b TaskReport) string { return b.Deployment })
+}
+
+func applyTaskReport(t *tx, _ Command, b TaskReport) (any, error) {
+	s := t.state()
+	d := s.Deployment(b.Deployment)
+	if d == nil {
+		return nil, notFound("deployment", b.Deployment)
+	}
+	holder := b.Node != "" && d.Tasks.Node == b.Node
+	current := b.Done == d.Tasks.Done || holder && b.Done == d.Tasks.Done+1
+	assigned := d.Status == StatusRunning && slices.Contains(d.Targets, b.Node) && b.Done < s.TaskCount(d)
+	if !current || b.Running && (!assigned || s.TaskBlocker(d, b.Node) != nil) || !b.Running && !holder {
+		return nil, errs.New(errs.StaleReport, "node %q cannot run task %d of deployment %s now", clip(b.Node), b.Done+1, d.ID)
+	}
+	c := d.clone()
+	c.Tasks = TaskProgress{Done: b.Done}
+	if b.Running {
+		c.Tasks.Node = b.Node
+	}
+	put(t, tableDeployments, c, &c.Indexes)
+	return nil, nil
+}

@@ -1,0 +1,84 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"kontiki/fsm"
+)
+
+// awaitDependents waits until the replaced services that depend on a replaced service have stopped on every reachable node, for
+// at most their drain timeout and grace period. It holds no lock or slot.
+func (a *Agent) awaitDependents(ctx context.Context, deployment string) error {
+	began := time.Now()
+	for {
+		changed := a.cfg.Replica.Changed()
+		left := dependentsNeed(a.cfg.Replica.State(), deployment) - time.Since(began)
+		if left <= 0 {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-time.After(left):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// dependentsNeed returns the longest time that a replaced service which depends on the deployment's may take to stop, or 0 if
+// none is running.
+func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
+	d := s.Deployment(deployment)
+	if d == nil || !d.IsChild() || d.Live() || d.OneShot {
+		return 0
+	}
+	owner := s.Owner(d)
+	if owner == nil {
+		return 0
+	}
+	for i, m := range fsm.StartOrder(owner.Members) {
+		w := s.Deployment(m.Deployment)
+		if w == nil || w.Live() || !slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return on.Service == d.Service }) {
+			continue
+		}
+		if slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool {
+			n := s.Node(i.Node)
+			return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
+		}) {
+			// It may first wait for each service that starts after it.
+			longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(owner.Members)-i))
+		}
+	}
+	return longest
+}
+
+// stopOrder remembers the start order of each project's services, because the state no longer has it when the containers of
+// a deleted project are stopped. The zero value is ready to use.
+type stopOrder struct {
+	mu        sync.Mutex
+	positions map[string]map[string]int // by project and deployment
+}
+
+// note records the order of an active parent.
+func (o *stopOrder) note(parent *fsm.Deployment) {
+	positions := map[string]int{}
+	for i, m := range fsm.StartOrder(parent.Members) {
+		positions[m.Deployment] = i
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.positions == nil {
+		o.positions = map[string]map[string]int{}
+	}
+	o.positions[parent.Project] = positions
+}
+
+// sort sorts a project's deployments so that each comes before those that it depends on.
+func (o *stopOrder) sort(project string, deployments []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	slices.SortStableFunc(deployments, func(x, y string) int { return o.positions[project][y] - o.positions[project][x] })
+}

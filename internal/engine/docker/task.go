@@ -1,0 +1,139 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"strconv"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/image"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+// A task runs as the deployment's application container, with a different configuration. It is therefore found, logged and
+// removed like one, and the next task or the application itself replaces it.
+const labelTask = "kontiki.task" // the task's index
+
+// taskRetries is how often the engine restarts a failed one-shot service with the restart policy on-failure.
+const taskRetries = 5
+
+// StartTask implements engine.Containers.
+func (e *Engine) StartTask(ctx context.Context, d *fsm.Deployment, n int, env map[string]string) error {
+	p := application(d.Project, d.ID)
+	t, err := e.hold(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer t.release()
+	img, err := e.imageOf(ctx, d)
+	if err != nil {
+		return err
+	}
+	want, err := e.wantTask(d, n, env, img)
+	if err != nil {
+		return err
+	}
+	have, err := e.find(ctx, p)
+	if err != nil {
+		return err
+	}
+	id := ""
+	for _, c := range have {
+		switch {
+		case c.Config.Labels[labelTask] != strconv.Itoa(n):
+			if err := e.remove(ctx, p, c.ID, d.Spec.Container.StopGrace.Std()); err != nil {
+				return err
+			}
+		case c.State.Status != container.StateCreated:
+			return nil
+		default:
+			id = c.ID
+		}
+	}
+	if id == "" {
+		if err := e.prepareApp(ctx, d, env, img, want); err != nil {
+			return err
+		}
+		if id, err = e.make(ctx, want, nil); err != nil {
+			return refused(p, err)
+		}
+	}
+	return refused(p, e.start(ctx, id))
+}
+
+// wantTask returns the blueprint of the deployment's nth task.
+func (e *Engine) wantTask(d *fsm.Deployment, n int, env map[string]string, img image.InspectResponse) (blueprint, error) {
+	var release *fsm.ReleaseCommand
+	if all := d.Spec.Container.Release; n < len(all) {
+		release, env = &all[n], maps.Clone(env)
+		for name, key := range release.Env {
+			env[name] = env[key]
+		}
+	}
+	b, err := e.wantApp(d, env, img)
+	if err != nil {
+		return b, err
+	}
+	b.config.ExposedPorts, b.host.PortBindings, b.config.Healthcheck = nil, nil, &container.HealthConfig{Test: []string{"NONE"}}
+	b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyDisabled}
+	if c := d.Spec.Container.Compose; release == nil && c != nil && c.Restart == fsm.RestartOnFailure {
+		b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: taskRetries}
+	}
+	if release != nil {
+		b.config.Cmd, b.config.User, b.config.WorkingDir = release.Command, cmp.Or(release.User, b.config.User), cmp.Or(release.WorkingDir, b.config.WorkingDir)
+	}
+	delete(b.config.Labels, labelHostPort)
+	b.config.Labels[labelTask] = strconv.Itoa(n)
+	b.config.Labels[labelConfig], err = b.digest()
+	return b, err
+}
+
+// WaitTask implements engine.Containers.
+func (e *Engine) WaitTask(ctx context.Context, project, deployment string, output func(line string)) error {
+	p := application(project, deployment)
+	found, err := e.find(ctx, p)
+	if err != nil {
+		return err
+	}
+	if len(found) == 0 || found[0].State.Status == container.StateCreated {
+		return errs.New(errs.NotFound, "%s has not been started", p)
+	}
+	c, read := found[0], time.Time{}
+	for {
+		finished := ended(c.State) // checked before the output is read, so that none of it is missed
+		opts := logsOptions(read)
+		opts.Follow = !finished
+		err := e.readLogs(ctx, c.ID, opts, &logLines{since: read, fn: func(at time.Time, _ bool, line string) error {
+			output(line)
+			if !at.Before(read) {
+				read = at.Add(time.Nanosecond)
+			}
+			return nil
+		}})
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil:
+			return err
+		case finished && c.State.ExitCode == 0:
+			return nil
+		case finished:
+			return endedError{errs.New(errs.Unhealthy, "%s", describeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled))}
+		}
+		if c, err = e.inspect(ctx, c.ID); cerrdefs.IsNotFound(err) {
+			return errs.New(errs.NotFound, "%s was removed while it ran", p)
+		}
+		if err == nil && !ended(c.State) {
+			err = backoff.For(ctx, 50*time.Millisecond)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
