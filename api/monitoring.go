@@ -103,6 +103,7 @@ type NodeSummary struct {
 	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // for how long, as the leader has seen it
 	Damaged    int                          `json:"damaged,omitempty"`     // blobs that do not match their digest
 	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // ingress addresses that another process holds
+	Network    *inventory.Network           `json:"network,omitempty"`     // nil while no project uses the project network
 	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when it last verified all its blobs for this leader
 
 	// Strays is the same map as Zombies in decoded values. It is never encoded.
@@ -114,7 +115,7 @@ type NodeSummary struct {
 // Summarise returns the summary of a report.
 func Summarise(r inventory.Report) NodeSummary {
 	r = withoutDeprecated(r)
-	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved}
+	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved, Network: r.Network}
 	for _, h := range r.Holdings {
 		if h.Container != nil {
 			out.Containers.count(h.Container)

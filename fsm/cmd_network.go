@@ -28,8 +28,8 @@ func (NetworkJoin) Kind() Kind { return "network.join" }
 // NetworkAttach allocates the address of a container that a node is about to create, and the addresses of the project's
 // services. It changes nothing that is already allocated.
 type NetworkAttach struct {
-	Node     string      `cbor:"node"`
-	Endpoint EndpointKey `cbor:"endpoint"`
+	Node       string `cbor:"node"`
+	Deployment string `cbor:"deployment"`
 }
 
 // Kind implements Body.
@@ -119,17 +119,17 @@ func applyNetworkJoin(t *tx, _ Command, b NetworkJoin) (any, error) {
 
 func applyNetworkAttach(t *tx, _ Command, b NetworkAttach) (any, error) {
 	s := t.state()
-	n, d := *s.Network(), s.Deployment(b.Endpoint.Deployment)
+	n, d := *s.Network(), s.Deployment(b.Deployment)
 	switch {
 	case d == nil:
-		return nil, notFound("deployment", b.Endpoint.Deployment)
+		return nil, notFound("deployment", b.Deployment)
 	case n.Nodes[b.Node] == nil:
 		return nil, errs.New(errs.Conflict, "node %q has not joined the project network", clip(b.Node))
-	case !d.Spec.Network.Private || b.Endpoint.Replica < 0:
-		return nil, errs.New(errs.BadCommand, "invalid endpoint for deployment %s", d.ID)
+	case !d.Spec.Network.Private:
+		return nil, errs.New(errs.BadCommand, "deployment %s does not use the project network", d.ID)
 	}
 	node := *n.Nodes[b.Node]
-	if _, ok := node.Endpoint(b.Endpoint); ok {
+	if _, ok := node.Endpoint(d.ID); ok {
 		return nil, nil
 	}
 	if err := n.allocateServices(s, d.Project); err != nil {
@@ -144,7 +144,7 @@ func applyNetworkAttach(t *tx, _ Command, b NetworkAttach) (any, error) {
 	if !ok {
 		return nil, errs.New(errs.Conflict, "node %q has no free address for another container", b.Node).WithHint("add a node, or reduce the number of replicas")
 	}
-	node.Endpoints, node.LastEndpoint = append(slices.Clip(node.Endpoints), Endpoint{b.Endpoint, offset}), offset
+	node.Endpoints, node.LastEndpoint = append(slices.Clip(node.Endpoints), Endpoint{d.ID, offset}), offset
 	t.putNetworkNode(n, b.Node, &node)
 	return nil, nil
 }
@@ -194,7 +194,7 @@ func applyNetworkRelease(t *tx, _ Command, b NetworkRelease) (any, error) {
 	}
 	node := *n.Nodes[b.Node]
 	node.Endpoints = slices.DeleteFunc(slices.Clone(node.Endpoints), func(e Endpoint) bool {
-		return slices.Contains(b.Endpoints, e) && !t.state().NeedsAddress(b.Node, e.EndpointKey)
+		return slices.Contains(b.Endpoints, e) && !t.state().NeedsAddress(b.Node, e.Deployment)
 	})
 	t.putNetworkNode(n, b.Node, &node)
 	return nil, nil

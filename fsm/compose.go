@@ -160,6 +160,8 @@ func (s Spec) validateCompose() error {
 		return invalid("port", "a worker cannot have a routed port").WithHint("remove the port")
 	case s.Container.OneShot() && (!c.Worker || s.Replicas > 1 || s.Replicas == ReplicasAll):
 		return invalid("restart", "a one-shot service cannot have a route or several replicas").WithHint("remove them, or set restart: always")
+	case c.HostNetwork && s.Network.Private:
+		return invalid("network_mode", "a service on the host network cannot join the project network").WithHint("remove network_mode")
 	case c.HostNetwork && (len(c.Sysctls) > 0 || c.Hostname != ""):
 		return invalid("network_mode", "a service on the host network cannot set sysctls or a hostname").WithHint("remove them, or remove network_mode")
 	}

@@ -30,24 +30,18 @@ type NetworkIdentity struct {
 	MTU       int    `json:"mtu"`        // of the interface that has the node's cluster address
 }
 
-// EndpointKey identifies a container on a node.
-type EndpointKey struct {
-	Deployment string `json:"deployment"`
-	Replica    int    `json:"replica,omitempty"` // distinguishes the deployment's replicas on the node
-}
-
-// Endpoint is the address of a container.
+// Endpoint is the address of a deployment's container on a node.
 type Endpoint struct {
-	EndpointKey
-	Offset Offset `json:"offset"`
+	Deployment string `json:"deployment"`
+	Offset     Offset `json:"offset"`
 }
 
-// Endpoint returns the container's offset, and whether it has one. n may be nil.
-func (n *NetworkNode) Endpoint(key EndpointKey) (Offset, bool) {
+// Endpoint returns the offset of the deployment's container, and whether it has one. n may be nil.
+func (n *NetworkNode) Endpoint(deployment string) (Offset, bool) {
 	if n == nil {
 		return 0, false
 	}
-	i := slices.IndexFunc(n.Endpoints, func(e Endpoint) bool { return e.EndpointKey == key })
+	i := slices.IndexFunc(n.Endpoints, func(e Endpoint) bool { return e.Deployment == deployment })
 	if i < 0 {
 		return 0, false
 	}
@@ -88,10 +82,10 @@ func (s *State) NetworkInUse() bool {
 // OnProjectNetwork reports whether the deployment runs containers on its project's network.
 func (d *Deployment) OnProjectNetwork() bool { return d.Spec.Network.Private && d.IsImage() }
 
-// NeedsAddress reports whether the node may be about to create the container: its deployment is running, or the node
+// NeedsAddress reports whether the node may be about to create a container of the deployment: it is running, or the node
 // serves it or has been ordered to.
-func (s *State) NeedsAddress(node string, key EndpointKey) bool {
-	d := s.Deployment(key.Deployment)
+func (s *State) NeedsAddress(node, deployment string) bool {
+	d := s.Deployment(deployment)
 	if d == nil {
 		return false
 	}

@@ -139,7 +139,7 @@ func validatePorts(ports []PublishedPort) error {
 			return invalid("network.ports", "unsupported protocol %q", clip(string(p.Protocol))).WithHint("use tcp or udp")
 		case p.Port < 1 || p.Port > 65535 || p.Target < 1 || p.Target > 65535:
 			return invalid("network.ports", "invalid port mapping %d:%d", p.Port, p.Target).WithHint("use ports from 1 to 65535")
-		case slices.ContainsFunc(ports[:i], func(o PublishedPort) bool { return o.Port == p.Port && o.Protocol == p.Protocol }):
+		case slices.ContainsFunc(ports[:i], p.collides):
 			return invalid("network.ports", "port %s is published twice", p)
 		}
 	}

@@ -24,6 +24,7 @@ type Report struct {
 	Damaged  []string  `json:"damaged,omitempty"`
 	// Unserved lists the ingress addresses that the node cannot listen on because another process has the port.
 	Unserved []Unserved `json:"unserved,omitempty"`
+	Network  *Network   `json:"network,omitempty"` // nil while no project uses the project network
 
 	// Strays is a copy of Zombies in decoded values. It is never encoded.
 	//

@@ -88,6 +88,10 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 			spec = c.thinned(spec)
 		}
 		c.deploy(t, name, spec)
+		if spec.Network.Private {
+			c.Must(t, fsm.NetworkJoin{Node: "n1", Identity: fsm.NetworkIdentity{PublicKey: strings.Repeat("A", 43) + "=", Bridge: c.word(), MTU: 1500}},
+				fsm.NetworkAttach{Node: "n1", Deployment: c.State().Project(name).Active})
+		}
 		c.Must(t, fsm.ProjectEnv{Project: name, Set: map[string]fsm.Sealed{"LATER": c.sealed()}})
 	}
 	settings, backupID, later := c.State().Settings(), fsm.NewID(), fsm.Now()+3_600_000
@@ -162,6 +166,9 @@ func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, on
 	if s.Container.Compose = compose; oneShot {
 		s.Container.Port, compose.Worker, compose.Restart = 0, true, fsm.RestartOnFailure
 		compose.HostNetwork, compose.Hostname, compose.Sysctls = false, "app", map[string]string{"net.core.somaxconn": "1024"}
+		s.Network = fsm.Network{Private: true, Networks: []fsm.NetworkMembership{{Name: c.word(), Aliases: []string{c.word()}, Internal: true}},
+			Aliases: []string{c.word()}, Links: []string{c.word()}, DNS: []string{"192.0.2.53"},
+			Ports: []fsm.PublishedPort{{Port: 2000 + len(slices.Collect(c.State().Projects(""))), Target: 22, Protocol: fsm.UDP}}}
 	}
 	c.Must(t, fsm.ProjectCreate{Name: project})
 	for _, right := range s.HostRights() {

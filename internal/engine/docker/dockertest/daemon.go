@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,20 +19,21 @@ import (
 
 // Daemon is a private Docker engine for one test.
 type Daemon struct {
-	Host string // unix:///…, as in DOCKER_HOST
-	own  *scratch.Dir
-	dir  string
-	path string // PATH, with the engine's programs first
-	args []string
-	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
+	Host  string // unix:///…, as in DOCKER_HOST
+	own   *scratch.Dir
+	dir   string
+	path  string // PATH, with the engine's programs first
+	args  []string
+	enter []string // command prefix for its network namespace
+	cmd   *exec.Cmd
+	done  chan struct{} // closed when the process has ended
 }
 
 // Start starts an engine. It requires root and dockerd.
 func Start(t testing.TB) *Daemon { t.Helper(); return StartOn(t, "") }
 
 // StartOn starts an engine with the given data root, such as a small file system. "" means a temporary directory.
-func StartOn(t testing.TB, root string) *Daemon { t.Helper(); return start(t, root, "", "{}") }
+func StartOn(t testing.TB, root string) *Daemon { t.Helper(); return start(t, nil, root, "", "{}") }
 
 // Debian releases whose engines scripts/setup fetches, in addition to the installed one.
 const (
@@ -43,16 +45,23 @@ const (
 // not fetched it, StartOf uses the installed engine and logs that.
 func StartOf(t testing.TB, release string, containerd bool) *Daemon {
 	t.Helper()
+	return start(t, nil, "", engineOf(t, release), fmt.Sprintf(`{"features":{"containerd-snapshotter":%t}}`, containerd))
+}
+
+// engineOf returns the directory with the engine of a Debian release, or "" if it has not been fetched.
+func engineOf(t testing.TB, release string) string {
+	t.Helper()
 	dir := filepath.Join(os.Getenv("KONTIKI_ENGINES"), release)
 	if _, err := os.Stat(filepath.Join(dir, "usr/sbin/dockerd")); err != nil || os.Getenv("KONTIKI_ENGINES") == "" {
 		t.Logf("ON THE INSTALLED ENGINE: that of Debian %s is not here, scripts/setup newer fetches it", release)
-		dir = ""
+		return ""
 	}
-	return start(t, "", dir, fmt.Sprintf(`{"features":{"containerd-snapshotter":%t}}`, containerd))
+	return dir
 }
 
-// start starts an engine from the programs under the directory system, or the installed ones if that is "".
-func start(t testing.TB, root, system, config string) *Daemon {
+// start starts an engine from the programs under the directory system, or the installed ones if that is "". Only an
+// engine in a namespace writes firewall rules.
+func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 	t.Helper()
 	testtier.Slow(t)
 	if _, err := exec.LookPath("dockerd"); err != nil || os.Getuid() != 0 {
@@ -68,7 +77,6 @@ func start(t testing.TB, root, system, config string) *Daemon {
 		d.path = filepath.Join(system, "usr/sbin") + ":" + filepath.Join(system, "usr/bin") + ":" + d.path
 	}
 	t.Cleanup(func() { d.remove(t) })
-	bridge := link(t, dir) // without its own bridge, it would remove that of the machine's engine
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -76,8 +84,12 @@ func start(t testing.TB, root, system, config string) *Daemon {
 		root = filepath.Join(dir, "data")
 	}
 	d.args = []string{"--config-file", filepath.Join(dir, "config.json"), "--host", d.Host, "--data-root", root,
-		"--exec-root", filepath.Join(dir, "run"), "--pidfile", filepath.Join(dir, "pid"), "--bridge", bridge, "--iptables=false",
-		"--ip6tables=false", "--ip-masq=false"}
+		"--exec-root", filepath.Join(dir, "run"), "--pidfile", filepath.Join(dir, "pid"), "--ip6tables=false"}
+	if in != nil {
+		d.enter = in.Enter()
+	} else { // without its own bridge, it would remove that of the machine's engine
+		d.args = append(d.args, "--bridge", link(t, dir), "--iptables=false", "--ip-masq=false")
+	}
 	for _, driver := range [][]string{nil, {"--storage-driver", "vfs"}} {
 		if err = d.launch(driver); err == nil {
 			d.args = append(d.args, driver...)
@@ -108,7 +120,7 @@ func (d *Daemon) tryLaunch(more []string) error {
 		return err
 	}
 	defer log.Close()
-	d.cmd = exec.Command("env", append(append([]string{"PATH=" + d.path, "dockerd"}, d.args...), more...)...) // dockerd finds containerd through PATH
+	d.cmd = exec.Command("env", slices.Concat([]string{"PATH=" + d.path}, d.enter, []string{"dockerd"}, d.args, more)...) // dockerd finds containerd through PATH
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.cmd.Env = append(os.Environ(), "DOCKER_HOST=", "TMPDIR=")
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} // SIGTERM also stops its containers

@@ -1,0 +1,38 @@
+package network
+
+import (
+	"context"
+	"net/netip"
+
+	"kontiki/fsm"
+)
+
+// Engine is what a Manager needs from a container engine.
+type Engine interface {
+	// EnsureBridge ensures that the engine has the cluster's network, and returns its ID. Nodes that share the engine share
+	// it. The MTU applies only to a new one.
+	EnsureBridge(ctx context.Context, pool fsm.Pool, mtu int) (id string, err error)
+	// EnsureRouter ensures that the node's holder, router and guard are running, and returns the names of the router's and
+	// the guard's sockets in r.Dir. It replaces the holder only if r differs.
+	EnsureRouter(ctx context.Context, r RouterConfig) (router, guard string, err error)
+	// AttachedAddresses returns the addresses of the node's application containers on the network, in any state.
+	AttachedAddresses(ctx context.Context) ([]netip.Addr, error)
+	// RemoveNetwork removes the holder, the router, the guard and its rules, and the network unless another node uses it.
+	// It returns errs.Conflict while an application container is attached.
+	RemoveNetwork(ctx context.Context) error
+}
+
+// RouterConfig describes a node's network containers.
+type RouterConfig struct {
+	Bridge  string // ID of the engine's network
+	Address netip.Addr
+	Tunnel  netip.AddrPort // UDP address on the host
+	Dir     string         // see PlanFile
+}
+
+// Attachment is a container's place on the network.
+type Attachment struct {
+	Bridge  string // ID of the engine's network
+	Address netip.Addr
+	Router  netip.Addr // its DNS server
+}

@@ -1,0 +1,373 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/inventory"
+)
+
+// Config configures a Manager. All fields but PortHost are required.
+type Config struct {
+	Node     string
+	Dir      string // absolute; see PlanFile
+	Listen   string // host:port of the cluster port; the tunnel uses the same over UDP
+	PortHost string // address on which published ports listen; "" for all
+	FSM      *fsm.FSM
+	Propose  func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	Engine   Engine
+	Routes   func() ([]Route, error) // HostRoutes, except in tests
+	Changed  func()                  // called when Report changes
+	Logger   *slog.Logger
+}
+
+// Manager runs a node's part of the project networks. It does nothing until a deployment needs them, and removes its
+// containers when none does any more. Its methods are safe for concurrent use.
+type Manager struct {
+	cfg    Config
+	health atomic.Pointer[health] // nil while the network is not in use
+	plan   atomic.Pointer[Plan]   // in effect
+	report atomic.Pointer[inventory.Network]
+
+	mu      sync.Mutex // held during a pass; guards the fields below
+	index   uint64     // of the newest state that a pass has seen
+	running *running   // nil until the containers are known to run
+	// endpoints caches the peers' resolved addresses by host:port.
+	endpoints map[string]resolved
+}
+
+// running describes the containers that the last pass found.
+type running struct {
+	RouterConfig
+	pool          fsm.Pool
+	identity      fsm.NetworkIdentity
+	router, guard string // socket names
+	applied       string // digest of the plan that both have applied
+}
+
+type resolved struct {
+	addr string
+	at   time.Time
+}
+
+// NewManager returns a Manager. Call Run once the node has caught up with the log.
+func NewManager(cfg Config) *Manager { return &Manager{cfg: cfg, endpoints: map[string]resolved{}} }
+
+const (
+	checkInterval = 2 * time.Second
+	resolveEvery  = time.Minute
+	// A burst of log entries causes one pass per delay. Attach does not wait for it.
+	activeDelay = 10 * time.Millisecond
+	idleDelay   = 250 * time.Millisecond
+)
+
+// Run keeps the network in line with the state until ctx is done. The containers keep running afterwards.
+func (m *Manager) Run(ctx context.Context) {
+	tick := time.NewTicker(checkInterval)
+	defer tick.Stop()
+	ports := publisher{host: m.cfg.PortHost}
+	defer ports.wg.Wait()
+	defer ports.update(ctx, nil)
+	for periodic := true; ; {
+		changed := m.cfg.FSM.Changed()
+		inUse, err := m.pass(ctx, periodic)
+		m.publishReport(ports.update(ctx, m.plan.Load()))
+		delay := idleDelay
+		if inUse && err == nil {
+			delay = activeDelay
+		}
+		if err != nil {
+			changed = nil // retry at the next tick
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-changed:
+			periodic = false
+		case <-tick.C:
+			periodic = true
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// pass brings the network up to date. A periodic pass also checks the containers and releases unused addresses.
+func (m *Manager) pass(ctx context.Context, periodic bool) (inUse bool, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.cfg.FSM.State()
+	if s.Index < m.index || s.Node(m.cfg.Node) == nil {
+		return false, nil // the node is resyncing or was removed; an older plan would cut connections
+	}
+	m.index = s.Index
+	if !s.NetworkInUse() {
+		return false, m.remove(ctx)
+	}
+	err = m.update(ctx, periodic)
+	if periodic { // even if the network is down: the pool cannot be changed until all addresses are released
+		if failed := m.release(ctx); failed != nil && ctx.Err() == nil {
+			m.cfg.Logger.Debug("cannot release unused network addresses", "error", failed)
+		}
+	}
+	return true, err
+}
+
+// Attach allocates the address of a deployment's container, and returns once the router and the guard are ready for it.
+func (m *Manager) Attach(ctx context.Context, deployment string) (Attachment, error) {
+	m.mu.Lock()
+	err := m.update(ctx, true)
+	m.mu.Unlock()
+	if err != nil {
+		return Attachment{}, err
+	}
+	endpoint := func() (fsm.Offset, bool) { return m.cfg.FSM.State().Network().Nodes[m.cfg.Node].Endpoint(deployment) }
+	if _, ok := endpoint(); !ok {
+		if err := m.commit(ctx, "network.attach", fsm.NetworkAttach{Node: m.cfg.Node, Deployment: deployment}); err != nil {
+			return Attachment{}, err
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	offset, ok := endpoint()
+	if !ok {
+		return Attachment{}, errs.New(errs.Conflict, "deployment %s no longer runs on this node", deployment)
+	}
+	if err := m.update(ctx, false); err != nil {
+		return Attachment{}, err
+	}
+	return Attachment{Bridge: m.running.Bridge, Address: m.running.pool.Addr(offset), Router: m.running.Address}, nil
+}
+
+// commit proposes a command between fault points, and waits until this node has applied it.
+func (m *Manager) commit(ctx context.Context, point string, body fsm.Body) error {
+	if err := fault.Point(point + ".before"); err != nil {
+		return err
+	}
+	result, err := m.cfg.Propose(ctx, fsm.NewCommand(body, fsm.NodeActor(m.cfg.Node)))
+	if err == nil {
+		err = m.cfg.FSM.Wait(ctx, result.Index)
+	}
+	if err != nil {
+		return err
+	}
+	return fault.Point(point + ".after")
+}
+
+// update makes the router and the guard apply the current plan, and starts them if necessary. Unless check is set, it
+// contacts them only if the plan has changed.
+func (m *Manager) update(ctx context.Context, check bool) error {
+	var h health
+	if last := m.health.Load(); last != nil {
+		h = *last
+	}
+	err := errNotRunning
+	if m.running != nil {
+		err = m.sync(ctx, check, &h)
+	}
+	if err != nil && ctx.Err() == nil {
+		if m.running, err = m.start(ctx); err == nil {
+			err = m.sync(ctx, true, &h)
+		}
+	}
+	if ctx.Err() != nil {
+		return cmp.Or(err, ctx.Err())
+	}
+	previous := h.err
+	if h.err = ""; err != nil {
+		h.err = errs.From(err).Message
+	}
+	if h.err != previous && err != nil {
+		m.cfg.Logger.Warn("the project network is not available on this node", "error", err)
+	}
+	m.health.Store(&h)
+	return err
+}
+
+var errNotRunning = errors.New("the network containers are not running")
+
+// sync writes the plan, and has the guard and the router apply it.
+func (m *Manager) sync(ctx context.Context, check bool, h *health) error {
+	r, s := m.running, m.cfg.FSM.State()
+	if s.Index < m.index {
+		return nil // see pass
+	}
+	plan, digest, err := m.writePlan(ctx, s)
+	switch {
+	case err != nil:
+		return err
+	case plan.Router() != r.Address || s.Network().Nodes[m.cfg.Node].NetworkIdentity != r.identity:
+		return errNotRunning // the pool has changed, or the state was restored
+	case digest == r.applied && !check:
+		return nil
+	}
+	r.applied = ""
+	for _, c := range []struct {
+		name, socket string
+		status       *Status
+	}{{"guard", r.guard, &h.guard}, {"router", r.router, &h.router}} {
+		status, err := Sync(ctx, m.cfg.Dir, c.socket)
+		if err == nil {
+			if *c.status = status; status.Plan != digest {
+				err = errors.New(status.Error)
+			}
+		}
+		if err != nil {
+			return errs.New(errs.DockerError, "the network %s did not apply its configuration: %w", c.name, err).
+				WithHint("see its log with docker logs; the kernel must support nftables, including its bridge and arp families")
+		}
+	}
+	r.applied = digest
+	m.plan.Store(plan)
+	return nil
+}
+
+func (m *Manager) writePlan(ctx context.Context, s *fsm.State) (*Plan, string, error) {
+	plan := PlanFor(s, m.cfg.Node)
+	if plan == nil {
+		return nil, "", errNotRunning
+	}
+	for i, peer := range plan.Peers {
+		known := m.endpoints[peer.Endpoint]
+		if time.Since(known.at) > resolveEvery {
+			if addr, err := resolve(ctx, peer.Endpoint); err == nil { // otherwise keep the last address; probes report the peer
+				known.addr = addr.String()
+			}
+			known.at = time.Now()
+			m.endpoints[peer.Endpoint] = known
+		}
+		plan.Peers[i].Endpoint = known.addr
+	}
+	digest, err := WritePlan(m.cfg.Dir, plan)
+	return plan, digest, err
+}
+
+// start creates the bridge, joins the network and starts the containers, as far as that has not been done.
+func (m *Manager) start(ctx context.Context) (*running, error) {
+	routes, err := m.cfg.Routes()
+	if err != nil {
+		return nil, err
+	}
+	r := &running{RouterConfig: RouterConfig{Dir: m.cfg.Dir}}
+	if r.pool, err = m.pool(ctx, routes); err != nil {
+		return nil, err
+	}
+	if r.Tunnel, err = resolve(ctx, m.cfg.Listen); err != nil {
+		return nil, errs.New(errs.Invalid, "the project network requires an IPv4 cluster address: %w", err)
+	}
+	if err := m.join(ctx, r, routes); err != nil {
+		return nil, err
+	}
+	plan, _, err := m.writePlan(ctx, m.cfg.FSM.State())
+	if err != nil {
+		return nil, err
+	}
+	r.Address = plan.Router()
+	if r.router, r.guard, err = m.cfg.Engine.EnsureRouter(ctx, r.RouterConfig); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// pool returns the cluster's pool, and chooses one if it has none.
+func (m *Manager) pool(ctx context.Context, routes []Route) (fsm.Pool, error) {
+	s := m.cfg.FSM.State()
+	if s.Node(m.cfg.Node) == nil {
+		return fsm.Pool{}, errs.New(errs.Conflict, "this node is not a member of the cluster")
+	}
+	pool, ok := s.NetworkPool()
+	if !ok {
+		chosen, err := choosePool(s, routes)
+		if err == nil {
+			err = m.commit(ctx, "network.pool", fsm.NetworkPoolChoose{Pool: chosen.String()})
+		}
+		if err != nil {
+			return pool, err
+		}
+		return m.pool(ctx, routes) // another node may have been first
+	}
+	bridge := BridgeName(s.Cluster().ID)
+	if slices.Contains(routes, Route{bridge, pool.Prefix()}) {
+		return pool, nil // a route that was added later must not stop a network that works
+	}
+	return pool, checkPool(pool, routes, bridge)
+}
+
+// join ensures the key and the bridge, and that the state has this node's identity.
+func (m *Manager) join(ctx context.Context, r *running, routes []Route) (err error) {
+	if r.identity.PublicKey, err = EnsureKey(m.cfg.Dir); err != nil {
+		return err
+	}
+	s := m.cfg.FSM.State()
+	var advertised netip.AddrPort
+	if self := s.Node(m.cfg.Node); self != nil {
+		advertised, _ = resolve(ctx, self.ClusterAddr) // linkMTU has a fallback
+	}
+	r.identity.MTU = linkMTU(advertised.Addr(), routes)
+	if r.Bridge, err = m.cfg.Engine.EnsureBridge(ctx, r.pool, r.identity.MTU); err != nil {
+		return err
+	}
+	r.identity.Bridge = r.Bridge
+	if known := s.Network().Nodes[m.cfg.Node]; known != nil && known.NetworkIdentity == r.identity {
+		return nil
+	}
+	return m.commit(ctx, "network.join", fsm.NetworkJoin{Node: m.cfg.Node, Identity: r.identity})
+}
+
+// release releases the addresses that no container has or is about to get.
+func (m *Manager) release(ctx context.Context) error {
+	s := m.cfg.FSM.State()
+	self := s.Network().Nodes[m.cfg.Node]
+	pool, ok := s.NetworkPool()
+	if self == nil || !ok {
+		return nil
+	}
+	unused := slices.DeleteFunc(slices.Clone(self.Endpoints), func(e fsm.Endpoint) bool { return s.NeedsAddress(m.cfg.Node, e.Deployment) })
+	if len(unused) == 0 {
+		return nil
+	}
+	attached, err := m.cfg.Engine.AttachedAddresses(ctx)
+	if err != nil {
+		return err
+	}
+	if unused = slices.DeleteFunc(unused, func(e fsm.Endpoint) bool { return slices.Contains(attached, pool.Addr(e.Offset)) }); len(unused) == 0 {
+		return nil
+	}
+	return m.commit(ctx, "network.release", fsm.NetworkRelease{Node: m.cfg.Node, Endpoints: unused})
+}
+
+// remove removes the containers and the bridge, and then the key, whose presence shows that they may exist.
+func (m *Manager) remove(ctx context.Context) error {
+	m.running = nil
+	m.health.Store(nil)
+	m.plan.Store(nil)
+	if _, err := os.Stat(filepath.Join(m.cfg.Dir, KeyFile)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := m.cfg.Engine.RemoveNetwork(ctx); err != nil {
+		m.cfg.Logger.Debug("cannot remove the unused project network", "error", err)
+		return err
+	}
+	if err := os.RemoveAll(m.cfg.Dir); err != nil {
+		return fmt.Errorf("remove the network directory: %w", err)
+	}
+	m.cfg.Logger.Info("project network removed, because no project uses it")
+	return nil
+}

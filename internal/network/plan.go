@@ -1,0 +1,318 @@
+package network
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"kontiki/fsm"
+)
+
+// Plan is the configuration of one node's router and guard. Equal states give equal plans. During an upgrade the previous
+// version reads it too, so fields may only be added.
+type Plan struct {
+	Pool      fsm.Pool   `json:"pool"`
+	Subnet    fsm.Subnet `json:"subnet"`
+	Bridge    string     `json:"bridge"` // interface name on the host
+	MTU       int        `json:"mtu"`    // of the tunnel
+	Peers     []Peer     `json:"peers,omitempty"`
+	Workloads []Workload `json:"workloads,omitempty"`
+	Ports     []Port     `json:"ports,omitempty"`
+}
+
+// Peer is another node.
+type Peer struct {
+	Node   string     `json:"node"`
+	Subnet fsm.Subnet `json:"subnet"`
+	// SameEngine peers are on the same bridge, and are reached without the tunnel.
+	SameEngine bool   `json:"same_engine,omitempty"`
+	PublicKey  string `json:"public_key"`
+	Endpoint   string `json:"endpoint"` // host:port of its tunnel
+}
+
+// Workload describes the containers of one deployment on this node.
+type Workload struct {
+	Addresses []netip.Addr `json:"addresses"`
+	// Allowed lists the addresses, on any node, that may exchange packets with them.
+	Allowed  []netip.Addr `json:"allowed"`
+	Services []Service    `json:"services,omitempty"`
+	Internal bool         `json:"internal,omitempty"` // they have no route out of the cluster
+	OwnDNS   bool         `json:"own_dns,omitempty"`  // other servers resolve outside names for them
+}
+
+// Service is a service as one workload sees it.
+type Service struct {
+	Names    []string     `json:"names"` // in lower case, without the final dot
+	Address  netip.Addr   `json:"address"`
+	Backends []netip.Addr `json:"backends,omitempty"` // the containers that receive new connections
+}
+
+// Port is a published port. The node forwards it to the same port of its router's address.
+type Port struct {
+	fsm.PublishedPort
+	Project  string       `json:"project"`
+	Backends []netip.Addr `json:"backends,omitempty"`
+}
+
+// Router returns the address of the node's router.
+func (p *Plan) Router() netip.Addr { return p.Pool.Router(p.Subnet) }
+
+// The first two bytes of hardware addresses. The other four are the IP address, so that ARP entries are never stale, and
+// the guard can tell a frame's sender.
+var (
+	ContainerMAC = [2]byte{0x02, 0x4b}
+	RouterMAC    = [2]byte{0x02, 0x4c}
+)
+
+// MAC returns the hardware address for an IP address. kind is ContainerMAC or RouterMAC.
+func MAC(kind [2]byte, addr netip.Addr) net.HardwareAddr { return append(kind[:], addr.AsSlice()...) }
+
+// BridgeName returns the name of a cluster's bridge interface, which is limited to 15 bytes.
+func BridgeName(cluster string) string {
+	return "kontiki-" + strings.ToLower(cluster[max(0, len(cluster)-6):])
+}
+
+// tunnelOverhead is the size of WireGuard's headers.
+const tunnelOverhead = 80
+
+// PlanFor returns the plan of a node, or nil if the node has not joined the network.
+func PlanFor(s *fsm.State, node string) *Plan {
+	pool, ok := s.NetworkPool()
+	nodes := s.Network().Nodes
+	self := nodes[node]
+	if !ok || self == nil {
+		return nil
+	}
+	p := &Plan{Pool: pool, Subnet: self.Subnet, Bridge: BridgeName(s.Cluster().ID), MTU: self.MTU - tunnelOverhead}
+	t := topology{s: s, pool: pool, byID: map[string]*group{}, byProject: map[string][]*group{}}
+	for n := range s.Nodes() {
+		member := nodes[n.ID]
+		if member == nil {
+			continue
+		}
+		t.add(n, member)
+		if n.ID != node {
+			p.Peers = append(p.Peers, Peer{n.ID, member.Subnet, member.Bridge == self.Bridge, member.PublicKey, n.ClusterAddr})
+			p.MTU = min(p.MTU, member.MTU-tunnelOverhead)
+		}
+	}
+	for _, project := range slices.Sorted(maps.Keys(t.byProject)) {
+		for _, g := range t.byProject[project] {
+			if local := g.addresses(func(e endpoint) bool { return e.node.ID == node }); len(local) > 0 {
+				p.Workloads = append(p.Workloads, Workload{Addresses: local, Allowed: t.allowed(g), Services: t.services(g),
+					Internal: g.Spec.Network.Internal(), OwnDNS: len(g.Spec.Network.DNS) > 0})
+			}
+		}
+		p.Ports = append(p.Ports, t.ports(project)...)
+	}
+	slices.SortStableFunc(p.Ports, func(a, b Port) int { return comparePorts(a.PublishedPort, b.PublishedPort) })
+	return p
+}
+
+func comparePorts(a, b fsm.PublishedPort) int {
+	return cmp.Or(a.Port-b.Port, cmp.Compare(a.Protocol, b.Protocol))
+}
+
+// topology indexes the containers of the whole cluster.
+type topology struct {
+	s         *fsm.State
+	pool      fsm.Pool
+	routers   []netip.Addr
+	byID      map[string]*group
+	byProject map[string][]*group
+}
+
+// group is a deployment with the addresses of its containers.
+type group struct {
+	*fsm.Deployment
+	endpoints []endpoint
+}
+
+type endpoint struct {
+	node *fsm.Node
+	addr netip.Addr
+}
+
+func (t *topology) add(n *fsm.Node, member *fsm.NetworkNode) {
+	t.routers = append(t.routers, t.pool.Router(member.Subnet))
+	for _, e := range member.Endpoints {
+		g := t.byID[e.Deployment]
+		if g == nil {
+			d := t.s.Deployment(e.Deployment)
+			if d == nil {
+				continue // its project was deleted
+			}
+			g = &group{Deployment: d}
+			t.byID[d.ID], t.byProject[d.Project] = g, append(t.byProject[d.Project], g)
+		}
+		g.endpoints = append(g.endpoints, endpoint{n, t.pool.Addr(e.Offset)})
+	}
+}
+
+// addresses returns the sorted addresses of the endpoints that match.
+func (g *group) addresses(match func(endpoint) bool) (out []netip.Addr) {
+	for _, e := range g.endpoints {
+		if match(e) {
+			out = append(out, e.addr)
+		}
+	}
+	slices.SortFunc(out, netip.Addr.Compare)
+	return out
+}
+
+// connected reports whether the containers of two deployments may exchange packets. It is symmetric.
+func connected(a, b *fsm.Deployment) bool {
+	if a.Project != b.Project {
+		return links(a, b.Project) && links(b, a.Project)
+	}
+	return previewOf(a) == previewOf(b) && len(sharedSegments(a, b)) > 0
+}
+
+// links reports whether a deployment declares a link to the project. Previews and on-demand deployments have none.
+func links(d *fsm.Deployment, project string) bool {
+	return !d.OwnHostOnly() && slices.Contains(d.Spec.Network.Links, project)
+}
+
+// previewOf returns the ID of the preview that a workload belongs to, or "".
+func previewOf(d *fsm.Deployment) string {
+	if !d.Preview {
+		return ""
+	}
+	return cmp.Or(d.Parent, d.ID)
+}
+
+// sharedSegments returns b's memberships in the segments that a has joined too.
+func sharedSegments(a, b *fsm.Deployment) (out []fsm.NetworkMembership) {
+	for _, m := range b.Spec.Network.Memberships() {
+		if slices.ContainsFunc(a.Spec.Network.Memberships(), func(o fsm.NetworkMembership) bool { return o.Name == m.Name }) {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// allowed returns the addresses that may exchange packets with the group's containers.
+func (t *topology) allowed(g *group) (out []netip.Addr) {
+	for _, project := range append([]string{g.Project}, g.Spec.Network.Links...) {
+		for _, other := range t.byProject[project] {
+			if connected(g.Deployment, other.Deployment) {
+				out = append(out, other.addresses(func(endpoint) bool { return true })...)
+			}
+		}
+	}
+	if len(g.Spec.Network.Ports) > 0 && !g.OwnHostOnly() {
+		out = append(out, t.routers...)
+	}
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.Compact(out)
+}
+
+// view returns the services that a workload's names resolve to, including its own. Each is a list of replicas.
+func (t *topology) view(d *fsm.Deployment) (out [][]*fsm.Deployment) {
+	if !d.IsChild() {
+		return [][]*fsm.Deployment{{d}}
+	}
+	for _, peer := range t.s.View(d) {
+		if len(out) == 0 || out[len(out)-1][0].Service != peer.Name {
+			out = append(out, nil)
+		}
+		out[len(out)-1] = append(out[len(out)-1], peer.Workload)
+	}
+	return out
+}
+
+// live returns the services of a project that links and published ports lead to.
+func (t *topology) live(project string) [][]*fsm.Deployment {
+	if active := t.s.ActiveWorkloads(t.s.Project(project)); len(active) > 0 {
+		return t.view(active[0])
+	}
+	return nil
+}
+
+// services returns the services that the group's containers can resolve: those of its own project, then linked ones.
+func (t *topology) services(g *group) (out []Service) {
+	add := func(replicas []*fsm.Deployment, names []string) {
+		target := replicas[0]
+		offset, ok := t.s.Network().Services[target.Project][target.Service]
+		if ok && target.Spec.Network.Private && connected(g.Deployment, target) {
+			for i, name := range names {
+				names[i] = strings.ToLower(name)
+			}
+			slices.Sort(names)
+			out = append(out, Service{slices.Compact(names), t.pool.Addr(offset), t.backends(replicas)})
+		}
+	}
+	for _, replicas := range t.view(g.Deployment) {
+		add(replicas, ownNames(g.Deployment, replicas[0]))
+	}
+	for _, project := range slices.Compact(slices.Sorted(slices.Values(g.Spec.Network.Links))) {
+		if project == g.Project {
+			continue
+		}
+		for _, replicas := range t.live(project) {
+			names := []string{strings.TrimPrefix(replicas[0].Service+"."+project+".internal", ".")}
+			if !replicas[0].IsChild() && !slices.ContainsFunc(out, func(s Service) bool { return slices.Contains(s.Names, project) }) {
+				names = append(names, project)
+			}
+			add(replicas, names)
+		}
+	}
+	return out
+}
+
+// ownNames returns the names under which a workload sees a service of its own project.
+func ownNames(from, target *fsm.Deployment) []string {
+	names := append([]string{cmp.Or(target.Service, target.Project)}, target.Spec.Network.Aliases...)
+	if c := target.Spec.Container.Compose; c != nil && c.Hostname != "" {
+		names = append(names, c.Hostname)
+	}
+	for _, m := range sharedSegments(from, target) {
+		names = append(names, m.Aliases...)
+	}
+	return names
+}
+
+// backendTiers select the containers that receive new connections. The first one that matches any container applies: the
+// healthy ones on reachable nodes, then all that serve, then those that are starting.
+var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
+	func(d *fsm.Deployment, n *fsm.Node) bool {
+		return n.State != fsm.NodeAway && n.State != fsm.NodeLost && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
+			return i.Node == n.ID && i.Status != fsm.HealthUnhealthy
+		})
+	},
+	func(d *fsm.Deployment, n *fsm.Node) bool { return d.Serves(n.ID) },
+	func(d *fsm.Deployment, n *fsm.Node) bool {
+		return d.Live() || d.Status == fsm.StatusRunning && slices.Contains(d.Targets, n.ID)
+	},
+}
+
+// backends returns the containers of a service that receive new connections.
+func (t *topology) backends(replicas []*fsm.Deployment) (out []netip.Addr) {
+	for _, eligible := range backendTiers {
+		for _, d := range replicas {
+			if g := t.byID[d.ID]; g != nil {
+				out = append(out, g.addresses(func(e endpoint) bool { return eligible(d, e.node) })...)
+			}
+		}
+		if len(out) > 0 {
+			break
+		}
+	}
+	return out
+}
+
+// ports returns the published ports of a project's live services.
+func (t *topology) ports(project string) (out []Port) {
+	if !slices.ContainsFunc(t.byProject[project], func(g *group) bool { return len(g.Spec.Network.Ports) > 0 }) {
+		return nil
+	}
+	for _, replicas := range t.live(project) {
+		for _, port := range replicas[0].Spec.Network.Ports {
+			out = append(out, Port{port, project, t.backends(replicas)})
+		}
+	}
+	return out
+}

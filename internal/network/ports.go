@@ -1,0 +1,220 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/net/ipv4"
+
+	"kontiki/fsm"
+	"kontiki/inventory"
+)
+
+// publisher listens on the published ports, and forwards them to the router, which selects the container. Listening in the
+// node keeps the ports subject to the host's firewall, which those that Docker publishes bypass.
+type publisher struct {
+	host      string // address to listen on; "" for all
+	listeners map[listenerKey]io.Closer
+	wg        sync.WaitGroup
+}
+
+type listenerKey struct {
+	protocol fsm.PortProtocol
+	upstream netip.AddrPort // the router's address and the published port
+}
+
+// update listens on exactly the plan's ports. plan may be nil. Accepted TCP connections continue until ctx is done.
+func (p *publisher) update(ctx context.Context, plan *Plan) (failed []inventory.UnpublishedPort) {
+	want := map[listenerKey]Port{}
+	if plan != nil {
+		for _, port := range plan.Ports {
+			want[listenerKey{port.Protocol, netip.AddrPortFrom(plan.Router(), uint16(port.Port))}] = port
+		}
+	}
+	maps.DeleteFunc(p.listeners, func(key listenerKey, l io.Closer) bool {
+		_, keep := want[key]
+		if !keep {
+			_ = l.Close() // nothing was written
+		}
+		return !keep
+	})
+	for key, port := range want {
+		if p.listeners[key] != nil {
+			continue
+		}
+		l, err := p.listen(ctx, port.Port, key)
+		if err != nil {
+			failed = append(failed, inventory.UnpublishedPort{Project: port.Project, Port: port.PublishedPort, Error: cmp.Or(errors.Unwrap(err), err).Error()})
+			continue
+		}
+		if p.listeners == nil {
+			p.listeners = map[listenerKey]io.Closer{}
+		}
+		p.listeners[key] = l
+	}
+	slices.SortFunc(failed, func(a, b inventory.UnpublishedPort) int { return comparePorts(a.Port, b.Port) })
+	return failed
+}
+
+func (p *publisher) listen(ctx context.Context, port int, key listenerKey) (io.Closer, error) {
+	addr := net.JoinHostPort(p.host, fmt.Sprint(port))
+	if key.protocol == fsm.UDP {
+		conn, err := net.ListenPacket("udp4", addr)
+		if err == nil {
+			p.wg.Go(func() { forwardUDP(conn, key.upstream) })
+		}
+		return conn, err
+	}
+	l, err := net.Listen("tcp", addr)
+	if err == nil {
+		p.wg.Go(func() { forwardTCP(ctx, l, key.upstream) })
+	}
+	return l, err
+}
+
+// Limits per published port, which keep its clients from using all of the node's file descriptors.
+const (
+	maxConnections = 8192
+	maxFlows       = 4096
+)
+
+const (
+	dialTimeout = 10 * time.Second
+	acceptPause = 50 * time.Millisecond
+	flowTimeout = 2 * time.Minute // a UDP flow expires after this long without a datagram
+)
+
+// forwardTCP accepts connections until l is closed, and returns once they have ended.
+func forwardTCP(ctx context.Context, l net.Listener, upstream netip.AddrPort) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	slots := make(chan struct{}, maxConnections)
+	for {
+		client, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil { // such as too many open files
+			time.Sleep(acceptPause)
+			continue
+		}
+		select {
+		case slots <- struct{}{}:
+			wg.Go(func() {
+				defer func() { <-slots }()
+				splice(ctx, client.(*net.TCPConn), upstream)
+			})
+		default:
+			_ = client.Close() // nothing was written
+		}
+	}
+}
+
+// splice copies in both directions until both have ended or one fails.
+func splice(ctx context.Context, client *net.TCPConn, upstream netip.AddrPort) {
+	defer client.Close()
+	server, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp4", netip.AddrPort{}, upstream)
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	abort := func() { _, _ = client.Close(), server.Close() }
+	defer context.AfterFunc(ctx, abort)()
+	pipe := func(to, from *net.TCPConn) {
+		if _, err := io.Copy(to, from); err != nil || to.CloseWrite() != nil {
+			abort()
+		}
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { pipe(server, client) })
+	pipe(client, server)
+	wg.Wait()
+}
+
+// maxDatagram is the largest UDP payload.
+const maxDatagram = 1<<16 - 1
+
+// forwardUDP gives each client a socket to upstream, until conn is closed.
+func forwardUDP(conn net.PacketConn, upstream netip.AddrPort) {
+	public := ipv4.NewPacketConn(conn)
+	// A response must come from the address that the client sent to. If this fails, the kernel chooses one.
+	_ = public.SetControlMessage(ipv4.FlagDst, true)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	closed, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	var mu sync.Mutex
+	flows := map[string]*net.UDPConn{}
+	for b := make([]byte, maxDatagram); ; {
+		size, received, client, err := public.ReadFrom(b)
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			continue
+		}
+		reply := &ipv4.ControlMessage{}
+		if received != nil {
+			reply.Src = received.Dst
+		}
+		key := client.String() + " " + reply.Src.String()
+		mu.Lock()
+		flow := flows[key]
+		if flow == nil {
+			if len(flows) >= maxFlows { // most flows are single requests that have had their response
+				for other, evicted := range flows {
+					delete(flows, other)
+					_ = evicted.Close() // this ends its relay
+					break
+				}
+			}
+			if flow, err = net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(upstream)); err == nil {
+				flows[key] = flow
+				wg.Go(func() {
+					defer context.AfterFunc(closed, func() { _ = flow.Close() })()
+					relay(flow, func(b []byte) { _, _ = public.WriteTo(b, reply, client) }) // UDP may lose datagrams
+					mu.Lock()
+					defer mu.Unlock()
+					if flows[key] == flow {
+						delete(flows, key)
+					}
+				})
+			}
+		}
+		mu.Unlock()
+		if flow != nil && flow.SetReadDeadline(time.Now().Add(flowTimeout)) == nil {
+			_, _ = flow.Write(b[:size]) // UDP may lose datagrams
+		}
+	}
+}
+
+var datagramBuffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
+
+// relay passes the flow's datagrams to send until it expires or fails, and closes it. An idle flow holds no buffer.
+func relay(flow *net.UDPConn, send func([]byte)) {
+	defer flow.Close()
+	raw, err := flow.SyscallConn()
+	for err == nil && flow.SetReadDeadline(time.Now().Add(flowTimeout)) == nil {
+		var failed error
+		err = raw.Read(func(fd uintptr) (done bool) {
+			b := datagramBuffers.Get().(*[maxDatagram]byte)
+			defer datagramBuffers.Put(b)
+			var size int
+			if size, failed = syscall.Read(int(fd), b[:]); failed == nil {
+				send(b[:size])
+			}
+			return !errors.Is(failed, syscall.EAGAIN)
+		})
+		err = errors.Join(err, failed)
+	}
+}

@@ -1,0 +1,150 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/miekg/dns"
+	"golang.org/x/sys/unix"
+
+	"kontiki/internal/network"
+)
+
+const (
+	dnsPort         = 53
+	recordTTL       = 60 // seconds
+	upstreamTimeout = 4 * time.Second
+	// maxForwards limits the queries of one workload that wait for the upstream server.
+	maxForwards = 256
+)
+
+// resolver answers the DNS queries of the node's containers, each with the names that its workload sees.
+type resolver struct {
+	upstream string
+	zones    atomic.Pointer[zones]
+	servers  []*dns.Server
+	running  sync.WaitGroup
+}
+
+type zones struct {
+	reverse  string // suffix of the pool's PTR names
+	byClient map[netip.Addr]*zone
+}
+
+// zone holds the names of one workload.
+type zone struct {
+	names    map[string][]netip.Addr // fully qualified
+	noMatch  int                     // response code for other names; dns.RcodeSuccess to forward them
+	forwards atomic.Int32
+}
+
+func newResolver(upstream string) *resolver { return &resolver{upstream: upstream} }
+
+func zonesOf(p *network.Plan) *zones {
+	pool := p.Pool.Gateway().As4()
+	all := &zones{reverse: fmt.Sprintf(".%d.%d.in-addr.arpa.", pool[1], pool[0]), byClient: map[netip.Addr]*zone{}}
+	for _, w := range p.Workloads {
+		z := &zone{names: map[string][]netip.Addr{}}
+		switch {
+		case w.Internal:
+			z.noMatch = dns.RcodeNameError
+		case w.OwnDNS:
+			z.noMatch = dns.RcodeRefused // the engine then queries the container's next server
+		}
+		for _, s := range w.Services {
+			for _, name := range s.Names {
+				z.names[name+"."] = append(z.names[name+"."], s.Address)
+			}
+		}
+		for _, addr := range w.Addresses {
+			all.byClient[addr] = z
+		}
+	}
+	return all
+}
+
+// serve answers with the plan's names from now on. The first call starts listening.
+func (r *resolver) serve(p *network.Plan) error {
+	r.zones.Store(zonesOf(p))
+	if r.servers != nil {
+		return nil
+	}
+	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) { // with the router that this one replaces
+		failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
+		return errors.Join(failed, err)
+	}}
+	addr := netip.AddrPortFrom(p.Router(), dnsPort).String()
+	udp, err := shared.ListenPacket(context.Background(), "udp4", addr)
+	if err != nil {
+		return fmt.Errorf("listen for DNS queries: %w", err)
+	}
+	tcp, err := shared.Listen(context.Background(), "tcp4", addr)
+	if err != nil {
+		return errors.Join(fmt.Errorf("listen for DNS queries: %w", err), udp.Close())
+	}
+	r.servers = []*dns.Server{{PacketConn: udp, UDPSize: dns.DefaultMsgSize}, {Listener: tcp}}
+	for _, s := range r.servers {
+		started := make(chan struct{})
+		s.Handler, s.NotifyStartedFunc = r, func() { close(started) }
+		r.running.Go(func() { _ = s.ActivateAndServe() }) // it ends with Shutdown
+		<-started
+	}
+	return nil
+}
+
+func (r *resolver) close() {
+	for _, s := range r.servers {
+		_ = s.Shutdown() // the process is exiting
+	}
+	r.running.Wait()
+}
+
+// ServeDNS implements dns.Handler.
+func (r *resolver) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
+	client, _ := netip.ParseAddrPort(w.RemoteAddr().String())                 // an invalid address has no zone
+	_ = w.WriteMsg(r.respond(client.Addr(), w.RemoteAddr().Network(), query)) // the client retries
+}
+
+func (r *resolver) respond(client netip.Addr, transport string, query *dns.Msg) *dns.Msg {
+	zones := r.zones.Load()
+	z, response := zones.byClient[client], new(dns.Msg).SetReply(query)
+	if z == nil || len(query.Question) != 1 {
+		return response.SetRcode(query, dns.RcodeRefused)
+	}
+	response.RecursionAvailable = true
+	q := query.Question[0]
+	name := strings.ToLower(q.Name)
+	switch addrs, known := z.names[name]; {
+	case known:
+		response.Authoritative = true
+		for _, addr := range addrs {
+			if q.Qtype == dns.TypeA || q.Qtype == dns.TypeANY {
+				response.Answer = append(response.Answer, &dns.A{Hdr: dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: recordTTL}, A: addr.AsSlice()})
+			}
+		}
+		if transport == "udp" {
+			response.Truncate(dns.MinMsgSize)
+		}
+		return response
+	case strings.HasSuffix(name, zones.reverse): // databases look up their clients, and would wait for the upstream server
+		return response.SetRcode(query, dns.RcodeNameError)
+	case z.noMatch != dns.RcodeSuccess:
+		return response.SetRcode(query, z.noMatch)
+	}
+	defer z.forwards.Add(-1)
+	if z.forwards.Add(1) <= maxForwards {
+		if forwarded, _, err := (&dns.Client{Net: transport, Timeout: upstreamTimeout}).Exchange(query, r.upstream); err == nil {
+			forwarded.Compress = true // as it arrived, so that it still fits
+			return forwarded
+		}
+	}
+	return response.SetRcode(query, dns.RcodeServerFailure)
+}

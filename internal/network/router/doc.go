@@ -1,0 +1,29 @@
+// Package router applies a network.Plan to the kernel. It has the two programs that run in a node's network containers.
+// The router forwards between containers, serves their DNS and runs the tunnel, in a network namespace of its own. The
+// guard runs in the host's namespace, and forces the containers' traffic through the router.
+//
+// Both require Linux and CAP_NET_ADMIN. What they configure stays in effect when they exit, except DNS and a tunnel in
+// user space.
+package router
+
+import (
+	"log/slog"
+	"os"
+)
+
+// Config configures a router or a guard.
+type Config struct {
+	Dir    string // shared with the node; see network.PlanFile
+	Socket string // name of the status socket in Dir
+	Logger *slog.Logger
+
+	// Router only.
+	Port     int    // UDP port of the tunnel
+	Upstream string // host:port of the DNS server for outside names
+
+	// Marker is the file that the guard creates once its rules are in effect. It must be on a file system that a reboot
+	// clears. Containers mount it, so that the engine cannot start them unguarded.
+	Marker string
+	// Uninstall, if it has a value when the guard stops, makes it remove its rules and the marker.
+	Uninstall <-chan os.Signal
+}

@@ -1,0 +1,75 @@
+package router
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"kontiki/internal/network"
+)
+
+const (
+	probeInterval = 2 * time.Second
+	// maxMissedProbes in a row make a peer unreachable. That leaves time for a second WireGuard handshake, which follows a
+	// lost one after five seconds.
+	maxMissedProbes = 4
+)
+
+// prober checks that the other nodes' routers respond. A probe is a DNS query, which they refuse.
+type prober struct {
+	mu     sync.Mutex
+	missed map[string]int // by node
+}
+
+func (p *prober) run(ctx context.Context, current func() *network.Plan) {
+	tick := time.NewTicker(probeInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if plan := current(); plan != nil {
+			p.probe(ctx, plan)
+		}
+	}
+}
+
+func (p *prober) probe(ctx context.Context, plan *network.Plan) {
+	failed := make([]error, len(plan.Peers))
+	var wg sync.WaitGroup
+	for i, peer := range plan.Peers {
+		wg.Go(func() {
+			server := netip.AddrPortFrom(plan.Pool.Router(peer.Subnet), dnsPort).String()
+			_, _, failed[i] = (&dns.Client{Timeout: probeInterval}).ExchangeContext(ctx, new(dns.Msg).SetQuestion(".", dns.TypeNS), server)
+		})
+	}
+	wg.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	missed := map[string]int{}
+	for i, peer := range plan.Peers {
+		if failed[i] != nil {
+			missed[peer.Node] = p.missed[peer.Node] + 1
+		}
+	}
+	p.missed = missed
+}
+
+// unreachable returns the sorted IDs of the peers that have stopped responding.
+func (p *prober) unreachable() (nodes []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for node, missed := range p.missed {
+		if missed >= maxMissedProbes {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
