@@ -198,7 +198,7 @@ const phasesSeen = `(() => {
 	const order = ['queued', 'pulling source', 'building', 'copying files', 'creating symlinks', 'updating routes', 'health check', 'active']
 	const seen = window.seen = {}
 	const look = () => {
-		const moving = document.querySelector('#top .moving'), newest = document.querySelector('#versions tbody tr')
+		const moving = document.querySelector('#top .in-progress'), newest = document.querySelector('#deployments tbody tr')
 		const at = moving ? [moving.querySelector('a').textContent, order.indexOf(moving.querySelector('.st').textContent)]
 			: newest && newest.querySelector('.st').textContent === 'active' ? [newest.querySelector('th').textContent.trim(), 7] : null
 		for (let i = 0; at && i <= at[1]; i++) seen[at[0] + ' ' + order[i].replaceAll(' ', '_')] ||= Date.now()

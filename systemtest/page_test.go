@@ -64,7 +64,7 @@ func TestSystemDashboardFollowsDeploymentAcrossFailover(t *testing.T) {
 		t.Errorf("the page says that it is active, and it is %s", got.Status)
 	}
 	p.press("shop")
-	p.finds("see the new version serve", "document.querySelector('#versions tbody tr')?.innerText.includes('active')")
+	p.finds("see the new version serve", "document.querySelector('#deployments tbody tr')?.innerText.includes('active')")
 }
 
 // everyPage crawls links from the home page and returns one path for each kind of page. Targets of broken links are

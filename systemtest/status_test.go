@@ -181,13 +181,13 @@ func TestSystemDashboardShowsLostConnection(t *testing.T) {
 			proxy := &unreliableProxy{silent: silent}
 			p := newPerson(t, proxy.listen(t, c.nodes[0].api))
 			p.signIn(c.token)
-			const online = "document.querySelector('#verdict .st:not(.unknown)') && !document.getElementById('offline').checkVisibility()"
+			const online = "document.querySelector('#summary .st:not(.unknown)') && !document.getElementById('offline').checkVisibility()"
 			const colour = "getComputedStyle(document.querySelector('.lanes .up')).backgroundColor"
 			p.finds("see the cluster's status", online+" && document.querySelector('.lanes .up')")
 			green := asks[string](p, colour)
 			proxy.down.Store(true)
 			p.sees("Connection lost.")
-			if verdict := asks[string](p, "document.querySelector('#verdict h1').innerText"); verdict != "Unknown" || asks[string](p, colour) == green {
+			if verdict := asks[string](p, "document.querySelector('#summary h1').innerText"); verdict != "Unknown" || asks[string](p, colour) == green {
 				t.Errorf("without a connection the verdict is %q and the replica is %s", verdict, asks[string](p, colour))
 			}
 			proxy.down.Store(false)

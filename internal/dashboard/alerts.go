@@ -16,18 +16,18 @@ import (
 
 // alertsPage shows alerts, items that need attention and automatic repairs.
 type alertsPage struct {
-	Alerts   []alertRow // silenced ones last
-	Quiet    int        // number of silenced alerts
-	Over     []api.AlertItem
-	Compared *api.Pass     // result of the reconciliation that was just requested
-	Pass     *api.PassInfo // nil if the leader is unreachable
-	Unknown  string        // why the leader is unreachable
-	Repairs  []repairRow
-	Older    string
-	Stuck    []api.StuckDeployment
-	NoStuck  string // why stuck deployments could not be listed
-	Zombies  []zombies
-	Held     []fsm.Node // nodes with removals awaiting confirmation
+	Alerts     []alertRow // silenced ones last
+	Silenced   int        // number of silenced alerts
+	Resolved   []api.AlertItem
+	Reconciled *api.Pass     // result of the reconciliation that was just requested
+	Pass       *api.PassInfo // nil if the leader is unreachable
+	Unknown    string        // why the leader is unreachable
+	Repairs    []repairRow
+	Older      string
+	Stuck      []api.StuckDeployment
+	StuckError string // why stuck deployments could not be listed
+	Zombies    []orphans
+	Held       []fsm.Node // nodes with removals awaiting confirmation
 }
 
 // alertRow is an alert and the silence that covers it.
@@ -38,17 +38,17 @@ type alertRow struct {
 
 type repairRow struct {
 	fsm.Repair
-	Does string
-	Took fsm.Millis
+	Description string
+	Took        fsm.Millis
 }
 
-type zombies struct {
+type orphans struct {
 	Kind  string
 	Count int
 }
 
-func alerts(v *visit) (view, error) {
-	h := v.around.health
+func alerts(v *request) (view, error) {
+	h := v.layout.health
 	p := alertsPage{Pass: h.Pass, Unknown: h.Unknown}
 	if err := p.list(v, h.Alerts); err != nil {
 		return view{}, err
@@ -58,11 +58,11 @@ func alerts(v *visit) (view, error) {
 		q.Set("cursor", cursor)
 	}
 	var repairs api.Page[fsm.Repair]
-	if err := v.ask.get("/api/repairs", q, &repairs); err != nil {
+	if err := v.api.get("/api/repairs", q, &repairs); err != nil {
 		return view{}, err
 	}
 	for _, r := range repairs.Items {
-		row := repairRow{Repair: r, Does: repairTitle(r)}
+		row := repairRow{Repair: r, Description: repairTitle(r)}
 		if r.FinishedAt != 0 {
 			row.Took = fsm.Millis(r.FinishedAt - r.OrderedAt)
 		}
@@ -71,20 +71,20 @@ func alerts(v *visit) (view, error) {
 	if repairs.NextCursor != "" {
 		p.Older = withQuery(v.URL, "cursor", repairs.NextCursor)
 	}
-	if v.around.Lacks("GET /api/monitoring/stats", "") == "" {
-		stats, err := v.site.stats.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
+	if v.layout.Lacks("GET /api/monitoring/stats", "") == "" {
+		stats, err := v.server.stats.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
 		if err != nil {
 			return view{}, err
 		}
 		for _, kind := range slices.Sorted(maps.Keys(stats.Zombies)) {
 			if stats.Zombies[kind] > 0 {
-				p.Zombies = append(p.Zombies, zombies{kind, stats.Zombies[kind]})
+				p.Zombies = append(p.Zombies, orphans{kind, stats.Zombies[kind]})
 			}
 		}
 	}
 	var stuck api.StuckDeployments
-	if err := v.ask.get("/api/monitoring/deployments/stuck", nil, &stuck); err != nil {
-		p.NoStuck = errs.From(err).Message
+	if err := v.api.get("/api/monitoring/deployments/stuck", nil, &stuck); err != nil {
+		p.StuckError = errs.From(err).Message
 	}
 	p.Stuck = stuck.Items
 	for _, n := range h.Nodes {
@@ -92,17 +92,17 @@ func alerts(v *visit) (view, error) {
 			p.Held = append(p.Held, n.Node)
 		}
 	}
-	return view{name: "alerts", title: "Alerts", data: p, every: 10 * time.Second}, nil
+	return view{name: "alerts", title: "Alerts", data: p, refresh: 10 * time.Second}, nil
 }
 
 // list fills in the active alerts and those resolved in the last 24 hours. Clusters below level 6 keep no alert
 // history.
-func (p *alertsPage) list(v *visit, now []api.Alert) error {
+func (p *alertsPage) list(v *request, now []api.Alert) error {
 	var past api.Alerts
-	if err := v.ask.get("/api/alerts", url.Values{"state": {api.AlertOver}, "since": {"24h"}, "limit": {"20"}}, &past); err != nil && errs.CodeOf(err) != errs.UpgradePending {
+	if err := v.api.get("/api/alerts", url.Values{"state": {api.AlertOver}, "since": {"24h"}, "limit": {"20"}}, &past); err != nil && errs.CodeOf(err) != errs.UpgradePending {
 		return err
 	}
-	p.Over = past.Items
+	p.Resolved = past.Items
 	var quiet []alertRow
 	for _, a := range now {
 		row := alertRow{Alert: a}
@@ -117,7 +117,7 @@ func (p *alertsPage) list(v *visit, now []api.Alert) error {
 			p.Alerts = append(p.Alerts, row)
 		}
 	}
-	p.Quiet = len(quiet)
+	p.Silenced = len(quiet)
 	p.Alerts = append(p.Alerts, quiet...)
 	return nil
 }

@@ -19,7 +19,7 @@ func has(t *testing.T, page string, words ...string) {
 	}
 }
 
-func TestAlertsAreSilencedOnTheirPage(t *testing.T) {
+func TestSilenceAlert(t *testing.T) {
 	testtier.Slow(t)
 	c := newCluster(t)
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level6})
@@ -60,7 +60,7 @@ func TestResolvedAlertsAreShown(t *testing.T) {
 	has(t, body, "Resolved (24h)", "Node n1 has little room &#34;")
 }
 
-func TestComparingShowsWhatItOrders(t *testing.T) {
+func TestReconcileListsRepairs(t *testing.T) {
 	c := newCluster(t)
 	for _, row := range []struct{ dry, says string }{{"1", "Repairs that would run:"}, {"", "Repairs started:"}} {
 		res, body := c.order(t, c.signIn(t), "/alerts/compare", url.Values{"dry": {row.dry}})

@@ -18,17 +18,17 @@ import (
 
 // apiClient makes in-process API calls on behalf of one user request.
 type apiClient struct {
-	api   http.Handler
-	of    *http.Request
-	token string
+	handler  http.Handler
+	incoming *http.Request
+	token    string
 	// tokenID is Me.ID, once the API has accepted token.
 	tokenID string
 
-	once  string        // idempotency key of the form; "" for none
-	sent  int           // number of requests sent with that key
-	index string        // log index of the last change
-	node  string        // node that responded
-	stale time.Duration // maximum age of that node's state
+	idempotencyKey string        // idempotency key of the form; "" for none
+	sent           int           // number of requests sent with that key
+	index          string        // log index of the last change
+	node           string        // node that responded
+	stale          time.Duration // maximum age of that node's state
 
 	earliest, latest uint64 // lowest and highest log index of the responses; 0 before the first
 }
@@ -39,7 +39,7 @@ func (a *apiClient) get(path string, query url.Values, into any) error {
 	if err != nil {
 		return err
 	}
-	return a.answer(r, into)
+	return a.response(r, into)
 }
 
 // send makes an API request with a JSON body, or none if body is nil. Method and path are as in api.Rules. If into is
@@ -69,25 +69,25 @@ func (a *apiClient) stream(method, path string, query url.Values, kind string, b
 	if r.ContentLength != 0 {
 		r.Header.Set("Content-Type", kind)
 	}
-	if a.once != "" {
+	if a.idempotencyKey != "" {
 		a.sent++
-		r.Header.Set(api.HeaderKey, a.once+"-"+strconv.Itoa(a.sent))
+		r.Header.Set(api.HeaderKey, a.idempotencyKey+"-"+strconv.Itoa(a.sent))
 	}
-	return a.answer(r, into)
+	return a.response(r, into)
 }
 
-// answer passes a request to the API and decodes the response.
-func (a *apiClient) answer(r *http.Request, into any) error {
-	w := &answer{header: http.Header{}, status: http.StatusOK}
-	a.api.ServeHTTP(w, r)
+// response passes a request to the API and decodes the response.
+func (a *apiClient) response(r *http.Request, into any) error {
+	w := &response{header: http.Header{}, status: http.StatusOK}
+	a.handler.ServeHTTP(w, r)
 	if w.status >= http.StatusBadRequest {
-		var refused api.ErrorBody
-		if err := json.Unmarshal(w.body.Bytes(), &refused); err != nil {
+		var body api.ErrorBody
+		if err := json.Unmarshal(w.body.Bytes(), &body); err != nil {
 			return errs.New(errs.Internal, "the API returned status %d", w.status)
 		}
-		return &refused.Error.Error
+		return &body.Error.Error
 	}
-	a.note(w.header)
+	a.record(w.header)
 	if r.Method != http.MethodGet {
 		a.index = cmp.Or(w.header.Get(api.HeaderIndex), a.index)
 	}
@@ -105,25 +105,25 @@ func (a *apiClient) request(path string, query url.Values) (*http.Request, error
 	if len(query) > 0 {
 		path += "?" + query.Encode()
 	}
-	r, err := http.NewRequestWithContext(api.WithVia(a.of.Context(), fsm.ViaPage), http.MethodGet, path, http.NoBody)
+	r, err := http.NewRequestWithContext(api.WithVia(a.incoming.Context(), fsm.ViaPage), http.MethodGet, path, http.NoBody)
 	if err != nil {
 		return nil, fmt.Errorf("build API request: %w", err)
 	}
-	r.Host, r.RemoteAddr, r.TLS, r.RequestURI = a.of.Host, a.of.RemoteAddr, a.of.TLS, path
+	r.Host, r.RemoteAddr, r.TLS, r.RequestURI = a.incoming.Host, a.incoming.RemoteAddr, a.incoming.TLS, path
 	r.Header.Set("Authorization", "Bearer "+a.token)
 	for _, name := range []string{"X-Forwarded-For", "X-Real-Ip", api.HeaderRequestID} { // for the audit log
-		if values := a.of.Header.Values(name); len(values) > 0 {
+		if values := a.incoming.Header.Values(name); len(values) > 0 {
 			r.Header[name] = values
 		}
 	}
-	if index := seen(a.of); index != "" {
+	if index := minIndex(a.incoming); index != "" {
 		r.Header.Set(api.HeaderMinIndex, index)
 	}
 	return r, nil
 }
 
-// note records the node, log index and staleness from the response headers.
-func (a *apiClient) note(h http.Header) {
+// record records the node, log index and staleness from the response headers.
+func (a *apiClient) record(h http.Header) {
 	if node := h.Get(api.HeaderNode); node != "" {
 		a.node = node
 	}
@@ -136,12 +136,12 @@ func (a *apiClient) note(h http.Header) {
 	}
 }
 
-// most is the API's maximum page size.
-const most = 200
+// maxPageSize is the API's maximum page size.
+const maxPageSize = 200
 
 // all fetches every page of a list.
 func all[T any](a *apiClient, path string, query url.Values) ([]T, error) {
-	q := url.Values{"limit": {strconv.Itoa(most)}}
+	q := url.Values{"limit": {strconv.Itoa(maxPageSize)}}
 	for name, v := range query {
 		q[name] = v
 	}
@@ -159,13 +159,13 @@ func all[T any](a *apiClient, path string, query url.Values) ([]T, error) {
 	}
 }
 
-// answer is an http.ResponseWriter that buffers the API's response.
-type answer struct {
+// response is an http.ResponseWriter that buffers the API's response.
+type response struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
 }
 
-func (w *answer) Header() http.Header         { return w.header }
-func (w *answer) WriteHeader(status int)      { w.status = status }
-func (w *answer) Write(b []byte) (int, error) { return w.body.Write(b) }
+func (w *response) Header() http.Header         { return w.header }
+func (w *response) WriteHeader(status int)      { w.status = status }
+func (w *response) Write(b []byte) (int, error) { return w.body.Write(b) }

@@ -15,9 +15,9 @@ import (
 
 // asset is a static file: a stylesheet, script or icon.
 type asset struct {
-	kind         string // media type
-	whole, small []byte // small is compressed
-	version      string // changes with the content
+	kind             string // media type
+	full, compressed []byte // small is compressed
+	version          string // changes with the content
 }
 
 var kinds = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
@@ -45,21 +45,21 @@ func readAssets() map[string]asset {
 		content[name] = append(content[name], part...)
 	}
 	out := map[string]asset{}
-	for name, whole := range content {
-		sum := sha256.Sum256(whole)
-		var small bytes.Buffer
-		zip(&small, whole)
-		out[name] = asset{kind: kinds[path.Ext(name)], whole: whole, small: small.Bytes(), version: hex.EncodeToString(sum[:8])}
+	for name, full := range content {
+		sum := sha256.Sum256(full)
+		var compressed bytes.Buffer
+		compress(&compressed, full)
+		out[name] = asset{kind: kinds[path.Ext(name)], full: full, compressed: compressed.Bytes(), version: hex.EncodeToString(sum[:8])}
 	}
 	return out
 }
 
 // assetURL returns the versioned URL of an asset.
-func assetURL(name string) string { return own + name + "?v=" + assets[name].version }
+func assetURL(name string) string { return assetPrefix + name + "?v=" + assets[name].version }
 
 // asset serves a static file. It is cacheable only if the requested version matches, because nodes may run different
 // versions during an upgrade.
-func (s *site) asset(w http.ResponseWriter, r *http.Request) {
+func (s *server) asset(w http.ResponseWriter, r *http.Request) {
 	a, ok := assets[r.PathValue("file")]
 	if !ok {
 		s.api.ServeHTTP(w, r) // the API responds with its own 404
@@ -72,10 +72,10 @@ func (s *site) asset(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("v") == a.version {
 		h.Set("Cache-Control", "private, max-age=31536000, immutable")
 	}
-	content := a.whole
+	content := a.full
 	if acceptsGzip(r) {
 		h.Set("Content-Encoding", "gzip")
-		content = a.small
+		content = a.compressed
 	}
 	_, _ = w.Write(content) // fails only if the client has disconnected
 }
@@ -99,16 +99,16 @@ var gzipWriters = sync.Pool{New: func() any {
 	return z
 }}
 
-// send writes a page, compressed if zips is true.
-func send(w http.ResponseWriter, content []byte, zips bool) {
-	if zips {
-		zip(w, content)
+// writePage writes a page, compressed if zips is true.
+func writePage(w http.ResponseWriter, content []byte, compressed bool) {
+	if compressed {
+		compress(w, content)
 		return
 	}
 	_, _ = w.Write(content) // fails only if the client has disconnected
 }
 
-func zip(w interface{ Write([]byte) (int, error) }, content []byte) {
+func compress(w interface{ Write([]byte) (int, error) }, content []byte) {
 	z := gzipWriters.Get().(*gzip.Writer)
 	defer gzipWriters.Put(z)
 	z.Reset(w)

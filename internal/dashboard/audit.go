@@ -23,15 +23,15 @@ type auditPage struct {
 	CSV, Lines  string // export URLs
 }
 
-// refusedOnly is the filter for denied requests of any kind.
-const refusedOnly = "refused"
+// deniedOnly is the filter for denied requests of any kind.
+const deniedOnly = "refused"
 
 // auditKinds are the action filters. Each URL is a prefix of command kinds.
 var auditKinds = []choice{{Name: "Everything"}, {Name: "Deployments", URL: "deployment"}, {Name: "Projects and variables", URL: "project"}, {Name: "Nodes", URL: "node"},
-	{Name: "Users", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Denied", URL: refusedOnly}}
+	{Name: "Users", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Denied", URL: deniedOnly}}
 
-// orders describes each audited action, whether it succeeded or was denied.
-var orders = map[fsm.Kind]string{
+// actionLabels describes each audited action, whether it succeeded or was denied.
+var actionLabels = map[fsm.Kind]string{
 	"access.refused": "Send a request without the required role", "alert.silence": "Add or remove a silence", "certificate.set": "Store a certificate", "certificate.remove": "Remove a certificate",
 	"channel.set": "Set a channel", "channel.delete": "Remove a channel", "cluster.init": "Create the cluster", "cluster.level": "Raise the cluster’s level",
 	"credential.set": "Store a credential", "credential.delete": "Remove a credential", "deployment.create": "Deploy", "deployment.rollback": "Roll back",
@@ -46,8 +46,8 @@ var orders = map[fsm.Kind]string{
 	"volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard volume data",
 }
 
-// orderOf returns the description of an action, or its name if it has none.
-func orderOf(k fsm.Kind) string { return cmp.Or(orders[k], string(k)) }
+// actionLabel returns the description of an action, or its name if it has none.
+func actionLabel(k fsm.Kind) string { return cmp.Or(actionLabels[k], string(k)) }
 
 // auditQuery converts the page's query parameters to the API's.
 func auditQuery(page url.Values) url.Values {
@@ -57,36 +57,36 @@ func auditQuery(page url.Values) url.Values {
 			q.Set(name, value)
 		}
 	}
-	if q.Get("action") == refusedOnly {
+	if q.Get("action") == deniedOnly {
 		q.Del("action")
 		q.Set("refused", "true")
 	}
 	return q
 }
 
-func audit(v *visit) (view, error) {
-	own := v.URL.Query()
-	q, cursor := auditQuery(own), own.Get("cursor")
+func audit(v *request) (view, error) {
+	assetPrefix := v.URL.Query()
+	q, cursor := auditQuery(assetPrefix), assetPrefix.Get("cursor")
 	q.Set("limit", "100")
 	if cursor != "" {
 		q.Set("cursor", cursor)
 	}
 	var found api.Page[fsm.Audit]
-	if err := v.ask.get("/api/audit", q, &found); err != nil {
+	if err := v.api.get("/api/audit", q, &found); err != nil {
 		return view{}, err
 	}
-	own.Del("cursor")
-	p := auditPage{Rows: found.Items, First: cursor == "", Who: own.Get("who"), Object: own.Get("object"), What: own.Get("what"), Span: own.Get("span")}
+	assetPrefix.Del("cursor")
+	p := auditPage{Rows: found.Items, First: cursor == "", Who: assetPrefix.Get("who"), Object: assetPrefix.Get("object"), What: assetPrefix.Get("what"), Span: assetPrefix.Get("span")}
 	if found.NextCursor != "" {
 		p.Older = withQuery(v.URL, "cursor", found.NextCursor)
 	}
 	for _, k := range auditKinds {
-		k.Chosen = k.URL == p.What
+		k.Selected = k.URL == p.What
 		p.Kinds = append(p.Kinds, k)
 	}
-	at := &url.URL{Path: v.URL.Path, RawQuery: own.Encode()}
+	at := &url.URL{Path: v.URL.Path, RawQuery: assetPrefix.Encode()}
 	for _, s := range []choice{{Name: "1 d", URL: "1d"}, {Name: "7 d", URL: "7d"}, {Name: "30 d", URL: "30d"}, {Name: "All"}} {
-		p.Spans = append(p.Spans, choice{Name: s.Name, URL: withQuery(at, "span", s.URL), Chosen: s.URL == p.Span})
+		p.Spans = append(p.Spans, choice{Name: s.Name, URL: withQuery(at, "span", s.URL), Selected: s.URL == p.Span})
 	}
 	at.Path += "/export"
 	p.CSV, p.Lines = withQuery(at, "format", api.FormatCSV), withQuery(at, "format", api.FormatJSONLines)
@@ -94,15 +94,15 @@ func audit(v *visit) (view, error) {
 }
 
 // exportAudit streams the API's export to the client.
-func (s *site) exportAudit(w http.ResponseWriter, r *http.Request) {
+func (s *server) exportAudit(w http.ResponseWriter, r *http.Request) {
 	token := tokenOf(r)
 	if token == "" {
-		toSignIn(w, r)
+		redirectToSignIn(w, r)
 		return
 	}
 	q := auditQuery(r.URL.Query())
 	q.Set("format", r.URL.Query().Get("format"))
-	asked, err := s.visit(r, token).ask.request("/api/audit", q)
+	asked, err := s.newRequest(r, token).api.request("/api/audit", q)
 	if err != nil {
 		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
 		return

@@ -12,8 +12,8 @@ import (
 	"kontiki/internal/base/coalesce"
 )
 
-// slowFetch is the timeout of a shared read. It is independent of the callers' contexts.
-const slowFetch = 30 * time.Second
+// sharedReadTimeout is the timeout of a shared read. It is independent of the callers' contexts.
+const sharedReadTimeout = 30 * time.Second
 
 // sharedRead coalesces slow reads for many open pages. Callers that arrive during a read share the next one, so the work
 // does not grow with the number of pages and no caller gets data older than its request. Results are shared and must
@@ -34,19 +34,19 @@ func cachedResponse[T any](path string) func(*apiClient) (T, error) {
 }
 
 // get returns the result of a read that starts after the call.
-func (r *sharedRead[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
-	client := &apiClient{api: v.ask.api, token: v.ask.token}
+func (r *sharedRead[T]) get(v *request, read func(*apiClient) (T, error)) (T, error) {
+	client := &apiClient{handler: v.api.handler, token: v.api.token}
 	request := v.Clone(context.WithoutCancel(v.Context())) // the read may outlive the request
-	found, err := r.group.Do(v.Context(), v.ask.cacheKey(), func() (found T, err error) {
+	found, err := r.group.Do(v.Context(), v.api.cacheKey(), func() (found T, err error) {
 		defer func() { // net/http does not recover from a panic in this goroutine
 			if cause := recover(); cause != nil {
 				slog.Error("panic while loading dashboard data", "panic", cause, "stack", string(debug.Stack()))
 				err = errs.New(errs.Internal, "cannot load the page data")
 			}
 		}()
-		ctx, cancel := context.WithTimeout(request.Context(), slowFetch)
+		ctx, cancel := context.WithTimeout(request.Context(), sharedReadTimeout)
 		defer cancel()
-		client.of = request.WithContext(ctx)
+		client.incoming = request.WithContext(ctx)
 		return read(client)
 	})
 	if err != nil && v.Context().Err() != nil {
@@ -57,13 +57,13 @@ func (r *sharedRead[T]) get(v *visit, read func(*apiClient) (T, error)) (T, erro
 
 // cachedRead caches reads that depend only on the replicated state, until that state changes.
 type cachedRead[T any] struct {
-	reads sharedRead[dated[T]]
+	reads sharedRead[indexed[T]]
 	mu    sync.Mutex
-	by    map[string]dated[T] // by token
+	by    map[string]indexed[T] // by token
 }
 
-// dated is a result read at the given log index or later.
-type dated[T any] struct {
+// indexed is a result read at the given log index or later.
+type indexed[T any] struct {
 	found T
 	index uint64
 	at    time.Time
@@ -73,14 +73,14 @@ type dated[T any] struct {
 const cacheTTL = time.Minute
 
 // get returns a result that is at least as recent as the state v has seen.
-func (k *cachedRead[T]) get(v *visit, read func(*apiClient) (T, error)) (T, error) {
+func (k *cachedRead[T]) get(v *request, read func(*apiClient) (T, error)) (T, error) {
 	k.mu.Lock()
-	have, ok := k.by[v.ask.cacheKey()]
+	have, ok := k.by[v.api.cacheKey()]
 	k.mu.Unlock()
-	if ok && have.index != 0 && have.index >= v.ask.latest && v.now.Sub(have.at) < cacheTTL {
+	if ok && have.index != 0 && have.index >= v.api.latest && v.now.Sub(have.at) < cacheTTL {
 		return have.found, nil
 	}
-	now, err := k.reads.get(v, func(a *apiClient) (out dated[T], err error) {
+	now, err := k.reads.get(v, func(a *apiClient) (out indexed[T], err error) {
 		out.at = time.Now()
 		out.found, err = read(a)
 		out.index = a.earliest
@@ -97,10 +97,10 @@ func (k *cachedRead[T]) get(v *visit, read func(*apiClient) (T, error)) (T, erro
 		}
 	}
 	if k.by == nil {
-		k.by = map[string]dated[T]{}
+		k.by = map[string]indexed[T]{}
 	}
-	if now.index >= k.by[v.ask.cacheKey()].index {
-		k.by[v.ask.cacheKey()] = now
+	if now.index >= k.by[v.api.cacheKey()].index {
+		k.by[v.api.cacheKey()] = now
 	}
 	return now.found, nil
 }

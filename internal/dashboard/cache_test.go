@@ -11,7 +11,7 @@ import (
 func TestSharedReadSurvivesAPanic(t *testing.T) {
 	var r sharedRead[int]
 	for _, client := range []*apiClient{{token: "secret"}, {token: "session", tokenID: "t1"}} {
-		v := &visit{Request: httptest.NewRequest(http.MethodGet, "/", nil), ask: client}
+		v := &request{Request: httptest.NewRequest(http.MethodGet, "/", nil), api: client}
 		if _, err := r.get(v, func(*apiClient) (int, error) { panic("broken") }); errs.CodeOf(err) != errs.Internal {
 			t.Errorf("got %v, want an internal error", err)
 		}

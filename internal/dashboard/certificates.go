@@ -17,14 +17,14 @@ import (
 const expiringWithin = 14 * 24 * time.Hour
 
 // allCertificates returns the certificate status of every host.
-func (v *visit) allCertificates() ([]api.Certificate, error) {
-	return v.site.certificates.get(v, func(a *apiClient) ([]api.Certificate, error) {
+func (v *request) allCertificates() ([]api.Certificate, error) {
+	return v.server.certificates.get(v, func(a *apiClient) ([]api.Certificate, error) {
 		return all[api.Certificate](a, "/api/certificates", nil)
 	})
 }
 
 // certificates returns the certificate status by host name.
-func (v *visit) certificates() (map[string]api.Certificate, error) {
+func (v *request) certificates() (map[string]api.Certificate, error) {
 	found, err := v.allCertificates()
 	if err != nil {
 		return nil, err
@@ -37,13 +37,13 @@ func (v *visit) certificates() (map[string]api.Certificate, error) {
 }
 
 // hosts returns a project's hosts, the default host first.
-func (v *visit) hosts(p fsm.Project, certificates map[string]api.Certificate) []hostRow {
-	names := []string{p.Name + "." + v.around.settings.BaseDomain}
+func (v *request) hosts(p fsm.Project, certificates map[string]api.Certificate) []hostRow {
+	names := []string{p.Name + "." + v.layout.settings.BaseDomain}
 	names = append(names, p.Domains...)
 	out := make([]hostRow, len(names))
 	for i, name := range names {
 		c, known := certificates[name]
-		if wildcard, ok := certificates["*."+v.around.settings.BaseDomain]; !known && ok && i == 0 {
+		if wildcard, ok := certificates["*."+v.layout.settings.BaseDomain]; !known && ok && i == 0 {
 			c = wildcard
 		}
 		out[i] = v.host(name, c)
@@ -51,14 +51,14 @@ func (v *visit) hosts(p fsm.Project, certificates map[string]api.Certificate) []
 	return out
 }
 
-func (v *visit) host(name string, c api.Certificate) hostRow {
-	row := hostRow{Name: name, Certificate: c, URL: siteURL(name, &c, v.around.settings, v.around.health.Nodes)}
-	row.State, row.Says = certificateState(c, v.now)
+func (v *request) host(name string, c api.Certificate) hostRow {
+	row := hostRow{Name: name, Certificate: c, URL: siteURL(name, &c, v.layout.settings, v.layout.health.Nodes)}
+	row.State, row.Text = certificateState(c, v.now)
 	return row
 }
 
 // certificateState returns the CSS class and the label for a certificate's state.
-func certificateState(c api.Certificate, now time.Time) (state, says string) {
+func certificateState(c api.Certificate, now time.Time) (state, text string) {
 	left := c.NotAfter.Std().Sub(now)
 	switch {
 	case c.From == "":
@@ -79,13 +79,13 @@ func certificateState(c api.Certificate, now time.Time) (state, says string) {
 
 // certificateList is the certificates page.
 type certificateList struct {
-	Rows    []hostRow
-	Search  string
-	Total   int
-	Pager   pager
-	Own     []string    // names of custom certificates
-	Lacking hostRow     // the reason that several hosts have no certificate
-	Alerts  []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
+	Rows          []hostRow
+	Search        string
+	Total         int
+	Pager         pager
+	Custom        []string    // names of custom certificates
+	CommonProblem hostRow     // the reason that several hosts have no certificate
+	Alerts        []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
 }
 
 // extractCommonReason clears the most common reason for a missing certificate from the rows and returns one row with it, so that
@@ -108,15 +108,15 @@ func extractCommonReason(rows []hostRow) hostRow {
 	return most
 }
 
-func certificates(v *visit) (view, error) {
+func certificates(v *request) (view, error) {
 	found, err := v.allCertificates()
 	if err != nil {
 		return view{}, err
 	}
 	list := certificateList{Search: strings.TrimSpace(v.URL.Query().Get("q")), Total: len(found)}
 	for _, c := range found {
-		if c.From == api.CertificateOwn && !slices.Contains(list.Own, c.Name) {
-			list.Own = append(list.Own, c.Name)
+		if c.From == api.CertificateOwn && !slices.Contains(list.Custom, c.Name) {
+			list.Custom = append(list.Custom, c.Name)
 		}
 	}
 	found = slices.DeleteFunc(slices.Clone(found), func(c api.Certificate) bool {
@@ -127,8 +127,8 @@ func certificates(v *visit) (view, error) {
 	for _, c := range some {
 		list.Rows = append(list.Rows, v.host(c.Host, c))
 	}
-	list.Lacking = extractCommonReason(list.Rows)
-	for _, a := range v.around.health.Alerts {
+	list.CommonProblem = extractCommonReason(list.Rows)
+	for _, a := range v.layout.health.Alerts {
 		if a.Kind == "port_taken" {
 			list.Alerts = append(list.Alerts, a)
 		}
@@ -137,19 +137,19 @@ func certificates(v *visit) (view, error) {
 }
 
 // storeCertificate stores a custom certificate. The key is passed to the API and not retained.
-func storeCertificate(v *visit) (string, error) {
+func storeCertificate(v *request) (string, error) {
 	name := strings.TrimSpace(v.PostForm.Get("name"))
 	if name == "" {
 		return "", errs.New(errs.Invalid, "a host is required").WithField("name").WithHint("enter the host that the certificate is for, such as shop.example.org")
 	}
 	in := api.CertificateSet{Chain: v.PostForm.Get("chain"), Key: v.PostForm.Get("key")}
-	return "/certificates", v.ask.send(http.MethodPut, "/api/certificates/"+url.PathEscape(name), nil, in, nil)
+	return "/certificates", v.api.send(http.MethodPut, "/api/certificates/"+url.PathEscape(name), nil, in, nil)
 }
 
-func removeCertificate(v *visit) (string, error) {
+func removeCertificate(v *request) (string, error) {
 	name := v.PostForm.Get("name")
 	if name == "" {
 		return "", errs.New(errs.Invalid, "no certificate is selected").WithField("name").WithHint("select a certificate")
 	}
-	return "/certificates", v.ask.send(http.MethodDelete, "/api/certificates/"+url.PathEscape(name), nil, nil, nil)
+	return "/certificates", v.api.send(http.MethodDelete, "/api/certificates/"+url.PathEscape(name), nil, nil, nil)
 }

@@ -36,7 +36,7 @@ func selfSigned(t *testing.T, host string) (chain, key string) {
 	return text("CERTIFICATE", made), text("EC PRIVATE KEY", der)
 }
 
-func TestACertificateOfOnesOwnIsStoredAndRemoved(t *testing.T) {
+func TestCustomCertificateIsStoredAndRemoved(t *testing.T) {
 	c := newCluster(t)
 	c.newest(t)
 	me := c.signIn(t)

@@ -15,16 +15,16 @@ import (
 
 // channelsPage lists the notification channels, with at most one open form.
 type channelsPage struct {
-	Rows  []channelRow
-	Pager pager
-	Tried string // channel that just received a test message
-	Ask   *channelForm
-	Drop  *api.Channel // channel whose removal is being confirmed
+	Rows   []channelRow
+	Pager  pager
+	Tested string // channel that just received a test message
+	Form   *channelForm
+	Remove *api.Channel // channel whose removal is being confirmed
 }
 
 type channelRow struct {
 	api.Channel
-	State, Says string
+	State, Text string
 	Where       string
 }
 
@@ -49,8 +49,8 @@ func (f channelForm) Command() string {
 }
 
 type eventChoice struct {
-	Name, Says string
-	Chosen     bool
+	Name, Text string
+	Selected   bool
 }
 
 // eventDescriptions lists the events that a channel can subscribe to.
@@ -60,19 +60,19 @@ var eventDescriptions = []eventChoice{
 	{fsm.EventsFailed, "Failed deployments", false},
 }
 
-func channels(v *visit) (view, error) {
-	found, err := all[api.Channel](v.ask, "/api/channels", nil)
+func channels(v *request) (view, error) {
+	found, err := all[api.Channel](v.api, "/api/channels", nil)
 	if err != nil {
 		return view{}, err
 	}
 	q := v.URL.Query()
-	p := channelsPage{Tried: q.Get("tried")}
+	p := channelsPage{Tested: q.Get("tried")}
 	some, pager := paged(found, v.URL)
 	p.Pager = pager
 	for _, c := range some {
 		p.Rows = append(p.Rows, rowOf(c))
 	}
-	named := func(name string) *api.Channel {
+	uploadedFile := func(name string) *api.Channel {
 		for i := range found {
 			if name != "" && found[i].Name == name {
 				return &found[i]
@@ -80,16 +80,16 @@ func channels(v *visit) (view, error) {
 		}
 		return nil
 	}
-	p.Drop = named(q.Get("remove"))
-	if c := named(q.Get("change")); c != nil {
-		p.Ask = &channelForm{Name: c.Name, Kind: string(c.Kind), Project: c.Project, Where: strings.Join(c.To, ", "), Exists: true, Events: choices(c.Events)}
+	p.Remove = uploadedFile(q.Get("remove"))
+	if c := uploadedFile(q.Get("change")); c != nil {
+		p.Form = &channelForm{Name: c.Name, Kind: string(c.Kind), Project: c.Project, Where: strings.Join(c.To, ", "), Exists: true, Events: choices(c.Events)}
 	} else if kind := fsm.ChannelKind(q.Get("new")); slices.Contains([]fsm.ChannelKind{fsm.ChannelEmail, fsm.ChannelWebhook, fsm.ChannelChat}, kind) {
-		p.Ask = &channelForm{Kind: string(kind), Events: choices(fsm.ChannelEvents)}
+		p.Form = &channelForm{Kind: string(kind), Events: choices(fsm.ChannelEvents)}
 		if kind == fsm.ChannelWebhook {
-			p.Ask.Key = signingKey()
+			p.Form.Key = signingKey()
 		}
 	}
-	return view{name: "channels", title: "Channels", data: p, events: own + "events"}, nil
+	return view{name: "channels", title: "Channels", data: p, events: assetPrefix + "events"}, nil
 }
 
 // signingKey generates the key of a new webhook. The form shows it before it is stored, because it cannot be read
@@ -103,32 +103,32 @@ func signingKey() string {
 func choices(chosen []string) []eventChoice {
 	out := slices.Clone(eventDescriptions)
 	for i := range out {
-		out[i].Chosen = slices.Contains(chosen, out[i].Name)
+		out[i].Selected = slices.Contains(chosen, out[i].Name)
 	}
 	return out
 }
 
 // rowOf derives a channel's state from its recent deliveries.
 func rowOf(c api.Channel) channelRow {
-	row := channelRow{Channel: c, State: "none", Says: "not used yet", Where: cmp.Or(strings.Join(c.To, ", "), c.Host)}
+	row := channelRow{Channel: c, State: "none", Text: "not used yet", Where: cmp.Or(strings.Join(c.To, ", "), c.Host)}
 	switch {
 	case c.Delivery.Failures > 0:
-		row.State, row.Says = "failed", "failing"
+		row.State, row.Text = "failed", "failing"
 	case c.Waiting > 0:
-		row.State, row.Says = "pending", "sending"
+		row.State, row.Text = "pending", "sending"
 	case c.Delivery.LastAt != 0:
-		row.State, row.Says = "ok", "delivered"
+		row.State, row.Text = "ok", "delivered"
 	}
 	return row
 }
 
 // channelActions registers the forms of the channels page.
-func (s *site) channelActions() {
-	s.act("POST /channels", saveChannel)
-	s.act("POST /channels/{name}/test", func(v *visit) (string, error) {
+func (s *server) channelActions() {
+	s.handleForm("POST /channels", saveChannel)
+	s.handleForm("POST /channels/{name}/test", func(v *request) (string, error) {
 		name := v.PathValue("name")
 		var went api.ChannelTest
-		if err := v.ask.send("POST", "/api/channels/"+url.PathEscape(name)+"/test", nil, nil, &went); err != nil {
+		if err := v.api.send("POST", "/api/channels/"+url.PathEscape(name)+"/test", nil, nil, &went); err != nil {
 			return "", err
 		}
 		if !went.Delivered {
@@ -136,12 +136,12 @@ func (s *site) channelActions() {
 		}
 		return "/channels?tried=" + url.QueryEscape(name), nil
 	})
-	s.act("POST /channels/{name}/remove", func(v *visit) (string, error) {
-		return "/channels", v.ask.send("DELETE", "/api/channels/"+url.PathEscape(v.PathValue("name")), nil, nil, nil)
+	s.handleForm("POST /channels/{name}/remove", func(v *request) (string, error) {
+		return "/channels", v.api.send("DELETE", "/api/channels/"+url.PathEscape(v.PathValue("name")), nil, nil, nil)
 	})
 }
 
-func saveChannel(v *visit) (string, error) {
+func saveChannel(v *request) (string, error) {
 	in := api.ChannelSet{Kind: fsm.ChannelKind(v.PostForm.Get("kind")), Project: strings.TrimSpace(v.PostForm.Get("project")), Events: v.PostForm["events"], SigningKey: v.PostForm.Get("signing_key")}
 	if len(in.Events) == 0 {
 		return "", errs.New(errs.Invalid, "no events are selected").WithHint("select at least one event, or remove the channel")
@@ -156,5 +156,5 @@ func saveChannel(v *visit) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "a channel name is required").WithHint("enter a name, such as ops")
 	}
-	return "/channels", v.ask.send("PUT", "/api/channels/"+url.PathEscape(name), nil, in, nil)
+	return "/channels", v.api.send("PUT", "/api/channels/"+url.PathEscape(name), nil, in, nil)
 }

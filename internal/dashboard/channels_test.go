@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestChannelsAreAddedTriedAndRemovedOnTheirPage(t *testing.T) {
+func TestAddTestAndRemoveChannel(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level6}, fsm.ProjectCreate{Name: "shop"})
 	if _, page := c.get(t, "/channels"); !strings.Contains(page, "No notification channels") || !strings.Contains(page, "?new=webhook") {

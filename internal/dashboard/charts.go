@@ -10,61 +10,61 @@ import (
 
 // chart is a current value and its history for the last hour.
 type chart struct {
-	Now     string // "?" when it was not measured in the last minute
-	Highest string // peak in the last hour; "" if never measured
-	Parts   []stretch
+	Now   string // "?" when it was not measured in the last minute
+	Peak  string // peak in the last hour; "" if never measured
+	Parts []segment
 }
 
-// stretch is a run of consecutive minutes that all have samples, or all have none.
-type stretch struct {
+// segment is a run of consecutive minutes that all have samples, or all have none.
+type segment struct {
 	Gap      bool
 	From, To string // x coordinates
 	Width    string
 	Line     string // SVG path data, in the chart's 59 by 24 units
 }
 
-// high and wide are the chart's height and the x coordinate of the last minute.
-const high, wide = 24, api.UsageMinutes - 1
+// chartHeight and wide are the chart's height and the x coordinate of the last minute.
+const chartHeight, chartWidth = 24, api.UsageMinutes - 1
 
 // draw builds a chart. Values above top are clipped.
-func draw(m api.Measured, top float64, say func(float64) string) chart {
+func draw(m api.Measured, top float64, format func(float64) string) chart {
 	c := chart{Now: "?"}
 	if m.Now != nil {
-		c.Now = say(*m.Now)
+		c.Now = format(*m.Now)
 	}
 	if m.Max != nil {
-		c.Highest = say(*m.Max)
+		c.Peak = format(*m.Max)
 	}
 	for i := 0; i < len(m.Series); {
 		end := i
 		for end+1 < len(m.Series) && (m.Series[end+1] == nil) == (m.Series[i] == nil) {
 			end++
 		}
-		c.Parts = append(c.Parts, stretchOf(m.Series, i, end, top))
+		c.Parts = append(c.Parts, segmentOf(m.Series, i, end, top))
 		i = end + 1
 	}
 	return c
 }
 
-func stretchOf(series []*float64, first, last int, top float64) stretch {
+func segmentOf(series []*float64, first, last int, top float64) segment {
 	if series[first] == nil { // a gap spans from the previous sample to the next
-		from, to := max(first-1, 0), min(last+1, wide)
-		return stretch{Gap: true, From: fmt.Sprint(from), To: fmt.Sprint(to), Width: fmt.Sprint(to - from)}
+		from, to := max(first-1, 0), min(last+1, chartWidth)
+		return segment{Gap: true, From: fmt.Sprint(from), To: fmt.Sprint(to), Width: fmt.Sprint(to - from)}
 	}
 	from, line := fmt.Sprint(first), ""
 	for i := first; i <= last; i++ {
-		y := high * (1 - min(*series[i]/top, 1))
+		y := chartHeight * (1 - min(*series[i]/top, 1))
 		if first == last { // a single minute is a short line
 			from = fmt.Sprint(max(float64(i)-0.5, 0))
 			line = fmt.Sprintf("%s %.1f", from, y)
 		}
 		line += fmt.Sprintf(" %d %.1f", i, y)
 	}
-	return stretch{From: from, To: fmt.Sprint(last), Line: strings.TrimSpace(line)}
+	return segment{From: from, To: fmt.Sprint(last), Line: strings.TrimSpace(line)}
 }
 
-// unmeasured returns a chart without data.
-func unmeasured() chart {
+// emptyChart returns a chart without data.
+func emptyChart() chart {
 	return draw(api.Measured{Series: make([]*float64, api.UsageMinutes)}, 1, nil)
 }
 
@@ -86,15 +86,15 @@ func drawMemory(m api.Measured) chart {
 	if top == 0 && m.Max != nil {
 		top = 1.25 * *m.Max
 	}
-	c := draw(m, max(top, 1), func(v float64) string { return room(v, 0) })
+	c := draw(m, max(top, 1), func(v float64) string { return formatMemory(v, 0) })
 	if m.Now != nil {
-		c.Now = room(*m.Now, m.Limit)
+		c.Now = formatMemory(*m.Now, m.Limit)
 	}
 	return c
 }
 
-// room formats memory usage and its limit (0 for none) in the binary units that limits use.
-func room(used, limit float64) string {
+// formatMemory formats memory usage and its limit (0 for none) in the binary units that limits use.
+func formatMemory(used, limit float64) string {
 	number, unit := bytesize.Compact(used)
 	if limit == 0 {
 		return number + " " + unit

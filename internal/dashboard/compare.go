@@ -27,44 +27,44 @@ type comparePage struct {
 // difference is one changed value; "" means unset.
 type difference struct{ Name, Was, Is string }
 
-func compare(v *visit) (view, error) {
+func compare(v *request) (view, error) {
 	var p comparePage
-	if err := v.ask.get("/api/deployments/"+url.PathEscape(v.PathValue("id")), nil, &p.Of); err != nil {
+	if err := v.api.get("/api/deployments/"+url.PathEscape(v.PathValue("id")), nil, &p.Of); err != nil {
 		return view{}, err
 	}
 	path := "/api/projects/" + url.PathEscape(p.Of.Project)
 	var project api.Project
-	if err := v.ask.get(path, nil, &project); err != nil {
+	if err := v.api.get(path, nil, &project); err != nil {
 		return view{}, err
 	}
-	var versions api.Page[fsm.Deployment]
-	if err := v.ask.get(path+"/deployments", url.Values{"limit": {"50"}}, &versions); err != nil {
+	var deployments api.Page[fsm.Deployment]
+	if err := v.api.get(path+"/deployments", url.Values{"limit": {"50"}}, &deployments); err != nil {
 		return view{}, err
 	}
-	p.Others = slices.DeleteFunc(versions.Items, func(d fsm.Deployment) bool { return d.ID == p.Of.ID })
+	p.Others = slices.DeleteFunc(deployments.Items, func(d fsm.Deployment) bool { return d.ID == p.Of.ID })
 	with := v.URL.Query().Get("with")
 	if with == "" {
-		with = before(p.Of, project.Active, p.Others)
+		with = defaultBaseline(p.Of, project.Active, p.Others)
 	}
 	if with == "" {
 		return view{}, errs.New(errs.NotFound, "project %q has no other deployment to compare #%d with", p.Of.Project, p.Of.Number).WithHint("deploy the project again first")
 	}
-	if err := v.ask.get("/api/deployments/"+url.PathEscape(with), nil, &p.With); err != nil {
+	if err := v.api.get("/api/deployments/"+url.PathEscape(with), nil, &p.With); err != nil {
 		return view{}, err
 	}
 	if p.With.Project != p.Of.Project {
 		return view{}, errs.New(errs.Invalid, "the deployments belong to different projects: %s and %s", p.Of.Project, p.With.Project).WithHint("choose another deployment of %s", p.Of.Project)
 	}
-	p.Source = sourceDiffers(p.With, p.Of)
-	p.Spec = differ(specKeys(p.With.Spec), specKeys(p.Of.Spec))
-	p.Env = envDiffers(p.With, p.Of, project.EnvChanged)
-	p.Domains = domainsDiffer(p.With.Spec.Domains, p.Of.Spec.Domains)
+	p.Source = diffSource(p.With, p.Of)
+	p.Spec = diff(specKeys(p.With.Spec), specKeys(p.Of.Spec))
+	p.Env = diffEnv(p.With, p.Of, project.EnvChanged)
+	p.Domains = diffDomains(p.With.Spec.Domains, p.Of.Spec.Domains)
 	return view{name: "compare", title: fmt.Sprintf("#%d and #%d of %s", p.With.Number, p.Of.Number, p.Of.Project), data: p}, nil
 }
 
-// before returns the default baseline for d: the deployment it replaced, else the live one, else the one created before
+// defaultBaseline returns the default baseline for d: the deployment it replaced, else the live one, else the one created before
 // it.
-func before(d fsm.Deployment, active string, others []fsm.Deployment) string {
+func defaultBaseline(d fsm.Deployment, active string, others []fsm.Deployment) string {
 	if d.Replaced != "" {
 		return d.Replaced
 	}
@@ -79,8 +79,8 @@ func before(d fsm.Deployment, active string, others []fsm.Deployment) string {
 	return ""
 }
 
-// differ returns the entries that differ between two maps, sorted by name.
-func differ(was, is map[string]string) []difference {
+// diff returns the entries that differ between two maps, sorted by name.
+func diff(was, is map[string]string) []difference {
 	all := maps.Clone(was)
 	maps.Copy(all, is)
 	var out []difference
@@ -92,7 +92,7 @@ func differ(was, is map[string]string) []difference {
 	return out
 }
 
-func sourceDiffers(was, is fsm.Deployment) []difference { return differ(sourceOf(was), sourceOf(is)) }
+func diffSource(was, is fsm.Deployment) []difference { return diff(sourceOf(was), sourceOf(is)) }
 
 // sourceOf describes the source of a deployment.
 func sourceOf(d fsm.Deployment) map[string]string {
@@ -109,8 +109,8 @@ func sourceOf(d fsm.Deployment) map[string]string {
 	return out
 }
 
-// within lists the sections of a spec whose keys are top-level keys in kontiki.yaml.
-var within = []string{"container", "runtime", "edge"}
+// inlineSections lists the sections of a spec whose keys are top-level keys in kontiki.yaml.
+var inlineSections = []string{"container", "runtime", "edge"}
 
 // specKeys flattens a spec into kontiki.yaml keys. It omits passwords, and variables and domains, which are compared
 // separately.
@@ -142,7 +142,7 @@ func flatten(out map[string]string, above string, keys map[string]any) {
 		path := above + name
 		switch value := value.(type) {
 		case map[string]any:
-			if slices.Contains(within, path) {
+			if slices.Contains(inlineSections, path) {
 				path = ""
 			} else {
 				path += "."
@@ -159,9 +159,9 @@ func flatten(out map[string]string, above string, keys map[string]any) {
 	}
 }
 
-// envDiffers compares variables by name. Values are hidden, so it can only report that a project variable was set
+// diffEnv compares variables by name. Values are hidden, so it can only report that a project variable was set
 // again.
-func envDiffers(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []difference {
+func diffEnv(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []difference {
 	names := func(d fsm.Deployment) map[string]string {
 		out := map[string]string{}
 		for name := range d.Spec.Env {
@@ -169,7 +169,7 @@ func envDiffers(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []diff
 		}
 		return out
 	}
-	out := differ(names(was), names(is))
+	out := diff(names(was), names(is))
 	from, to := min(was.EnvSince(), is.EnvSince()), max(was.EnvSince(), is.EnvSince())
 	for _, name := range slices.Sorted(maps.Keys(changed)) {
 		c := changed[name]
@@ -181,8 +181,8 @@ func envDiffers(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []diff
 	return out
 }
 
-// domainsDiffer compares the domains of two deployments. A deployment that lists none keeps the project's domains.
-func domainsDiffer(was, is []string) []difference {
+// diffDomains compares the domains of two deployments. A deployment that lists none keeps the project's domains.
+func diffDomains(was, is []string) []difference {
 	if len(is) == 0 {
 		return nil
 	}
@@ -193,5 +193,5 @@ func domainsDiffer(was, is []string) []difference {
 		}
 		return out
 	}
-	return differ(hosts(was), hosts(is))
+	return diff(hosts(was), hosts(is))
 }

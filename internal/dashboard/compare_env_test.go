@@ -17,9 +17,9 @@ func TestVariableResetBetweenTwoDeployments(t *testing.T) {
 	changed := map[string]fsm.EnvChange{"A": {By: "vera", Index: 20}}
 	for _, tt := range []struct {
 		was, is fsm.Deployment
-		differ  int
+		diff    int
 	}{{version(10, 0), version(30, 0), 1}, {version(30, 0), version(10, 0), 1}, {version(10, 0), version(40, 10), 0}, {version(30, 0), version(50, 0), 0}, {version(10, 0), version(15, 0), 0}} {
-		if got := envDiffers(tt.was, tt.is, changed); len(got) != tt.differ {
+		if got := diffEnv(tt.was, tt.is, changed); len(got) != tt.diff {
 			t.Errorf("between %+v and %+v there is %+v", tt.was.Indexes, tt.is.Indexes, got)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestWhatDiffersBetweenTwoVersions(t *testing.T) {
+func TestCompareDeployments(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level5})
 	sealed := func(names ...string) map[string]fsm.Sealed {
@@ -38,7 +38,7 @@ func TestWhatDiffersBetweenTwoVersions(t *testing.T) {
 			row := "<code>" + name + "</code></th>"
 			for _, side := range two {
 				if side == "" {
-					row += `<td><span class="soft">–</span></td>`
+					row += `<td><span class="secondary">–</span></td>`
 				} else {
 					row += "<td><bdi>" + side + "</bdi></td>"
 				}

@@ -82,27 +82,27 @@ func (f deployForm) URL(path string) string {
 
 // Command returns the equivalent CLI command.
 func (f deployForm) Command() string {
-	words := []string{"kontiki deploy"}
+	templateFuncs := []string{"kontiki deploy"}
 	if f.From == fromFolder {
-		words = append(words, quoted("./"+strings.TrimPrefix(f.Name, "./")))
+		templateFuncs = append(templateFuncs, shellQuote("./"+strings.TrimPrefix(f.Name, "./")))
 	}
 	for _, one := range f.Fields() {
 		switch one.Name {
 		case "from", "name", "reset":
 		case "preview", "submodules", "lfs":
-			words = append(words, "--"+one.Name)
+			templateFuncs = append(templateFuncs, "--"+one.Name)
 		default:
-			words = append(words, "--"+one.Name+" "+quoted(one.Value))
+			templateFuncs = append(templateFuncs, "--"+one.Name+" "+shellQuote(one.Value))
 		}
 	}
-	return strings.Join(words, " ")
+	return strings.Join(templateFuncs, " ")
 }
 
-var plainWord = regexp.MustCompile(`^[\p{L}\p{N}@%+=:,./_-]+$`)
+var shellSafe = regexp.MustCompile(`^[\p{L}\p{N}@%+=:,./_-]+$`)
 
-// quoted quotes a word for the shell if necessary.
-func quoted(word string) string {
-	if plainWord.MatchString(word) {
+// shellQuote quotes a word for the shell if necessary.
+func shellQuote(word string) string {
+	if shellSafe.MatchString(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
@@ -146,9 +146,9 @@ func (f deployForm) request() (api.Deploy, error) {
 	return in, in.Spec.WithDefaults().Validate()
 }
 
-// again returns the form that redeploys from the source of d. It keeps the live settings, or those of d if d is a preview or
+// redeployForm returns the form that redeploys from the source of d. It keeps the live settings, or those of d if d is a preview or
 // never went live.
-func again(d fsm.Deployment) deployForm {
+func redeployForm(d fsm.Deployment) deployForm {
 	f := deployForm{Project: d.Project, From: fromFolder, Environment: d.Environment, Preview: d.Preview, Inherit: api.InheritLive}
 	if d.Preview || d.Status.InVain() {
 		f.Inherit = d.ID
@@ -175,10 +175,10 @@ type deployPage struct {
 
 // deploy shows the form. If the query names only a project, the form is prefilled with the source of its latest
 // deployment.
-func deploy(v *visit) (view, error) {
+func deploy(v *request) (view, error) {
 	q := v.URL.Query()
 	p := deployPage{Form: deployFormOf(q)}
-	found, err := all[api.Project](v.ask, "/api/projects", nil)
+	found, err := all[api.Project](v.api, "/api/projects", nil)
 	if err != nil {
 		return view{}, err
 	}
@@ -191,11 +191,11 @@ func deploy(v *visit) (view, error) {
 			continue
 		}
 		var newest api.Page[fsm.Deployment]
-		if err := v.ask.get("/api/projects/"+url.PathEscape(one.Name)+"/deployments", url.Values{"limit": {"1"}}, &newest); err != nil {
+		if err := v.api.get("/api/projects/"+url.PathEscape(one.Name)+"/deployments", url.Values{"limit": {"1"}}, &newest); err != nil {
 			return view{}, err
 		}
 		for _, d := range newest.Items {
-			p.Form = again(d)
+			p.Form = redeployForm(d)
 			p.Form.Preview = false
 			if one.Active != "" {
 				p.Form.Inherit = api.InheritLive

@@ -89,7 +89,7 @@ func (c *cluster) made(t *testing.T, res *http.Response, body string) *fsm.Deplo
 var hidden = regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)">`)
 
 // Without JavaScript, deploying a repository or an image takes two steps: submit the form, then confirm the plan.
-func TestDeployingByTheFormAlone(t *testing.T) {
+func TestDeployWithoutJavaScript(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	admin := c.may(t, fsm.Admin)
@@ -123,7 +123,7 @@ func TestDeployingByTheFormAlone(t *testing.T) {
 	}
 }
 
-func TestWhatIsTypedStaysText(t *testing.T) {
+func TestDeployFormEscapesInput(t *testing.T) {
 	c := newCluster(t)
 	q := url.Values{"project": {"shop"}, "from": {"git"}, "git": {"https://git.example.org/" + hostile}, "ref": {hostile}, "label": {hostile}, "environment": {hostile}}
 	res, body := c.get(t, "/deploy?"+q.Encode())
@@ -164,7 +164,7 @@ func TestAFolderBecomesAnArchive(t *testing.T) {
 	check(t, "its page", http.StatusOK, res, body)
 }
 
-func TestWhatCannotBeDeployed(t *testing.T) {
+func TestDeployFormRejectsInvalidInput(t *testing.T) {
 	c := newCluster(t)
 	for _, tt := range []struct {
 		name, token string

@@ -16,22 +16,22 @@ import (
 // deploymentPage shows the progress or the result of a deployment.
 type deploymentPage struct {
 	fsm.Deployment
-	Steps   []phaseStep
-	Ended   fsm.Time // 0 while it is in progress
-	Took    time.Duration
-	Serves  *fsm.Deployment // the live deployment, if it is another one
-	Failure *failure
-	Before  string // ID of the deployment to compare with; "" for none
-	Again   string // URL that redeploys from the same source
-	Command string // the equivalent CLI command
-	Host    string // the deployment's own URL, while it is retained
+	Steps       []phaseStep
+	Ended       fsm.Time // 0 while it is in progress
+	Took        time.Duration
+	Live        *fsm.Deployment // the live deployment, if it is another one
+	Failure     *failure
+	Baseline    string // ID of the deployment to compare with; "" for none
+	RedeployURL string // URL that redeploys from the same source
+	Command     string // the equivalent CLI command
+	Host        string // the deployment's own URL, while it is retained
 	deploymentLog
 }
 
 // failure describes a failure, the most useful information first.
 type failure struct {
 	*fsm.Failure
-	Says   string
+	Text   string
 	Output []string // last lines of the failed program's output
 }
 
@@ -41,7 +41,7 @@ func output(log []string) []string {
 	var out []string
 	for _, line := range log {
 		if text, of := strings.CutPrefix(line, "| "); of {
-			text, _ = readable(text)
+			text, _ = sanitize(text)
 			out = append(out, text)
 		}
 	}
@@ -60,56 +60,56 @@ type phaseStep struct {
 	Took            time.Duration
 	Attempt         int
 	Progress        int           // overall progress in percent; set for the current phase
-	Usually         time.Duration // typical duration for the project; 0 unless this run is much slower
+	Typical         time.Duration // typical duration for the project; 0 unless this run is much slower
 	began, finished fsm.Time
 }
 
-func deployment(v *visit) (view, error) {
+func deployment(v *request) (view, error) {
 	id := v.PathValue("id")
 	var p deploymentPage
-	if err := v.ask.get("/api/deployments/"+url.PathEscape(id), nil, &p.Deployment); err != nil {
+	if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &p.Deployment); err != nil {
 		return view{}, err
 	}
 	p.Steps = stepsOf(p.Deployment, fsm.Time(v.now.UnixMilli()))
 	p.Ended = p.EndedAt()
 	p.Took = fsm.Millis(cmp.Or(p.Ended, fsm.Time(v.now.UnixMilli())) - p.CreatedAt).Std()
 	if f := p.Deployment.Failure; f != nil {
-		p.Failure = &failure{Failure: f, Says: why(f), Output: output(f.LogTail)}
+		p.Failure = &failure{Failure: f, Text: summarize(f), Output: output(f.LogTail)}
 	}
 	if err := v.findLive(&p); err != nil {
 		return view{}, err
 	}
 	if !p.Status.Terminal() {
-		if err := v.findLate(&p); err != nil {
+		if err := v.markSlowPhase(&p); err != nil {
 			return view{}, err
 		}
 	}
-	if p.Before = p.Replaced; p.Before == "" && p.Serves != nil {
-		p.Before = p.Serves.ID
+	if p.Baseline = p.Replaced; p.Baseline == "" && p.Live != nil {
+		p.Baseline = p.Live.ID
 	}
-	form := again(p.Deployment)
-	p.Again, p.Command, p.Host = form.URL("/deploy"), form.Command(), v.ownHost(p.Deployment)
+	form := redeployForm(p.Deployment)
+	p.RedeployURL, p.Command, p.Host = form.URL("/deploy"), form.Command(), v.deploymentURL(p.Deployment)
 	if err := v.readLog(&p); err != nil {
 		return view{}, err
 	}
 	events := ""
 	if !p.Status.Terminal() || p.Status == fsm.StatusActive {
-		events = own + "events?" + url.Values{"project": {p.Project}}.Encode()
+		events = assetPrefix + "events?" + url.Values{"project": {p.Project}}.Encode()
 	}
-	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + what(p.Deployment)), data: p, events: events}, nil
+	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + labelOf(p.Deployment)), data: p, events: events}, nil
 }
 
 // findLive finds the project's live deployment if it is not this one.
-func (v *visit) findLive(p *deploymentPage) error {
+func (v *request) findLive(p *deploymentPage) error {
 	if p.Status == fsm.StatusActive || p.Preview {
 		return nil
 	}
 	var active api.Page[fsm.Deployment]
-	if err := v.ask.get("/api/deployments", url.Values{"project": {p.Project}, "status": {string(fsm.StatusActive)}}, &active); err != nil {
+	if err := v.api.get("/api/deployments", url.Values{"project": {p.Project}, "status": {string(fsm.StatusActive)}}, &active); err != nil {
 		return err
 	}
 	if len(active.Items) > 0 {
-		p.Serves = &active.Items[0]
+		p.Live = &active.Items[0]
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func stepsOf(d fsm.Deployment, now fsm.Time) []phaseStep {
 		if phase == fsm.PhaseActive || phase == fsm.PhaseFailed {
 			continue
 		}
-		s := workIn(d, phase, now)
+		s := summarizePhase(d, phase, now)
 		switch {
 		case d.Status == fsm.StatusFailed && phase == at:
 			s.State = "failed"
@@ -158,8 +158,8 @@ func stepsOf(d fsm.Deployment, now fsm.Time) []phaseStep {
 	return append(out, last)
 }
 
-// workIn summarizes a phase: the nodes of the last attempt and the duration of all attempts.
-func workIn(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
+// summarizePhase summarizes a phase: the nodes of the last attempt and the duration of all attempts.
+func summarizePhase(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
 	s := phaseStep{Phase: phase}
 	now = cmp.Or(d.EndedAt(), now)
 	if phase == fsm.PhaseQueued {
@@ -189,16 +189,16 @@ func workIn(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
 	return s
 }
 
-func cancelDeploy(v *visit) (string, error) {
+func cancelDeploy(v *request) (string, error) {
 	id := url.PathEscape(v.PathValue("id"))
-	return "/deployments/" + id, v.ask.send(http.MethodPost, "/api/deployments/"+id+"/cancel", nil, nil, nil)
+	return "/deployments/" + id, v.api.send(http.MethodPost, "/api/deployments/"+id+"/cancel", nil, nil, nil)
 }
 
-// ownHost returns the deployment's own URL, or "" if it is not served there.
-func (v *visit) ownHost(d fsm.Deployment) string {
-	served := d.Live() || d.Status == fsm.StatusSuperseded && !d.Collected && (!d.IsImage() || v.around.settings.OnDemand != "off")
+// deploymentURL returns the deployment's own URL, or "" if it is not served there.
+func (v *request) deploymentURL(d fsm.Deployment) string {
+	served := d.Live() || d.Status == fsm.StatusSuperseded && !d.Collected && (!d.IsImage() || v.layout.settings.OnDemand != "off")
 	if !served || d.Status != fsm.StatusSuperseded && !d.Listens() {
 		return ""
 	}
-	return siteURL(fmt.Sprintf("d%d--%s.%s", d.Number, d.Project, v.around.settings.BaseDomain), nil, v.around.settings, v.around.health.Nodes)
+	return siteURL(fmt.Sprintf("d%d--%s.%s", d.Number, d.Project, v.layout.settings.BaseDomain), nil, v.layout.settings, v.layout.health.Nodes)
 }

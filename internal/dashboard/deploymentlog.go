@@ -13,40 +13,40 @@ import (
 // deploymentLog is the output of a deployment's steps, and of its containers during the deployment.
 type deploymentLog struct {
 	Lines   []logRow
-	Cut     int    // number of earlier lines omitted
+	Omitted int    // number of earlier lines omitted
 	LogGone string // why the log is unavailable
 	Cursor  string // where an open page continues reading; logEnd when the log is complete
 }
 
 const (
-	logEnd    = "end"
-	lastLines = 30 * time.Second // how long lines may still arrive after a deployment finishes
+	logEnd         = "end"
+	logGracePeriod = 30 * time.Second // how long lines may still arrive after a deployment finishes
 )
 
 // readLog reads the whole log, or only the new lines if the request has a cursor.
-func (v *visit) readLog(p *deploymentPage) error {
+func (v *request) readLog(p *deploymentPage) error {
 	in := logQuery{project: p.Project, deployment: p.ID, cursor: v.URL.Query().Get("cursor")}
-	grows := !p.Status.Terminal() || v.now.Sub(p.FinishedAt.Std()) < lastLines
+	growing := !p.Status.Terminal() || v.now.Sub(p.FinishedAt.Std()) < logGracePeriod
 	if in.cursor == logEnd {
 		p.Cursor = logEnd
 		return nil
 	}
 	var lines []api.LogLine
 	var err error
-	if grows || in.cursor != "" {
+	if growing || in.cursor != "" {
 		p.Cursor, _, err = v.readLogs(in, maxParts, func(part api.ProjectLogs) error {
 			lines = append(lines, part.Lines...)
 			cut := max(0, len(lines)-shownLines)
-			p.Cut, lines = p.Cut+cut, slices.Clone(lines[cut:])
+			p.Omitted, lines = p.Omitted+cut, slices.Clone(lines[cut:])
 			return nil
 		})
 	} else {
 		var log api.Logs
-		err = v.ask.get("/api/deployments/"+url.PathEscape(p.ID)+"/logs", nil, &log)
-		p.Cut = max(0, len(log.Lines)-shownLines)
-		lines = log.Lines[p.Cut:]
+		err = v.api.get("/api/deployments/"+url.PathEscape(p.ID)+"/logs", nil, &log)
+		p.Omitted = max(0, len(log.Lines)-shownLines)
+		lines = log.Lines[p.Omitted:]
 	}
-	if !grows {
+	if !growing {
 		p.Cursor = logEnd
 	}
 	if err != nil {

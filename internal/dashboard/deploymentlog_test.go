@@ -12,10 +12,10 @@ import (
 	"kontiki/fsm"
 )
 
-var cursorOf = regexp.MustCompile(`id="grows" data-cursor="([^"]*)"`)
+var cursorOf = regexp.MustCompile(`id="deployment-log" data-cursor="([^"]*)"`)
 
 // An open page receives only new log lines, for as long as the log can grow.
-func TestAnOpenPageIsSentWhatIsNewInTheLog(t *testing.T) {
+func TestOpenPageReceivesOnlyNewLogLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		id := c.deploy(t, "shop", "")

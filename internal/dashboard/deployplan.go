@@ -41,7 +41,7 @@ type listedFile struct {
 }
 
 // listing returns the form's values and the folder listing, if there is one.
-func (v *visit) listing() (url.Values, *listing, error) {
+func (v *request) listing() (url.Values, *listing, error) {
 	v.Body = http.MaxBytesReader(nil, v.Body, maxListing)
 	if err := v.ParseForm(); err != nil {
 		return nil, nil, errs.New(errs.TooLarge, "the folder has too many files to list: %w", err).WithHint("choose a smaller folder, or deploy it with kontiki deploy")
@@ -68,7 +68,7 @@ type uploadInfo struct {
 }
 
 // planDeploy shows the plan for the form without deploying.
-func planDeploy(v *visit) (view, error) {
+func planDeploy(v *request) (view, error) {
 	values, list, err := v.listing()
 	if err != nil {
 		return view{}, err
@@ -91,7 +91,7 @@ func planDeploy(v *visit) (view, error) {
 	if request.Complete = l.listed && !l.hasFile; l.hasFile {
 		request.File = &l.file.Spec
 	}
-	if err := v.ask.send(http.MethodPost, "/api/projects/"+url.PathEscape(p.Form.Project)+"/plan", nil, request, &plan); err != nil {
+	if err := v.api.send(http.MethodPost, "/api/projects/"+url.PathEscape(p.Form.Project)+"/plan", nil, request, &plan); err != nil {
 		return view{}, err
 	}
 	p.Plan = &deployPlan{Lines: plantext.Deployment(plan, l.content), Number: plan.Number, Send: l.send}
@@ -141,7 +141,7 @@ func (f deployForm) look(list *listing) (l uploadInfo, err error) {
 	}
 	l.content.Upload, l.content.Warnings = fmt.Sprintf("%s, %s", count(len(chosen.Files), "file", "files"), bytesize.Format(bytes)), chosen.Warnings
 	text, _ := folder.ProjectFile()
-	l.listed, l.hasFile, l.send = true, text != nil, places(folder.Files, chosen.Files)
+	l.listed, l.hasFile, l.send = true, text != nil, indexRanges(folder.Files, chosen.Files)
 	return l, nil
 }
 
@@ -168,8 +168,8 @@ func projectFile(folder source.Listing, environment string) (config.Project, err
 	return p, errs.New(errs.Invalid, "%s deploys %s instead of the folder", name, instead).WithHint("select that source in the form, or run kontiki deploy in the folder")
 }
 
-// places returns the index ranges of the chosen files in all.
-func places(all, chosen []source.File) string {
+// indexRanges returns the index ranges of the chosen files in all.
+func indexRanges(all, chosen []source.File) string {
 	taken := map[string]bool{}
 	for _, f := range chosen {
 		taken[f.Path] = true

@@ -29,16 +29,16 @@ const (
 // maxNames is the maximum total size of a folder's file paths in bytes. The other fields share maxActionSize.
 const maxNames = 16 << 20
 
-// named describes a file of a folder. The script sends it because browsers alter some file names and omit modification
+// uploadedFile describes a file of a folder. The script sends it because browsers alter some file names and omit modification
 // times.
-type named struct {
+type uploadedFile struct {
 	Path    string `json:"path"`
 	Changed int64  `json:"changed"` // Unix time in milliseconds
 }
 
 // startDeploy creates the deployment, streaming any upload to the API.
-func startDeploy(v *visit) (string, error) {
-	if err := v.ask.get("/api/me", nil, nil); err != nil { // authenticate before reading the body
+func startDeploy(v *request) (string, error) {
+	if err := v.api.get("/api/me", nil, nil); err != nil { // authenticate before reading the body
 		return "", err
 	}
 	kind, args, _ := mime.ParseMediaType(v.Header.Get("Content-Type")) // an invalid type is rejected below
@@ -50,7 +50,7 @@ func startDeploy(v *visit) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	v.ask.once = fields.Get("once")
+	v.api.idempotencyKey = fields.Get("once")
 	form := deployFormOf(fields)
 	in, err := form.request()
 	if err != nil {
@@ -59,7 +59,7 @@ func startDeploy(v *visit) (string, error) {
 	var made fsm.Deployment
 	to := "/api/projects/" + url.PathEscape(form.Project) + "/deployments"
 	if form.From != fromFolder {
-		err = v.ask.send(http.MethodPost, to, nil, in, &made)
+		err = v.api.send(http.MethodPost, to, nil, in, &made)
 	} else {
 		err = v.forwardUpload(to, in, &folderParts{parts: parts, next: first, names: files, folder: form.Name}, &made)
 	}
@@ -70,22 +70,22 @@ func startDeploy(v *visit) (string, error) {
 }
 
 // readFields reads the form's fields up to the first file. first is nil if there is no file.
-func readFields(parts *multipart.Reader) (fields url.Values, files []named, first *multipart.Part, err error) {
+func readFields(parts *multipart.Reader) (fields url.Values, files []uploadedFile, first *multipart.Part, err error) {
 	fields, left := url.Values{}, int64(maxActionSize)
 	for {
 		p, err := nextFile(parts)
 		if err != nil || p == nil || fileName(p) != "" {
 			return fields, files, p, err
 		}
-		most := &left
+		limit := &left
 		if p.FormName() == "files" {
-			most = new(int64(maxNames))
+			limit = new(int64(maxNames))
 		}
-		text, err := io.ReadAll(io.LimitReader(p, *most+1))
+		text, err := io.ReadAll(io.LimitReader(p, *limit+1))
 		if err != nil {
 			return nil, nil, nil, formError(err)
 		}
-		if *most -= int64(len(text)); *most < 0 {
+		if *limit -= int64(len(text)); *limit < 0 {
 			return nil, nil, nil, errs.New(errs.TooLarge, "form field %s is too long", errs.Clip(p.FormName())).WithHint("deploy it with kontiki deploy")
 		}
 		if p.FormName() != "files" {
@@ -129,7 +129,7 @@ func fileName(p *multipart.Part) string {
 var errUploadRejected = errors.New("the API stopped reading the upload")
 
 // forwardUpload streams the form's files to the API as one archive.
-func (v *visit) forwardUpload(to string, in api.Deploy, files *folderParts, made *fsm.Deployment) error {
+func (v *request) forwardUpload(to string, in api.Deploy, files *folderParts, made *fsm.Deployment) error {
 	if files.next == nil {
 		return errs.New(errs.Invalid, "no folder or archive is selected").WithField(partArchive).WithHint("select a folder or an archive")
 	}
@@ -140,7 +140,7 @@ func (v *visit) forwardUpload(to string, in api.Deploy, files *folderParts, made
 		_ = pipe.CloseWithError(err) // never fails
 		packed <- err
 	}()
-	err := v.ask.stream(http.MethodPost, to, nil, body.FormDataContentType(), from, made)
+	err := v.api.stream(http.MethodPost, to, nil, body.FormDataContentType(), from, made)
 	_ = from.CloseWithError(errUploadRejected) // never fails
 	if problem := <-packed; problem != nil && !errors.Is(problem, errUploadRejected) {
 		return problem // the API only saw a truncated body
@@ -177,7 +177,7 @@ func writeUpload(body *multipart.Writer, in api.Deploy, files *folderParts) erro
 type folderParts struct {
 	parts  *multipart.Reader
 	next   *multipart.Part
-	names  []named // in upload order, if the script sent them
+	names  []uploadedFile // in upload order, if the script sent them
 	folder string
 }
 

@@ -8,24 +8,24 @@ import (
 )
 
 // changeEnv sets the variables in the submitted .env text and removes the selected ones.
-func changeEnv(v *visit) (string, error) {
+func changeEnv(v *request) (string, error) {
 	in := api.EnvChange{File: v.PostForm.Get("file"), Unset: v.PostForm["unset"]}
 	if in.File == "" && len(in.Unset) == 0 {
 		return "", errs.New(errs.Invalid, "no variables were entered").WithHint("enter NAME=value, or select a variable to remove")
 	}
 	var now api.EnvNames
-	if err := v.ask.send(http.MethodPatch, projectPath(v)+"/env", nil, in, &now); err != nil {
+	if err := v.api.send(http.MethodPatch, projectPath(v)+"/env", nil, in, &now); err != nil {
 		return "", err
 	}
 	if len(now.Warnings) == 0 {
-		return pageOf(v), nil
+		return projectURL(v), nil
 	}
 	return "", v.redisplay(func(p *projectPage) { p.Env.Warnings = now.Warnings })
 }
 
 // redisplay responds with the project page, after change has added the values that are shown only once.
-func (v *visit) redisplay(change func(*projectPage)) error {
-	if _, err := v.frame(); err != nil {
+func (v *request) redisplay(change func(*projectPage)) error {
+	if _, err := v.loadLayout(); err != nil {
 		return err
 	}
 	p, err := readProject(v)
@@ -34,6 +34,6 @@ func (v *visit) redisplay(change func(*projectPage)) error {
 	}
 	change(p)
 	shown := v.showProject(p)
-	v.shows = &shown
+	v.result = &shown
 	return nil
 }

@@ -22,11 +22,11 @@ func TestAProgramsErrorIsNeverCut(t *testing.T) {
 		for _, line := range tt.printed {
 			f.LogTail = append(f.LogTail, "| "+line)
 		}
-		if got, want := why(f), sentence(ended+tt.want); got != want {
+		if got, want := summarize(f), sentence(ended+tt.want); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	if got := why(&fsm.Failure{Message: missing + "\n    at main"}); got != missing+"." {
+	if got := summarize(&fsm.Failure{Message: missing + "\n    at main"}); got != missing+"." {
 		t.Errorf("without a log: %q", got)
 	}
 }

@@ -14,24 +14,24 @@ import (
 // maxActionSize is the maximum size of a form in bytes. File uploads are streamed by upload instead.
 const maxActionSize = 1 << 20
 
-// act registers a form handler that calls the API as the user and then redirects to another page. Forms include the
+// handleForm registers a form handler that calls the API as the user and then redirects to another page. Forms include the
 // "once" template, which makes resubmitting safe. An error is shown next to the form with JavaScript, and as a page
 // without.
-func (s *site) act(pattern string, do func(*visit) (next string, err error)) {
+func (s *server) handleForm(pattern string, do func(*request) (next string, err error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
-		s.acted(w, r, func(v *visit) (string, error) {
+		s.serveForm(w, r, func(v *request) (string, error) {
 			if err := r.ParseForm(); err != nil {
 				return "", errs.New(errs.Invalid, "cannot parse the form: %w", err)
 			}
-			v.ask.once = onceFor(r.PostForm)
+			v.api.idempotencyKey = idempotencyKeyOf(r.PostForm)
 			return do(v)
 		})
 	})
 }
 
-// onceFor returns the idempotency key of a form. The key changes when the form's content does.
-func onceFor(form url.Values) string {
+// idempotencyKeyOf returns the idempotency key of a form. The key changes when the form's content does.
+func idempotencyKeyOf(form url.Values) string {
 	if form.Get("once") == "" {
 		return ""
 	}
@@ -40,91 +40,91 @@ func onceFor(form url.Values) string {
 }
 
 // upload registers a handler that streams the request body itself, without an overall timeout.
-func (s *site) upload(pattern string, do func(*visit) (next string, err error)) {
+func (s *server) upload(pattern string, do func(*request) (next string, err error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		body := &longBody{ReadCloser: r.Body, conn: http.NewResponseController(w)}
+		body := &uploadBody{ReadCloser: r.Body, conn: http.NewResponseController(w)}
 		r.Body = body
-		s.acted(w, r, func(v *visit) (string, error) {
+		s.serveForm(w, r, func(v *request) (string, error) {
 			next, err := do(v)
-			body.rest()
+			body.drain()
 			return next, err
 		})
 	})
 }
 
-func (s *site) acted(w http.ResponseWriter, r *http.Request, do func(*visit) (string, error)) {
+func (s *server) serveForm(w http.ResponseWriter, r *http.Request, do func(*request) (string, error)) {
 	token := tokenOf(r)
 	if token == "" {
-		toSignIn(w, r)
+		redirectToSignIn(w, r)
 		return
 	}
-	v := s.visit(r, token)
-	next, err := "", s.ownForm(r)
+	v := s.newRequest(r, token)
+	next, err := "", s.checkOrigin(r)
 	if err == nil {
 		next, err = do(v)
 	}
-	if err != nil || v.shows != nil {
+	if err != nil || v.result != nil {
 		respondToForm(w, v, err)
 		return
 	}
-	keepIndex(w, r, v.ask)
+	saveIndex(w, r, v.api)
 	http.Redirect(w, r, localPath(next), http.StatusSeeOther)
 }
 
-// ownForm rejects cross-origin form submissions.
-func (s *site) ownForm(r *http.Request) error {
+// checkOrigin rejects cross-origin form submissions.
+func (s *server) checkOrigin(r *http.Request) error {
 	if s.origin.Check(r) != nil {
 		return errs.New(errs.Forbidden, "cross-origin form submissions are not allowed")
 	}
 	return nil
 }
 
-// respondToForm renders the result of a form or its error, with as much of the page frame as is available.
-func respondToForm(w http.ResponseWriter, v *visit, err error) {
+// respondToForm renders the result of a form or its error, with as much of the page layout as is available.
+func respondToForm(w http.ResponseWriter, v *request, err error) {
 	status := http.StatusOK
 	if err != nil {
 		e := errs.From(err)
 		status = errs.Status(e.Code)
-		if v.shows == nil {
-			v.shows = &view{name: "error", title: "Request failed", data: e}
+		if v.result == nil {
+			v.result = &view{name: "error", title: "Request failed", data: e}
 		}
 	}
-	f, _ := v.frame() // show the result even if the frame is incomplete
-	f.fill(v, *v.shows)
+	f, _ := v.loadLayout() // show the result even if the layout is incomplete
+	f.fill(v, *v.result)
 	render(w, status, f)
 }
 
 // cookieIndex holds the log index of the user's last change, so that the next page includes the change on any node.
 const cookieIndex = "kontiki-index"
 
-// keepIndex stores the log index of the last change in a cookie.
-func keepIndex(w http.ResponseWriter, r *http.Request, a *apiClient) {
+// saveIndex stores the log index of the last change in a cookie.
+func saveIndex(w http.ResponseWriter, r *http.Request, a *apiClient) {
 	if a.index != "" {
 		setCookie(w, r, cookieIndex, a.index, 30)
 	}
 }
 
-// seen returns the minimum log index that a response must reflect, or "" for any. It is the index of the user's last
+// minIndex returns the minimum log index that a response must reflect, or "" for any. It is the index of the user's last
 // change or of the event that triggered the request.
-func seen(r *http.Request) string {
-	var most uint64
+func minIndex(r *http.Request) string {
+	var highest uint64
 	if c, err := r.Cookie(cookieIndex); err == nil {
-		most, _ = strconv.ParseUint(c.Value, 10, 64) // 0 if invalid
+		highest, _ = strconv.ParseUint(c.Value, 10, 64) // 0 if invalid
 	}
-	if heard, err := strconv.ParseUint(r.Header.Get(api.HeaderMinIndex), 10, 64); err == nil {
-		most = max(most, heard)
+	if index, err := strconv.ParseUint(r.Header.Get(api.HeaderMinIndex), 10, 64); err == nil {
+		highest = max(highest, index)
 	}
-	if most == 0 {
+	if highest == 0 {
 		return ""
 	}
-	return strconv.FormatUint(most, 10)
+	return strconv.FormatUint(highest, 10)
 }
 
 // Lacks returns the role that a route requires if the user does not have it, otherwise "".
-func (f *frame) Lacks(route, project string) string { return string(f.Me.Lacks(route, project)) }
+func (f *layout) Lacks(route, project string) string { return string(f.Me.Lacks(route, project)) }
 
-// Deploys reports whether the user may deploy to any project.
-func (f *frame) Deploys() bool {
+// CanDeploy reports whether the user may deploy to any project.
+func (f *layout) CanDeploy() bool {
 	const route = "POST /api/projects/:project/deployments"
 	for project := range f.Me.Projects {
 		if f.Lacks(route, project) == "" {

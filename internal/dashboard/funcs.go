@@ -14,24 +14,24 @@ import (
 	"kontiki/internal/base/bytesize"
 )
 
-// words are the template functions.
-var words = template.FuncMap{
+// templateFuncs are the template functions.
+var templateFuncs = template.FuncMap{
 	"ago": func(t fsm.Time) string { return ago(time.Since(t.Std())) }, "iso": func(t fsm.Time) string { return t.Std().Format(time.RFC3339) },
 	"exact": func(t fsm.Time) string { return t.Std().Format("2006-01-02 15:04:05 UTC") },
 	"clock": func(t fsm.Time) string { return t.Std().Format("15:04:05") },
 	"day":   func(t fsm.Time) string { return t.Std().Format("2 Jan 2006") },
 	"now":   clock, "asset": assetURL,
-	"plain": func(s any) string { return strings.ReplaceAll(fmt.Sprint(s), "_", " ") },
-	"size":  bytesize.Format, "took": took, "lasted": func(m fsm.Millis) string { return took(m.Std()) }, "sentence": sentence, "what": what, "why": why, "source": origin, "number": number,
-	"lasts": func(from, to fsm.Time) string { return took(time.Duration(to-from) * time.Millisecond) },
+	"words": func(s any) string { return strings.ReplaceAll(fmt.Sprint(s), "_", " ") },
+	"size":  bytesize.Format, "duration": formatDuration, "millis": func(m fsm.Millis) string { return formatDuration(m.Std()) }, "sentence": sentence, "label": labelOf, "summary": summarize, "source": sourceLabel, "number": number,
+	"between": func(from, to fsm.Time) string { return formatDuration(time.Duration(to-from) * time.Millisecond) },
 	"roles": func() []string {
 		return []string{"", string(fsm.Viewer), string(fsm.Deployer), string(fsm.Operator), string(fsm.Admin)}
 	},
-	"ahead": func(t fsm.Time) bool { return t > fsm.Now() },
-	"named": func(of string, c chart) map[string]any { return map[string]any{"Of": of, "Chart": c} },
-	"once":  rand.Text, // idempotency key of a form
-	"short": func(s string) string { return s[:min(len(s), 12)] },
-	"count": count, "next": next, "order": orderOf,
+	"future":         func(t fsm.Time) bool { return t > fsm.Now() },
+	"named":          func(of string, c chart) map[string]any { return map[string]any{"Of": of, "Chart": c} },
+	"idempotencyKey": rand.Text, // idempotency key of a form
+	"short":          func(s string) string { return s[:min(len(s), 12)] },
+	"count":          count, "hint": renderHint, "action": actionLabel,
 	"section": func(title string, rows []difference, none string) map[string]any {
 		return map[string]any{"Title": title, "Rows": rows, "None": none}
 	},
@@ -62,8 +62,8 @@ func ago(d time.Duration) string {
 	return fmt.Sprintf("%d d ago", int(d.Hours()/24))
 }
 
-// took formats a duration: in milliseconds below one second, otherwise as [h:]m:ss.
-func took(d time.Duration) string {
+// formatDuration formats a duration: in milliseconds below one second, otherwise as [h:]m:ss.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d < time.Second:
 		return fmt.Sprintf("%d ms", max(d, 0).Milliseconds())
@@ -88,13 +88,13 @@ func sentence(s string) string {
 	return s
 }
 
-// hinted splits a hint into its text, any trailing commands and a remark after them.
-var hinted = regexp.MustCompile("^((?s:.*?)(?:: | `)|`|)(kontiki [^;,`]+(?:; kontiki [^;,`]+)*)`?(?:; ([^;`]+))?$")
+// hintPattern splits a hint into its text, any trailing commands and a remark after them.
+var hintPattern = regexp.MustCompile("^((?s:.*?)(?:: | `)|`|)(kontiki [^;,`]+(?:; kontiki [^;,`]+)*)`?(?:; ([^;`]+))?$")
 
-// next renders a hint. Trailing commands are formatted so that they can be copied.
-func next(hint string) template.HTML {
+// renderHint renders a hint. Trailing commands are formatted so that they can be copied.
+func renderHint(hint string) template.HTML {
 	text, after, commands := strings.TrimSpace(hint), "", []string(nil)
-	if m := hinted.FindStringSubmatch(text); m != nil {
+	if m := hintPattern.FindStringSubmatch(text); m != nil {
 		text, commands = strings.TrimRight(m[1], " `"), strings.Split(m[2], "; ")
 		if m[3] != "" {
 			after = " <bdi>" + template.HTMLEscapeString(sentence(m[3])) + "</bdi>"
@@ -112,8 +112,8 @@ func next(hint string) template.HTML {
 	return template.HTML(strings.Join(out, " ") + after)
 }
 
-// what returns a deployment's label or, without one, its image.
-func what(d fsm.Deployment) string {
+// labelOf returns a deployment's label or, without one, its image.
+func labelOf(d fsm.Deployment) string {
 	switch {
 	case d.Source.Label != "":
 		return d.Source.Label
@@ -123,8 +123,8 @@ func what(d fsm.Deployment) string {
 	return ""
 }
 
-// origin returns a short description of a deployment's source.
-func origin(d fsm.Deployment) string {
+// sourceLabel returns a short description of a deployment's source.
+func sourceLabel(d fsm.Deployment) string {
 	switch {
 	case d.Source.Git != nil:
 		return strings.TrimSpace(d.Source.Git.Ref + " " + d.Source.Git.Commit[:min(len(d.Source.Git.Commit), 7)])

@@ -19,15 +19,15 @@ const (
 	heartbeatTimeout  = 10 * time.Second // slower readers are disconnected
 )
 
-// pulse is the payload of a heartbeat. A page with a different Pulse is out of date.
-type pulse struct {
-	Pulse string `json:"pulse"`
-	AsOf  string `json:"as_of"` // formatted for the footer
+// heartbeat is the payload of a heartbeat. A page with a different Pulse is out of date.
+type heartbeat struct {
+	Fingerprint string `json:"pulse"`
+	AsOf        string `json:"as_of"` // formatted for the footer
 }
 
-// pulseOf returns a fingerprint of the log index and the cluster's health. It excludes constantly changing numbers;
+// fingerprintOf returns a fingerprint of the log index and the cluster's health. It excludes constantly changing numbers;
 // pages that show those set view.every.
-func pulseOf(a *apiClient, h api.MonitoringHealth) string {
+func fingerprintOf(a *apiClient, h api.MonitoringHealth) string {
 	h.Nodes = slices.Clone(h.Nodes)
 	for i := range h.Nodes {
 		n := &h.Nodes[i]
@@ -36,38 +36,38 @@ func pulseOf(a *apiClient, h api.MonitoringHealth) string {
 	h.Pass = nil
 	sum := fnv.New64a()
 	_ = json.NewEncoder(sum).Encode(h) // cannot fail: h was decoded from JSON
-	said := strconv.FormatUint(a.latest, 36) + "-" + strconv.FormatUint(sum.Sum64(), 36)
+	text := strconv.FormatUint(a.latest, 36) + "-" + strconv.FormatUint(sum.Sum64(), 36)
 	if a.stale > staleAfter {
-		said += "-stale"
+		text += "-stale"
 	}
-	return said
+	return text
 }
 
-func readPulse(a *apiClient) (pulse, error) {
+func readHeartbeat(a *apiClient) (heartbeat, error) {
 	var h api.MonitoringHealth
 	if err := a.get("/api/monitoring/health", nil, &h); err != nil {
-		return pulse{}, err
+		return heartbeat{}, err
 	}
 	asOf := time.Now()
 	if a.stale > staleAfter {
 		asOf = asOf.Add(-a.stale)
 	}
-	return pulse{Pulse: pulseOf(a, h), AsOf: clock(asOf)}, nil
+	return heartbeat{Fingerprint: fingerprintOf(a, h), AsOf: clock(asOf)}, nil
 }
 
-// beats writes a pulse immediately and then at every beat. Beats are aligned across streams, so that they share one
+// sendHeartbeats writes a pulse immediately and then at every beat. Beats are aligned across streams, so that they share one
 // read.
-func (s *site) beats(v *visit, out *stream) {
+func (s *server) sendHeartbeats(v *request, out *stream) {
 	select {
-	case <-out.begun:
+	case <-out.started:
 	case <-v.Context().Done():
 		return
 	}
 	for {
 		// Errors are not sent: a page that misses heartbeats reconnects.
-		if now, err := s.pulses.get(v, readPulse); err == nil {
+		if now, err := s.heartbeats.get(v, readHeartbeat); err == nil {
 			data, err := json.Marshal(now)
-			if err != nil || out.say(fmt.Appendf(nil, "retry: 500\nevent: pulse\ndata: %s\n\n", data)) != nil {
+			if err != nil || out.send(fmt.Appendf(nil, "retry: 500\nevent: pulse\ndata: %s\n\n", data)) != nil {
 				return
 			}
 		}
@@ -84,8 +84,8 @@ func (s *site) beats(v *visit, out *stream) {
 // stream is a response with two concurrent writers, each of which writes complete messages.
 type stream struct {
 	http.ResponseWriter
-	mu    sync.Mutex
-	begun chan struct{} // closed when the API has started the event stream
+	mu      sync.Mutex
+	started chan struct{} // closed when the API has started the event stream
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -94,7 +94,7 @@ func (w *stream) WriteHeader(status int) {
 	defer w.mu.Unlock()
 	w.ResponseWriter.WriteHeader(status)
 	if status == http.StatusOK {
-		close(w.begun)
+		close(w.started)
 	}
 }
 
@@ -115,8 +115,8 @@ func (w *stream) Flush() {
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *stream) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// say sends a message.
-func (w *stream) say(message []byte) error {
+// send sends a message.
+func (w *stream) send(message []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	conn := http.NewResponseController(w.ResponseWriter)

@@ -13,7 +13,7 @@ func TestHintsShowTheirCommands(t *testing.T) {
 		"start kontiki with Docker":                           "<bdi>start kontiki with Docker.</bdi>",
 		"<b>: kontiki <i>":                                    `<bdi>&lt;b&gt;:</bdi> <code class="cmd">kontiki &lt;i&gt;</code>`,
 	} {
-		if got := string(next(hint)); got != want {
+		if got := string(renderHint(hint)); got != want {
 			t.Errorf("%q is shown as %s, want %s", hint, got, want)
 		}
 	}
@@ -22,10 +22,10 @@ func TestHintsShowTheirCommands(t *testing.T) {
 func TestCommonCertificateProblemIsShownOnce(t *testing.T) {
 	rows := make([]hostRow, 4)
 	rows[0].Reason, rows[1].Reason, rows[2].Reason = "one", "two", "two"
-	if once := extractCommonReason(rows); once.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {
-		t.Errorf("%q is said once, and the rows say %+v", once.Reason, rows)
+	if idempotencyKey := extractCommonReason(rows); idempotencyKey.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {
+		t.Errorf("%q is said once, and the rows say %+v", idempotencyKey.Reason, rows)
 	}
-	if once := extractCommonReason(rows); once.Reason != "" || rows[0].Reason != "one" {
-		t.Errorf("%q of a single host is said apart from it", once.Reason)
+	if idempotencyKey := extractCommonReason(rows); idempotencyKey.Reason != "" || rows[0].Reason != "one" {
+		t.Errorf("%q of a single host is said apart from it", idempotencyKey.Reason)
 	}
 }

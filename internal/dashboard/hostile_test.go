@@ -87,7 +87,7 @@ func (x *receivers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // User input is always treated as text: in pages, emails, chat messages, webhooks and spreadsheet exports.
-func TestUsersTextStaysTextEverywhere(t *testing.T) {
+func TestUserInputIsEscapedOnEveryPage(t *testing.T) {
 	testtier.Slow(t)
 	c := newCluster(t)
 	got := &receivers{webhook: map[string]notify.Webhook{}, chat: map[string]string{}}
@@ -101,7 +101,7 @@ func TestUsersTextStaysTextEverywhere(t *testing.T) {
 	pages := slices.Clone(pages)
 	for i, text := range fsmtest.Hostile {
 		project := fmt.Sprintf("p%d", i)
-		id := c.hurt(t, project, text, strings.TrimPrefix(server.URL, "http://"))
+		id := c.damage(t, project, text, strings.TrimPrefix(server.URL, "http://"))
 		pages = append(pages, "/projects/"+project, "/projects/"+project+"/logs?span=all", "/deployments/"+id)
 	}
 	c.deliver(t)
@@ -179,9 +179,9 @@ func TestUsersTextStaysTextEverywhere(t *testing.T) {
 	}
 }
 
-// hurt creates a project with the text in every field that accepts it, and channels of every kind. Single-line fields
+// damage creates a project with the text in every field that accepts it, and channels of every kind. Single-line fields
 // get the text as one line.
-func (c *cluster) hurt(t *testing.T, project, text, server string) (deployment string) {
+func (c *cluster) damage(t *testing.T, project, text, server string) (deployment string) {
 	t.Helper()
 	line, id := errs.Line(text), fsm.NewID()
 	by := func(body fsm.Body) {

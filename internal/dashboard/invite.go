@@ -11,22 +11,22 @@ import (
 
 // inviteForm is the page of a one-time link. The name and key are in the URL fragment, which only the browser sees.
 type inviteForm struct {
-	Name, Key string
-	Shortest  int // minimum password length
-	Problem   *errs.Error
+	Name, Key         string
+	MinPasswordLength int // minimum password length
+	Problem           *errs.Error
 }
 
 func showInvite(w http.ResponseWriter, r *http.Request, status int, form inviteForm) {
-	form.Shortest = auth.MinLength
-	render(w, status, &frame{Theme: theme(r), Name: "invite", Title: "Choose a password", Data: form})
+	form.MinPasswordLength = auth.MinLength
+	render(w, status, &layout{Theme: theme(r), Name: "invite", Title: "Choose a password", Data: form})
 }
 
-func (s *site) passwordPage(w http.ResponseWriter, r *http.Request) {
+func (s *server) passwordPage(w http.ResponseWriter, r *http.Request) {
 	showInvite(w, r, http.StatusOK, inviteForm{})
 }
 
 // setPassword sets a password using the key of a one-time link, and signs the user in.
-func (s *site) setPassword(w http.ResponseWriter, r *http.Request) {
+func (s *server) setPassword(w http.ResponseWriter, r *http.Request) {
 	form := inviteForm{}
 	who, err := s.openForm(w, r)
 	if err == nil {
@@ -43,11 +43,11 @@ func (s *site) setPassword(w http.ResponseWriter, r *http.Request) {
 
 // newPassword checks the confirmation and sets the password. That ends all of the user's sessions, so it starts a new
 // one.
-func (s *site) newPassword(w http.ResponseWriter, r *http.Request, set api.PasswordSet) error {
+func (s *server) newPassword(w http.ResponseWriter, r *http.Request, set api.PasswordSet) error {
 	if set.Password = r.PostFormValue("password"); set.Password != r.PostFormValue("again") {
 		return errs.New(errs.Invalid, "the passwords do not match").WithField("again").WithHint("enter the same password in both fields")
 	}
-	if err := (&apiClient{api: s.api, of: r}).send(http.MethodPost, "/api/password", nil, set, nil); err != nil {
+	if err := (&apiClient{handler: s.api, incoming: r}).send(http.MethodPost, "/api/password", nil, set, nil); err != nil {
 		return err
 	}
 	return s.signInAs(w, r, set.Name, set.Password)

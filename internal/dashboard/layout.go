@@ -16,23 +16,23 @@ import (
 //go:embed web
 var web embed.FS
 
-// frame holds the data of the layout that all pages share.
-type frame struct {
-	Theme   string // light, dark or "" for the browser's
-	Cluster string // its base domain
-	Verdict overallStatus
-	Name    string // of the template
-	Title   string
-	Section string // current navigation section
-	Events  string
-	Every   int64  // refresh interval in seconds; see view.every
-	Pulse   string // fingerprint of the state that the page shows
-	Node    string // node that rendered the page
-	AsOf    time.Time
-	Stale   bool // no leader has recently confirmed the state
-	Data    any
-	Me      api.Me
-	zips    bool // the browser accepts gzip
+// layout holds the data of the layout that all pages share.
+type layout struct {
+	Theme          string // light, dark or "" for the browser's
+	Cluster        string // its base domain
+	Status         overallStatus
+	Name           string // of the template
+	Title          string
+	Section        string // current navigation section
+	Events         string
+	RefreshSeconds int64  // refresh interval in seconds; see view.every
+	Fingerprint    string // fingerprint of the state that the page shows
+	Node           string // node that rendered the page
+	AsOf           time.Time
+	Stale          bool // no leader has recently confirmed the state
+	Data           any
+	Me             api.Me
+	gzip           bool // the browser accepts gzip
 
 	health   api.MonitoringHealth
 	settings fsm.Settings
@@ -41,33 +41,33 @@ type frame struct {
 // staleAfter is how long a state counts as current without confirmation from a leader.
 const staleAfter = 3 * time.Second
 
-// frame fetches the data that every page shows.
-func (v *visit) frame() (*frame, error) {
-	f := &frame{Theme: theme(v.Request), zips: acceptsGzip(v.Request)}
-	if err := v.ask.get("/api/me", nil, &f.Me); err != nil {
+// loadLayout fetches the data that every page shows.
+func (v *request) loadLayout() (*layout, error) {
+	f := &layout{Theme: theme(v.Request), gzip: acceptsGzip(v.Request)}
+	if err := v.api.get("/api/me", nil, &f.Me); err != nil {
 		return f, err
 	}
-	v.ask.tokenID = f.Me.ID
-	if err := v.ask.get("/api/cluster/settings", nil, &f.settings); err != nil {
+	v.api.tokenID = f.Me.ID
+	if err := v.api.get("/api/cluster/settings", nil, &f.settings); err != nil {
 		return f, err
 	}
 	f.Cluster = f.settings.BaseDomain
 	var err error
-	if f.health, err = v.site.health.get(v, cachedResponse[api.MonitoringHealth]("/api/monitoring/health")); err != nil {
+	if f.health, err = v.server.health.get(v, cachedResponse[api.MonitoringHealth]("/api/monitoring/health")); err != nil {
 		return f, err
 	}
-	f.Verdict, f.Pulse = overallStatusOf(f.health), pulseOf(v.ask, f.health)
-	v.around = f
+	f.Status, f.Fingerprint = overallStatusOf(f.health), fingerprintOf(v.api, f.health)
+	v.layout = f
 	return f, nil
 }
 
-func (f *frame) fill(v *visit, shown view) {
-	f.Name, f.Title, f.Data, f.Events = shown.name, shown.title, shown.data, cmp.Or(shown.events, own+"events")
-	f.Every = int64(shown.every.Seconds())
+func (f *layout) fill(v *request, page view) {
+	f.Name, f.Title, f.Data, f.Events = page.name, page.title, page.data, cmp.Or(page.events, assetPrefix+"events")
+	f.RefreshSeconds = int64(page.refresh.Seconds())
 	f.Section = strings.SplitN(strings.TrimPrefix(v.URL.Path, "/"), "/", 2)[0]
-	f.Node, f.AsOf = v.ask.node, v.now
-	if v.ask.stale > staleAfter {
-		f.Stale, f.AsOf = true, v.now.Add(-v.ask.stale)
+	f.Node, f.AsOf = v.api.node, v.now
+	if v.api.stale > staleAfter {
+		f.Stale, f.AsOf = true, v.now.Add(-v.api.stale)
 	}
 }
 
@@ -83,23 +83,23 @@ func parse() map[string]*template.Template {
 	for _, f := range files {
 		name, page := strings.CutSuffix(f.Name(), ".html")
 		if page && name != "layout" {
-			out[name] = template.Must(template.New("layout.html").Funcs(words).ParseFS(web, "web/layout.html", "web/"+f.Name()))
+			out[name] = template.Must(template.New("layout.html").Funcs(templateFuncs).ParseFS(web, "web/layout.html", "web/"+f.Name()))
 		}
 	}
 	return out
 }
 
 // render writes a page. It buffers the output so that a template error never produces a partial page.
-func render(w http.ResponseWriter, status int, f *frame) {
+func render(w http.ResponseWriter, status int, f *layout) {
 	var out bytes.Buffer
 	if err := templates[f.Name].Execute(&out, f); err != nil {
 		http.Error(w, "the page cannot be shown because of a bug in Kontiki: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	if f.zips {
+	if f.gzip {
 		w.Header().Set("Content-Encoding", "gzip")
 	}
 	w.WriteHeader(status)
-	send(w, out.Bytes(), f.zips)
+	writePage(w, out.Bytes(), f.gzip)
 }

@@ -15,7 +15,7 @@ type loginPage struct {
 	Done             bool
 }
 
-func confirmLogin(v *visit) (view, error) {
+func confirmLogin(v *request) (view, error) {
 	q := v.URL.Query()
 	p := loginPage{Hash: strings.ToLower(q.Get("hash")), Name: q.Get("name"), Done: q.Has("done")}
 	if p.Done {
@@ -27,7 +27,7 @@ func confirmLogin(v *visit) (view, error) {
 	return view{name: "login", title: "Authorize the CLI", data: p}, nil
 }
 
-func allowLogin(v *visit) (string, error) {
+func allowLogin(v *request) (string, error) {
 	in := tokenForm{Name: v.PostFormValue("name"), Hash: v.PostFormValue("hash")}
-	return "/login?done", v.ask.send(http.MethodPost, "/api/tokens", nil, in, nil)
+	return "/login?done", v.api.send(http.MethodPost, "/api/tokens", nil, in, nil)
 }

@@ -14,21 +14,21 @@ import (
 const (
 	longLine     = 600  // characters shown before the rest of a line is collapsed
 	maxRemainder = 8000 // maximum collapsed characters: a page has hundreds of lines of up to 64 KiB
-	around       = 100  // characters of context before a match deep in a line
+	matchContext = 100  // characters of context before a match deep in a line
 )
 
 // logRow is a line of a log, ready to be shown.
 type logRow struct {
-	At     fsm.Time
-	Node   string
-	From   string // deployment and step that wrote it
-	Later  bool   // Parts starts mid-line, near the search match
-	Parts  []textPart
-	Rest   []textPart // the collapsed remainder
-	More   int64      // bytes not in Parts
-	Left   int64      // bytes in neither Parts nor Rest
-	Wrong  bool       // an error logged by Kontiki; a program's stderr does not count
-	Binary int        // length of a binary line, shown instead of its content
+	At            fsm.Time
+	Node          string
+	From          string // deployment and step that wrote it
+	StartsMidLine bool   // Parts starts mid-line, near the search match
+	Parts         []textPart
+	Rest          []textPart // the collapsed remainder
+	More          int64      // bytes not in Parts
+	Left          int64      // bytes in neither Parts nor Rest
+	IsError       bool       // an error logged by Kontiki; a program's stderr does not count
+	Binary        int        // length of a binary line, shown instead of its content
 }
 
 // textPart is a part of a line. Search matches are marked.
@@ -40,13 +40,13 @@ type textPart struct {
 // escapes matches terminal escape sequences.
 var escapes = regexp.MustCompile("\x1b(\\[[0-9;?]*[ -/]*[@-~]|\\][^\a\x1b]*(\a|\x1b\\\\)?|[@-Z\\\\-_])")
 
-// readable strips terminal control sequences from a line and reports whether it is text.
-func readable(line string) (string, bool) {
+// sanitize strips terminal control sequences from a line and reports whether it is text.
+func sanitize(line string) (string, bool) {
 	line = escapes.ReplaceAllString(line, "")
 	if i := strings.LastIndexByte(strings.TrimRight(line, "\r"), '\r'); i >= 0 {
 		line = line[i+1:] // a terminal shows what was written last
 	}
-	odd := 0
+	invalid := 0
 	line = strings.Map(func(r rune) rune {
 		switch {
 		case r == '\t':
@@ -54,12 +54,12 @@ func readable(line string) (string, bool) {
 		case r == '\r':
 			return -1
 		case r == utf8.RuneError || unicode.IsControl(r):
-			odd++
+			invalid++
 			return utf8.RuneError
 		}
 		return r
 	}, line)
-	return line, odd*8 <= utf8.RuneCountInString(line)
+	return line, invalid*8 <= utf8.RuneCountInString(line)
 }
 
 // logRows converts log lines to rows. numbers maps deployment IDs to numbers; if it is nil, rows do not name their
@@ -67,10 +67,10 @@ func readable(line string) (string, bool) {
 func logRows(lines []api.LogLine, numbers map[string]uint64, search string) []logRow {
 	rows := make([]logRow, len(lines))
 	for i, l := range lines {
-		rows[i] = logRow{At: l.At, Node: l.Node, From: writer(l, numbers)}
-		text, isText := readable(l.Line)
+		rows[i] = logRow{At: l.At, Node: l.Node, From: lineSource(l, numbers)}
+		text, isText := sanitize(l.Line)
 		if level, rest, leveled := strings.Cut(text, " "); leveled && l.Stream == "" && (level == "info" || level == "warn" || level == "error") {
-			text, rows[i].Wrong = rest, level == "error"
+			text, rows[i].IsError = rest, level == "error"
 		}
 		if !isText {
 			rows[i].Binary = len(l.Line)
@@ -84,29 +84,29 @@ func logRows(lines []api.LogLine, numbers map[string]uint64, search string) []lo
 // fit truncates a line for display, keeping the search match visible.
 func (r *logRow) fit(text, search string) {
 	from, end := 0, cutAt(text, longLine)
-	if found := finder(search).FindStringIndex(text); search != "" && found != nil && found[1] > end {
+	if found := searchPattern(search).FindStringIndex(text); search != "" && found != nil && found[1] > end {
 		from = found[0]
-		for range around {
+		for range matchContext {
 			_, n := utf8.DecodeLastRuneInString(text[:from])
 			from -= n
 		}
 		end = from + cutAt(text[from:], longLine)
-		r.Later = from > 0
+		r.StartsMidLine = from > 0
 	}
 	last := end + cutAt(text[end:], maxRemainder)
-	r.Parts, r.More, r.Left = marked(text[from:end], search), int64(len(text)-(end-from)), int64(len(text)-(last-from))
+	r.Parts, r.More, r.Left = highlight(text[from:end], search), int64(len(text)-(end-from)), int64(len(text)-(last-from))
 	if last > end {
-		r.Rest = marked(text[end:last], search)
+		r.Rest = highlight(text[end:last], search)
 	}
 }
 
-// finder returns a case-insensitive pattern for a literal text.
-func finder(search string) *regexp.Regexp {
+// searchPattern returns a case-insensitive pattern for a literal text.
+func searchPattern(search string) *regexp.Regexp {
 	return regexp.MustCompile("(?i)" + regexp.QuoteMeta(search))
 }
 
-// writer names the source of a line: the deployment and, for a step, its phase and any retry attempt.
-func writer(l api.LogLine, numbers map[string]uint64) string {
+// lineSource names the source of a line: the deployment and, for a step, its phase and any retry attempt.
+func lineSource(l api.LogLine, numbers map[string]uint64) string {
 	from := ""
 	if n := numbers[l.Deployment]; n != 0 {
 		from = "#" + itoa(n)
@@ -130,14 +130,14 @@ func cutAt(text string, characters int) int {
 	return len(text)
 }
 
-// marked splits text at case-insensitive matches of search.
-func marked(text, search string) []textPart {
+// highlight splits text at case-insensitive matches of search.
+func highlight(text, search string) []textPart {
 	if search == "" {
 		return []textPart{{Text: text}}
 	}
 	var parts []textPart
 	at := 0
-	for _, found := range finder(search).FindAllStringIndex(text, -1) {
+	for _, found := range searchPattern(search).FindAllStringIndex(text, -1) {
 		parts = append(parts, textPart{Text: text[at:found[0]]}, textPart{Text: text[found[0]:found[1]], Marked: true})
 		at = found[1]
 	}

@@ -16,40 +16,40 @@ import (
 )
 
 const (
-	shownLines = 500 // per page
-	maxParts   = 50  // API responses scanned per page
-	inForm     = "2006-01-02T15:04"
+	shownLines     = 500 // per page
+	maxParts       = 50  // API responses scanned per page
+	formTimeLayout = "2006-01-02T15:04"
 )
 
 // logPage shows the logs of a project's containers and deployment steps.
 type logPage struct {
-	Project string
-	Search  string
-	Span    string // 15m, 1h, 24h, all or between
-	From    string // start of a "between" range, in the form's format
-	To      string
-	Spans   []choice
-	Rows    []logRow
-	Cut     int // number of earlier lines omitted
-	Cursor  string
-	Later   string // URL of the next page, if more lines remain
-	Silent  []silentNode
-	Follow  bool // the time range includes new lines
-	Text    string
-	Command string // the equivalent CLI command
+	Project  string
+	Search   string
+	Span     string // 15m, 1h, 24h, all or between
+	From     string // start of a "between" range, in the form's format
+	To       string
+	Spans    []choice
+	Rows     []logRow
+	Omitted  int // number of earlier lines omitted
+	Cursor   string
+	NextPage string // URL of the next page, if more lines remain
+	Silent   []unreachableNode
+	Follow   bool // the time range includes new lines
+	Text     string
+	Command  string // the equivalent CLI command
 
 	// Filters; "" matches everything.
-	Node, Version, By string
-	Nodes, Versions   []choice
-	Chosen            bool // at least one filter is set
+	Node, Deployment, Source string
+	Nodes, Deployments       []choice
+	Selected                 bool // at least one filter is set
 }
 
 type choice struct {
 	Name, URL string
-	Chosen    bool
+	Selected  bool
 }
 
-type silentNode struct{ Node, Why string }
+type unreachableNode struct{ Node, Why string }
 
 // logQuery selects log lines.
 type logQuery struct {
@@ -68,17 +68,17 @@ const (
 	bySteps      = "builds"
 )
 
-// wants reports whether a line matches the query.
-func (q logQuery) wants(l api.LogLine) bool {
+// matches reports whether a line matches the query.
+func (q logQuery) matches(l api.LogLine) bool {
 	return (q.until == 0 || l.At <= q.until) && (q.node == "" || l.Node == q.node) && (q.by != bySteps || l.Phase != "") &&
 		strings.Contains(strings.ToLower(l.Line), strings.ToLower(q.search))
 }
 
-func (v *visit) logQuery() (logQuery, logPage, error) {
+func (v *request) logQuery() (logQuery, logPage, error) {
 	q := v.URL.Query()
 	in := logQuery{project: v.PathValue("project"), search: strings.TrimSpace(strings.ToValidUTF8(q.Get("q"), "\uFFFD")), cursor: q.Get("cursor"),
 		node: q.Get("node"), version: q.Get("version"), by: q.Get("by")}
-	p := logPage{Node: in.node, Version: in.version, By: in.by, Chosen: in.node+in.version+in.by != "", Project: in.project, Search: in.search, Span: q.Get("span"), From: q.Get("from"), To: q.Get("to"), Follow: true}
+	p := logPage{Node: in.node, Deployment: in.version, Source: in.by, Selected: in.node+in.version+in.by != "", Project: in.project, Search: in.search, Span: q.Get("span"), From: q.Get("from"), To: q.Get("to"), Follow: true}
 	if p.From != "" || p.To != "" {
 		p.Span = "between"
 	}
@@ -94,7 +94,7 @@ func (v *visit) logQuery() (logQuery, logPage, error) {
 			if field.text == "" {
 				continue
 			}
-			at, err := time.Parse(inForm, field.text)
+			at, err := time.Parse(formTimeLayout, field.text)
 			if err != nil {
 				return in, p, errs.New(errs.Invalid, "%s: invalid time %q", field.name, errs.Clip(field.text)).WithHint("use the format 2006-01-02T15:04, in UTC")
 			}
@@ -126,12 +126,12 @@ func (q logQuery) command(follow bool) string {
 	return out
 }
 
-func projectLogs(v *visit) (view, error) {
+func projectLogs(v *request) (view, error) {
 	in, p, err := v.logQuery()
 	if err != nil {
 		return view{}, err
 	}
-	numbers, err := v.versions(in.project)
+	numbers, err := v.deployments(in.project)
 	if err != nil {
 		return view{}, err
 	}
@@ -140,7 +140,7 @@ func projectLogs(v *visit) (view, error) {
 	p.Cursor, more, err = v.readLogs(in, maxParts, func(part api.ProjectLogs) error {
 		lines = append(lines, part.Lines...)
 		if cut := len(lines) - shownLines; cut > 0 {
-			p.Cut += cut
+			p.Omitted += cut
 			lines = slices.Clone(lines[cut:])
 		}
 		silent = part.Silent
@@ -150,21 +150,21 @@ func projectLogs(v *visit) (view, error) {
 		return view{}, err
 	}
 	if more {
-		p.Later, p.Follow = withQuery(v.URL, "cursor", p.Cursor), false
+		p.NextPage, p.Follow = withQuery(v.URL, "cursor", p.Cursor), false
 	}
-	for node, why := range silent {
-		p.Silent = append(p.Silent, silentNode{node, why})
+	for node, reason := range silent {
+		p.Silent = append(p.Silent, unreachableNode{node, reason})
 	}
-	slices.SortFunc(p.Silent, func(a, b silentNode) int { return strings.Compare(a.Node, b.Node) })
+	slices.SortFunc(p.Silent, func(a, b unreachableNode) int { return strings.Compare(a.Node, b.Node) })
 	p.Rows = logRows(lines, numbers, in.search)
 	q := v.URL.Query()
 	q.Del("cursor")
 	p.Text = "/projects/" + url.PathEscape(in.project) + "/log.txt?" + q.Encode()
-	for _, n := range v.around.health.Nodes {
-		p.Nodes = append(p.Nodes, choice{Name: n.ID, URL: n.ID, Chosen: n.ID == in.node})
+	for _, n := range v.layout.health.Nodes {
+		p.Nodes = append(p.Nodes, choice{Name: n.ID, URL: n.ID, Selected: n.ID == in.node})
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(numbers), func(a, b string) int { return cmp.Compare(numbers[b], numbers[a]) }) {
-		p.Versions = append(p.Versions, choice{Name: "#" + itoa(numbers[id]), URL: id, Chosen: id == in.version})
+		p.Deployments = append(p.Deployments, choice{Name: "#" + itoa(numbers[id]), URL: id, Selected: id == in.version})
 	}
 	for _, c := range []choice{{Name: "15 min", URL: "15m"}, {Name: "1 h", URL: "1h"}, {Name: "1 d", URL: "24h"}, {Name: "All", URL: "all"}} {
 		q := url.Values{"span": {c.URL}}
@@ -173,15 +173,15 @@ func projectLogs(v *visit) (view, error) {
 				q.Set(name, value)
 			}
 		}
-		p.Spans = append(p.Spans, choice{Name: c.Name, URL: v.URL.Path + "?" + q.Encode(), Chosen: p.Span == c.URL})
+		p.Spans = append(p.Spans, choice{Name: c.Name, URL: v.URL.Path + "?" + q.Encode(), Selected: p.Span == c.URL})
 	}
 	return view{name: "logs", title: "Logs of " + in.project, data: p}, nil
 }
 
-// versions returns the numbers of a project's latest deployments by ID.
-func (v *visit) versions(project string) (map[string]uint64, error) {
+// deployments returns the numbers of a project's latest deployments by ID.
+func (v *request) deployments(project string) (map[string]uint64, error) {
 	var newest api.Page[fsm.Deployment]
-	if err := v.ask.get("/api/projects/"+url.PathEscape(project)+"/deployments", url.Values{"limit": {"50"}}, &newest); err != nil {
+	if err := v.api.get("/api/projects/"+url.PathEscape(project)+"/deployments", url.Values{"limit": {"50"}}, &newest); err != nil {
 		return nil, err
 	}
 	out := map[string]uint64{}
@@ -193,7 +193,7 @@ func (v *visit) versions(project string) (map[string]uint64, error) {
 
 // readLogs reads up to the given number of pages of matching lines. It returns the next cursor and whether more lines
 // remain.
-func (v *visit) readLogs(in logQuery, parts int, take func(api.ProjectLogs) error) (cursor string, more bool, err error) {
+func (v *request) readLogs(in logQuery, parts int, take func(api.ProjectLogs) error) (cursor string, more bool, err error) {
 	cursor = in.cursor
 	for range parts {
 		q := url.Values{}
@@ -212,12 +212,12 @@ func (v *visit) readLogs(in logQuery, parts int, take func(api.ProjectLogs) erro
 			q.Set("build", "false")
 		}
 		var part api.ProjectLogs
-		if err := v.ask.get("/api/projects/"+url.PathEscape(in.project)+"/logs", q, &part); err != nil {
+		if err := v.api.get("/api/projects/"+url.PathEscape(in.project)+"/logs", q, &part); err != nil {
 			return cursor, false, err
 		}
 		cursor = part.Cursor
 		over := in.until != 0 && slices.ContainsFunc(part.Lines, func(l api.LogLine) bool { return l.At > in.until })
-		part.Lines = slices.DeleteFunc(part.Lines, func(l api.LogLine) bool { return !in.wants(l) })
+		part.Lines = slices.DeleteFunc(part.Lines, func(l api.LogLine) bool { return !in.matches(l) })
 		if err := take(part); err != nil {
 			return cursor, false, err
 		}
@@ -229,17 +229,17 @@ func (v *visit) readLogs(in logQuery, parts int, take func(api.ProjectLogs) erro
 }
 
 // download sends the selected time range as text, up to the time of the request.
-func (s *site) download(w http.ResponseWriter, r *http.Request) {
+func (s *server) download(w http.ResponseWriter, r *http.Request) {
 	token := tokenOf(r)
 	if token == "" {
-		toSignIn(w, r)
+		redirectToSignIn(w, r)
 		return
 	}
-	v := &visit{Request: r, site: s, ask: &apiClient{api: s.api, of: r, token: token}, now: time.Now()}
+	v := &request{Request: r, server: s, api: &apiClient{handler: s.api, incoming: r, token: token}, now: time.Now()}
 	in, _, err := v.logQuery()
 	var numbers map[string]uint64
 	if err == nil {
-		numbers, err = v.versions(in.project)
+		numbers, err = v.deployments(in.project)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
@@ -257,7 +257,7 @@ func (s *site) download(w http.ResponseWriter, r *http.Request) {
 			maps.Copy(silent, part.Silent)
 			for _, l := range part.Lines {
 				_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // the server's timeout is too short for a download
-				if _, err := fmt.Fprintf(w, "%s %s %s %s\n", l.At.Std().Format("2006-01-02T15:04:05.000Z"), l.Node, strings.TrimSpace(writer(l, numbers)), l.Line); err != nil {
+				if _, err := fmt.Fprintf(w, "%s %s %s %s\n", l.At.Std().Format("2006-01-02T15:04:05.000Z"), l.Node, strings.TrimSpace(lineSource(l, numbers)), l.Line); err != nil {
 					return fmt.Errorf("send the log: %w", err)
 				}
 			}

@@ -11,7 +11,7 @@ import (
 	"kontiki/internal/logs"
 )
 
-func TestWhatIsFarBehindInALineIsShownWhenItIsSearchedFor(t *testing.T) {
+func TestSearchMatchInALongLineIsVisible(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	c.write("n1", strings.Repeat("खोज ", 20000)+"needle"+strings.Repeat(" after", 100))
@@ -24,7 +24,7 @@ func TestWhatIsFarBehindInALineIsShownWhenItIsSearchedFor(t *testing.T) {
 	}
 }
 
-func TestLogsOfOneVersionNodeOrWriter(t *testing.T) {
+func TestLogFilters(t *testing.T) {
 	c := newCluster(t)
 	first := c.image(t, "shop")
 	at := fsm.Now()

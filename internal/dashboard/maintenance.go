@@ -12,23 +12,23 @@ import (
 
 // beginMaintenance enables maintenance mode and shows the bypass link. The pass is derived from the form's secret
 // idempotency key, so resubmitting the form yields the same pass.
-func beginMaintenance(v *visit) (string, error) {
-	if len(v.PostForm.Get("once")) < minOnce {
+func beginMaintenance(v *request) (string, error) {
+	if len(v.PostForm.Get("once")) < minKeyLength {
 		return "", errs.New(errs.Invalid, "the form is incomplete").WithHint("reload the page")
 	}
-	made := sha256.Sum256([]byte("pass " + v.ask.once))
+	made := sha256.Sum256([]byte("pass " + v.api.idempotencyKey))
 	pass := hex.EncodeToString(made[:16])
 	sum := sha256.Sum256([]byte(pass))
 	in := api.MaintenanceSet{Page: v.PostForm.Get("page"), Pass: hex.EncodeToString(sum[:])}
-	if err := v.ask.send(http.MethodPut, projectPath(v)+"/maintenance", nil, in, nil); err != nil {
+	if err := v.api.send(http.MethodPut, projectPath(v)+"/maintenance", nil, in, nil); err != nil {
 		return "", err
 	}
 	return "", v.redisplay(func(p *projectPage) { p.Pass = p.Hosts[0].URL + "?" + url.Values{"kontiki-pass": {pass}}.Encode() })
 }
 
-// minOnce is the minimum length at which the key cannot be guessed.
-const minOnce = 20
+// minKeyLength is the minimum length at which the key cannot be guessed.
+const minKeyLength = 20
 
-func endMaintenance(v *visit) (string, error) {
-	return pageOf(v), v.ask.send(http.MethodDelete, projectPath(v)+"/maintenance", nil, nil, nil)
+func endMaintenance(v *request) (string, error) {
+	return projectURL(v), v.api.send(http.MethodDelete, projectPath(v)+"/maintenance", nil, nil, nil)
 }

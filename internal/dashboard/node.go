@@ -16,19 +16,19 @@ import (
 // nodePage shows a node's deployments, resource usage and actions.
 type nodePage struct {
 	nodeRow
-	Serves  []servedRow
-	Others  []box // containers that are starting or stopping
-	Plan    []destination
-	Removal *api.PeerRemoval // effects of removing the node, if requested
-	Levels  []string
-	Level   string // the log level that was just set
-	Leaves  bool
+	Deployments []deploymentRow
+	Others      []container // containers that are starting or stopping
+	Plan        []destination
+	Removal     *api.PeerRemoval // effects of removing the node, if requested
+	Levels      []string
+	Level       string // the log level that was just set
+	Leaving     bool
 }
 
-// servedRow is a deployment on the node and its container.
-type servedRow struct {
+// deploymentRow is a deployment on the node and its container.
+type deploymentRow struct {
 	api.DrainMove
-	Box *box // nil for a site that the node serves directly, or without usage data
+	Usage *container // nil for a site that the node serves directly, or without usage data
 }
 
 // destination groups the projects that a drain moves to the same nodes, or leaves in place for the same reason.
@@ -46,24 +46,24 @@ var (
 )
 
 // nodeActions registers the forms of the node page.
-func (s *site) nodeActions() {
-	for what, do := range map[string]func(v *visit, at string) error{
-		"drain":   func(v *visit, at string) error { return v.ask.send(http.MethodPost, at+"/drain", nil, nil, nil) },
-		"undrain": func(v *visit, at string) error { return v.ask.send(http.MethodPost, at+"/undrain", nil, nil, nil) },
-		"removals": func(v *visit, at string) error {
+func (s *server) nodeActions() {
+	for action, do := range map[string]func(v *request, at string) error{
+		"drain":   func(v *request, at string) error { return v.api.send(http.MethodPost, at+"/drain", nil, nil, nil) },
+		"undrain": func(v *request, at string) error { return v.api.send(http.MethodPost, at+"/undrain", nil, nil, nil) },
+		"removals": func(v *request, at string) error {
 			count, err := strconv.Atoi(v.PostForm.Get("count"))
 			if err != nil {
 				return errs.New(errs.Invalid, "the number of removals to confirm is missing").WithField("count").WithHint("reload the page")
 			}
-			return v.ask.send(http.MethodPost, at+"/removals", nil, api.RemovalsConfirm{Count: count}, nil)
+			return v.api.send(http.MethodPost, at+"/removals", nil, api.RemovalsConfirm{Count: count}, nil)
 		},
 	} {
-		s.act("POST /nodes/{node}/"+what, func(v *visit) (string, error) {
+		s.handleForm("POST /nodes/{node}/"+action, func(v *request) (string, error) {
 			id := url.PathEscape(v.PathValue("node"))
 			return "/nodes/" + id, do(v, "/api/cluster/peers/"+id)
 		})
 	}
-	s.act("POST /nodes/{node}/remove", func(v *visit) (string, error) {
+	s.handleForm("POST /nodes/{node}/remove", func(v *request) (string, error) {
 		if v.PostForm.Get("sure") == "" {
 			return "", errs.New(errs.Invalid, "removing a node cannot be undone").WithField("sure").WithHint("select the checkbox to confirm")
 		}
@@ -71,66 +71,66 @@ func (s *site) nodeActions() {
 		if v.PostForm.Get("kept") != "" {
 			q = url.Values{"discard_kept_volumes": {"true"}}
 		}
-		return "/nodes", v.ask.send(http.MethodDelete, "/api/cluster/peers/"+url.PathEscape(v.PathValue("node")), q, nil, nil)
+		return "/nodes", v.api.send(http.MethodDelete, "/api/cluster/peers/"+url.PathEscape(v.PathValue("node")), q, nil, nil)
 	})
-	s.act("POST /nodes/{node}/log-level", func(v *visit) (string, error) {
+	s.handleForm("POST /nodes/{node}/log-level", func(v *request) (string, error) {
 		span, known := logSpans[v.PostForm.Get("for")]
 		if !known {
 			return "", errs.New(errs.Invalid, "invalid log level duration %q", errs.Clip(v.PostForm.Get("for"))).WithField("for").WithHint("use 10m or 1h, or leave it empty")
 		}
 		id, level := url.PathEscape(v.PathValue("node")), v.PostForm.Get("level")
 		in := api.LogLevel{Level: level, For: fsm.Millis(span.Milliseconds())}
-		return "/nodes/" + id + "?" + url.Values{"level": {level}}.Encode(), v.ask.send(http.MethodPut, "/api/nodes/"+id+"/log-level", nil, in, nil)
+		return "/nodes/" + id + "?" + url.Values{"level": {level}}.Encode(), v.api.send(http.MethodPut, "/api/nodes/"+id+"/log-level", nil, in, nil)
 	})
 }
 
-func node(v *visit) (view, error) {
+func node(v *request) (view, error) {
 	id := v.PathValue("node")
 	at := "/api/cluster/peers/" + url.PathEscape(id)
 	var plan api.DrainPlan
-	if err := v.ask.get(at+"/drain", nil, &plan); err != nil {
+	if err := v.api.get(at+"/drain", nil, &plan); err != nil {
 		return view{}, err
 	}
 	var used api.Usage
-	_ = v.ask.get("/api/monitoring/usage", url.Values{"node": {id}}, &used) // missing usage is shown as unknown
+	_ = v.api.get("/api/monitoring/usage", url.Values{"node": {id}}, &used) // missing usage is shown as unknown
 	n := v.node(id)
-	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Levels: logLevels, Leaves: n.State == fsm.NodeLeaving}
-	p.serve(plan.Moves, used.Containers)
+	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Levels: logLevels, Leaving: n.State == fsm.NodeLeaving}
+	p.matchContainers(plan.Moves, used.Containers)
 	if level := v.URL.Query().Get("level"); slices.Contains(logLevels, level) {
 		p.Level = level
 	}
-	if v.URL.Query().Has("remove") && v.around.Lacks("GET /api/cluster/peers/:id/removal", "") == "" {
+	if v.URL.Query().Has("remove") && v.layout.Lacks("GET /api/cluster/peers/:id/removal", "") == "" {
 		p.Removal = new(api.PeerRemoval)
-		if err := v.ask.get(at+"/removal", nil, p.Removal); err != nil {
+		if err := v.api.get(at+"/removal", nil, p.Removal); err != nil {
 			return view{}, err
 		}
 	}
-	return view{name: "node", title: id, data: p, events: own + "events"}, nil
+	return view{name: "node", title: id, data: p, events: assetPrefix + "events"}, nil
 }
 
-// serve matches the node's deployments to their containers. A project's static site server is shared by all of its
+// matchContainers matches the node's deployments to their containers. A project's static site server is shared by all of its
 // deployments.
-func (p *nodePage) serve(moves []api.DrainMove, used []api.ContainerUsage) {
+func (p *nodePage) matchContainers(moves []api.DrainMove, used []api.ContainerUsage) {
 	needed := map[string]bool{}
 	for _, m := range moves {
-		row := servedRow{DrainMove: m}
+		row := deploymentRow{DrainMove: m}
 		for _, u := range used {
 			if u.Deployment == m.Deployment || u.Deployment == "" && u.Project == m.Project && m.Kind != fsm.ArtifactImage {
-				b := boxOf(u)
-				row.Box, needed[u.Container] = &b, true
+				b := containerOf(u)
+				row.Usage, needed[u.Container] = &b, true
 			}
 		}
-		p.Serves = append(p.Serves, row)
+		p.Deployments = append(p.Deployments, row)
 	}
-	for _, u := range busiest(used, false) {
+	for _, u := range sortByCPU(used, false) {
 		if !needed[u.Container] {
-			p.Others = append(p.Others, boxOf(u))
+			p.Others = append(p.Others, containerOf(u))
 		}
 	}
 }
 
 // destinations groups the moves of a drain by target. Blocked moves come last, with the reason.
-func (v *visit) destinations(plan api.DrainPlan) []destination {
+func (v *request) destinations(plan api.DrainPlan) []destination {
 	var out []destination
 	add := func(d destination, m api.DrainMove) {
 		i := slices.IndexFunc(out, func(o destination) bool { return o.Where == d.Where && o.Why == d.Why })
@@ -145,7 +145,7 @@ func (v *visit) destinations(plan api.DrainPlan) []destination {
 		case m.Volumes:
 			add(destination{Where: "Stay on " + plan.Node, Waits: "Blocking the drain:", Why: "their volumes are on this node and cannot be moved. To continue, back up the data and remove the project or the node."}, m)
 		case len(m.To) > 0:
-			add(v.towards(m), m)
+			add(v.describeMove(m), m)
 		case len(m.Stay) > 0:
 			add(destination{Where: "Stay on " + strings.Join(m.Stay, ", ")}, m)
 		default:
@@ -156,15 +156,15 @@ func (v *visit) destinations(plan api.DrainPlan) []destination {
 	return out
 }
 
-// towards describes a move, and notes that it is delayed if a target's Docker engine is down.
-func (v *visit) towards(m api.DrainMove) destination {
+// describeMove describes a move, and notes that it is delayed if a target's Docker engine is down.
+func (v *request) describeMove(m api.DrainMove) destination {
 	d := destination{Where: "To " + strings.Join(m.To, ", ")}
 	if m.Kind != fsm.ArtifactImage {
 		return d
 	}
 	var down []string
 	for _, to := range m.To {
-		if slices.ContainsFunc(v.around.health.Alerts, func(a api.Alert) bool { return a.Kind == "engine_down" && a.Object == to }) {
+		if slices.ContainsFunc(v.layout.health.Alerts, func(a api.Alert) bool { return a.Kind == "engine_down" && a.Object == to }) {
 			down = append(down, to)
 		}
 	}

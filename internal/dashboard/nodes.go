@@ -10,32 +10,32 @@ import (
 
 // nodesPage lists the cluster's nodes and containers with their resource usage.
 type nodesPage struct {
-	Leader string
-	Since  string // the day or the time of day, "" when it is not known
-	Exact  fsm.Time
-	Term   uint64
-	Voters int
-	Spare  int // node failures that the cluster can still tolerate
-	Rows   []nodeRow
-	Boxes  []box
-	ByNode bool
-	Pager  pager
-	Silent map[string]string // why a node reported no usage, by node
+	Leader           string
+	Since            string // the day or the time of day, "" when it is not known
+	Exact            fsm.Time
+	Term             uint64
+	Voters           int
+	FailureTolerance int // node failures that the cluster can still tolerate
+	Rows             []nodeRow
+	Containers       []container
+	ByNode           bool
+	Pager            pager
+	Silent           map[string]string // why a node reported no usage, by node
 }
 
 // nodeRow is a node and its problems.
 type nodeRow struct {
 	api.Peer
-	State       string
-	Alerts      []api.Alert // alerts about this node
-	Engine      string      // engine state; "" if healthy
-	Runs        string      // engine name and version
-	Disk        string      // the state of its disk
-	CPU, Memory chart
+	State         string
+	Alerts        []api.Alert // alerts about this node
+	Engine        string      // engine state; "" if healthy
+	EngineVersion string      // engine name and version
+	Disk          string      // the state of its disk
+	CPU, Memory   chart
 }
 
-func nodes(v *visit) (view, error) {
-	status, err := v.site.cluster.get(v, cachedResponse[api.ClusterStatus]("/api/cluster"))
+func nodes(v *request) (view, error) {
+	status, err := v.server.cluster.get(v, cachedResponse[api.ClusterStatus]("/api/cluster"))
 	if err != nil {
 		return view{}, err
 	}
@@ -43,7 +43,7 @@ func nodes(v *visit) (view, error) {
 	used := v.usage()
 	p.Silent = used.Unknown
 	away := 0 // unreachable voters
-	for _, n := range v.around.health.Nodes {
+	for _, n := range v.layout.health.Nodes {
 		if n.Role != api.RoleLearner {
 			p.Voters++
 			if !n.Reachable {
@@ -52,22 +52,22 @@ func nodes(v *visit) (view, error) {
 		}
 		p.Rows = append(p.Rows, v.nodeRow(n, used))
 	}
-	p.Spare = max(0, (p.Voters-1)/2-away)
+	p.FailureTolerance = max(0, (p.Voters-1)/2-away)
 	slices.SortFunc(p.Rows, func(a, b nodeRow) int { return compareNodes(a.ID, b.ID) })
 	var shown []api.ContainerUsage
-	shown, p.Pager = paged(busiest(used.Containers, p.ByNode), v.URL)
+	shown, p.Pager = paged(sortByCPU(used.Containers, p.ByNode), v.URL)
 	for _, u := range shown {
-		p.Boxes = append(p.Boxes, boxOf(u))
+		p.Containers = append(p.Containers, containerOf(u))
 	}
-	if err := v.states(p.Boxes); err != nil {
+	if err := v.addHealth(p.Containers); err != nil {
 		return view{}, err
 	}
-	return view{name: "nodes", title: "Nodes", data: p, every: 10 * time.Second}, nil
+	return view{name: "nodes", title: "Nodes", data: p, refresh: 10 * time.Second}, nil
 }
 
 // nodeRow combines a node's status, usage and alerts.
-func (v *visit) nodeRow(n api.Peer, used api.Usage) nodeRow {
-	row := nodeRow{Peer: n, State: string(n.Shown()), Runs: n.Engine, CPU: unmeasured(), Memory: unmeasured()}
+func (v *request) nodeRow(n api.Peer, used api.Usage) nodeRow {
+	row := nodeRow{Peer: n, State: string(n.Shown()), EngineVersion: n.Engine, CPU: emptyChart(), Memory: emptyChart()}
 	if !n.Reachable && n.Shown() == fsm.NodeReady {
 		row.State = "unknown"
 	}
@@ -75,11 +75,11 @@ func (v *visit) nodeRow(n api.Peer, used api.Usage) nodeRow {
 		if u.Node == n.ID {
 			row.CPU, row.Memory = drawCPU(u.CPU), drawMemory(u.Memory)
 			if u.Engine != "" {
-				row.Runs = u.Engine
+				row.EngineVersion = u.Engine
 			}
 		}
 	}
-	for _, a := range v.around.health.Alerts {
+	for _, a := range v.layout.health.Alerts {
 		if a.Object != n.ID {
 			continue
 		}

@@ -59,7 +59,7 @@ func wants(t *testing.T, path, body string, texts ...string) {
 	}
 }
 
-func TestNodesShowWhatTheyUse(t *testing.T) {
+func TestNodesShowResourceUsage(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	active := c.State().Project("shop").Active
@@ -71,7 +71,7 @@ func TestNodesShowWhatTheyUse(t *testing.T) {
 		`<rect class="gap" x="57" width="2" height="24"/>`,                                      // the missing minute
 		"No usage data from n2:</span> the node&#39;s version of Kontiki does not report usage", // instead of showing 0
 	)
-	if row := regexp.MustCompile(`(?s)<a class="cut" href="/nodes/n2".*?</tr>`).FindString(body); !strings.Contains(row, `data-l="CPU">?</span>`) || strings.Contains(row, "0 %") {
+	if row := regexp.MustCompile(`(?s)<a class="truncate" href="/nodes/n2".*?</tr>`).FindString(body); !strings.Contains(row, `data-label="CPU">?</span>`) || strings.Contains(row, "0 %") {
 		t.Errorf("a node that does not measure is shown as\n%s", row)
 	}
 	if _, body := c.get(t, "/projects/shop"); !strings.Contains(body, "249 of 256 MiB") || !strings.Contains(body, ">10 %<") {
@@ -79,7 +79,7 @@ func TestNodesShowWhatTheyUse(t *testing.T) {
 	}
 }
 
-func TestANodeWithItsPlans(t *testing.T) {
+func TestNodePageShowsDrainAndRemovalPlans(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	active := c.State().Project("shop").Active
@@ -112,7 +112,7 @@ func TestANodeWithItsPlans(t *testing.T) {
 	}
 }
 
-func TestWhatIsDoneWithANode(t *testing.T) {
+func TestNodeActions(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})

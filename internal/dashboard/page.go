@@ -14,11 +14,11 @@ import (
 	"kontiki/internal/base/deadline"
 )
 
-// own is the path prefix of the dashboard's assets and event streams.
-const own = "/page/"
+// assetPrefix is the path prefix of the dashboard's assets and event streams.
+const assetPrefix = "/page/"
 
-// site serves the dashboard in front of the API.
-type site struct {
+// server serves the dashboard in front of the API.
+type server struct {
 	api    http.Handler
 	pages  *http.ServeMux
 	origin *http.CrossOriginProtection
@@ -27,17 +27,17 @@ type site struct {
 	health       sharedRead[api.MonitoringHealth]
 	stats        sharedRead[api.Stats]
 	cluster      sharedRead[api.ClusterStatus]
-	deployed     cachedRead[deployed]
+	projectIndex cachedRead[projectIndex]
 	certificates cachedRead[[]api.Certificate]
-	counted      cachedRead[api.Stats] // only for the fields derived from the replicated state
+	cachedStats  cachedRead[api.Stats] // only for the fields derived from the replicated state
 	usage        sharedRead[api.Usage]
-	pulses       sharedRead[pulse]
+	heartbeats   sharedRead[heartbeat]
 }
 
 // New returns a handler that serves the dashboard to browsers and passes all other requests to the API.
-func New(behind http.Handler) http.Handler {
-	s := &site{api: behind, pages: http.NewServeMux(), origin: http.NewCrossOriginProtection()}
-	for pattern, show := range map[string]func(*visit) (view, error){
+func New(backend http.Handler) http.Handler {
+	s := &server{api: backend, pages: http.NewServeMux(), origin: http.NewCrossOriginProtection()}
+	for pattern, show := range map[string]func(*request) (view, error){
 		"GET /{$}":                      projects,
 		"GET /projects/{project}":       project,
 		"GET /projects/{project}/logs":  projectLogs,
@@ -62,12 +62,12 @@ func New(behind http.Handler) http.Handler {
 	s.pages.HandleFunc("GET /deploy/plan", s.page(planDeploy))
 	s.pages.HandleFunc("POST /deploy/plan", s.page(planDeploy)) // read-only; POST carries the folder listing
 	s.upload("POST /deploy", startDeploy)
-	s.act("POST /deployments/{id}/cancel", cancelDeploy)
+	s.handleForm("POST /deployments/{id}/cancel", cancelDeploy)
 	s.projectActions()
 	s.settingsActions()
 	s.nodeActions()
 	s.alertActions()
-	s.pages.HandleFunc("GET /sign-in", s.askWho)
+	s.pages.HandleFunc("GET /sign-in", s.signInPage)
 	s.pages.HandleFunc("POST /sign-in", s.signIn)
 	s.pages.HandleFunc("POST /sign-out", s.signOut)
 	s.pages.HandleFunc("GET /invite", s.passwordPage)
@@ -75,14 +75,14 @@ func New(behind http.Handler) http.Handler {
 	s.userPages()
 	s.pages.HandleFunc("GET /projects/{project}/log.txt", s.download)
 	s.pages.HandleFunc("GET /audit/export", s.exportAudit)
-	s.pages.HandleFunc("GET "+own+"events", s.events)
-	s.pages.HandleFunc("GET "+own+"logs/{project}", s.logEvents)
-	s.pages.HandleFunc("GET "+own+"{file}", s.asset)
-	s.pages.Handle("GET "+own, behind)
+	s.pages.HandleFunc("GET "+assetPrefix+"events", s.events)
+	s.pages.HandleFunc("GET "+assetPrefix+"logs/{project}", s.logEvents)
+	s.pages.HandleFunc("GET "+assetPrefix+"{file}", s.asset)
+	s.pages.Handle("GET "+assetPrefix, backend)
 	return deadline.Handler(s)
 }
 
-func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !s.isDashboardRequest(r) {
 		s.api.ServeHTTP(w, r)
 		return
@@ -97,7 +97,7 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // isDashboardRequest reports whether a request is for a dashboard page or asset. API paths always go to the API, even from a
 // browser.
-func (s *site) isDashboardRequest(r *http.Request) bool {
+func (s *server) isDashboardRequest(r *http.Request) bool {
 	path := r.URL.Path
 	switch {
 	case strings.HasPrefix(path, "/api/"), strings.HasPrefix(path, "/hooks/"):
@@ -107,7 +107,7 @@ func (s *site) isDashboardRequest(r *http.Request) bool {
 	}
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
-		return strings.HasPrefix(path, own) || strings.Contains(r.Header.Get("Accept"), "text/html")
+		return strings.HasPrefix(path, assetPrefix) || strings.Contains(r.Header.Get("Accept"), "text/html")
 	case http.MethodPost:
 		_, form := s.pages.Handler(r)
 		return form != "" && strings.Contains(r.Header.Get("Accept"), "text/html")
@@ -115,16 +115,16 @@ func (s *site) isDashboardRequest(r *http.Request) bool {
 	return false
 }
 
-// visit is one user's request for a page.
-type visit struct {
+// request is one user's request for a page.
+type request struct {
 	*http.Request
-	site   *site
-	ask    *apiClient
+	server *server
+	api    *apiClient
 	now    time.Time
-	around *frame
-	// shows is rendered instead of a redirect: a one-time value, or a form with its errors. With JavaScript it replaces
+	layout *layout
+	// result is rendered instead of a redirect: a one-time value, or a form with its errors. With JavaScript it replaces
 	// the element around the form that has an ID and the data-part attribute.
-	shows *view
+	result *view
 }
 
 // view is what a page shows: a template and its data.
@@ -134,24 +134,24 @@ type view struct {
 	data  any
 	// events is the URL of the stream that signals changes; "" for the stream of all deployments.
 	events string
-	// every is the refresh interval for pages with constantly changing numbers; 0 for none.
-	every time.Duration
+	// refresh is the refresh interval for pages with constantly changing numbers; 0 for none.
+	refresh time.Duration
 }
 
-func (s *site) visit(r *http.Request, token string) *visit {
-	return &visit{Request: r, site: s, ask: &apiClient{api: s.api, of: r, token: token}, now: time.Now()}
+func (s *server) newRequest(r *http.Request, token string) *request {
+	return &request{Request: r, server: s, api: &apiClient{handler: s.api, incoming: r, token: token}, now: time.Now()}
 }
 
 // page renders a page for signed-in users and redirects others to the sign-in page.
-func (s *site) page(show func(*visit) (view, error)) http.HandlerFunc {
+func (s *server) page(show func(*request) (view, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		token := tokenOf(r)
 		if token == "" {
-			toSignIn(w, r)
+			redirectToSignIn(w, r)
 			return
 		}
-		v := s.visit(r, token)
-		f, err := v.frame()
+		v := s.newRequest(r, token)
+		f, err := v.loadLayout()
 		shown := view{}
 		if err == nil {
 			shown, err = show(v)
@@ -160,8 +160,8 @@ func (s *site) page(show func(*visit) (view, error)) http.HandlerFunc {
 		if err != nil {
 			e := errs.From(err)
 			if e.Code == errs.Unauthorized {
-				forget(w, r)
-				toSignIn(w, r)
+				clearToken(w, r)
+				redirectToSignIn(w, r)
 				return
 			}
 			status = errs.Status(e.Code)
@@ -172,6 +172,6 @@ func (s *site) page(show func(*visit) (view, error)) http.HandlerFunc {
 	}
 }
 
-func notFoundPage(v *visit) (view, error) {
+func notFoundPage(v *request) (view, error) {
 	return view{}, errs.New(errs.NotFound, "page %s not found", errs.Clip(v.URL.Path))
 }

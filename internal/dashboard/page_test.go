@@ -162,7 +162,7 @@ func TestMissingValuesAreShownAsUnknown(t *testing.T) {
 	}
 }
 
-func TestHowManyNodesMayBeLost(t *testing.T) {
+func TestFailureTolerance(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.JoinTokenCreate{ID: digest[7:], ExpiresAt: 1 << 50}, fsm.NodeJoin{TokenID: digest[7:], Node: fsm.Node{ID: "n3", ClusterAddr: "10.0.0.3:7401"}})
 	for apart, says := range map[string]string{"": "3 voters. Tolerates 1 node failure.", "n2": "3 voters. Cannot tolerate a node failure."} {
@@ -301,7 +301,7 @@ func TestSearchAndPagesOfManyProjects(t *testing.T) {
 	for i := range 420 {
 		c.Must(t, fsm.ProjectCreate{Name: fmt.Sprintf("site-%03d", i), Domains: []string{fmt.Sprintf("www%d.example.org", i)}})
 	}
-	links := regexp.MustCompile(`<a class="cut" href="/projects/([^"]+)"`)
+	links := regexp.MustCompile(`<a class="truncate" href="/projects/([^"]+)"`)
 	for _, row := range []struct {
 		path, first string
 		rows        int
@@ -318,7 +318,7 @@ func TestSearchAndPagesOfManyProjects(t *testing.T) {
 	}
 }
 
-func TestManyOpenPagesAreReadForOnce(t *testing.T) {
+func TestOpenPagesShareOneRead(t *testing.T) {
 	for _, row := range []struct{ page, reads, has string }{
 		{"/", "/api/projects", "made-meanwhile"}, {"/", "/api/certificates", "made-meanwhile"}, {"/", "/api/monitoring/health", "made-meanwhile"},
 		{"/", "/api/monitoring/stats", "made-meanwhile"}, {"/nodes", "/api/cluster", "Leader: n1"},
@@ -521,7 +521,7 @@ func (c *cluster) follow(t *testing.T, path string, wanted func(event, data stri
 func TestOpenPageReceivesHeartbeats(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
-	pulse := regexp.MustCompile(`data-pulse="([^"]+)"`)
+	pulse := regexp.MustCompile(`data-fingerprint="([^"]+)"`)
 	shown := func() string {
 		_, body := c.get(t, "/")
 		found := pulse.FindStringSubmatch(body)
@@ -552,7 +552,7 @@ func TestOpenPageReceivesHeartbeats(t *testing.T) {
 	}
 }
 
-func TestWhatHasNotChangedIsReadOnce(t *testing.T) {
+func TestUnchangedStateIsCached(t *testing.T) {
 	c := newCluster(t)
 	c.fill(t)
 	var asked atomic.Int64

@@ -284,7 +284,7 @@ func TestViewerSeesTheRoleThatAButtonRequires(t *testing.T) {
 	}
 }
 
-func TestAFormThatWasCorrectedIsAnotherRequest(t *testing.T) {
+func TestEditedFormGetsANewIdempotencyKey(t *testing.T) {
 	c := newCluster(t)
 	me := c.signIn(t)
 	c.Must(t, fsm.ProjectCreate{Name: "taken", Domains: []string{"a.example.org"}}, fsm.ProjectCreate{Name: "shop"})

@@ -21,7 +21,7 @@ type projectRow struct {
 	fsm.Project
 	State   string // health; without a live deployment "none", or "failed" if the latest one failed
 	Active  *fsm.Deployment
-	Serving serving
+	Serving replicaStatus
 	Hosts   []hostRow
 	Running *fsm.Deployment // queued or running
 	Failed  *fsm.Deployment // a failed deployment newer than the live one
@@ -31,7 +31,7 @@ type projectRow struct {
 type hostRow struct {
 	Name, URL string
 	api.Certificate
-	State, Says string // of its certificate
+	State, Text string // of its certificate
 }
 
 // overview is the home page.
@@ -47,16 +47,16 @@ type overview struct {
 	Ready  int
 	Leader string
 	// Replicas is the total across all projects.
-	Replicas api.ReplicaCount
-	Lanes    bool // node names are short enough to be column headings
+	Replicas    api.ReplicaCount
+	NodeColumns bool // node names are short enough to be column headings
 }
 
-func projects(v *visit) (view, error) {
-	begun := v.beginReading()
-	defer begun.Wait()
+func projects(v *request) (view, error) {
+	started := v.prefetch()
+	defer started.Wait()
 	q := v.URL.Query()
-	o := overview{Search: strings.TrimSpace(q.Get("q")), Show: q.Get("show"), Counts: map[string]int{}, Nodes: v.around.health.Nodes, Leader: v.around.health.Leader}
-	o.Lanes = len(o.Nodes) <= 8 && !slices.ContainsFunc(o.Nodes, func(n api.Peer) bool { return len(n.ID) > 3 })
+	o := overview{Search: strings.TrimSpace(q.Get("q")), Show: q.Get("show"), Counts: map[string]int{}, Nodes: v.layout.health.Nodes, Leader: v.layout.health.Leader}
+	o.NodeColumns = len(o.Nodes) <= 8 && !slices.ContainsFunc(o.Nodes, func(n api.Peer) bool { return len(n.ID) > 3 })
 	for _, n := range o.Nodes {
 		if n.Shown() == fsm.NodeReady && n.Reachable {
 			o.Ready++
@@ -81,17 +81,17 @@ func projects(v *visit) (view, error) {
 		}
 	}
 	rows = slices.DeleteFunc(rows, func(p projectRow) bool { return !p.in(o.Show) })
-	slices.SortStableFunc(rows, func(a, b projectRow) int { return cmp.Compare(a.urgency(), b.urgency()) })
+	slices.SortStableFunc(rows, func(a, b projectRow) int { return cmp.Compare(a.priority(), b.priority()) })
 	o.Rows, o.Pager = paged(rows, v.URL)
-	begun.Wait()
-	if v.around.Lacks(routeStats, "") == "" {
-		stats, err := v.counted()
+	started.Wait()
+	if v.layout.Lacks(routeStats, "") == "" {
+		stats, err := v.cachedStats()
 		if err != nil {
 			return view{}, err
 		}
 		o.Stats = &stats
 	}
-	if err := v.complete(o.Rows); err != nil {
+	if err := v.addDetails(o.Rows); err != nil {
 		return view{}, err
 	}
 	return view{name: "projects", title: "Projects", data: o}, nil
@@ -99,31 +99,31 @@ func projects(v *visit) (view, error) {
 
 const routeStats = "GET /api/monitoring/stats"
 
-// counted returns cached statistics. Only the deployment counts are guaranteed to be current.
-func (v *visit) counted() (api.Stats, error) {
-	return v.site.counted.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
+// cachedStats returns cached statistics. Only the deployment counts are guaranteed to be current.
+func (v *request) cachedStats() (api.Stats, error) {
+	return v.server.cachedStats.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
 }
 
-// beginReading prefetches data that is slow to read in a large cluster, in parallel with the projects. Later reads hit
+// prefetch prefetches data that is slow to read in a large cluster, in parallel with the projects. Later reads hit
 // the cache or get the error.
-func (v *visit) beginReading() *sync.WaitGroup {
-	var begun sync.WaitGroup
-	begun.Go(func() { _, _ = v.allCertificates() })
-	if v.around.Lacks(routeStats, "") == "" {
-		begun.Go(func() { _, _ = v.counted() })
+func (v *request) prefetch() *sync.WaitGroup {
+	var started sync.WaitGroup
+	started.Go(func() { _, _ = v.allCertificates() })
+	if v.layout.Lacks(routeStats, "") == "" {
+		started.Go(func() { _, _ = v.cachedStats() })
 	}
-	return &begun
+	return &started
 }
 
-// deployed holds all projects, sorted by name, and their live and in-progress deployments by project name.
-type deployed struct {
+// projectIndex holds all projects, sorted by name, and their live and in-progress deployments by project name.
+type projectIndex struct {
 	projects        []fsm.Project
 	active, running map[string]*fsm.Deployment
 	failed          map[string]*fsm.Deployment // of projects without a live deployment
 }
 
-func readDeployed(a *apiClient) (deployed, error) {
-	out := deployed{active: map[string]*fsm.Deployment{}, running: map[string]*fsm.Deployment{}, failed: map[string]*fsm.Deployment{}}
+func readProjectIndex(a *apiClient) (projectIndex, error) {
+	out := projectIndex{active: map[string]*fsm.Deployment{}, running: map[string]*fsm.Deployment{}, failed: map[string]*fsm.Deployment{}}
 	var err error
 	if out.projects, err = all[fsm.Project](a, "/api/projects", nil); err != nil {
 		return out, err
@@ -173,8 +173,8 @@ func (p *projectRow) setFailed(d *fsm.Deployment) {
 }
 
 // rows returns a row for each project, sorted by name.
-func (v *visit) rows() ([]projectRow, error) {
-	found, err := v.site.deployed.get(v, readDeployed)
+func (v *request) rows() ([]projectRow, error) {
+	found, err := v.server.projectIndex.get(v, readProjectIndex)
 	if err != nil {
 		return nil, err
 	}
@@ -183,15 +183,15 @@ func (v *visit) rows() ([]projectRow, error) {
 		rows[i] = projectRow{Project: p, State: stateOf(p), Active: found.active[p.Name], Running: found.running[p.Name]}
 		rows[i].setFailed(found.failed[p.Name])
 		if d := rows[i].Active; d != nil {
-			rows[i].Serving = servingOf(*d, v.around.health.Nodes)
+			rows[i].Serving = replicaStatusOf(*d, v.layout.health.Nodes)
 			rows[i].State = rows[i].Serving.confirm(rows[i].State)
 		}
 	}
 	return rows, nil
 }
 
-// complete adds the details that need one API call per row. It is called only for visible rows.
-func (v *visit) complete(rows []projectRow) error {
+// addDetails adds the details that need one API call per row. It is called only for visible rows.
+func (v *request) addDetails(rows []projectRow) error {
 	certificates, err := v.certificates()
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func (v *visit) complete(rows []projectRow) error {
 		if p.Failed != nil || p.Running != nil || p.NextNumber < 2 || p.Active != nil && p.Active.Number == p.NextNumber-1 {
 			continue
 		}
-		failed, err := lastFailed(v.ask, p.Name)
+		failed, err := lastFailed(v.api, p.Name)
 		if err != nil {
 			return err
 		}
@@ -226,7 +226,7 @@ func stateOf(p fsm.Project) string {
 func (p projectRow) matches(text string) bool {
 	in := append([]string{p.Name}, p.Domains...)
 	if p.Active != nil {
-		in = append(in, p.Active.Actor, what(*p.Active))
+		in = append(in, p.Active.Actor, labelOf(*p.Active))
 	}
 	return text == "" || strings.Contains(strings.ToLower(strings.Join(in, "\n")), strings.ToLower(text))
 }
@@ -235,56 +235,58 @@ func (p projectRow) matches(text string) bool {
 func (p projectRow) in(show string) bool {
 	switch show {
 	case "attention":
-		return p.urgency() < len(urgent)
+		return p.priority() < len(attentionStates)
 	case "deploying":
 		return p.Running != nil
 	}
 	return true
 }
 
-// urgent are the states that need attention, the worst first.
-var urgent = []string{string(fsm.HealthUnhealthy), string(fsm.HealthStarting), string(fsm.StatusFailed), string(fsm.HealthDegraded), string(fsm.HealthUnknown)}
+// attentionStates are the states that need attention, the worst first.
+var attentionStates = []string{string(fsm.HealthUnhealthy), string(fsm.HealthStarting), string(fsm.StatusFailed), string(fsm.HealthDegraded), string(fsm.HealthUnknown)}
 
-// urgency returns a sort key that puts projects needing attention first.
-func (p projectRow) urgency() int {
-	i := slices.Index(urgent, p.State)
+// priority returns a sort key that puts projects needing attention first.
+func (p projectRow) priority() int {
+	i := slices.Index(attentionStates, p.State)
 	if i < 0 {
-		return len(urgent)
+		return len(attentionStates)
 	}
 	return i
 }
 
-// serving is the state of a deployment's replicas on each node.
-type serving struct {
+// replicaStatus is the state of a deployment's replicas on each node.
+type replicaStatus struct {
 	api.ReplicaCount
-	Nodes []lane
+	Nodes []nodeState
 }
 
-// lane is the state of a deployment on one node.
-type lane struct{ Node, State, Class string }
+// nodeState is the state of a deployment on one node.
+type nodeState struct{ Node, State, Class string }
 
 // confirm returns the project's state as far as its replicas can be observed.
-func (s serving) confirm(state string) string { return string(s.Confirm(fsm.HealthStatus(state))) }
-
-// Says lists the nodes and their states as text, for screen readers and tooltips.
-func (s serving) Says() string {
-	said := make([]string, len(s.Nodes))
-	for i, n := range s.Nodes {
-		said[i] = n.Node + " " + n.State
-	}
-	return strings.Join(said, ", ")
+func (s replicaStatus) confirm(state string) string {
+	return string(s.Confirm(fsm.HealthStatus(state)))
 }
 
-// laneClasses are the CSS classes of replicas by their health.
-var laneClasses = map[fsm.HealthStatus]string{fsm.HealthHealthy: "up", fsm.HealthDegraded: "warn", fsm.HealthStarting: "go", fsm.HealthUnhealthy: "x", fsm.HealthUnknown: "q"}
+// Text lists the nodes and their states as text, for screen readers and tooltips.
+func (s replicaStatus) Text() string {
+	text := make([]string, len(s.Nodes))
+	for i, n := range s.Nodes {
+		text[i] = n.Node + " " + n.State
+	}
+	return strings.Join(text, ", ")
+}
 
-func servingOf(d fsm.Deployment, nodes []api.Peer) serving {
-	s := serving{ReplicaCount: api.CountReplicas(d, nodes)}
+// healthClasses are the CSS classes of replicas by their health.
+var healthClasses = map[fsm.HealthStatus]string{fsm.HealthHealthy: "up", fsm.HealthDegraded: "warn", fsm.HealthStarting: "go", fsm.HealthUnhealthy: "x", fsm.HealthUnknown: "q"}
+
+func replicaStatusOf(d fsm.Deployment, nodes []api.Peer) replicaStatus {
+	s := replicaStatus{ReplicaCount: api.CountReplicas(d, nodes)}
 	for _, n := range nodes {
-		l := lane{Node: n.ID, State: "none", Class: "no"}
+		l := nodeState{Node: n.ID, State: "none", Class: "no"}
 		if i := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == n.ID }); i >= 0 {
 			health := api.ReplicaHealth(d.Instances[i], n)
-			l.State, l.Class = string(health), laneClasses[health]
+			l.State, l.Class = string(health), healthClasses[health]
 		}
 		s.Nodes = append(s.Nodes, l)
 	}

@@ -23,12 +23,12 @@ func (r *rollback) Lines() []plantext.Line { return plantext.Steps(r.Plan.Plan) 
 // previousDeployment lets the cluster select the previous deployment.
 const previousDeployment = "before"
 
-func (v *visit) planRollback(to string) *rollback {
+func (v *request) planRollback(to string) *rollback {
 	out, q := &rollback{Number: to}, url.Values{"deployment": {to}}
 	if to == previousDeployment {
 		out.Number, q = "", nil
 	}
-	if err := v.ask.get(projectPath(v)+"/rollback", q, &out.Plan); err != nil {
+	if err := v.api.get(projectPath(v)+"/rollback", q, &out.Plan); err != nil {
 		out.Refused = errs.From(err)
 		return out
 	}
@@ -37,9 +37,9 @@ func (v *visit) planRollback(to string) *rollback {
 }
 
 // planEnvApply returns the plan of redeploying with the current variables.
-func (v *visit) planEnvApply() *rollback {
+func (v *request) planEnvApply() *rollback {
 	out := &rollback{}
-	if err := v.ask.get(projectPath(v)+"/rollback", url.Values{"variables": {"true"}}, &out.Plan); err != nil {
+	if err := v.api.get(projectPath(v)+"/rollback", url.Values{"variables": {"true"}}, &out.Plan); err != nil {
 		out.Refused = errs.From(err)
 	}
 	return out
@@ -47,10 +47,10 @@ func (v *visit) planEnvApply() *rollback {
 
 // rollBack rolls back to a deployment or, if the variables field is set, redeploys the live one with the current
 // variables.
-func rollBack(v *visit) (string, error) {
+func rollBack(v *request) (string, error) {
 	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != ""}
 	var made fsm.Deployment
-	if err := v.ask.send(http.MethodPost, projectPath(v)+"/rollback", nil, in, &made); err != nil {
+	if err := v.api.send(http.MethodPost, projectPath(v)+"/rollback", nil, in, &made); err != nil {
 		return "", err
 	}
 	return "/deployments/" + made.ID, nil

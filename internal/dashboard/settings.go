@@ -39,19 +39,19 @@ func (r settingRow) Options() []string {
 func (r settingRow) Long() bool { return r.Name == "acme_ca" }
 
 // settingsActions registers the forms of the settings pages.
-func (s *site) settingsActions() {
-	s.act("POST /settings/{group}", changeSettings)
-	s.act("POST /settings/credentials", storeCredential)
-	s.act("POST /settings/credentials/remove", removeCredential)
-	s.act("POST /settings/upgrade", finishUpgrade)
-	s.act("POST /certificates", storeCertificate)
-	s.act("POST /certificates/remove", removeCertificate)
+func (s *server) settingsActions() {
+	s.handleForm("POST /settings/{group}", changeSettings)
+	s.handleForm("POST /settings/credentials", storeCredential)
+	s.handleForm("POST /settings/credentials/remove", removeCredential)
+	s.handleForm("POST /settings/upgrade", finishUpgrade)
+	s.handleForm("POST /certificates", storeCertificate)
+	s.handleForm("POST /certificates/remove", removeCertificate)
 }
 
-func settings(v *visit) (view, error) { return v.showSettings(v.around.settings, nil) }
+func settings(v *request) (view, error) { return v.showSettings(v.layout.settings, nil) }
 
 // showSettings shows all settings. change, if not nil, can override the fields.
-func (v *visit) showSettings(now fsm.Settings, change func(*settingsPart)) (view, error) {
+func (v *request) showSettings(now fsm.Settings, change func(*settingsPart)) (view, error) {
 	texts, err := shownSettings(now)
 	if err != nil {
 		return view{}, err
@@ -77,13 +77,13 @@ func shownSettings(s fsm.Settings) (map[string]string, error) {
 		return nil, err
 	}
 	for _, x := range api.AllSettings() {
-		texts[x.Name] = brief(x, texts[x.Name])
+		texts[x.Name] = abbreviate(x, texts[x.Name])
 	}
 	return texts, nil
 }
 
-// brief drops zero units from a duration: 5m, not 5m0s.
-func brief(x api.Setting, text string) string {
+// abbreviate drops zero units from a duration: 5m, not 5m0s.
+func abbreviate(x api.Setting, text string) string {
 	if x.Kind() != api.KindDuration {
 		return text
 	}
@@ -97,18 +97,18 @@ func brief(x api.Setting, text string) string {
 }
 
 // Usual returns the setting's default, or "".
-func (r settingRow) Usual() string { return brief(r.Setting, r.Default()) }
+func (r settingRow) Usual() string { return abbreviate(r.Setting, r.Default()) }
 
 // changeSettings saves only the fields of a group that the user edited. If someone else changed the same setting in the
 // meantime, the user must resubmit.
-func changeSettings(v *visit) (string, error) {
+func changeSettings(v *request) (string, error) {
 	i := slices.IndexFunc(api.SettingGroups, func(g api.SettingGroup) bool { return g.Name == v.PathValue("group") })
 	if i < 0 {
 		return "", errs.New(errs.NotFound, "settings group %q not found", errs.Clip(v.PathValue("group")))
 	}
 	group := api.SettingGroups[i]
 	var settings fsm.Settings
-	if err := v.ask.get("/api/cluster/settings", nil, &settings); err != nil {
+	if err := v.api.get("/api/cluster/settings", nil, &settings); err != nil {
 		return "", err
 	}
 	now, err := shownSettings(settings)
@@ -117,19 +117,19 @@ func changeSettings(v *visit) (string, error) {
 	}
 	changes, problems := map[string]any{}, map[string]*errs.Error{}
 	for _, x := range group.Settings {
-		typed, was := v.typed(x.Name), strings.ReplaceAll(v.PostForm.Get("was."+x.Name), "\r\n", "\n")
+		submitted, was := v.submitted(x.Name), strings.ReplaceAll(v.PostForm.Get("was."+x.Name), "\r\n", "\n")
 		switch {
-		case !v.PostForm.Has(x.Name) || typed == strings.TrimSpace(was) || typed == strings.TrimSpace(now[x.Name]):
+		case !v.PostForm.Has(x.Name) || submitted == strings.TrimSpace(was) || submitted == strings.TrimSpace(now[x.Name]):
 		case now[x.Name] != was:
 			problems[x.Name] = errs.New(errs.Conflict, "someone else changed this setting to %q", errs.Clip(now[x.Name])).WithHint("save again to overwrite it")
 		default:
-			if err := x.SettingsChange(changes, typed); err != nil {
+			if err := x.SettingsChange(changes, submitted); err != nil {
 				problems[x.Name] = errs.From(err)
 			}
 		}
 	}
 	if len(problems) == 0 && len(changes) > 0 {
-		if err := v.ask.send(http.MethodPatch, "/api/cluster/settings", nil, changes, nil); err != nil {
+		if err := v.api.send(http.MethodPatch, "/api/cluster/settings", nil, changes, nil); err != nil {
 			e := errs.From(err)
 			problems[e.Field] = e
 		}
@@ -140,22 +140,22 @@ func changeSettings(v *visit) (string, error) {
 	return "", v.redisplaySettings(group, settings, problems)
 }
 
-// typed returns a field's trimmed value, with CRLF converted to LF.
-func (v *visit) typed(name string) string {
+// submitted returns a field's trimmed value, with CRLF converted to LF.
+func (v *request) submitted(name string) string {
 	return strings.TrimSpace(strings.ReplaceAll(v.PostForm.Get(name), "\r\n", "\n"))
 }
 
 // redisplaySettings shows the form with the submitted values and their errors, and returns the error that sets the response
 // status.
-func (v *visit) redisplaySettings(group api.SettingGroup, now fsm.Settings, problems map[string]*errs.Error) error {
+func (v *request) redisplaySettings(group api.SettingGroup, now fsm.Settings, problems map[string]*errs.Error) error {
 	var first *errs.Error
-	again, err := v.showSettings(now, func(p *settingsPart) {
+	redeployForm, err := v.showSettings(now, func(p *settingsPart) {
 		if p.Name != group.Name {
 			return
 		}
 		for i, row := range p.Rows {
 			if v.PostForm.Has(row.Name) {
-				p.Rows[i].Text = v.typed(row.Name)
+				p.Rows[i].Text = v.submitted(row.Name)
 			}
 			if e := problems[row.Name]; e != nil {
 				p.Rows[i].Problem = e
@@ -170,23 +170,23 @@ func (v *visit) redisplaySettings(group api.SettingGroup, now fsm.Settings, prob
 	if err != nil {
 		return err
 	}
-	v.shows = &again
+	v.result = &redeployForm
 	return first
 }
 
 // credentials is the page of credentials for external services.
-func credentials(v *visit) (view, error) {
-	if lacks := v.around.Lacks("GET /api/credentials", ""); lacks != "" {
+func credentials(v *request) (view, error) {
+	if lacks := v.layout.Lacks("GET /api/credentials", ""); lacks != "" {
 		return view{}, errs.New(errs.Forbidden, "you need the %s role to view credentials", lacks).WithHint("ask an admin for access")
 	}
-	found, err := all[fsm.Credential](v.ask, "/api/credentials", nil)
+	found, err := all[fsm.Credential](v.api, "/api/credentials", nil)
 	if err != nil {
 		return view{}, err
 	}
 	return view{name: "credentials", title: "Credentials", data: found}, nil
 }
 
-func storeCredential(v *visit) (string, error) {
+func storeCredential(v *request) (string, error) {
 	in := api.CredentialSet{Kind: fsm.CredentialKind(v.PostForm.Get("kind")), Server: strings.TrimSpace(v.PostForm.Get("server")), Username: strings.TrimSpace(v.PostForm.Get("username")),
 		Secret: strings.ReplaceAll(v.PostForm.Get("secret"), "\r\n", "\n"), KnownHosts: strings.ReplaceAll(v.PostForm.Get("known_hosts"), "\r\n", "\n"),
 		Projects: strings.FieldsFunc(v.PostForm.Get("projects"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })}
@@ -197,26 +197,26 @@ func storeCredential(v *visit) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "a credential name is required").WithField("name").WithHint("enter a name, such as registry")
 	}
-	return "/settings/credentials", v.ask.send(http.MethodPut, "/api/credentials/"+url.PathEscape(name), nil, in, nil)
+	return "/settings/credentials", v.api.send(http.MethodPut, "/api/credentials/"+url.PathEscape(name), nil, in, nil)
 }
 
-func removeCredential(v *visit) (string, error) {
+func removeCredential(v *request) (string, error) {
 	name := v.PostForm.Get("name")
 	if name == "" {
 		return "", errs.New(errs.Invalid, "no credential is selected").WithField("name").WithHint("select a credential")
 	}
-	return "/settings/credentials", v.ask.send(http.MethodDelete, "/api/credentials/"+url.PathEscape(name), nil, nil, nil)
+	return "/settings/credentials", v.api.send(http.MethodDelete, "/api/credentials/"+url.PathEscape(name), nil, nil, nil)
 }
 
 // upgrade is the page that shows each node's version.
-func upgrade(v *visit) (view, error) {
+func upgrade(v *request) (view, error) {
 	var up api.Upgrade
-	if err := v.ask.get("/api/cluster/upgrade", nil, &up); err != nil {
+	if err := v.api.get("/api/cluster/upgrade", nil, &up); err != nil {
 		return view{}, err
 	}
 	return view{name: "upgrade", title: "Upgrade", data: up}, nil
 }
 
-func finishUpgrade(v *visit) (string, error) {
-	return "/settings/upgrade", v.ask.send(http.MethodPost, "/api/cluster/upgrade", nil, nil, nil)
+func finishUpgrade(v *request) (string, error) {
+	return "/settings/upgrade", v.api.send(http.MethodPost, "/api/cluster/upgrade", nil, nil, nil)
 }

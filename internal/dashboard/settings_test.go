@@ -45,7 +45,7 @@ func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
 	}
 }
 
-func TestARefusalIsBesideItsFieldAndLosesNothing(t *testing.T) {
+func TestValidationErrorIsShownAtItsFieldAndKeepsInput(t *testing.T) {
 	c := newCluster(t)
 	c.newest(t)
 	me := c.signIn(t)
@@ -61,7 +61,7 @@ func TestARefusalIsBesideItsFieldAndLosesNothing(t *testing.T) {
 	}
 }
 
-func TestSomebodyElsesChangeOfTheSameSettingIsNotLost(t *testing.T) {
+func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 	c := newCluster(t)
 	me := c.signIn(t)
 	change := func(f func(*fsm.Settings)) {

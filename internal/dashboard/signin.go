@@ -26,16 +26,16 @@ type signInForm struct {
 	Problem *errs.Error
 }
 
-func (s *site) askWho(w http.ResponseWriter, r *http.Request) {
+func (s *server) signInPage(w http.ResponseWriter, r *http.Request) {
 	showSignIn(w, r, http.StatusOK, signInForm{Back: localPath(r.URL.Query().Get("back"))})
 }
 
 func showSignIn(w http.ResponseWriter, r *http.Request, status int, form signInForm) {
-	render(w, status, &frame{Theme: theme(r), zips: acceptsGzip(r), Name: "sign-in", Title: "Sign in", Data: form})
+	render(w, status, &layout{Theme: theme(r), gzip: acceptsGzip(r), Name: "sign-in", Title: "Sign in", Data: form})
 }
 
 // signIn signs a user in with a password or an API token.
-func (s *site) signIn(w http.ResponseWriter, r *http.Request) {
+func (s *server) signIn(w http.ResponseWriter, r *http.Request) {
 	form, err := s.openForm(w, r)
 	if err == nil && form.Token {
 		err = s.signInWithToken(w, r, strings.TrimSpace(r.PostFormValue("token")))
@@ -51,8 +51,8 @@ func (s *site) signIn(w http.ResponseWriter, r *http.Request) {
 }
 
 // openForm parses an unauthenticated form, rejecting cross-origin submissions.
-func (s *site) openForm(w http.ResponseWriter, r *http.Request) (signInForm, error) {
-	if err := s.ownForm(r); err != nil {
+func (s *server) openForm(w http.ResponseWriter, r *http.Request) (signInForm, error) {
+	if err := s.checkOrigin(r); err != nil {
 		return signInForm{Back: "/"}, err
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
@@ -60,8 +60,8 @@ func (s *site) openForm(w http.ResponseWriter, r *http.Request) (signInForm, err
 }
 
 // signInAs starts a session and stores its secret in a cookie. It ends the browser's previous session.
-func (s *site) signInAs(w http.ResponseWriter, r *http.Request, name, password string) error {
-	a := &apiClient{api: s.api, of: r}
+func (s *server) signInAs(w http.ResponseWriter, r *http.Request, name, password string) error {
+	a := &apiClient{handler: s.api, incoming: r}
 	in := api.SignIn{Name: name, Password: password}
 	if c, err := r.Cookie(hostCookie(r, "kontiki-browser")); err == nil {
 		in.Browser = c.Value
@@ -72,18 +72,18 @@ func (s *site) signInAs(w http.ResponseWriter, r *http.Request, name, password s
 	}
 	s.replaceToken(w, r, session.Secret)
 	setCookie(w, r, hostCookie(r, "kontiki-browser"), session.Browser, knownBrowserTTL)
-	keepIndex(w, r, a)
+	saveIndex(w, r, a)
 	return nil
 }
 
-func (s *site) endSession(r *http.Request, secret string) error {
-	a := &apiClient{api: s.api, of: r, token: secret}
+func (s *server) endSession(r *http.Request, secret string) error {
+	a := &apiClient{handler: s.api, incoming: r, token: secret}
 	return a.send(http.MethodDelete, "/api/sessions", url.Values{"id": {api.ThisSession}}, nil, nil)
 }
 
 // signInWithToken exchanges an API token for a session. Only the session's secret is stored in the cookie.
-func (s *site) signInWithToken(w http.ResponseWriter, r *http.Request, token string) error {
-	a := &apiClient{api: s.api, of: r, token: token}
+func (s *server) signInWithToken(w http.ResponseWriter, r *http.Request, token string) error {
+	a := &apiClient{handler: s.api, incoming: r, token: token}
 	var session api.SignedIn
 	if err := a.send(http.MethodPost, "/api/sessions/token", nil, nil, &session); err != nil {
 		return err
@@ -93,7 +93,7 @@ func (s *site) signInWithToken(w http.ResponseWriter, r *http.Request, token str
 }
 
 // replaceToken stores a new session secret in the cookie and ends the previous session.
-func (s *site) replaceToken(w http.ResponseWriter, r *http.Request, token string) {
+func (s *server) replaceToken(w http.ResponseWriter, r *http.Request, token string) {
 	if before := tokenOf(r); before != "" {
 		_ = s.endSession(r, before) // it may have ended already
 	}
@@ -103,7 +103,7 @@ func (s *site) replaceToken(w http.ResponseWriter, r *http.Request, token string
 func encodeToken(token string) string { return base64.RawURLEncoding.EncodeToString([]byte(token)) }
 
 // signOut ends the session on all nodes.
-func (s *site) signOut(w http.ResponseWriter, r *http.Request) {
+func (s *server) signOut(w http.ResponseWriter, r *http.Request) {
 	if err := s.origin.Check(r); err != nil {
 		http.Error(w, "cross-origin form submissions are not allowed", http.StatusForbidden)
 		return
@@ -112,7 +112,7 @@ func (s *site) signOut(w http.ResponseWriter, r *http.Request) {
 	if secret := tokenOf(r); secret != "" {
 		err = s.endSession(r, secret)
 	}
-	forget(w, r)
+	clearToken(w, r)
 	switch errs.CodeOf(err) {
 	case "", errs.Conflict, errs.Unauthorized, errs.NotFound, errs.Forbidden: // there is no session to end
 		http.Redirect(w, r, "/sign-in", http.StatusSeeOther)
@@ -123,12 +123,12 @@ func (s *site) signOut(w http.ResponseWriter, r *http.Request) {
 		WithHint("sign in again and end the session under Users, or let it expire within seven days")})
 }
 
-func forget(w http.ResponseWriter, r *http.Request) { setToken(w, r, "", -1) }
+func clearToken(w http.ResponseWriter, r *http.Request) { setToken(w, r, "", -1) }
 
 // hostCookie adds the __Host- prefix, which binds a cookie to this exact host. Otherwise a project's pages could set it
 // for the whole base domain.
 func hostCookie(r *http.Request, name string) string {
-	if encrypted(r) {
+	if isHTTPS(r) {
 		return "__Host-" + name
 	}
 	return name
@@ -141,12 +141,12 @@ func setToken(w http.ResponseWriter, r *http.Request, value string, age int) {
 }
 
 func setCookie(w http.ResponseWriter, r *http.Request, name, value string, age int) {
-	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: "/", MaxAge: age, HttpOnly: true, Secure: encrypted(r), SameSite: http.SameSiteStrictMode})
+	http.SetCookie(w, &http.Cookie{Name: name, Value: value, Path: "/", MaxAge: age, HttpOnly: true, Secure: isHTTPS(r), SameSite: http.SameSiteStrictMode})
 }
 
-// encrypted reports whether the browser uses HTTPS. Every request to a non-local host is assumed to, because a load
+// isHTTPS reports whether the browser uses HTTPS. Every request to a non-local host is assumed to, because a load
 // balancer may have terminated TLS.
-func encrypted(r *http.Request) bool {
+func isHTTPS(r *http.Request) bool {
 	host := hostOf(r)
 	ip := net.ParseIP(host)
 	return r.TLS != nil || host != "localhost" && !strings.HasSuffix(host, ".localhost") && !(ip != nil && ip.IsLoopback())
@@ -174,7 +174,7 @@ func tokenOf(r *http.Request) string {
 	return string(token)
 }
 
-func toSignIn(w http.ResponseWriter, r *http.Request) {
+func redirectToSignIn(w http.ResponseWriter, r *http.Request) {
 	target := "/sign-in"
 	if back := r.URL.RequestURI(); back != "/" {
 		target += "?" + url.Values{"back": {back}}.Encode()

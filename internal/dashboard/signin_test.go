@@ -24,8 +24,8 @@ func TestSignInAtANodeIsRefusedWhileAProjectHasItsAddress(t *testing.T) {
 	}
 }
 
-// opens reports whether a request with the cookie is shown the dashboard.
-func (c *cluster) opens(t *testing.T, cookie *http.Cookie) bool {
+// canOpen reports whether a request with the cookie is shown the dashboard.
+func (c *cluster) canOpen(t *testing.T, cookie *http.Cookie) bool {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://kontiki.example.org/nodes", http.NoBody)
 	r.Header.Set("Accept", "text/html")
@@ -40,16 +40,16 @@ func TestTheCookieOfATokenSignInEndsWithSignOut(t *testing.T) {
 		c.Must(t, fsm.ClusterLevel{Level: level})
 		cookie := c.signIn(t)
 		old := &http.Cookie{Name: cookie.Name, Value: base64.RawURLEncoding.EncodeToString([]byte(fsmtest.Secret))}
-		if cookie.Value == old.Value || !c.opens(t, cookie) {
+		if cookie.Value == old.Value || !c.canOpen(t, cookie) {
 			t.Errorf("level %d: the cookie %s is not a working session", level, cookie)
 		}
 		out := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "https://kontiki.example.org/sign-out", http.NoBody)
 		out.Header.Set("Accept", "text/html")
 		out.AddCookie(cookie)
-		if res, _ := c.do(t, out); res.StatusCode != http.StatusSeeOther || c.opens(t, cookie) {
+		if res, _ := c.do(t, out); res.StatusCode != http.StatusSeeOther || c.canOpen(t, cookie) {
 			t.Errorf("level %d: sign-out returned %d, or a copy of the cookie still works", level, res.StatusCode)
 		}
-		if got, want := c.opens(t, old), level < fsm.Level8; got != want {
+		if got, want := c.canOpen(t, old), level < fsm.Level8; got != want {
 			t.Errorf("level %d: a cookie of an earlier version works: %v, want %v", level, got, want)
 		}
 	}

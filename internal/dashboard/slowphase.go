@@ -11,38 +11,38 @@ import (
 	"kontiki/fsm"
 )
 
-// A phase is late when it takes longer than twice its usual duration plus lateBy. The usual duration is the median of
+// A phase is late when it takes longer than twice its usual duration plus slowMargin. The usual duration is the median of
 // recent successful deployments.
 const (
-	lateBy    = 10 * time.Second
-	comparedN = 3
+	slowMargin = 10 * time.Second
+	sampleSize = 3
 )
 
-// findLate marks the current phase if it is much slower than in the project's recent deployments.
-func (v *visit) findLate(p *deploymentPage) error {
+// markSlowPhase marks the current phase if it is much slower than in the project's recent deployments.
+func (v *request) markSlowPhase(p *deploymentPage) error {
 	at := slices.IndexFunc(p.Steps, func(s phaseStep) bool { return s.State == "running" })
-	if at < 0 || p.Steps[at].Took < lateBy {
+	if at < 0 || p.Steps[at].Took < slowMargin {
 		return nil
 	}
-	var worked api.Page[fsm.Deployment]
-	q := url.Values{"status": {string(fsm.StatusSuperseded)}, "limit": {fmt.Sprint(comparedN)}}
-	if err := v.ask.get("/api/projects/"+url.PathEscape(p.Project)+"/deployments", q, &worked); err != nil {
+	var succeeded api.Page[fsm.Deployment]
+	q := url.Values{"status": {string(fsm.StatusSuperseded)}, "limit": {fmt.Sprint(sampleSize)}}
+	if err := v.api.get("/api/projects/"+url.PathEscape(p.Project)+"/deployments", q, &succeeded); err != nil {
 		return err
 	}
-	if p.Serves != nil {
-		worked.Items = append([]fsm.Deployment{*p.Serves}, worked.Items...)
+	if p.Live != nil {
+		succeeded.Items = append([]fsm.Deployment{*p.Live}, succeeded.Items...)
 	}
 	var times []time.Duration
-	for _, brief := range worked.Items {
+	for _, item := range succeeded.Items {
 		var d fsm.Deployment
-		err := v.ask.get("/api/deployments/"+url.PathEscape(brief.ID), nil, &d)
+		err := v.api.get("/api/deployments/"+url.PathEscape(item.ID), nil, &d)
 		if errs.CodeOf(err) == errs.NotFound {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		if s := workIn(d, p.Steps[at].Phase, d.FinishedAt); s.Took > 0 && s.State == "" && d.Source.Type == p.Source.Type {
+		if s := summarizePhase(d, p.Steps[at].Phase, d.FinishedAt); s.Took > 0 && s.State == "" && d.Source.Type == p.Source.Type {
 			times = append(times, s.Took)
 		}
 	}
@@ -50,8 +50,8 @@ func (v *visit) findLate(p *deploymentPage) error {
 		return nil
 	}
 	slices.Sort(times)
-	if usual := times[len(times)/2]; p.Steps[at].Took > 2*usual+lateBy {
-		p.Steps[at].Usually = usual
+	if usual := times[len(times)/2]; p.Steps[at].Took > 2*usual+slowMargin {
+		p.Steps[at].Typical = usual
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func TestEveryFieldOfASpecIsCompared(t *testing.T) {
 		t.Fatalf("only %d fields were found", len(specs))
 	}
 	for name, spec := range specs {
-		differs := differ(specKeys(fsm.DefaultSpec()), specKeys(spec))
+		differs := diff(specKeys(fsm.DefaultSpec()), specKeys(spec))
 		if len(differs) == 0 {
 			t.Errorf("%s makes no difference", name)
 		}

@@ -7,7 +7,7 @@ import (
 // overallStatus is the cluster's overall status, with the reason and a hint.
 type overallStatus struct {
 	State  string // CSS class: ok, degraded, critical or unknown
-	Word   string
+	Label  string
 	Reason string
 	Hint   string
 	Alerts int // number of alerts, excluding informational and silenced ones
@@ -32,13 +32,13 @@ func overallStatusOf(h api.MonitoringHealth) overallStatus {
 	}
 	switch v.State {
 	case api.HealthOK:
-		v.Word, v.Reason = "Healthy", "All systems operational."
+		v.Label, v.Reason = "Healthy", "All systems operational."
 	case api.HealthDegraded:
-		v.Word = "Degraded"
+		v.Label = "Degraded"
 	case api.HealthCritical:
-		v.Word = "Critical"
+		v.Label = "Critical"
 	default:
-		v.State, v.Word = "unknown", "Unknown"
+		v.State, v.Label = "unknown", "Unknown"
 	}
 	return v
 }

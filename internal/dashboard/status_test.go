@@ -25,7 +25,7 @@ func TestAFailedFirstDeploymentNeedsAttention(t *testing.T) {
 	}
 }
 
-func TestTookDoesNotGrowWhenADeploymentIsReplaced(t *testing.T) {
+func TestDurationDoesNotGrowWhenADeploymentIsReplaced(t *testing.T) {
 	c := newCluster(t)
 	first := c.deploy(t, "shop", "")
 	c.bring(t, first)
@@ -57,5 +57,5 @@ func TestVariablesOfTheLiveDeploymentAreListed(t *testing.T) {
 	c.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: spec, Nodes: []string{"n1", "n2"},
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digest, Size: 7, Format: "tar.gz"}})
 	c.bring(t, id)
-	c.wantPage(t, "/projects/shop", ">DATABASE_URL</code>", `<p class="soft">none</p>`)
+	c.wantPage(t, "/projects/shop", ">DATABASE_URL</code>", `<p class="secondary">none</p>`)
 }

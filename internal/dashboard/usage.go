@@ -9,43 +9,43 @@ import (
 	"kontiki/fsm"
 )
 
-// box is a container and its resource usage.
-type box struct {
+// container is a container and its resource usage.
+type container struct {
 	api.ContainerUsage
 	CPU, Memory chart
 	State       string // "" if it is not part of the live deployment
 }
 
-func boxOf(u api.ContainerUsage) box {
-	return box{ContainerUsage: u, CPU: drawCPU(u.CPU), Memory: drawMemory(u.Memory)}
+func containerOf(u api.ContainerUsage) container {
+	return container{ContainerUsage: u, CPU: drawCPU(u.CPU), Memory: drawMemory(u.Memory)}
 }
 
 // usage returns the resource usage of all nodes and containers. On error it returns no data, so that the page still
 // renders.
-func (v *visit) usage() api.Usage {
-	found, err := v.site.usage.get(v, cachedResponse[api.Usage]("/api/monitoring/usage"))
+func (v *request) usage() api.Usage {
+	found, err := v.server.usage.get(v, cachedResponse[api.Usage]("/api/monitoring/usage"))
 	if err != nil {
 		return api.Usage{}
 	}
 	return found
 }
 
-// boxesOf returns the containers of a deployment by node.
-func (v *visit) boxesOf(project, deployment string) map[string]*box {
+// containersOf returns the containers of a deployment by node.
+func (v *request) containersOf(project, deployment string) map[string]*container {
 	var used api.Usage
-	_ = v.ask.get("/api/monitoring/usage", url.Values{"project": {project}}, &used) // missing usage is shown as unknown
-	out := map[string]*box{}
+	_ = v.api.get("/api/monitoring/usage", url.Values{"project": {project}}, &used) // missing usage is shown as unknown
+	out := map[string]*container{}
 	for _, u := range used.Containers {
 		if u.Deployment == deployment || u.Deployment == "" && out[u.Node] == nil {
-			b := boxOf(u)
+			b := containerOf(u)
 			out[u.Node] = &b
 		}
 	}
 	return out
 }
 
-// busiest sorts containers by current CPU usage, grouped by node if byNode is set. Containers without data come last.
-func busiest(all []api.ContainerUsage, byNode bool) []api.ContainerUsage {
+// sortByCPU sorts containers by current CPU usage, grouped by node if byNode is set. Containers without data come last.
+func sortByCPU(all []api.ContainerUsage, byNode bool) []api.ContainerUsage {
 	all = slices.Clone(all)
 	now := func(m api.Measured) float64 {
 		if m.Now == nil {
@@ -62,19 +62,19 @@ func busiest(all []api.ContainerUsage, byNode bool) []api.ContainerUsage {
 	return all
 }
 
-// states sets the health of the containers that belong to live deployments.
-func (v *visit) states(boxes []box) error {
-	found, err := v.site.deployed.get(v, readDeployed)
+// addHealth sets the health of the containers that belong to live deployments.
+func (v *request) addHealth(containers []container) error {
+	found, err := v.server.projectIndex.get(v, readProjectIndex)
 	if err != nil {
 		return err
 	}
-	for i := range boxes {
-		d := found.active[boxes[i].Project]
-		if d == nil || boxes[i].Deployment != "" && boxes[i].Deployment != d.ID {
+	for i := range containers {
+		d := found.active[containers[i].Project]
+		if d == nil || containers[i].Deployment != "" && containers[i].Deployment != d.ID {
 			continue
 		}
-		if at := slices.IndexFunc(d.Instances, func(in fsm.Instance) bool { return in.Node == boxes[i].Node }); at >= 0 {
-			boxes[i].State = string(api.ReplicaHealth(d.Instances[at], v.node(boxes[i].Node)))
+		if at := slices.IndexFunc(d.Instances, func(in fsm.Instance) bool { return in.Node == containers[i].Node }); at >= 0 {
+			containers[i].State = string(api.ReplicaHealth(d.Instances[at], v.node(containers[i].Node)))
 		}
 	}
 	return nil

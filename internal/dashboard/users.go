@@ -14,50 +14,50 @@ import (
 )
 
 // userPages registers the pages and forms for users, tokens and sessions.
-func (s *site) userPages() {
+func (s *server) userPages() {
 	s.pages.HandleFunc("GET /people", s.page(listUsers))
 	s.pages.HandleFunc("GET /people/{name}", s.page(showUser))
 	s.pages.HandleFunc("GET /login", s.page(confirmLogin))
 	s.pages.HandleFunc("POST /password", s.changePassword)
-	s.reveal("POST /people", addUser)
-	s.reveal("POST /people/{name}/invite", inviteUser)
-	s.reveal("POST /tokens", createToken)
-	s.act("POST /people/{name}/roles", setRoles)
-	s.act("POST /people/{name}/sign-out", signOutUser)
-	s.act("POST /people/{name}/remove", removeUser)
-	s.act("POST /tokens/{id}/revoke", revokeToken)
-	s.act("POST /sessions/end", endSessions)
-	s.act("POST /login", allowLogin)
+	s.handleSecretForm("POST /people", addUser)
+	s.handleSecretForm("POST /people/{name}/invite", inviteUser)
+	s.handleSecretForm("POST /tokens", createToken)
+	s.handleForm("POST /people/{name}/roles", setRoles)
+	s.handleForm("POST /people/{name}/sign-out", signOutUser)
+	s.handleForm("POST /people/{name}/remove", removeUser)
+	s.handleForm("POST /tokens/{id}/revoke", revokeToken)
+	s.handleForm("POST /sessions/end", endSessions)
+	s.handleForm("POST /login", allowLogin)
 }
 
 // usersPage lists users, tokens and roles.
 type usersPage struct {
-	Users    []fsm.User
-	Tokens   []fsm.Token
-	Sessions []api.Session
-	Roles    []roleRow
-	Grants   []grantRow // initial rows of the forms
-	Shortest int        // minimum password length
+	Users             []fsm.User
+	Tokens            []fsm.Token
+	Sessions          []api.Session
+	Roles             []roleRow
+	Grants            []grantRow // initial rows of the forms
+	MinPasswordLength int        // minimum password length
 }
 
-func listUsers(v *visit) (view, error) {
-	p := usersPage{Roles: roles(), Grants: []grantRow{{Role: string(fsm.Viewer)}}, Shortest: auth.MinLength}
+func listUsers(v *request) (view, error) {
+	p := usersPage{Roles: roles(), Grants: []grantRow{{Role: string(fsm.Viewer)}}, MinPasswordLength: auth.MinLength}
 	var err error
-	if v.around.Lacks("GET /api/users", "") == "" {
-		if p.Users, err = all[fsm.User](v.ask, "/api/users", nil); err != nil {
+	if v.layout.Lacks("GET /api/users", "") == "" {
+		if p.Users, err = all[fsm.User](v.api, "/api/users", nil); err != nil {
 			return view{}, err
 		}
 	}
-	if v.around.Lacks("GET /api/tokens", "") == "" {
-		if p.Tokens, err = all[fsm.Token](v.ask, "/api/tokens", nil); err != nil {
+	if v.layout.Lacks("GET /api/tokens", "") == "" {
+		if p.Tokens, err = all[fsm.Token](v.api, "/api/tokens", nil); err != nil {
 			return view{}, err
 		}
 		p.Tokens = slices.DeleteFunc(p.Tokens, func(t fsm.Token) bool { return t.Session || t.RevokedAt != 0 })
 	}
-	if p.Sessions, err = all[api.Session](v.ask, "/api/sessions", nil); err != nil {
+	if p.Sessions, err = all[api.Session](v.api, "/api/sessions", nil); err != nil {
 		return view{}, err
 	}
-	return view{name: "people", title: "Users", data: p}, nil
+	return view{name: "users", title: "Users", data: p}, nil
 }
 
 // userPage is the page for managing one user.
@@ -67,9 +67,9 @@ type userPage struct {
 	Role   string // flags of the equivalent CLI command
 }
 
-func showUser(v *visit) (view, error) {
+func showUser(v *request) (view, error) {
 	name := v.PathValue("name")
-	users, err := all[fsm.User](v.ask, "/api/users", nil)
+	users, err := all[fsm.User](v.api, "/api/users", nil)
 	if err != nil {
 		return view{}, err
 	}
@@ -78,7 +78,7 @@ func showUser(v *visit) (view, error) {
 		return view{}, fsm.NotFound("user", name)
 	}
 	p := userPage{User: users[at], Grants: append(grantRows(users[at].Grants), grantRow{}), Role: roleFlags(users[at].Grants)}
-	return view{name: "person", title: name, data: p}, nil
+	return view{name: "user", title: name, data: p}, nil
 }
 
 // grantRow is a role in a form, with its projects as comma-separated text.
@@ -120,18 +120,18 @@ func grantsOf(form url.Values) (grants []fsm.Grant) {
 	return grants
 }
 
-func userPath(v *visit) string { return "/api/users/" + url.PathEscape(v.PathValue("name")) }
+func userPath(v *request) string { return "/api/users/" + url.PathEscape(v.PathValue("name")) }
 
-func addUser(v *visit) (secret, error) {
+func addUser(v *request) (secret, error) {
 	in := api.UserAdd{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
 	var made api.Invited
-	err := v.ask.send(http.MethodPost, "/api/users", nil, in, &made)
+	err := v.api.send(http.MethodPost, "/api/users", nil, in, &made)
 	return linkOf(made), err
 }
 
-func inviteUser(v *visit) (secret, error) {
+func inviteUser(v *request) (secret, error) {
 	var made api.Invited
-	err := v.ask.send(http.MethodPost, userPath(v)+"/invite", nil, nil, &made)
+	err := v.api.send(http.MethodPost, userPath(v)+"/invite", nil, nil, &made)
 	return linkOf(made), err
 }
 
@@ -140,39 +140,39 @@ func linkOf(made api.Invited) secret {
 		Advice: "Share it only with this user: anyone who has the link can set the password."}
 }
 
-func setRoles(v *visit) (string, error) {
-	return "/people", v.ask.send(http.MethodPatch, userPath(v), nil, api.UserSet{Grants: grantsOf(v.PostForm)}, nil)
+func setRoles(v *request) (string, error) {
+	return "/people", v.api.send(http.MethodPatch, userPath(v), nil, api.UserSet{Grants: grantsOf(v.PostForm)}, nil)
 }
 
-func signOutUser(v *visit) (string, error) {
-	return "/people/" + url.PathEscape(v.PathValue("name")), v.ask.send(http.MethodDelete, userPath(v)+"/sessions", nil, nil, nil)
+func signOutUser(v *request) (string, error) {
+	return "/people/" + url.PathEscape(v.PathValue("name")), v.api.send(http.MethodDelete, userPath(v)+"/sessions", nil, nil, nil)
 }
 
-func removeUser(v *visit) (string, error) {
-	return "/people", v.ask.send(http.MethodDelete, userPath(v), nil, nil, nil)
+func removeUser(v *request) (string, error) {
+	return "/people", v.api.send(http.MethodDelete, userPath(v), nil, nil, nil)
 }
 
 // endSessions ends the user's sessions: the one that the form names, or all.
-func endSessions(v *visit) (string, error) {
+func endSessions(v *request) (string, error) {
 	q := url.Values{}
 	if id := v.PostFormValue("id"); id != "" {
 		q.Set("id", id)
 	}
-	return "/people#me", v.ask.send(http.MethodDelete, "/api/sessions", q, nil, nil)
+	return "/people#me", v.api.send(http.MethodDelete, "/api/sessions", q, nil, nil)
 }
 
 // changePassword changes the signed-in user's password.
-func (s *site) changePassword(w http.ResponseWriter, r *http.Request) {
+func (s *server) changePassword(w http.ResponseWriter, r *http.Request) {
 	token := tokenOf(r)
 	if token == "" {
-		toSignIn(w, r)
+		redirectToSignIn(w, r)
 		return
 	}
-	v := s.visit(r, token)
+	v := s.newRequest(r, token)
 	_, err := s.openForm(w, r)
 	var me api.Me
 	if err == nil {
-		err = v.ask.get("/api/me", nil, &me)
+		err = v.api.get("/api/me", nil, &me)
 	}
 	if err == nil && !me.User {
 		err = errs.New(errs.Conflict, "you are signed in with an API token, which has no password").WithHint("sign in with a username")
@@ -189,14 +189,14 @@ func (s *site) changePassword(w http.ResponseWriter, r *http.Request) {
 
 // roleRow lists the commands that a role adds to the lower roles.
 type roleRow struct {
-	Role, Does string
-	Commands   []string
+	Role, Description string
+	Commands          []string
 }
 
 // roles builds the role table from api.Rules, which the API enforces.
 func roles() []roleRow {
-	rows := []roleRow{{Role: string(fsm.Viewer), Does: "View status and logs."}, {Role: string(fsm.Deployer), Does: "Deploy, roll back and set variables."},
-		{Role: string(fsm.Operator), Does: "Manage nodes, settings, alerts and shared resources."}, {Role: string(fsm.Admin), Does: "Manage users and their roles."}}
+	rows := []roleRow{{Role: string(fsm.Viewer), Description: "View status and logs."}, {Role: string(fsm.Deployer), Description: "Deploy, roll back and set variables."},
+		{Role: string(fsm.Operator), Description: "Manage nodes, settings, alerts and shared resources."}, {Role: string(fsm.Admin), Description: "Manage users and their roles."}}
 	for _, at := range slices.Sorted(maps.Keys(api.Rules)) {
 		if i := slices.Index(fsm.UserRoles, api.Rules[at].Role); i >= 0 {
 			rows[i].Commands = append(rows[i].Commands, api.Rules[at].Commands...)

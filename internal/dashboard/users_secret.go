@@ -14,32 +14,32 @@ type secret struct {
 	Back                string
 }
 
-// reveal registers a form whose response contains a secret. With JavaScript, the secret replaces the form.
-func (s *site) reveal(pattern string, do func(*visit) (secret, error)) {
+// handleSecretForm registers a form whose response contains a secret. With JavaScript, the secret replaces the form.
+func (s *server) handleSecretForm(pattern string, do func(*request) (secret, error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		token := tokenOf(r)
 		if token == "" {
-			toSignIn(w, r)
+			redirectToSignIn(w, r)
 			return
 		}
-		v := s.visit(r, token)
+		v := s.newRequest(r, token)
 		r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
-		made, err := secret{}, s.ownForm(r)
+		made, err := secret{}, s.checkOrigin(r)
 		if err == nil {
 			if err = r.ParseForm(); err != nil {
 				err = errs.New(errs.Invalid, "cannot parse the form: %w", err)
 			}
 		}
 		if err == nil {
-			v.ask.once = onceFor(r.PostForm)
+			v.api.idempotencyKey = idempotencyKeyOf(r.PostForm)
 			made, err = do(v)
 		}
 		if err != nil {
 			respondToForm(w, v, err)
 			return
 		}
-		keepIndex(w, r, v.ask)
-		f, _ := v.frame() // ignore errors: the secret cannot be shown again
+		saveIndex(w, r, v.api)
+		f, _ := v.loadLayout() // ignore errors: the secret cannot be shown again
 		f.fill(v, view{name: "secret", title: made.What, data: made})
 		render(w, http.StatusOK, f)
 	})

@@ -58,8 +58,8 @@ func (b browser) token() string {
 	return ""
 }
 
-// withPeople returns a cluster and its first administrator, signed in with the token from kontiki init.
-func withPeople(t *testing.T) (c *cluster, admin browser) {
+// withUsers returns a cluster and its first administrator, signed in with the token from kontiki init.
+func withUsers(t *testing.T) (c *cluster, admin browser) {
 	t.Helper()
 	c = newCluster(t)
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level6})
@@ -114,7 +114,7 @@ func (b browser) wantOut(t *testing.T) {
 
 func TestFirstAdminAddsUsers(t *testing.T) {
 	testtier.Slow(t)
-	_, admin := withPeople(t)
+	_, admin := withUsers(t)
 	ann := admin.add(t, "ann", "viewer:", "deployer:shop docs", ":ignored")
 	_, body := admin.send(t, "/people", nil)
 	for _, has := range []string{`href="/people/ann"`, "<b>deployer</b> for docs, shop", "API token <b>admin</b>", "<code>deploy</code>"} {
@@ -138,8 +138,8 @@ func TestFirstAdminAddsUsers(t *testing.T) {
 
 // Without JavaScript, the browser's back button restores a rejected form unchanged, and the user submits it again with
 // corrections.
-func TestACorrectedFormIsAnotherRequest(t *testing.T) {
-	_, admin := withPeople(t)
+func TestEditedUserFormGetsANewIdempotencyKey(t *testing.T) {
+	_, admin := withUsers(t)
 	admin.add(t, "ann", "viewer:")
 	form := url.Values{"name": {"ann"}, "role": {"viewer"}, "projects": {""}, "once": {"one"}}
 	if res, body := admin.send(t, "/people", form); res.StatusCode != http.StatusConflict {
@@ -153,9 +153,9 @@ func TestACorrectedFormIsAnotherRequest(t *testing.T) {
 	}
 }
 
-func TestWhoHasProjectsOnlyHasAFirstPage(t *testing.T) {
+func TestHomePageOfProjectLimitedUser(t *testing.T) {
 	testtier.Slow(t)
-	c, admin := withPeople(t)
+	c, admin := withUsers(t)
 	c.Must(t, fsm.ProjectCreate{Name: "shop"})
 	res, body := admin.add(t, "otto", "deployer:shop").send(t, "/", nil)
 	check(t, "the first page", http.StatusOK, res, body)
@@ -165,7 +165,7 @@ func TestWhoHasProjectsOnlyHasAFirstPage(t *testing.T) {
 }
 
 func TestUserIsUpdatedAndRemoved(t *testing.T) {
-	c, admin := withPeople(t)
+	c, admin := withUsers(t)
 	ann := admin.add(t, "анна+1@example.org", "viewer:")
 	at := "/people/" + url.PathEscape("анна+1@example.org")
 	res, body := admin.send(t, at, nil)
@@ -196,7 +196,7 @@ func TestUserIsUpdatedAndRemoved(t *testing.T) {
 // A cookie planted before sign-in never becomes the session (session fixation).
 func TestASessionHasASecretOfItsOwn(t *testing.T) {
 	testtier.Slow(t)
-	c, admin := withPeople(t)
+	c, admin := withUsers(t)
 	ann := admin.add(t, "ann", "viewer:")
 	first := ann.token()
 	victim := c.browser()
@@ -219,7 +219,7 @@ func TestASessionHasASecretOfItsOwn(t *testing.T) {
 }
 
 func TestSigningOutEndsTheSessionItself(t *testing.T) {
-	c, admin := withPeople(t)
+	c, admin := withUsers(t)
 	ann := admin.add(t, "ann", "viewer:")
 	copied := c.browser()
 	copied.cookies["__Host-kontiki-token"] = ann.cookies["__Host-kontiki-token"]
@@ -236,7 +236,7 @@ func TestSigningOutEndsTheSessionItself(t *testing.T) {
 
 func TestOwnSessionsAndPassword(t *testing.T) {
 	testtier.Slow(t)
-	c, admin := withPeople(t)
+	c, admin := withUsers(t)
 	ann, other := admin.add(t, "ann", "viewer:"), c.browser()
 	other.send(t, "/sign-in", url.Values{"name": {"ann"}, "password": {herPassword}})
 	const next = "another four words"
@@ -256,9 +256,9 @@ func TestOwnSessionsAndPassword(t *testing.T) {
 	other.wantOut(t)
 }
 
-func TestFormsOfOtherSitesDoNothing(t *testing.T) {
+func TestCrossOriginFormsAreRejected(t *testing.T) {
 	testtier.Slow(t)
-	c, admin := withPeople(t)
+	c, admin := withUsers(t)
 	ann := admin.add(t, "ann", "viewer:")
 	before := c.Applied()
 	for path, form := range map[string]url.Values{
@@ -282,7 +282,7 @@ func TestFormsOfOtherSitesDoNothing(t *testing.T) {
 }
 
 func TestATokenIsShownOnceAndRevoked(t *testing.T) {
-	c, admin := withPeople(t)
+	c, admin := withUsers(t)
 	res, body := admin.send(t, "/tokens", url.Values{"name": {"ci"}, "once": {"1"}})
 	check(t, "a new token", http.StatusOK, res, body)
 	secret := regexp.MustCompile(`kt_\w+`).FindString(body)
@@ -290,7 +290,7 @@ func TestATokenIsShownOnceAndRevoked(t *testing.T) {
 		t.Errorf("the token %q is not good: status %d", secret, res.StatusCode)
 	}
 	_, list := admin.send(t, "/people", nil)
-	revoke := regexp.MustCompile(`/tokens/(\w+)/revoke" data-act><button class="bad">Revoke ci `).FindStringSubmatch(list)
+	revoke := regexp.MustCompile(`/tokens/(\w+)/revoke" data-submit><button class="bad">Revoke ci `).FindStringSubmatch(list)
 	if revoke == nil || strings.Contains(list, secret) {
 		t.Fatalf("the list is\n%s", list)
 	}
@@ -301,7 +301,7 @@ func TestATokenIsShownOnceAndRevoked(t *testing.T) {
 }
 
 func TestLoginRequiresACompleteURL(t *testing.T) {
-	_, admin := withPeople(t)
+	_, admin := withUsers(t)
 	for _, q := range []string{"", "?hash=abc", "?hash=" + strings.Repeat("z", 64)} {
 		if res, body := admin.send(t, "/login"+q, nil); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "run kontiki login again") {
 			t.Errorf("/login%s: status %d with\n%s", q, res.StatusCode, body)

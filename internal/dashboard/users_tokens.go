@@ -22,7 +22,7 @@ type tokenForm struct {
 // spans maps the form's expiry options to durations.
 var spans = map[string]time.Duration{"": 0, "7d": 7 * 24 * time.Hour, "90d": 90 * 24 * time.Hour, "365d": 365 * 24 * time.Hour}
 
-func createToken(v *visit) (secret, error) {
+func createToken(v *request) (secret, error) {
 	in := tokenForm{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
 	span, known := spans[v.PostFormValue("expires")]
 	if !known {
@@ -30,11 +30,11 @@ func createToken(v *visit) (secret, error) {
 	}
 	in.TTL = fsm.Millis(span.Milliseconds())
 	var made api.TokenCreated
-	err := v.ask.send(http.MethodPost, "/api/tokens", nil, in, &made)
+	err := v.api.send(http.MethodPost, "/api/tokens", nil, in, &made)
 	return secret{What: "Token " + made.Token.Name, Value: made.Secret, Until: made.Token.ExpiresAt, Back: "/people#tokens",
 		Advice: "Store it securely."}, err
 }
 
-func revokeToken(v *visit) (string, error) {
-	return "/people#tokens", v.ask.send(http.MethodDelete, "/api/tokens/"+url.PathEscape(v.PathValue("id")), nil, nil, nil)
+func revokeToken(v *request) (string, error) {
+	return "/people#tokens", v.api.send(http.MethodDelete, "/api/tokens/"+url.PathEscape(v.PathValue("id")), nil, nil, nil)
 }

@@ -7,25 +7,25 @@ import (
 )
 
 // readVolumes reads the project's volumes. The page omits them if the node that answers does not have the route yet.
-func (v *visit) readVolumes(p *projectPage) error {
-	return v.ask.get(projectPath(v)+"/volumes", nil, &p.VolumeList)
+func (v *request) readVolumes(p *projectPage) error {
+	return v.api.get(projectPath(v)+"/volumes", nil, &p.VolumeList)
 }
 
-func selectedVolume(v *visit) api.VolumeSelector {
+func selectedVolume(v *request) api.VolumeSelector {
 	return api.VolumeSelector{Name: v.PostForm.Get("volume"), Node: v.PostForm.Get("node")}
 }
 
-func acceptEmptyVolume(v *visit) (string, error) {
+func acceptEmptyVolume(v *request) (string, error) {
 	in := api.VolumeAcceptEmpty{VolumeSelector: selectedVolume(v), Confirm: v.PostForm.Get("confirm")}
-	return pageOf(v), v.ask.send(http.MethodPost, projectPath(v)+"/volumes/accept-empty", nil, in, nil)
+	return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/accept-empty", nil, in, nil)
 }
 
-func adoptVolume(v *visit) (string, error) {
+func adoptVolume(v *request) (string, error) {
 	in := api.VolumeAdopt{VolumeSelector: selectedVolume(v), To: v.PostForm.Get("to")}
-	return pageOf(v), v.ask.send(http.MethodPost, projectPath(v)+"/volumes/adopt", nil, in, nil)
+	return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/adopt", nil, in, nil)
 }
 
-func acceptVolumeChange(v *visit) (string, error) {
+func acceptVolumeChange(v *request) (string, error) {
 	in := api.VolumeAcceptChange{Deployment: v.PostForm.Get("deployment")}
-	return pageOf(v), v.ask.send(http.MethodPost, projectPath(v)+"/volumes/accept-change", nil, in, nil)
+	return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/accept-change", nil, in, nil)
 }

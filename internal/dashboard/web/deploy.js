@@ -1,33 +1,33 @@
 // The deploy page: updates the plan as the form changes, and uploads a folder with the paths of its files.
 const fields = document.getElementById('fields'), panel = document.getElementById('plan')
-let chosen = null // {name, archive} or {name, files: [{path, file}], listing}
+let selection = null // {name, archive} or {name, files: [{path, file}], listing}
 
-// texts matches the files that control which parts of a folder are deployed, and how.
-const texts = /^(kontiki\.ya?ml|\.kontikiignore|index\.html?|package\.json|(.*\/)?[^/]*\.dockerignore)$/
+// configFiles matches the files that control which parts of a folder are deployed, and how.
+const configFiles = /^(kontiki\.ya?ml|\.kontikiignore|index\.html?|package\.json|(.*\/)?[^/]*\.dockerignore)$/
 const archives = /\.(zip|tgz|txz|tbz2?|tzst|tar(\.(gz|xz|bz2|zst))?)$/i
 
 const problem = text => {
   const p = document.createElement('p')
-  p.className = 'problem say'
+  p.className = 'problem message'
   p.setAttribute('role', 'alert')
   p.textContent = text
   return p
 }
 
-let asked = 0
+let requests = 0
 const plan = async () => {
-  const now = ++asked, data = new URLSearchParams(new FormData(fields))
-  const from = data.get('from'), said = { folder: chosen, git: data.get('git'), image: data.get('image') }[from]
-  if (!said || !data.get('project') && !(from === 'folder' && chosen.files)) {
-    panel.replaceChildren(panel.querySelector('h2'), nothing)
+  const now = ++requests, data = new URLSearchParams(new FormData(fields))
+  const from = data.get('from'), source = { folder: selection, git: data.get('git'), image: data.get('image') }[from]
+  if (!source || !data.get('project') && !(from === 'folder' && selection.files)) {
+    panel.replaceChildren(panel.querySelector('h2'), placeholder)
     panel.removeAttribute('aria-busy')
     return
   }
   panel.querySelectorAll('button.main').forEach(b => { b.disabled = true }) // the plan on screen no longer matches the form
   panel.setAttribute('aria-busy', 'true')
   if (from === 'folder') {
-    data.set('name', chosen.name)
-    data.set('listing', chosen.listing)
+    data.set('name', selection.name)
+    data.set('listing', selection.listing)
   }
   let found
   try {
@@ -42,13 +42,13 @@ const plan = async () => {
     found = document.createElement('div')
     found.append(panel.querySelector('h2'), problem(e instanceof TypeError ? 'Cannot reach the cluster.' : e.message))
   }
-  if (now !== asked) return
+  if (now !== requests) return
   panel.replaceChildren(...found.childNodes)
   panel.removeAttribute('aria-busy')
 }
 let timer
 const replan = () => {
-  asked++
+  requests++
   panel.querySelectorAll('button.main').forEach(b => { b.disabled = true })
   clearTimeout(timer)
   timer = setTimeout(plan, 300)
@@ -56,51 +56,51 @@ const replan = () => {
 
 // choose accepts a dropped or selected archive, or the files of one folder. Reading the sizes of many files is slow, so it yields
 // regularly to keep the page responsive.
-let picks = 0
+let selections = 0
 const choose = async (name, files, archive) => {
-  const pick = ++picks, counted = document.getElementById('counted')
-  document.getElementById('dropped').textContent = name
-  chosen = null
+  const current = ++selections, counter = document.getElementById('file-count')
+  document.getElementById('selection').textContent = name
+  selection = null
   if (archive) {
-    chosen = { name, archive, listing: JSON.stringify({ size: archive.size }) }
-    counted.textContent = 'archive'
+    selection = { name, archive, listing: JSON.stringify({ size: archive.size }) }
+    counter.textContent = 'archive'
     return replan()
   }
   replan()
   const list = [], found = {}
   for (const f of files) {
     list.push({ path: f.path, size: f.file.size })
-    if (texts.test(f.path) && f.file.size <= 2 << 20) found[f.path] = await f.file.text().catch(() => '')
+    if (configFiles.test(f.path) && f.file.size <= 2 << 20) found[f.path] = await f.file.text().catch(() => '')
     if (list.length % 100) continue
-    counted.textContent = `scanned ${list.length} of ${files.length} files`
-    await new Promise(go => setTimeout(go))
-    if (pick !== picks) return
+    counter.textContent = `scanned ${list.length} of ${files.length} files`
+    await new Promise(resolve => setTimeout(resolve))
+    if (current !== selections) return
   }
-  if (pick !== picks) return
-  chosen = { name, files, listing: JSON.stringify({ files: list, texts: found }) }
-  counted.textContent = files.length === 1 ? '1 file' : files.length + ' files'
+  if (current !== selections) return
+  selection = { name, files, listing: JSON.stringify({ files: list, texts: found }) }
+  counter.textContent = files.length === 1 ? '1 file' : files.length + ' files'
   replan()
 }
 
-// under returns the files in a dropped folder, with their paths.
-const under = async (entry, path = '') => {
-  if (entry.isFile) return [{ path: path + entry.name, file: await new Promise((yes, no) => entry.file(yes, no)) }]
+// walk returns the files in a dropped folder, with their paths.
+const walk = async (entry, path = '') => {
+  if (entry.isFile) return [{ path: path + entry.name, file: await new Promise((resolve, reject) => entry.file(resolve, reject)) }]
   const reader = entry.createReader(), out = []
   for (;;) {
-    const some = await new Promise((yes, no) => reader.readEntries(yes, no))
+    const some = await new Promise((resolve, reject) => reader.readEntries(resolve, reject))
     if (!some.length) return out
-    for (const e of some) out.push(...await under(e, path + entry.name + '/'))
+    for (const e of some) out.push(...await walk(e, path + entry.name + '/'))
   }
 }
-const below = files => files.map(f => ({ ...f, path: f.path.slice(f.path.indexOf('/') + 1) }))
+const stripFolder = files => files.map(f => ({ ...f, path: f.path.slice(f.path.indexOf('/') + 1) }))
 
 const drop = async items => {
   const entries = [...items].filter(i => i.kind === 'file').map(i => i.webkitGetAsEntry()).filter(Boolean)
   if (!entries.length) return
   try {
-    const files = (await Promise.all(entries.map(e => under(e)))).flat(), one = entries.length === 1 && entries[0]
+    const files = (await Promise.all(entries.map(e => walk(e)))).flat(), one = entries.length === 1 && entries[0]
     if (one?.isFile && archives.test(one.name)) await choose(one.name, null, files[0].file)
-    else if (one?.isDirectory) await choose(one.name, below(files))
+    else if (one?.isDirectory) await choose(one.name, stripFolder(files))
     else await choose(entries.length === 1 ? one.name : entries.length + ' items', files)
   } catch {
     panel.replaceChildren(panel.querySelector('h2'), problem('The browser cannot read the dropped files. Select them with the buttons instead.'))
@@ -109,33 +109,33 @@ const drop = async items => {
 
 // send uploads the selection. The idempotency key makes it safe to send more than once.
 const send = form => {
-  const data = new FormData(form), bar = form.querySelector('progress'), told = form.querySelector('[data-sent]'), button = form.querySelector('button.main')
-  if (chosen.archive) data.append('archive', chosen.archive)
+  const data = new FormData(form), bar = form.querySelector('progress'), status = form.querySelector('[data-sent]'), button = form.querySelector('button.main')
+  if (selection.archive) data.append('archive', selection.archive)
   else {
-    const files = form.dataset.send.split(',').flatMap(r => { const [a, b] = r.split('-').map(Number); return chosen.files.slice(a, b + 1) })
+    const files = form.dataset.send.split(',').flatMap(r => { const [a, b] = r.split('-').map(Number); return selection.files.slice(a, b + 1) })
     data.append('files', JSON.stringify(files.map(f => ({ path: f.path, changed: f.file.lastModified }))))
     for (const f of files) data.append('file', f.file)
   }
   const r = new XMLHttpRequest()
-  const refused = text => {
+  const showError = text => {
     form.querySelector('.problem')?.remove()
     form.append(problem(text))
     bar.hidden = true
-    told.textContent = ''
+    status.textContent = ''
     button.disabled = false
     fields.inert = false
   }
   r.upload.onprogress = e => {
     bar.value = 100 * e.loaded / e.total
-    told.textContent = e.loaded < e.total ? `${Math.floor(bar.value)} % uploaded` : 'storing on the nodes'
+    status.textContent = e.loaded < e.total ? `${Math.floor(bar.value)} % uploaded` : 'storing on the nodes'
   }
   r.onload = () => {
     const doc = new DOMParser().parseFromString(r.responseText, 'text/html')
     if (r.status < 400) return location.assign(r.responseURL)
     if (r.status < 500) form.elements.once.value += '+' // rejected: the next attempt needs a new idempotency key
-    refused(doc.getElementById('problem')?.textContent || `The request failed with status ${r.status}.`)
+    showError(doc.getElementById('problem')?.textContent || `The request failed with status ${r.status}.`)
   }
-  r.onerror = () => refused('The upload was interrupted: the cluster is unreachable, or a file was changed or removed. It is safe to retry.')
+  r.onerror = () => showError('The upload was interrupted: the cluster is unreachable, or a file was changed or removed. It is safe to retry.')
   r.open('POST', form.action)
   r.setRequestHeader('Accept', 'text/html')
   button.disabled = fields.inert = true
@@ -143,11 +143,11 @@ const send = form => {
   r.send(data)
 }
 
-const nothing = document.getElementById('none')
+const placeholder = document.getElementById('none')
 if (fields) {
   const zone = document.getElementById('drop')
   zone.hidden = false
-  document.getElementById('later').hidden = document.getElementById('show').hidden = true
+  document.getElementById('next-step').hidden = document.getElementById('show').hidden = true
   fields.addEventListener('input', e => { if (e.target.type !== 'file') replan() })
   fields.addEventListener('submit', e => { e.preventDefault(); replan() })
   panel.addEventListener('submit', e => {
@@ -158,7 +158,7 @@ if (fields) {
   document.getElementById('choose-archive').onchange = e => { if (e.target.files[0]) choose(e.target.files[0].name, null, e.target.files[0]) }
   document.getElementById('choose-folder').onchange = e => {
     const files = [...e.target.files].map(file => ({ path: file.webkitRelativePath, file }))
-    if (files.length) choose(files[0].path.split('/')[0], below(files))
+    if (files.length) choose(files[0].path.split('/')[0], stripFolder(files))
   }
   for (const type of ['dragover', 'dragleave', 'drop']) {
     addEventListener(type, e => {

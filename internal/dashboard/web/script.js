@@ -1,10 +1,10 @@
 // Keeps pages up to date. Every page is also readable without JavaScript.
 const root = document.documentElement, live = document.getElementById('live')
-const known = new Map() // the live parts by ID, as the server sent them
-const heard = 12000 // connection timeout in ms; the node sends a heartbeat every five seconds
+const rendered = new Map() // the live parts by ID, as the server sent them
+const timeout = 12000 // connection timeout in ms; the node sends a heartbeat every five seconds
 
-// said returns the HTML of a part without the values that change on every render.
-const said = part => part.outerHTML.replace(/(<time[^>]*>)[^<]*|(name="once") value="[^"]*"/g, '$1$2')
+// comparable returns the HTML of a part without the values that change on every render.
+const comparable = part => part.outerHTML.replace(/(<time[^>]*>)[^<]*|(name="once") value="[^"]*"/g, '$1$2')
 
 // decorate adds the controls that need JavaScript.
 const decorate = part => part.querySelectorAll('.cmd').forEach(c => {
@@ -15,19 +15,19 @@ const decorate = part => part.querySelectorAll('.cmd').forEach(c => {
   b.onclick = () => navigator.clipboard.writeText(text).then(() => { b.textContent = 'copied'; setTimeout(() => { b.textContent = 'copy' }, 1500) })
   c.append(b)
 })
-document.querySelectorAll('[data-live]').forEach(p => known.set(p.id, said(p)))
+document.querySelectorAll('[data-live]').forEach(p => rendered.set(p.id, comparable(p)))
 decorate(document)
 document.querySelectorAll('.keys, .theme, #follow').forEach(e => { e.hidden = false })
 
 // The theme is stored in a cookie so that the server renders it and the page does not flash.
 const themes = document.querySelectorAll('.theme button')
-const paint = t => {
+const applyTheme = t => {
   if (t) root.dataset.theme = t
   else delete root.dataset.theme
   themes.forEach(b => b.setAttribute('aria-pressed', b.value === t))
 }
-paint(root.dataset.theme || '')
-themes.forEach(b => { b.onclick = () => { document.cookie = `kontiki-theme=${b.value};path=/;max-age=31536000;samesite=strict`; paint(b.value) } })
+applyTheme(root.dataset.theme || '')
+themes.forEach(b => { b.onclick = () => { document.cookie = `kontiki-theme=${b.value};path=/;max-age=31536000;samesite=strict`; applyTheme(b.value) } })
 
 addEventListener('keydown', e => {
   if (e.ctrlKey || e.metaKey || e.altKey || e.target.closest('input,textarea,select')) return
@@ -38,64 +38,64 @@ addEventListener('keydown', e => {
 })
 
 // Update relative times in the browser, without a request.
-const ahead = live ? live.dataset.now - Date.now() : 0 // offset of the node's clock
+const clockOffset = live ? live.dataset.now - Date.now() : 0 // offset of the node's clock
 const ago = s => s < 10 ? 'just now' : s < 60 ? `${s | 0} s ago` : s < 3600 ? `${s / 60 | 0} min ago` : s < 86400 ? `${s / 3600 | 0} h ago` : `${s / 86400 | 0} d ago`
 setInterval(() => document.querySelectorAll('time[datetime]').forEach(t => {
-  const now = ago((Date.now() + ahead - Date.parse(t.dateTime)) / 1000)
+  const now = ago((Date.now() + clockOffset - Date.parse(t.dateTime)) / 1000)
   if (/ ago$|^just now$/.test(t.textContent) && t.textContent !== now) t.textContent = now
 }), 10000)
 
-// say shows the connection status in the footer.
-let lost = 0 // when the connection was lost
+// showStatus shows the connection status in the footer.
+let lostAt = 0 // when the connection was lost
 let confirmed = Date.now() // when a node last confirmed what the page shows
-const say = (state, word) => {
+const showStatus = (state, word) => {
   const w = live?.querySelector('[data-word]')
   if (w && w.textContent !== word) { w.className = 'st ' + state; w.textContent = word } // screen readers announce every write
 }
-const answered = doc => {
-  lost = 0
+const connected = doc => {
+  lostAt = 0
   confirmed = Date.now()
   showOffline(false)
   const now = doc?.getElementById('live')
   if (now) {
     live.toggleAttribute('data-stale', now.hasAttribute('data-stale'))
-    live.dataset.pulse = now.dataset.pulse
+    live.dataset.fingerprint = now.dataset.fingerprint
     live.lastElementChild.replaceWith(now.lastElementChild)
-    if (live.hasAttribute('data-stale')) say('unknown', now.querySelector('[data-word]').textContent)
+    if (live.hasAttribute('data-stale')) showStatus('unknown', now.querySelector('[data-word]').textContent)
   }
-  if (paused()) say('none', 'paused')
-  else if (!live.hasAttribute('data-stale')) say('ok', 'live')
+  if (paused()) showStatus('none', 'paused')
+  else if (!live.hasAttribute('data-stale')) showStatus('ok', 'live')
 }
 const paused = () => lines?.dataset.follow && follow?.getAttribute('aria-pressed') === 'false'
-const unanswered = () => {
-  lost ||= Date.now()
-  if (!root.hasAttribute('data-offline')) say('starting', 'reconnecting')
+const disconnected = () => {
+  lostAt ||= Date.now()
+  if (!root.hasAttribute('data-offline')) showStatus('starting', 'reconnecting')
 }
 
-// showOffline shows or hides the banner, and replaces the cluster's verdict while it is not known.
-const verdicts = new Map() // element → its content while online
+// showOffline shows or hides the banner, and replaces the cluster's status while it is not known.
+const statusElements = new Map() // element → its content while online
 const showOffline = on => {
   root.toggleAttribute('data-offline', on)
   document.getElementById('offline').hidden = !on
-  verdicts.forEach((content, e) => e.replaceChildren(...content))
-  verdicts.clear()
+  statusElements.forEach((content, e) => e.replaceChildren(...content))
+  statusElements.clear()
   if (!on) return
-  say('unknown', 'disconnected')
-  for (const e of document.querySelectorAll('#verdict h1, #bar a:has(>.st)')) {
-    verdicts.set(e, [...e.childNodes])
+  showStatus('unknown', 'disconnected')
+  for (const e of document.querySelectorAll('#summary h1, #bar a:has(>.st)')) {
+    statusElements.set(e, [...e.childNodes])
     e.replaceChildren(Object.assign(document.createElement('span'), { className: 'st unknown', textContent: e.matches('h1') ? 'Unknown' : 'unknown' }))
   }
 }
 
 // A connection can hang without an error, and a tab can sleep, so the page goes by the age of its last confirmation.
 const checkAge = () => {
-  const old = Date.now() - confirmed > heard + 3000 || lost && Date.now() - lost > 3000
+  const old = Date.now() - confirmed > timeout + 3000 || lostAt && Date.now() - lostAt > 3000
   if (old && !document.hidden && !root.hasAttribute('data-offline')) showOffline(true)
 }
 if (live) setInterval(checkAge, 1000)
 
 // busy reports whether the user is selecting or editing in a part. Its update is then postponed.
-const typed = e => {
+const edited = e => {
   if (e.options) return e.selectedIndex !== Math.max(0, [...e.options].findIndex(o => o.defaultSelected))
   if (e.type === 'checkbox' || e.type === 'radio') return e.checked !== e.defaultChecked
   return e.type !== 'hidden' && e.value !== e.defaultValue
@@ -103,13 +103,13 @@ const typed = e => {
 const busy = part => {
   const s = getSelection()
   return part.contains(document.activeElement) && document.activeElement.matches('input,select,textarea') || !s.isCollapsed && part.contains(s.anchorNode) ||
-    part.querySelector('details[open],[aria-busy=true]') || [...part.querySelectorAll('input,select,textarea')].some(typed)
+    part.querySelector('details[open],[aria-busy=true]') || [...part.querySelectorAll('input,select,textarea')].some(edited)
 }
 
 let index = 0 // log index of the last event; any node must render at least this state
 const fetchPage = async url => {
   const r = await fetch(url, { headers: { Accept: 'text/html', 'X-Kontiki-Min-Index': index }, signal: AbortSignal.timeout(10000) })
-  const gone = r.status === 404 && (known.size > 1 || lines) // the object was deleted; an error page is not reloaded
+  const gone = r.status === 404 && (rendered.size > 1 || lines) // the object was deleted; an error page is not reloaded
   if (gone || r.redirected && new URL(r.url).pathname === '/sign-in') location.reload()
   if (r.status >= 500) throw new Error(r.status)
   const doc = new DOMParser().parseFromString(await r.text(), 'text/html')
@@ -117,51 +117,51 @@ const fetchPage = async url => {
   return doc
 }
 
-// stops returns the focusable elements of a part.
-const stops = part => [...part.querySelectorAll('a[href],button,summary,[tabindex]')]
+// focusable returns the focusable elements of a part.
+const focusable = part => [...part.querySelectorAll('a[href],button,summary,[tabindex]')]
 
-// renew replaces the parts that have changed with their newly rendered versions.
-let later = false // an update was postponed
-const renew = doc => {
-  later = false
-  for (const [id, was] of known) {
+// update replaces the parts that have changed with their newly rendered versions.
+let postponed = false // an update was postponed
+const update = doc => {
+  postponed = false
+  for (const [id, was] of rendered) {
     const part = document.getElementById(id), now = doc.getElementById(id)
-    if (!part || !now || said(now) === was) continue
-    if (busy(part)) { later = true; continue }
-    const at = stops(part).indexOf(document.activeElement), focus = at >= 0 && document.activeElement.getAttribute('href')
+    if (!part || !now || comparable(now) === was) continue
+    if (busy(part)) { postponed = true; continue }
+    const at = focusable(part).indexOf(document.activeElement), focus = at >= 0 && document.activeElement.getAttribute('href')
     const scrolled = part.querySelector('.log')?.scrollTop
-    known.set(id, said(now))
+    rendered.set(id, comparable(now))
     decorate(now)
     part.replaceWith(now)
-    const next = focus ? now.querySelector(`[href="${CSS.escape(focus)}"]`) : stops(now)[at]
+    const next = focus ? now.querySelector(`[href="${CSS.escape(focus)}"]`) : focusable(now)[at]
     next?.focus({ preventScroll: true })
     if (scrolled) now.querySelector('.log').scrollTop = scrolled
   }
-  if (grows) grow(doc)
-  answered(doc)
+  if (deploymentLog) appendLog(doc)
+  connected(doc)
 }
 
 // A growing list is fetched from its cursor, and new items are appended.
-const grows = document.getElementById('grows')
-const here = () => {
+const deploymentLog = document.getElementById('deployment-log')
+const pageURL = () => {
   const u = new URL(location)
-  if (grows) u.searchParams.set('cursor', grows.dataset.cursor)
+  if (deploymentLog) u.searchParams.set('cursor', deploymentLog.dataset.cursor)
   return u
 }
-const grow = doc => {
-  const more = doc.getElementById('grows'), atEnd = scrollY && innerHeight + scrollY >= document.body.scrollHeight - 80
+const appendLog = doc => {
+  const more = doc.getElementById('deployment-log'), atEnd = scrollY && innerHeight + scrollY >= document.body.scrollHeight - 80
   if (!more) return
-  grows.append(...more.children)
-  grows.dataset.cursor = more.dataset.cursor
-  if (grows.children.length) document.getElementById('no-lines')?.remove()
-  while (grows.children.length > 5000) grows.firstElementChild.remove()
+  deploymentLog.append(...more.children)
+  deploymentLog.dataset.cursor = more.dataset.cursor
+  if (deploymentLog.children.length) document.getElementById('no-lines')?.remove()
+  while (deploymentLog.children.length > 5000) deploymentLog.firstElementChild.remove()
   if (atEnd) scrollTo(0, document.body.scrollHeight)
 }
 
-// soon returns a function that schedules work, one run at a time. A deployment's phases follow each other quickly, so a few runs may
+// throttle returns a function that schedules work, one run at a time. A deployment's phases follow each other quickly, so a few runs may
 // be back to back. Under sustained calls the delay grows with the duration of a run, so that many open pages do not overload a busy
 // cluster. Without calls, work runs again after idle() milliseconds.
-const soon = (work, pause, idle) => {
+const throttle = (work, pause, idle) => {
   let timer, due = Infinity, began = 0, took = 0, close = 0, runs = false, again = false
   const run = async () => {
     if (document.hidden) { document.addEventListener('visibilitychange', call, { once: true }); return }
@@ -169,11 +169,11 @@ const soon = (work, pause, idle) => {
     again = false
     close = Date.now() - began < took + 1000 ? close + 1 : 0
     began = Date.now()
-    try { await work() } catch { unanswered() }
+    try { await work() } catch { disconnected() }
     took = Date.now() - began
     runs = false
     if (again) call()
-    else wait(lost ? 1000 : idle())
+    else wait(lostAt ? 1000 : idle())
   }
   const wait = ms => {
     if (due <= Date.now() + ms) return
@@ -188,13 +188,13 @@ const soon = (work, pause, idle) => {
 
 // listen follows an event stream from a given position, and reconnects to any node. Hidden tabs close their connection, because
 // browsers limit connections per host.
-const listen = (url, name, from, types, changed, pulse) => {
+const listen = (url, name, from, types, changed, heartbeat) => {
   let last = from, source, timer
   const close = () => { clearTimeout(timer); source?.close() }
-  const failed = () => { unanswered(); changed() }
+  const failed = () => { disconnected(); changed() }
   const alive = () => {
     clearTimeout(timer)
-    if (pulse) timer = setTimeout(() => { failed(); open() }, heard)
+    if (heartbeat) timer = setTimeout(() => { failed(); open() }, timeout)
   }
   const open = () => {
     close()
@@ -203,9 +203,9 @@ const listen = (url, name, from, types, changed, pulse) => {
     if (last) u.searchParams.set(name, last)
     source = new EventSource(u)
     alive()
-    source.onopen = () => { if (lost) changed() }
+    source.onopen = () => { if (lostAt) changed() }
     for (const t of types) source.addEventListener(t, e => { last = e.lastEventId || last; alive(); changed(last) })
-    if (pulse) source.addEventListener('pulse', e => { alive(); pulse(JSON.parse(e.data)) })
+    if (heartbeat) source.addEventListener('pulse', e => { alive(); heartbeat(JSON.parse(e.data)) })
     source.onerror = () => {
       failed()
       if (source.readyState === EventSource.CLOSED) { clearTimeout(timer); timer = setTimeout(open, 1000) }
@@ -219,15 +219,15 @@ const listen = (url, name, from, types, changed, pulse) => {
 
 // Submit forms in the background, so that an error appears next to the form and the input is kept.
 document.addEventListener('submit', async e => {
-  const form = e.target.closest('form[data-act]'), button = e.submitter
+  const form = e.target.closest('form[data-submit]'), button = e.submitter
   if (!form || e.defaultPrevented) return
   e.preventDefault()
-  if (form.dataset.sends) return
-  form.dataset.sends = 'now'
+  if (form.dataset.sending) return
+  form.dataset.sending = 'now'
   button?.setAttribute('aria-busy', 'true')
-  const say = text => {
+  const showError = text => {
     const p = form.querySelector('.problem') || form.appendChild(document.createElement('p'))
-    p.className = 'problem say'
+    p.className = 'problem message'
     p.setAttribute('role', 'alert')
     p.textContent = text
   }
@@ -235,11 +235,11 @@ document.addEventListener('submit', async e => {
     const data = new FormData(form, button), body = form.enctype === 'multipart/form-data' ? data : new URLSearchParams(data)
     const r = await fetch(form.action, { method: 'POST', body, headers: { Accept: 'text/html' } })
     const doc = new DOMParser().parseFromString(await r.text(), 'text/html')
-    const made = doc.getElementById('made'), part = form.closest('[data-part]'), now = part && doc.getElementById(part.id)
-    if (r.ok && made) { // a value that is shown only once, such as a secret
-      decorate(made)
-      form.replaceWith(made)
-      made.focus()
+    const created = doc.getElementById('created'), part = form.closest('[data-part]'), now = part && doc.getElementById(part.id)
+    if (r.ok && created) { // a value that is shown only once, such as a secret
+      decorate(created)
+      form.replaceWith(created)
+      created.focus()
     } else if (now && !r.redirected) { // a one-time value, or the form with its validation errors
       decorate(now)
       part.replaceWith(now)
@@ -247,26 +247,26 @@ document.addEventListener('submit', async e => {
     } else if (r.ok) location.assign(r.url)
     else {
       if (r.status < 500 && form.elements.once) form.elements.once.value += '+' // rejected: the next attempt needs a new idempotency key
-      say(doc.getElementById('problem')?.textContent || 'The request failed with status ' + r.status + '.')
+      showError(doc.getElementById('problem')?.textContent || 'The request failed with status ' + r.status + '.')
     }
   } catch {
-    say('No response from the cluster. The change may have been applied: check before you retry.')
+    showError('No response from the cluster. The change may have been applied: check before you retry.')
   }
-  delete form.dataset.sends
+  delete form.dataset.sending
   button?.removeAttribute('aria-busy')
 })
 
 const lines = document.getElementById('lines'), follow = document.getElementById('follow')
 if (live && !lines?.dataset.follow) {
-  const every = document.body.dataset.every * 1000 || 2 ** 31 - 1
-  const work = soon(async () => renew(await fetchPage(here())), 50, () => document.querySelector('.steps .now') ? 1000 : later ? 5000 : every)
+  const every = document.body.dataset.refresh * 1000 || 2 ** 31 - 1
+  const work = throttle(async () => update(await fetchPage(pageURL())), 50, () => document.querySelector('.steps .now') ? 1000 : postponed ? 5000 : every)
   const changed = at => { index = at || index; work() }
   listen(document.body.dataset.events, 'since', '', ['event', 'progress', 'end'], changed, now => {
-    if (lost || now.pulse !== live.dataset.pulse) return changed()
+    if (lostAt || now.pulse !== live.dataset.fingerprint) return changed()
     live.querySelector('time').textContent = now.as_of
-    answered()
+    connected()
   })
-  answered()
+  connected()
 }
 
 // Logs: the stream signals new lines, and the server renders them from the cursor.
@@ -274,11 +274,11 @@ if (lines?.dataset.follow && follow) {
   const keep = 5000
   let stop
   const follows = () => follow.getAttribute('aria-pressed') === 'true'
-  const more = soon(async () => {
+  const more = throttle(async () => {
     const u = new URL(location)
     u.searchParams.set('cursor', lines.dataset.cursor)
     const doc = await fetchPage(u), found = doc.getElementById('lines')
-    if (!found || !follows()) return renew(doc) // the cluster's status stays current while the log is paused
+    if (!found || !follows()) return update(doc) // the cluster's status stays current while the log is paused
     const atEnd = innerHeight + scrollY >= document.body.scrollHeight - 80
     lines.append(...found.querySelectorAll('li'))
     if (lines.children.length) document.getElementById('no-lines')?.remove()
@@ -286,14 +286,14 @@ if (lines?.dataset.follow && follow) {
     lines.dataset.cursor = found.dataset.cursor
     if (!found.dataset.follow) more() // more lines remain than one request scans
     if (atEnd) scrollTo(0, document.body.scrollHeight)
-    renew(doc)
+    update(doc)
   }, 250, () => 10000)
   const toggle = on => {
     follow.setAttribute('aria-pressed', on)
     follow.textContent = on ? 'Following' : 'Follow'
     if (on) stop = listen(lines.dataset.follow, 'cursor', lines.dataset.cursor, ['log'], more)
     else stop()
-    if (!root.hasAttribute('data-offline')) say(on ? 'ok' : 'none', on ? 'live' : 'paused')
+    if (!root.hasAttribute('data-offline')) showStatus(on ? 'ok' : 'none', on ? 'live' : 'paused')
   }
   follow.onclick = () => toggle(!follows())
   toggle(true)

@@ -19,12 +19,12 @@ type hookPart struct {
 }
 
 // readHook reads the project's webhook, if it has one.
-func (v *visit) readHook(p *projectPage) error {
+func (v *request) readHook(p *projectPage) error {
 	if p.Project.Hook == nil {
 		return nil
 	}
 	var found api.Hook
-	err := v.ask.get(projectPath(v)+"/hook", nil, &found)
+	err := v.api.get(projectPath(v)+"/hook", nil, &found)
 	if errs.CodeOf(err) == errs.NotFound { // removed in the meantime
 		return nil
 	}
@@ -37,12 +37,12 @@ func (v *visit) readHook(p *projectPage) error {
 }
 
 // hookURL returns a webhook's URL on the API domain or, without one, on the dashboard's host.
-func (v *visit) hookURL(path string) (address string, public bool) {
-	if host := v.around.settings.APIDomain; host != "" {
-		return strings.TrimSuffix(withPort("https", host, v.around.settings.HTTPSPort, 443), "/") + path, true
+func (v *request) hookURL(path string) (address string, public bool) {
+	if host := v.layout.settings.APIDomain; host != "" {
+		return strings.TrimSuffix(withPort("https", host, v.layout.settings.HTTPSPort, 443), "/") + path, true
 	}
 	u := url.URL{Scheme: "http", Host: v.Host, Path: path}
-	if encrypted(v.Request) {
+	if isHTTPS(v.Request) {
 		u.Scheme = "https"
 	}
 	return u.String(), false
@@ -53,11 +53,11 @@ func (h hookPart) Repository() string {
 	return strings.TrimSuffix(strings.TrimPrefix(h.Git.URL, "https://"), ".git")
 }
 
-func setHook(v *visit) (string, error) {
-	in := api.HookSet{Git: fsm.Git{URL: strings.TrimSpace(v.PostForm.Get("url")), Credential: v.PostForm.Get("credential")}, Branches: listed(v.PostForm.Get("branches")),
+func setHook(v *request) (string, error) {
+	in := api.HookSet{Git: fsm.Git{URL: strings.TrimSpace(v.PostForm.Get("url")), Credential: v.PostForm.Get("credential")}, Branches: splitList(v.PostForm.Get("branches")),
 		Environment: strings.TrimSpace(v.PostForm.Get("environment"))}
 	var made api.HookCreated
-	if err := v.ask.send(http.MethodPut, projectPath(v)+"/hook", nil, in, &made); err != nil {
+	if err := v.api.send(http.MethodPut, projectPath(v)+"/hook", nil, in, &made); err != nil {
 		return "", err
 	}
 	return "", v.redisplay(func(p *projectPage) {
@@ -67,6 +67,6 @@ func setHook(v *visit) (string, error) {
 	})
 }
 
-func removeHook(v *visit) (string, error) {
-	return pageOf(v), v.ask.send(http.MethodDelete, projectPath(v)+"/hook", nil, nil, nil)
+func removeHook(v *request) (string, error) {
+	return projectURL(v), v.api.send(http.MethodDelete, projectPath(v)+"/hook", nil, nil, nil)
 }

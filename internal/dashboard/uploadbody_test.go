@@ -39,7 +39,7 @@ func (s *slowly) Read(p []byte) (int, error) {
 func TestAnUploadMayTakeLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := &timed{ResponseRecorder: httptest.NewRecorder()}
-		body := &longBody{ReadCloser: io.NopCloser(&slowly{conn: conn, left: 100}), conn: http.NewResponseController(conn)}
+		body := &uploadBody{ReadCloser: io.NopCloser(&slowly{conn: conn, left: 100}), conn: http.NewResponseController(conn)}
 		if b, err := io.ReadAll(body); len(b) != 100 || err != nil {
 			t.Errorf("%d bytes came within half an hour: %v", len(b), err)
 		}
@@ -47,8 +47,8 @@ func TestAnUploadMayTakeLong(t *testing.T) {
 			t.Errorf("at its end the deadlines are %v and %v", conn.read, conn.write)
 		}
 		began := time.Now()
-		refused := &longBody{ReadCloser: io.NopCloser(&slowly{conn: conn, left: 100}), conn: http.NewResponseController(conn)}
-		if refused.rest(); time.Since(began) > time.Minute {
+		refused := &uploadBody{ReadCloser: io.NopCloser(&slowly{conn: conn, left: 100}), conn: http.NewResponseController(conn)}
+		if refused.drain(); time.Since(began) > time.Minute {
 			t.Errorf("what nobody wants was read for %v", time.Since(began))
 		}
 	})
