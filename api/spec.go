@@ -36,6 +36,8 @@ type Spec struct {
 	Edge *EdgeSpec `json:"edge,omitempty"`
 	// Network attaches the container to the project network. It replaces the project file's value as a whole.
 	Network *fsm.Network `json:"network,omitempty"`
+	// Compose deploys the source as a Compose application. Empty fields fall back to the project file's.
+	Compose *fsm.ComposeOptions `json:"compose,omitempty"`
 }
 
 // EdgeSpec configures how the ingress handles requests; see fsm.Edge. An empty list clears the project file's value.
@@ -82,6 +84,9 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
 	set(&base.Network, s.Network)
+	if s.Compose != nil {
+		overCompose(&base.Compose, *s.Compose)
+	}
 	c := &base.Container
 	set(&c.Port, s.Port)
 	set(&c.Resources, s.Resources)
@@ -171,6 +176,16 @@ func (s Spec) overBuild(base *fsm.Build) {
 		return
 	}
 	set(base, s.Build)
+}
+
+func overCompose(base *fsm.ComposeOptions, c fsm.ComposeOptions) {
+	if len(c.Files) > 0 {
+		base.Files = c.Files
+	}
+	if len(c.Profiles) > 0 {
+		base.Profiles = c.Profiles
+	}
+	base.Route = cmp.Or(c.Route, base.Route)
 }
 
 func set[T any](to, from *T) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"kontiki/internal/config"
 )
@@ -23,22 +24,30 @@ type configCheckCmd struct {
 func newConfigCheck(a *app) *cobra.Command {
 	k := &configCheckCmd{app: a}
 	c := &cobra.Command{
-		Use: "check [folder | file]", Short: "Validate a project file and show its settings", Args: cobra.MaximumNArgs(1),
+		Use: "check [folder | file]", Short: "Validate a project file or a compose file and show its settings", Args: cobra.MaximumNArgs(1),
 		Long: `Reads a project file as kontiki deploy would, and shows its settings. Specify the file, or a folder that contains kontiki.yaml (default: the
-current folder). Only the names of environment variables are shown. The cluster is not contacted.`,
-		Example: "  kontiki config check ./app --environment staging",
-		RunE: func(_ *cobra.Command, args []string) error {
+current folder). Only the names of environment variables are shown. The cluster is not contacted.
+
+For a Compose application it shows the services and how their settings are adapted. Pass the variables that the project has on the cluster
+with --env or --env-file.`,
+		Example: "  kontiki config check ./app --environment staging\n  kontiki config check . -f compose.yaml -f compose.prod.yaml --env DB_PASSWORD=x",
+		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				args = []string{"."}
 			}
-			return k.run(args[0])
+			return k.run(c.Flags(), args[0])
 		},
 	}
 	c.Flags().StringVar(&k.environment, "environment", "", "apply the overlay of this environment")
+	addFieldFlags(c.Flags(), "compose.")
+	addFieldFlags(c.Flags(), "env")
 	return c
 }
 
-func (k *configCheckCmd) run(path string) error {
+func (k *configCheckCmd) run(flags *pflag.FlagSet, path string) error {
+	if done, err := k.runCompose(flags, path); done || err != nil {
+		return err
+	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		if path, err = config.FindProjectFile(path); err != nil {
 			return configError(err)

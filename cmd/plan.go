@@ -74,5 +74,11 @@ func describeContent(c upload.Content) plantext.Content {
 		out.Warnings = append(out.Warnings, about)
 	}
 	out.Warnings = append(out.Warnings, c.Warnings...)
+	if c.App != nil {
+		out.Notes = c.App.Notes
+		for _, s := range c.App.Services {
+			out.Services = append(out.Services, s.Name+": "+strings.Join(s.Details(), "; "))
+		}
+	}
 	return out
 }

@@ -18,6 +18,8 @@ type Spec struct {
 	RollbackWindow Millis    `json:"rollback_window,omitempty"` // measured from going live; 0 disables automatic rollback
 	Edge           Edge      `json:"edge,omitzero" level:"5"`
 	Network        Network   `json:"network,omitzero" level:"8"`
+	// Compose selects the application in the source. A service's own settings are in Container.Compose.
+	Compose ComposeOptions `json:"compose,omitzero" level:"8"`
 }
 
 // Sealed is a value encrypted with the key named by Key, which every node holds. The value is omitted from JSON.
@@ -92,6 +94,8 @@ type Build struct {
 	Output     string            `json:"output,omitempty"`     // directory of the tree that is the static site
 	// SSH is the name of a stored key that build steps may use with RUN --mount=type=ssh.
 	SSH string `json:"ssh,omitempty" level:"3"`
+	// Context is the folder of the tree that a service is built from. Dockerfile is still relative to the tree's root.
+	Context string `json:"context,omitempty" level:"8"`
 }
 
 // HealthType is how the health of a container is checked.

@@ -77,7 +77,7 @@ func (s Spec) Validate() error { return s.validateAt(LevelNewest) }
 
 // validateAt is like Validate, with the rules of the given level.
 func (s Spec) validateAt(level Level) error {
-	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.Edge.validate, s.validateRelease, s.validateCompose, s.Network.Validate,
+	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.Edge.validate, s.validateRelease, s.validateCompose, s.Network.Validate, s.Compose.validate,
 		func() error { return checkEnv(s.Env, level) }, func() error { return checkDomains(s.Domains) }, func() error { return s.Container.checkMemory(level) }} {
 		if err := check(); err != nil {
 			return err
@@ -237,7 +237,7 @@ func mountable(p string) bool {
 }
 
 func (b Build) validate() error {
-	for _, x := range []struct{ field, path string }{{"build.dockerfile", b.Dockerfile}, {"build.output", b.Output}} {
+	for _, x := range []struct{ field, path string }{{"build.dockerfile", b.Dockerfile}, {"build.output", b.Output}, {"build.context", b.Context}} {
 		if x.path != "" && (!fs.ValidPath(x.path) || len(x.path) > maxPath || !Printable(x.path)) {
 			return invalid(x.field, "%q is not a valid path in the source", clip(x.path)).
 				WithHint("use a path relative to the source's root, without . or .., such as deploy/Dockerfile")

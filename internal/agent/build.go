@@ -33,6 +33,9 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 		return fsm.StepReport{}, fmt.Errorf("open the source archive: %w", err)
 	}
 	defer archive.Close()
+	if st.d.IsChild() {
+		return st.buildService(ctx, archive)
+	}
 	found, err := st.a.cfg.Apps.Sources.Inspect(ctx, archive, st.d)
 	if err != nil {
 		return fsm.StepReport{}, fmt.Errorf("inspect the source: %w", err)
@@ -40,7 +43,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	for _, w := range found.Warnings {
 		st.log.line("info", "warning: "+w)
 	}
-	if found.Kind == fsm.ArtifactImage && st.early() {
+	if (found.Kind == fsm.ArtifactImage || found.Declare != nil) && st.early() {
 		return fsm.StepReport{}, errDeferred
 	}
 	if err := st.requireLevel(found.Requires); err != nil { // a retry may build on any node
@@ -57,9 +60,14 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 			return fsm.StepReport{}, err
 		}
 	}
-	if found.Kind == fsm.ArtifactImage {
+	switch {
+	case found.Declare != nil:
+		var warnings []string
+		warnings, err = st.declareServices(ctx, found.Declare, &report)
+		found.Warnings = append(found.Warnings, warnings...)
+	case found.Kind == fsm.ArtifactImage:
 		err = st.buildImage(ctx, archive, spec, found.Env, &report)
-	} else {
+	default:
 		err = st.buildSite(ctx, archive, found, spec.Build.Output, &report)
 	}
 	if err != nil {
@@ -143,7 +151,7 @@ func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, en
 	}
 	src := st.d.Source
 	b := engine.Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
-		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, src.Format, w) }}
+		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, st.d, w) }}
 	if p := st.a.cfg.Replica.State().Project(st.d.Project); p != nil {
 		b.ProjectIndex = p.CreateIndex
 	}

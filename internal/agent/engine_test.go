@@ -119,7 +119,7 @@ func (a apps) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (f Ins
 }
 
 // Context implements Sources.
-func (a apps) Context(ctx context.Context, archive *os.File, _ string, w io.Writer) error {
+func (a apps) Context(ctx context.Context, archive *os.File, _ *fsm.Deployment, w io.Writer) error {
 	if err := a.d.call(ctx, "Sources.Context", func() {}); err != nil {
 		return err
 	}

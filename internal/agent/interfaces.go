@@ -153,6 +153,8 @@ type Inspection struct {
 	Warnings []string
 	// Site is the result of Sites.Manifest for a static tree, if the inspection has already produced it.
 	Site *Manifest
+	// Declare is set if the tree is a Compose application. Kind is then empty.
+	Declare Declare
 }
 
 // Sources fetches and reads deployment sources.
@@ -162,8 +164,8 @@ type Sources interface {
 	// Inspect determines what a source archive builds: an image if it has a Dockerfile, a site if it has index.html or
 	// an output directory. Otherwise it returns errs.NoIndex with the names that it searched for.
 	Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (Inspection, error)
-	// Context writes the archive's tree as an uncompressed tar, for use as a build context.
-	Context(ctx context.Context, archive *os.File, format string, w io.Writer) error
+	// Context writes the archive's tree, or the folder that a service is built from, as an uncompressed tar for use as a build context.
+	Context(ctx context.Context, archive *os.File, d *fsm.Deployment, w io.Writer) error
 }
 
 // Peers fetches images from other nodes.

@@ -1,9 +1,11 @@
 package build
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 
 	"kontiki/api"
@@ -19,13 +21,25 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 	}
 	d := &fsm.Deployment{}
 	d.Environment, d.Spec, d.Source.Format = in.Environment, in.Spec.WithDefaults(), string(format)
+	variables := in.Spec.Env
 	in.Spec.Env = nil
 	if d.Requested, err = json.Marshal(in.Spec); err != nil {
 		return fmt.Errorf("encode the spec: %w", err)
 	}
 	// Only the cluster can decide which credentials a project file may use.
-	_, err = Sources{approved: func(string, string) bool { return true }}.Inspect(ctx, archive, d)
-	return err
+	s := Sources{approved: func(string, string) bool { return true }}
+	found, err := s.Inspect(ctx, archive, d)
+	if err != nil || found.Declare == nil {
+		return err
+	}
+	survey, err := source.SurveyArchive(ctx, archive, format, source.DefaultLimits)
+	if err != nil {
+		return err
+	}
+	all := map[string]string{}
+	maps.Copy(all, found.Env)
+	maps.Copy(all, variables)
+	return application{s, archive, survey, d, *cmp.Or(found.Spec, &d.Spec)}.check(ctx, all)
 }
 
 // CheckHead rejects an upload that does not start like an archive in a format that every node at the level can read.

@@ -77,7 +77,7 @@ func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	if err != nil {
 		return agent.Inspection{}, err
 	}
-	found, build := agent.Inspection{}, d.Spec.Build
+	found, spec := agent.Inspection{}, d.Spec
 	if len(d.Requested) > 0 {
 		if found, err = s.withProject(survey.Project, d); err == nil {
 			err = cmp.Or(s.checkCredential(found, d), s.checkDomains(found, d))
@@ -86,8 +86,20 @@ func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 			return agent.Inspection{}, err
 		}
 		if found.Spec != nil {
-			build = found.Spec.Build
+			spec = *found.Spec
 		}
+	}
+	if compose, err := s.isCompose(survey, spec, d); err != nil {
+		return agent.Inspection{}, err
+	} else if compose {
+		app := application{s, archive, survey, d, spec}
+		found.Declare, found.Requires = app.declare, agent.RequiredLevel{What: "compose files", Level: fsm.Level8}
+		found.Warnings = append(s.removals(found, d, api.ChangeVolume), lfsWarnings(survey, nil, d)...)
+		return found, nil
+	}
+	build := spec.Build
+	if unused := source.UnusedCompose(survey.ComposeFiles()); unused != "" {
+		found.Warnings = []string{unused}
 	}
 	kind, err := survey.Decide(build.Dockerfile, build.Output)
 	if err != nil {
@@ -95,7 +107,7 @@ func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	}
 	if kind == source.KindImage {
 		found.Kind, found.Requires = fsm.ArtifactImage, requiredLevel(survey.Later())
-		found.Warnings = append(s.removals(found, d), lfsWarnings(survey, nil, d)...)
+		found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, nil, d), found.Warnings)
 		return found, nil
 	}
 	site, err := survey.Site(ctx, build.Output)
@@ -103,7 +115,7 @@ func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 		return agent.Inspection{}, err
 	}
 	found.Kind, found.Site = fsm.ArtifactStatic, ManifestOf(site)
-	found.Warnings = append(s.removals(found, d), lfsWarnings(survey, &site, d)...)
+	found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, &site, d), found.Warnings)
 	if message := survey.Unbuilt(build.Output); message != "" {
 		found.Warnings = append(found.Warnings, message)
 	}
@@ -159,7 +171,8 @@ func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, 
 }
 
 // removals returns warnings about what the deployment removes from its project, now that its project file has been read.
-func (s Sources) removals(found agent.Inspection, d *fsm.Deployment) []string {
+// It omits the kinds of change in unknown.
+func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...api.ChangeKind) []string {
 	if s.state == nil || len(d.Requested) == 0 {
 		return nil
 	}
@@ -172,7 +185,7 @@ func (s Sources) removals(found agent.Inspection, d *fsm.Deployment) []string {
 		next.Spec = *found.Spec
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
 	}
-	changes := plantext.Changes(s.state(), &next)
+	changes := plantext.Changes(s.state(), &next, unknown...)
 	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess} // first, because the deployment stores only the beginning of the list
 	slices.SortStableFunc(changes, func(a, b api.PlanChange) int { return slices.Index(urgent, b.Kind) - slices.Index(urgent, a.Kind) })
 	return plantext.Warnings(changes)
@@ -196,8 +209,12 @@ func (s Sources) checkCredential(found agent.Inspection, d *fsm.Deployment) erro
 }
 
 // Context implements agent.Sources.
-func (s Sources) Context(ctx context.Context, archive *os.File, format string, w io.Writer) error {
-	return source.Context(ctx, archive, source.Format(format), w)
+func (s Sources) Context(ctx context.Context, archive *os.File, d *fsm.Deployment, w io.Writer) error {
+	format, build := source.Format(d.Source.Format), d.Spec.Build
+	if d.IsChild() {
+		return source.ServiceContext(ctx, archive, format, source.BuildPaths{Context: build.Context, Dockerfile: build.Dockerfile}, build.DockerfileInContext(), w)
+	}
+	return source.Context(ctx, archive, format, w)
 }
 
 // checkDomains applies the API's checks to the domains of a project file.

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"regexp"
 	"slices"
@@ -23,6 +24,16 @@ var (
 // and ${OTHER}. A bare NAME takes its value from lookup. warn is called for likely mistakes. Errors name the file and
 // line but never quote the line, which may contain a secret.
 func ParseEnvFile(file string, content []byte, lookup func(name string) (string, bool), warn func(string)) (map[string]string, error) {
+	return parseEnvFile(file, content, lookup, warn, true)
+}
+
+// ParseComposeEnvFile is like ParseEnvFile, but as lenient as Docker Compose: it accepts any name, and skips a bare NAME that lookup
+// does not have.
+func ParseComposeEnvFile(file string, content []byte, lookup func(name string) (string, bool), warn func(string)) (map[string]string, error) {
+	return parseEnvFile(file, content, lookup, warn, false)
+}
+
+func parseEnvFile(file string, content []byte, lookup func(name string) (string, bool), warn func(string), strict bool) (map[string]string, error) {
 	content, err := textfile.Decode(file, content)
 	if err != nil {
 		return nil, err
@@ -36,18 +47,21 @@ func ParseEnvFile(file string, content []byte, lookup func(name string) (string,
 		return value, ok
 	}
 	env, blank, err := parseQuietly(append(content, '\n'), look)
+	if errors.Is(err, errEnvTooLarge) {
+		return nil, bad(file, 1, "", "use fewer references to other variables", "%v", err)
+	}
 	if err != nil {
 		return nil, badEnvLine(file, content, look, err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
-		if err := checkVariable(name); err != nil {
+		if err := checkVariable(name); err != nil && strict {
 			at := max(0, bytes.Index(content, []byte(name)))
 			return nil, inFile(file, content[:at], err)
 		}
 	}
 	for _, at := range nameAlone.FindAllSubmatchIndex(content, -1) {
 		name := string(content[at[2]:at[3]])
-		if !missed[name] {
+		if !missed[name] || !strict {
 			continue
 		}
 		if _, err := fromEnvironment(name, "", false, lookup); err != nil {

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"os"
 	"sync"
@@ -34,13 +35,40 @@ func (q *quiet) Write(line []byte) (int, error) {
 	return q.on.Write(line)
 }
 
+// Limits on the references to other variables in an env file.
+const (
+	maxReferences = 100     // per line
+	maxExpansion  = 4 << 20 // bytes in all
+)
+
+var errEnvTooLarge = errors.New("the file's variables expand to too much text")
+
 // parseQuietly parses an env file without logging. blank reports whether a value refers to a variable that is not set
 // at that point.
 func parseQuietly(content []byte, lookup dotenv.LookupFn) (env map[string]string, blank bool, err error) {
 	library.mu.Lock()
 	defer library.mu.Unlock()
 	library.kept.Store(false)
-	env, err = dotenv.ParseWithLookup(bytes.NewReader(content), lookup)
+	for line := range bytes.Lines(content) {
+		if bytes.Count(line, []byte("${")) > maxReferences { // the library takes quadratic time in them
+			return nil, false, errEnvTooLarge
+		}
+	}
+	env, expanded := map[string]string{}, 0
+	// Values that refer to earlier ones can double in size with each line.
+	err = dotenv.ParseWithFormat(bytes.NewReader(content), "", env, func(name string) (string, bool) {
+		value, ok := lookup(name)
+		if expanded += len(value) + len(env[name]); expanded > maxExpansion {
+			return "", true
+		}
+		return value, ok
+	}, dotenv.DotEnv)
+	if expanded > maxExpansion {
+		return nil, false, errEnvTooLarge
+	}
+	if err != nil {
+		err = errors.Unwrap(err) // removes the empty file name
+	}
 	blank = library.kept.Load()
 	return env, blank, err
 }

@@ -137,7 +137,7 @@ var fromCaller = &item{form: empty}
 // merged.
 func lengthen(file string, k *key, e *entry, at string) error {
 	switch {
-	case (k.name == "image" || k.name == "git") && e.value.form == scalar:
+	case (k.name == "image" || k.name == "git") && e.value.form == scalar, k.name == keyCompose && (e.value.form == scalar || e.value.form == list):
 		name := k.keys[0].name
 		e.value = &item{form: mapping, line: e.line, entries: []entry{{name, e.value.line, e.value}}}
 	case (k.name == "env" || k.name == "args") && e.value.form == list:
@@ -232,6 +232,8 @@ func (p *Project) check(file string, root *item) error {
 	switch {
 	case p.Git != nil && p.Image != nil:
 		return bad(file, root.get("image").line, "image", "keep one of the two", "git and image cannot both be set")
+	case p.Image != nil && p.Spec.Compose != nil:
+		return bad(file, root.get("image").line, "image", "keep one of the two", "compose and image cannot both be set")
 	case p.Git != nil && p.Git.URL == "":
 		return bad(file, root.get("git").line, "git.url", "set the repository's URL", "is missing")
 	case p.Image != nil && p.Image.Reference == "":

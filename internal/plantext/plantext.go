@@ -33,6 +33,8 @@ type Content struct {
 	Upload   string   // summary of the upload, such as "3 files, 1.2 KiB"
 	Left     []string // env files, which are not uploaded
 	Warnings []string // about the files
+	Services []string // of a Compose application, one line each
+	Notes    []string // how its settings are adapted
 }
 
 // lines collects the lines of a plan.
@@ -142,7 +144,13 @@ func planSource(b *lines, plan api.Plan, content Content) {
 	for _, w := range content.Warnings {
 		b.add(Warning, "%s", w)
 	}
-	if content.Image == nil && plan.Kind == fsm.ArtifactImage {
+	for _, note := range content.Notes {
+		b.add(Note, "%s", note)
+	}
+	for _, service := range content.Services {
+		b.add(New, "service %s", service)
+	}
+	if content.Image == nil && len(content.Services) == 0 && plan.Kind == fsm.ArtifactImage {
 		b.add(New, "build an image from it")
 	}
 }

@@ -13,29 +13,19 @@ import (
 // not apply .dockerignore: the builder does that, because it knows which file is the Dockerfile. Context returns the
 // errors of Walk and of w.
 func Context(ctx context.Context, file *os.File, format Format, w io.Writer) error {
-	limits := DefaultLimits
-	limits.Links = true
-	s, err := SurveyArchive(ctx, file, format, limits)
+	return writeContext(ctx, file, format, w, func(name string) (string, bool) { return name, true })
+}
+
+// writeContext writes the paths of the tree that rename accepts, under the names that it returns.
+func writeContext(ctx context.Context, file *os.File, format Format, w io.Writer, rename func(string) (string, bool)) error {
+	s, err := SurveyArchive(ctx, file, format, DefaultLimits)
 	if err != nil {
 		return err
 	}
 	c := contextWriter{out: tar.NewWriter(w), buf: make([]byte, copySize)}
-	rules := s.ignores.sieve()
-	err = Walk(ctx, file, format, limits, func(e Entry, r io.Reader) error {
-		if e.Same != "" {
-			return nil // already written together with the link's target
-		}
-		for _, at := range append([]string{e.Name}, s.same[e.Name]...) {
-			name, ok := under(s.Root, at)
-			if !ok || rules.isIgnored(name, e.Dir) {
-				continue
-			}
-			if err := c.entry(name, e, r); err != nil {
-				return fmt.Errorf("write the build context: %w", err)
-			}
-			if e.Same == "" {
-				e.Same = name // store the content once; further names are hard links
-			}
+	err = s.walkTree(ctx, file, format, rename, func(name string, e Entry, r io.Reader) error {
+		if err := c.entry(name, e, r); err != nil {
+			return fmt.Errorf("write the build context: %w", err)
 		}
 		return nil
 	})
@@ -46,6 +36,35 @@ func Context(ctx context.Context, file *os.File, format Format, w io.Writer) err
 		return fmt.Errorf("write the build context: %w", err)
 	}
 	return nil
+}
+
+// walkTree calls fn for each entry of the tree that is not ignored and that rename accepts. The Same field of an entry is a name that
+// was passed to fn earlier.
+func (s Survey) walkTree(ctx context.Context, file *os.File, format Format, rename func(string) (string, bool), fn func(string, Entry, io.Reader) error) error {
+	limits := DefaultLimits
+	limits.Links = true
+	rules := s.ignores.sieve()
+	return Walk(ctx, file, format, limits, func(e Entry, r io.Reader) error {
+		if e.Same != "" {
+			return nil // already visited together with the link's target
+		}
+		for _, at := range append([]string{e.Name}, s.same[e.Name]...) {
+			name, ok := under(s.Root, at)
+			if !ok || rules.isIgnored(name, e.Dir) {
+				continue
+			}
+			if name, ok = rename(name); !ok {
+				continue
+			}
+			if err := fn(name, e, r); err != nil {
+				return err
+			}
+			if e.Same == "" {
+				e.Same = name // store the content once; further names are hard links
+			}
+		}
+		return nil
+	})
 }
 
 type contextWriter struct {

@@ -167,15 +167,21 @@ func trimSpaces(line string) string {
 
 // match reports whether a path is excluded, assuming that its parents are not.
 func (all ignores) match(name string, dir bool) bool {
+	r := all.lastMatch(name, dir)
+	return r != nil && !r.negate
+}
+
+// lastMatch returns the rule that decides about a path, or nil.
+func (all ignores) lastMatch(name string, dir bool) *rule {
 	if len(all.rules) == 0 {
-		return false
+		return nil
 	}
 	base := name[strings.LastIndexByte(name, '/')+1:]
 	exact := all.last(all.exact[base], -1, name, base, dir)
 	if i := all.last(all.other, exact, name, base, dir); i >= 0 {
-		return !all.rules[i].negate
+		return &all.rules[i]
 	}
-	return false
+	return nil
 }
 
 // last returns the index of the last matching rule, or after if no later rule matches.

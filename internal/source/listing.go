@@ -26,6 +26,13 @@ type Chosen struct {
 // Choose selects the files that List or ListContext would return for the folder, and applies the same checks.
 // dockerfile and output come from the project file; "" means the default.
 func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
+	return l.choose(dockerfile, output, false)
+}
+
+// ChooseCompose selects the files of a Compose application: all that are not in .git or .kontikiignore.
+func (l Listing) ChooseCompose() (Chosen, error) { return l.choose("", "", true) }
+
+func (l Listing) choose(dockerfile, output string, compose bool) (Chosen, error) {
 	rules, err := parseIgnores(l.Texts[ignoreFile])
 	if err != nil {
 		return Chosen{}, err
@@ -34,7 +41,10 @@ func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
 	var context *dockerignore
 	if output != "" {
 		rules = rules.without(output)
-	} else if out.Dockerfile = l.dockerfile(rules, dockerfile); out.Dockerfile != "" {
+	} else if !compose {
+		out.Dockerfile = l.dockerfile(rules, dockerfile)
+	}
+	if out.Dockerfile != "" {
 		if context, err = newDockerignore(out.Dockerfile, l.text); err != nil {
 			return Chosen{}, err
 		}
@@ -61,8 +71,20 @@ func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
 		return Chosen{}, errs.New(errs.Invalid, "there is nothing to deploy in %s", l.Name).WithHint("choose the folder that contains index.html or a Dockerfile")
 	}
 	sortFiles(out.Files)
+	if compose {
+		return out, nil
+	}
+	kind := KindImage
 	if out.Dockerfile == "" {
-		out.Warnings = surveyFiles(out.Files, func(name string) []byte { return l.Texts[name] }).Warnings(dockerfile, output)
+		survey := surveyFiles(out.Files, func(name string) []byte { return l.Texts[name] })
+		out.Warnings = survey.Warnings(dockerfile, output)
+		kind, _ = survey.Decide(dockerfile, output) // an error is among the warnings
+	}
+	has := func(name string) bool {
+		return slices.ContainsFunc(l.Files, func(f File) bool { return f.Path == name })
+	}
+	if unused := UnusedCompose(FindCompose(has)); unused != "" && kind != KindCompose {
+		out.Warnings = append(out.Warnings, unused)
 	}
 	return out, nil
 }

@@ -13,8 +13,6 @@ var otherTools = []struct {
 	files      []string
 	what, next string
 }{
-	{[]string{"docker-compose.yml", "docker-compose.yaml", "compose.yaml", "compose.yml"}, "describes services for Compose, which Kontiki does not read",
-		"deploy each service as a separate project: the folder that has its Dockerfile, or its image with kontiki deploy --image"},
 	{[]string{"netlify.toml", "vercel.json", "firebase.json", "wrangler.toml", "amplify.yml"}, "is for a platform that builds the site, and Kontiki builds only with a Dockerfile", ""},
 	{[]string{"Procfile", "app.json", "heroku.yml", "project.toml", "nixpacks.toml", "railway.json", "railway.toml"}, "is for a platform that builds without a Dockerfile",
 		"add a Dockerfile that builds the application and starts it with the same command"},

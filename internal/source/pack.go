@@ -62,6 +62,8 @@ type lister struct {
 	rules   ignores
 	context *dockerignore // of a build; nil for a site
 	secret  []fs.FileInfo
+	omit    func(name string, dir bool) bool // further exclusions; may be nil
+	root    string                           // the folder in the archive that everything is packed into, if any
 	files   []packing
 	left    []string
 
@@ -108,7 +110,8 @@ func (l *lister) list(rel, at string) error {
 		if err := l.note(name, filepath.Join(at, e.Name()), e); err != nil {
 			return err
 		}
-		if e.Name() == ".git" && l.context == nil || name == ignoreFile || l.rules.match(name, e.IsDir()) || l.context.skips(name, e.IsDir()) {
+		if e.Name() == ".git" && l.context == nil || name == ignoreFile || l.rules.match(name, e.IsDir()) || l.context.skips(name, e.IsDir()) ||
+			l.omit != nil && l.omit(name, e.IsDir()) {
 			continue
 		}
 		if err := l.entry(name, filepath.Join(at, e.Name()), e); err != nil {
@@ -212,6 +215,7 @@ func pack(ctx context.Context, l *lister, w io.Writer, secret []string) (PackInf
 		if err := ctx.Err(); err != nil {
 			return PackInfo{}, fmt.Errorf("pack: %w", err)
 		}
+		f.Path = path.Join(l.root, f.Path)
 		if err := packFile(out, f); err != nil {
 			return PackInfo{}, err
 		}

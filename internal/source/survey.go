@@ -53,8 +53,9 @@ type Kind string
 
 // The kinds.
 const (
-	KindImage Kind = "image" // built from a Dockerfile
-	KindSite  Kind = "static"
+	KindImage   Kind = "image" // built from a Dockerfile
+	KindSite    Kind = "static"
+	KindCompose Kind = "compose"
 )
 
 // SurveyArchive surveys an archive in one pass and hashes each file. It returns Walk's errors.
@@ -152,7 +153,8 @@ func (s Survey) has(p string) bool {
 }
 
 // Decide determines how to deploy the tree. In order: an output directory makes it a site, a Dockerfile (at the given
-// path, or the default for "") an image, and index.html a site. Otherwise it returns a NoIndex error that lists what it
+// path, or the default for "") an image, index.html a site, and a compose file a Compose application.
+// Otherwise it returns a NoIndex error that lists what it
 // looked for.
 func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 	if output != "" {
@@ -175,6 +177,8 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 			WithHint("set build.dockerfile to its path relative to the project root")
 	case hasIndex(s.Root, s.has):
 		return KindSite, nil
+	case s.ComposeFiles() != nil:
+		return KindCompose, nil
 	}
 	return "", s.nothing()
 }

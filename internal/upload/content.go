@@ -14,6 +14,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/textfile"
 	"kontiki/internal/config"
+	"kontiki/internal/config/compose"
 	"kontiki/internal/engine"
 	"kontiki/internal/ingress/rules"
 	"kontiki/internal/source"
@@ -34,9 +35,12 @@ type Content struct {
 	Excluded    []string // the env files that were excluded from the folder
 	LFSPointers []string // files in the folder that are Git LFS pointers
 	Warnings    []string // likely mistakes in the folder
+	// App is the folder's Compose application. It is nil if there is none, or if it depends on the project's variables.
+	App *compose.App
 
-	output     string // the directory that is published; "" for the entire folder
-	dockerfile string // path of the Dockerfile in the folder; "" if no image is built
+	selection  *source.Selection // of a Compose application
+	output     string            // the directory that is published; "" for the entire folder
+	dockerfile string            // path of the Dockerfile in the folder; "" if no image is built
 }
 
 // IsFolder reports whether the content is a local folder.
@@ -55,7 +59,7 @@ func (c Content) SourceType() fsm.SourceType {
 
 // InferKind sets the artifact kind if the build settings determine it.
 func (c *Content) InferKind(spec api.Spec) {
-	if c.IsFolder() && spec.Build != nil {
+	if c.IsFolder() && c.selection == nil && spec.Build != nil {
 		switch {
 		case spec.Build.Output != "":
 			c.Kind = fsm.ArtifactStatic
@@ -168,9 +172,12 @@ func (c Content) Open(ctx context.Context) (archive *os.File, done func(), err e
 		return nil, nil, fmt.Errorf("create temporary archive: %w", err)
 	}
 	done = func() { _, _ = f.Close(), os.Remove(f.Name()) } // best-effort cleanup
-	if c.dockerfile != "" {
+	switch {
+	case c.selection != nil:
+		err = c.packCompose(ctx, f)
+	case c.dockerfile != "":
 		_, err = source.PackContext(ctx, c.Path, c.dockerfile, f, c.EnvFiles...)
-	} else {
+	default:
 		_, err = source.Pack(ctx, c.Path, c.output, f, c.EnvFiles...)
 	}
 	if err != nil {

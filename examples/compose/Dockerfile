@@ -1,0 +1,3 @@
+FROM scratch
+COPY counter /counter
+ENTRYPOINT ["/counter"]

@@ -1,0 +1,116 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+// Declare converts the Compose application in a source archive into services. variables are the deployment's, in plain text.
+// It seals the services' variables and stores their mounted files.
+type Declare func(ctx context.Context, variables map[string]string, secrets Secrets, put func(context.Context, io.Reader) (fsm.Held, error)) (Declaration, error)
+
+// Declaration is the result of Declare.
+type Declaration struct {
+	Services  []fsm.Service
+	Generated map[string]fsm.Sealed // new variables of the project
+	Held      []fsm.Held            // the blobs with the mounted files
+	Hosts     []string              // of the routes
+	Notes     []string              // how settings were adapted
+	Warnings  []string
+}
+
+// generatedPrefix starts the names of the variables that Declare may generate.
+const generatedPrefix = "SERVICE_"
+
+// declareServices adds the services of a Compose application to the report, which makes the deployment a parent. It returns warnings.
+func (st *step) declareServices(ctx context.Context, declare Declare, report *fsm.StepReport) ([]string, error) {
+	variables, err := st.composeVariables(ctx, report.Spec)
+	if err != nil {
+		return nil, err
+	}
+	if err := fault.Point("agent.declare.before"); err != nil {
+		return nil, err
+	}
+	app, err := declare(ctx, variables, st.a.cfg.Apps.Secrets, st.a.cfg.Blobs.Put)
+	if err != nil {
+		return nil, err
+	}
+	for _, note := range app.Notes {
+		st.log.line("info", "note: "+note)
+	}
+	for _, warning := range app.Warnings {
+		st.log.line("info", "warning: "+warning)
+	}
+	if len(app.Generated) > 0 {
+		st.log.line("info", "generated the variables "+strings.Join(slices.Sorted(maps.Keys(app.Generated)), ", "))
+	}
+	if len(app.Hosts) > 0 {
+		st.addDomains(report, app.Hosts)
+	}
+	report.Services, report.Generated, report.Held = app.Services, app.Generated, app.Held
+	report.Metadata = map[string]string{"kind": "compose", "services": fmt.Sprint(len(app.Services))}
+	return app.Warnings, fault.Point("agent.declare.after")
+}
+
+// composeVariables decrypts the variables for interpolation. file is the spec from the project file, or nil.
+func (st *step) composeVariables(ctx context.Context, file *fsm.Spec) (map[string]string, error) {
+	d := *st.d
+	env := d.Spec.Env
+	if file != nil {
+		env, _ = d.MergeFileEnv(file.Env, nil)
+	}
+	d.Spec.Env = map[string]fsm.Sealed{}
+	if p := st.a.cfg.Replica.State().Project(d.Project); p != nil {
+		for name, value := range p.Env { // another deployment may have generated them since this one was queued
+			if strings.HasPrefix(name, generatedPrefix) {
+				d.Spec.Env[name] = value
+			}
+		}
+	}
+	maps.Copy(d.Spec.Env, env)
+	return st.a.openEnv(ctx, &d, st.log)
+}
+
+// addDomains adds the hosts of the routes to the domains in the report's spec.
+func (st *step) addDomains(report *fsm.StepReport, hosts []string) {
+	if report.Spec == nil {
+		spec := st.d.Spec
+		spec.Env = nil // Apply merges the deployment's variables
+		report.Spec, report.SetBy = &spec, maps.Clone(st.d.SetBy)
+	}
+	if len(report.Spec.Domains) == 0 { // the next push does not inherit them
+		if report.SetBy == nil {
+			report.SetBy = fsm.SetBy{}
+		}
+		report.SetBy["domains"] = fsm.SetByFile
+	}
+	report.Spec.Domains = slices.Concat(report.Spec.Domains, hosts)
+}
+
+// buildService builds the image of a child deployment from its folder of the parent's source.
+func (st *step) buildService(ctx context.Context, archive *os.File) (report fsm.StepReport, err error) {
+	if st.early() {
+		return report, errDeferred
+	}
+	env, err := st.a.openEnv(ctx, st.d, st.log)
+	if err != nil {
+		return report, err
+	}
+	spec := st.d.Spec
+	spec.Build.Dockerfile, spec.Build.Args = spec.Build.DockerfileInContext(), maps.Clone(spec.Build.Args)
+	for name, value := range spec.Build.Args {
+		spec.Build.Args[name] = fsm.ExpandPrivate(value, env)
+	}
+	if err := st.buildImage(ctx, archive, spec, fsm.BuildSecrets(env), &report); err != nil {
+		return fsm.StepReport{}, err
+	}
+	return report, fault.Point("agent.building.after")
+}

@@ -1,0 +1,260 @@
+package build
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/config/compose"
+	"kontiki/internal/source"
+	"kontiki/internal/source/treemount"
+)
+
+// isCompose reports whether a source is deployed as a Compose application. spec includes its project file. A tree with a Dockerfile
+// or an index.html is one only on request, or if the project already has services.
+func (s Sources) isCompose(survey source.Survey, spec fsm.Spec, d *fsm.Deployment) (bool, error) {
+	if spec.Compose.IsSet() || d.Rebuilds != "" {
+		return true, nil
+	}
+	kind, err := survey.Decide(spec.Build.Dockerfile, spec.Build.Output)
+	if err != nil || kind == source.KindCompose || s.state == nil || spec.Build.Dockerfile+spec.Build.Output != "" {
+		return kind == source.KindCompose, err
+	}
+	state := s.state()
+	if live := state.ActiveOf(state.Project(d.Project)); live == nil || !live.IsParent() {
+		return false, nil
+	}
+	if len(d.Requested) > 0 && survey.ComposeFiles() != nil {
+		return true, nil
+	}
+	// The client packed the folder for another purpose, or the compose file is gone.
+	return false, errs.New(errs.Invalid, "the project has services, but the source would replace them with a single %s deployment", kind).WithField("compose").
+		WithHint("choose the compose file with -f; or, to replace the services, set build.dockerfile or build.output in %s", source.ProjectFile)
+}
+
+// application is a Compose application in a deployment's source.
+type application struct {
+	Sources
+	archive *os.File
+	survey  source.Survey
+	d       *fsm.Deployment
+	spec    fsm.Spec // of d, with its project file
+}
+
+// load unpacks the source and converts it. The caller must close the folder unless there is an error.
+func (a application) load(ctx context.Context, o compose.Options) (*compose.App, *source.Folder, error) {
+	o.Project, o.ComposeOptions, o.Files = a.d.Project, a.spec.Compose, slices.Clone(a.spec.Compose.Files)
+	for i, file := range o.Files {
+		// A source with a single top-level folder is deployed as that folder, but the user may not know.
+		if inner, ok := strings.CutPrefix(file, a.survey.Root+"/"); ok && !a.survey.Has(file) {
+			o.Files[i] = inner
+		}
+	}
+	tree, err := a.survey.Unpack(ctx, a.archive, source.Format(a.d.Source.Format), cmp.Or(a.dir, os.TempDir()))
+	if err != nil {
+		return nil, nil, err
+	}
+	app, err := compose.Load(tree, o)
+	if err != nil && !app.Incomplete {
+		_ = tree.Close() // the first error matters
+		return nil, nil, err
+	}
+	return app, tree, nil
+}
+
+// check returns the errors that do not depend on the project's variables.
+func (a application) check(ctx context.Context, variables map[string]string) error {
+	_, tree, err := a.load(ctx, compose.Options{Variables: variables, Partial: true, URL: compose.ExampleURL})
+	if err != nil {
+		return err
+	}
+	return tree.Close()
+}
+
+// declare implements agent.Declare.
+func (a application) declare(ctx context.Context, variables map[string]string, secrets agent.Secrets,
+	put func(context.Context, io.Reader) (fsm.Held, error)) (out agent.Declaration, err error) {
+	state := a.state()
+	app, tree, err := a.load(ctx, compose.Options{Variables: variables, URL: a.publicURL(state), Volumes: volumeNames(state, a.d.Project)})
+	if err != nil {
+		return out, err
+	}
+	defer tree.Close()
+	if a.d.Preview {
+		isolatePreview(app)
+	}
+	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
+	if err := state.CheckNewDomains(a.d.Project, out.Hosts, state.ClusterWide(a.d)); err != nil {
+		return out, err
+	}
+	contexts := map[source.BuildPaths]string{}
+	for _, s := range app.Services {
+		a.applyProjectSettings(state, &s.Service)
+		if paths := s.Spec.Container.Compose.TreePaths(); len(paths) > 0 {
+			held, err := storeMounts(ctx, tree, paths, put)
+			if err != nil {
+				return out, err
+			}
+			s.Spec.Container.Compose.Files, out.Held = held.Digest, append(out.Held, held)
+		}
+		paths := source.BuildPaths{Context: s.Spec.Build.Context, Dockerfile: s.Spec.Build.Dockerfile}
+		if s.Image == nil && contexts[paths] == "" {
+			if contexts[paths], err = tree.ContextDigest(ctx, paths); err != nil {
+				return out, errs.New(errs.Invalid, "service %s: %w", s.Name, err).WithField("build").WithHint("check the build context and its .dockerignore")
+			}
+		}
+		if s.Input, err = a.input(ctx, state, s, contexts[paths], secrets); err != nil {
+			return out, err
+		}
+		if s.Spec.Env, err = secrets.SealEnv(ctx, s.Env); err != nil {
+			return out, fmt.Errorf("encrypt the variables of service %s: %w", s.Name, err)
+		}
+		out.Services = append(out.Services, s.Service)
+	}
+	if out.Generated, err = secrets.SealEnv(ctx, app.Generated); err != nil {
+		return out, fmt.Errorf("encrypt the generated variables: %w", err)
+	}
+	return out, fsm.CheckServices(out.Services)
+}
+
+// applyProjectSettings copies the settings of kontiki.yaml that apply to single services.
+func (a application) applyProjectSettings(state *fsm.State, s *fsm.Service) {
+	build := a.spec.Build
+	if s.Image == nil {
+		s.Spec.Build.Credential, s.Spec.Build.SSH, s.Spec.Build.NoCache = build.Credential, build.SSH, s.Spec.Build.NoCache || build.NoCache
+	} else if s.Image.Credential = build.Credential; state.CheckSource(a.d.Project, fsm.Source{Type: fsm.SourceImage, Image: s.Image}) != nil {
+		s.Image.Credential = "" // it is for another registry
+	}
+	if len(s.Routes) > 0 {
+		s.Spec.Edge.Protocol = a.spec.Edge.Protocol
+		s.Spec.Container.Drain, s.Spec.Container.ResponseTimeout = a.spec.Container.Drain, a.spec.Container.ResponseTimeout
+	}
+}
+
+// isolatePreview removes what belongs to the live deployment: links, published ports and routes by host.
+func isolatePreview(app *compose.App) {
+	var routed *compose.Service
+	catchAll := false
+	for i := range app.Services {
+		s := &app.Services[i]
+		if n := &s.Spec.Network; len(n.Links)+len(n.Ports) > 0 {
+			app.Notes = append(app.Notes, "service "+s.Name+": a preview has no links and no published ports")
+			n.Links, n.Ports = nil, nil
+		}
+		if routed == nil && len(s.Routes) > 0 {
+			routed = s
+		}
+		s.Routes = slices.DeleteFunc(s.Routes, func(r fsm.Route) bool { return r.Host != "" })
+		catchAll = catchAll || slices.Contains(s.Routes, fsm.Route{})
+	}
+	if routed != nil && !catchAll {
+		routed.Routes = append(routed.Routes, fsm.Route{})
+	}
+}
+
+// storeMounts stores the mounted paths of a service as a blob.
+func storeMounts(ctx context.Context, tree *source.Folder, paths []string, put func(context.Context, io.Reader) (fsm.Held, error)) (fsm.Held, error) {
+	r, w := io.Pipe()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = w.CloseWithError(treemount.Pack(w, tree.Root, paths)) // never fails for a pipe
+	}()
+	held, err := put(ctx, r)
+	_ = r.Close() // never fails for a pipe
+	<-done
+	if err != nil {
+		return held, fmt.Errorf("store the mounted files: %w", err)
+	}
+	return held, nil
+}
+
+// input returns fsm.Service.Input: a digest of everything except the values of the variables, followed by the ID of the deployment
+// that first had those values. A digest of the values would allow guessing them, and a keyed one would change with the key.
+func (a application) input(ctx context.Context, state *fsm.State, s compose.Service, contextDigest string, secrets agent.Secrets) (string, error) {
+	public, err := json.Marshal([]any{s.Image, s.Spec, contextDigest, slices.Sorted(maps.Keys(s.Env))})
+	if err != nil {
+		return "", errs.New(errs.Internal, "encode service %s: %w", s.Name, err)
+	}
+	prefix := fmt.Sprintf("%x.", sha256.Sum256(public))
+	if s.Spec.Build.NoCache {
+		return prefix + a.d.ID, nil
+	}
+	candidates := slices.Collect(state.WorkloadsOf(a.d.Project))
+	if live := state.Workload(state.ActiveOf(state.Project(a.d.Project)), s.Name); live != nil {
+		candidates = slices.Insert(candidates, 0, live)
+	}
+	compared := map[string]bool{}
+	for _, w := range candidates {
+		if w.Service != s.Name || !strings.HasPrefix(w.Input, prefix) || compared[w.Input] {
+			continue
+		}
+		compared[w.Input] = true
+		env, err := secrets.Env(ctx, w.Spec.Env)
+		if err != nil {
+			return "", fmt.Errorf("compare the variables of service %s: %w", s.Name, err)
+		}
+		if maps.Equal(env, s.Env) {
+			return w.Input, nil
+		}
+	}
+	return prefix + a.d.ID, nil
+}
+
+// volumeNames returns the names of the volumes that the project has or had.
+func volumeNames(state *fsm.State, project string) (names []string) {
+	if p := state.Project(project); p != nil {
+		for _, record := range state.Volumes(p) {
+			names = append(names, record.Name)
+		}
+		for _, w := range state.ActiveWorkloads(p) {
+			for _, v := range w.Spec.Container.Volumes {
+				names = append(names, v.Name)
+			}
+		}
+	}
+	return names
+}
+
+// publicURL returns the URL at which users reach the deployment.
+func (a application) publicURL(state *fsm.State) string {
+	settings := state.Settings()
+	host, domains := a.d.Project+"."+settings.BaseDomain, a.spec.Domains
+	if p := state.Project(a.d.Project); p != nil && len(domains) == 0 {
+		// The hosts of routes belong to single services.
+		live := state.ActiveOf(p)
+		domains = slices.DeleteFunc(slices.Clone(p.Domains), func(domain string) bool {
+			return live != nil && slices.ContainsFunc(live.Members, func(m fsm.Member) bool {
+				return slices.ContainsFunc(m.Routes, func(r fsm.Route) bool { return r.Host == domain })
+			})
+		})
+	}
+	switch {
+	case a.d.Preview:
+		host = strings.ToLower(a.d.ID) + "--" + host
+	case len(domains) > 0:
+		host = slices.Min(domains)
+	}
+	if a.spec.Edge.HTTPS == fsm.HTTPSOnly || a.spec.Edge.HTTPS != fsm.HTTPSOff && settings.ACMEEmail != "" {
+		return "https://" + host
+	}
+	if strings.HasSuffix(host, ".localhost") { // a development cluster, which has no load balancer on port 80
+		for n := range state.Nodes() {
+			if _, port, err := net.SplitHostPort(n.IngressAddr); err == nil && port != "80" {
+				return "http://" + net.JoinHostPort(host, port)
+			}
+		}
+	}
+	return "http://" + host
+}

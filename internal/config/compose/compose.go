@@ -1,0 +1,118 @@
+// Package compose converts Compose files into Kontiki services.
+//
+// It uses compose-go to validate, merge and normalize the model, but reads every file itself, because compose-go follows
+// paths anywhere on the machine. Load sees only the tree and the variables that it is given, and never the process's
+// environment. The table in keys.go decides what happens to each key of the specification.
+package compose
+
+import (
+	"cmp"
+	"io/fs"
+	"slices"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Limits on the input. Load returns an error as soon as one is exceeded.
+const (
+	maxFileSize = 1 << 20 // bytes of one compose file
+	maxFiles    = 1000    // files read, counting every use
+	maxValues   = 100_000 // YAML values after expanding aliases and extends
+	maxText     = 8 << 20 // bytes of all values after expanding aliases and variables
+	maxDepth    = 32      // nesting of values, and of variable defaults
+	maxPorts    = 2048    // ports after expanding ranges
+)
+
+// MaxSealedFile is the size limit in bytes of an env file, a config or a secret.
+const MaxSealedFile = 60 << 10
+
+// Tree is the source that contains the compose files.
+type Tree interface {
+	// FS must not follow symbolic links out of the tree.
+	fs.FS
+	// GitIgnored reports whether the tree's .gitignore files exclude a path.
+	GitIgnored(name string, dir bool) bool
+}
+
+// Options are the inputs of Load besides the tree.
+type Options struct {
+	fsm.ComposeOptions
+	Project string
+	// Variables are the project's variables. They take precedence over the .env file.
+	Variables map[string]string
+	// Partial means that the cluster may have more variables than Variables. Settings that depend on an unset variable are
+	// then skipped, and the result is only good for deciding what to upload.
+	Partial bool
+	// URL is the project's public URL, without a trailing slash.
+	URL string
+	// Volumes lists the project's existing volumes. A folder that became a volume stays one.
+	Volumes []string
+}
+
+// App is a converted Compose application.
+type App struct {
+	Files    []string  // the compose files, in merge order, without the ones that they include or extend
+	Services []Service // sorted by name
+	// Generated holds new values for SERVICE_* variables. The caller must store them in the project.
+	Generated map[string]string
+	Notes     []string // how settings were adapted
+	Warnings  []string // likely mistakes
+	Inputs    Inputs
+	// Incomplete reports that Options.Partial caused settings to be skipped.
+	Incomplete bool
+}
+
+// Service is a service whose variables are not sealed yet. Input, Spec.Env and Spec.Container.Compose.Files are not set.
+type Service struct {
+	fsm.Service
+	Env map[string]string `json:"-"`
+}
+
+// Inputs lists the parts of the tree that a node needs to deploy the application.
+type Inputs struct {
+	Files  []string    // compose files, label files, and mounted files and folders
+	Secret []string    // env files, configs and secrets
+	Data   []string    // folders that became volumes, and must not be uploaded
+	Builds []fsm.Build // only Context and Dockerfile are set
+}
+
+// Load reads and converts a Compose application. Errors have the code Invalid, name the file and line, and never contain the
+// value of a variable. The App is returned even with an error, but only its Files, Inputs and Incomplete are then meaningful.
+func Load(tree Tree, o Options) (app *App, err error) {
+	l := &loader{tree: tree, Options: o, app: &App{Generated: map[string]string{}}, origins: origins{}, used: map[string]string{},
+		unset: map[string]origin{}, required: map[string]origin{}}
+	defer func() {
+		if recover() != nil { // compose-go asserts types that its schema does not guarantee
+			l.fail(origin{file: cmp.Or(l.reading, "compose")}, "check it with docker compose config", "a value has an unexpected type")
+		}
+		app, err = l.result()
+	}()
+	if project := l.load(); project != nil {
+		l.convert(project)
+	}
+	return nil, nil
+}
+
+// Hosts returns the sorted host names of the application's routes.
+func (a *App) Hosts() (hosts []string) {
+	for _, s := range a.Services {
+		for _, r := range s.Routes {
+			if r.Host != "" {
+				hosts = append(hosts, r.Host)
+			}
+		}
+	}
+	return sortedSet(hosts)
+}
+
+func sortedSet(values []string) []string {
+	slices.Sort(values)
+	return slices.Compact(values)
+}
+
+// hintOf returns the message and the hint of an error.
+func hintOf(err error) (message, hint string) {
+	e := errs.From(err)
+	return e.Message, e.Hint
+}

@@ -1,0 +1,453 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+)
+
+// converter converts a loaded project.
+type converter struct {
+	*loader
+	project  *types.Project
+	settings appSettings
+	services []*service        // sorted by name
+	volumes  map[string]string // what each volume name stands for, to detect collisions
+	folders  map[string]bool   // whether each mounted folder has content
+
+	bindsBySource map[string][]types.ServiceVolumeConfig // see binds
+}
+
+// service is one service being converted.
+type service struct {
+	*converter
+	in       types.ServiceConfig
+	settings serviceSettings
+	out      Service
+	spec     *fsm.Spec    // of out
+	compose  *fsm.Compose // of spec
+}
+
+func (l *loader) convert(project *types.Project) {
+	c := &converter{loader: l, project: project, volumes: map[string]string{}, folders: map[string]bool{}}
+	l.settings(project.Extensions, nil, "{host_paths: [/srv/media]}", &c.settings)
+	for _, name := range slices.Sorted(maps.Keys(project.Services)) {
+		s := &service{converter: c, in: project.Services[name], compose: &fsm.Compose{Worker: true}}
+		if s.in.GetScale() == 0 {
+			l.note(s.at(), "not deployed, because it has 0 replicas")
+			continue
+		}
+		s.out.Name, s.out.Env, s.out.Spec, s.spec = name, map[string]string{}, fsm.DefaultSpec(), &s.out.Spec
+		s.spec.Container.Compose = s.compose
+		l.settings(s.in.Extensions, keyPath{"services", name}, "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true}", &s.settings)
+		c.services = append(c.services, s)
+	}
+	if len(c.services) > fsm.MaxServices {
+		l.fail(l.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d services", fsm.MaxServices)
+		return
+	}
+	for _, step := range []func(*service){(*service).lifecycle, (*service).image, (*service).environment, (*service).process, (*service).health,
+		(*service).resources, (*service).privileges, (*service).network, (*service).mounts, (*service).files, (*service).hideSecrets} {
+		for _, s := range c.services {
+			step(s)
+		}
+	}
+	c.route()
+	for _, s := range c.services {
+		s.publish()
+		s.overlap()
+		l.app.Services = append(l.app.Services, s.out)
+	}
+	if len(l.problems) == 0 {
+		c.validate()
+	}
+}
+
+// at returns the origin of one of the service's keys.
+func (s *service) at(key ...string) origin {
+	return s.origins.find(keyPath{"services", s.in.Name}.with(key...))
+}
+
+func (c *converter) service(name string) *service {
+	if i := slices.IndexFunc(c.services, func(s *service) bool { return s.in.Name == name }); i >= 0 {
+		return c.services[i]
+	}
+	return nil
+}
+
+// jobName matches the names of services that usually run to completion.
+var jobName = regexp.MustCompile(`(?i)(^|[-_.])(migrat(e|ions?|or)|init(db)?|setup|seed|bootstrap|prestart|configurator|create-?[a-z]+)($|[-_.])`)
+
+// lifecycle sets the dependencies and the replicas, and decides whether the service is a one-shot service.
+func (s *service) lifecycle() {
+	for _, name := range slices.Sorted(maps.Keys(s.in.DependsOn)) {
+		if d := s.in.DependsOn[name]; s.service(name) != nil {
+			s.out.DependsOn = append(s.out.DependsOn, fsm.Dependency{Service: name, Condition: fsm.DependencyCondition(d.Condition), Restart: d.Restart})
+		}
+	}
+	deploy := cmp.Or(s.in.Deploy, &types.DeployConfig{})
+	if s.spec.Replicas = fsm.Replicas(s.in.GetScale()); deploy.Mode == "global" {
+		s.spec.Replicas = fsm.ReplicasAll
+	}
+	restart, _, _ := strings.Cut(s.in.Restart, ":")
+	if deploy.RestartPolicy != nil {
+		restart = cmp.Or(deploy.RestartPolicy.Condition, restart)
+	}
+	if !slices.Contains([]string{"", "no", "none", "on-failure", "always", "unless-stopped", "any"}, restart) {
+		s.fail(s.at("restart"), `use "no", always, on-failure or unless-stopped`, "unknown restart policy %q", restart)
+	}
+	never := restart == "no" || restart == "none"
+	switch {
+	case s.settings.OneShot != nil:
+		s.out.OneShot = *s.settings.OneShot
+	case s.awaited(types.ServiceConditionCompletedSuccessfully) || strings.HasSuffix(deploy.Mode, "-job"):
+		s.out.OneShot = true
+	case s.serves():
+	case never || (restart == "" || restart == "on-failure") && (jobName.MatchString(s.in.Name) || s.in.Extensions[jobKey] == true):
+		s.out.OneShot = true
+		s.note(s.at(), "runs once per deployment, and must exit with code 0; if it keeps running, set x-kontiki.one_shot to false")
+	}
+	switch {
+	case s.out.OneShot && restart == "on-failure":
+		s.compose.Restart = fsm.RestartOnFailure
+	case s.out.OneShot:
+		s.compose.Restart = fsm.RestartNo
+	case never || restart == "on-failure":
+		s.note(s.at("restart"), "the service is restarted whenever it exits; if it should run once, set x-kontiki.one_shot to true")
+	}
+}
+
+// awaited reports whether another service depends on this one with the condition.
+func (s *service) awaited(condition string) bool {
+	return slices.ContainsFunc(s.services, func(other *service) bool { return other.in.DependsOn[s.in.Name].Condition == condition })
+}
+
+// serves reports whether the file shows that the service keeps running.
+func (s *service) serves() bool {
+	checked := s.in.HealthCheck != nil && !s.in.HealthCheck.Disable && len(s.in.HealthCheck.Test) > 1
+	return checked || len(s.in.Ports)+len(s.in.Expose)+len(s.settings.Routes) > 0 || s.awaited(types.ServiceConditionHealthy) || s.isDatastore()
+}
+
+// image sets the image to pull, or how to build it.
+func (s *service) image() {
+	builder := s
+	if s.in.Build == nil { // it may use the image that another service builds
+		if i := slices.IndexFunc(s.services, func(o *service) bool { return o.in.Build != nil && o.in.Image == s.in.Image }); i >= 0 {
+			builder = s.services[i]
+		}
+	}
+	if builder.in.Build != nil && s.build(builder) {
+		return
+	}
+	reference, err := engine.NormalizeImage(s.in.Image)
+	if err != nil {
+		message, hint := hintOf(err)
+		s.fail(s.at("image"), hint, "%s", message)
+	}
+	s.out.Image = &fsm.Image{Reference: reference}
+	switch s.in.PullPolicy {
+	case "", types.PullPolicyMissing, types.PullPolicyBuild:
+	case types.PullPolicyNever:
+		s.out.Image.Pull = fsm.PullNever
+	default:
+		s.out.Image.Pull = fsm.PullAlways
+	}
+}
+
+// build sets the build settings from those of a service. It returns false if the image is to be pulled instead.
+func (s *service) build(from *service) bool {
+	b, at := from.in.Build, from.at("build")
+	context := path.Clean(b.Context)
+	dockerfile := path.Join(context, b.Dockerfile)
+	info, err := fs.Stat(s.tree, dockerfile)
+	if lower := path.Join(path.Dir(dockerfile), "dockerfile"); err != nil && path.Base(dockerfile) == "Dockerfile" {
+		if info, err = fs.Stat(s.tree, lower); err == nil {
+			dockerfile = lower
+		}
+	}
+	found := err == nil && info.Mode().IsRegular() && inTree(context) && !isRemote(b.Context) && !path.IsAbs(b.Dockerfile)
+	switch {
+	case b.DockerfileInline != "": // refused by the table
+		return true
+	case s.in.Image != "" && (from.in.PullPolicy == types.PullPolicyAlways || !found && from.in.PullPolicy != types.PullPolicyBuild):
+		s.note(s.at("image"), "the image is pulled instead of built, because pull_policy is always or the source has no Dockerfile for it")
+		return false
+	case isRemote(b.Context) || !inTree(context) || !inTree(dockerfile):
+		s.fail(at, "deploy a folder that contains it, and choose the compose file with -f", "the build context or the Dockerfile is outside the source")
+	case !found:
+		s.fail(at, "check build.context and build.dockerfile", "%s does not exist", dockerfile)
+	case s.hasSymlink(context) || s.hasSymlink(dockerfile):
+		s.fail(at, "use the path that the link points to", "the build context or the Dockerfile is behind a symbolic link")
+	default:
+		s.app.Inputs.Builds = append(s.app.Inputs.Builds, fsm.Build{Context: context, Dockerfile: dockerfile})
+	}
+	s.spec.Build = fsm.Build{Context: context, Dockerfile: dockerfile, Target: b.Target, NoCache: b.NoCache}
+	for name, value := range b.Args {
+		if value != nil {
+			put(&s.spec.Build.Args, name, s.seal(*value, from.at("build", "args")))
+		}
+	}
+	for _, ref := range b.Secrets {
+		s.out.Env[fsm.BuildSecretVariable(cmp.Or(ref.Target, ref.Source))] = s.content("secrets", ref.Source, types.FileObjectConfig(s.project.Secrets[ref.Source]))
+	}
+	if len(b.SSH) > 0 {
+		s.note(from.at("build", "ssh"), "the build uses the stored key that --build-ssh names")
+	}
+	return true
+}
+
+// hasSymlink reports whether a path of the tree, or one of its parents, is a symbolic link.
+func (l *loader) hasSymlink(name string) bool {
+	for ; name != "."; name = path.Dir(name) {
+		if info, err := fs.Lstat(l.tree, name); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func put[V any](m *map[string]V, key string, value V) {
+	if *m == nil {
+		*m = map[string]V{}
+	}
+	(*m)[key] = value
+}
+
+// environment sets the variables: those of the env files in order, then the service's own.
+func (s *service) environment() {
+	env := map[string]string{}
+	variables := func(name string) (string, bool) {
+		if value, ok := s.variables(name); ok {
+			return value, true
+		}
+		if value := s.in.Environment[name]; value != nil {
+			return *value, true
+		}
+		value, ok := env[name]
+		return value, ok
+	}
+	for _, file := range s.in.EnvFiles {
+		maps.Copy(env, s.serviceEnvFile(file, variables))
+	}
+	for name, value := range s.in.Environment {
+		if value != nil {
+			env[name] = *value
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if isPrivate(name) {
+			s.fail(s.at("environment"), "rename the variable", "the name %s is reserved", errs.Clip(name))
+		}
+	}
+	maps.Copy(s.out.Env, env)
+}
+
+// serviceEnvFile returns the variables of an env_file entry. The project's variables stand in for the .env file, which is
+// usually not committed: they override its values, and are all passed if it is absent.
+func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[string]string {
+	name, at := path.Clean(file.Path), s.at("env_file")
+	isDefault := name == path.Join(path.Dir(s.app.Files[0]), ".env")
+	switch {
+	case isDefault && !s.hasSecret(name):
+		env := maps.Clone(s.Variables)
+		maps.DeleteFunc(env, func(name, _ string) bool { return isPrivate(name) })
+		if len(env) == 0 && bool(file.Required) && !s.Partial {
+			s.warn(at, "%s does not exist, and the project has no variables to use instead; set them with kontiki env set", name)
+		} else {
+			s.note(at, "%s does not exist, so the service gets all of the project's variables", name)
+		}
+		return env
+	case !bool(file.Required) && !s.hasSecret(name):
+		return nil
+	case file.Format == "raw":
+		content, _ := s.readSecret(at, name) // the problem is recorded
+		return rawVariables(string(content))
+	case file.Format != "":
+		s.fail(at, "use raw, or remove format", "unknown format %q", file.Format)
+		return nil
+	}
+	env, _ := s.envFile(at, name, variables) // the problem is recorded
+	for key := range env {
+		if value, ok := s.Variables[key]; ok && isDefault {
+			env[key] = value
+		}
+	}
+	return env
+}
+
+// rawVariables parses NAME=VALUE lines without quoting or interpolation.
+func rawVariables(text string) map[string]string {
+	env := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimRight(strings.TrimLeft(line, " \t"), "\r\n"), "="); ok && !strings.HasPrefix(name, "#") {
+			env[name] = value
+		}
+	}
+	return env
+}
+
+// process sets how the container's process is run.
+func (s *service) process() {
+	in, c := s.in, &s.spec.Container
+	c.Command = s.sealAll(in.Command, s.at("command"))
+	c.Runtime = fsm.Runtime{Entrypoint: s.sealAll(in.Entrypoint, s.at("entrypoint")), User: in.User, Init: in.Init != nil && *in.Init,
+		ReadOnly: in.ReadOnly, ShmSize: int64(in.ShmSize)}
+	if cleared := in.Entrypoint != nil && (len(in.Entrypoint) == 0 || in.Entrypoint[0] == ""); cleared {
+		if c.Runtime.Entrypoint, c.Command = c.Command, nil; len(c.Runtime.Entrypoint) == 0 {
+			s.fail(s.at("entrypoint"), "set command", "the entrypoint is empty and there is no command")
+		}
+	}
+	for name, u := range in.Ulimits {
+		put(&c.Runtime.Ulimits, name, fsm.Ulimit{Soft: int64(cmp.Or(u.Single, u.Soft)), Hard: int64(cmp.Or(u.Single, u.Hard))})
+	}
+	if in.StopGracePeriod != nil {
+		c.StopGrace = millis(in.StopGracePeriod)
+	}
+	s.compose.WorkingDir, s.compose.StopSignal, s.compose.GroupAdd = in.WorkingDir, strings.ToUpper(in.StopSignal), in.GroupAdd
+	s.compose.TTY, s.compose.StdinOpen, s.compose.Sysctls = in.Tty, in.StdinOpen, in.Sysctls
+	for i, hook := range in.PreStart {
+		r := fsm.ReleaseCommand{Command: s.sealAll(hook.Command, s.at("pre_start")), User: hook.User, WorkingDir: hook.WorkingDir}
+		for name, value := range hook.Environment {
+			if key := fsm.PrivateVariable(fmt.Sprintf("hook.%d.%s", i, name)); value != nil {
+				put(&r.Env, name, key)
+				s.out.Env[key] = *value
+			}
+		}
+		c.Release = append(c.Release, r)
+	}
+	s.labels()
+}
+
+func (s *service) labels() {
+	labels := map[string]string{}
+	for _, file := range s.in.LabelFiles {
+		content, _ := s.read(s.at("label_file"), path.Clean(file), MaxSealedFile) // the problem is recorded
+		s.app.Inputs.Files = append(s.app.Inputs.Files, path.Clean(file))
+		maps.Copy(labels, rawVariables(string(content)))
+	}
+	maps.Copy(labels, s.in.Labels)
+	proxied := false
+	for _, name := range slices.Sorted(maps.Keys(labels)) {
+		put(&s.compose.Labels, name, s.seal(labels[name], s.at("labels")))
+		proxied = proxied || strings.HasPrefix(name, "traefik.http.") || strings.HasPrefix(name, "caddy")
+	}
+	if proxied {
+		s.warn(s.at("labels"), "the ingress does not read Traefik or Caddy labels, including their authentication rules; use x-kontiki.routes, and access in kontiki.yaml")
+	}
+}
+
+func millis(d *types.Duration) fsm.Millis { return fsm.Millis(time.Duration(*d).Milliseconds()) }
+
+func (s *service) health() {
+	in, h := s.in.HealthCheck, &s.spec.Health
+	if in == nil {
+		return
+	}
+	h.Timeout = 30_000 // Docker's default
+	for _, x := range []struct {
+		to   *fsm.Millis
+		from *types.Duration
+	}{{&h.Interval, in.Interval}, {&h.Timeout, in.Timeout}, {&h.StartPeriod, in.StartPeriod}} {
+		if x.from != nil && millis(x.from) != 0 {
+			*x.to = millis(x.from)
+		}
+	}
+	if in.Retries != nil && *in.Retries != 0 {
+		h.Retries = int(min(*in.Retries, 1000))
+	}
+	switch test := s.sealAll(in.Test, s.at("healthcheck")); {
+	case in.Disable || len(test) > 0 && in.Test[0] == "NONE":
+		s.compose.NoImageHealthcheck = true
+	case len(test) == 0:
+	case in.Test[0] == "CMD-SHELL":
+		h.Type, h.Command = fsm.HealthCommand, append([]string{"/bin/sh", "-c"}, test[1:]...)
+	default:
+		h.Type, h.Command = fsm.HealthCommand, test[1:]
+	}
+}
+
+func (s *service) resources() {
+	limits := &types.Resource{}
+	if s.in.Deploy != nil {
+		limits = cmp.Or(s.in.Deploy.Resources.Limits, limits)
+	}
+	s.spec.Container.Resources = fsm.Resources{Memory: int64(cmp.Or(s.in.MemLimit, limits.MemoryBytes)),
+		MilliCPU: int64(math.Round(1000 * float64(cmp.Or(s.in.CPUS, limits.NanoCPUs.Value())))), Pids: max(0, cmp.Or(s.in.PidsLimit, limits.Pids))}
+}
+
+// privileges sets the capabilities and the access to the host.
+func (s *service) privileges() {
+	capabilities := func(names []string) (out []string) {
+		for _, name := range names {
+			out = append(out, strings.TrimPrefix(strings.ToUpper(name), "CAP_"))
+		}
+		return out
+	}
+	in, c := s.in, s.compose
+	c.CapAdd, c.CapDrop, c.Privileged, c.HostPID, c.HostIPC = capabilities(in.CapAdd), capabilities(in.CapDrop), in.Privileged, in.Pid == "host", in.Ipc == "host"
+	for _, x := range [][2]string{{"pid", in.Pid}, {"ipc", in.Ipc}} {
+		if !slices.Contains([]string{"", "host", "private", "shareable"}, x[1]) {
+			s.fail(s.at(x[0]), "run both processes in one service", "not supported: services cannot share a namespace")
+		}
+	}
+	for _, d := range in.Devices {
+		c.Devices = append(c.Devices, fsm.Device{Source: path.Clean(d.Source), Target: path.Clean(cmp.Or(d.Target, d.Source)), Permissions: d.Permissions})
+	}
+	for _, option := range in.SecurityOpt {
+		if !strings.Contains(option, "=") {
+			option = strings.Replace(option, ":", "=", 1)
+		}
+		switch option {
+		case "no-new-privileges", "no-new-privileges=true":
+			c.NoNewPrivileges = true
+		case "no-new-privileges=false":
+		default:
+			c.SecurityOpt = append(c.SecurityOpt, option)
+		}
+	}
+}
+
+// fieldKeys maps the fields in fsm's errors to compose keys, where they differ.
+var fieldKeys = map[string]string{"env": "environment", "health": "healthcheck", "health.command": "healthcheck", "stop_grace": "stop_grace_period",
+	"release": "pre_start", "routes": extension, "aliases": "networks", "resources.memory": "mem_limit", "resources.milli_cpu": "cpus",
+	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension}
+
+// validate applies the cluster's checks, with stand-ins for what the builder adds later.
+func (c *converter) validate() {
+	var all []fsm.Service
+	for _, s := range c.services {
+		out, compose := s.out.Service, *s.compose
+		out.Input, out.Spec.Container.Compose = "unknown", &compose
+		for name, value := range s.out.Env {
+			put(&out.Spec.Env, name, fsm.Sealed{Key: "unknown", Box: make([]byte, len(value)+1)})
+		}
+		if len(compose.TreePaths()) > 0 {
+			compose.Files = "sha256:" + strings.Repeat("0", 64)
+		}
+		all = append(all, out)
+	}
+	e := errs.From(fsm.CheckServices(all))
+	if e == nil {
+		return
+	}
+	at, message := c.origins.find(keyPath{"services"}), e.Message
+	for _, s := range c.services {
+		if rest, ok := strings.CutPrefix(e.Message, "service "+s.in.Name+": "); ok {
+			at, message = s.at(strings.Split(cmp.Or(fieldKeys[e.Field], e.Field), ".")...), rest
+		}
+	}
+	c.fail(at, cmp.Or(e.Hint, referenceHint), "%s", message)
+}

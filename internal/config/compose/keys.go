@@ -1,0 +1,233 @@
+package compose
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// support is how Kontiki treats a key of the Compose specification.
+type support int
+
+const (
+	supported support = iota
+	adapted           // has an equivalent effect, which the row describes
+	noEffect          // accepted with everything below it, and reported in a note
+	refused           // an error, unless its value is false or empty
+)
+
+// row describes keys that are treated alike.
+type row struct {
+	// parent is the path above the keys, in compose-go's notation: * is any name and [] any list item.
+	parent  string
+	keys    string // separated by spaces
+	support support
+	text    string // what happens, or why not
+	instead string // for refused keys
+}
+
+// Parents of many keys.
+const (
+	inService = "services.*"
+	inBuild   = inService + ".build"
+	inDeploy  = inService + ".deploy"
+	inHook    = inService + ".pre_start.[]"
+	inMount   = inService + ".volumes.[]"
+)
+
+const (
+	removeIt   = "remove the key"
+	needsGrant = "Requires a host right."
+)
+
+// table has every key of the specification. It decides what Load accepts, and docs/reference/compose.md is generated from it.
+var table = []row{
+	{"", "services networks volumes configs secrets", supported, "", ""},
+	{"", "include", supported, "Files of the source only.", ""},
+	{"include.[]", "path env_file project_directory", supported, "", ""},
+	{"", "name", noEffect, "the project is named by --project or kontiki.yaml", ""},
+	{"", "version", noEffect, "it is obsolete", ""},
+	{"", "jobs", refused, "scheduled and manual jobs are not implemented", "use a one-shot service, or a service that runs cron"},
+	{"", "models", refused, "Docker Model Runner is not available", "run the model server as a service"},
+
+	{inService, "image command entrypoint environment env_file user group_add working_dir init read_only tty stdin_open", supported, "", ""},
+	{inService, "stop_signal stop_grace_period ulimits shm_size tmpfs extra_hosts cap_drop profiles extends", supported, "", ""},
+	{inService + ".env_file.[]", "path required format", supported, "", ""},
+	{inService + ".extends", "file service", supported, "", ""},
+	{inService + ".ulimits.*", "soft hard", supported, "", ""},
+	{inService, "mem_limit cpus pids_limit", supported, "There is no limit by default.", ""},
+	{inService, "sysctls", supported, "Namespaced parameters only.", ""},
+	{inService, "labels label_file", adapted, "Set on the containers. Traefik and Caddy labels create no routes.", ""},
+	{inService, "pull_policy", adapted, "`daily`, `weekly` and `every_*` mean `always`: the image is checked at each deployment.", ""},
+	{inService, "restart", adapted, "A long-running service is always restarted. A [one-shot service](../COMPOSE.md#one-shot-services) is retried with `on-failure`.", ""},
+	{inService, "scale", supported, "With 0, the service is not deployed. A service with volumes has one replica.", ""},
+	{inService, "depends_on", supported, "", ""},
+	{inService + ".depends_on.*", "condition required restart", supported, "", ""},
+	{inService, "healthcheck", adapted, "Decides when a deployment goes live. The default is the image's check, then TCP on the routed port, then staying up.", ""},
+	{inService + ".healthcheck", "test disable interval timeout retries start_period", supported, "", ""},
+	{inService + ".healthcheck", "start_interval", noEffect, "a starting container is always checked at short intervals", ""},
+	{inService, "pre_start", adapted, "Runs once per deployment of the service, in its image, before its containers start.", ""},
+	{inHook, "command user working_dir environment", supported, "", ""},
+	{inHook, "image per_replica privileged entrypoint env_file volumes volumes_from configs secrets networks network_mode annotations blkio_config cap_add cap_drop " +
+		"cgroup cgroup_parent cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec device_cgroup_rules " +
+		"devices dns dns_opt dns_search domainname extra_hosts gpus group_add hostname init ipc isolation label_file labels logging mac_address mem_limit " +
+		"mem_reservation mem_swappiness memswap_limit models oom_kill_disable oom_score_adj pid pids_limit platform pull_policy pull_refresh_after read_only " +
+		"runtime security_opt shm_size stop_grace_period stop_signal storage_opt sysctls tmpfs ulimits umask use_api_socket userns_mode uts",
+		refused, "a hook runs once, with the settings of its service", "use a one-shot service and depends_on"},
+	{inService, "post_start pre_stop", refused, "commands cannot be run inside a service's container", "use pre_start, or the entrypoint"},
+
+	{inService, "ports", adapted, "The routed port is served by the ingress. Others listen on every node, or stay private: see [Ports](../COMPOSE.md#routes-and-ports).", ""},
+	{inService + ".ports.[]", "target published protocol host_ip", supported, "", ""},
+	{inService + ".ports.[]", "mode", adapted, "Both modes listen on every node.", ""},
+	{inService + ".ports.[]", "name app_protocol", noEffect, "it only documents the port", ""},
+	{inService, "expose", adapted, "Marks candidates for the route. Services reach each other on any port.", ""},
+	{inService, "networks dns", supported, "", ""},
+	{inService + ".networks.*", "aliases", supported, "", ""},
+	{inService + ".networks.*", "priority gw_priority", noEffect, "a container has one interface for all of its networks", ""},
+	{inService + ".networks.*", "ipv4_address ipv6_address link_local_ips mac_address interface_name driver_opts", refused, "the cluster assigns addresses and interfaces", "connect by service name"},
+	{inService + ".networks.*", "use_service_name_alias", noEffect, "a service's name always resolves", ""},
+	{inService, "hostname container_name links", adapted, "Become DNS names in the project's network. The container's own name is generated.", ""},
+	{inService, "network_mode", adapted, "`host` requires a host right. `bridge` is the project's network, and `none` a network without other services. `service:` and `container:` are refused.", ""},
+	{inService, "external_links", refused, "containers outside the project are not reachable", "link the projects with x-kontiki.links"},
+	{inService, "dns_search dns_opt domainname mac_address", refused, "the cluster configures the resolver and the interface", "use full host names and network aliases"},
+
+	{inService, "volumes", adapted, "See [Files and volumes](../COMPOSE.md#files-and-volumes). The types `image`, `npipe` and `cluster` are refused.", ""},
+	{inMount, "type source target read_only bind volume tmpfs", supported, "", ""},
+	{inMount + ".tmpfs", "size mode", supported, "", ""},
+	{inMount + ".bind", "create_host_path", supported, "", ""},
+	{inMount + ".bind", "selinux", noEffect, "mounts are not relabeled", ""},
+	{inMount + ".bind", "propagation recursive", refused, "bind mounts use the engine's defaults", "remove the option"},
+	{inMount, "consistency", noEffect, "it only applies to Docker Desktop", ""},
+	{inMount + ".volume", "labels", noEffect, "Kontiki labels its volumes itself", ""},
+	{inMount + ".volume", "nocopy subpath", refused, "volumes are mounted whole, and start with the image's content", "use a separate volume"},
+	{inMount, "image", refused, "images cannot be mounted", "copy the files in a Dockerfile with COPY --from"},
+	{inService, "volumes_from", refused, "mounts cannot be copied from another container", "mount the same named volumes in both services"},
+	{inService, "configs secrets", adapted, "Stored encrypted, and mounted as read-only files of up to 60 KiB.", ""},
+	{inService + ".configs.[]", "source target uid gid mode", supported, "", ""},
+	{inService + ".secrets.[]", "source target uid gid mode", supported, "", ""},
+
+	{inService, "privileged devices", adapted, needsGrant, ""},
+	{inService + ".devices.[]", "source target permissions", supported, "", ""},
+	{inService, "cap_add", adapted, "`NET_RAW` and capabilities beyond Docker's defaults require a host right.", ""},
+	{inService, "security_opt", adapted, "Options other than `no-new-privileges` require a host right. Seccomp profiles are refused.", ""},
+	{inService, "pid ipc", adapted, "`host` requires a host right. Sharing with another container is refused.", ""},
+	{inService, "use_api_socket", refused, "the node's registry credentials are not shared", "mount /var/run/docker.sock"},
+	{inService, "gpus runtime device_cgroup_rules", refused, "device drivers and other runtimes cannot be selected", "pass the device files with devices"},
+	{inService, "cgroup cgroup_parent uts userns_mode isolation credential_spec storage_opt umask annotations", refused, "containers use the engine's default", removeIt},
+	{inService, "cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpuset blkio_config oom_kill_disable", refused,
+		"only memory, CPU and process limits can be set", "use cpus, mem_limit or pids_limit"},
+	{inService, "cpu_shares mem_reservation mem_swappiness memswap_limit oom_score_adj", noEffect, "only the limits mem_limit, cpus and pids_limit are applied", ""},
+	{inService, "platform", noEffect, "each node runs the image for its own platform", ""},
+	{inService, "logging", noEffect, "Kontiki collects and rotates the logs; read them with kontiki logs", ""},
+	{inService, "develop attach", noEffect, "it only applies to local development", ""},
+	{inService, "pull_refresh_after", noEffect, "images are only pulled by a deployment", ""},
+	{inService, "models provider", refused, "Compose plugins are not available", "run it as a service with an image"},
+
+	{inService, "build", supported, "", ""},
+	{inBuild, "context dockerfile target args no_cache", supported, "The context is a folder of the source.", ""},
+	{inBuild, "secrets", supported, "", ""},
+	{inBuild + ".secrets.[]", "source target", supported, "", ""},
+	{inBuild + ".secrets.[]", "uid gid mode", noEffect, "RUN --mount sets the owner and the mode", ""},
+	{inBuild, "ssh", adapted, "Uses the stored key that `--build-ssh` names.", ""},
+	{inBuild, "cache_from cache_to tags labels provenance sbom platforms pull", noEffect, "images are built for the node, with its cache, and are not pushed", ""},
+	{inBuild, "dockerfile_inline additional_contexts", refused, "a build reads one Dockerfile and one folder of the source", "write a Dockerfile, and use COPY --from for other images"},
+	{inBuild, "network extra_hosts privileged entitlements isolation shm_size ulimits no_cache_filter", refused, "builds run with the default settings", removeIt},
+
+	{inService, "deploy", supported, "", ""},
+	{inDeploy, "replicas resources update_config restart_policy placement", supported, "", ""},
+	{inDeploy, "mode", adapted, "`global` runs one replica on every node. The job modes make a one-shot service.", ""},
+	{inDeploy + ".resources", "limits reservations", supported, "", ""},
+	{inDeploy + ".resources.limits", "cpus memory pids", supported, "", ""},
+	{inDeploy + ".resources.reservations", "cpus memory", noEffect, "only limits are applied", ""},
+	{inDeploy + ".resources.reservations", "devices generic_resources", refused, "devices cannot be reserved", "pass the device files with devices"},
+	{inDeploy + ".restart_policy", "condition", adapted, "Like `restart`.", ""},
+	{inDeploy + ".restart_policy", "delay max_attempts window", noEffect, "Kontiki restarts with its own backoff", ""},
+	{inDeploy + ".update_config", "order", adapted, "`start-first` lets the old and the new container use the service's volumes at the same time. A service without volumes always starts first.", ""},
+	{inDeploy + ".update_config", "parallelism delay failure_action monitor max_failure_ratio", noEffect, "all services switch together once they are healthy", ""},
+	{inDeploy, "rollback_config", noEffect, "set rollback_window in kontiki.yaml instead", ""},
+	{inDeploy, "labels endpoint_mode", noEffect, "it only applies to Docker Swarm", ""},
+	{inDeploy + ".placement", "constraints", refused, "nodes have no labels to select", removeIt},
+	{inDeploy + ".placement", "preferences max_replicas_per_node", noEffect, "replicas are spread over the nodes", ""},
+
+	{"networks.*", "internal", supported, "", ""},
+	{"networks.*", "name external", adapted, "Networks belong to the project: an external one does not reach other projects.", ""},
+	{"networks.*.external", "name", supported, "", ""},
+	{"networks.*", "driver", adapted, "`bridge` and `overlay` both span the cluster. Other drivers are refused.", ""},
+	{"networks.*", "driver_opts ipam attachable labels enable_ipv4 enable_ipv6", noEffect, "the cluster manages the network, and assigns IPv4 addresses", ""},
+	{"volumes.*", "name external", adapted, "Resolved within the project. An external volume is created empty if it does not exist.", ""},
+	{"volumes.*.external", "name", supported, "", ""},
+	{"volumes.*", "driver driver_opts", adapted, "Anything but the plain `local` driver requires a host right, and is not backed up.", ""},
+	{"volumes.*", "labels", noEffect, "Kontiki labels its volumes itself", ""},
+	{"configs.*", "file content environment", supported, "", ""},
+	{"secrets.*", "file environment", supported, "", ""},
+	{"configs.*", "external name", adapted, "An external config is the project's variable of that name.", ""},
+	{"secrets.*", "external name", adapted, "An external secret is the project's variable of that name.", ""},
+	{"configs.*.external", "name", supported, "", ""},
+	{"secrets.*.external", "name", supported, "", ""},
+	{"configs.*", "labels", noEffect, "it only applies to Docker Swarm", ""},
+	{"secrets.*", "labels", noEffect, "it only applies to Docker Swarm", ""},
+	{"configs.*", "template_driver", refused, "drivers are not available", "use content with ${VARIABLE}"},
+	{"secrets.*", "driver driver_opts template_driver", refused, "drivers are not available", "use environment, and kontiki env set"},
+}
+
+// rows indexes the table by path. parents holds the paths that have rows below them.
+var rows, parents = func() (map[string]*row, map[string]bool) {
+	byPath, above := map[string]*row{}, map[string]bool{}
+	for i, r := range table {
+		for key := range strings.FieldsSeq(r.keys) {
+			byPath[below(r.parent, key)] = &table[i]
+		}
+		for p := r.parent; p != ""; p = p[:max(0, strings.LastIndexByte(p, '.'))] {
+			above[p] = true
+		}
+	}
+	return byPath, above
+}()
+
+func below(parent, key string) string {
+	if parent == "" {
+		return key
+	}
+	return parent + "." + key
+}
+
+// checkKeys reports the keys below p that are refused or have no effect. pattern is p in the table's notation.
+func (l *loader) checkKeys(value any, p keyPath, pattern string, all origins) {
+	if list, ok := value.([]any); ok {
+		for i, item := range list {
+			l.checkKeys(item, p.with(strconv.Itoa(i)), pattern+".[]", all)
+		}
+	}
+	mapping, _ := value.(map[string]any)
+	if pattern != "" && !parents[pattern] {
+		return // the names below are the user's
+	}
+	for _, key := range slices.Sorted(maps.Keys(mapping)) {
+		at, r := p.with(key), rows[below(pattern, key)]
+		switch {
+		case parents[pattern+".*"]:
+			l.checkKeys(mapping[key], at, pattern+".*", all)
+		case strings.HasPrefix(key, "x-") || isZero(mapping[key]):
+		case r == nil:
+			l.fail(all.find(at), removeIt, "not supported")
+		case r.support == refused:
+			l.fail(all.find(at), r.instead, "not supported: %s", r.text)
+		case r.support == noEffect:
+			l.note(all.find(at), "has no effect: %s", r.text)
+		default:
+			l.checkKeys(mapping[key], at, below(pattern, key), all)
+		}
+	}
+}
+
+// isZero reports whether a value requests nothing.
+func isZero(value any) bool {
+	switch v := value.(type) {
+	case []any:
+		return len(v) == 0
+	case map[string]any:
+		return len(v) == 0
+	}
+	return value == nil || value == false || value == ""
+}

@@ -1,0 +1,471 @@
+package compose
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/interpolation"
+	composego "github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/override"
+	"github.com/compose-spec/compose-go/v2/schema"
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/transform"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/compose-spec/compose-go/v2/validation"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/textfile"
+	"kontiki/internal/config"
+	"kontiki/internal/source"
+)
+
+// loader is the state of one Load call.
+type loader struct {
+	Options
+	tree     Tree
+	app      *App
+	problems []problem
+	origins  origins // of the merged model
+	reading  string  // the file being loaded
+
+	variables       lookup            // of the main files
+	used            map[string]string // the variables that were interpolated
+	unset, required map[string]origin // the variables that were missing, with their first use
+	template        *coolify          // nil unless a file is a Coolify template
+
+	files, values, text, ports int // counted against the limits
+}
+
+// scope is what a compose file's paths and variables are resolved against.
+type scope struct {
+	dir       string
+	variables lookup
+	including []string // the files that led here, to detect cycles
+}
+
+// load returns the merged project, or nil after recording a problem.
+func (l *loader) load() *types.Project {
+	dir := "."
+	if len(l.Files) > 0 {
+		dir = path.Dir(l.Files[0])
+	}
+	given := func(name string) (string, bool) { value, ok := l.Variables[name]; return value, ok }
+	variables, err := l.withEnvFiles(origin{file: ".env"}, given, nil, dir)
+	if err != nil {
+		return nil
+	}
+	l.variables = func(name string) (string, bool) {
+		value, ok := variables(name)
+		if !ok && name == "COMPOSE_PROJECT_NAME" {
+			return l.Project, true
+		}
+		if !ok && name == "PWD" {
+			return ".", true
+		}
+		return value, ok
+	}
+	l.app.Files = l.Files
+	if named, _ := variables("COMPOSE_FILE"); len(l.Files) == 0 && named != "" {
+		l.app.Files = strings.Split(named, ":")
+		dir = path.Dir(l.app.Files[0])
+	} else if len(l.Files) == 0 {
+		l.app.Files = source.FindCompose(func(name string) bool { _, err := fs.Stat(l.tree, name); return err == nil })
+	}
+	if len(l.app.Files) == 0 {
+		l.fail(origin{file: "compose.yaml"}, "create it, or name another file with -f", "no compose file found")
+		return nil
+	}
+	model, err := l.mergeFiles(origin{}, l.app.Files, scope{dir: dir, variables: l.variables})
+	if err != nil || len(l.required) > 0 {
+		return nil
+	}
+	return l.project(model.model, model.origins)
+}
+
+// mergeFiles merges compose files in order. from is the place that names them, if any. Relative paths in the result start at the
+// tree's root.
+func (l *loader) mergeFiles(from origin, files []string, s scope) (document, error) {
+	all := document{model: map[string]any{}, origins: origins{}}
+	for _, file := range files {
+		file = path.Clean(file)
+		documents, err := l.documents(from, file, s)
+		if err != nil {
+			return all, err
+		}
+		inner := s
+		inner.including = append(slices.Clip(s.including), file)
+		for _, d := range documents {
+			if err := l.include(&d, inner); err != nil {
+				return all, err
+			}
+			for _, name := range slices.Sorted(maps.Keys(child(d.model, "services"))) {
+				if err := l.extend(&d, name, inner, 0); err != nil {
+					return all, err
+				}
+			}
+			if err := l.merge(&all, d); err != nil {
+				return all, err
+			}
+		}
+	}
+	for _, service := range child(all.model, "services") {
+		if build := child(service, "build"); build != nil && build["context"] == nil {
+			build["context"] = s.dir
+		}
+	}
+	return all, nil
+}
+
+// merge merges d over base.
+func (l *loader) merge(base *document, d document) (err error) {
+	for _, p := range d.replaces {
+		remove(base.model, p)
+	}
+	base.origins.add(d.origins)
+	if base.model, err = override.Merge(base.model, d.model); err == nil {
+		base.model, err = override.EnforceUnicity(base.model)
+	}
+	return l.rejected(base.origins, err)
+}
+
+// documents reads one compose file, validates it, and converts it to the long syntax.
+func (l *loader) documents(from origin, file string, s scope) ([]document, error) {
+	if from.file == "" {
+		from.file = file
+	}
+	if slices.Contains(s.including, file) {
+		l.fail(from, "remove the include", "%s includes itself", file)
+		return nil, errReported
+	}
+	content, err := l.read(from, file, maxFileSize)
+	if err != nil {
+		return nil, err
+	}
+	l.reading, l.app.Inputs.Files = file, append(l.app.Inputs.Files, file)
+	if content, err = textfile.Decode(file, content); err != nil {
+		message, hint := hintOf(err)
+		l.fail(from, hint, "%s", message)
+		return nil, errReported
+	}
+	l.detectTemplate(content)
+	documents, err := l.parse(file, content, s.variables)
+	if err != nil {
+		return nil, err
+	}
+	for i := range documents {
+		if err := l.canonical(&documents[i], s); err != nil {
+			return nil, err
+		}
+	}
+	return documents, nil
+}
+
+func (l *loader) canonical(d *document, s scope) (err error) {
+	services := child(d.model, "services")
+	if len(services) > 4*fsm.MaxServices { // profiles may disable some
+		l.fail(d.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d services", fsm.MaxServices)
+		return errReported
+	}
+	for name, service := range services {
+		if err := l.countPorts(d.origins.find(keyPath{"services", name, "ports"}), items(service, "ports")); err != nil {
+			return err
+		}
+		l.fromTemplate(service)
+	}
+	casts := composego.ToOptions(&types.ConfigDetails{}, nil).Interpolate.TypeCastMapping
+	d.model, err = interpolation.Interpolate(d.model, interpolation.Options{TypeCastMapping: casts, // only converts types
+		LookupValue: func(string) (string, bool) { return "", false },
+		Substitute:  func(text string, _ template.Mapping) (string, error) { return text, nil }})
+	if err == nil {
+		d.model, err = override.EnforceUnicity(d.model)
+	}
+	if err == nil {
+		err = schema.Validate(d.model)
+	}
+	if err == nil && d.model["jobs"] != nil {
+		l.checkKeys(map[string]any{"jobs": d.model["jobs"]}, nil, "", d.origins)
+		delete(d.model, "jobs")
+	}
+	if err == nil {
+		err = l.longSyntax(d)
+	}
+	if err != nil {
+		return l.rejected(d.origins, err)
+	}
+	d.model = composego.OmitEmpty(d.model)
+	l.resolve(d, s)
+	return nil
+}
+
+// longSyntax converts the document to the long syntax. Each key of a service is converted separately, because compose-go's errors
+// do not always name it.
+func (l *loader) longSyntax(d *document) (err error) {
+	services := child(d.model, "services")
+	delete(d.model, "services")
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		service := child(services, name)
+		for _, key := range slices.Sorted(maps.Keys(service)) {
+			one, err := transform.Canonical(map[string]any{"services": map[string]any{name: map[string]any{key: service[key]}}}, false)
+			if err != nil {
+				l.fail(d.origins.find(keyPath{"services", name, key}), referenceHint, "%v", err)
+				return errReported
+			}
+			service[key] = child(child(one, "services"), name)[key]
+		}
+	}
+	if d.model, err = transform.Canonical(d.model, false); err == nil && services != nil {
+		d.model["services"] = services
+	}
+	return err
+}
+
+var portRange = regexp.MustCompile(`(\d+)-(\d+)`)
+
+// countPorts limits the ports before compose-go expands their ranges.
+func (l *loader) countPorts(at origin, ports []any) error {
+	for _, port := range ports {
+		text, _ := port.(string)
+		size := 1
+		for _, m := range portRange.FindAllStringSubmatch(text, -1) {
+			first, _ := strconv.ParseUint(m[1], 10, 16) // invalid ports are reported later
+			last, _ := strconv.ParseUint(m[2], 10, 16)
+			size = max(size, int(last)-int(first)+1)
+		}
+		if l.ports += size; l.ports > maxPorts {
+			l.fail(at, "publish fewer ports, or use network_mode: host", "the application has more than %d ports", maxPorts)
+			return errReported
+		}
+	}
+	return nil
+}
+
+// project selects the enabled services, checks their keys, and decodes the model.
+func (l *loader) project(model map[string]any, all origins) *types.Project {
+	l.origins = all
+	l.selectProfiles(child(model, "services"))
+	if len(child(model, "services")) == 0 {
+		l.fail(l.origins.find(keyPath{"services"}), "define a service, or enable one with --profile", "the application has no services")
+		return nil
+	}
+	l.checkKeys(model, nil, "", l.origins)
+	l.declareVolumes(model)
+	model["name"] = cmp.Or(l.Project, "project")
+	model, err := transform.SetDefaultValues(model)
+	if err == nil {
+		err = validation.Validate(model)
+	}
+	hooks := takeHooks(model)
+	if err == nil {
+		model, err = composego.Normalize(model, nil)
+	}
+	var project *types.Project
+	if err == nil {
+		for name, list := range hooks {
+			child(child(model, "services"), name)["pre_start"] = list
+		}
+		project, err = composego.ModelToProject(model, &composego.Options{Profiles: []string{"*"}, SkipResolveEnvironment: true, SkipResolveLabels: true}, types.ConfigDetails{})
+	}
+	if l.rejected(l.origins, err) != nil {
+		return nil
+	}
+	return project
+}
+
+// takeHooks removes the services' pre_start hooks and returns them, so that Normalize does not copy each service's settings into
+// them.
+func takeHooks(model map[string]any) map[string]any {
+	hooks := map[string]any{}
+	for name := range child(model, "services") {
+		if service := child(child(model, "services"), name); service["pre_start"] != nil {
+			hooks[name] = service["pre_start"]
+			delete(service, "pre_start")
+		}
+	}
+	return hooks
+}
+
+// selectProfiles removes the services that no active profile enables, and optional dependencies on them.
+func (l *loader) selectProfiles(services map[string]any) {
+	active := l.Profiles
+	if named, _ := l.variables("COMPOSE_PROFILES"); len(active) == 0 && named != "" {
+		active = strings.Split(strings.ReplaceAll(named, " ", ""), ",")
+	}
+	known := []string{"*"}
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		profiles := texts(child(services, name)["profiles"])
+		known = append(known, profiles...)
+		if len(profiles) > 0 && !slices.ContainsFunc(active, func(p string) bool { return p == "*" || slices.Contains(profiles, p) }) {
+			l.note(l.origins.find(keyPath{"services", name}), "not deployed; enable it with --profile %s", profiles[0])
+			delete(services, name)
+		}
+	}
+	for _, profile := range l.Profiles {
+		if !slices.Contains(known, profile) {
+			l.fail(l.origins.find(nil), "check the spelling", "no service has the profile %q", errs.Clip(profile))
+		}
+	}
+	for _, service := range services {
+		maps.DeleteFunc(child(service, "depends_on"), func(name string, dependency any) bool {
+			return services[name] == nil && dependency.(map[string]any)["required"] == false
+		})
+	}
+}
+
+const unknownKeyHint = "check its spelling and indentation, or prefix it with x-"
+
+const referenceHint = "see the Compose file reference at https://docs.docker.com/reference/compose-file/"
+
+var (
+	mentionedPath    = regexp.MustCompile(`\b(?:services|volumes|networks|secrets|configs|include)(?:[.\[][\w.\[\]-]+)?`)
+	mentionedService = regexp.MustCompile(`service "?([\w.-]+)`)
+	unknownKey       = regexp.MustCompile(`^(.*?) ?additional propert(?:y|ies) '([^']*)'.* not allowed$`)
+)
+
+// rejected records an error of compose-go at the key that it mentions. It returns nil if err is nil.
+func (l *loader) rejected(all origins, err error) error {
+	if err == nil || errors.Is(err, errReported) {
+		return err
+	}
+	message := strings.TrimSuffix(strings.Join(strings.Fields(err.Error()), " "), ": invalid compose project")
+	split := func(text string) keyPath {
+		return strings.FieldsFunc(text, func(r rune) bool { return r == '.' || r == '[' || r == ']' })
+	}
+	p, hint := split(mentionedPath.FindString(message)), referenceHint
+	if m := mentionedService.FindStringSubmatch(message); m != nil && len(p) < 2 {
+		p = keyPath{"services", m[1]}
+	}
+	if m := unknownKey.FindStringSubmatch(message); m != nil {
+		p, message, hint = split(m[1]).with(m[2]), "unknown key", unknownKeyHint
+	}
+	if key, ok := strings.CutSuffix(message, " false schema"); ok {
+		p, message, hint = split(key), "unknown key", unknownKeyHint
+	}
+	if strings.Contains(message, "depends on undefined service") {
+		p, hint = p.with("depends_on"), "define that service, or enable its profile"
+	}
+	at := all.find(p)
+	l.fail(at, hint, "%s", strings.TrimLeft(strings.TrimPrefix(message, at.key), ": "))
+	return errReported
+}
+
+// inTree reports whether a clean path is inside the tree.
+func inTree(name string) bool { return fs.ValidPath(name) && !strings.HasPrefix(name, "~") }
+
+// read returns the content of a file of the tree. at is the place that names it.
+func (l *loader) read(at origin, name string, limit int) ([]byte, error) {
+	if l.files++; l.files > maxFiles {
+		l.fail(at, "use fewer files", "the application reads more than %d files", maxFiles)
+		return nil, errReported
+	}
+	if !inTree(name) {
+		l.fail(at, "move the file into the source, or deploy a parent folder and choose the compose file with -f", "%s is outside the source", name)
+		return nil, errReported
+	}
+	content, err := readRegular(l.tree, name, limit+1)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		l.fail(at, "create it, and check that .kontikiignore does not exclude it", "%s does not exist", name)
+	case err != nil:
+		l.fail(at, "use a regular file; symbolic links must stay inside the source", "cannot read %s", name)
+	case len(content) > limit:
+		l.fail(at, "make it smaller", "%s is larger than %d KiB", name, limit>>10)
+	default:
+		return content, l.spend(at, 0, len(content))
+	}
+	return nil, errReported
+}
+
+func readRegular(tree fs.FS, name string, limit int) ([]byte, error) {
+	if info, err := fs.Stat(tree, name); err != nil || !info.Mode().IsRegular() { // opening a FIFO would block
+		return nil, cmp.Or(err, fs.ErrInvalid)
+	}
+	f, err := tree.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, int64(limit)))
+}
+
+// readSecret returns the content of an env file, config or secret. The CLI sends such files as sealed variables; see FileVariable.
+func (l *loader) readSecret(at origin, name string) ([]byte, error) {
+	if content, ok := l.Variables[FileVariable(name)]; ok && !l.inSource(name) { // a push inherits the variable, but may have the file
+		return []byte(content), nil
+	}
+	content, err := l.read(at, name, MaxSealedFile)
+	if err == nil {
+		l.app.Inputs.Secret = append(l.app.Inputs.Secret, name)
+	}
+	return content, err
+}
+
+// hasSecret reports whether readSecret would find the file.
+func (l *loader) hasSecret(name string) bool {
+	_, sent := l.Variables[FileVariable(name)]
+	return sent || l.inSource(name)
+}
+
+// inSource reports whether the tree has a file, even one that cannot be read.
+func (l *loader) inSource(name string) bool {
+	if !inTree(name) {
+		return false
+	}
+	info, err := fs.Stat(l.tree, name)
+	return err == nil && !info.IsDir() || err != nil && !errors.Is(err, fs.ErrNotExist)
+}
+
+// envFile parses an env file of the tree.
+func (l *loader) envFile(at origin, name string, variables lookup) (map[string]string, error) {
+	content, err := l.readSecret(at, name)
+	if err != nil {
+		return nil, err
+	}
+	env, err := config.ParseComposeEnvFile(name, content, variables, func(warning string) {
+		if !l.Partial {
+			l.app.Warnings = append(l.app.Warnings, warning)
+		}
+	})
+	if err != nil {
+		l.app.Incomplete = l.Partial // it may require a variable of the project
+		message, hint := hintOf(err)
+		l.fail(at, hint, "%s", message)
+		return nil, errReported
+	}
+	size := 0
+	for _, value := range env {
+		size += len(value)
+	}
+	return env, l.spend(at, len(env), size)
+}
+
+// withEnvFiles returns variables, falling back to the env files, or to the .env file in dir if none is named.
+func (l *loader) withEnvFiles(at origin, variables lookup, files []string, dir string) (lookup, error) {
+	if name := path.Join(dir, ".env"); len(files) == 0 && l.hasSecret(name) {
+		files = []string{name}
+	}
+	defaults := map[string]string{}
+	all := func(name string) (string, bool) {
+		if value, ok := variables(name); ok {
+			return value, true
+		}
+		value, ok := defaults[name]
+		return value, ok
+	}
+	for _, name := range files {
+		env, err := l.envFile(at, name, all)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(defaults, env)
+	}
+	return all, nil
+}

@@ -1,0 +1,246 @@
+package compose
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io/fs"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"kontiki/fsm"
+)
+
+var (
+	// systemPath matches paths that belong to the node, and so are never an application's data.
+	systemPath = regexp.MustCompile(`^/($|(proc|sys|dev|run|etc|lib|lib64|usr|bin|sbin|boot|var/(run|log|lib/docker|lib/containerd)|tmp/\.X11-unix)(/|$))`)
+	// fileName matches the names of paths that are meant to be files.
+	fileName = regexp.MustCompile(`(?i)(^(caddy|docker|core|make|proc)file|\.(conf|cnf|cfg|config|ini|toml|ya?ml|json5?|xml|properties|env|sh|py|rb|php|js|ts|sql|txt|html?|css|` +
+		`pem|crt|cer|key|pub|sock|socket|db|sqlite3?|log|lua|vcl|hcl|template|tmpl|jar|htpasswd))$`)
+	placeholder = regexp.MustCompile(`^\.(gitkeep|keep|gitignore|placeholder|empty|DS_Store)$`)
+	nonWord     = regexp.MustCompile(`[^a-z0-9]+`)
+)
+
+func (s *service) mounts() {
+	for _, v := range s.in.Volumes {
+		at := s.at("volumes", v.Target)
+		at.key = s.at("volumes").key
+		s.refuseSecrets(at)
+		switch v.Type {
+		case types.VolumeTypeVolume:
+			s.mountVolume(v, at)
+		case types.VolumeTypeBind:
+			s.mountBind(v, at)
+		case types.VolumeTypeTmpfs:
+			m := fsm.Mount{Type: fsm.MountTmpfs, Target: v.Target, ReadOnly: v.ReadOnly}
+			if v.Tmpfs != nil && v.Tmpfs.Size != 0 {
+				put(&m.Options, "size", strconv.FormatInt(int64(v.Tmpfs.Size), 10))
+			}
+			if v.Tmpfs != nil && v.Tmpfs.Mode != 0 {
+				put(&m.Options, "mode", strconv.FormatUint(uint64(v.Tmpfs.Mode), 8))
+			}
+			s.compose.Mounts = append(s.compose.Mounts, m)
+		default:
+			s.fail(at, "use a volume, a bind mount or tmpfs", "mounts of the type %s are not supported", v.Type)
+		}
+	}
+	for _, entry := range s.in.Tmpfs {
+		target, options, _ := strings.Cut(entry, ":")
+		m := fsm.Mount{Type: fsm.MountTmpfs, Target: path.Clean(target)}
+		for option := range strings.FieldsFuncSeq(options, func(r rune) bool { return r == ',' }) {
+			name, value, _ := strings.Cut(option, "=")
+			put(&m.Options, name, value)
+		}
+		s.compose.Mounts = append(s.compose.Mounts, m)
+	}
+	slices.SortFunc(s.spec.Container.Volumes, func(a, b fsm.Volume) int { return strings.Compare(a.Path, b.Path) })
+}
+
+func slug(text string) string {
+	return strings.Trim(nonWord.ReplaceAllString(strings.ToLower(text), "-"), "-")
+}
+
+// uniqueName returns a valid volume name that resembles text and that only text maps to. Stored volumes depend on it: do not change it.
+func uniqueName(text string) string {
+	sum, name := sha256.Sum256([]byte(text)), slug(text)
+	return strings.TrimLeft(name[max(0, len(name)-40):]+"-"+hex.EncodeToString(sum[:3]), "-")
+}
+
+// addVolume mounts a managed volume. source is what the name stands for.
+func (s *service) addVolume(name, source string, v types.ServiceVolumeConfig, at origin) {
+	if other, taken := s.volumes[name]; taken && other != source {
+		s.fail(at, "rename one of them", "%s and %s would both be the volume %s", other, source, name)
+	}
+	s.volumes[name] = source
+	s.spec.Container.Volumes = append(s.spec.Container.Volumes, fsm.Volume{Name: name, Path: v.Target, ReadOnly: v.ReadOnly})
+}
+
+func (s *service) mountVolume(v types.ServiceVolumeConfig, at origin) {
+	if v.Source == "" {
+		source := s.in.Name + ":" + v.Target
+		s.addVolume(uniqueName(source), source, v, at)
+		return
+	}
+	declared, source := s.project.Volumes[v.Source], v.Source
+	if declared.Name != cmp.Or(s.Project, "project")+"_"+source { // not compose-go's default
+		source = declared.Name
+	}
+	name := slug(source)
+	if name == "" || len(name) > 48 {
+		name = uniqueName(source)
+	}
+	if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
+		s.refuseSecrets(s.origins.find(keyPath{"volumes", v.Source, "driver_opts"}))
+		m := fsm.Mount{Type: fsm.MountDriver, Source: name, Target: v.Target, ReadOnly: v.ReadOnly, Options: maps.Clone(declared.DriverOpts)}
+		if declared.Driver != "local" {
+			m.Driver = declared.Driver
+		}
+		s.compose.Mounts = append(s.compose.Mounts, m)
+		return
+	}
+	if bool(declared.External) && !slices.Contains(s.Volumes, name) && !s.Partial {
+		s.warn(at, "the external volume %s is created empty, unless the project already has it", name)
+	}
+	s.addVolume(name, source, v, at)
+}
+
+// mountBind converts a bind mount to a file with inline content, a host mount, a part of the tree, or a managed volume.
+func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
+	source := path.Clean(v.Source)
+	if content, ok := s.inlineContent(source); ok {
+		s.mountContent(fsm.Mount{Target: v.Target, ReadOnly: v.ReadOnly, Mode: 0o755}, content, at)
+		return
+	}
+	isFile := fileName.MatchString(path.Base(v.Target)) && path.Base(v.Target)[0] != '.' || fileName.MatchString(path.Base(source)) && path.Base(source)[0] != '.' || path.Base(source) == ".env"
+	if strings.HasSuffix(v.Source, "/") || v.Extensions[directoryKey] == true {
+		isFile = false
+	}
+	if path.IsAbs(source) && (isFile || systemPath.MatchString(source) || !s.isWritten(source) || s.isHostPath(source)) {
+		s.compose.Mounts = append(s.compose.Mounts, fsm.Mount{Type: fsm.MountHost, Source: source, Target: v.Target, ReadOnly: v.ReadOnly})
+		return
+	}
+	var info fs.FileInfo
+	err := fs.ErrNotExist
+	if inTree(source) {
+		info, err = fs.Stat(s.tree, source)
+	}
+	name := uniqueName(source)
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist), err == nil && !info.IsDir() && !info.Mode().IsRegular():
+		s.fail(at, "use a regular file or folder; symbolic links must stay inside the source", "cannot read %s", source)
+	case err != nil && isFile && !inTree(source):
+		s.fail(at, "move the file into the source", "%s is outside the source", source)
+	case err != nil && (isFile || v.Bind != nil && !bool(v.Bind.CreateHostPath) && s.template == nil) && !slices.Contains(s.Volumes, name):
+		s.fail(at, "create it; if it is a folder for data, end the path with a slash", "%s does not exist", source)
+	case err != nil || info.IsDir() && (slices.Contains(s.Volumes, name) || !s.hasContent(source)):
+		s.folderVolume(name, source, v, at)
+	default:
+		if !v.ReadOnly {
+			s.warn(at, "%s is copied from the source, so a redeploy discards what the service writes to it; add :ro, or use a named volume for data", source)
+		}
+		s.app.Inputs.Files = append(s.app.Inputs.Files, source)
+		s.compose.Mounts = append(s.compose.Mounts, fsm.Mount{Type: fsm.MountTree, Source: source, Target: v.Target, ReadOnly: v.ReadOnly})
+	}
+}
+
+// folderVolume mounts a managed volume in place of a folder.
+func (s *service) folderVolume(name, source string, v types.ServiceVolumeConfig, at origin) {
+	if inTree(source) {
+		s.app.Inputs.Data = append(s.app.Inputs.Data, source)
+	}
+	if s.isWritten(source) {
+		s.note(at, "%s becomes the managed volume %s; the folder's content is not copied", source, name)
+	} else {
+		s.warn(at, "%s has no files in the source and no service writes to it, so the volume %s stays empty", source, name)
+	}
+	for _, other := range slices.Sorted(maps.Values(s.volumes)) {
+		if strings.HasPrefix(other, source+"/") || strings.HasPrefix(source, other+"/") {
+			s.warn(at, "%s and %s become separate volumes, so one does not contain the other", other, source)
+		}
+	}
+	s.addVolume(name, source, v, at)
+}
+
+// binds returns all bind mounts of a clean path.
+func (c *converter) binds(source string) []types.ServiceVolumeConfig {
+	if c.bindsBySource == nil {
+		for _, s := range c.services {
+			for _, v := range s.in.Volumes {
+				if key := path.Clean(v.Source); v.Type == types.VolumeTypeBind {
+					put(&c.bindsBySource, key, append(c.bindsBySource[key], v))
+				}
+			}
+		}
+	}
+	return c.bindsBySource[source]
+}
+
+// isWritten reports whether any service mounts the path writable.
+func (c *converter) isWritten(source string) bool {
+	return slices.ContainsFunc(c.binds(source), func(v types.ServiceVolumeConfig) bool { return !v.ReadOnly })
+}
+
+// inlineContent returns the content that a Coolify template gives a path in any of its mounts.
+func (c *converter) inlineContent(source string) (string, bool) {
+	for _, v := range c.binds(source) {
+		if content, ok := v.Extensions[contentKey].(string); ok && v.Extensions[directoryKey] != true {
+			return content, true
+		}
+	}
+	return "", false
+}
+
+func (c *converter) isHostPath(source string) bool {
+	return slices.ContainsFunc(c.settings.HostPaths, func(p string) bool { return strings.HasPrefix(source+"/", path.Clean(p)+"/") })
+}
+
+// hasContent reports whether a folder has a file besides placeholders. Git-ignored files count only if the folder is mounted
+// read-only: they are then build output instead of data.
+func (c *converter) hasContent(dir string) bool {
+	found, known := c.folders[dir]
+	if known {
+		return found
+	}
+	written := c.isWritten(dir)
+	_ = fs.WalkDir(c.tree, dir, func(name string, entry fs.DirEntry, err error) error { // the function returns no errors
+		switch {
+		case entry == nil:
+			return fs.SkipAll
+		case written && name != "." && c.tree.GitIgnored(name, entry.IsDir()):
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+		case err != nil || !entry.IsDir() && !placeholder.MatchString(entry.Name()): // the upload reports an unreadable folder
+			found = true
+			return fs.SkipAll
+		}
+		return nil
+	})
+	c.folders[dir] = found
+	return found
+}
+
+// overlap decides whether the service's old and new containers may use its volumes at the same time. They may if other services
+// write to each of them anyway, which shows that the application expects concurrent writers.
+func (s *service) overlap() {
+	c := &s.spec.Container
+	if len(c.Volumes) == 0 {
+		return
+	}
+	if d := s.in.Deploy; d != nil && d.UpdateConfig != nil && d.UpdateConfig.Order != "" {
+		c.Overlap = d.UpdateConfig.Order == "start-first"
+		return
+	}
+	c.Overlap = !s.isDatastore() && !slices.ContainsFunc(c.Volumes, func(v fsm.Volume) bool {
+		return !v.ReadOnly && !slices.ContainsFunc(s.services, func(other *service) bool {
+			return other != s && !other.out.OneShot && slices.ContainsFunc(other.spec.Container.Volumes, func(w fsm.Volume) bool { return w.Name == v.Name && !w.ReadOnly })
+		})
+	})
+}

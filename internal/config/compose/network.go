@@ -1,0 +1,298 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+var (
+	// datastorePorts are the default ports of databases, caches and brokers.
+	datastorePorts = []int{1433, 1521, 2181, 2379, 2380, 3306, 4222, 5432, 5433, 5672, 5984, 6379, 6380, 6432, 7687, 8529, 9042, 9092, 9200, 9300,
+		11211, 26257, 26379, 27017, 27018, 27019, 28015, 33060}
+	datastoreImage = regexp.MustCompile(`^(postgres(ql)?|postgis|pgvector|pgvecto-rs|pgautoupgrade|timescaledb(-ha)?|mysql(-server)?|mariadb|percona(-server)?|mongo(db)?|` +
+		`redis(-stack-server)?|valkey|keydb|dragonfly|memcached|clickhouse(-server)?|cassandra|scylla|cockroach|etcd|zookeeper|(cp-)?kafka|elasticsearch|opensearch)$`)
+	// otherProtocols are well-known TCP ports that do not serve plain HTTP.
+	otherProtocols = []int{21, 22, 23, 25, 53, 110, 143, 389, 443, 465, 587, 636, 853, 993, 995, 1025, 1883, 1935, 2222, 3389, 3478, 4190, 5222, 5900,
+		6667, 6697, 8443, 8883, 9443, 25565}
+)
+
+func (s *service) isDatastore() bool {
+	name, _, _ := strings.Cut(path.Base(strings.Split(s.in.Image, "@")[0]), ":")
+	return datastoreImage.MatchString(name)
+}
+
+// network sets the networks that the service joins, and its names in them.
+func (s *service) network() {
+	s.compose.ExtraHosts = sortedSet(s.in.ExtraHosts.AsList(":"))
+	n := fsm.Network{Private: true, Links: s.settings.Links, DNS: s.in.DNS}
+	switch s.in.NetworkMode {
+	case "host":
+		if s.compose.HostNetwork = true; len(n.Links)+len(n.DNS) > 0 || s.in.Hostname != "" {
+			s.note(s.at("network_mode"), "hostname, dns and links have no effect on the host's network")
+		}
+		return
+	case "none":
+		n.Networks = []fsm.NetworkMembership{{Name: uniqueName("none:" + s.in.Name), Internal: true}}
+	case "", "bridge", "default":
+	default:
+		s.fail(s.at("network_mode"), "remove it, and connect by service name", "not supported: a service cannot use another container's network")
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.in.Networks)) {
+		declared := s.project.Networks[name]
+		if !slices.Contains([]string{"", "bridge", "overlay"}, declared.Driver) {
+			s.fail(s.origins.find(keyPath{"networks", name, "driver"}), "remove the driver, and publish ports instead", "not supported: the driver %s", declared.Driver)
+		}
+		if declared.External {
+			s.note(s.at("networks"), "the external network %s only connects this project's services; reach other projects with x-kontiki.links", name)
+		}
+		m := fsm.NetworkMembership{Name: name, Internal: declared.Internal}
+		if membership := s.in.Networks[name]; membership != nil {
+			m.Aliases = membership.Aliases
+		}
+		n.Networks = append(n.Networks, m)
+	}
+	if s.in.ContainerName != "" && s.in.ContainerName != s.in.Name {
+		n.Aliases = append(n.Aliases, s.in.ContainerName)
+	}
+	for _, other := range s.services {
+		for _, link := range other.in.Links {
+			if name, alias, ok := strings.Cut(link, ":"); ok && name == s.in.Name && alias != name {
+				n.Aliases = append(n.Aliases, alias)
+			}
+		}
+	}
+	n.Aliases = sortedSet(n.Aliases)
+	s.spec.Network, s.compose.Hostname = n, s.in.Hostname
+}
+
+// endpoint is a container port that could receive the project's HTTP requests.
+type endpoint struct {
+	service  *service
+	port     int
+	on80     bool // published as port 80
+	loopback bool // only published on a specific address
+}
+
+func (e endpoint) String() string { return e.service.in.Name + ":" + strconv.Itoa(e.port) }
+
+// isBound reports whether a port is published on one address instead of all.
+func isBound(p types.ServicePortConfig) bool {
+	address, err := netip.ParseAddr(p.HostIP)
+	return p.HostIP != "" && (err != nil || !address.IsUnspecified())
+}
+
+// endpoints returns the TCP ports that the service publishes or exposes, without those of datastores and other protocols.
+func (s *service) endpoints() (all []endpoint) {
+	add := func(e endpoint) {
+		if !e.on80 && (s.isDatastore() || slices.Contains(datastorePorts, e.port) || slices.Contains(otherProtocols, e.port)) {
+			return
+		}
+		i := slices.IndexFunc(all, func(o endpoint) bool { return o.port == e.port })
+		if i < 0 {
+			all = append(all, e)
+			return
+		}
+		all[i].on80 = all[i].on80 || e.on80
+	}
+	for _, p := range s.in.Ports {
+		if p.Protocol == "tcp" {
+			add(endpoint{service: s, port: int(p.Target), on80: p.Published == "80", loopback: isBound(p)})
+		}
+	}
+	for _, exposed := range s.in.Expose {
+		if port, err := strconv.Atoi(strings.TrimSuffix(exposed, "/tcp")); err == nil {
+			add(endpoint{service: s, port: port})
+		}
+	}
+	return all
+}
+
+// addRoute sends the requests that match r to a port of the service. Port 0 means the only port that it or its image has.
+func (s *service) addRoute(r fsm.Route, port int, at origin) {
+	current := &s.spec.Container.Port
+	if own := s.endpoints(); port == 0 && *current == 0 && len(own) > 1 {
+		s.fail(at, "add the port, as in "+own[0].String(), "service %s has several ports: %s", s.in.Name, listEndpoints(own))
+	} else if port == 0 && *current == 0 && len(own) == 1 {
+		port = own[0].port
+	}
+	if port != 0 && *current != 0 && port != *current {
+		s.fail(at, "route one port, and publish the other", "service %s has routes to the ports %d and %d", s.in.Name, *current, port)
+	}
+	*current, s.compose.Worker = cmp.Or(*current, port), false
+	r.Host, r.Path = strings.ToLower(r.Host), strings.TrimRight(r.Path, "/")
+	if !slices.Contains(s.out.Routes, r) {
+		s.out.Routes = append(s.out.Routes, r)
+	}
+}
+
+func listEndpoints(all []endpoint) string {
+	var names []string
+	for _, e := range all {
+		names = append(names, e.String())
+	}
+	return errs.ClipTo(strings.Join(names, ", "), 300)
+}
+
+const routeHint = "choose one with --route SERVICE:PORT or compose.route in kontiki.yaml, or use --route none"
+
+// route decides which services receive HTTP requests.
+func (c *converter) route() {
+	at, explicit := c.origins.find(keyPath{"services"}), false
+	for _, s := range c.services {
+		for _, r := range s.settings.Routes {
+			s.addRoute(fsm.Route{Host: r.Host, Path: r.Path}, int(r.Port), s.at(extension))
+			explicit = true
+		}
+	}
+	name, port := c.RouteTarget()
+	if s := c.service(name); s != nil {
+		s.addRoute(fsm.Route{}, port, s.at())
+	} else if c.Route != "" && c.Route != fsm.NoRoute {
+		c.fail(at, routeHint, "the route names the service %q, which is not deployed", errs.Clip(name))
+	}
+	if c.Route == fsm.NoRoute || explicit || c.routeTemplate() || c.Route != "" {
+		return
+	}
+	var all []endpoint
+	for _, s := range c.services {
+		if !s.out.OneShot && !s.compose.HostNetwork {
+			all = append(all, s.endpoints()...)
+		}
+	}
+	candidates := slices.DeleteFunc(slices.Clone(all), func(e endpoint) bool { return e.loopback })
+	if on80 := slices.DeleteFunc(slices.Clone(candidates), func(e endpoint) bool { return !e.on80 }); len(on80) > 0 {
+		candidates = on80
+	}
+	switch {
+	case len(all) == 0:
+		c.warn(at, "no service has an HTTP port, so the project's URL serves nothing; choose one with --route SERVICE:PORT")
+	case len(candidates) == 1:
+		candidates[0].service.addRoute(fsm.Route{}, candidates[0].port, at)
+	case len(candidates) == 0:
+		c.fail(at, routeHint, "the route is ambiguous: only ports that are bound to one address could serve the project's URL: %s", listEndpoints(all))
+	default:
+		c.fail(at, routeHint, "the route is ambiguous: these ports could serve the project's URL: %s", listEndpoints(all))
+	}
+}
+
+// templateURL is a URL that a Coolify template requests for a service.
+type templateURL struct {
+	service *service
+	id      string
+	port    int
+	at      origin
+}
+
+// templateURLs returns the URLs that the services declare as variables, or else that are named after a service. The one for the
+// template's main port comes first, then the others in the order of the file.
+func (c *converter) templateURLs() (all []templateURL) {
+	for _, s := range c.services {
+		for _, name := range slices.Sorted(maps.Keys(s.in.Environment)) {
+			if m := urlName.FindStringSubmatch(name); m != nil && !s.out.OneShot && !s.compose.HostNetwork {
+				port, _ := strconv.Atoi(m[3]) // digits, or empty
+				all = append(all, templateURL{s, m[2], port, s.at("environment")})
+			}
+		}
+	}
+	for _, id := range c.template.urls {
+		i := slices.IndexFunc(c.services, func(s *service) bool { return slug(s.in.Name) == slug(id) })
+		if i >= 0 && !slices.ContainsFunc(all, func(u templateURL) bool { return u.id == id || u.service == c.services[i] }) {
+			all = append(all, templateURL{service: c.services[i], id: id, at: c.services[i].at()})
+		}
+	}
+	rank := func(u templateURL) int {
+		return slices.Index([]bool{u.port != 0 && u.port == c.template.port, u.port != 0, true}, true)
+	}
+	slices.SortStableFunc(all, func(a, b templateURL) int { return cmp.Or(rank(a)-rank(b), a.at.line-b.at.line) })
+	return all
+}
+
+// routeTemplate adds the routes of a Coolify template, and reports whether it has any.
+func (c *converter) routeTemplate() bool {
+	if c.template == nil {
+		return false
+	}
+	taken, routed := map[fsm.Route]bool{{}: c.Route != ""}, map[string]bool{}
+	for _, u := range c.templateURLs() {
+		s, r := u.service, fsm.Route{Host: c.templateHost(u.id), Path: c.template.paths[u.id]}
+		current := s.spec.Container.Port
+		switch {
+		case routed[u.id] && (u.port == 0 || u.port == current), slices.Contains(s.out.Routes, r) && (u.port == 0 || u.port == current):
+		case !s.compose.Worker && u.port != 0 && u.port != current:
+			c.warn(u.at, "port %d has no route, because a service has only one routed port", u.port)
+		case taken[r]:
+			c.warn(u.at, "the service has no route, because another one has the project's URL; set the variable SERVICE_FQDN_%s to a domain for it", u.id)
+		default:
+			port := cmp.Or(u.port, current)
+			if len(routed) == 0 {
+				port = cmp.Or(port, c.template.port)
+			}
+			s.addRoute(r, port, u.at)
+			taken[r], routed[u.id] = true, true
+		}
+	}
+	return len(routed) > 0
+}
+
+// publish decides which of the service's ports listen on the nodes.
+func (s *service) publish() {
+	at := s.at("ports")
+	if s.compose.HostNetwork {
+		if len(s.in.Ports) > 0 {
+			s.note(at, "has no effect on the host's network")
+		}
+		return
+	}
+	private := map[string][]string{} // ports by reason
+	for _, p := range s.in.Ports {
+		first, _, _ := strings.Cut(p.Published, "-")
+		published, err := strconv.Atoi(cmp.Or(first, "0"))
+		port := fsm.PublishedPort{Port: published, Target: int(p.Target), Protocol: fsm.PortProtocol(p.Protocol)}
+		optedIn := slices.Contains(s.settings.Publish, portNumber(p.Target))
+		reason := ""
+		switch {
+		case err != nil:
+			s.fail(at, "use a number from 1 to 65535", "invalid published port %q", p.Published)
+		case port.Protocol == fsm.TCP && port.Target == s.spec.Container.Port && !optedIn:
+			reason = "the ingress serves it at the project's URL"
+		case published == 0:
+			reason = "no port of the node is named"
+		case isBound(p):
+			reason = "it is bound to one address"
+		case published == 80 || published == 443:
+			reason = "ports 80 and 443 belong to the ingress, which terminates TLS"
+		case (s.isDatastore() || slices.Contains(datastorePorts, port.Target)) && !optedIn:
+			reason = "it is a database's; to publish it, list it in x-kontiki.publish"
+		case !slices.Contains(s.spec.Network.Ports, port):
+			s.claimPort(port)
+		}
+		if reason != "" {
+			private[reason] = append(private[reason], fmt.Sprintf("%d/%s", port.Target, port.Protocol))
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(private)) {
+		s.note(at, "port %s is not published: %s", errs.ClipTo(strings.Join(sortedSet(private[reason]), ", "), 100), reason)
+	}
+}
+
+func (s *service) claimPort(port fsm.PublishedPort) {
+	for _, other := range s.services {
+		if slices.ContainsFunc(other.spec.Network.Ports, func(p fsm.PublishedPort) bool { return p.Port == port.Port && p.Protocol == port.Protocol }) {
+			s.fail(s.at("ports"), "publish another port", "service %s already publishes port %s", other.in.Name, port)
+			return
+		}
+	}
+	s.spec.Network.Ports = append(s.spec.Network.Ports, port)
+}

@@ -1,0 +1,147 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"kontiki/fsm"
+	"kontiki/internal/secret"
+)
+
+// FileVariable returns the name of the variable that stands in for a file of Inputs.Secret. A client sends such files as variables, so
+// that they are sealed instead of being stored in the source archive.
+func FileVariable(name string) string {
+	return fsm.PrivateVariable("file." + strings.ReplaceAll(uniqueName(name), "-", "_"))
+}
+
+// seal replaces the sensitive values that were interpolated at a key with references to private variables, so that text can be stored
+// unencrypted. The node expands them again.
+func (s *service) seal(text string, at origin) string {
+	names := sortedSet(slices.Clone(at.variables))
+	slices.SortStableFunc(names, func(a, b string) int { return len(s.used[b]) - len(s.used[a]) }) // the longest match wins
+	var pairs []string
+	values := map[string]string{}
+	for _, name := range names {
+		value := s.used[name]
+		if value == "" || len(secret.SensitiveValues(map[string]string{name: value})) == 0 {
+			continue
+		}
+		// Splitting a command into words may have cut the value apart.
+		parts := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(" \t\r\n'\"\\", r) })
+		if strings.Contains(text, value) {
+			parts = []string{value}
+		}
+		for i, part := range parts {
+			key := fsm.PrivateVariable(name)
+			if part != value {
+				key += "." + strconv.Itoa(i)
+			}
+			pairs, values[key] = append(pairs, part, "${"+key+"}"), part
+		}
+	}
+	text = strings.NewReplacer(pairs...).Replace(text)
+	for key, value := range values {
+		if strings.Contains(text, "${"+key+"}") {
+			s.out.Env[key] = value
+		}
+	}
+	return text
+}
+
+func (s *service) sealAll(words []string, at origin) (out []string) {
+	for _, word := range words {
+		out = append(out, s.seal(word, at))
+	}
+	return out
+}
+
+// visibleKeys are the keys of a service whose values are stored unencrypted and cannot be sealed.
+var visibleKeys = []string{"image", "user", "group_add", "working_dir", "hostname", "container_name", "extra_hosts", "networks", "links", "sysctls",
+	"devices", "tmpfs", "security_opt", "dns", extension}
+
+// hideSecrets refuses secrets in settings that the API shows.
+func (s *service) hideSecrets() {
+	for _, key := range visibleKeys {
+		s.refuseSecrets(s.at(key))
+	}
+}
+
+func (l *loader) refuseSecrets(at origin) {
+	if i := slices.IndexFunc(at.variables, isSecretName); i >= 0 {
+		l.fail(at, "pass it in environment or secrets, or rename the variable if it is not a secret", "%s would be stored unencrypted", at.variables[i])
+	}
+}
+
+// files mounts the service's configs and secrets.
+func (s *service) files() {
+	for _, ref := range s.in.Configs {
+		content := s.content("configs", ref.Source, types.FileObjectConfig(s.project.Configs[ref.Source]))
+		s.mountReference("configs", types.FileReferenceConfig(ref), "/", content)
+	}
+	for _, ref := range s.in.Secrets {
+		content := s.content("secrets", ref.Source, types.FileObjectConfig(s.project.Secrets[ref.Source]))
+		s.mountReference("secrets", types.FileReferenceConfig(ref), "/run/secrets", content)
+	}
+}
+
+func (s *service) mountReference(key string, ref types.FileReferenceConfig, dir, content string) {
+	m := fsm.Mount{Target: path.Clean(cmp.Or(ref.Target, ref.Source)), ReadOnly: true}
+	if !path.IsAbs(m.Target) {
+		m.Target = path.Join(dir, m.Target)
+	}
+	if ref.Mode != nil {
+		m.Mode = uint32(*ref.Mode)
+	}
+	uid, errUID := strconv.Atoi(cmp.Or(ref.UID, "0"))
+	gid, errGID := strconv.Atoi(cmp.Or(ref.GID, "0"))
+	if errUID != nil || errGID != nil {
+		s.fail(s.at(key), "use numeric IDs", "invalid uid or gid for %s", ref.Source)
+	}
+	m.UID, m.GID = uid, gid
+	s.mountContent(m, content, s.at(key))
+}
+
+// mountContent adds a mount of a file with the given content.
+func (s *service) mountContent(m fsm.Mount, content string, at origin) {
+	if len(content) > MaxSealedFile {
+		s.fail(at, "mount it from the source with volumes", "the file for %s is larger than %d KiB", m.Target, MaxSealedFile>>10)
+	}
+	m.Type, m.Source = fsm.MountVariable, fsm.PrivateVariable(fmt.Sprintf("mount.%d", len(s.compose.Mounts)))
+	s.out.Env[m.Source] = content
+	s.compose.Mounts = append(s.compose.Mounts, m)
+}
+
+// content returns the content of a config or secret.
+func (c *converter) content(kind, name string, object types.FileObjectConfig) string {
+	at := c.origins.find(keyPath{kind, name})
+	variable := object.Environment
+	if object.External {
+		variable = strings.ReplaceAll(cmp.Or(object.Name, name), "-", "_")
+	}
+	switch {
+	case variable != "":
+		value, ok := c.variables(variable)
+		if !ok && !c.Partial {
+			c.required[variable] = at
+		}
+		return value
+	case object.File != "":
+		content, _ := c.readSecret(at, path.Clean(object.File)) // the problem is recorded
+		return string(content)
+	}
+	return object.Content
+}
+
+// VariableNames returns the sorted names of the variables in the service's environment.
+func (s Service) VariableNames() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Env)), isPrivate)
+}
+
+func isPrivate(variable string) bool { return strings.HasPrefix(variable, fsm.PrivateVariable("")) }

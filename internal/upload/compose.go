@@ -1,0 +1,110 @@
+package upload
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/config/compose"
+	"kontiki/internal/source"
+)
+
+// UsesCompose reports whether a folder is deployed as a Compose application: on request, or because it has a compose file and
+// neither a Dockerfile nor an index.html. files are its default compose files, if any.
+func UsesCompose(folder *source.Folder, spec api.Spec) (uses bool, files []string) {
+	files = source.FindCompose(folder.Has)
+	if spec.Compose != nil && spec.Compose.IsSet() {
+		return true, files
+	}
+	other := spec.Build != nil && spec.Build.Dockerfile+spec.Build.Output != "" ||
+		source.FindDockerfile(folder.Root.Name(), "") != "" || folder.Has("index.html") || folder.Has("index.htm")
+	return files != nil && !other, files
+}
+
+// ScanFolder validates a folder for a deployment with the given spec. For a Compose application it adds the compose files to the
+// spec, and the env files, configs and secrets as variables.
+func (c *Content) ScanFolder(project string, spec *api.Spec) error {
+	folder, err := source.OpenFolder(c.Path)
+	if err != nil {
+		return err
+	}
+	defer folder.Close()
+	uses, files := UsesCompose(folder, *spec)
+	if uses {
+		return c.scanCompose(folder, project, spec)
+	}
+	err = c.Scan(spec.Build)
+	if unused := source.UnusedCompose(files); unused != "" && !slices.Contains(c.Warnings, unused) {
+		c.Warnings = append(c.Warnings, unused)
+	}
+	return err
+}
+
+func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.Spec) error {
+	full := spec.Over(fsm.DefaultSpec())
+	app, err := compose.Load(folder, compose.Options{ComposeOptions: full.Compose, Project: project, Variables: spec.Env, Partial: true, URL: compose.ExampleURL})
+	if err != nil && !app.Incomplete {
+		return err
+	}
+	c.selection = &source.Selection{Files: app.Inputs.Files, Secret: app.Inputs.Secret, Data: app.Inputs.Data}
+	for _, b := range app.Inputs.Builds {
+		c.dockerfile = b.Dockerfile
+		if err := c.checkDockerfile(); err != nil {
+			return err
+		}
+		c.selection.Builds = append(c.selection.Builds, source.BuildPaths{Context: b.Context, Dockerfile: b.Dockerfile})
+	}
+	contents := map[string]string{}
+	for _, name := range app.Inputs.Secret {
+		content, err := fs.ReadFile(folder, name)
+		if err != nil {
+			return invalid("check the file's permissions", "read %s: %w", name, err)
+		}
+		if contents[name] = string(content); !utf8.Valid(content) || strings.ContainsRune(contents[name], 0) {
+			c.selection.Files = append(c.selection.Files, name) // a variable can only hold text
+		}
+	}
+	files, excluded, err := folder.ListCompose(*c.selection, c.EnvFiles...)
+	if err != nil {
+		return err
+	}
+	for _, name := range app.Inputs.Secret {
+		if slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s is uploaded unencrypted, because it is in a build context or a mounted folder, or is not text; "+
+				"add it to .dockerignore if the build does not need it", name))
+			continue
+		}
+		if spec.Env == nil {
+			spec.Env = map[string]string{}
+		}
+		spec.Env[compose.FileVariable(name)], excluded = contents[name], append(excluded, name)
+	}
+	full.Compose.Files = app.Files
+	spec.Compose = &full.Compose
+	slices.Sort(excluded)
+	c.Kind, c.Files, c.Excluded, c.LFSPointers = fsm.ArtifactImage, len(files), slices.Compact(excluded), source.Pointers(c.Path, files)
+	for _, f := range files {
+		c.Bytes += f.Size
+	}
+	c.Warnings = append(c.Warnings, compose.UnusedSettings(full)...)
+	if !app.Incomplete {
+		c.App, c.Warnings = app, append(c.Warnings, app.Warnings...)
+	}
+	return nil
+}
+
+func (c Content) packCompose(ctx context.Context, w io.Writer) error {
+	folder, err := source.OpenFolder(c.Path)
+	if err != nil {
+		return err
+	}
+	defer folder.Close()
+	_, err = folder.PackCompose(ctx, *c.selection, w, c.EnvFiles...)
+	return err
+}
