@@ -10,6 +10,13 @@
 # Name of the project. --project overrides it.
 project: shop
 
+# Deploy the services of a compose file, even if the source has a Dockerfile. The settings of a single container below then
+# belong in the compose file. The short form is: compose: compose.yaml
+# compose:
+#   files: [compose.yaml, compose.prod.yaml]
+#   profiles: [workers]
+#   route: web:8080 # the service that serves the project's URL, or none; default: inferred from the published ports
+
 # Number of replicas: a number, all (one per node), or auto (all for a site, 1 for a container).
 replicas: 2
 

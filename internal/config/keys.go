@@ -56,7 +56,7 @@ func versionKeys() []key {
 			set:  value(text, func(p *Project, v string) { p.Name = cmp.Or(v, p.Name) })},
 		{name: "image", form: "text or keys", doc: "Deploy this container image instead of the folder. A string is used as the reference.", keys: imageKeys()},
 		{name: "git", form: "text or keys", doc: "Deploy this git repository instead of the folder. A string is used as the URL.", keys: gitKeys()},
-		{name: keyCompose, form: "text, list or keys", example: "compose: compose.yaml", keys: composeKeys(),
+		{name: keyCompose, form: "text, list or keys", keys: composeKeys(),
 			doc: "Deploy the services of a compose file, even if the source has a Dockerfile or an index.html. A string or a list is used as files."},
 		{name: "replicas", form: "number, all or auto", doc: "Number of nodes that run the project. auto, the default, means all for a site and 1 for a container.",
 			flag: Flag{Name: "replicas", Help: "`number` of nodes that run it, or all (default all for a site, 1 for a container)"},

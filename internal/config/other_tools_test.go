@@ -14,12 +14,12 @@ func TestKeysOfOtherToolsLeadToOurs(t *testing.T) {
 		"environments:\n  prod:\n    environment: {A: 1}": ":3:environments.prod.environment: unknown key (it is called env here)",
 		"ports: [\"80:8080\"]":                            "write port:",
 		"restart: always":                                 "remove it",
-		"depends_on: [db]":                                "projects of their own",
+		"depends_on: [db]":                                "in compose.yaml",
 		"healthcheck: {test: x}":                          "it is called health here",
 		"health: {test: x}":                               "it is called health.command here",
 		"build: {context: .}":                             ":1:build.context: unknown key (remove it",
 		"build: .":                                        ":1:build: is a single value (remove it",
-		"services: {web: {image: x}}":                     "a project has only one service",
+		"services: {web: {image: x}}":                     "define services in compose.yaml",
 		"environmnt: {}":                                  "did you mean environments?",
 	} {
 		if _, err := ReadProject([]byte(content), here("", nil)); err == nil || !strings.Contains(err.Error(), want) {

@@ -72,7 +72,7 @@ func TestTheSourceOfASiteIsNoticed(t *testing.T) {
 // Deploying a tree meant for another tool reports what was found and what to do, in the same words for every source.
 func TestTreesOfOtherToolsAreNamed(t *testing.T) {
 	for name, next := range map[string]string{
-		"docker-compose.yml": "separate project", "compose.yaml": "separate project", "Procfile": "add a Dockerfile", "netlify.toml": "often dist",
+		"Procfile": "add a Dockerfile", "netlify.toml": "often dist",
 		"vercel.json": "often dist", "fly.toml": "--image", "package.json": "often dist", "go.mod": "add a Dockerfile", "requirements.txt": "add a Dockerfile",
 		"README.md": "build.output",
 	} {

@@ -32,6 +32,6 @@ func (u uploads) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (ag
 }
 
 // Context implements agent.Sources.
-func (uploads) Context(context.Context, *os.File, string, io.Writer) error {
+func (uploads) Context(context.Context, *os.File, *fsm.Deployment, io.Writer) error {
 	return errNoSuchSource
 }
