@@ -59,7 +59,7 @@ func (l *alertsCmd) run(ctx context.Context) error {
 
 func (l *alertsCmd) print(all []api.AlertItem, silences []fsm.Silence) error {
 	if len(all) == 0 {
-		l.app.say("there are no alerts")
+		l.app.say("no alerts")
 	} else if err := printList(l.app, all, []string{"severity", "kind", "object", "began", "state"}, alertRow); err != nil {
 		return err
 	}
@@ -88,17 +88,17 @@ func alertRow(a api.AlertItem) []string {
 	case a.EndedAt != 0:
 		state = "resolved " + age(a.EndedAt)
 	case a.Silence != nil:
-		state = "silenced until " + minuteOf(a.Silence.Until) + " by " + a.Silence.By + ": " + a.Silence.Reason
+		state = "silenced until " + shortTime(a.Silence.Until) + " by " + a.Silence.By + ": " + a.Silence.Reason
 	}
 	return []string{a.Severity, a.Kind, orDash(a.Object), age(a.BeganAt), state}
 }
 
 func silenceText(x fsm.Silence) string {
-	return subjectOf(x.Kind, x.Object) + " until " + minuteOf(x.Until) + ", by " + x.By + ": " + x.Reason
+	return subjectOf(x.Kind, x.Object) + " until " + shortTime(x.Until) + ", by " + x.By + ": " + x.Reason
 }
 
-// minuteOf formats t in local time, without the date if it is less than 12 hours away.
-func minuteOf(t fsm.Time) string {
+// shortTime formats t in local time, without the date if it is less than 12 hours away.
+func shortTime(t fsm.Time) string {
 	at := t.Std().Local()
 	if time.Until(at) < 12*time.Hour {
 		return at.Format("15:04")

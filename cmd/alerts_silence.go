@@ -40,7 +40,7 @@ func objectOf(args []string) string {
 
 func (s *silenceCmd) run(ctx context.Context, kind, object string) error {
 	if s.reason == "" {
-		return usage(`add one, such as --reason "replacing the disk"`, "a silence needs a reason")
+		return usage(`add one, such as --reason "replacing the disk"`, "a silence requires a reason")
 	}
 	if s.lasts < time.Millisecond {
 		return usage("specify a positive duration, such as 4h", "--for is %s", s.lasts)
@@ -49,14 +49,14 @@ func (s *silenceCmd) run(ctx context.Context, kind, object string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.Silence(ctx, api.SilenceSet{Kind: kind, Object: object, For: fsm.Millis(s.lasts.Milliseconds()), Reason: s.reason})
+	created, err := c.Silence(ctx, api.SilenceSet{Kind: kind, Object: object, For: fsm.Millis(s.lasts.Milliseconds()), Reason: s.reason})
 	if err != nil {
 		return err
 	}
 	if s.app.json {
-		return s.app.printJSON(made)
+		return s.app.printJSON(created)
 	}
-	s.app.say("silenced: %s\n  end it with: kontiki alerts unsilence %s", silenceText(made), subjectOf(kind, object))
+	s.app.say("silenced: %s\n  end it with: kontiki alerts unsilence %s", silenceText(created), subjectOf(kind, object))
 	return nil
 }
 

@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestAlertsAreShownWithWhatToDo(t *testing.T) {
+func TestAlertsAreShownWithHints(t *testing.T) {
 	began, soon := fsm.Now()-3*60_000, fsm.Now()+3_600_000
 	quiet := fsm.Silence{Kind: "disk_low", Object: "n2", Until: soon, By: "ops", Reason: "the new disk comes"}
 	answer := api.Alerts{Page: api.Page[api.AlertItem]{Items: []api.AlertItem{
@@ -52,7 +52,7 @@ func TestAlertsAreShownWithWhatToDo(t *testing.T) {
 		{[]string{"alerts", "--all", "--json"}, ExitOK, "GET /api/alerts?limit=200", []string{`"silences":[{`, `"items":[{`}},
 		{[]string{"alerts", "silence", "disk_low", "n2", "--for", "2h", "--reason", "the new disk comes"}, ExitOK, "PUT /api/alerts/silences", []string{"kontiki alerts unsilence disk_low n2"}},
 		{[]string{"alerts", "unsilence", "disk_low", "n2"}, ExitOK, "DELETE /api/alerts/silences?kind=disk_low&object=n2", []string{"notifications for disk_low n2 are enabled again"}},
-		{[]string{"alerts", "silence", "disk_low"}, ExitUsage, "", []string{"a silence needs a reason", "next: "}},
+		{[]string{"alerts", "silence", "disk_low"}, ExitUsage, "", []string{"a silence requires a reason", "next: "}},
 		{[]string{"alerts", "silence", "disk_low", "--for", "-1h", "--reason", "x"}, ExitUsage, "", []string{"positive duration"}},
 		{[]string{"alerts", "--since", "soon"}, ExitUsage, "", []string{"--since is"}},
 	} {
@@ -63,11 +63,11 @@ func TestAlertsAreShownWithWhatToDo(t *testing.T) {
 		}
 		for _, w := range row.words {
 			if !strings.Contains(out+problems, w) {
-				t.Errorf("%v does not say %q:\n%s%s", row.args, w, out, problems)
+				t.Errorf("%v does not print %q:\n%s%s", row.args, w, out, problems)
 			}
 		}
 		if strings.Contains(out, "make room") && !strings.Contains(out, `"items"`) {
-			t.Error("it says what to do about a silenced one")
+			t.Error("a hint is shown for a silenced alert")
 		}
 	}
 	if sent != (api.SilenceSet{Kind: "disk_low", Object: "n2", For: 7_200_000, Reason: "the new disk comes"}) {

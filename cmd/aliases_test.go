@@ -109,8 +109,8 @@ func TestOmittedProjectDefaultsToTheProjectFile(t *testing.T) {
 		t.Errorf("requests: %q", k.asked)
 	}
 	for args, want := range map[string]string{"env set A=1": "shop", "deploy --image app": "shop", "deploy --image app --environment staging": "shop-staging"} {
-		if _, _, said := kontiki(t, append(strings.Fields(args), "--server", "ftp://invalid")...); !strings.Contains(said, "using project "+want+" from") {
-			t.Errorf("%s does not use project %s:\n%s", args, want, said)
+		if _, _, messages := kontiki(t, append(strings.Fields(args), "--server", "ftp://invalid")...); !strings.Contains(messages, "using project "+want+" from") {
+			t.Errorf("%s does not use project %s:\n%s", args, want, messages)
 		}
 	}
 	for _, args := range []string{"projects delete -y", "webhook remove -y", "env unset A -y", "volume accept-empty -y"} {

@@ -98,7 +98,7 @@ func (r *authorityReplaceCmd) run(ctx context.Context) error {
 		return err
 	}
 	r.app.say("%s", renderReplacement(now))
-	if err := r.app.confirm(r.yes, "Replace the authority?"); err != nil {
+	if err := r.app.confirm(r.yes, "Replace the certificate authority?"); err != nil {
 		return err
 	}
 	if _, err := c.ReplaceAuthority(ctx); err != nil {
@@ -111,7 +111,7 @@ func (r *authorityReplaceCmd) run(ctx context.Context) error {
 	if r.app.json {
 		return r.app.printJSON(done)
 	}
-	r.app.say("the cluster has a new authority\n  fingerprint: %s\n  next: kontiki secrets rotate, if a node's disk may be compromised", done.Fingerprint)
+	r.app.say("the cluster has a new certificate authority\n  fingerprint: %s\n  next: kontiki secrets rotate, if a node's disk may be compromised", done.Fingerprint)
 	return nil
 }
 
@@ -119,9 +119,9 @@ func (r *authorityReplaceCmd) run(ctx context.Context) error {
 func renderReplacement(now api.Authority) string {
 	var b strings.Builder
 	b.WriteString("+ create a new certificate authority and issue a certificate to every node\n")
-	fmt.Fprintf(&b, "- revoke the authority %s…, valid until %s\n", now.Fingerprint[:min(12, len(now.Fingerprint))], dateOf(now.Until))
+	fmt.Fprintf(&b, "- revoke the certificate authority %s…, valid until %s\n", now.Fingerprint[:min(12, len(now.Fingerprint))], dateOf(now.Until))
 	b.WriteString("  update copies of ca.crt afterwards: they still trust the old key. HAProxy and curl keep working until then; Prometheus may not\n")
-	b.WriteString("  contexts of earlier versions of kontiki need the new fingerprint\n")
+	b.WriteString("  clients with an earlier version of kontiki need the new fingerprint\n")
 	for _, n := range now.Nodes {
 		if n.State != fsm.NodeReady {
 			fmt.Fprintf(&b, "! node %s is %s: unless it returns first, it must rejoin with a new ID\n", n.ID, n.State)

@@ -68,7 +68,7 @@ To set up scheduled backups, see kontiki backup key --help.`,
 }
 
 func (b *backupCmd) run(ctx context.Context, file string) error {
-	if err := b.mayWrite(file); err != nil {
+	if err := b.checkDestination(file); err != nil {
 		return err
 	}
 	in := api.Backup{Recipients: b.recipients, StateOnly: b.stateOnly, Volumes: b.volumes, AllowIncomplete: b.incomplete}
@@ -87,7 +87,7 @@ func (b *backupCmd) run(ctx context.Context, file string) error {
 	}
 	if file == "-" {
 		_, lacks, err := c.Backup(ctx, in, b.app.Out)
-		b.app.sayLacks("the backup", lacks)
+		b.app.warnIncomplete("the backup", lacks)
 		return err
 	}
 	if file == "" {
@@ -112,14 +112,14 @@ func (b *backupCmd) run(ctx context.Context, file string) error {
 	}
 	if in.Passphrase == "" {
 		b.app.say("saved %d bytes in %s; check that your key decrypts it: kontiki backup verify --identity-file … %s", size, file, file)
-		b.app.sayLacks(file, lacks)
+		b.app.warnIncomplete(file, lacks)
 		return nil
 	}
-	return b.app.answerBackup(file, m)
+	return b.app.printManifest(file, m)
 }
 
-// mayWrite rejects an unusable destination before the backup starts. On a terminal it asks before overwriting a file.
-func (b *backupCmd) mayWrite(file string) error {
+// checkDestination rejects an unusable destination before the backup starts. On a terminal it asks before overwriting a file.
+func (b *backupCmd) checkDestination(file string) error {
 	info, err := os.Stat(file)
 	switch {
 	case file == "-" || err != nil:
@@ -233,11 +233,11 @@ func (a *app) verify(file string, with backup.Openers) error {
 	if err != nil {
 		return configError(err)
 	}
-	return a.answerBackup(file, m)
+	return a.printManifest(file, m)
 }
 
-// answerBackup prints the manifest of a verified backup.
-func (a *app) answerBackup(file string, m backup.Manifest) error {
+// printManifest prints the manifest of a verified backup.
+func (a *app) printManifest(file string, m backup.Manifest) error {
 	if a.json {
 		return a.printJSON(m)
 	}

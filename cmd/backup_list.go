@@ -39,26 +39,26 @@ func runBackupList(ctx context.Context, a *app) error {
 		return err
 	}
 	for _, b := range all.Items {
-		a.sayLacks(b.Name, b.Lacks)
+		a.warnIncomplete(b.Name, b.Lacks)
 		if b.Message != "" {
 			a.say("! %s failed on node %s and will be retried: %s\n  next: %s", b.Name, b.Node, b.Message, b.Hint)
 		}
 	}
 	switch {
 	case all.Every == 0:
-		a.say("there is no schedule\n  next: kontiki backup key --help")
+		a.say("no backups are scheduled\n  next: kontiki backup key --help")
 	case all.Next <= fsm.Now():
 		a.say("the next backup is due now")
 	default:
-		a.say("the next backup begins at %s", day(all.Next))
+		a.say("the next backup starts at %s", day(all.Next))
 	}
 	return nil
 }
 
-// sayLacks prints what is missing from a backup, if anything.
-func (a *app) sayLacks(name, lacks string) {
+// warnIncomplete prints what is missing from a backup, if anything.
+func (a *app) warnIncomplete(name, lacks string) {
 	if lacks != "" {
-		a.say("! %s lacks %s", name, lacks)
+		a.say("! %s is missing %s", name, lacks)
 	}
 }
 
@@ -74,7 +74,7 @@ func backupState(b fsm.Backup) string {
 
 func day(t fsm.Time) string { return t.Std().Local().Format(time.DateTime) }
 
-func placeOf(b fsm.Backup) string { return strings.TrimSuffix(b.To, "/") + "/" + b.Name }
+func backupLocation(b fsm.Backup) string { return strings.TrimSuffix(b.To, "/") + "/" + b.Name }
 
 // lastBackup summarizes the state of scheduled backups.
 func lastBackup(b api.BackupSummary) string {
@@ -87,7 +87,7 @@ func lastBackup(b api.BackupSummary) string {
 	}
 	switch {
 	case b.Every == 0:
-		text += "; there is no schedule"
+		text += "; no backups are scheduled"
 	case b.Next > fsm.Now():
 		text += "; the next one in " + strings.TrimSuffix(fsm.Millis(b.Next-fsm.Now()).Std().Round(time.Minute).String(), "0s")
 	}

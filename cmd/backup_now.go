@@ -31,8 +31,8 @@ func newBackupNow(a *app) *cobra.Command {
 	return c
 }
 
-// backupLook is the polling interval while waiting for a backup.
-const backupLook = 500 * time.Millisecond
+// backupPollInterval is the polling interval while waiting for a backup.
+const backupPollInterval = 500 * time.Millisecond
 
 func (n *backupNowCmd) run(ctx context.Context) error {
 	c, err := n.app.client()
@@ -50,7 +50,7 @@ func (n *backupNowCmd) run(ctx context.Context) error {
 		}
 	}
 	if b.Missing > 0 && !n.incomplete {
-		return errs.New(errs.Conflict, "backup %s is incomplete: it lacks %s", placeOf(b), b.Lacks).
+		return errs.New(errs.Conflict, "backup %s is incomplete: it is missing %s", backupLocation(b), b.Lacks).
 			WithHint("check the nodes with kontiki peers and kontiki alerts, then retry; the last complete backup is kept")
 	}
 	if n.app.json {
@@ -60,8 +60,8 @@ func (n *backupNowCmd) run(ctx context.Context) error {
 		n.app.say("started backup %s\n  next: kontiki backup list", b.Name)
 		return nil
 	}
-	n.app.say("saved %s in %s, by node %s", size(b.Size), placeOf(b), b.Node)
-	n.app.sayLacks(b.Name, b.Lacks)
+	n.app.say("saved %s in %s, by node %s", size(b.Size), backupLocation(b), b.Node)
+	n.app.warnIncomplete(b.Name, b.Lacks)
 	return nil
 }
 
@@ -82,7 +82,7 @@ func awaitBackup(ctx context.Context, c *client.Client, asked fsm.Backup) (fsm.B
 			b := all.Items[i]
 			return b, errs.New(errs.Conflict, "backup failed on node %s: %s", b.Node, b.Message).WithHint("%s", b.Hint)
 		}
-		if err := backoff.For(ctx, backupLook); err != nil {
+		if err := backoff.For(ctx, backupPollInterval); err != nil {
 			return asked, err
 		}
 	}

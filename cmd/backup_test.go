@@ -15,7 +15,7 @@ import (
 	"kontiki/internal/base/testtier"
 )
 
-func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
+func TestBackupVerifyAndRestore(t *testing.T) {
 	env, _ := devNode(t)
 	l := live{t, env}
 	l.has("projects create shop")
@@ -40,8 +40,8 @@ func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := cmdline{args: []string{"backup", file, "--passphrase-file", right}, env: env, in: "n\n", terminal: true}
-	if code, _, said := again.run(t); code != ExitFailed || !strings.Contains(said, "Replace "+file) {
-		t.Errorf("to a file that is there it ends with %d and says %q", code, said)
+	if code, _, messages := again.run(t); code != ExitFailed || !strings.Contains(messages, "Replace "+file) {
+		t.Errorf("for an existing file it exits with %d and prints %q", code, messages)
 	}
 	if now, err := os.ReadFile(file); err != nil || string(now) != string(before) {
 		t.Errorf("the file was replaced (%v)", err)
@@ -49,25 +49,25 @@ func TestABackupIsMadeVerifiedAndRestored(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("others can read the file: %v, %v", info, err)
 	}
-	if _, said := l.run(ExitUsage, "backup", "verify", file, "--passphrase-file", wrong); !strings.Contains(said, "different passphrase") {
-		t.Errorf("with another passphrase it says %q", said)
+	if _, messages := l.run(ExitUsage, "backup", "verify", file, "--passphrase-file", wrong); !strings.Contains(messages, "different passphrase") {
+		t.Errorf("with another passphrase it prints %q", messages)
 	}
 
 	data := at("n2", "")
 	flags := []string{"restore", file, "--passphrase-file", right, "--data", data, "--cluster-addr", "127.0.0.1:7401", "--api-addr", "127.0.0.1:7400", "--ingress-addr", "127.0.0.1:7480"}
-	if _, said := l.run(ExitFailed, append(flags, "--node", "dev")...); !strings.Contains(said, "choose another ID") {
-		t.Errorf("under the ID of a node of before it says %q", said)
+	if _, messages := l.run(ExitFailed, append(flags, "--node", "dev")...); !strings.Contains(messages, "choose another ID") {
+		t.Errorf("with the ID of a former node it prints %q", messages)
 	}
 	l.run(ExitOK, append(flags, "--node", "n2")...)
 	found, _ := l.run(ExitUsage, "recover", "--data", data) // there is no terminal to confirm on
 	if !strings.Contains(found, "projects") {
-		t.Errorf("recover says %q", found)
+		t.Errorf("recover prints %q", found)
 	}
 	l.has("recover --yes --data " + data)
 }
 
 // A silently truncated download does not replace an existing backup. Only regular files are replaced.
-func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
+func TestTruncatedBackupReplacesNothing(t *testing.T) {
 	testtier.Slow(t)
 	var whole bytes.Buffer
 	to, err := backup.For("a passphrase for tests", nil)
@@ -82,19 +82,19 @@ func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
 	t.Cleanup(s.Close)
 	file, passphrase := writeFile(t, "cluster.age", "the one of yesterday"), writeFile(t, "passphrase", "a passphrase for tests\n")
 	run := func(file string) (int, string) {
-		code, _, said := cmdline{args: []string{"backup", file, "--passphrase-file", passphrase}, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
-		return code, said
+		code, _, messages := cmdline{args: []string{"backup", file, "--passphrase-file", passphrase}, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
+		return code, messages
 	}
 	send = whole.Bytes()[:whole.Len()-1]
-	if code, said := run(file); code != ExitUnreachable || !strings.Contains(said, "is incomplete or corrupt") || !strings.Contains(said, "next: try again; any existing file "+file+" is unchanged") {
-		t.Errorf("cut off it ends with %d and says %q", code, said)
+	if code, messages := run(file); code != ExitUnreachable || !strings.Contains(messages, "is incomplete or corrupt") || !strings.Contains(messages, "next: try again; any existing file "+file+" is unchanged") {
+		t.Errorf("for a truncated backup it exits with %d and prints %q", code, messages)
 	}
 	if now, err := os.ReadFile(file); err != nil || string(now) != "the one of yesterday" {
 		t.Errorf("there is %q, %v", now, err)
 	}
 	send = whole.Bytes()
-	if code, said := run(file); code != ExitOK { // nightly scripts replace the file without a terminal
-		t.Errorf("whole it ends with %d and says %q", code, said)
+	if code, messages := run(file); code != ExitOK { // nightly scripts replace the file without a terminal
+		t.Errorf("for a complete backup it exits with %d and prints %q", code, messages)
 	}
 	if now, err := os.ReadFile(file); err != nil || !bytes.Equal(now, whole.Bytes()) {
 		t.Errorf("the new one is not there: %v", err)
@@ -103,8 +103,8 @@ func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, said := run(pipe); code != ExitUsage || !strings.Contains(said, "kontiki backup -") {
-		t.Errorf("to a pipe it ends with %d and says %q", code, said)
+	if code, messages := run(pipe); code != ExitUsage || !strings.Contains(messages, "kontiki backup -") {
+		t.Errorf("for a pipe it exits with %d and prints %q", code, messages)
 	}
 	for _, dir := range []string{filepath.Dir(file), filepath.Dir(pipe)} {
 		if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
@@ -113,21 +113,21 @@ func TestABackupThatIsNotWholeReplacesNothing(t *testing.T) {
 	}
 }
 
-func TestTheClusterMakesItsOwnBackups(t *testing.T) {
+func TestScheduledBackups(t *testing.T) {
 	env, _ := devNode(t)
 	l, dir := live{t, env}, t.TempDir()
 	refused := func(hint string, args ...string) {
 		t.Helper()
-		if out, said := l.run(ExitFailed, args...); !strings.Contains(said, hint) {
-			t.Errorf("kontiki %s says %q%s, want %q", strings.Join(args, " "), said, out, hint)
+		if out, messages := l.run(ExitFailed, args...); !strings.Contains(messages, hint) {
+			t.Errorf("kontiki %s prints %q%s, want %q", strings.Join(args, " "), messages, out, hint)
 		}
 	}
 	refused("kontiki backup key", "backup", "now")
 	refused("kontiki backup key", "settings", "set", "backup_every=24h", "backup_to="+dir)
 	key := filepath.Join(dir, "backup.key")
-	public, said := l.run(ExitOK, "backup", "key", key)
-	if !strings.Contains(said, "outside the cluster") {
-		t.Errorf("a key is made, and it says %q", said)
+	public, messages := l.run(ExitOK, "backup", "key", key)
+	if !strings.Contains(messages, "outside the cluster") {
+		t.Errorf("a key is made, and it prints %q", messages)
 	}
 	l.run(ExitUsage, "backup", "key", key)
 	to := filepath.Join(dir, "share")

@@ -12,10 +12,10 @@ import (
 
 // During an image build, each instruction is shown once, without its output. Work that each node does for itself is
 // shown too.
-func TestADeploymentShowsTheInstructionsOfItsBuild(t *testing.T) {
+func TestDeployShowsBuildInstructions(t *testing.T) {
 	t.Parallel()
-	var said bytes.Buffer
-	a := &app{Env: Env{Err: &said}}
+	var messages bytes.Buffer
+	a := &app{Env: Env{Err: &messages}}
 	told, asked := make(chan struct{}), 0
 	s := &buildSteps{watcher: &watcher{app: a, bar: a.newBar()}, shown: map[string]bool{}, follow: func(ctx context.Context, line func(api.LogLine) error) error {
 		asked++
@@ -42,7 +42,7 @@ func TestADeploymentShowsTheInstructionsOfItsBuild(t *testing.T) {
 	<-told
 	s.event(t.Context(), at(fsm.PhaseCreatingSymlinks))
 	s.end()
-	if got := said.String(); asked != 1 || strings.Count(got, "\n") != 5 || strings.Count(got, "RUN make") != 1 || !strings.Contains(got, "n1       [2/3] COPY a /: done before\n") ||
+	if got := messages.String(); asked != 1 || strings.Count(got, "\n") != 5 || strings.Count(got, "RUN make") != 1 || !strings.Contains(got, "n1       [2/3] COPY a /: done before\n") ||
 		!strings.Contains(got, "n2       [1/1] make the image\n") {
 		t.Errorf("asked %d times, said:\n%s", asked, got)
 	}

@@ -35,7 +35,7 @@ project if only one is in progress.`,
 func (k *cancelCmd) run(ctx context.Context, id string) error {
 	question, byProject := "Cancel deployment "+id+"?", fsm.CheckName("project", id) == nil && !fsm.ValidID(id)
 	if byProject {
-		question = "Cancel the deployment in progress of project " + id + "?"
+		question = "Cancel the in-progress deployment of project " + id + "?"
 	}
 	if err := k.app.confirm(k.yes, question); err != nil {
 		return err

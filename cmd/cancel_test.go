@@ -21,9 +21,9 @@ func TestCancelByProjectName(t *testing.T) {
 	} {
 		k := &fakeCluster{t: t}
 		k.list.Items = tt.inProgress
-		_, _, said := cmdline{args: []string{"cancel", "shop", "--yes"}, env: k.env()}.run(t)
-		if cancelled := slices.Contains(k.asked, "POST /api/deployments/"+first.ID+"/cancel"); cancelled != tt.cancels || !strings.Contains(said, tt.says) {
-			t.Errorf("with %d in progress: requests %v, output %q", len(tt.inProgress), k.asked, said)
+		_, _, messages := cmdline{args: []string{"cancel", "shop", "--yes"}, env: k.env()}.run(t)
+		if cancelled := slices.Contains(k.asked, "POST /api/deployments/"+first.ID+"/cancel"); cancelled != tt.cancels || !strings.Contains(messages, tt.says) {
+			t.Errorf("with %d in progress: requests %v, output %q", len(tt.inProgress), k.asked, messages)
 		}
 	}
 }

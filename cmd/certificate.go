@@ -39,12 +39,12 @@ func runCertificates(ctx context.Context, a *app) error {
 		return err
 	}
 	err = printList(a, all, []string{"host", "certificate", "issuer", "until"}, func(o api.Certificate) []string {
-		return []string{o.Host, o.From, orDash(o.Issuer), untilDay(o.NotAfter, time.Now())}
+		return []string{o.Host, o.From, orDash(o.Issuer), expiryDate(o.NotAfter, time.Now())}
 	})
 	if err != nil || a.json {
 		return err
 	}
-	a.printReasons(all)
+	a.printProblems(all)
 	health, err := c.MonitoringHealth(ctx)
 	if err != nil { // an older node or a transient error: skip the alerts
 		return nil
@@ -53,8 +53,8 @@ func runCertificates(ctx context.Context, a *app) error {
 	return nil
 }
 
-// untilDay formats an expiry date and the number of days left.
-func untilDay(end fsm.Time, now time.Time) string {
+// expiryDate formats an expiry date and the number of days left.
+func expiryDate(end fsm.Time, now time.Time) string {
 	if end == 0 {
 		return "-"
 	}
@@ -65,11 +65,11 @@ func untilDay(end fsm.Time, now time.Time) string {
 	return fmt.Sprintf("%s (in %s)", day, count(int(left.Hours()/24), "day", "days"))
 }
 
-// hostsInReason is the maximum number of hosts listed for one problem.
-const hostsInReason = 10
+// maxHostsPerProblem is the maximum number of hosts listed for one problem.
+const maxHostsPerProblem = 10
 
-// printReasons prints the certificate problems, grouped by reason.
-func (a *app) printReasons(all []api.Certificate) {
+// printProblems prints the certificate problems, grouped by reason.
+func (a *app) printProblems(all []api.Certificate) {
 	type reason struct{ text, hint string }
 	var order []reason
 	hosts := map[reason][]string{}
@@ -85,8 +85,8 @@ func (a *app) printReasons(all []api.Certificate) {
 	}
 	for _, r := range order {
 		names := hosts[r]
-		text := strings.Join(names[:min(len(names), hostsInReason)], ", ")
-		if more := len(names) - hostsInReason; more > 0 {
+		text := strings.Join(names[:min(len(names), maxHostsPerProblem)], ", ")
+		if more := len(names) - maxHostsPerProblem; more > 0 {
 			text += fmt.Sprintf(" and %d more", more)
 		}
 		fmt.Fprintf(a.Out, "\n%s: %s\n", text, r.text)

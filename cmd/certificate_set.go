@@ -51,16 +51,16 @@ func (k *certificateSetCmd) run(ctx context.Context, host string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.SetCertificate(ctx, host, api.CertificateSet{Chain: string(chain), Key: key})
+	created, err := c.SetCertificate(ctx, host, api.CertificateSet{Chain: string(chain), Key: key})
 	if err != nil {
 		return err
 	}
 	if k.app.json {
-		return k.app.printJSON(made)
+		return k.app.printJSON(created)
 	}
-	k.app.say("stored: %s is served with the certificate %s by %s until %s", host, made.Name, made.Issuer, made.NotAfter.Std().Local().Format("2006-01-02"))
-	if made.Reason != "" {
-		k.app.say("warning: %s\n  next: %s", made.Reason, made.Hint)
+	k.app.say("stored: %s is served with the certificate %s (issuer %s, expires %s)", host, created.Name, created.Issuer, created.NotAfter.Std().Local().Format("2006-01-02"))
+	if created.Reason != "" {
+		k.app.say("warning: %s\n  next: %s", created.Reason, created.Hint)
 	}
 	return nil
 }

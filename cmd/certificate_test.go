@@ -54,21 +54,21 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 
 	cert, key := selfSigned(t, "shop.example.org")
 	certFile, keyFile := writeFile(t, "cert.pem", cert), writeFile(t, "key.pem", key)
-	if _, said := l.run(ExitOK, "certificate", "set", "shop.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(said, "stored: shop.example.org is served with the certificate shop.example.org by Test CA until 20") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "certificate", "set", "shop.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "stored: shop.example.org is served with the certificate shop.example.org (issuer Test CA until 20") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("certificate list", "own", "Test CA", "(in 60 days)")
 	l.has("certificates --json", `{"items":[{"host":"shop.example.org","project":"shop","from":"own"`)
-	if _, said := l.run(ExitFailed, "certificate", "set", "www.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(said, "the certificate is valid for shop.example.org, not for www.example.org") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitFailed, "certificate", "set", "www.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "the certificate is valid for shop.example.org, not for www.example.org") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.run(ExitUsage, "certificate", "set", "www.example.org", "--cert-file", certFile)
 
 	t.Run("maintenance", func(t *testing.T) { maintenance(t, live{t, env}) })
-	t.Run("settings", func(t *testing.T) { settingsOfHTTPS(t, live{t, env}, certFile) })
+	t.Run("settings", func(t *testing.T) { checkHTTPSSettings(t, live{t, env}, certFile) })
 
-	if _, said := l.run(ExitUsage, "certificate", "remove", "shop.example.org"); !strings.Contains(said, "- remove your own certificate of shop.example.org, by Test CA") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitUsage, "certificate", "remove", "shop.example.org"); !strings.Contains(messages, "- remove the custom certificate for shop.example.org (issuer Test CA") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.run(ExitOK, "certificate", "remove", "shop.example.org", "--yes")
 	l.run(ExitNotFound, "certificate", "remove", "shop.example.org", "--yes")
@@ -77,9 +77,9 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 
 func maintenance(t *testing.T, l live) {
 	page := writeFile(t, "soon.html", "<h1>soon</h1>")
-	out, said := l.run(ExitOK, "maintenance", "on", "shop", "--page", page, "--retry-after", "10m")
-	if link, pass, _ := strings.Cut(strings.TrimSpace(out), "/?kontiki-pass="); link != "https://shop.example.org" || len(pass) < 20 || !strings.Contains(said, "kontiki maintenance off shop") {
-		t.Errorf("it prints %sand says:\n%s", out, said)
+	out, messages := l.run(ExitOK, "maintenance", "on", "shop", "--page", page, "--retry-after", "10m")
+	if link, pass, _ := strings.Cut(strings.TrimSpace(out), "/?kontiki-pass="); link != "https://shop.example.org" || len(pass) < 20 || !strings.Contains(messages, "kontiki maintenance off shop") {
+		t.Errorf("it prints %sand prints:\n%s", out, messages)
 	}
 	l.has("status shop", "maintenance", "users get status 503")
 	l.has("projects", ", maintenance")
@@ -91,7 +91,7 @@ func maintenance(t *testing.T, l live) {
 	l.run(ExitNotFound, "maintenance", "on", "nothing")
 }
 
-func settingsOfHTTPS(t *testing.T, l live, ca string) {
+func checkHTTPSSettings(t *testing.T, l live, ca string) {
 	out := l.has("settings set acme_email=admin@example.org public_addresses=203.0.113.1,203.0.113.2 https_port=8443 acme_ca_file="+ca+" api_domain=kontiki.example.org resolver=127.0.0.1:5353 acme_directory=https://127.0.0.1:14000/dir",
 		"admin@example.org", "203.0.113.1,203.0.113.2", "8443", "CN=Test CA, until 20", "127.0.0.1:5353")
 	if strings.Contains(out, "BEGIN") {
@@ -99,19 +99,19 @@ func settingsOfHTTPS(t *testing.T, l live, ca string) {
 	}
 	l.run(ExitFailed, "settings", "set", "acme_credential=ca")
 	secret := writeFile(t, "hmac", "q80-_w\n")
-	if _, said := l.run(ExitOK, "credential", "set", "ca", "--kind", "acme", "--host", "acme.example.org", "--username", "kid-1", "--secret-file", secret); !strings.Contains(said, "next: kontiki settings set acme_credential=ca") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "credential", "set", "ca", "--kind", "acme", "--host", "acme.example.org", "--username", "kid-1", "--secret-file", secret); !strings.Contains(messages, "next: kontiki settings set acme_credential=ca") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("settings set acme_credential=ca", "acme_credential")
 	l.run(ExitFailed, "credential", "remove", "ca", "--yes")
 
-	if _, said := l.run(ExitOK, "webhook", "set", "shop", "--git", "https://git.example.org/shop.git"); !strings.Contains(said, "URL: https://kontiki.example.org:8443/hooks/shop\n") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "webhook", "set", "shop", "--git", "https://git.example.org/shop.git"); !strings.Contains(messages, "URL: https://kontiki.example.org:8443/hooks/shop\n") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("webhook show shop", "https://kontiki.example.org:8443/hooks/shop")
 
-	if _, said := l.run(ExitOK, "settings", "set", "base_domain=apps.example.org"); !strings.Contains(said, "hosts under kontiki.localhost are redirected to those under apps.example.org for 30 days, until 20") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "settings", "set", "base_domain=apps.example.org"); !strings.Contains(messages, "hosts under kontiki.localhost are redirected to those under apps.example.org for 30 days, until 20") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	out = l.has("settings set acme_email= public_addresses= https_port= acme_ca_file= acme_credential= api_domain= resolver= acme_directory=")
 	for _, name := range []string{"acme_", "public_addresses", "https_port", "api_domain", "resolver"} {
@@ -120,28 +120,28 @@ func settingsOfHTTPS(t *testing.T, l live, ca string) {
 		}
 	}
 	l.run(ExitUsage, "settings", "set", "https_port=https")
-	if _, said := l.run(ExitUsage, "settings", "set", "acme_mail=x"); !strings.Contains(said, "did you mean acme_email?") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitUsage, "settings", "set", "acme_mail=x"); !strings.Contains(messages, "did you mean acme_email?") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 }
 
-func TestManyHostsWithOneReasonAreOneLine(t *testing.T) {
-	all := make([]api.Certificate, hostsInReason+3)
+func TestCertificateProblemsAreGroupedByReason(t *testing.T) {
+	all := make([]api.Certificate, maxHostsPerProblem+3)
 	for i := range all {
 		all[i] = api.Certificate{Host: "h", Reason: "no", Hint: "do"}
 	}
 	var out strings.Builder
-	(&app{Env: Env{Out: &out}}).printReasons(all)
-	if got, want := out.String(), "\n"+strings.Repeat("h, ", hostsInReason-1)+"h and 3 more: no\n  next: do\n"; got != want {
+	(&app{Env: Env{Out: &out}}).printProblems(all)
+	if got, want := out.String(), "\n"+strings.Repeat("h, ", maxHostsPerProblem-1)+"h and 3 more: no\n  next: do\n"; got != want {
 		t.Errorf("it prints %q, want %q", got, want)
 	}
 }
 
-func TestUntilDay(t *testing.T) {
+func TestExpiryDate(t *testing.T) {
 	now := time.Date(2027, 1, 10, 12, 0, 0, 0, time.Local)
 	at := func(d time.Duration) fsm.Time { return fsm.Time(now.Add(d).UnixMilli()) }
 	for want, end := range map[string]fsm.Time{"-": 0, "2027-01-12 (in 2 days)": at(49 * time.Hour), "2027-01-09 (expired)": at(-24 * time.Hour)} {
-		if got := untilDay(end, now); got != want {
+		if got := expiryDate(end, now); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
@@ -173,21 +173,21 @@ func TestAPublicCertificateNeedsNoFingerprint(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			file := writeFile(t, "context.yaml", "server: https://127.0.0.1:1\ntoken: kt\nca: "+strings.Repeat("ab", 32)+"\n")
-			var out, said strings.Builder
-			env := Env{In: strings.NewReader(""), Out: &out, Err: &said, Roots: tt.roots, Getenv: func(name string) string { return map[string]string{"KONTIKI_CONTEXT": file}[name] }}
+			var out, messages strings.Builder
+			env := Env{In: strings.NewReader(""), Out: &out, Err: &messages, Roots: tt.roots, Getenv: func(name string) string { return map[string]string{"KONTIKI_CONTEXT": file}[name] }}
 			if code := Execute(t.Context(), append([]string{"context", "set", "--server", server.URL}, tt.args...), env); code != ExitOK {
-				t.Fatalf("exit code %d: %s", code, said.String())
+				t.Fatalf("exit code %d: %s", code, messages.String())
 			}
 			x, err := (&app{Env: env}).loadContext()
-			if err != nil || (x.CA != "") != tt.keeps || x.Token != "kt" || strings.Contains(said.String(), "no fingerprint is needed") == tt.keeps {
-				t.Errorf("%+v, %v; it says %s", x, err, said.String())
+			if err != nil || (x.CA != "") != tt.keeps || x.Token != "kt" || strings.Contains(messages.String(), "no fingerprint is needed") == tt.keeps {
+				t.Errorf("%+v, %v; it prints %s", x, err, messages.String())
 			}
 		})
 	}
 }
 
 // A host can have a certificate while a node has no HTTPS port to serve it on.
-func TestCertificatesNameNodesWithoutTheirPort(t *testing.T) {
+func TestCertificatesReportNodesWithoutAnHTTPSPort(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var out any = api.Page[api.Certificate]{Items: []api.Certificate{{Host: "shop.example.org", From: api.CertificateOwn}}}
 		if r.URL.Path == "/api/monitoring/health" {

@@ -14,7 +14,7 @@ import (
 )
 
 func newChannel(a *app) *cobra.Command {
-	c := group("channel", "Manage notification channels: webhook, email or chat", nil, newChannelSet(a), newChannelList(a), newChannelTry(a), newChannelDelete(a))
+	c := group("channel", "Manage notification channels: webhook, email or chat", nil, newChannelSet(a), newChannelList(a), newChannelTest(a), newChannelDelete(a))
 	c.Aliases = []string{"channels"}
 	return c
 }
@@ -46,7 +46,7 @@ func runChannelList(ctx context.Context, a *app) error {
 // channelTo returns the destination of a channel's messages.
 func channelTo(o api.Channel) string { return cmp.Or(strings.Join(o.To, ", "), o.Host) }
 
-func newChannelTry(a *app) *cobra.Command {
+func newChannelTest(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "test <name>", Short: "Send a test message to a channel", Args: cobra.ExactArgs(1),
 		Long: `Sends a test message from the node that handles the request, and reports the result. If it is delivered, messages that were queued after
@@ -60,15 +60,15 @@ func runChannelTest(ctx context.Context, a *app, name string) error {
 	if err != nil {
 		return err
 	}
-	went, err := c.TestChannel(ctx, name)
+	result, err := c.TestChannel(ctx, name)
 	if err != nil {
 		return err
 	}
-	if !went.Delivered {
-		return errs.New(errs.Unavailable, "the test message was not delivered: %s", went.Error).WithHint("%s", went.Hint)
+	if !result.Delivered {
+		return errs.New(errs.Unavailable, "the test message was not delivered: %s", result.Error).WithHint("%s", result.Hint)
 	}
 	if a.json {
-		return a.printJSON(went)
+		return a.printJSON(result)
 	}
 	a.say("the test message to channel %s was delivered", name)
 	return nil

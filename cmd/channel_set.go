@@ -70,7 +70,7 @@ func (k *channelSetCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.SetChannel(ctx, name, k.in)
+	created, err := c.SetChannel(ctx, name, k.in)
 	if e := errs.From(err); e != nil && e.Field == "kind" && k.in.Kind == "" {
 		return usage("kontiki channel set "+name+" --email ops@example.org", "channel %q does not exist yet: specify its destination", name)
 	}
@@ -78,14 +78,14 @@ func (k *channelSetCmd) run(ctx context.Context, name string) error {
 		return err
 	}
 	if k.app.json {
-		return k.app.printJSON(made)
+		return k.app.printJSON(created)
 	}
-	k.app.say("channel %s notifies %s of: %s\n  next: kontiki channel test %s", made.Name, channelTo(made.Channel), strings.Join(made.Events, ", "), made.Name)
-	if made.SigningKey == "" {
+	k.app.say("channel %s notifies %s of these events: %s\n  next: kontiki channel test %s", created.Name, channelTo(created.Channel), strings.Join(created.Events, ", "), created.Name)
+	if created.SigningKey == "" {
 		return nil
 	}
 	k.app.say("receivers verify webhooks with this key, which is shown only once:")
-	_, err = fmt.Fprintln(k.app.Out, made.SigningKey)
+	_, err = fmt.Fprintln(k.app.Out, created.SigningKey)
 	return err
 }
 

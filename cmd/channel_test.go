@@ -17,7 +17,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestWhereAChannelLeads(t *testing.T) {
+func TestChannelDestination(t *testing.T) {
 	var got api.ChannelSet
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got = api.ChannelSet{}
@@ -50,17 +50,17 @@ func TestWhereAChannelLeads(t *testing.T) {
 		{[]string{"--new-key"}, "", api.ChannelSet{NewKey: true}},
 	} {
 		env := map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "t", envChannelURL: row.env}
-		code, out, said := cmdline{args: append([]string{"channel", "set", "ops"}, row.args...), env: env}.run(t)
+		code, out, messages := cmdline{args: append([]string{"channel", "set", "ops"}, row.args...), env: env}.run(t)
 		if code != ExitOK || !cmp.Equal(got, row.want) || (strings.TrimSpace(out) == "whsec_key") != (row.want.Kind == fsm.ChannelWebhook) {
-			t.Errorf("%v: exit code %d, %q, %s: %s", row.args, code, out, said, cmp.Diff(row.want, got))
+			t.Errorf("%v: exit code %d, %q, %s: %s", row.args, code, out, messages, cmp.Diff(row.want, got))
 		}
 	}
-	if code, _, said := kontiki(t, "channel", "set", "ops", "--email", "a@example.org", "--webhook", "https://h/"); code != ExitUsage || !strings.Contains(said, "one destination") {
-		t.Errorf("two places: exit code %d, %s", code, said)
+	if code, _, messages := kontiki(t, "channel", "set", "ops", "--email", "a@example.org", "--webhook", "https://h/"); code != ExitUsage || !strings.Contains(messages, "one destination") {
+		t.Errorf("two places: exit code %d, %s", code, messages)
 	}
 }
 
-func TestSettingsOfMail(t *testing.T) {
+func TestMailSettings(t *testing.T) {
 	changes, err := settingChanges([]string{"mail_server=mail.example.org:587", "mail_from=kontiki@example.org", "mail_credential="})
 	want := map[string]any{"mail_server": "mail.example.org:587", "mail_from": "kontiki@example.org", "mail_credential": ""}
 	if err != nil || !cmp.Equal(changes, want) {
@@ -88,14 +88,14 @@ func channelsOfARunningNode(t *testing.T, l live, site string) {
 	select {
 	case body := <-got:
 		if !strings.Contains(body, `"event":"deployed"`) || !strings.Contains(body, `"project":"told"`) {
-			t.Errorf("of the deployment it is told %s", body)
+			t.Errorf("the notification about the deployment is %s", body)
 		}
 	case <-time.After(time.Minute):
-		t.Error("nobody is told of the deployment")
+		t.Error("no notification about the deployment")
 	}
 	l.has("channel list", "told", "webhook", "deployed")
-	if _, said := l.run(ExitUsage, "channel", "set", "nowhere"); !strings.Contains(said, "specify its destination") {
-		t.Errorf("a channel to nowhere: %s", said)
+	if _, messages := l.run(ExitUsage, "channel", "set", "nowhere"); !strings.Contains(messages, "specify its destination") {
+		t.Errorf("a channel to nowhere: %s", messages)
 	}
 	l.run(ExitOK, "channel", "delete", "told", "--yes")
 	l.run(ExitNotFound, "channel", "test", "told")

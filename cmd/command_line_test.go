@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
+var rewrite = flag.Bool("rewrite", false, "update the golden files")
 
 // cmdline is a CLI invocation and its environment.
 type cmdline struct {
@@ -71,7 +71,7 @@ func golden(t *testing.T, file, got string) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s differs (-want +got); if it is meant to: go test ./cmd -rewrite\n%s", path, diff)
+		t.Errorf("%s differs (-want +got); to update it: go test ./cmd -rewrite\n%s", path, diff)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestHelpOfEveryCommandIsAsWritten(t *testing.T) {
 	}
 }
 
-func TestWrongCommandLinesEndWithCode2AndTheNextCommand(t *testing.T) {
+func TestUsageErrorsExitWith2AndAHint(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		args []string
@@ -118,7 +118,7 @@ func TestWrongCommandLinesEndWithCode2AndTheNextCommand(t *testing.T) {
 		{"no such CA file", []string{"peers", "--ca", "/nonexistent"}, []string{"read the CA certificate", "kontiki init"}},
 		{"bad limit", []string{"deployments", "--limit", "-1"}, []string{"--limit is -1"}},
 		{"unknown shell", []string{"completion", "tcsh"}, []string{`invalid argument "tcsh"`}},
-		{"nothing to store", []string{"context", "set"}, []string{"no --server, --token or --ca is given"}},
+		{"nothing to store", []string{"context", "set"}, []string{"one of --server, --token and --ca is required"}},
 		{"no folder to serve", []string{"serve"}, []string{"is not a folder", "--root"}},
 		{"unknown engine", []string{"demo", "--engine", "podman"}, []string{`"podman" is not one of embedded, docker, auto`}},
 	} {
@@ -129,14 +129,14 @@ func TestWrongCommandLinesEndWithCode2AndTheNextCommand(t *testing.T) {
 			}
 			for _, want := range append(tt.want, "next: ") {
 				if !strings.Contains(problems, want) {
-					t.Errorf("%q is not said in:\n%s", want, problems)
+					t.Errorf("%q is missing from:\n%s", want, problems)
 				}
 			}
 		})
 	}
 }
 
-func TestUnreachableNodesEndWithCode3(t *testing.T) {
+func TestUnreachableNodesExitWith3(t *testing.T) {
 	free, err := freePorts(1)
 	if err != nil {
 		t.Fatal(err)
@@ -154,12 +154,12 @@ func TestUnreachableNodesEndWithCode3(t *testing.T) {
 		t.Errorf("login: exit code %d:\n%s", code, problems)
 	}
 	code, out, _ := kontiki(t, "version", "--server", free[0])
-	if code != ExitOK || !strings.Contains(out, "not reached") {
+	if code != ExitOK || !strings.Contains(out, "unreachable") {
 		t.Errorf("version without a node: exit code %d:\n%s", code, out)
 	}
 }
 
-func TestInterruptedCommandsEndWithCode130(t *testing.T) {
+func TestInterruptedCommandsExitWith130(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out, problems bytes.Buffer

@@ -46,7 +46,7 @@ func TestConfigCheck(t *testing.T) {
 			}
 			for _, want := range row.says {
 				if !strings.Contains(out+problems, want) {
-					t.Errorf("%q is not said:\n%s%s", want, out, problems)
+					t.Errorf("%q is missing from:\n%s%s", want, out, problems)
 				}
 			}
 		})
@@ -81,7 +81,7 @@ func TestConfigCheckShowsEverySetting(t *testing.T) {
 	}
 }
 
-func TestAProjectFileMayHaveTheShortEnding(t *testing.T) {
+func TestProjectFileMayEndInYml(t *testing.T) {
 	dir := siteFolder(t, map[string]string{"index.html": "x", "kontiki.yml": "project: shop\nreplicas: 2\n"})
 	if code, out, problems := kontiki(t, "config", "check", dir); code != ExitOK || !strings.Contains(out, "shop") {
 		t.Errorf("exit code %d: %s %s", code, out, problems)

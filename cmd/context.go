@@ -81,7 +81,7 @@ func runContextSet(ctx context.Context, a *app, tokenFile string) (err error) {
 		}
 	}
 	if len(a.access.Servers) == 0 && a.access.Token == "" && a.access.CA == "" {
-		return usage("kontiki context set --server https://… --ca … --token-file -", "no --server, --token or --ca is given")
+		return usage("kontiki context set --server https://… --ca … --token-file -", "one of --server, --token and --ca is required")
 	}
 	x, err := a.loadContext()
 	if err != nil {

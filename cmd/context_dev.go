@@ -16,8 +16,8 @@ const devPollInterval = 20 * time.Millisecond
 // context file for jobs without a controlling terminal, so that starting a --dev node does not redirect them. An
 // unresponsive --dev node is an error, because the command was not meant for the user's other cluster.
 func (a *app) dev() (*contexts.Dev, error) {
-	if !a.devSought {
-		a.devSought = true
+	if !a.devChecked {
+		a.devChecked = true
 		a.devFound, a.devErr = a.findDev()
 	}
 	return a.devFound, a.devErr
@@ -46,7 +46,7 @@ func (a *app) findDev() (*contexts.Dev, error) {
 		running, passed := contexts.DevNodes(dir)
 		ended = append(ended, passed...)
 		if len(running) == 0 {
-			a.announceEnd(ended)
+			a.announceStopped(ended)
 			return nil, nil
 		}
 		newest := running[0]
@@ -55,7 +55,7 @@ func (a *app) findDev() (*contexts.Dev, error) {
 			return newest, nil
 		}
 		if time.Now().After(until) {
-			return nil, a.silent(newest)
+			return nil, a.unresponsiveDevError(newest)
 		}
 	}
 }
@@ -74,15 +74,15 @@ func (a *app) announceDev(d *contexts.Dev, others []*contexts.Dev) {
 	}
 }
 
-// announceEnd prints a notice if commands fall back to the stored cluster because --dev nodes were killed.
-func (a *app) announceEnd(ended []string) {
+// announceStopped prints a notice if commands fall back to the stored cluster because --dev nodes were killed.
+func (a *app) announceStopped(ended []string) {
 	if stored, file := a.storedServer(); stored != "" && len(ended) > 0 {
 		a.notice("the --dev node at %s has stopped: using %s from %s", strings.Join(ended, ", "), stored, file)
 	}
 }
 
-// silent returns the error for a --dev node that is running but does not respond.
-func (a *app) silent(d *contexts.Dev) error {
+// unresponsiveDevError returns the error for a --dev node that is running but does not respond.
+func (a *app) unresponsiveDevError(d *contexts.Dev) error {
 	which := "that is starting"
 	if len(d.Servers) > 0 {
 		which = "at " + d.Servers[0]

@@ -37,20 +37,20 @@ func TestCommandsFindADevNode(t *testing.T) {
 	first, stopFirst := startDev(t, env)
 	want := func(code int, env map[string]string, args string, words ...string) {
 		t.Helper()
-		got, out, said := cmdline{args: strings.Fields(args), env: env}.run(t)
+		got, out, messages := cmdline{args: strings.Fields(args), env: env}.run(t)
 		if got != code {
 			t.Errorf("kontiki %s: exit code %d, want %d", args, got, code)
 		}
 		for _, w := range words {
-			if !strings.Contains(out+said, w) {
-				t.Errorf("kontiki %s does not say %q:\n%s%s", args, w, out, said)
+			if !strings.Contains(out+messages, w) {
+				t.Errorf("kontiki %s does not print %q:\n%s%s", args, w, out, messages)
 			}
 		}
 	}
 	notThatOne := "instead of https://127.0.0.1:1 from " + stored
 	want(ExitOK, env, "status", first.Cluster, "using the --dev node at https://"+first.API, notThatOne)
-	if code, out, said := (cmdline{args: []string{"context"}, env: env, job: true}).run(t); code != ExitOK || !strings.Contains(out, "https://127.0.0.1:1") || said != "" {
-		t.Errorf("a job goes elsewhere than before, exit code %d:\n%s%s", code, out, said)
+	if code, out, messages := (cmdline{args: []string{"context"}, env: env, job: true}).run(t); code != ExitOK || !strings.Contains(out, "https://127.0.0.1:1") || messages != "" {
+		t.Errorf("a job goes elsewhere than before, exit code %d:\n%s%s", code, out, messages)
 	}
 	want(ExitOK, env, "status --json", first.Cluster, `{"notice":"using the --dev node`)
 	want(ExitOK, env, "context", first.Context, first.API, "this context ends when it stops")
@@ -67,7 +67,7 @@ func TestCommandsFindADevNode(t *testing.T) {
 	want(ExitUnreachable, env, "status", "127.0.0.1:1")
 	left, err := os.ReadDir(filepath.Dir(stored))
 	if err != nil || len(left) != 1 {
-		t.Errorf("there is left %v (%v)", left, err)
+		t.Errorf("left over: %v (%v)", left, err)
 	}
 	if after, err := os.ReadFile(stored); err != nil || string(after) != string(before) {
 		t.Errorf("the user's context became %s (%v)", after, err)
@@ -76,7 +76,7 @@ func TestCommandsFindADevNode(t *testing.T) {
 
 // While a --dev node runs, commands never fall back to the user's other cluster. They wait briefly for the node and
 // then fail.
-func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
+func TestCommandsNeverBypassARunningDevNode(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
 	place, err := (&app{Env: Env{Getenv: func(key string) string { return env[key] }}}).contexts().LockDev()
@@ -86,9 +86,9 @@ func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 	defer place.Release()
 	fails := func(says string) {
 		t.Helper()
-		code, _, said := cmdline{args: []string{"status"}, env: env}.run(t)
-		if code != ExitUnreachable || !strings.Contains(said, says) || !strings.Contains(said, "to use https://127.0.0.1:1: KONTIKI_CONTEXT="+stored) {
-			t.Errorf("exit code %d, and it says %s", code, said)
+		code, _, messages := cmdline{args: []string{"status"}, env: env}.run(t)
+		if code != ExitUnreachable || !strings.Contains(messages, says) || !strings.Contains(messages, "to use https://127.0.0.1:1: KONTIKI_CONTEXT="+stored) {
+			t.Errorf("exit code %d, and it prints %s", code, messages)
 		}
 	}
 	fails("the --dev node that is starting is not responding")
@@ -106,14 +106,14 @@ func TestNoCommandPassesOverADevNodeThatRuns(t *testing.T) {
 		t.Errorf("a command that waits for the node finds %s (%v)", out, err)
 	}
 	place.Release()
-	if out, said := (live{t, env}).run(ExitOK, "context"); !strings.Contains(out, "https://127.0.0.1:1") || said != "" {
-		t.Errorf("after the node it finds %s%s", out, said)
+	if out, messages := (live{t, env}).run(ExitOK, "context"); !strings.Contains(out, "https://127.0.0.1:1") || messages != "" {
+		t.Errorf("after the node it finds %s%s", out, messages)
 	}
 }
 
 // A context left by a killed node is removed with a notice. A context that others own or can write is ignored and left
 // in place.
-func TestWhichDevContextsCount(t *testing.T) {
+func TestStaleAndSharedDevContextsAreIgnored(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
 	for _, tt := range []struct {
@@ -138,9 +138,9 @@ func TestWhichDevContextsCount(t *testing.T) {
 		if err := os.Chmod(file, tt.mode); err != nil {
 			t.Fatal(err)
 		}
-		_, _, said := cmdline{args: []string{"status"}, env: env}.run(t)
-		if !strings.Contains(said, "127.0.0.1:1") || !strings.Contains(said, tt.says) || tt.says == "" && strings.Contains(said, "--dev") {
-			t.Errorf("%s: it says %s", tt.name, said)
+		_, _, messages := cmdline{args: []string{"status"}, env: env}.run(t)
+		if !strings.Contains(messages, "127.0.0.1:1") || !strings.Contains(messages, tt.says) || tt.says == "" && strings.Contains(messages, "--dev") {
+			t.Errorf("%s: it prints %s", tt.name, messages)
 		}
 		if _, err := os.Stat(file); os.IsNotExist(err) != (tt.says != "") {
 			t.Errorf("%s: the file is there: %v", tt.name, err == nil)
@@ -150,7 +150,7 @@ func TestWhichDevContextsCount(t *testing.T) {
 }
 
 // With --data, a --dev cluster keeps its state across restarts.
-func TestADevClusterIsKept(t *testing.T) {
+func TestDevClusterPersistsWithData(t *testing.T) {
 	data, home := filepath.Join(t.TempDir(), "playground"), t.TempDir()
 	at, stop := startDev(t, map[string]string{"HOME": home}, "--data", data)
 	l := live{t, map[string]string{"HOME": home}}

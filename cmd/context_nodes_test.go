@@ -52,7 +52,7 @@ func nodesOf(t *testing.T, n int, ca *pki.CA) []*httptest.Server {
 }
 
 // If the cluster's CA succeeds the one in the context, the command works and saves the new fingerprint.
-func TestTheContextLearnsTheNewAuthority(t *testing.T) {
+func TestContextFollowsAReplacedCA(t *testing.T) {
 	first, err := pki.NewCA(fsm.NewID())
 	if err != nil {
 		t.Fatal(err)
@@ -64,8 +64,8 @@ func TestTheContextLearnsTheNewAuthority(t *testing.T) {
 	node := nodesOf(t, 1, next)[0]
 	file := writeFile(t, "context.yaml", "server: "+node.URL+"\ntoken: kt_x\nca: "+first.Fingerprint()+"\n")
 	for range 2 {
-		if code, _, said := (cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}).run(t); code != ExitOK {
-			t.Fatal(said)
+		if code, _, messages := (cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}).run(t); code != ExitOK {
+			t.Fatal(messages)
 		}
 		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), next.Fingerprint()) || !strings.Contains(string(text), "kt_x") {
 			t.Fatalf("it is\n%s%v", text, err)
@@ -74,25 +74,25 @@ func TestTheContextLearnsTheNewAuthority(t *testing.T) {
 }
 
 // kontiki init stores one node. Commands discover the other nodes and use them if that one is lost.
-func TestTheContextLearnsTheOtherNodes(t *testing.T) {
+func TestContextCachesTheOtherNodes(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 3)
 	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\ntoken: kt_x\nca: "+fingerprint+"\n")
-	run := func(args ...string) (code int, out, said string) {
+	run := func(args ...string) (code int, out, messages string) {
 		return cmdline{args: args, env: map[string]string{"KONTIKI_CONTEXT": file}}.run(t)
 	}
-	if code, _, said := run("peers"); code != ExitOK {
-		t.Fatal(said)
+	if code, _, messages := run("peers"); code != ExitOK {
+		t.Fatal(messages)
 	}
 	nodes[0].Close()
 	nodes[1].Close()
-	if code, out, said := run("peers"); code != ExitOK || !strings.Contains(out, nodes[2].Listener.Addr().String()) {
-		t.Errorf("without the node that the context names: exit code %d\n%s", code, said)
+	if code, out, messages := run("peers"); code != ExitOK || !strings.Contains(out, nodes[2].Listener.Addr().String()) {
+		t.Errorf("without the node that the context names: exit code %d\n%s", code, messages)
 	}
 	if _, out, _ := run("context"); strings.Count(out, "https://") != 3 || !strings.Contains(out, nodes[0].URL) {
 		t.Errorf("the context is\n%s", out)
 	}
-	if code, _, said := run("context", "set", "--server", "https://other:1"); code != ExitOK {
-		t.Fatal(said)
+	if code, _, messages := run("context", "set", "--server", "https://other:1"); code != ExitOK {
+		t.Fatal(messages)
 	}
 	if _, out, _ := run("context"); strings.Count(out, "https://") != 1 {
 		t.Errorf("the nodes of another cluster stay:\n%s", out)
@@ -112,8 +112,8 @@ func TestASharedContextIsLeftAlone(t *testing.T) {
 	}
 	for _, path := range []string{file, link} {
 		l := cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": path}}
-		if code, _, said := l.run(t); code != ExitOK {
-			t.Fatal(said)
+		if code, _, messages := l.run(t); code != ExitOK {
+			t.Fatal(messages)
 		}
 	}
 	if info, err := os.Lstat(link); err != nil || info.Mode()&os.ModeSymlink == 0 {
@@ -125,13 +125,13 @@ func TestASharedContextIsLeftAlone(t *testing.T) {
 }
 
 // Nodes given by a flag may belong to another cluster.
-func TestTheContextLearnsFromItsOwnClusterOnly(t *testing.T) {
+func TestContextCachesOnlyItsOwnCluster(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 2)
 	content := "server: https://127.0.0.1:1\ntoken: kt_x\nca: " + strings.Repeat("ab", 32) + "\n"
 	file := writeFile(t, "context.yaml", content)
 	l := cmdline{args: []string{"peers", "--server", nodes[0].URL, "--ca", fingerprint}, env: map[string]string{"KONTIKI_CONTEXT": file}}
-	if code, _, said := l.run(t); code != ExitOK {
-		t.Fatal(said)
+	if code, _, messages := l.run(t); code != ExitOK {
+		t.Fatal(messages)
 	}
 	if after, err := os.ReadFile(file); err != nil || string(after) != content {
 		t.Errorf("the context became %s (%v)", after, err)
@@ -143,8 +143,8 @@ func TestAnotherClustersContextIsNamed(t *testing.T) {
 	nodes, _ := clusterNodes(t, 1)
 	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\nca: "+strings.Repeat("ab", 32)+"\n")
 	l := cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}
-	code, _, said := l.run(t)
-	if code == ExitOK || strings.Contains(said, "token join") || !strings.Contains(said, "fingerprint") || !strings.Contains(said, "kontiki context set --ca") {
-		t.Errorf("exit code %d:\n%s", code, said)
+	code, _, messages := l.run(t)
+	if code == ExitOK || strings.Contains(messages, "token join") || !strings.Contains(messages, "fingerprint") || !strings.Contains(messages, "kontiki context set --ca") {
+		t.Errorf("exit code %d:\n%s", code, messages)
 	}
 }

@@ -42,7 +42,7 @@ func TestContextSetAndShow(t *testing.T) {
 	}
 }
 
-func TestEachPartOfTheAccessHasItsOrder(t *testing.T) {
+func TestConnectionSettingsPrecedence(t *testing.T) {
 	file := writeFile(t, "context.yaml", "server: https://file:1\ntoken: from-file\nca: ca-file\n")
 	env := map[string]string{"KONTIKI_CONTEXT": file, "KONTIKI_TOKEN": "from-env"}
 	a := &app{Env: Env{Getenv: func(key string) string { return env[key] }}}

@@ -85,25 +85,25 @@ func (k *credentialSetCmd) run(ctx context.Context, name string) error {
 	if k.in.Secret, err = k.app.secret(k.secretFile, "secret", k.in.Kind == fsm.CredentialSSH); err != nil {
 		return err
 	}
-	made, err := c.SetCredential(ctx, name, k.in)
+	created, err := c.SetCredential(ctx, name, k.in)
 	if err != nil {
 		return err
 	}
 	if k.app.json {
-		return k.app.printJSON(made)
+		return k.app.printJSON(created)
 	}
-	next := "kontiki deploy … --credential " + made.Name
-	switch made.Kind {
+	next := "kontiki deploy … --credential " + created.Name
+	switch created.Kind {
 	case fsm.CredentialACME:
-		next = "kontiki settings set acme_credential=" + made.Name
+		next = "kontiki settings set acme_credential=" + created.Name
 	case fsm.CredentialRFC2136:
-		next = "kontiki settings set dns_credential=" + made.Name
+		next = "kontiki settings set dns_credential=" + created.Name
 	case fsm.CredentialSMTP:
-		next = "kontiki settings set mail_credential=" + made.Name
+		next = "kontiki settings set mail_credential=" + created.Name
 	case fsm.CredentialS3:
-		next = "kontiki settings set backup_credential=" + made.Name + " backup_to=s3://…"
+		next = "kontiki settings set backup_credential=" + created.Name + " backup_to=s3://…"
 	}
-	k.app.say("stored credential %s for server %s\n  next: %s", made.Name, made.Server, next)
+	k.app.say("stored credential %s for server %s\n  next: %s", created.Name, created.Server, next)
 	return nil
 }
 

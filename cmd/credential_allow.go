@@ -35,17 +35,17 @@ func (k *credentialAllowCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.AllowCredential(ctx, name, k.projects)
+	created, err := c.AllowCredential(ctx, name, k.projects)
 	if err != nil {
 		return err
 	}
 	if k.app.json {
-		return k.app.printJSON(made)
+		return k.app.printJSON(created)
 	}
 	who := "every project"
-	if len(made.Projects) > 0 {
-		who = strings.Join(made.Projects, ", ")
+	if len(created.Projects) > 0 {
+		who = strings.Join(created.Projects, ", ")
 	}
-	k.app.say("credential %s may be used by %s", made.Name, who)
+	k.app.say("credential %s may be used by %s", created.Name, who)
 	return nil
 }

@@ -49,15 +49,15 @@ func (d *demoCmd) run(ctx context.Context) error {
 	if err := nodeconf.OneOf(node.EngineEmbedded, node.EngineDocker, node.EngineAuto)(d.engine); err != nil {
 		return configError(err)
 	}
-	left, err := demo.Run(ctx, demo.Config{Engine: d.engine, Keep: d.keep, Say: d.app.say, Report: d.report,
+	kept, err := demo.Run(ctx, demo.Config{Engine: d.engine, Keep: d.keep, Progress: d.app.say, Report: d.report,
 		Usable: func(ctx context.Context) error { return node.EngineUsable(ctx, "") }})
-	if err != nil || left == nil {
+	if err != nil || kept == nil {
 		return err
 	}
 	if d.app.json {
-		return d.app.printJSON(left.Fields)
+		return d.app.printJSON(kept.Fields)
 	}
-	_, err = io.WriteString(d.app.Out, left.Text)
+	_, err = io.WriteString(d.app.Out, kept.Text)
 	return err
 }
 
@@ -67,9 +67,9 @@ func (d *demoCmd) report(r demo.Report) error {
 		return d.app.printJSON(r.Fields)
 	}
 	var steps [][]string
-	for _, made := range r.Deployments {
-		for _, row := range stepRows(made.Steps) {
-			steps = append(steps, append([]string{made.Project, fmt.Sprint(made.Number)}, row...))
+	for _, created := range r.Deployments {
+		for _, row := range stepRows(created.Steps) {
+			steps = append(steps, append([]string{created.Project, fmt.Sprint(created.Number)}, row...))
 		}
 	}
 	fmt.Fprintln(d.app.Out)

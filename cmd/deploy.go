@@ -93,8 +93,8 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	if d.project == "" {
 		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", sourceArgs(content)), "no project specified")
 	}
-	if !nameable(d.project) {
-		return in, content, notNameable("the project", d.project, fmt.Sprintf("kontiki deploy %s --project shop", sourceArgs(content)))
+	if !isPathSegment(d.project) {
+		return in, content, invalidNameError("the project", d.project, fmt.Sprintf("kontiki deploy %s --project shop", sourceArgs(content)))
 	}
 	if err := checkContent(c.Context(), &content, in); err != nil {
 		return in, content, err

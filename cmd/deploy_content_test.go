@@ -31,7 +31,7 @@ func packedFolder(t *testing.T, files map[string]string) string {
 
 // An archive that the builder would reject is rejected before any request, with the same message and the exit code of a
 // failed deployment. A file that is not an archive at all does not count as a failed deployment.
-func TestArchivesAreLookedAtBeforeTheyAreSent(t *testing.T) {
+func TestArchivesAreValidatedBeforeUpload(t *testing.T) {
 	node := &fakeNode{t: t}
 	server := httptest.NewServer(node)
 	defer server.Close()
@@ -57,7 +57,7 @@ func TestArchivesAreLookedAtBeforeTheyAreSent(t *testing.T) {
 }
 
 // Env files, for any environment, are never included in a site, an image or a stored archive.
-func TestFilesOfVariablesAreNotUploaded(t *testing.T) {
+func TestEnvFilesAreNotUploaded(t *testing.T) {
 	secret := "PASSWORD=" + canary + "\n"
 	dir := siteFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "env_file: [shop.env]\nenvironments:\n  staging: {env_file: staging.env}\n  other: {env_file: '${UNSET}.env'}\n",
 		"shop.env": secret, "staging.env": secret, ".env": secret})
@@ -70,8 +70,8 @@ func TestFilesOfVariablesAreNotUploaded(t *testing.T) {
 		server := httptest.NewServer(node)
 		code, _, problems := kontiki(t, "deploy", dir, "--detach", "--project", "shop", "--server", server.URL, "--environment", environment, "--env-file", filepath.Join(link, ".env"))
 		server.Close()
-		if code != ExitOK || node.made.Spec.Env["PASSWORD"] != canary {
-			t.Fatalf("exit code %d, sent %v\n%s", code, node.made.Spec.Env, problems)
+		if code != ExitOK || node.created.Spec.Env["PASSWORD"] != canary {
+			t.Fatalf("exit code %d, sent %v\n%s", code, node.created.Spec.Env, problems)
 		}
 		if want := "  + upload 2 files, 107 B\n    skip .env, shop.env, staging.env: used only for variables\n"; !strings.Contains(problems, want) {
 			t.Errorf("the plan is:\n%s", problems)
@@ -103,7 +103,7 @@ func packed(t *testing.T, archive []byte) (names []string) {
 	return names
 }
 
-func TestWrongSources(t *testing.T) {
+func TestInvalidSources(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "x"})
 	env := writeFile(t, "bad.env", "OK=1\nnot a name="+canary+"\n")
 	for _, row := range []struct {
@@ -121,7 +121,7 @@ func TestWrongSources(t *testing.T) {
 		{"zero timeout", []string{site, "--health-timeout", "0s"}, "above zero"},
 		{"health", []string{"--image", "nginx", "--health", "ping"}, "http, tcp"},
 		{"domain", []string{site, "--domain", "nodots"}, "not a valid domain"},
-		{"env", []string{"--image", "nginx", "--env", "a b=" + canary}, "not the name"},
+		{"env", []string{"--image", "nginx", "--env", "a b=" + canary}, "invalid variable name"},
 		{"env that is not set", []string{"--image", "nginx", "--env", "UNSET_HERE"}, "UNSET_HERE is not set"},
 		{"env file", []string{"--image", "nginx", "--env-file", env}, "bad.env:2"},
 		{"no env file", []string{"--image", "nginx", "--env-file", filepath.Join(os.TempDir(), "nonexistent")}, "read the environment"},

@@ -21,7 +21,7 @@ import (
 )
 
 // A worker's output has no URL, because scripts would capture an address that does not respond.
-func TestAWorkerHasNoAddress(t *testing.T) {
+func TestWorkerHasNoURL(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(map[string]any{"base_domain": "example.org", "items": []api.Peer{}}) // fails only if the client has disconnected
@@ -37,8 +37,8 @@ func TestAWorkerHasNoAddress(t *testing.T) {
 		end.Status, end.Artifact = fsm.StatusActive, &fsm.Artifact{Kind: fsm.ArtifactImage}
 		end.Instances = []fsm.Instance{{Node: "n1", Endpoint: endpoint}}
 		for _, asJSON := range []bool{false, true} {
-			var out, said bytes.Buffer
-			a := &app{Env: Env{Out: &out, Err: &said, Getenv: func(string) string { return "" }}, json: asJSON}
+			var out, messages bytes.Buffer
+			a := &app{Env: Env{Out: &out, Err: &messages, Getenv: func(string) string { return "" }}, json: asJSON}
 			if err := a.succeeded(t.Context(), c, end, time.Second); err != nil {
 				t.Fatal(err)
 			}
@@ -50,15 +50,15 @@ func TestAWorkerHasNoAddress(t *testing.T) {
 				}
 				got = answer.URL
 			}
-			if got != want || !asJSON && strings.Contains(said.String(), "no port") != (want == "") {
-				t.Errorf("an application at %q is said to be at %q: %s", endpoint, got, said.String())
+			if got != want || !asJSON && strings.Contains(messages.String(), "no port") != (want == "") {
+				t.Errorf("an application at %q is said to be at %q: %s", endpoint, got, messages.String())
 			}
 		}
 	}
 }
 
 // Standard output has one URL for scripts; the other URLs are shown to the user.
-func TestADeploymentNamesTheDomainsOfItsProject(t *testing.T) {
+func TestDeployPrintsTheProjectDomains(t *testing.T) {
 	for _, row := range []struct {
 		name, settings, domains, hasCertificate string
 		mode                                    fsm.HTTPSMode
@@ -93,14 +93,14 @@ func TestADeploymentNamesTheDomainsOfItsProject(t *testing.T) {
 			if row.status != "" {
 				end.Status = row.status
 			}
-			var out, said bytes.Buffer
-			a := &app{Env: Env{Out: &out, Err: &said, Getenv: func(string) string { return "" }}}
+			var out, messages bytes.Buffer
+			a := &app{Env: Env{Out: &out, Err: &messages, Getenv: func(string) string { return "" }}}
 			if err := a.succeeded(t.Context(), c, end, time.Second); err != nil {
 				t.Fatal(err)
 			}
-			_, hosts, _ := strings.Cut(said.String(), " replicas)\n")
+			_, hosts, _ := strings.Cut(messages.String(), " replicas)\n")
 			if !strings.HasSuffix(hosts, row.want) || (hosts == "") != (row.want == "") || strings.Count(out.String(), "http://") != 1 {
-				t.Errorf("it prints %sand says:\n%s", out.String(), said.String())
+				t.Errorf("it prints %sand prints:\n%s", out.String(), messages.String())
 			}
 		})
 	}
@@ -146,7 +146,7 @@ func TestDeploymentErrorKeepsTheCause(t *testing.T) {
 
 // If the CLI loses contact, it reports that the deployment continues. Otherwise a CI job would assume failure and
 // deploy again.
-func TestWhoCannotFollowLearnsThatTheDeploymentGoesOn(t *testing.T) {
+func TestLostConnectionReportsThatTheDeploymentContinues(t *testing.T) {
 	end := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 3}
 	node := &fakeNode{t: t, end: end}
 	var gone atomic.Bool // the node is unreachable from the first poll of the deployment
@@ -160,16 +160,16 @@ func TestWhoCannotFollowLearnsThatTheDeploymentGoesOn(t *testing.T) {
 		node.ServeHTTP(w, r)
 	}))
 	defer server.Close()
-	code, _, said := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}}.run(t)
+	code, _, messages := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}}.run(t)
 	for _, want := range []string{"no longer following; the deployment continues", "next: kontiki status " + end.ID, "no node is reachable"} {
-		if code != ExitUnreachable || !strings.Contains(said, want) {
-			t.Errorf("exit code %d, %q is not said:\n%s", code, want, said)
+		if code != ExitUnreachable || !strings.Contains(messages, want) {
+			t.Errorf("exit code %d, %q is missing from:\n%s", code, want, messages)
 		}
 	}
 }
 
 // When a container fails, its last log lines are shown automatically.
-func TestFailedContainersTellTheirLastLines(t *testing.T) {
+func TestFailedDeploymentShowsContainerLogs(t *testing.T) {
 	end := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 1, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{}}}
 	end.Status, end.Failure = fsm.StatusFailed, &fsm.Failure{Phase: fsm.PhaseHealthCheck, Node: "n1", Code: errs.Unhealthy, Message: "it does not answer", LogTail: []string{"| told already", "check 3 failed"}}
 	node := &fakeNode{t: t, end: end}
@@ -192,7 +192,7 @@ func TestFailedContainersTellTheirLastLines(t *testing.T) {
 }
 
 // CLI hints do not mention Idempotency-Key, because CLI users cannot set it.
-func TestHintsOfTheAPIAreForTheCommandLine(t *testing.T) {
+func TestAPIHintsAreRewrittenForTheCLI(t *testing.T) {
 	for hint, want := range map[string]string{
 		"retry with the same Idempotency-Key, or use another node":             "run the command again, or use another node",
 		"ask another node, or retry under the same Idempotency-Key":            "ask another node, or run the command again",
@@ -200,17 +200,17 @@ func TestHintsOfTheAPIAreForTheCommandLine(t *testing.T) {
 		"see the nodes: kontiki peers; retry under the same Idempotency-Key":   "see the nodes: kontiki peers; run the command again",
 		"start the node": "start the node",
 	} {
-		if got := withoutKeys(errs.NoLeader, hint); got != want {
+		if got := hintForCLI(errs.NoLeader, hint); got != want {
 			t.Errorf("%q becomes %q", hint, got)
 		}
 	}
-	if got := withoutKeys(errs.Timeout, "outcome unknown; retry under the same Idempotency-Key"); got != "before retrying, check whether it succeeded: kontiki status" {
+	if got := hintForCLI(errs.Timeout, "outcome unknown; retry under the same Idempotency-Key"); got != "before retrying, check whether it succeeded: kontiki status" {
 		t.Errorf("what may be done already: %q", got)
 	}
 }
 
 // After a failed first deployment, the output does not claim that anything is live.
-func TestAFailedFirstDeploymentSaysThatNothingServes(t *testing.T) {
+func TestFailedFirstDeploymentReportsThatNothingIsLive(t *testing.T) {
 	for fields, want := range map[string]string{
 		`"active":""`: "project shop has no live deployment yet",
 		`"active":"D1","health":{"well":"healthy"}`:   "the previous deployment is still live",
@@ -224,7 +224,7 @@ func TestAFailedFirstDeploymentSaysThatNothingServes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := stillServing(t.Context(), c, "shop"); got != "; "+want {
-			t.Errorf("with %s it says %q", fields, got)
+			t.Errorf("with %s it prints %q", fields, got)
 		}
 		c.Close()
 		server.Close()

@@ -22,7 +22,7 @@ import (
 type fakeNode struct {
 	t       *testing.T
 	plan    string // query of the plan request
-	made    api.Deploy
+	created api.Deploy
 	archive []byte // nil when none was sent
 	to      string // project that was deployed to
 	end     fsm.Deployment
@@ -76,7 +76,7 @@ func (f *fakeNode) take(r *http.Request) {
 		}
 		defer func() { f.archive = f.rest(form) }()
 	}
-	if err := json.NewDecoder(doc).Decode(&f.made); err != nil {
+	if err := json.NewDecoder(doc).Decode(&f.created); err != nil {
 		f.t.Error(err)
 	}
 }
@@ -95,7 +95,7 @@ func (f *fakeNode) rest(form *multipart.Reader) []byte {
 	return archive
 }
 
-func TestWhatDeployAsksFor(t *testing.T) {
+func TestDeployRequests(t *testing.T) {
 	dir := siteFolder(t, map[string]string{"kontiki.yaml": projectText, "Dockerfile": "FROM scratch\n"})
 	archive := packedFolder(t, map[string]string{"kontiki.yaml": "environments: {staging: {port: 81}}", "Dockerfile": "FROM scratch\n"})
 	full := siteFolder(t, map[string]string{"Dockerfile": "FROM scratch\n", "kontiki.yaml": "project: shop\ndomains: a.example.org\nhealth: {type: http, path: /up}\nbuild: {credential: hub, ssh: key}\n"})
@@ -146,7 +146,7 @@ func TestWhatDeployAsksFor(t *testing.T) {
 			if code != ExitOK || strings.Contains(out+problems, canary) {
 				t.Fatalf("exit code %d:\n%s%s", code, out, problems)
 			}
-			if diff := cmp.Diff(row.want, node.made); diff != "" {
+			if diff := cmp.Diff(row.want, node.created); diff != "" {
 				t.Error(diff)
 			}
 			if node.to != row.project || (node.archive != nil) != (row.want.Git == nil && row.want.Image == nil) || !strings.Contains(node.plan, row.plan) || strings.Contains(node.plan, "canary") {
@@ -166,9 +166,9 @@ func TestScriptsCaptureTheIDAndTheURL(t *testing.T) {
 	for _, args := range [][]string{{"deploy", site, "-p", "shop"}, {"rollback", "shop"}} {
 		run := func(more ...string) string {
 			t.Helper()
-			code, out, said := cmdline{args: append(append(args, "--server", server.URL), more...)}.run(t)
-			if code != ExitOK || strings.Contains(said, "Plan for project shop") == (len(more) > 1) {
-				t.Errorf("kontiki %s %v: exit code %d, it says:\n%s", args[0], more, code, said)
+			code, out, messages := cmdline{args: append(append(args, "--server", server.URL), more...)}.run(t)
+			if code != ExitOK || strings.Contains(messages, "Plan for project shop") == (len(more) > 1) {
+				t.Errorf("kontiki %s %v: exit code %d, it prints:\n%s", args[0], more, code, messages)
 			}
 			return out
 		}
@@ -178,8 +178,8 @@ func TestScriptsCaptureTheIDAndTheURL(t *testing.T) {
 		if out := run(); !strings.HasPrefix(out, "http://shop.") || strings.Count(out, "\n") != 1 {
 			t.Errorf("%s prints %q, want the URL", args[0], out)
 		}
-		var made struct{ Deployment fsm.Deployment }
-		if out := run("--detach", "--json"); json.Unmarshal([]byte(out), &made) != nil || made.Deployment.ID != end.ID {
+		var created struct{ Deployment fsm.Deployment }
+		if out := run("--detach", "--json"); json.Unmarshal([]byte(out), &created) != nil || created.Deployment.ID != end.ID {
 			t.Errorf("%s --detach --json prints %q, want one document", args[0], out)
 		}
 	}
@@ -192,9 +192,9 @@ func TestAPasswordInAGitURLIsNotShown(t *testing.T) {
 	defer server.Close()
 	for _, project := range [][]string{nil, {"-p", "leak"}} {
 		args := append([]string{"deploy", "--server", server.URL, "--git", "https://bot:" + canary + "@git.example.org/x.git"}, project...)
-		code, out, said := cmdline{args: args}.run(t)
-		if code != ExitUsage || strings.Contains(out+said, canary) || !strings.Contains(said, "kontiki credential set") || node.plan != "" {
-			t.Errorf("exit code %d:\n%s%s", code, out, said)
+		code, out, messages := cmdline{args: args}.run(t)
+		if code != ExitUsage || strings.Contains(out+messages, canary) || !strings.Contains(messages, "kontiki credential set") || node.plan != "" {
+			t.Errorf("exit code %d:\n%s%s", code, out, messages)
 		}
 	}
 }

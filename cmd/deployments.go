@@ -15,7 +15,7 @@ import (
 type deploymentsCmd struct {
 	app     *app
 	filter  client.Filter
-	most    int
+	limit   int
 	missing string          // why older ones cannot be shown
 	past    map[string]bool // IDs of deployments that exist only in the mirror
 }
@@ -36,19 +36,19 @@ is one, and marked as past.`,
 	c.Flags().StringVar(&d.filter.Project, "project", "", "filter by project")
 	c.Flags().StringVar((*string)(&d.filter.Status), "status", "", "filter by status: queued, running, active, superseded, preview, failed or cancelled")
 	c.Flags().StringVar((*string)(&d.filter.Phase), "phase", "", "filter by phase")
-	c.Flags().IntVar(&d.most, "limit", 20, "maximum number of deployments; 0 for all")
+	c.Flags().IntVar(&d.limit, "limit", 20, "maximum number of deployments; 0 for all")
 	return c
 }
 
 func (d *deploymentsCmd) run(ctx context.Context) error {
-	if d.most < 0 {
-		return usage("specify 0 for all, or a positive number", "--limit is %d", d.most)
+	if d.limit < 0 {
+		return usage("specify 0 for all, or a positive number", "--limit is %d", d.limit)
 	}
 	c, err := d.app.client()
 	if err != nil {
 		return err
 	}
-	found, err := listAll(d.most, func(l client.List) (api.Page[fsm.Deployment], error) {
+	found, err := listAll(d.limit, func(l client.List) (api.Page[fsm.Deployment], error) {
 		d.filter.List = l
 		page, err := c.Deployments(ctx, d.filter)
 		d.note(page.History)
@@ -58,14 +58,14 @@ func (d *deploymentsCmd) run(ctx context.Context) error {
 		return err
 	}
 	var nodes []api.Peer
-	if !d.app.json && slices.ContainsFunc(found, moved) {
-		nodes = members(ctx, c)
+	if !d.app.json && slices.ContainsFunc(found, replicasDiffer) {
+		nodes = fetchNodes(ctx, c)
 	}
 	head := []string{"deployment", "project", "number", "status", "phase?", "progress?", "nodes?", "created"}
 	err = printList(d.app, found, head, func(o fsm.Deployment) []string {
 		return []string{o.ID, o.Project, fmt.Sprint(o.Number), d.status(o), string(o.Phase), fmt.Sprintf("%d %%", o.PhaseProgress), serving(o, nodes), age(o.CreatedAt)}
 	})
-	if err == nil && d.missing != "" && len(found) != d.most {
+	if err == nil && d.missing != "" && len(found) != d.limit {
 		d.app.say("older deployments are not shown: %s", d.missing)
 	}
 	return err

@@ -49,12 +49,12 @@ func (e *envApplyCmd) run(ctx context.Context, project string) error {
 	case errs.From(err).Field != "variables": // older nodes cannot plan this
 		return err
 	}
-	made, err := c.ApplyEnv(ctx, project)
+	created, err := c.ApplyEnv(ctx, project)
 	if err != nil {
 		return err
 	}
 	if e.detach {
-		return e.app.queued(made)
+		return e.app.queued(created)
 	}
-	return e.app.follow(ctx, c, made)
+	return e.app.follow(ctx, c, created)
 }

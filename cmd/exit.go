@@ -115,9 +115,9 @@ var nextSteps = map[errs.Code]string{
 	errs.Policy:       "see what the cluster allows: kontiki settings",
 }
 
-// withoutKeys rewrites an API hint that mentions the Idempotency-Key, which CLI users never see. Rerunning a command
+// hintForCLI rewrites an API hint that mentions the Idempotency-Key, which CLI users never see. Rerunning a command
 // uses a new key, so after a timeout the hint says to check the result instead of retrying.
-func withoutKeys(code errs.Code, hint string) string {
+func hintForCLI(code errs.Code, hint string) string {
 	const again = "run the command again"
 	if !strings.Contains(hint, api.HeaderKey) {
 		return hint
@@ -143,7 +143,7 @@ func (a *app) showError(err error) {
 	if errors.As(err, new(x509.UnknownAuthorityError)) { // most likely a node with a certificate from its cluster's CA
 		e.Hint = "specify the fingerprint of the cluster's CA with --ca, or store it: kontiki context set --ca …; to find it, run kontiki context on a machine that is already set up"
 	}
-	e.Hint = withoutKeys(e.Code, e.Hint)
+	e.Hint = hintForCLI(e.Code, e.Hint)
 	next := nextSteps[e.Code]
 	if e.Code == errs.Unavailable && a.nodeSources().PackageConfig() != "" {
 		next = "check this machine's node: systemctl status " + nodeconf.PackageUnit + "; or specify another one with --server"

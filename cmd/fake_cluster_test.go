@@ -139,7 +139,7 @@ func (k *fakeCluster) run(want int, args string, words ...string) {
 	}
 	for _, w := range words {
 		if !strings.Contains(out+problems, w) {
-			k.t.Errorf("kontiki %s does not say %q:\n%s%s", args, w, out, problems)
+			k.t.Errorf("kontiki %s does not print %q:\n%s%s", args, w, out, problems)
 		}
 	}
 }

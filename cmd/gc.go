@@ -21,7 +21,7 @@ type gcCmd struct {
 func newGC(a *app) *cobra.Command {
 	g := &gcCmd{app: a}
 	c := &cobra.Command{
-		Use: "gc", Short: "Remove releases and images that are past retention", Args: cobra.NoArgs,
+		Use: "gc", Short: "Remove the files and images of deployments that are past retention", Args: cobra.NoArgs,
 		Long: `Removes the releases and images of deployments that are past retention. It lists them with the reason and asks for confirmation. The leader
 also removes them automatically. Live deployments, targets of running rollbacks and the latest successful deployments are kept (see the keep
 setting).
@@ -56,20 +56,20 @@ func (g *gcCmd) run(ctx context.Context) error {
 		if g.app.json {
 			return g.print(due)
 		}
-		g.app.say("there is nothing to remove")
+		g.app.say("nothing to remove")
 		return nil
 	}
 	for _, o := range due.Items {
-		g.app.say("- remove release %d of project %s on %s: %s", o.Number, o.Project, strings.Join(o.Nodes, ", "), o.Reason)
+		g.app.say("- remove deployment #%d of project %s on %s: %s", o.Number, o.Project, strings.Join(o.Nodes, ", "), o.Reason)
 	}
-	if err := g.app.confirm(g.yes, "Permanently remove "+count(len(due.Items), "release", "releases")+"? You will no longer be able to roll back to them"); err != nil {
+	if err := g.app.confirm(g.yes, "Permanently remove "+count(len(due.Items), "deployment", "deployments")+"? You will no longer be able to roll back to them"); err != nil {
 		return err
 	}
 	done, err := c.CollectGarbage(ctx)
 	if err != nil {
 		return err
 	}
-	g.app.say("%s being removed\n  next: kontiki repairs", count(len(done.Items), "release is", "releases are"))
+	g.app.say("%s being removed\n  next: kontiki repairs", count(len(done.Items), "deployment is", "deployments are"))
 	if g.app.json {
 		return g.print(done)
 	}

@@ -30,22 +30,22 @@ func TestGCShowsWhatTheLeaderRemovesByItself(t *testing.T) {
 		}
 		return out + problems
 	}
-	said := run("gc", "--dry-run")
+	messages := run("gc", "--dry-run")
 	for _, want := range []string{"the leader will remove 1 blob no longer referenced, 6.0 MiB across all nodes", "orphans from node n1: 3 of kind build, 2 of kind image\n",
 		"orphans from node n2: 1 of kind container\n"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q is not said:\n%s", want, said)
+		if !strings.Contains(messages, want) {
+			t.Errorf("%q is missing from:\n%s", want, messages)
 		}
 	}
-	if said := run("gc"); !strings.Contains(said, "nothing to remove") {
-		t.Errorf("it says:\n%s", said)
+	if messages := run("gc"); !strings.Contains(messages, "nothing to remove") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	var back api.Garbage
 	if out := run("gc", "--dry-run", "--json"); json.Unmarshal([]byte(out), &back) != nil || len(back.Blobs) != 1 || len(back.Zombies) != 2 {
 		t.Errorf("it prints %s", out)
 	}
 	found = api.Garbage{Items: []api.Collected{}, Unknown: "nobody leads"}
-	if said := run("gc", "--dry-run"); !strings.Contains(said, "cannot list the orphans on the nodes: nobody leads") {
-		t.Errorf("it says:\n%s", said)
+	if messages := run("gc", "--dry-run"); !strings.Contains(messages, "cannot list the orphans on the nodes: nobody leads") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // The printed hash can be used in a project file unchanged.
-func TestHashPasswordMakesWhatAProjectFileTakes(t *testing.T) {
+func TestHashPasswordOutputIsValidInAProjectFile(t *testing.T) {
 	testtier.Slow(t)
 	code, out, problems := cmdline{args: []string{"hash-password"}, in: canary + "\n"}.run(t)
 	hash := strings.TrimSuffix(out, "\n")
@@ -31,9 +31,9 @@ func TestHashPasswordMakesWhatAProjectFileTakes(t *testing.T) {
 		t.Errorf("%d %s %s", code, out, problems)
 	}
 
-	var said struct{ Hash string }
+	var messages struct{ Hash string }
 	code, out, _ = cmdline{args: []string{"hash-password", "--json"}, in: canary + "\n", terminal: true}.run(t)
-	if err := json.Unmarshal([]byte(out), &said); code != ExitOK || err != nil || len(said.Hash) != 60 || said.Hash == hash {
+	if err := json.Unmarshal([]byte(out), &messages); code != ExitOK || err != nil || len(messages.Hash) != 60 || messages.Hash == hash {
 		t.Errorf("%d %s %v", code, out, err)
 	}
 	for name, in := range map[string]string{"UTF-16": "\xff\xfep\x00a\x00s\x00s\x00\r\x00\n\x00"} { // as Windows saves it
@@ -53,8 +53,8 @@ func TestHashPasswordMakesWhatAProjectFileTakes(t *testing.T) {
 }
 
 func TestHashPasswordWarnsAboutAGuessablePassword(t *testing.T) {
-	code, out, said := cmdline{args: []string{"hash-password"}, in: "password1234\n"}.run(t)
-	if code != ExitOK || !strings.HasPrefix(out, "$2a$") || !strings.Contains(said, "easy to guess") {
-		t.Errorf("exit code %d, output %q, messages %q", code, out, said)
+	code, out, messages := cmdline{args: []string{"hash-password"}, in: "password1234\n"}.run(t)
+	if code != ExitOK || !strings.HasPrefix(out, "$2a$") || !strings.Contains(messages, "easy to guess") {
+		t.Errorf("exit code %d, output %q, messages %q", code, out, messages)
 	}
 }

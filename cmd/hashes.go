@@ -36,11 +36,11 @@ func (h *hashesCmd) run(ctx context.Context) error {
 	if err := h.print(hashes); err != nil {
 		return err
 	}
-	return differing(hashes)
+	return compareHashes(hashes)
 }
 
-// differing returns an error that groups the nodes by state hash, or nil if all hashes are equal.
-func differing(h api.Hashes) error {
+// compareHashes returns an error that groups the nodes by state hash, or nil if all hashes are equal.
+func compareHashes(h api.Hashes) error {
 	if h.Equal {
 		return nil
 	}
@@ -57,7 +57,7 @@ func differing(h api.Hashes) error {
 	for i, nodes := range groups {
 		texts[i] = strings.Join(nodes, ", ")
 	}
-	return errs.New(errs.Conflict, "the nodes' states differ at log index %d: %s", h.Index, strings.Join(texts, " against ")).
+	return errs.New(errs.Conflict, "the nodes' states differ at log index %d: %s", h.Index, strings.Join(texts, " versus ")).
 		WithHint("check the cluster's alerts: kontiki status")
 }
 

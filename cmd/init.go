@@ -41,8 +41,8 @@ host and advertises the address of its default route's interface.`,
 	return c
 }
 
-// initAnswer is what init prints as JSON.
-type initAnswer struct {
+// initResult is what init prints as JSON.
+type initResult struct {
 	Cluster     string `json:"cluster"`
 	Node        string `json:"node"`
 	Server      string `json:"server"`
@@ -62,7 +62,7 @@ func (i *initCmd) run(ctx context.Context) error {
 		return err
 	}
 	owner := i.node.Owner()
-	made, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: i.baseDomain})
+	created, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: i.baseDomain})
 	if err != nil {
 		return configError(err)
 	}
@@ -73,7 +73,7 @@ func (i *initCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	out := initAnswer{Cluster: made.ClusterID, Node: made.NodeID, Server: "https://" + reachable(id.APIAddr, id.Advertise), Token: made.Token, Fingerprint: made.Fingerprint}
+	out := initResult{Cluster: created.ClusterID, Node: created.NodeID, Server: "https://" + reachable(id.APIAddr, id.Advertise), Token: created.Token, Fingerprint: created.Fingerprint}
 	if !i.noContext {
 		if err = i.app.storeContexts(&out); err != nil {
 			return err
@@ -96,7 +96,7 @@ func reachable(listen, advertise string) string {
 
 // storeContexts writes a context file for the current user and for the user who ran sudo, unless they have one. It
 // records the paths in out.
-func (a *app) storeContexts(out *initAnswer) (err error) {
+func (a *app) storeContexts(out *initResult) (err error) {
 	x := contexts.Context{Servers: []string{out.Server}, Token: out.Token, CA: out.Fingerprint}
 	if out.Context, err = a.contexts().Create(x); err != nil {
 		return err
@@ -106,11 +106,11 @@ func (a *app) storeContexts(out *initAnswer) (err error) {
 }
 
 // stored returns the context files that were written.
-func (out initAnswer) stored() []string {
+func (out initResult) stored() []string {
 	return slices.DeleteFunc([]string{out.Context, out.UserContext}, func(file string) bool { return file == "" })
 }
 
-func (i *initCmd) print(out initAnswer) error {
+func (i *initCmd) print(out initResult) error {
 	i.app.say("created cluster %s with node %s\n", out.Cluster, out.Node)
 	rows := [][]string{{"server", out.Server}, {"admin token", out.Token + "   (shown only once)"}, {"CA fingerprint", out.Fingerprint}}
 	for _, file := range out.stored() {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestInitJoinAndServerRefuseWhatCannotWork(t *testing.T) {
+func TestInitJoinAndServerRejectInvalidSetups(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "d1")
 	env := map[string]string{"HOME": t.TempDir()}
 	ports, err := freePorts(3)
@@ -27,28 +27,28 @@ func TestInitJoinAndServerRefuseWhatCannotWork(t *testing.T) {
 	run(ExitUsage, "init", "--data", data)
 	run(ExitUsage, "server", "--data", data)
 	for _, args := range [][]string{{"init", "--node", "n1"}, {"join", "--node", "n2", "--token", "kj1.rubbish", "https://127.0.0.1:1"}} {
-		if _, said := run(ExitUsage, append(args, "--data", data, "--api-addr", "127.0.0.1:0")...); !strings.Contains(said, "--api-addr: 127.0.0.1:0 is not a fixed port") {
-			t.Errorf("%s says:\n%s", args[0], said)
+		if _, messages := run(ExitUsage, append(args, "--data", data, "--api-addr", "127.0.0.1:0")...); !strings.Contains(messages, "--api-addr: 127.0.0.1:0 is not a fixed port") {
+			t.Errorf("%s prints:\n%s", args[0], messages)
 		}
 	}
-	out, said := run(ExitOK, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
-	if !strings.Contains(out, "kt_") || !strings.Contains(out, "CA fingerprint") || !strings.Contains(said, "next: kontiki server --data "+data) {
-		t.Errorf("init prints:\n%s%s", out, said)
+	out, messages := run(ExitOK, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
+	if !strings.Contains(out, "kt_") || !strings.Contains(out, "CA fingerprint") || !strings.Contains(messages, "next: kontiki server --data "+data) {
+		t.Errorf("init prints:\n%s%s", out, messages)
 	}
-	if !strings.Contains(out, "https://"+ports[1]) || strings.Contains(said, "level=") {
-		t.Errorf("init prints:\n%s%s", out, said)
+	if !strings.Contains(out, "https://"+ports[1]) || strings.Contains(messages, "level=") {
+		t.Errorf("init prints:\n%s%s", out, messages)
 	}
 	again := filepath.Join(t.TempDir(), "d 3")
-	_, said = run(ExitOK, append([]string{"init", "--data", again, "--node", "n1", "--engine", "embedded", "--builds", "2", "--log-level", "error", "--token", "kt_x"}, addresses...)...)
-	if want := "next: kontiki server --data '" + again + "'\n"; !strings.Contains(said, want) {
-		t.Errorf("init does not say %q:\n%s", want, said)
+	_, messages = run(ExitOK, append([]string{"init", "--data", again, "--node", "n1", "--engine", "embedded", "--builds", "2", "--log-level", "error", "--token", "kt_x"}, addresses...)...)
+	if want := "next: kontiki server --data '" + again + "'\n"; !strings.Contains(messages, want) {
+		t.Errorf("init does not print %q:\n%s", want, messages)
 	}
 	run(ExitUsage, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
-	if _, said := run(ExitUsage, "server", "--dev", "--data", data); !strings.Contains(said, "was not created with --dev") {
-		t.Errorf("server --dev with the data of a cluster says:\n%s", said)
+	if _, messages := run(ExitUsage, "server", "--dev", "--data", data); !strings.Contains(messages, "was not created with --dev") {
+		t.Errorf("server --dev with the data of a cluster prints:\n%s", messages)
 	}
-	if _, said := run(ExitUsage, "server", "--data", data, "--node", "n2"); !strings.Contains(said, "belongs to node n1, not n2") {
-		t.Errorf("server says:\n%s", said)
+	if _, messages := run(ExitUsage, "server", "--data", data, "--node", "n2"); !strings.Contains(messages, "belongs to node n1, not n2") {
+		t.Errorf("server prints:\n%s", messages)
 	}
 	other := filepath.Join(t.TempDir(), "d2")
 	run(ExitUsage, "join", "--data", other, "--node", "n2", "https://127.0.0.1:1")
@@ -82,7 +82,7 @@ func TestInitWritesTheContextFileOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out := init("n2"); strings.Contains(out, file) {
-		t.Errorf("a second init says it wrote %s", out)
+		t.Errorf("a second init prints it wrote %s", out)
 	}
 	if after, err := os.ReadFile(file); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("a second init changed the context (%v)", err)

@@ -22,7 +22,7 @@ func newJoin(a *app) *cobra.Command {
 		Use: "join <URL of any node>", Short: "Join this machine to an existing cluster", Args: cobra.ExactArgs(1),
 		Long: `Joins this machine to a cluster as a new node, using an empty data directory. Start the node afterwards with kontiki server.
 
-Create the join token with kontiki token join. It admits one node, and contains the fingerprint that this machine uses to verify the cluster.
+Create the join token with kontiki token join. It is valid for one node, and contains the fingerprint that this machine uses to verify the cluster.
 Pass it with --token-file (- for standard input), KONTIKI_JOIN_TOKEN or --token.
 
 The settings and the path of the configuration file are saved in the data directory, so kontiki server needs only --data. Settings that contain
@@ -48,7 +48,7 @@ func (j *joinCmd) run(ctx context.Context, server string) error {
 		return err
 	}
 	owner := j.node.Owner()
-	made, err := node.Join(ctx, node.JoinOptions{Config: cfg, NodeID: j.node.Text("node"), URL: server, Token: token})
+	created, err := node.Join(ctx, node.JoinOptions{Config: cfg, NodeID: j.node.Text("node"), URL: server, Token: token})
 	if err != nil {
 		return configError(err)
 	}
@@ -56,9 +56,9 @@ func (j *joinCmd) run(ctx context.Context, server string) error {
 		return err
 	}
 	if j.app.json {
-		return j.app.printJSON(map[string]string{"cluster": made.ClusterID, "node": made.NodeID})
+		return j.app.printJSON(map[string]string{"cluster": created.ClusterID, "node": created.NodeID})
 	}
-	j.app.say("node %s has joined cluster %s\n  next: %s", made.NodeID, made.ClusterID, j.node.StartCommand())
+	j.app.say("node %s has joined cluster %s\n  next: %s", created.NodeID, created.ClusterID, j.node.StartCommand())
 	return nil
 }
 

@@ -68,7 +68,7 @@ func (l *logLevelCmd) run(ctx context.Context, level string) error {
 		if s.Error != "" {
 			return []string{s.Node, "unchanged", s.Error}
 		}
-		return []string{s.Node, s.Level, lasting(s.For)}
+		return []string{s.Node, s.Level, levelDuration(s.For)}
 	}); err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (l *logLevelCmd) chosen(ctx context.Context, c *client.Client) ([]string, e
 	return all, nil
 }
 
-func lasting(span fsm.Millis) string {
+func levelDuration(span fsm.Millis) string {
 	if span == 0 {
 		return "until restart"
 	}

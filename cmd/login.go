@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	loginLook = time.Second // polling interval while waiting for approval in the browser
-	loginWait = 10 * time.Minute
+	loginPollInterval = time.Second // polling interval while waiting for approval in the browser
+	loginWait         = 10 * time.Minute
 )
 
 // loginSecret is the prefix of tokens that kontiki login creates. It keeps other tokens from being replaced or revoked
@@ -71,7 +71,7 @@ func (l *loginCmd) run(ctx context.Context) error {
 	if len(a.access.Servers) > 0 && a.access.CA == "" && x.CA != "" && x.IsPublic(ctx) {
 		x.CA = "" // the stored CA is for another cluster, or for this cluster's node addresses
 	}
-	server, err := l.answering(ctx, x)
+	server, err := l.firstReachable(ctx, x)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (l *loginCmd) run(ctx context.Context) error {
 			return err
 		}
 	}
-	a.say("Open this address, sign in, and compare the code:\n\n  %s\n\n  code: %s\n", address, api.LoginCode(hash))
+	a.say("Open this URL, sign in, and check that the page shows this code:\n\n  %s\n\n  code: %s\n", address, api.LoginCode(hash))
 	if a.Browse != nil && !l.noBrowser {
 		_ = a.Browse(address) // the URL is also printed
 	}
@@ -96,8 +96,8 @@ func (l *loginCmd) run(ctx context.Context) error {
 	return l.store(stored, x, me)
 }
 
-// answering returns the URL of the first server that responds.
-func (l *loginCmd) answering(ctx context.Context, x contexts.Context) (string, error) {
+// firstReachable returns the URL of the first server that responds.
+func (l *loginCmd) firstReachable(ctx context.Context, x contexts.Context) (string, error) {
 	var last error
 	for _, server := range x.Servers {
 		if !strings.Contains(server, "://") {
@@ -138,7 +138,7 @@ func (a *app) awaitLogin(ctx context.Context, x contexts.Context) (api.Me, error
 		if time.Now().After(until) {
 			return me, errs.New(errs.Timeout, "the login was not approved within %s", loginWait).WithHint("run it again: kontiki login")
 		}
-		if err := backoff.For(ctx, loginLook); err != nil {
+		if err := backoff.For(ctx, loginPollInterval); err != nil {
 			return me, err
 		}
 	}
@@ -157,7 +157,7 @@ func (l *loginCmd) store(stored, x contexts.Context, me api.Me) error {
 	if l.app.json {
 		return l.app.printJSON(map[string]string{"name": me.Name, "token": me.Token, "file": file})
 	}
-	l.app.say("signed in as %s; the token %s is stored in %s", me.Name, me.Token, file)
+	l.app.say("logged in as %s; the token %s is stored in %s", me.Name, me.Token, file)
 	return nil
 }
 

@@ -53,6 +53,6 @@ func runLogout(ctx context.Context, a *app) error {
 	if a.json {
 		return a.printJSON(map[string]string{"revoked": me.Token, "file": file})
 	}
-	a.say("signed out; removed the token from %s", file)
+	a.say("logged out; removed the token from %s", file)
 	return nil
 }

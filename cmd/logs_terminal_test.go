@@ -7,7 +7,7 @@ import (
 	"kontiki/api"
 )
 
-func TestWhatATerminalGetsOfALog(t *testing.T) {
+func TestLogLinesAreEscapedOnATerminal(t *testing.T) {
 	for line, want := range map[string]string{
 		"plain\ttext – ü": "plain\ttext – ü",
 		"ends in CR\r":    "ends in CR",

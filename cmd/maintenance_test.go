@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestThePageOfAMaintenanceIsText(t *testing.T) {
+func TestMaintenancePageMustBeText(t *testing.T) {
 	for content, want := range map[string]string{"<h1>bald zurück</h1>": "<h1>bald zurück</h1>", "\xff\xfe<\x00b\x00>\x00\xfc\x00": "<b>ü", "\xef\xbb\xbf<b>": "<b>"} {
 		if got, err := readPage(writeFile(t, "soon.html", content)); err != nil || got != want {
 			t.Errorf("%q is read as %q, %v", content, got, err)
@@ -19,7 +19,7 @@ func TestThePageOfAMaintenanceIsText(t *testing.T) {
 	}
 }
 
-func TestAMaintenanceEndsInTheFuture(t *testing.T) {
+func TestRetryAfterMustNotBeNegative(t *testing.T) {
 	if code, _, problems := kontiki(t, "maintenance", "on", "shop", "--retry-after", "-5s"); code != ExitUsage || !strings.Contains(problems, "positive duration") {
 		t.Errorf("exit code %d: %s", code, problems)
 	}

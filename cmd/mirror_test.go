@@ -61,7 +61,7 @@ func TestMirrorVerifyRebuildForget(t *testing.T) {
 	k.wantAsked("POST /api/mirror/rebuild", "POST /api/mirror/forget")
 }
 
-func TestDeploymentsGoOnInTheMirror(t *testing.T) {
+func TestOlderDeploymentsComeFromTheMirror(t *testing.T) {
 	one := func(id string, status fsm.Status) fsm.Deployment {
 		return fsm.Deployment{ID: id, Project: "hello", Number: 1, Progress: fsm.Progress{Status: status, Phase: fsm.PhaseFailed}}
 	}
@@ -83,7 +83,7 @@ D1          hello    1       cancelled, past  failed  0 %       -      -
 }
 
 // A password on the command line, which other users can read, is rejected. Passwords are never printed.
-func TestWhereTheMirrorIs(t *testing.T) {
+func TestMirrorSettings(t *testing.T) {
 	base := []string{"--data", "/d", "--node", "n1"}
 	file := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(file, []byte("geheim-in-file\n"), 0o600); err != nil {

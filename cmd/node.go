@@ -72,7 +72,7 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 			return err
 		}
 		if len(plan.Moves) > 0 {
-			d.app.say("node %s now serves only projects with volumes there, until it stops%s\n  next: work on the node, then kontiki node undrain %s", id, remaining(plan.Moves), id)
+			d.app.say("node %s now runs only the projects that have volumes on it%s\n  next: after your maintenance, run kontiki node undrain %s", id, remaining(plan.Moves), id)
 			return d.done(plan)
 		}
 		d.app.say("node %s is drained\n  next: to resume scheduling: kontiki node undrain %s", id, id)
@@ -97,12 +97,12 @@ func renderDrain(plan api.DrainPlan) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Plan for node %s, which is %s:\n", plan.Node, plan.State)
 	for _, m := range plan.Moves {
-		stay, what := "", "release"
+		stay, what := "", "deployment"
 		if m.Preview {
 			what = "preview"
 		}
 		if len(m.Stay) > 0 {
-			stay = "; " + strings.Join(m.Stay, ", ") + " serves it too"
+			stay = "; " + strings.Join(m.Stay, ", ") + " also serves it"
 		}
 		switch {
 		case m.Volumes:
@@ -112,9 +112,9 @@ func renderDrain(plan api.DrainPlan) string {
 		case m.Preview && len(m.Stay) > 0:
 			fmt.Fprintf(&b, "  - preview %d of project %s stops here%s\n", m.Number, m.Project, stay)
 		case len(m.To) > 0:
-			fmt.Fprintf(&b, "  ~ release %d of project %s moves to %s%s\n", m.Number, m.Project, strings.Join(m.To, ", "), stay)
+			fmt.Fprintf(&b, "  ~ deployment %d of project %s moves to %s%s\n", m.Number, m.Project, strings.Join(m.To, ", "), stay)
 		case len(m.Stay) > 0:
-			fmt.Fprintf(&b, "  - release %d of project %s stops here%s\n", m.Number, m.Project, stay)
+			fmt.Fprintf(&b, "  - deployment %d of project %s stops here%s\n", m.Number, m.Project, stay)
 		default:
 			fmt.Fprintf(&b, "  ! %s %d of project %s is served only by this node: it stays here until another node can run it\n", what, m.Number, m.Project)
 		}
@@ -147,7 +147,7 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 				WithHint("start it, or remove it permanently: kontiki peers remove %s", first)
 		case len(now.Moves) != before:
 			before = len(now.Moves)
-			d.app.say("%s left on node %s%s", count(before, "release is", "releases are"), first, remaining(now.Moves))
+			d.app.say("%s left on node %s%s", count(before, "deployment is", "deployments are"), first, remaining(now.Moves))
 		}
 		select {
 		case <-tick.C:
@@ -165,15 +165,15 @@ func onlyVolumes(moves []api.DrainMove) bool {
 
 // remaining lists the first few projects in moves.
 func remaining(moves []api.DrainMove) string {
-	const most = 5
+	const limit = 5
 	var names []string
-	for _, m := range moves[:min(len(moves), most)] {
+	for _, m := range moves[:min(len(moves), limit)] {
 		names = append(names, m.Project)
 	}
 	if len(names) == 0 {
 		return ""
 	}
-	if len(moves) > most {
+	if len(moves) > limit {
 		names = append(names, "…")
 	}
 	return ": " + strings.Join(names, ", ")

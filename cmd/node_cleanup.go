@@ -64,7 +64,7 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, found.Close()) }()
 	containers, volumes := x.show(found)
 	if containers == 0 && (volumes == 0 || !x.volumes) {
-		x.app.say("node %s has no container on this machine", found.NodeID)
+		x.app.say("node %s has no containers on this machine", found.NodeID)
 	} else {
 		if err := x.app.confirm(x.yes, fmt.Sprintf("Remove these resources of node %s?", found.NodeID)); err != nil {
 			return err

@@ -39,7 +39,7 @@ func writeFile(t *testing.T, name, content string) string {
 	return file
 }
 
-func TestTheExampleFileIsGood(t *testing.T) {
+func TestExampleNodeConfigurationIsValid(t *testing.T) {
 	n, err := settingsOf(t, nil, "--config", "../kontiki.example.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestBadConfigurationNamesFileLineAndKey(t *testing.T) {
 }
 
 // Older configuration files may use the default HTTPS port for something else.
-func TestTheDefaultPortForHTTPSGivesWay(t *testing.T) {
+func TestDefaultHTTPSPortMayBeUsedByAnotherListener(t *testing.T) {
 	if _, err := settingsOf(t, nil, "--config", writeFile(t, "kontiki.yaml", "data: /d\nnode: n1\napi_addr: :7443\n")); err != nil {
 		t.Error(err)
 	}
@@ -185,7 +185,7 @@ func TestSavedSettingsOverrideTheFileUntilItIsEdited(t *testing.T) {
 	}
 	saved := map[string]string{"engine": "embedded", "builds": "2", "trusted_proxies": "10.0.0.2", "docker_host": "unix:///b.sock", "api_addr": ":9001", "node": "n1", "postgres": ""}
 	if log := start(saved); !strings.Contains(log, "setting=engine used="+settings) || !strings.Contains(log, "unused="+file+":1:engine") || strings.Contains(log, "setting=builds") {
-		t.Errorf("it says\n%s", log)
+		t.Errorf("it prints\n%s", log)
 	}
 	start(map[string]string{"engine": "docker", "api_addr": ":9000", "postgres": other}, "--config", file, "--node", "n1")
 
@@ -195,7 +195,7 @@ func TestSavedSettingsOverrideTheFileUntilItIsEdited(t *testing.T) {
 	changed := maps.Clone(saved)
 	changed["engine"], changed["api_addr"], changed["postgres"] = "auto", ":9002", strings.Replace(other, "hunter2", "hunter4", 1)
 	if log := start(changed); !strings.Contains(log, "setting=engine used="+file+":1:engine") {
-		t.Errorf("after a change it says\n%s", log)
+		t.Errorf("after a change it prints\n%s", log)
 	}
 	edit("engine: auto", "engine: docker")
 	changed["engine"] = "docker"
@@ -214,7 +214,7 @@ func TestRaftTimingsComeFromFileFlagAndEnvironment(t *testing.T) {
 	}
 }
 
-func TestRaftTimingsOfNobodyAreTheDefaults(t *testing.T) {
+func TestDefaultRaftTimings(t *testing.T) {
 	n, err := settingsOf(t, nil, "--data", "/d", "--node", "n1")
 	if err != nil {
 		t.Fatal(err)
@@ -225,7 +225,7 @@ func TestRaftTimingsOfNobodyAreTheDefaults(t *testing.T) {
 	}
 }
 
-func TestBadRaftTimingsAreRefusedAtTheDoor(t *testing.T) {
+func TestInvalidRaftTimingsAreRejected(t *testing.T) {
 	for _, tt := range []struct{ name, lines, want, hint string }{
 		{"no duration", "raft_lease: 100\n", `:3:raft_lease: "100" is not a valid Raft timeout`, "from 20ms to 2s"},
 		{"too short", "raft_lease: 19ms\n", `:3:raft_lease: "19ms" is not a valid Raft timeout`, "from 20ms to 2s"},

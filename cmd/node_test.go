@@ -16,13 +16,13 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	draining, drained := serving, api.DrainPlan{Node: "n1", State: fsm.NodeDrained, Drain: fsm.NodeDrained, Moves: []api.DrainMove{}}
 	draining.State, draining.Drain, draining.Moves = fsm.NodeDraining, fsm.NodeDraining, serving.Moves[:1]
 	want := `Plan for node n1, which is ready:
-  ! release 4 of project app is served only by this node: it stays here until another node can run it
-  - release 1 of project hello stops here; n2 serves it too
-  ~ release 2 of project shop moves to n3; n2 serves it too
+  ! deployment 4 of project app is served only by this node: it stays here until another node can run it
+  - deployment 1 of project hello stops here; n2 also serves it
+  ~ deployment 2 of project shop moves to n3; n2 also serves it
   ~ preview 3 of project shop moves to n3
   ! preview 4 of project shop is served only by this node: it stays here until another node can run it
-  - preview 5 of project shop stops here; n2 serves it too
-  ! release 6 of project store has volumes on this node: it stays here, and keeps the node draining
+  - preview 5 of project shop stops here; n2 also serves it
+  ! deployment 6 of project store has volumes on this node: it stays here, and keeps the node draining
     no new replicas will be scheduled on it
 `
 	if diff := cmp.Diff(want, renderDrain(serving)); diff != "" {
@@ -32,7 +32,7 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	k.run(ExitUsage, "node drain n1", "Drain node n1?", "--yes")
 	k.plans = []api.DrainPlan{serving, draining, drained}
 	k.asked = nil
-	k.run(ExitOK, "node drain n1 --yes", "1 release is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
+	k.run(ExitOK, "node drain n1 --yes", "1 deployment is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
 	k.wantAsked("GET /api/cluster/peers/n1/drain", "POST /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain")
 	k.run(ExitOK, "node drain n1 --yes", "is already drained")
 	k.plans = []api.DrainPlan{serving, draining}
@@ -46,6 +46,6 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	bound := draining
 	bound.Moves = []api.DrainMove{{Project: "db", Number: 1, Volumes: true}}
 	k.plans = []api.DrainPlan{bound}
-	k.run(ExitOK, "node drain n1 --yes", "volumes there", ": db", "kontiki node undrain n1")
+	k.run(ExitOK, "node drain n1 --yes", "volumes on it", ": db", "kontiki node undrain n1")
 	k.run(ExitOK, "node undrain n1", "node n1 is ready")
 }

@@ -58,12 +58,12 @@ type items[T any] struct {
 }
 
 // listAll fetches a list page by page and returns up to most items, or all if most is 0.
-func listAll[T any](most int, list func(client.List) (api.Page[T], error)) (all []T, err error) {
+func listAll[T any](limit int, list func(client.List) (api.Page[T], error)) (all []T, err error) {
 	for one, err := range client.All(list) {
 		if err != nil {
 			return nil, err
 		}
-		if all = append(all, one); len(all) == most {
+		if all = append(all, one); len(all) == limit {
 			break
 		}
 	}

@@ -41,7 +41,7 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-func TestTextsForPeople(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	now := fsm.Now()
 	for ago, want := range map[time.Duration]string{0: "0s ago", 90 * time.Second: "1m ago", 5 * time.Hour: "5h ago", 72 * time.Hour: "3d ago", -time.Hour: "0s ago"} {
 		if got := age(now - fsm.Time(ago.Milliseconds())); got != want {
@@ -49,12 +49,12 @@ func TestTextsForPeople(t *testing.T) {
 		}
 	}
 	if age(0) != "-" || orDash("") != "-" {
-		t.Error("nothing is not a dash")
+		t.Error("an empty value is not shown as a dash")
 	}
 }
 
 // A terminal displays user-supplied text without interpreting its control sequences.
-func TestATerminalObeysNoUser(t *testing.T) {
+func TestUserTextCannotControlTheTerminal(t *testing.T) {
 	for _, text := range fsmtest.Hostile {
 		var out, told strings.Builder
 		a := &app{Env: Env{Out: &out, Err: &told}}

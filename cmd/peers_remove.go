@@ -46,7 +46,7 @@ The removal continues if you interrupt the command, or if it stops waiting after
 }
 
 func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
-	has := p.belongings(ctx, id)
+	has := p.fetchRemovalPlan(ctx, id)
 	if len(has.Kept) > 0 && has.State != fsm.NodeLost && !p.discard {
 		return fsm.RefuseKept(id, has.Kept)
 	}
@@ -65,7 +65,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	if err := remove(ctx, id); err != nil {
 		return err
 	}
-	gone, err := awaitGone(ctx, c, id)
+	gone, err := awaitRemoved(ctx, c, id)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	} else {
 		p.app.say("node %s is leaving: it will be removed once its replicas run on other nodes", id)
 	}
-	p.app.say("%s  next: kontiki peers", whatStays(has))
+	p.app.say("%s  next: kontiki peers", describeLeftovers(has))
 	return nil
 }
 
@@ -96,15 +96,15 @@ type peerRemoved struct {
 	Discarded []fsm.KeptData `json:"discarded,omitempty"`
 }
 
-// askPlan is the timeout for fetching the removal plan. The removal proceeds without it.
-const askPlan = 5 * time.Second
+// removalPlanTimeout is the timeout for fetching the removal plan. The removal proceeds without it.
+const removalPlanTimeout = 5 * time.Second
 
-// belongings fetches the node's containers and volumes. Older nodes do not report them.
-func (p *peerRemoveCmd) belongings(ctx context.Context, id string) (has api.PeerRemoval) {
+// fetchRemovalPlan fetches the node's containers and volumes. Older nodes do not report them.
+func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has api.PeerRemoval) {
 	if !p.yes && !p.app.Terminal {
 		return has // confirm will refuse the removal
 	}
-	ctx, cancel := context.WithTimeout(ctx, askPlan)
+	ctx, cancel := context.WithTimeout(ctx, removalPlanTimeout)
 	defer cancel()
 	if c, err := p.app.client(); err == nil {
 		has, _ = c.PeerRemoval(ctx, id)
@@ -126,8 +126,8 @@ func removalPlan(has api.PeerRemoval) string {
 	return b.String()
 }
 
-// whatStays lists what remains on the node's machine, with the commands to clean it up.
-func whatStays(has api.PeerRemoval) string {
+// describeLeftovers lists what remains on the node's machine, with the commands to clean it up.
+func describeLeftovers(has api.PeerRemoval) string {
 	var b strings.Builder
 	if has.Cleanup != "" {
 		fmt.Fprintf(&b, "  ! its containers may still run; to remove them, run on its machine: %s\n", has.Cleanup)
@@ -139,13 +139,13 @@ func whatStays(has api.PeerRemoval) string {
 	return b.String()
 }
 
-// leaveWait is how long the command waits for the node's replicas to move.
-const leaveWait = time.Minute
+// removalTimeout is how long the command waits for the node's replicas to move.
+const removalTimeout = time.Minute
 
-// awaitGone waits until the node is no longer a member, and reports whether that happened in time. Request errors are
+// awaitRemoved waits until the node is no longer a member, and reports whether that happened in time. Request errors are
 // ignored, because the removed node may be the leader or the node that is queried.
-func awaitGone(ctx context.Context, c *client.Client, id string) (bool, error) {
-	limit, cancel := context.WithTimeout(ctx, leaveWait)
+func awaitRemoved(ctx context.Context, c *client.Client, id string) (bool, error) {
+	limit, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()

@@ -145,7 +145,7 @@ func TestRenderPlan(t *testing.T) {
 }
 
 // A plan request marks a source that is not read locally as unread. Directories and images are fully known.
-func TestWhatThePlanIsAskedFor(t *testing.T) {
+func TestLegacyPlanRequest(t *testing.T) {
 	volumes := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
 	for _, tt := range []struct {
 		name              string
@@ -181,14 +181,14 @@ func TestPlanFromAnEarlierVersion(t *testing.T) {
 	}))
 	defer server.Close()
 	args := []string{"deploy", "--detach", "--server", server.URL, "-p", "shop", "--image", "nginx", "--domain", "b.example.org"}
-	code, _, said := cmdline{args: args}.run(t)
+	code, _, messages := cmdline{args: args}.run(t)
 	for _, want := range []string{"+ add domain b.example.org", "! remove domain a.example.org", "! remove all access restrictions", "! this node runs an earlier version"} {
-		if code != ExitOK || !strings.Contains(said, want) {
-			t.Errorf("exit code %d, without %q:\n%s", code, want, said)
+		if code != ExitOK || !strings.Contains(messages, want) {
+			t.Errorf("exit code %d, without %q:\n%s", code, want, messages)
 		}
 	}
 	node.to = ""
-	if code, _, said = (cmdline{args: append(args, "--inherit", "live")}).run(t); code == ExitOK || node.to != "" || !strings.Contains(said, "--inherit is not supported") {
-		t.Errorf("exit code %d:\n%s", code, said)
+	if code, _, messages = (cmdline{args: append(args, "--inherit", "live")}).run(t); code == ExitOK || node.to != "" || !strings.Contains(messages, "--inherit is not supported") {
+		t.Errorf("exit code %d:\n%s", code, messages)
 	}
 }

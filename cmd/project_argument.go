@@ -51,7 +51,7 @@ func (a *app) acceptProject(c *cobra.Command) {
 		if err := validate(c, complete); err != nil {
 			return err
 		}
-		return checkNamed(c, complete)
+		return checkNameArgument(c, complete)
 	}
 	c.RunE = func(c *cobra.Command, _ []string) error { return run(c, complete) }
 }

@@ -43,7 +43,7 @@ func runProjects(ctx context.Context, a *app) error {
 		failed[p.Name] = len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed
 	}
 	return printList(a, all, []string{"project", "health", "active?", "deployments?", "domains", "changed?"}, func(p fsm.Project) []string {
-		made := max(p.NextNumber, 1) - 1
+		created := max(p.NextNumber, 1) - 1
 		health := orDash(string(p.Health.Status))
 		if failed[p.Name] {
 			health = "failed"
@@ -51,7 +51,7 @@ func runProjects(ctx context.Context, a *app) error {
 		if p.Maintenance != nil {
 			health += ", maintenance"
 		}
-		return []string{p.Name, health, orDash(p.Active), strconv.FormatUint(made, 10), orDash(strings.Join(p.Domains, " ")), age(p.UpdatedAt)}
+		return []string{p.Name, health, orDash(p.Active), strconv.FormatUint(created, 10), orDash(strings.Join(p.Domains, " ")), age(p.UpdatedAt)}
 	})
 }
 
@@ -77,14 +77,14 @@ func (p *projectCreateCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.CreateProject(ctx, api.ProjectCreate{Name: name, Domains: p.domains, Metadata: p.metadata})
+	created, err := c.CreateProject(ctx, api.ProjectCreate{Name: name, Domains: p.domains, Metadata: p.metadata})
 	if err != nil {
 		return err
 	}
 	if p.app.json {
-		return p.app.printJSON(made)
+		return p.app.printJSON(created)
 	}
-	p.app.say("created project %s\n  next: kontiki deploy ./site --project %s", made.Name, made.Name)
+	p.app.say("created project %s\n  next: kontiki deploy ./site --project %s", created.Name, created.Name)
 	return nil
 }
 

@@ -45,10 +45,10 @@ func (r *reconcileCmd) run(ctx context.Context) error {
 		r.app.say("! node %s did not report its inventory and was skipped: %s", node, pass.Silent[node])
 	}
 	if len(pass.Held) > 0 {
-		r.app.say("! %s until an operator confirms it: kontiki removals", count(len(pass.Held), "removal waits", "removals wait"))
+		r.app.say("! %s confirmation: kontiki removals", count(len(pass.Held), "removal requires", "removals require"))
 	}
 	if len(pass.Commands) == 0 {
-		r.app.say("there is nothing to repair: all nodes match the committed state")
+		r.app.say("nothing to repair: all nodes match the committed state")
 		return nil
 	}
 	rows := make([][]string, len(pass.Commands))

@@ -15,7 +15,7 @@ func TestReconcile(t *testing.T) {
 	k.wantAsked("POST /api/monitoring/reconcile/trigger?dry_run=true", "POST /api/monitoring/reconcile/trigger")
 	k.run(ExitOK, "reconcile --json", `"what":"place hello on n1"`)
 	k.pass = api.Pass{}
-	k.run(ExitOK, "reconcile", "there is nothing to repair")
+	k.run(ExitOK, "reconcile", "nothing to repair")
 }
 
 func TestStuckAndRepairs(t *testing.T) {

@@ -63,7 +63,7 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := r.app.confirm(r.yes, whatIsLost(found)+" Recover as a single-node cluster?"); err != nil {
+	if err := r.app.confirm(r.yes, describeLoss(found)+" Recover as a single-node cluster?"); err != nil {
 		return err
 	}
 	done, err := node.Recover(ctx, r.data, start)
@@ -107,19 +107,19 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	return nil
 }
 
-// mostNamed is the maximum number of projects listed in the prompt.
-const mostNamed = 10
+// maxProjectsInPrompt is the maximum number of projects listed in the prompt.
+const maxProjectsInPrompt = 10
 
-// whatIsLost summarizes the data loss for the confirmation prompt.
-func whatIsLost(found node.Recovery) string {
+// describeLoss summarizes the data loss for the confirmation prompt.
+func describeLoss(found node.Recovery) string {
 	text := fmt.Sprintf("Writes committed after log index %d will be lost.", found.Index)
 	var projects []string
 	for _, v := range found.Volumes {
 		projects = append(projects, v.Project)
 	}
 	projects = slices.Compact(projects) // they are sorted
-	if more := len(projects) - mostNamed; more > 0 {
-		projects = append(projects[:mostNamed], fmt.Sprintf("%d more", more))
+	if more := len(projects) - maxProjectsInPrompt; more > 0 {
+		projects = append(projects[:maxProjectsInPrompt], fmt.Sprintf("%d more", more))
 	}
 	if len(projects) > 0 {
 		text += " These projects will also lose their volumes on other nodes: " + strings.Join(projects, ", ") + "."

@@ -12,22 +12,22 @@ import (
 
 // The suggested next step depends on who runs the node: the package's service, another user, or the user who recovered
 // it.
-func TestWhatStartsARecoveredNode(t *testing.T) {
+func TestRecoverPrintsTheStartCommand(t *testing.T) {
 	testtier.Slow(t)
 	m := newInstalledMachine(t)
 	m.run(ExitOK, "init", "--node", "n1")
 	for _, args := range [][]string{{"recover", "--yes"}, {"recover", "--yes", "--data", m.data + "/"}} {
 		if out := m.run(ExitOK, args...); !strings.Contains(out, "next: systemctl start kontiki") {
-			t.Errorf("%v says of the package's node %s", args, out)
+			t.Errorf("%v prints of the package's node %s", args, out)
 		}
 	}
 	other := filepath.Join(t.TempDir(), "other")
 	m.run(ExitOK, "init", "--data", other, "--node", "n1")
 	if out := m.run(ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: kontiki server --data "+other) {
-		t.Errorf("of another one it says %s", out)
+		t.Errorf("for another directory it prints %s", out)
 	}
 	if os.Geteuid() != 0 {
-		t.Log("NOT AS ROOT: nothing is given to another user")
+		t.Log("not running as root: ownership changes are not tested")
 		return
 	}
 	const nobody = 65534
@@ -35,6 +35,6 @@ func TestWhatStartsARecoveredNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out := m.run(ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: runuser -u "+nodeconf.OwnerOf(other, false).Name+" -- kontiki server --data "+other) {
-		t.Errorf("of another user's it says %s", out)
+		t.Errorf("for another user's directory it prints %s", out)
 	}
 }

@@ -44,21 +44,21 @@ func (r *removalsCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	held := holdingBack(status.Peers)
+	held := withPendingRemovals(status.Peers)
 	if r.confirm == "" {
 		return r.list(held, r.objects(ctx, c, held))
 	}
 	i := slices.IndexFunc(held, func(p api.Peer) bool { return p.ID == r.confirm })
 	if i < 0 {
-		return errs.New(errs.Conflict, "no removals on node %q wait for confirmation", r.confirm).WithHint("list pending removals: kontiki removals")
+		return errs.New(errs.Conflict, "no removals on node %q require confirmation", r.confirm).WithHint("list pending removals: kontiki removals")
 	}
 	count := held[i].Removals.Held
-	r.app.say("- remove %d of the %d objects that node %s has", count, held[i].Removals.Of, r.confirm)
+	r.app.say("- remove %d of the %d objects on node %s", count, held[i].Removals.Of, r.confirm)
 	objects := r.objects(ctx, c, held[i:i+1])
-	for _, o := range objects[:min(len(objects), objectsToConfirm)] {
+	for _, o := range objects[:min(len(objects), maxObjectsInPrompt)] {
 		r.app.say("  %s", strings.Join(objectRow(o)[1:], "  "))
 	}
-	if more := len(objects) - objectsToConfirm; more > 0 {
+	if more := len(objects) - maxObjectsInPrompt; more > 0 {
 		r.app.say("  and %d more: kontiki removals", more)
 	}
 	if err := r.app.confirm(r.yes, "The cluster does not know these objects. Remove them?"); err != nil {
@@ -74,8 +74,8 @@ func (r *removalsCmd) run(ctx context.Context) error {
 	return nil
 }
 
-// objectsToConfirm is the maximum number of objects listed before the prompt.
-const objectsToConfirm = 20
+// maxObjectsInPrompt is the maximum number of objects listed before the prompt.
+const maxObjectsInPrompt = 20
 
 // list prints the nodes with pending removals, then the objects.
 func (r *removalsCmd) list(held []api.Peer, objects []api.HeldRemoval) error {
@@ -122,7 +122,7 @@ func (r *removalsCmd) objects(ctx context.Context, c *client.Client, held []api.
 	return out
 }
 
-// holdingBack returns the nodes with removals that need approval.
-func holdingBack(peers []api.Peer) []api.Peer {
+// withPendingRemovals returns the nodes with removals that need approval.
+func withPendingRemovals(peers []api.Peer) []api.Peer {
 	return slices.DeleteFunc(slices.Clone(peers), func(p api.Peer) bool { return p.Removals.Held == 0 })
 }

@@ -11,9 +11,9 @@ import (
 	"kontiki/fsm"
 )
 
-// braked starts a fake two-node cluster in which removals on n1 await confirmation. confirmed records the confirmations
+// withHeldRemovals starts a fake two-node cluster in which removals on n1 await confirmation. confirmed records the confirmations
 // it receives.
-func braked(t *testing.T) (env map[string]string, confirmed *[]api.RemovalsConfirm) {
+func withHeldRemovals(t *testing.T) (env map[string]string, confirmed *[]api.RemovalsConfirm) {
 	t.Helper()
 	confirmed = new([]api.RemovalsConfirm)
 	mux := http.NewServeMux()
@@ -38,7 +38,7 @@ func braked(t *testing.T) (env map[string]string, confirmed *[]api.RemovalsConfi
 			t.Error("a look at what is held back orders something")
 		}
 		pass := api.Pass{Held: []api.HeldRemoval{{Node: "n1", Object: "release:D1", Project: "shop", Deployment: "D1"}, {Node: "n2", Object: "sha256:other"}}}
-		for range objectsToConfirm {
+		for range maxObjectsInPrompt {
 			pass.Held = append(pass.Held, api.HeldRemoval{Node: "n1", Object: "sha256:abc", Bytes: 2048})
 		}
 		_ = json.NewEncoder(w).Encode(pass)
@@ -49,7 +49,7 @@ func braked(t *testing.T) (env map[string]string, confirmed *[]api.RemovalsConfi
 }
 
 func TestStatusRaisesTheAlert(t *testing.T) {
-	env, _ := braked(t)
+	env, _ := withHeldRemovals(t)
 	code, out, problems := cmdline{args: []string{"status"}, env: env}.run(t)
 	if code != ExitOK || !strings.Contains(out, "warning: node n1 has many objects that the cluster does not know: 6 of 7") || !strings.Contains(out, "kontiki removals --confirm n1") ||
 		strings.Contains(out, "node n2 would") || !strings.Contains(out, "degraded") {
@@ -58,7 +58,7 @@ func TestStatusRaisesTheAlert(t *testing.T) {
 }
 
 func TestRemovalsAreConfirmed(t *testing.T) {
-	env, confirmed := braked(t)
+	env, confirmed := withHeldRemovals(t)
 	run := func(args ...string) (int, string, string) {
 		return cmdline{args: append([]string{"removals"}, args...), env: env}.run(t)
 	}
@@ -78,7 +78,7 @@ func TestRemovalsAreConfirmed(t *testing.T) {
 		!strings.Contains(problems, "and 1 more: kontiki removals") {
 		t.Errorf("with nobody to ask, exit code %d: %s", code, problems)
 	}
-	if code, _, problems := run("--confirm", "n2", "--yes"); code == ExitOK || !strings.Contains(problems, `no removals on node "n2" wait for confirmation`) {
+	if code, _, problems := run("--confirm", "n2", "--yes"); code == ExitOK || !strings.Contains(problems, `no removals on node "n2" require confirmation`) {
 		t.Errorf("a node that holds nothing back, exit code %d: %s", code, problems)
 	}
 	if len(*confirmed) != 0 {

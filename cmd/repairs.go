@@ -57,11 +57,11 @@ func repairRow(r fsm.Repair) []string {
 	if r.FinishedAt != 0 {
 		took = fsm.Millis(max(0, r.FinishedAt-r.OrderedAt)).Std().String()
 	}
-	return []string{age(r.OrderedAt), string(r.Kind), r.Node, repaired(r), string(r.State), took, fmt.Sprint(r.Attempt), r.Reason, r.Message}
+	return []string{age(r.OrderedAt), string(r.Kind), r.Node, repairTarget(r), string(r.State), took, fmt.Sprint(r.Attempt), r.Reason, r.Message}
 }
 
-// repaired describes the target of a repair: an orphan, a blob, or part of a deployment.
-func repaired(r fsm.Repair) string {
+// repairTarget describes the target of a repair: an orphan, a blob, or part of a deployment.
+func repairTarget(r fsm.Repair) string {
 	switch {
 	case strings.Contains(r.Object, ":"):
 		return strings.TrimSpace(r.Project + " " + r.Object)

@@ -14,9 +14,9 @@ var local = []string{"backup key", "backup verify", "recover", "restore", "compl
 
 // Every command is either in the role table or local, and every command in the table exists.
 func TestEveryCommandHasItsRole(t *testing.T) {
-	var ruled []string
+	var inRules []string
 	for _, rule := range api.Rules {
-		ruled = append(ruled, rule.Commands...)
+		inRules = append(inRules, rule.Commands...)
 	}
 	root := newRoot(&app{})
 	for _, c := range descendants(root) {
@@ -24,15 +24,15 @@ func TestEveryCommandHasItsRole(t *testing.T) {
 		if original := c.Annotations[annotationSameAs]; original != "" {
 			name = original
 		}
-		stands := slices.ContainsFunc(ruled, func(r string) bool { return r == name || strings.HasPrefix(r, name+" --") })
-		if !stands && !c.HasSubCommands() && !slices.Contains(local, name) && !(c.Name() == "list" && slices.Contains(ruled, strings.TrimSuffix(name, " list"))) {
-			t.Errorf("%q is in no rule of api.Rules", name)
+		hasRule := slices.ContainsFunc(inRules, func(r string) bool { return r == name || strings.HasPrefix(r, name+" --") })
+		if !hasRule && !c.HasSubCommands() && !slices.Contains(local, name) && !(c.Name() == "list" && slices.Contains(inRules, strings.TrimSuffix(name, " list"))) {
+			t.Errorf("%q has no rule in api.Rules", name)
 		}
-		if stands && slices.Contains(local, name) {
-			t.Errorf("%q is in a rule, and said to ask no cluster", name)
+		if hasRule && slices.Contains(local, name) {
+			t.Errorf("%q has a rule, but is listed as local", name)
 		}
 	}
-	for _, name := range ruled {
+	for _, name := range inRules {
 		words := strings.Fields(name)
 		flag := ""
 		if last := words[len(words)-1]; strings.HasPrefix(last, "--") {
@@ -40,12 +40,12 @@ func TestEveryCommandHasItsRole(t *testing.T) {
 		}
 		c, rest, err := root.Find(words)
 		if err != nil || len(rest) > 0 || c == root || flag != "" && c.Flags().Lookup(flag) == nil {
-			t.Errorf("api.Rules names %q, which is no command", name)
+			t.Errorf("api.Rules names %q, which is not a command", name)
 		}
 	}
 }
 
-func TestHelpSaysWhichRoleEachCommandTakes(t *testing.T) {
+func TestHelpListsTheRoleOfEachCommand(t *testing.T) {
 	code, out, problems := kontiki(t, "help", "roles")
 	if code != ExitOK || problems != "" {
 		t.Fatalf("exit code %d, %q", code, problems)
@@ -65,12 +65,12 @@ func TestHelpSaysWhichRoleEachCommandTakes(t *testing.T) {
 		}
 	}
 	if !strings.Contains(project, "cancel, deploy, ") {
-		t.Errorf("a deployer may %q, in\n%s", project, out)
+		t.Errorf("the commands of a deployer are %q in\n%s", project, out)
 	}
 }
 
 // The role table in the documentation matches api.Rules.
-func TestTheManualSaysWhoMayDoWhat(t *testing.T) {
+func TestManualRoleTableIsCurrent(t *testing.T) {
 	const manual = "../docs/operations/users.md"
 	text, err := os.ReadFile(manual)
 	if err != nil {
@@ -90,7 +90,7 @@ func TestTheManualSaysWhoMayDoWhat(t *testing.T) {
 		return
 	}
 	if !*rewrite {
-		t.Fatalf("the table is not that of api.Rules; write it anew with: go test ./cmd -rewrite\n%s", want.String())
+		t.Fatalf("the table differs from api.Rules; to update it: go test ./cmd -rewrite\n%s", want.String())
 	}
 	if err := os.WriteFile(manual, []byte(before+head+want.String()+rest[end:]), 0o644); err != nil {
 		t.Fatal(err)

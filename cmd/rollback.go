@@ -52,17 +52,17 @@ func (r *rollbackCmd) run(ctx context.Context, name string) error {
 	if err := r.showPlan(plan); err != nil {
 		return err
 	}
-	if err := r.app.confirmOnTerminal(r.yes, fmt.Sprintf("Roll project %s back?", plan.Project)); err != nil {
+	if err := r.app.confirmOnTerminal(r.yes, fmt.Sprintf("Roll back project %s?", plan.Project)); err != nil {
 		return err
 	}
-	made, err := c.Rollback(ctx, plan.Project, plan.Target.ID)
+	created, err := c.Rollback(ctx, plan.Project, plan.Target.ID)
 	if err != nil {
 		return err
 	}
 	if r.detach {
-		return r.app.queued(made)
+		return r.app.queued(created)
 	}
-	return r.app.follow(ctx, c, made)
+	return r.app.follow(ctx, c, created)
 }
 
 // plan fetches the rollback plan. If no target is specified, the cluster chooses it.

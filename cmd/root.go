@@ -42,9 +42,9 @@ type app struct {
 	started bool             // the arguments were valid and a command has started
 	access  contexts.Context // the values of --server, --token and --ca
 
-	devSought bool // whether the lookup of a --dev node has been done
-	devFound  *contexts.Dev
-	devErr    error
+	devChecked bool // whether the lookup of a --dev node has been done
+	devFound   *contexts.Dev
+	devErr     error
 }
 
 // Main runs the process's command line and returns its exit code. SIGINT or SIGTERM cancels the command's context; a
@@ -105,7 +105,7 @@ nodes form a Raft group: if one fails, the others continue.
 		Version:       node.Version,
 		SilenceErrors: true, SilenceUsage: true,
 		PersistentPreRunE: func(c *cobra.Command, args []string) error {
-			if err := checkNamed(c, args); err != nil {
+			if err := checkNameArgument(c, args); err != nil {
 				return err
 			}
 			a.started = true

@@ -37,27 +37,27 @@ func (l live) with(in string, env map[string]string, wantCode int, args ...strin
 func secretsOfAProject(t *testing.T, l live) {
 	l.run(ExitOK, "projects", "create", "app")
 	file := writeFile(t, "app.env", "# of the app\n\nLEVEL=debug\nTOKEN\nEMPTY=\n")
-	_, said := l.with("", map[string]string{"PASSWORD": canary, "TOKEN": canary}, ExitOK, "env", "set", "app", "PASSWORD", "--file", file)
+	_, messages := l.with("", map[string]string{"PASSWORD": canary, "TOKEN": canary}, ExitOK, "env", "set", "app", "PASSWORD", "--file", file)
 	for _, want := range []string{"+ set EMPTY", "+ set LEVEL", "+ set PASSWORD", "+ set TOKEN", "has 4 variables", "kontiki deploy"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q is not said:\n%s", want, said)
+		if !strings.Contains(messages, want) {
+			t.Errorf("%q is missing from:\n%s", want, messages)
 		}
 	}
-	if _, said := l.with("", nil, ExitOK, "env", "set", "app", "LEVEL=info"); !strings.Contains(said, "~ replace LEVEL") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.with("", nil, ExitOK, "env", "set", "app", "LEVEL=info"); !strings.Contains(messages, "~ replace LEVEL") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("env list app", "EMPTY", "LEVEL", "PASSWORD", "TOKEN")
 	l.run(ExitUsage, "env", "unset", "app", "LEVEL")
-	if _, said := l.run(ExitOK, "env", "unset", "app", "LEVEL", "TOKEN", "--yes"); !strings.Contains(said, "- remove LEVEL") || !strings.Contains(said, "has 2 variables") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "env", "unset", "app", "LEVEL", "TOKEN", "--yes"); !strings.Contains(messages, "- remove LEVEL") || !strings.Contains(messages, "has 2 variables") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	for _, bad := range [][]string{{"env", "set", "app"}, {"env", "set", "app", "A-B=" + canary}, {"env", "set", "app", "UNSET_HERE"}, {"env", "set", "app", "--file", "/nonexistent"}} {
 		l.with("", nil, ExitUsage, bad...)
 	}
 	l.with("", map[string]string{"PASSWORD": canary}, ExitNotFound, "env", "set", "nothing", "PASSWORD")
 
-	if _, said := l.with("", nil, ExitOK, "secrets", "rotate", "--yes"); !strings.Contains(said, "encrypted with it") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.with("", nil, ExitOK, "secrets", "rotate", "--yes"); !strings.Contains(messages, "encrypted with it") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.run(ExitUsage, "secrets", "rotate")
 	l.has("env list app --json", `"name":"PASSWORD"`)
@@ -77,8 +77,8 @@ func credentials(t *testing.T, l live) {
 	l.with(canary, nil, ExitFailed, "credential", "set", "hub", "--kind", "ftp", "--host", "x.example.org")
 	l.has("credential list", "registry.example.org", "git.example.org", "ssh", "KEY")
 	l.run(ExitUsage, "credential", "remove", "hub")
-	if _, said := l.run(ExitOK, "credential", "remove", "hub", "--yes"); !strings.Contains(said, "- remove credential hub for registry.example.org") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "credential", "remove", "hub", "--yes"); !strings.Contains(messages, "- remove credential hub for registry.example.org") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.run(ExitNotFound, "credential", "remove", "hub", "--yes")
 }
@@ -86,10 +86,10 @@ func credentials(t *testing.T, l live) {
 func webhooks(t *testing.T, l live) {
 	l.with("", nil, ExitUsage, "webhook", "set", "app")
 	l.with("", nil, ExitFailed, "webhook", "set", "app", "--git", "ext::sh -c id")
-	out, said := l.with("", nil, ExitOK, "webhook", "set", "app", "--git", "https://git.example.invalid/app.git", "--branch", "main", "--branch", "release/*", "--environment", "production")
+	out, messages := l.with("", nil, ExitOK, "webhook", "set", "app", "--git", "https://git.example.invalid/app.git", "--branch", "main", "--branch", "release/*", "--environment", "production")
 	secret := strings.TrimSpace(out)
-	if len(secret) < 40 || !strings.Contains(said, "/hooks/app") {
-		t.Fatalf("it prints %q and says:\n%s", out, said)
+	if len(secret) < 40 || !strings.Contains(messages, "/hooks/app") {
+		t.Fatalf("it prints %q and prints:\n%s", out, messages)
 	}
 	l.has("webhook show app", "/hooks/app", "main, release/*", "production", "https://git.example.invalid/app.git")
 
@@ -125,16 +125,16 @@ func webhooks(t *testing.T, l live) {
 }
 
 func versions(t *testing.T, l live, ingress string) {
-	deploy := func(text string, more ...string) (out, said string) {
+	deploy := func(text string, more ...string) (out, messages string) {
 		t.Helper()
 		site := siteFolder(t, map[string]string{"index.html": text})
 		return l.with("", nil, ExitOK, append([]string{"deploy", site, "--project", "versions"}, more...)...)
 	}
 	deploy("one", "--label", "first")
 	deploy("two", "--env", "SECRET="+canary, "--stop-grace", "3s")
-	out, said := deploy("three", "--preview")
-	if !strings.Contains(said, "+ run preview #3 on dev") || !strings.Contains(said, "project versions does not change") || !strings.Contains(out, "http://d3--versions.kontiki.localhost") || !strings.Contains(said, "Deployed preview #3 in ") {
-		t.Errorf("deploy --preview prints:\n%s%s", out, said)
+	out, messages := deploy("three", "--preview")
+	if !strings.Contains(messages, "+ run preview #3 on dev") || !strings.Contains(messages, "project versions does not change") || !strings.Contains(out, "http://d3--versions.kontiki.localhost") || !strings.Contains(messages, "Deployed preview #3 in ") {
+		t.Errorf("deploy --preview prints:\n%s%s", out, messages)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "two")
 	wantPage(t, ingress, "d3--versions.kontiki.localhost", "three")
@@ -142,9 +142,9 @@ func versions(t *testing.T, l live, ingress string) {
 	preview := strings.Fields(strings.Split(l.has("previews"), "\n")[1])[0]
 	l.has("deployments --status preview", preview)
 
-	_, said = l.run(ExitOK, "rollback", "versions")
-	if !strings.Contains(said, "+ roll back to #1 (first), created ") || !strings.Contains(said, "~ replace #2") || !strings.Contains(said, "Deployed #4 in ") {
-		t.Errorf("rollback says:\n%s", said)
+	_, messages = l.run(ExitOK, "rollback", "versions")
+	if !strings.Contains(messages, "+ roll back to #1 (first), created ") || !strings.Contains(messages, "~ replace #2") || !strings.Contains(messages, "Deployed #4 in ") {
+		t.Errorf("rollback prints:\n%s", messages)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "one")
 	l.run(ExitOK, "rollback", "versions", "--to", "2")
@@ -152,8 +152,8 @@ func versions(t *testing.T, l live, ingress string) {
 	l.run(ExitOK, "rollback", preview)
 	wantPage(t, ingress, "versions.kontiki.localhost", "three")
 	l.run(ExitOK, "env", "set", "versions", "LEVEL=info")
-	if out, said := l.run(ExitOK, "env", "apply", "versions"); !strings.Contains(out, "http://versions.kontiki.localhost") || !strings.Contains(said, "Deployed #7 in ") {
-		t.Errorf("env apply prints:\n%s%s", out, said)
+	if out, messages := l.run(ExitOK, "env", "apply", "versions"); !strings.Contains(out, "http://versions.kontiki.localhost") || !strings.Contains(messages, "Deployed #7 in ") {
+		t.Errorf("env apply prints:\n%s%s", out, messages)
 	}
 	wantPage(t, ingress, "versions.kontiki.localhost", "three")
 	out, _ = l.run(ExitOK, "rollback", "versions", "--json", "--detach")
@@ -171,8 +171,8 @@ func versions(t *testing.T, l live, ingress string) {
 
 func garbage(t *testing.T, l live) {
 	l.has("gc --dry-run", "REASON")
-	if _, said := l.run(ExitOK, "gc"); !strings.Contains(said, "nothing to remove") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "gc"); !strings.Contains(messages, "nothing to remove") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("settings set keep=1")
 	due := map[string]api.Collected{}
@@ -278,9 +278,9 @@ func TestAppsAgainstARunningNode(t *testing.T) {
 	t.Run("logs", func(t *testing.T) { projectLogs(t, l(t)) })
 	t.Run("garbage", func(t *testing.T) { garbage(t, l(t)) })
 	t.Run("images need an engine", func(t *testing.T) {
-		_, said := l(t).with("", nil, ExitDeployment, "deploy", "--image", "nginx:1.27", "--port", "80", "--project", "img", "--env", "A="+canary)
-		if !strings.Contains(said, "+ pull image nginx:1.27") || !strings.Contains(said, "+ add variable A") || !strings.Contains(said, "ngine") {
-			t.Errorf("it says:\n%s", said)
+		_, messages := l(t).with("", nil, ExitDeployment, "deploy", "--image", "nginx:1.27", "--port", "80", "--project", "img", "--env", "A="+canary)
+		if !strings.Contains(messages, "+ pull image nginx:1.27") || !strings.Contains(messages, "+ add variable A") || !strings.Contains(messages, "ngine") {
+			t.Errorf("it prints:\n%s", messages)
 		}
 	})
 }

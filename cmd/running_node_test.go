@@ -33,7 +33,7 @@ func devNode(t *testing.T) (env map[string]string, ingress string) {
 }
 
 // startDev runs `kontiki server --dev` in this process, until the test ends or it is stopped.
-func startDev(t *testing.T, env map[string]string, args ...string) (at serverAnswer, stop func()) {
+func startDev(t *testing.T, env map[string]string, args ...string) (at serverInfo, stop func()) {
 	t.Helper()
 	testtier.Slow(t)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -107,10 +107,10 @@ func TestCommandsAgainstARunningNode(t *testing.T) {
 	l := live{t, env}
 	site := siteFolder(t, map[string]string{"index.html": "<h1>hello</h1>", "style.css": "body{}"})
 
-	out, said := l.run(ExitOK, "deploy", site, "--project", "hello")
+	out, messages := l.run(ExitOK, "deploy", site, "--project", "hello")
 	for _, want := range []string{"+ create project hello, served as hello.kontiki.localhost", "+ upload 2 files, 20 B", "+ run deployment #1 on dev", "Deployed #1 in ", "(1/1 replicas)"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("deploy does not say %q:\n%s", want, said)
+		if !strings.Contains(messages, want) {
+			t.Errorf("deploy does not print %q:\n%s", want, messages)
 		}
 	}
 	if !strings.HasPrefix(out, "http://hello.kontiki.localhost:") {
@@ -136,8 +136,8 @@ func TestCommandsAgainstARunningNode(t *testing.T) {
 	t.Run("a token for one project", func(t *testing.T) { limitedToken(t, live{t, env}, site) })
 	t.Run("denied", func(t *testing.T) {
 		denied := live{t, merge(env, map[string]string{"KONTIKI_TOKEN": "kt_wrong"})}
-		if _, said := denied.run(ExitDenied, "projects"); !strings.Contains(said, "next: ") || strings.Contains(said, "kt_wrong") {
-			t.Errorf("it says:\n%s", said)
+		if _, messages := denied.run(ExitDenied, "projects"); !strings.Contains(messages, "next: ") || strings.Contains(messages, "kt_wrong") {
+			t.Errorf("it prints:\n%s", messages)
 		}
 	})
 }
@@ -162,17 +162,17 @@ func wantPage(t *testing.T, ingress, host, want string) {
 
 func failingDeployment(t *testing.T, l live, ingress string) {
 	noIndex := siteFolder(t, map[string]string{"page.txt": "no index"})
-	_, said := l.run(ExitDeployment, "deploy", noIndex, "--project", "hello")
+	_, messages := l.run(ExitDeployment, "deploy", noIndex, "--project", "hello")
 	for _, want := range []string{"~ replace #2 (again), which stays live until then", "failed in building on node dev", "index.html", "last log lines:", "hint: ", "the previous deployment is still live", "next: ", "kontiki status "} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q is not said:\n%s", want, said)
+		if !strings.Contains(messages, want) {
+			t.Errorf("%q is missing from:\n%s", want, messages)
 		}
 	}
 	wantPage(t, ingress, "hello.kontiki.localhost", "<h1>hello</h1>")
 
 	notAnArchive := writeFile(t, "site.zip", "this is no archive")
-	if _, said := l.run(ExitFailed, "deploy", notAnArchive, "--project", "hello"); !strings.Contains(said, "archive") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitFailed, "deploy", notAnArchive, "--project", "hello"); !strings.Contains(messages, "archive") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 }
 
@@ -191,8 +191,8 @@ func looking(t *testing.T, l live, id string) {
 	l.has("stats", "leader", "dev, term", "active 1", "last hour")
 	l.has("status", "health")
 	for list, args := range map[string]string{"peers": "node drain nothing --yes", "token list": "token revoke nothing --yes", "projects": "status nothing"} {
-		if _, said := l.run(ExitNotFound, strings.Fields(args)...); !strings.Contains(said, "next: list them with: kontiki "+list+"\n") {
-			t.Errorf("kontiki %s says:\n%s", args, said)
+		if _, messages := l.run(ExitNotFound, strings.Fields(args)...); !strings.Contains(messages, "next: list them with: kontiki "+list+"\n") {
+			t.Errorf("kontiki %s prints:\n%s", args, messages)
 		}
 	}
 	l.run(ExitUsage, "node", "drain", "dev")
@@ -220,15 +220,15 @@ func changing(t *testing.T, l live) {
 	l.has("settings set keep=9 deadlines.building=45m", "keep", "9", "45m0s")
 	l.has("settings set stuck_phases.building=20m full_pass=2m", "stuck_phases.building", "20m0s", "2m0s")
 	l.run(ExitUsage, "settings", "set", "stuck_phases.active=20m")
-	if _, said := l.run(ExitUsage, "settings", "set", "kep=9"); !strings.Contains(said, "did you mean keep?") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitUsage, "settings", "set", "kep=9"); !strings.Contains(messages, "did you mean keep?") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.run(ExitFailed, "settings", "set", "queue=random")
 	l.run(ExitOK, "projects", "create", "empty", "--domain", "www.example.org", "--metadata", "team=web")
 	l.run(ExitFailed, "projects", "create", "empty")
 	l.has("projects", "www.example.org")
-	if _, said := l.run(ExitUsage, "projects", "delete", "empty"); !strings.Contains(said, "add --yes") {
-		t.Errorf("it says:\n%s", said)
+	if _, messages := l.run(ExitUsage, "projects", "delete", "empty"); !strings.Contains(messages, "add --yes") {
+		t.Errorf("it prints:\n%s", messages)
 	}
 	l.run(ExitOK, "projects", "delete", "empty", "--yes")
 	l.run(ExitNotFound, "projects", "delete", "empty", "--yes")
@@ -260,7 +260,7 @@ func changing(t *testing.T, l live) {
 func unbuiltSite(t *testing.T, l live) {
 	site := siteFolder(t, map[string]string{"index.html": `<script type="module" src="/src/main.ts"></script>`, "package.json": `{"scripts": {"build": "vite build"}}`})
 	const warns = "index.html loads src/main.ts"
-	if _, said := l.run(ExitOK, "deploy", site, "--project", "unbuilt"); !strings.Contains(said, "  ! "+warns) || !strings.Contains(said, "warning: "+warns) {
-		t.Errorf("of a folder it says:\n%s", said)
+	if _, messages := l.run(ExitOK, "deploy", site, "--project", "unbuilt"); !strings.Contains(messages, "  ! "+warns) || !strings.Contains(messages, "warning: "+warns) {
+		t.Errorf("for a folder it prints:\n%s", messages)
 	}
 }

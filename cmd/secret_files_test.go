@@ -48,9 +48,9 @@ func TestSecretFilesAreDecoded(t *testing.T) {
 			"certificate set shop.example.org --cert-file " + file + " --key-file -": `"key":"` + secret,
 		} {
 			body = nil
-			_, _, said := cmdline{args: strings.Fields(line), env: env, in: content}.run(t)
+			_, _, messages := cmdline{args: strings.Fields(line), env: env, in: content}.run(t)
 			if !strings.Contains(string(body), want) || strings.Contains(string(body), `\r`) {
-				t.Errorf("%s: kontiki %s sent %q, want %s: %s", encoding, line, body, want, said)
+				t.Errorf("%s: kontiki %s sent %q, want %s: %s", encoding, line, body, want, messages)
 			}
 		}
 		a := &app{}
@@ -65,9 +65,9 @@ func TestSecretFilesAreDecoded(t *testing.T) {
 
 func TestBackupsWithAnUndecodedPassphraseStillOpen(t *testing.T) {
 	files := savedAs("seven green bottles")
-	for made, opened := range map[string]string{"BOM and CRLF": "plain", "UTF-16LE": "UTF-16LE"} {
+	for created, opened := range map[string]string{"BOM and CRLF": "plain", "UTF-16LE": "UTF-16LE"} {
 		var received string // by a node of an earlier version
-		sent, err := json.Marshal(strings.TrimRight(files[made], "\r\n"))
+		sent, err := json.Marshal(strings.TrimRight(files[created], "\r\n"))
 		if err == nil {
 			err = json.Unmarshal(sent, &received)
 		}
@@ -83,13 +83,13 @@ func TestBackupsWithAnUndecodedPassphraseStillOpen(t *testing.T) {
 		if err := backup.Write(&file, to, backup.Content{State: strings.NewReader("")}); err != nil {
 			t.Fatal(err)
 		}
-		for _, content := range []string{files[made], files[opened]} {
+		for _, content := range []string{files[created], files[opened]} {
 			with, err := (&app{}).openers(keyFlags{passphraseFile: writeFile(t, "passphrase", content)})
 			if err == nil {
 				_, err = backup.Read(bytes.NewReader(file.Bytes()), with, backup.Visitor{})
 			}
 			if err != nil {
-				t.Errorf("created with %s, opened with %q: %v", made, content, err)
+				t.Errorf("created with %s, opened with %q: %v", created, content, err)
 			}
 		}
 	}
@@ -112,9 +112,9 @@ func TestAnIncompleteBackupOfAnEarlierVersionReplacesNothing(t *testing.T) {
 		code    int
 		content string
 	}{{[]string{file}, ExitFailed, "complete"}, {[]string{"-"}, ExitFailed, "complete"}, {[]string{file, "--allow-incomplete"}, ExitOK, "incomplete"}} {
-		code, out, said := cmdline{args: append([]string{"backup", "--volumes", "--recipient", public}, tt.args...), env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
-		if content, err := os.ReadFile(file); err != nil || code != tt.code || out != "" || string(content) != tt.content || !strings.Contains(said, "project shop on node n2") {
-			t.Errorf("%v: exit code %d, output %q, file %q (%v): %s", tt.args, code, out, content, err, said)
+		code, out, messages := cmdline{args: append([]string{"backup", "--volumes", "--recipient", public}, tt.args...), env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
+		if content, err := os.ReadFile(file); err != nil || code != tt.code || out != "" || string(content) != tt.content || !strings.Contains(messages, "project shop on node n2") {
+			t.Errorf("%v: exit code %d, output %q, file %q (%v): %s", tt.args, code, out, content, err, messages)
 		}
 	}
 }

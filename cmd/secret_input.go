@@ -48,7 +48,7 @@ func decodeSecret(raw []byte, what string, keep bool) (string, error) {
 		text = strings.TrimRight(text, "\n")
 	}
 	if text == "" {
-		return "", usage("provide it in a file, on standard input, or at the prompt", "there is no %s", what)
+		return "", usage("provide it in a file, on standard input, or at the prompt", "the %s is empty", what)
 	}
 	return text, nil
 }

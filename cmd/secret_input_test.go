@@ -8,12 +8,12 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-func TestSecretsAreAskedForOnATerminal(t *testing.T) {
-	var said strings.Builder
-	a := &app{Env: Env{In: strings.NewReader(canary + "\r\n"), Err: &said, Terminal: true}}
+func TestSecretsArePromptedForOnATerminal(t *testing.T) {
+	var messages strings.Builder
+	a := &app{Env: Env{In: strings.NewReader(canary + "\r\n"), Err: &messages, Terminal: true}}
 	secret, err := a.secret("", "secret", false)
-	if err != nil || secret != canary || said.String() != "secret (not shown): \n" {
-		t.Errorf("%q, %v, said %q", secret, err, said.String())
+	if err != nil || secret != canary || messages.String() != "secret (not shown): \n" {
+		t.Errorf("%q, %v, said %q", secret, err, messages.String())
 	}
 	a = &app{Env: Env{In: strings.NewReader("key\n"), Err: io.Discard}}
 	if key, err := a.secret("-", "secret", true); err != nil || key != "key\n" {

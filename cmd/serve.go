@@ -42,7 +42,7 @@ With --check it requests that URL instead, and exits with 0 if the status is bel
 
 func (s *serveCmd) run(ctx context.Context) error {
 	if s.check != "" {
-		return s.ask(ctx)
+		return s.probe(ctx)
 	}
 	if info, err := os.Stat(s.root); err != nil || !info.IsDir() {
 		return usage("specify the project's folder with --root", "%q is not a folder", s.root)
@@ -59,40 +59,15 @@ func (s *serveCmd) run(ctx context.Context) error {
 		return usage("choose another address with --listen", "listen: %w", err)
 	}
 	s.app.say("serving %s on %s", root, l.Addr())
-	return s.serve(ctx, l, root)
-}
-
-func (s *serveCmd) serve(ctx context.Context, l net.Listener, root string) error {
-	files := static.NewServer(filepath.Dir(root))
-	defer files.Close()
-	project := filepath.Base(root)
-	answer := func(w http.ResponseWriter, r *http.Request) { files.ServeProject(w, r, project, s.trust) }
-	if _, err := os.Stat(filepath.Join(root, "index.html")); err == nil {
-		answer = func(w http.ResponseWriter, r *http.Request) { files.ServeFolder(w, r, project) }
-	}
-	server := &http.Server{
-		Handler:           http.HandlerFunc(answer),
-		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
-	}
-	drained := make(chan error, 1)
-	stop := context.AfterFunc(ctx, func() {
-		grace, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		drained <- server.Shutdown(grace)
-	})
-	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		stop()
-		return fmt.Errorf("serve: %w", err)
-	}
-	if err := <-drained; err != nil {
-		return fmt.Errorf("drain: %w", err)
+	if err := static.ServeRoot(ctx, l, root, s.trust); err != nil {
+		return err
 	}
 	// Exit with an error: after a restart of the engine or the machine, Docker's on-failure policy restarts only
 	// containers that failed. A container that was stopped through the engine still stays stopped.
-	return errors.New("ended by a signal")
+	return errors.New("stopped by a signal")
 }
 
-func (s *serveCmd) ask(ctx context.Context) error {
+func (s *serveCmd) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.check, nil)

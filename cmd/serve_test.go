@@ -43,12 +43,12 @@ func startServe(t *testing.T, args ...string) (url string, stop func() int) {
 		ended <- Execute(ctx, args, Env{In: strings.NewReader(""), Out: io.Discard, Err: write, Getenv: func(string) string { return "" }})
 		_ = write.Close() // closing a pipe cannot fail
 	}()
-	said := bufio.NewReader(read)
-	line, err := said.ReadString('\n')
+	messages := bufio.NewReader(read)
+	line, err := messages.ReadString('\n')
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { _, _ = io.Copy(io.Discard, said) }() // ends with the command
+	go func() { _, _ = io.Copy(io.Discard, messages) }() // ends with the command
 	return "http://" + strings.TrimSpace(line[strings.LastIndex(line, " ")+1:]) + "/", func() int {
 		cancel()
 		return <-ended
@@ -70,7 +70,7 @@ func TestServeServesAFolder(t *testing.T) {
 	}
 	url, stop := startServe(t, "--root", link)
 	if got := get(t, url, ""); got != "as it lies there" {
-		t.Errorf("it gives %q", got)
+		t.Errorf("got %q", got)
 	}
 	if code := stop(); code != ExitInterrupted {
 		t.Errorf("it ended with exit code %d", code)
@@ -87,11 +87,11 @@ func TestServeServesTheCurrentReleaseAndThePinnedOne(t *testing.T) {
 			}
 			for pinned, body := range want {
 				if got := get(t, url, pinned); got != body {
-					t.Errorf("asked for %q it gives %q, want %q", pinned, got, body)
+					t.Errorf("asked for %q got %q, want %q", pinned, got, body)
 				}
 			}
 			if code, _, problems := kontiki(t, "serve", "--check", url); code != ExitOK {
-				t.Errorf("check of a well server: exit code %d: %s", code, problems)
+				t.Errorf("check of a healthy server: exit code %d: %s", code, problems)
 			}
 			if code, _, _ := kontiki(t, "serve", "--check", url+"nothing"); code != ExitFailed {
 				t.Errorf("check of a page that is not there: exit code %d", code)

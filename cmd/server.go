@@ -83,11 +83,11 @@ func (s *serverCmd) run(ctx context.Context) error {
 	if err != nil {
 		return configError(err)
 	}
-	return s.serve(ctx, n, cfg, serverAnswer{Cluster: id.ClusterID, Node: id.NodeID})
+	return s.serve(ctx, n, cfg, serverInfo{Cluster: id.ClusterID, Node: id.NodeID})
 }
 
-// serverAnswer is what server prints once it listens.
-type serverAnswer struct {
+// serverInfo is what server prints once it listens.
+type serverInfo struct {
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
 	API     string `json:"api"`
@@ -103,8 +103,8 @@ type serverAnswer struct {
 	fingerprint string // of the cluster's CA
 }
 
-// runAgain runs a node, and reopens it whenever it has to resync from a snapshot.
-func runAgain(ctx context.Context, n *node.Node, cfg node.Config) error {
+// runWithResync runs a node, and reopens it whenever it has to resync from a snapshot.
+func runWithResync(ctx context.Context, n *node.Node, cfg node.Config) error {
 	err := n.Run(ctx)
 	for errors.Is(err, node.ErrResync) && ctx.Err() == nil {
 		if n, err = node.Open(ctx, cfg); err == nil {
@@ -114,31 +114,31 @@ func runAgain(ctx context.Context, n *node.Node, cfg node.Config) error {
 	return err
 }
 
-func (s *serverCmd) serve(ctx context.Context, n *node.Node, cfg node.Config, out serverAnswer) error {
+func (s *serverCmd) serve(ctx context.Context, n *node.Node, cfg node.Config, out serverInfo) error {
 	out.Nodes, out.API, out.Ingress = n.Addrs()
 	out.Secure = n.TLSAddr()
 	if out.Token == "" {
 		if err := s.print(out); err != nil {
 			return err
 		}
-		return runAgain(ctx, n, cfg)
+		return runWithResync(ctx, n, cfg)
 	}
 	return s.serveDev(ctx, n, out)
 }
 
-func (s *serverCmd) print(out serverAnswer) error {
+func (s *serverCmd) print(out serverInfo) error {
 	if s.app.json {
 		return s.app.printJSON(out)
 	}
 	ingress := cmp.Or(out.Ingress, "none (its port is in use)")
 	if out.Secure != "" {
-		ingress += " and for HTTPS " + out.Secure
+		ingress += " and HTTPS " + out.Secure
 	}
-	s.app.say("node %s of cluster %s listens: API %s, ingress %s, other nodes %s", out.Node, out.Cluster, out.API, ingress, out.Nodes)
+	s.app.say("node %s of cluster %s is listening: API %s, ingress %s, other nodes %s", out.Node, out.Cluster, out.API, ingress, out.Nodes)
 	if out.Token == "" {
 		return nil
 	}
-	return s.sayDev(out)
+	return s.printDevUsage(out)
 }
 
 // freePorts returns n unused loopback addresses, reserved until this process exits.

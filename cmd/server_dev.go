@@ -55,7 +55,7 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 		}()
 		cfg.DataDir = filepath.Join(dir, "data")
 	}
-	out, err := s.beginDev(ctx, &cfg)
+	out, err := s.prepareDev(ctx, &cfg)
 	if err != nil {
 		return configError(err)
 	}
@@ -75,8 +75,8 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	return s.serve(ctx, n, cfg, out)
 }
 
-// beginDev creates the cluster or loads the existing one, and chooses its addresses.
-func (s *serverCmd) beginDev(ctx context.Context, cfg *node.Config) (out serverAnswer, err error) {
+// prepareDev creates the cluster or loads the existing one, and chooses its addresses.
+func (s *serverCmd) prepareDev(ctx context.Context, cfg *node.Config) (out serverInfo, err error) {
 	id, err := node.LoadIdentity(cfg.DataDir)
 	if err != nil && errs.CodeOf(err) != errs.NotFound {
 		return out, err
@@ -90,16 +90,16 @@ func (s *serverCmd) beginDev(ctx context.Context, cfg *node.Config) (out serverA
 		if err != nil {
 			return out, fmt.Errorf("read the token of the cluster: %w", err)
 		}
-		return serverAnswer{Cluster: id.ClusterID, Node: id.NodeID, Token: strings.TrimSpace(string(token)), fingerprint: id.Fingerprint}, devAddresses(cfg, id)
+		return serverInfo{Cluster: id.ClusterID, Node: id.NodeID, Token: strings.TrimSpace(string(token)), fingerprint: id.Fingerprint}, devAddresses(cfg, id)
 	}
 	if err := devAddresses(cfg, id); err != nil {
 		return out, err
 	}
-	made, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.Text("node"), "dev")})
+	created, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.Text("node"), "dev")})
 	if err != nil {
 		return out, err
 	}
-	return serverAnswer{Cluster: made.ClusterID, Node: made.NodeID, Token: made.Token, fingerprint: made.Fingerprint}, disk.Replace(tokenFile, []byte(made.Token+"\n"))
+	return serverInfo{Cluster: created.ClusterID, Node: created.NodeID, Token: created.Token, fingerprint: created.Fingerprint}, disk.Replace(tokenFile, []byte(created.Token+"\n"))
 }
 
 // devAddresses fills in the unset addresses. It prefers the previous address, then the default loopback port, then any
@@ -156,8 +156,8 @@ func isFree(address string, taken map[string]bool) (bool, error) {
 	return held != "", err
 }
 
-// sayDev prints how to use a --dev node.
-func (s *serverCmd) sayDev(out serverAnswer) error {
+// printDevUsage prints how to use a --dev node.
+func (s *serverCmd) printDevUsage(out serverInfo) error {
 	if out.Data == "" {
 		s.app.say("\nThis is a temporary cluster: everything in it is removed when you stop it (Ctrl-C).")
 	} else {
@@ -180,7 +180,7 @@ func (s *serverCmd) sayDev(out serverAnswer) error {
 
 // serveDev runs the node and announces it once it is ready. On shutdown of a temporary cluster it deletes all projects
 // first, because their containers would outlive the data directory.
-func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverAnswer) error {
+func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverInfo) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	announced := make(chan error, 1)
@@ -215,7 +215,7 @@ func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverAnswer
 }
 
 // announce publishes the node's context for other commands and prints how to use it.
-func (s *serverCmd) announce(out serverAnswer) error {
+func (s *serverCmd) announce(out serverInfo) error {
 	out.API = reachable(out.API, "127.0.0.1")
 	out.Context = s.devLock.File
 	if err := s.devLock.Publish(contexts.Context{Servers: []string{"https://" + out.API}, Token: out.Token, CA: out.fingerprint}); err != nil {
@@ -225,7 +225,7 @@ func (s *serverCmd) announce(out serverAnswer) error {
 }
 
 // clear deletes all projects of a temporary node and waits until they are gone.
-func (s *serverCmd) clear(ctx context.Context, out serverAnswer) error {
+func (s *serverCmd) clear(ctx context.Context, out serverInfo) error {
 	c, err := contexts.Context{Servers: []string{"http://" + out.API}, Token: out.Token}.Client(time.Second)
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 )
 
 // A temporary node removes its projects before it exits, and leaves nothing on its engine.
-func TestThrowAwayNodesRemoveWhatTheyHave(t *testing.T) {
+func TestTemporaryDevNodeCleansUp(t *testing.T) {
 	env, ingress := devNode(t)
 	l := live{t, env}
 	site := siteFolder(t, map[string]string{"index.html": "for a while"})
@@ -34,11 +34,11 @@ func TestThrowAwayNodesRemoveWhatTheyHave(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out := l.has("projects --json"); out != "{\"items\":[]}\n" {
-		t.Errorf("there is left %s", out)
+		t.Errorf("left over: %s", out)
 	}
 	left, err := filepath.Glob(there)
 	if err != nil || len(left) > 0 {
-		t.Errorf("on its disk there is left %v (%v)", left, err)
+		t.Errorf("on its disk left over: %v (%v)", left, err)
 	}
 }
 
@@ -77,10 +77,10 @@ func TestExportsOfADevNode(t *testing.T) {
 		"":           "\n  export KONTIKI_SERVER=http://127.0.0.1:7400\n  export KONTIKI_TOKEN=kt_x\n\n",
 		"playground": "\n  export KONTIKI_SERVER=https://127.0.0.1:7400\n  export KONTIKI_TOKEN=kt_x\n  export KONTIKI_CA=abc\n\n",
 	} {
-		var said bytes.Buffer
-		s := &serverCmd{app: &app{Env: Env{Err: &said}}}
-		if err := s.sayDev(serverAnswer{API: "127.0.0.1:7400", Token: "kt_x", Data: data, fingerprint: "abc"}); err != nil || !strings.Contains(said.String(), want) {
-			t.Errorf("with data in %q it says %s (%v)", data, &said, err)
+		var messages bytes.Buffer
+		s := &serverCmd{app: &app{Env: Env{Err: &messages}}}
+		if err := s.printDevUsage(serverInfo{API: "127.0.0.1:7400", Token: "kt_x", Data: data, fingerprint: "abc"}); err != nil || !strings.Contains(messages.String(), want) {
+			t.Errorf("with data in %q it prints %s (%v)", data, &messages, err)
 		}
 	}
 }
@@ -95,9 +95,9 @@ func TestADevNodeSaysHowToRunContainers(t *testing.T) {
 		"image":      {"--image", "registry.example.org/shop:1"},
 		"dockerfile": {siteFolder(t, map[string]string{"Dockerfile": "FROM scratch\nCOPY Dockerfile /\nCMD [\"/x\"]\n"})},
 	} {
-		_, said := l.run(ExitDeployment, append([]string{"deploy", "--project", name, "--port", "80"}, deploy...)...)
-		if want := "hint: stop this --dev node, and start it on Docker: kontiki server --dev --engine docker --data " + kept + "\n"; !strings.Contains(said, want) {
-			t.Errorf("the %s is refused without %q:\n%s", name, want, said)
+		_, messages := l.run(ExitDeployment, append([]string{"deploy", "--project", name, "--port", "80"}, deploy...)...)
+		if want := "hint: stop this --dev node, and start it on Docker: kontiki server --dev --engine docker --data " + kept + "\n"; !strings.Contains(messages, want) {
+			t.Errorf("the %s is refused without %q:\n%s", name, want, messages)
 		}
 	}
 }

@@ -88,14 +88,14 @@ func runSettingsSet(ctx context.Context, a *app, args []string) error {
 		return err
 	}
 	if s.BaseDomain != old.BaseDomain {
-		a.sayFormerBase(ctx, c, old.BaseDomain, s.BaseDomain)
+		a.printRedirectNotice(ctx, c, old.BaseDomain, s.BaseDomain)
 	}
 	return a.printSettings(s)
 }
 
-// sayFormerBase prints how long hosts under the old base domain are redirected. A cluster below level 5 does not
+// printRedirectNotice prints how long hosts under the old base domain are redirected. A cluster below level 5 does not
 // redirect them.
-func (a *app) sayFormerBase(ctx context.Context, c *client.Client, old, now string) {
+func (a *app) printRedirectNotice(ctx context.Context, c *client.Client, old, now string) {
 	status, err := c.Status(ctx)
 	if err != nil {
 		return // the settings were changed regardless
@@ -126,7 +126,7 @@ func settingChanges(args []string) (map[string]any, error) {
 			if near := errs.Nearest(name, names); near != "" && near != name {
 				hint = "did you mean " + near + "?"
 			}
-			return nil, usage(hint, "%q does not set a known setting: write <setting>=<value>", arg)
+			return nil, usage(hint, "%q does not set a known setting: use <setting>=<value>", arg)
 		}
 		err = setting.SettingsChange(changes, text)
 		if kind := setting.Kind(); err != nil && text != "" && (kind == api.KindDuration || name == "https_port") {

@@ -33,7 +33,7 @@ func TestSettingChanges(t *testing.T) {
 }
 
 // Durations need a unit, which the hint names; 0 needs none.
-func TestDurationsOfSettingsNeedAUnit(t *testing.T) {
+func TestDurationSettingsRequireAUnit(t *testing.T) {
 	for _, name := range []string{"node_lost", "deadlines.building", "stuck_phases.building"} {
 		if _, err := settingChanges([]string{name + "=5"}); exitCode(err) != ExitUsage || !strings.Contains(err.Error(), "write 5s or 5m") {
 			t.Errorf("%s: %v", name, err)
@@ -47,7 +47,7 @@ func TestDurationsOfSettingsNeedAUnit(t *testing.T) {
 	}
 }
 
-func TestAValueOfTheWrongKindIsRefusedWithWhatTheSettingTakes(t *testing.T) {
+func TestSettingOfTheWrongTypeIsRejectedWithAHint(t *testing.T) {
 	for arg, want := range map[string]string{"keep=abc": "keep takes a whole number", "keep=": "such as keep=", "keep=1.5": "whole number", "sources.local=yes": "write sources.local=true or sources.local=false"} {
 		if _, err := settingChanges([]string{arg}); exitCode(err) != ExitFailed || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", arg, err)
@@ -58,7 +58,7 @@ func TestAValueOfTheWrongKindIsRefusedWithWhatTheSettingTakes(t *testing.T) {
 	}
 }
 
-func TestTheBaseDomainIsNotTheHostOfTheAPI(t *testing.T) {
+func TestBaseDomainMustDifferFromAPIDomain(t *testing.T) {
 	old := fsm.DefaultSettings()
 	old.APIDomain = "shop.example.org"
 	for _, args := range [][]string{{"base_domain=shop.example.org"}, {"base_domain=example.org", "api_domain=example.org"}} {

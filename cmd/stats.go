@@ -38,13 +38,13 @@ func runStats(ctx context.Context, a *app) error {
 
 // statsRows formats the statistics. Unavailable values are shown as unknown, with the reason.
 func statsRows(s api.Stats) [][]string {
-	unknown := "unknown: " + cmp.Or(s.Unknown, "the leader was not asked")
+	unknown := "unknown: " + cmp.Or(s.Unknown, "the leader was not queried")
 	containers, zombies, pass, stuck := unknown, unknown, unknown, unknown
 	if c := s.Containers; c != nil {
 		containers = fmt.Sprintf("%d: %d healthy, %d unhealthy, %d stopped; restarted %s", c.Total, c.Healthy, c.Unhealthy, c.Stopped, count(c.Restarts, "time", "times"))
 	}
 	if s.Zombies != nil {
-		zombies = counted(s.Zombies)
+		zombies = countsText(s.Zombies)
 	}
 	if s.Pass != nil {
 		pass = passText(*s.Pass)
@@ -53,19 +53,19 @@ func statsRows(s api.Stats) [][]string {
 	if d.Stuck != nil {
 		stuck = fmt.Sprint(*d.Stuck)
 	}
-	rows := [][]string{{"leader", fmt.Sprintf("%s, term %d", orDash(s.Leader), s.Term)}, {"lag", counted(s.Lag)},
-		{"projects", counted(s.Projects)}, {"containers", containers}, {"orphans", zombies},
-		{"deployments", counted(d.ByStatus)}, {"in phases", counted(d.ByPhase)}, {"stuck", stuck},
+	rows := [][]string{{"leader", fmt.Sprintf("%s, term %d", orDash(s.Leader), s.Term)}, {"lag", countsText(s.Lag)},
+		{"projects", countsText(s.Projects)}, {"containers", containers}, {"orphans", zombies},
+		{"deployments", countsText(d.ByStatus)}, {"in phases", countsText(d.ByPhase)}, {"stuck", stuck},
 		{"last hour", outcomeText(d.LastHour)}, {"last day", outcomeText(d.LastDay)},
-		{"repairs done", counted(s.Repairs)}, {"last pass", pass}}
+		{"repairs done", countsText(s.Repairs)}, {"last pass", pass}}
 	for _, node := range slices.Sorted(maps.Keys(s.Silent)) {
 		rows = append(rows, []string{"not counted", "node " + node + ": " + s.Silent[node]})
 	}
 	return rows
 }
 
-// counted formats names with their counts, sorted by name.
-func counted[K ~string, V int | uint64](numbers map[K]V) string {
+// countsText formats names with their counts, sorted by name.
+func countsText[K ~string, V int | uint64](numbers map[K]V) string {
 	var words []string
 	for _, name := range slices.Sorted(maps.Keys(numbers)) {
 		words = append(words, fmt.Sprintf("%s %d", name, numbers[name]))

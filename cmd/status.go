@@ -122,7 +122,7 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	if s.app.json {
 		return s.app.printJSON(out)
 	}
-	rows := out.rows(members(ctx, c))
+	rows := out.rows(fetchNodes(ctx, c))
 	if out.Active != nil && out.Active.Listens() {
 		if link, err := projectLink(ctx, c, name); err == nil { // best effort: the status is useful without it
 			rows = append(rows, []string{"url", link.String()})
@@ -137,7 +137,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		rows = append(rows, []string{"maintenance", fmt.Sprintf("since %s: users get status 503; end it with: kontiki maintenance off %s", m.Since.Std().Local().Format(time.DateTime), p.Project.Name)})
 	}
 	if waits := slices.DeleteFunc(slices.Clone(p.Project.Kept), func(k fsm.KeptVolumes) bool { return k.Done }); len(waits) > 0 {
-		rows = append(rows, []string{"volumes", fmt.Sprintf("%s from the backup on node %s, to be restored before the first container starts", count(len(waits), "copy of the data waits", "copies of the data wait"), waits[0].Holder)})
+		rows = append(rows, []string{"volumes", fmt.Sprintf("%s on node %s, to be restored before the first container starts", count(len(waits), "backup copy is held", "backup copies are held"), waits[0].Holder)})
 	}
 	if p.Active == nil {
 		rows = append(rows, []string{"serving", "nothing yet"})
@@ -151,10 +151,10 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		rows = append(rows, instanceRows(*p.Active)...)
 	}
 	if p.Newest != nil && p.Newest.ID != p.Project.Active {
-		rows = append(rows, []string{"newest", fmt.Sprintf("#%d (%s) %s", p.Newest.Number, p.Newest.ID, standing(*p.Newest))})
+		rows = append(rows, []string{"newest", fmt.Sprintf("#%d (%s) %s", p.Newest.Number, p.Newest.ID, statusSummary(*p.Newest))})
 	}
 	if r := p.Project.Rollback; r != nil {
-		rows = append(rows, []string{"rollback", fmt.Sprintf("%s rolls back to %s: %s", r.Deployment, r.Target, r.Status)})
+		rows = append(rows, []string{"rollback", fmt.Sprintf("%s is a rollback to %s: %s", r.Deployment, r.Target, r.Status)})
 	}
 	return rows
 }
@@ -208,7 +208,7 @@ func originRows(d fsm.Deployment) [][]string {
 		rows = append(rows, []string{"rollback", "to " + d.RollbackOf + ", " + how})
 	}
 	if d.OnDemand() {
-		rows = append(rows, []string{"on-demand", "runs on requests to its own host; last request " + age(d.WantedAt)})
+		rows = append(rows, []string{"on-demand", "starts when its own host is requested; last request " + age(d.WantedAt)})
 	}
 	if d.Collected {
 		rows = append(rows, []string{"collected", "its content was removed by retention: it cannot run again"})
@@ -216,8 +216,8 @@ func originRows(d fsm.Deployment) [][]string {
 	return rows
 }
 
-// standing summarizes a deployment's status.
-func standing(d fsm.Deployment) string {
+// statusSummary summarizes a deployment's status.
+func statusSummary(d fsm.Deployment) string {
 	switch {
 	case d.Failure != nil:
 		return fmt.Sprintf("%s in %s: %s", d.Status, d.Failure.Phase, d.Failure.Message)
@@ -235,9 +235,9 @@ func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string)
 	if s.app.json {
 		return s.app.printJSON(d)
 	}
-	rows := [][]string{{"deployment", d.ID}, {"project", fmt.Sprintf("%s, number %d", d.Project, d.Number)},
+	rows := [][]string{{"deployment", d.ID}, {"project", fmt.Sprintf("%s, #%d", d.Project, d.Number)},
 		{"status", fmt.Sprintf("%s, %s at %d %%, attempt %d", d.Status, d.Phase, d.PhaseProgress, d.Attempt)},
-		{"source", sourceText(d.Source)}, {"nodes", serving(d, members(ctx, c))}}
+		{"source", sourceText(d.Source)}, {"nodes", serving(d, fetchNodes(ctx, c))}}
 	rows = append(append(rows, instanceRows(d)...), originRows(d)...)
 	if err := s.app.table(nil, rows); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string)
 	if err := s.app.table(stepsHead, stepRows(d.Steps)); err != nil {
 		return err
 	}
-	if rows := triedRows(d.Events); len(rows) > 0 {
+	if rows := failedAttemptRows(d.Events); len(rows) > 0 {
 		fmt.Fprintln(s.app.Out)
 		if err := s.app.table([]string{"failed attempt", "phase", "node", "reason"}, rows); err != nil {
 			return err
@@ -279,9 +279,9 @@ func stepRows(steps []fsm.Step) [][]string {
 	return rows
 }
 
-// triedRows lists when and why attempts failed, because the steps table shows only the last attempt. They are the
+// failedAttemptRows lists when and why attempts failed, because the steps table shows only the last attempt. They are the
 // timeline events that have a node, except those that announce a retry.
-func triedRows(events []fsm.Event) [][]string {
+func failedAttemptRows(events []fsm.Event) [][]string {
 	var rows [][]string
 	for _, e := range events {
 		if e.Node != "" && !strings.HasSuffix(e.Message, " follows") {

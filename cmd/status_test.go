@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestStatsSayWhatIsNotKnown(t *testing.T) {
+func TestStatsShowUnknownValues(t *testing.T) {
 	stuck := 1
 	k := &fakeCluster{t: t, stats: api.Stats{Leader: "n1", Term: 3, Lag: map[string]uint64{"n2": 4, "n1": 0}, Containers: &api.ContainerStats{Total: 3, Healthy: 2, Stopped: 1, Restarts: 1},
 		Zombies: map[string]int{"container": 2}, Projects: map[fsm.HealthStatus]int{fsm.HealthHealthy: 2}, Pass: &api.PassInfo{At: fsm.Now(), Took: 12, Passes: 1, Errors: []string{"n3 did not answer"}},
@@ -45,7 +45,7 @@ func TestHealthIsShownWithItsReasons(t *testing.T) {
 	}
 }
 
-func TestReleasesOnDemandAreShown(t *testing.T) {
+func TestOnDemandDeploymentsAreShown(t *testing.T) {
 	d := fsm.Deployment{ID: "D1", Progress: fsm.Progress{Status: fsm.StatusSuperseded}, Placement: fsm.Placement{WantedAt: fsm.Now()}}
 	if rows := originRows(d); len(rows) != 1 || rows[0][0] != "on-demand" || !strings.Contains(rows[0][1], "0s ago") {
 		t.Errorf("it is shown as %v", rows)
@@ -56,7 +56,7 @@ func TestReleasesOnDemandAreShown(t *testing.T) {
 }
 
 // A step is pending in the API until its node reports. The CLI shows it as running.
-func TestAStepUnderWayIsShownAsRunning(t *testing.T) {
+func TestPendingStepIsShownAsRunning(t *testing.T) {
 	want := [][]string{{"pulling_source", "n1", "1", "done", "3", "1.5s", "2 files"}, {"building", "n1", "2", "running", "3", "-", ""}}
 	got := stepRows([]fsm.Step{{Phase: fsm.PhasePullingSource, Node: "n1", Attempt: 1, State: fsm.StepDone, Term: 3, StartedAt: 1000, FinishedAt: 2500, Message: "2 files"},
 		{Phase: fsm.PhaseBuilding, Node: "n1", Attempt: 2, State: fsm.StepPending, Term: 3, StartedAt: 2500}})
@@ -68,7 +68,7 @@ func TestAStepUnderWayIsShownAsRunning(t *testing.T) {
 // Each failed attempt gets one row; the announcement of a retry gets none.
 func TestFailedAttemptsAreShownWithTimeAndReason(t *testing.T) {
 	at := fsm.Now()
-	rows := triedRows([]fsm.Event{{At: at, Phase: fsm.PhaseBuilding, Message: "entered building"},
+	rows := failedAttemptRows([]fsm.Event{{At: at, Phase: fsm.PhaseBuilding, Message: "entered building"},
 		{At: at, Phase: fsm.PhaseBuilding, Node: "n2", Message: "attempt 1 failed: no route to host"},
 		{At: at, Phase: fsm.PhaseBuilding, Node: "n2", Message: "attempt 2 of 5 follows"},
 		{At: at, Phase: fsm.PhaseBuilding, Node: "n2", Message: "attempt 2 failed: no route to host"}})

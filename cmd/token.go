@@ -39,21 +39,21 @@ func (t *tokenJoinCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.CreateJoinToken(ctx, fsm.Millis(t.ttl.Milliseconds()))
+	created, err := c.CreateJoinToken(ctx, fsm.Millis(t.ttl.Milliseconds()))
 	if err != nil {
 		return err
 	}
 	if t.app.json {
-		return t.app.printJSON(made)
+		return t.app.printJSON(created)
 	}
-	t.app.say("the token admits one node %s; on the new machine run:\n  kontiki join --node <name> --token-file <file with this token> <URL of any node>", untilWhen(made.ExpiresAt.Std(), time.Now(), t.ttl))
-	_, err = fmt.Fprintln(t.app.Out, made.Token)
+	t.app.say("the token is valid for joining one node %s; on the new machine run:\n  kontiki join --node <name> --token-file <file with this token> <URL of any node>", expiryText(created.ExpiresAt.Std(), time.Now(), t.ttl))
+	_, err = fmt.Fprintln(t.app.Out, created.Token)
 	return err
 }
 
-// untilWhen formats the expiry of a new token. The time comes from the issuing node's clock; if that differs from the
+// expiryText formats the expiry of a new token. The time comes from the issuing node's clock; if that differs from the
 // local clock, the lifetime and the skew are included.
-func untilWhen(expires, now time.Time, life time.Duration) string {
+func expiryText(expires, now time.Time, life time.Duration) string {
 	at := expires.Local().Format(time.DateTime)
 	ahead := expires.Add(-life).Sub(now).Round(time.Second)
 	if ahead.Abs() < time.Minute {
@@ -118,22 +118,22 @@ func (t *tokenCreateCmd) run(ctx context.Context, name string) error {
 		return err
 	}
 	t.in.Name = name
-	made, err := c.CreateToken(ctx, t.in)
+	created, err := c.CreateToken(ctx, t.in)
 	if err != nil {
 		return err
 	}
 	if t.app.json {
-		return t.app.printJSON(made)
+		return t.app.printJSON(created)
 	}
 	until := ""
 	switch {
 	case t.in.TTL != 0:
-		until = ", valid " + untilWhen(made.Token.ExpiresAt.Std(), time.Now(), t.in.TTL.Std())
-	case made.Token.ExpiresAt != 0:
-		until = ", valid until " + made.Token.ExpiresAt.Std().Local().Format(time.DateTime)
+		until = ", valid " + expiryText(created.Token.ExpiresAt.Std(), time.Now(), t.in.TTL.Std())
+	case created.Token.ExpiresAt != 0:
+		until = ", valid until " + created.Token.ExpiresAt.Std().Local().Format(time.DateTime)
 	}
-	t.app.say("created token %s (%s, role %s%s); it is shown only once:", made.Token.ID, made.Token.Name, roleText(made.Token), until)
-	_, err = fmt.Fprintln(t.app.Out, made.Secret)
+	t.app.say("created token %s (%s, role %s%s); it is shown only once:", created.Token.ID, created.Token.Name, roleText(created.Token), until)
+	_, err = fmt.Fprintln(t.app.Out, created.Secret)
 	return err
 }
 
@@ -143,23 +143,23 @@ func (t *tokenCreateCmd) onNode(ctx context.Context, name string) error {
 	if err != nil {
 		return configError(err)
 	}
-	made, secret, err := node.AdminToken(ctx, t.data, name)
+	created, secret, err := node.AdminToken(ctx, t.data, name)
 	if err != nil {
 		return err
 	}
-	found := initAnswer{Server: "https://" + reachable(id.APIAddr, id.Advertise), Token: secret, Fingerprint: id.Fingerprint}
+	found := initResult{Server: "https://" + reachable(id.APIAddr, id.Advertise), Token: secret, Fingerprint: id.Fingerprint}
 	if err := t.app.storeContexts(&found); err != nil {
 		return err
 	}
 	if t.app.json {
-		return t.app.printJSON(api.TokenCreated{Token: made, Secret: secret})
+		return t.app.printJSON(api.TokenCreated{Token: created, Secret: secret})
 	}
 	if files := found.stored(); len(files) > 0 {
 		t.app.say("stored in %s", strings.Join(files, ", "))
 	} else {
 		t.app.say("to use it: kontiki context set --server %s --ca %s --token-file -", found.Server, found.Fingerprint)
 	}
-	t.app.say("created token %s (%s, role %s); it is shown only once:", made.ID, made.Name, roleText(made))
+	t.app.say("created token %s (%s, role %s); it is shown only once:", created.ID, created.Name, roleText(created))
 	_, err = fmt.Fprintln(t.app.Out, secret)
 	return err
 }

@@ -61,7 +61,7 @@ func (u *usageCmd) run(ctx context.Context, project string) error {
 		}
 		fmt.Fprintln(u.app.Out)
 	}
-	slices.SortStableFunc(found.Containers, func(a, b api.ContainerUsage) int { return cmp.Compare(present(b.CPU), present(a.CPU)) })
+	slices.SortStableFunc(found.Containers, func(a, b api.ContainerUsage) int { return cmp.Compare(currentValue(b.CPU), currentValue(a.CPU)) })
 	rows := make([][]string, len(found.Containers))
 	for i, c := range found.Containers {
 		rows[i] = append([]string{c.Project, c.Node, c.Container[:min(len(c.Container), 12)]}, usageCells(c.CPU, c.Memory)...)
@@ -85,8 +85,8 @@ func usageCells(cpu, memory api.Measured) []string {
 	return []string{percent(cpu.Now), percent(cpu.Max), bytesOf(memory.Now), bytesOf(memory.Max), limit}
 }
 
-// present returns the current value, or -1 if it is unknown.
-func present(m api.Measured) float64 {
+// currentValue returns the current value, or -1 if it is unknown.
+func currentValue(m api.Measured) float64 {
 	if m.Now == nil {
 		return -1
 	}

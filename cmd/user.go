@@ -45,9 +45,9 @@ func passwordText(u fsm.User, now time.Time) string {
 	case u.PasswordAt != 0:
 		return "set"
 	case now.Before(u.InviteUntil.Std()):
-		return "link open"
+		return "invited"
 	}
-	return "link expired"
+	return "invitation expired"
 }
 
 // grantsText formats roles in the syntax of --role.
@@ -98,11 +98,11 @@ func (r *roleFlags) grants() ([]fsm.Grant, error) {
 }
 
 // showInvite prints the one-time link, and nothing else, to standard output.
-func showInvite(a *app, made api.Invited) error {
+func showInvite(a *app, created api.Invited) error {
 	if a.json {
-		return a.printJSON(made)
+		return a.printJSON(created)
 	}
-	a.say("send %s this one-time link to set a password. It is valid until %s and is shown only once:", made.User.Name, made.User.InviteUntil.Std().Local().Format(time.DateTime))
-	_, err := fmt.Fprintln(a.Out, made.Link)
+	a.say("send %s this one-time link to set a password. It is valid until %s and is shown only once:", created.User.Name, created.User.InviteUntil.Std().Local().Format(time.DateTime))
+	_, err := fmt.Fprintln(a.Out, created.Link)
 	return err
 }

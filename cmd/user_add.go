@@ -35,9 +35,9 @@ func (u *userAddCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.AddUser(ctx, api.UserAdd{Name: name, Grants: grants})
+	created, err := c.AddUser(ctx, api.UserAdd{Name: name, Grants: grants})
 	if err != nil {
 		return err
 	}
-	return showInvite(u.app, made)
+	return showInvite(u.app, created)
 }

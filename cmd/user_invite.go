@@ -19,9 +19,9 @@ func runUserInvite(ctx context.Context, a *app, name string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.InviteUser(ctx, name)
+	created, err := c.InviteUser(ctx, name)
 	if err != nil {
 		return err
 	}
-	return showInvite(a, made)
+	return showInvite(a, created)
 }

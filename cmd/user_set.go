@@ -36,13 +36,13 @@ func (u *userSetCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.SetUser(ctx, name, api.UserSet{Grants: grants})
+	created, err := c.SetUser(ctx, name, api.UserSet{Grants: grants})
 	if err != nil {
 		return err
 	}
 	if u.app.json {
-		return u.app.printJSON(made)
+		return u.app.printJSON(created)
 	}
-	u.app.say("%s now has: %s", made.Name, grantsText(made.Grants))
+	u.app.say("%s now has the roles: %s", created.Name, grantsText(created.Grants))
 	return nil
 }

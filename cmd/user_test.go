@@ -17,7 +17,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestRolesOfTheCommandLine(t *testing.T) {
+func TestRoleFlags(t *testing.T) {
 	g := func(role fsm.UserRole, projects ...string) fsm.Grant {
 		return fsm.Grant{Role: role, Projects: projects}
 	}
@@ -38,7 +38,7 @@ func TestRolesOfTheCommandLine(t *testing.T) {
 	}
 }
 
-func TestNamesOfLogins(t *testing.T) {
+func TestLoginName(t *testing.T) {
 	for host, end := range map[string]string{"": "", "Ann's--MacBook.local": "-ann-s-macbook", strings.Repeat("a", 39) + "-b": "-" + strings.Repeat("a", 39)} {
 		name := loginName(host, nil)
 		if err := fsm.CheckName("token", name); err != nil || !strings.HasSuffix(name, end) || len(name) != len("login-")+6+len(end) {
@@ -88,15 +88,15 @@ func (b browser) open(path string, fields url.Values) (at, body string) {
 	return res.Request.URL.RequestURI(), string(text)
 }
 
-func TestPeopleOnTheCommandLine(t *testing.T) {
+func TestUserCommands(t *testing.T) {
 	env, _ := devNode(t)
 	l := live{t, env}
-	out, said := l.run(ExitOK, "user", "add", "ann", "--role", "viewer", "--role", "deployer:shop")
+	out, messages := l.run(ExitOK, "user", "add", "ann", "--role", "viewer", "--role", "deployer:shop")
 	link, err := url.Parse(strings.TrimSpace(out))
-	if err != nil || !strings.HasPrefix(out, env["KONTIKI_SERVER"]+"/invite#") || !strings.Contains(said, "only once") {
-		t.Fatalf("it prints %s%s (%v)", out, said, err)
+	if err != nil || !strings.HasPrefix(out, env["KONTIKI_SERVER"]+"/invite#") || !strings.Contains(messages, "only once") {
+		t.Fatalf("it prints %s%s (%v)", out, messages, err)
 	}
-	l.has("user", "ann", "deployer:shop", "link open")
+	l.has("user", "ann", "deployer:shop", "invited")
 	l.run(ExitFailed, "user", "add", "ann", "--role", "viewer")
 	l.run(ExitUsage, "user", "add", "otto")
 	l.run(ExitNotFound, "user", "invite", "otto")
@@ -131,29 +131,29 @@ func TestPeopleOnTheCommandLine(t *testing.T) {
 // loginAndOut runs kontiki login and approves it in the browser.
 func loginAndOut(t *testing.T, l live, ann browser) {
 	t.Helper()
-	if _, said := l.run(ExitUsage, "logout"); !strings.Contains(said, "next: kontiki login") {
-		t.Errorf("without a login it says:\n%s", said)
+	if _, messages := l.run(ExitUsage, "logout"); !strings.Contains(messages, "next: kontiki login") {
+		t.Errorf("without a login it prints:\n%s", messages)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l.run(ExitOK, "context", "set", "--token", "kt_of_init")
-	if _, said := l.run(ExitUsage, "login", "--server", ann.base); !strings.Contains(said, "replaces the stored API token") {
-		t.Errorf("with another token stored it says:\n%s", said)
+	if _, messages := l.run(ExitUsage, "login", "--server", ann.base); !strings.Contains(messages, "replaces the stored API token") {
+		t.Errorf("with another token stored it prints:\n%s", messages)
 	}
 	if l.run(ExitUsage, "logout"); storedToken(t, l) != "kt_of_init" {
 		t.Error("logging out has forgotten another token")
 	}
 	opened, ended := make(chan string, 1), make(chan int, 1)
-	var out, said bytes.Buffer // read after the command exits
+	var out, messages bytes.Buffer // read after the command exits
 	go func() {
-		ended <- Execute(ctx, []string{"login", "--yes", "--server", ann.base}, Env{In: strings.NewReader(""), Out: &out, Err: &said, Getenv: func(k string) string { return l.env[k] },
+		ended <- Execute(ctx, []string{"login", "--yes", "--server", ann.base}, Env{In: strings.NewReader(""), Out: &out, Err: &messages, Getenv: func(k string) string { return l.env[k] },
 			Browse: func(address string) error { opened <- address; return nil }})
 	}()
 	var address string
 	select {
 	case address = <-opened:
 	case code := <-ended:
-		t.Fatalf("it ends with %d:\n%s", code, &said)
+		t.Fatalf("it exits with %d:\n%s", code, &messages)
 	}
 	path := strings.TrimPrefix(address, ann.base)
 	if at, _ := newBrowser(t, ann.base).open(path, nil); !strings.HasPrefix(at, "/sign-in?back=%2Flogin%3Fhash") {
@@ -165,12 +165,12 @@ func loginAndOut(t *testing.T, l live, ann browser) {
 		t.Fatal(err)
 	}
 	if at, body := ann.open("/login", url.Values{"hash": asked.Query()["hash"], "name": asked.Query()["name"]}); !strings.Contains(body, "is signed in") {
-		t.Fatalf("letting it in leads to %s with\n%s", at, body)
+		t.Fatalf("approving the login leads to %s with\n%s", at, body)
 	}
-	if code := <-ended; code != ExitOK || !strings.Contains(said.String(), "signed in as ann") {
-		t.Fatalf("it ends with %d:\n%s", code, &said)
+	if code := <-ended; code != ExitOK || !strings.Contains(messages.String(), "logged in as ann") {
+		t.Fatalf("it exits with %d:\n%s", code, &messages)
 	}
-	_, code, _ := strings.Cut(said.String(), "code: ")
+	_, code, _ := strings.Cut(messages.String(), "code: ")
 	if code, _, _ = strings.Cut(code, "\n"); len(code) != 9 || !strings.Contains(page, code) {
 		t.Errorf("the terminal shows the code %q, the browser\n%s", code, page)
 	}

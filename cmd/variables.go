@@ -50,7 +50,7 @@ func (a *app) warn(what string) { a.say("warning: %s", what) }
 func (a *app) addVariable(entry string, env map[string]string) error {
 	name, value, given := strings.Cut(entry, "=")
 	if fsm.CheckEnvName("", name) != nil {
-		return usage("write NAME=VALUE, or NAME: letters, digits, _ and ., beginning with a letter or _", "--env: this is not the name of an environment variable")
+		return usage("use NAME=VALUE or NAME; a name has letters, digits, _ and ., and starts with a letter or _", "--env: invalid variable name")
 	}
 	if !given {
 		if value = a.Getenv(name); value == "" {

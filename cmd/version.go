@@ -52,7 +52,7 @@ func (v *versionCmd) run(ctx context.Context) error {
 	case out.Server != nil:
 		rows = append(rows, []string{"node " + out.Server.Node, out.Server.Version, out.Server.Go})
 	case !v.client:
-		rows = append(rows, []string{"node", "not reached: " + out.Problem, ""})
+		rows = append(rows, []string{"node", "unreachable: " + out.Problem, ""})
 	}
 	return v.app.table(nil, rows)
 }

@@ -93,7 +93,7 @@ type volumeAcceptEmptyCmd struct {
 func newVolumeAcceptEmpty(a *app) *cobra.Command {
 	v := &volumeAcceptEmptyCmd{app: a}
 	c := &cobra.Command{
-		Use: "accept-empty <project>", Short: "Give up the data of missing volumes and start with empty ones", Args: cobra.ExactArgs(1),
+		Use: "accept-empty <project>", Short: "Accept the loss of missing volumes and start with empty ones", Args: cobra.ExactArgs(1),
 		Long: `Starts a project that is stopped by missing volumes, with empty ones in their place. Volumes that are not missing are unchanged.
 
 Later backups contain the empty volumes and eventually replace those that have the data. To keep the data, use kontiki volume restore.`,
@@ -118,7 +118,7 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, project string) error {
 		return err
 	}
 	for _, m := range missing {
-		v.app.say("- give up the data of volume %s on node %s", m.Name, m.Node)
+		v.app.say("- discard the data of volume %s on node %s", m.Name, m.Node)
 	}
 	if err := v.app.confirm(v.yes, fmt.Sprintf("Start %s without this data?", project)); err != nil {
 		return err

@@ -33,7 +33,7 @@ func newVolumeData(a *app) *cobra.Command {
 // seconds after it exits, so with confirmed it waits until the reader closes standard input to confirm that it has
 // everything.
 func packVolumes(a *app, folder string, confirmed bool) error {
-	out := &tally{w: a.Out}
+	out := &countingWriter{w: a.Out}
 	if err := volume.Pack(folder, out); err != nil || !confirmed {
 		return err
 	}
@@ -42,13 +42,13 @@ func packVolumes(a *app, folder string, confirmed bool) error {
 	return err
 }
 
-// tally counts the bytes written.
-type tally struct {
+// countingWriter counts the bytes written.
+type countingWriter struct {
 	w io.Writer
 	n int64
 }
 
-func (c *tally) Write(b []byte) (int, error) {
+func (c *countingWriter) Write(b []byte) (int, error) {
 	n, err := c.w.Write(b)
 	c.n += int64(n)
 	return n, err

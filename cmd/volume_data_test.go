@@ -16,17 +16,17 @@ func TestPackedVolumesAreConfirmed(t *testing.T) {
 		t.Fatal(err)
 	}
 	in, confirm := io.Pipe()
-	said, problems := io.Pipe()
+	messages, problems := io.Pipe()
 	var out bytes.Buffer
 	ended := make(chan error, 1)
 	go func() { ended <- packVolumes(&app{Env: Env{In: in, Out: &out, Err: problems}}, dir, true) }()
 	var size int
-	if _, err := fmt.Fscanln(said, &size); err != nil || size == 0 || size != out.Len() {
-		t.Errorf("it says %d of %d bytes: %v", size, out.Len(), err)
+	if _, err := fmt.Fscanln(messages, &size); err != nil || size == 0 || size != out.Len() {
+		t.Errorf("it prints %d of %d bytes: %v", size, out.Len(), err)
 	}
 	select {
 	case err := <-ended:
-		t.Errorf("it ends before all was taken: %v", err)
+		t.Errorf("it exits before the reader has confirmed: %v", err)
 	default:
 	}
 	if err := confirm.Close(); err != nil {

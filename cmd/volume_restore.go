@@ -2,12 +2,8 @@ package cmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,62 +82,31 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 	if err != nil {
 		return err
 	}
-	read := func(visitor backup.Visitor) (backup.Manifest, error) {
-		f, err := os.Open(file)
-		if err != nil {
-			return backup.Manifest{}, errs.New(errs.Invalid, "read the backup: %w", err).WithHint("specify a file that kontiki backup created")
-		}
-		defer f.Close()
-		return backup.Read(f, with, visitor)
-	}
-	m, err := read(backup.Visitor{})
+	m, err := backup.ReadFile(file, with, backup.Visitor{})
 	if err != nil {
 		return configError(err)
 	}
 	sources := map[string]backup.VolumeData{} // by the node on which volumes are missing
 	for _, lost := range missing {
-		data, err := v.source(m, project, lost)
+		data, err := m.DataFor(project, lost.Name, lost.Node, v.from)
 		if err != nil {
-			return err
+			return configError(err)
 		}
 		sources[lost.Node] = data
-		v.app.say("+ restore volume %s of node %s to its state of %s (cluster %s, node %s)", lost.Name, lost.Node, m.CreatedAt.Std().UTC().Format(time.RFC3339), m.Cluster, data.Node)
+		v.app.say("+ restore volume %s of node %s from the backup of %s (cluster %s, node %s)", lost.Name, lost.Node, m.CreatedAt.Std().UTC().Format(time.RFC3339), m.Cluster, data.Node)
 	}
 	if err := v.app.confirm(v.yes, fmt.Sprintf("Restore these volumes of %s?", project)); err != nil {
 		return err
 	}
 	for node, data := range sources {
-		content := &backupData{read: read, data: data}
+		content := backup.NewVolumeReader(file, with, data)
 		_, err := c.RestoreVolumes(ctx, project, api.VolumeSelector{Name: v.which.Name, Node: node}, content, data.Size)
-		content.stop()
+		content.Stop()
 		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// source chooses the data for a missing volume: that of the same node, or the only copy in the backup.
-func (v *volumeRestoreCmd) source(m backup.Manifest, project string, lost api.Volume) (backup.VolumeData, error) {
-	var copies []backup.VolumeData
-	var nodes []string
-	for _, d := range m.Data {
-		if d.Project != project || !slices.Contains(d.Names, lost.Name) || v.from != "" && d.Node != v.from {
-			continue
-		}
-		if d.Node == lost.Node {
-			return d, nil
-		}
-		copies, nodes = append(copies, d), append(nodes, d.Node)
-	}
-	switch len(copies) {
-	case 0:
-		return backup.VolumeData{}, errs.New(errs.NotFound, "the backup has no matching data for volume %q of project %q", lost.Name, project).
-			WithHint("use a backup that was made with --volumes before the volume went missing, or select other volumes with --volume")
-	case 1:
-		return copies[0], nil
-	}
-	return backup.VolumeData{}, usage("choose one with --from", "the backup has volume %q of the nodes %s, but not of %s", lost.Name, strings.Join(nodes, ", "), lost.Node)
 }
 
 // restoreWait is how long the command waits for a node to write or verify the data.
@@ -159,7 +124,7 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 		if v.to != "" {
 			which.Node = v.to
 		}
-		left, _ := missingVolumes(project, volumes, which) // none is the goal
+		left, _ := missingVolumes(project, volumes, which) // the error means that none is missing
 		left = slices.DeleteFunc(left, func(m api.Volume) bool { return !m.Needed })
 		blocked := slices.ContainsFunc(volumes.Items, func(m api.Volume) bool { return m.Needed && m.Status == api.VolumeMissing })
 		if len(left) > 0 && !blocked && time.Now().Before(deadline) {
@@ -176,47 +141,5 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 				WithHint("see the node's attempts with: kontiki repairs --project %s", project)
 		}
 		return nil
-	}
-}
-
-// backupData streams one part of an encrypted backup, so that no decrypted copy is written to disk. It can only seek to the start.
-type backupData struct {
-	read func(backup.Visitor) (backup.Manifest, error)
-	data backup.VolumeData
-	pipe *io.PipeReader
-	done chan struct{}
-}
-
-var errPartRead = errors.New("the part has been read")
-
-func (b *backupData) Read(p []byte) (int, error) { return b.pipe.Read(p) }
-
-func (b *backupData) Seek(offset int64, whence int) (int64, error) {
-	if offset != 0 || whence != io.SeekStart {
-		return 0, errors.ErrUnsupported
-	}
-	b.stop()
-	r, w := io.Pipe()
-	done := make(chan struct{})
-	b.pipe, b.done = r, done
-	go func() {
-		defer close(done)
-		_, err := b.read(backup.Visitor{Data: func(d backup.VolumeData, content io.Reader) error {
-			if d.Digest != b.data.Digest {
-				return nil
-			}
-			_, err := io.Copy(w, content)
-			w.CloseWithError(err)
-			return errPartRead
-		}})
-		w.CloseWithError(err) // no effect once the part has been read
-	}()
-	return 0, nil
-}
-
-func (b *backupData) stop() {
-	if b.pipe != nil {
-		b.pipe.CloseWithError(errPartRead)
-		<-b.done
 	}
 }

@@ -72,20 +72,20 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.SetHook(command.Context(), project, w.in)
+	created, err := c.SetHook(command.Context(), project, w.in)
 	if err != nil {
 		return err
 	}
 	if w.app.json {
-		return w.app.printJSON(made)
+		return w.app.printJSON(created)
 	}
-	url := "https://<a node, or the load balancer>" + made.Path +
-		"\n    git servers do not trust a node's certificate: set api_domain, see kontiki webhook set --help, or switch verification off there"
+	url := "https://<a node, or the load balancer>" + created.Path +
+		"\n    git servers do not trust a node's certificate: set api_domain, see kontiki webhook set --help, or disable certificate verification on the git server"
 	if settings.APIDomain != "" {
-		url = hookURL(made.Path, settings)
+		url = hookURL(created.Path, settings)
 	}
 	w.app.say("add this webhook to the git server, for push events, with the content type application/json:\n  URL: %s\n  secret, shown only once:", url)
-	_, err = fmt.Fprintln(w.app.Out, made.Secret)
+	_, err = fmt.Fprintln(w.app.Out, created.Secret)
 	return err
 }
 

@@ -33,7 +33,7 @@ func TestSystemTroubleshootingDataLoss(t *testing.T) {
 	leader := c.leader(t)
 	wrong := c.others(leader)[0]
 	right := c.others(wrong)
-	here := []string{"n1, n3 against n2", fmt.Sprintf("%s, %s against %s", right[0].name, right[1].name, wrong.name), "node n2", "node " + wrong.name}
+	here := []string{"n1, n3 versus n2", fmt.Sprintf("%s, %s versus %s", right[0].name, right[1].name, wrong.name), "node n2", "node " + wrong.name}
 	leader.arm(t, mends) // delays the repair until the operator's commands have run
 	c.mislead(t, wrong, "before")
 	c.runbook(t, "One node differs", here...)

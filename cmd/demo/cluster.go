@@ -15,13 +15,13 @@ import (
 )
 
 // startCluster creates a cluster on the first node and joins the other two.
-func (s *show) startCluster(ctx context.Context) error {
-	for i := range s.editions {
-		e, err := newEdition(s.dir, []string{"first", "second"}[i])
+func (s *demoRun) startCluster(ctx context.Context) error {
+	for i := range s.versions {
+		e, err := newVersion(s.dir, []string{"first", "second"}[i])
 		if err != nil {
 			return err
 		}
-		s.editions[i] = e
+		s.versions[i] = e
 	}
 	for i := range firstNodes {
 		p, err := newProcess(s.dir, fmt.Sprintf("n%d", i+1), s.cfg.Engine)
@@ -38,13 +38,13 @@ func (s *show) startCluster(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.tell("node %s runs as process %d: API %s, ingress %s", p.name, p.cmd.Process.Pid, p.api, p.ingress)
+		s.progress("node %s runs as process %d: API %s, ingress %s", p.name, p.cmd.Process.Pid, p.api, p.ingress)
 	}
 	return s.awaitVoters(ctx)
 }
 
 // awaitVoters waits until every node is a voter.
-func (s *show) awaitVoters(ctx context.Context) error {
+func (s *demoRun) awaitVoters(ctx context.Context) error {
 	c, err := s.client(s.nodes...)
 	if err != nil {
 		return err
@@ -60,12 +60,12 @@ func (s *show) awaitVoters(ctx context.Context) error {
 		if err != nil || voters != len(s.nodes) {
 			return false, err
 		}
-		s.tell("cluster %s: %d voting nodes, leader %s in term %d", status.ID, voters, status.Leader, status.Term)
+		s.progress("cluster %s: %d voting nodes, leader %s in term %d", status.ID, voters, status.Leader, status.Term)
 		return true, nil
 	})
 }
 
-func (s *show) initFirst(ctx context.Context, p *process) error {
+func (s *demoRun) initFirst(ctx context.Context, p *process) error {
 	out, err := p.run(ctx, "", append([]string{"init", "--json", "--no-context"}, p.addressFlags()...)...)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *show) initFirst(ctx context.Context, p *process) error {
 	return s.startNode(ctx, p)
 }
 
-func (s *show) joinNext(ctx context.Context, p *process) error {
+func (s *demoRun) joinNext(ctx context.Context, p *process) error {
 	c, err := s.client(s.nodes[0])
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (s *show) joinNext(ctx context.Context, p *process) error {
 }
 
 // startNode starts a node's process and waits until it is ready.
-func (s *show) startNode(ctx context.Context, p *process) error {
+func (s *demoRun) startNode(ctx context.Context, p *process) error {
 	c, err := s.client(p)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (s *show) startNode(ctx context.Context, p *process) error {
 }
 
 // leader returns the leader's process, the followers and the term.
-func (s *show) leader(ctx context.Context) (leader *process, followers []*process, term uint64, err error) {
+func (s *demoRun) leader(ctx context.Context) (leader *process, followers []*process, term uint64, err error) {
 	c, err := s.client(s.nodes...)
 	if err != nil {
 		return nil, nil, 0, err
@@ -129,8 +129,8 @@ func (s *show) leader(ctx context.Context) (leader *process, followers []*proces
 	return leader, followers, status.Term, nil
 }
 
-// upload deploys an edition through a node.
-func (s *show) upload(ctx context.Context, through *process, e edition) (fsm.Deployment, error) {
+// upload deploys a version through a node.
+func (s *demoRun) upload(ctx context.Context, through *process, e version) (fsm.Deployment, error) {
 	c, err := s.client(through)
 	if err != nil {
 		return fsm.Deployment{}, err
@@ -143,19 +143,19 @@ func (s *show) upload(ctx context.Context, through *process, e edition) (fsm.Dep
 	how := client.How{Create: true, Label: e.name, Replicas: firstNodes}
 	made, err := c.Deploy(ctx, client.DeployRequest{Project: siteProject, Archive: archive, How: how})
 	if err != nil {
-		return made, fmt.Errorf("deploy the %s edition: %w", e.name, err)
+		return made, fmt.Errorf("deploy the %s version: %w", e.name, err)
 	}
-	s.tell("uploaded the %s edition (%d files) through follower %s: deployment %s", e.name, len(e.files), through.name, made.ID)
+	s.progress("uploaded the %s version (%d files) through follower %s: deployment %s", e.name, len(e.files), through.name, made.ID)
 	return made, nil
 }
 
 // follow prints a deployment's events until it ends, and returns an error unless it went live. It calls seen with each
 // event first.
-func (s *show) follow(ctx context.Context, c *client.Client, id string, seen func(api.Event)) (fsm.Deployment, error) {
+func (s *demoRun) follow(ctx context.Context, c *client.Client, id string, seen func(api.Event)) (fsm.Deployment, error) {
 	err := c.Follow(ctx, id, 0, func(e api.Event) error {
 		seen(e)
 		if line := e.Event; e.Type == api.EventLine && line != nil {
-			s.tell("  %3d %%  %-17s %-3s %s (term %d)", line.Progress, line.Phase, line.Node, line.Message, line.Term)
+			s.progress("  %3d %%  %-17s %-3s %s (term %d)", line.Progress, line.Phase, line.Node, line.Message, line.Term)
 		}
 		return nil
 	})
@@ -169,13 +169,13 @@ func (s *show) follow(ctx context.Context, c *client.Client, id string, seen fun
 	return d, err
 }
 
-// deployFirst deploys the first edition and starts the probe.
-func (s *show) deployFirst(ctx context.Context) error {
+// deployFirst deploys the first version and starts the probe.
+func (s *demoRun) deployFirst(ctx context.Context) error {
 	_, followers, _, err := s.leader(ctx)
 	if err != nil {
 		return err
 	}
-	made, err := s.upload(ctx, followers[0], s.editions[0])
+	made, err := s.upload(ctx, followers[0], s.versions[0])
 	if err != nil {
 		return err
 	}
@@ -190,27 +190,27 @@ func (s *show) deployFirst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.probe = newProbe(plan.Host, s.nodes, s.editions)
+	s.probe = newProbe(plan.Host, s.nodes, s.versions)
 	for _, n := range s.nodes {
-		if err := s.serves(ctx, n, s.editions[0]); err != nil {
+		if err := s.awaitServing(ctx, n, s.versions[0]); err != nil {
 			return err
 		}
 	}
 	s.probe.start()
-	s.tell("it is live on all nodes; sending about %d requests/s from now on", int(probeWorkers/probePause.Seconds()))
+	s.progress("it is live on all nodes; sending about %d requests/s from now on", int(probeWorkers/probePause.Seconds()))
 	return nil
 }
 
-// serves waits until a node serves an edition's home page from its own copy.
-func (s *show) serves(ctx context.Context, n *process, e edition) error {
-	return client.Await(ctx, fmt.Sprintf("node %s to serve the %s edition", n.name, e.name), func(context.Context) (bool, error) {
-		a, err := s.probe.ask(n.ingress, "/")
+// awaitServing waits until a node serves a version's home page from its own copy.
+func (s *demoRun) awaitServing(ctx context.Context, n *process, e version) error {
+	return client.Await(ctx, fmt.Sprintf("node %s to serve the %s version", n.name, e.name), func(context.Context) (bool, error) {
+		a, err := s.probe.get(n.ingress, "/")
 		return err == nil && a.by == n.name && bytes.Equal(a.body, e.pages["/"]), err
 	})
 }
 
-// redeploy deploys the second edition, kills the leader partway through and waits for the deployment to finish.
-func (s *show) redeploy(ctx context.Context) error {
+// redeploy deploys the second version, kills the leader partway through and waits for the deployment to finish.
+func (s *demoRun) redeploy(ctx context.Context) error {
 	_, followers, _, err := s.leader(ctx)
 	if err != nil {
 		return err
@@ -219,7 +219,7 @@ func (s *show) redeploy(ctx context.Context) error {
 	if err := client.Await(ctx, "the first responses", func(context.Context) (bool, error) { return s.probe.made.Load() >= 300, nil }); err != nil {
 		return err
 	}
-	made, err := s.upload(ctx, followers[0], s.editions[1])
+	made, err := s.upload(ctx, followers[0], s.versions[1])
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (s *show) redeploy(ctx context.Context) error {
 	}
 	var failover error
 	_, err = s.follow(ctx, c, made.ID, func(e api.Event) {
-		if s.result.leader == nil && inTheMiddle(e) {
+		if s.result.leader == nil && inSlowPhase(e) {
 			failover = s.killLeader(ctx, e.Phase)
 		}
 	})
@@ -240,13 +240,13 @@ func (s *show) redeploy(ctx context.Context) error {
 	return err
 }
 
-// inTheMiddle reports whether a deployment is running one of its slow phases.
-func inTheMiddle(e api.Event) bool {
+// inSlowPhase reports whether a deployment is running one of its slow phases.
+func inSlowPhase(e api.Event) bool {
 	return e.Status == fsm.StatusRunning && (e.Phase == fsm.PhaseBuilding || e.Phase == fsm.PhaseCopyingFiles)
 }
 
 // killLeader kills the leader and measures the time until the others acknowledge a write.
-func (s *show) killLeader(ctx context.Context, phase fsm.Phase) error {
+func (s *demoRun) killLeader(ctx context.Context, phase fsm.Phase) error {
 	leader, others, term, err := s.leader(ctx)
 	if err != nil {
 		return err
@@ -261,7 +261,7 @@ func (s *show) killLeader(ctx context.Context, phase fsm.Phase) error {
 	}
 	s.result.leader, s.result.term = leader, term
 	s.result.killedIn = phase
-	s.tell("SIGKILL for the leader %s in phase %s", leader.name, phase)
+	s.progress("SIGKILL for the leader %s in phase %s", leader.name, phase)
 	_, err = survivors.UpdateProject(ctx, siteProject, api.ProjectUpdate{Metadata: map[string]string{"demo": "failover"}})
 	if err != nil {
 		return fmt.Errorf("write after killing the leader: %w", err)
@@ -271,13 +271,13 @@ func (s *show) killLeader(ctx context.Context, phase fsm.Phase) error {
 	if err != nil {
 		return err
 	}
-	s.tell("%s leads in term %d; a write was acknowledged %.2f s after the kill", status.Leader, status.Term, s.result.failover.Seconds())
+	s.progress("%s is the leader in term %d; a write was acknowledged %.2f s after the kill", status.Leader, status.Term, s.result.failover.Seconds())
 	return nil
 }
 
-// bringBack restarts the killed node and waits for it to catch up.
-func (s *show) bringBack(ctx context.Context) error {
-	s.tell("deployment %s is active; restarting %s", s.result.deployment, s.result.leader.name)
+// restartKilled restarts the killed node and waits for it to catch up.
+func (s *demoRun) restartKilled(ctx context.Context) error {
+	s.progress("deployment %s is live; restarting %s", s.result.deployment, s.result.leader.name)
 	at := time.Now()
 	if err := s.startNode(ctx, s.result.leader); err != nil {
 		return err
@@ -290,11 +290,11 @@ func (s *show) bringBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.tell("%s is back and has applied the log up to index %d of %d", s.result.leader.name, status.Applied, status.Commit)
-	if err := s.serves(ctx, s.result.leader, s.editions[1]); err != nil {
+	s.progress("%s is back and has applied the log up to index %d of %d", s.result.leader.name, status.Applied, status.Commit)
+	if err := s.awaitServing(ctx, s.result.leader, s.versions[1]); err != nil {
 		return err
 	}
 	s.result.catchUp = time.Since(at)
-	s.tell("%s serves the second edition from its own disk, %.2f s after its start", s.result.leader.name, s.result.catchUp.Seconds())
+	s.progress("%s serves the second version from its own disk, %.2f s after its start", s.result.leader.name, s.result.catchUp.Seconds())
 	return nil
 }

@@ -20,19 +20,19 @@ const (
 	imageProject = "ferry"  // deployed from the resulting image
 )
 
-// harbour is the state of the container stage. It is empty without a Docker engine.
-type harbour struct {
-	node  *process // with the engine
-	page  edition  // what the containers serve
-	probe *probe   // of imageProject, through every node
+// containerStage is the state of the container stage. It is empty without a Docker engine.
+type containerStage struct {
+	node  *process // the node with the Docker engine
+	page  version  // what the containers serve
+	probe *probe   // requests imageProject through every node
 	built fsm.Deployment
 	image []fsm.Deployment // the first deployment, the second, and the rollback
 }
 
 // containers joins a node with a Docker engine and runs containers on it, if an engine is available.
-func (s *show) containers(ctx context.Context) error {
+func (s *demoRun) containers(ctx context.Context) error {
 	if err := s.cfg.Usable(ctx); err != nil {
-		s.tell("continuing without containers: %s", errs.From(err).Message)
+		s.progress("continuing without containers: %s", errs.From(err).Message)
 		return nil
 	}
 	for _, act := range []func(context.Context) error{s.addPeer, s.buildService, s.deployImage, s.replaceImage, s.rollBack} {
@@ -44,18 +44,18 @@ func (s *show) containers(ctx context.Context) error {
 }
 
 // addPeer joins a fourth node to the running cluster.
-func (s *show) addPeer(ctx context.Context) error {
+func (s *demoRun) addPeer(ctx context.Context) error {
 	p, err := newProcess(s.dir, fmt.Sprintf("n%d", len(s.nodes)+1), "docker")
 	if err != nil {
 		return err
 	}
 	p.postgres = s.postgres.dsn
-	s.tell("found a Docker engine: node %s joins the running cluster with it", p.name)
+	s.progress("found a Docker engine: node %s joins the running cluster with it", p.name)
 	if err := s.joinNext(ctx, p); err != nil {
 		return err
 	}
-	s.nodes, s.harbour.node = append(s.nodes, p), p
-	s.tell("node %s runs as process %d: API %s, ingress %s", p.name, p.cmd.Process.Pid, p.api, p.ingress)
+	s.nodes, s.containerStage.node = append(s.nodes, p), p
+	s.progress("node %s runs as process %d: API %s, ingress %s", p.name, p.cmd.Process.Pid, p.api, p.ingress)
 	return s.awaitVoters(ctx)
 }
 
@@ -66,12 +66,12 @@ func quickHealth() *api.HealthSpec {
 }
 
 // buildService uploads a folder with a Dockerfile and follows it until its container serves.
-func (s *show) buildService(ctx context.Context) error {
+func (s *demoRun) buildService(ctx context.Context) error {
 	page, err := writeService(filepath.Join(s.dir, "service"))
 	if err != nil {
 		return err
 	}
-	s.harbour.page = page
+	s.containerStage.page = page
 	_, followers, _, err := s.leader(ctx)
 	if err != nil {
 		return err
@@ -90,63 +90,63 @@ func (s *show) buildService(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("deploy the Dockerfile: %w", err)
 	}
-	s.tell("uploaded a folder with a Dockerfile through follower %s: project %s, deployment %s", followers[0].name, builtProject, made.ID)
-	if s.harbour.built, err = s.follow(ctx, c, made.ID, func(api.Event) {}); err != nil {
+	s.progress("uploaded a folder with a Dockerfile through follower %s: project %s, deployment %s", followers[0].name, builtProject, made.ID)
+	if s.containerStage.built, err = s.follow(ctx, c, made.ID, func(api.Event) {}); err != nil {
 		return err
 	}
-	s.tell("built on %s: image %.19s…", s.harbour.node.name, s.harbour.built.Artifact.Image.ID)
-	return s.reached(ctx, c, s.harbour.built)
+	s.progress("built on %s: image %.19s…", s.containerStage.node.name, s.containerStage.built.Artifact.Image.ID)
+	return s.awaitReachable(ctx, c, s.containerStage.built)
 }
 
-// reached waits until every node's ingress serves the page from the deployment's container.
-func (s *show) reached(ctx context.Context, c *client.Client, d fsm.Deployment) error {
+// awaitReachable waits until every node's ingress serves the page from the deployment's container.
+func (s *demoRun) awaitReachable(ctx context.Context, c *client.Client, d fsm.Deployment) error {
 	plan, err := c.Plan(ctx, d.Project, client.PlanRequest{})
 	if err != nil {
 		return err
 	}
-	p := newProbe(plan.Host, s.nodes, [2]edition{s.harbour.page, s.harbour.page})
+	p := newProbe(plan.Host, s.nodes, [2]version{s.containerStage.page, s.containerStage.page})
 	defer p.stop()
 	for _, n := range s.nodes {
-		err := client.Await(ctx, fmt.Sprintf("%s to answer through node %s", d.Project, n.name), func(context.Context) (bool, error) {
-			a, err := p.ask(n.ingress, "/")
-			return err == nil && a.by == s.harbour.node.name && a.release == d.ID && bytes.Equal(a.body, s.harbour.page.pages["/"]), err
+		err := client.Await(ctx, fmt.Sprintf("%s to respond through node %s", d.Project, n.name), func(context.Context) (bool, error) {
+			a, err := p.get(n.ingress, "/")
+			return err == nil && a.by == s.containerStage.node.name && a.release == d.ID && bytes.Equal(a.body, s.containerStage.page.pages["/"]), err
 		})
 		if err != nil {
 			return err
 		}
 	}
-	s.tell("#%d of %s runs on %s and is reachable through each of %d nodes", d.Number, d.Project, s.harbour.node.name, len(s.nodes))
+	s.progress("#%d of %s runs on %s and is reachable through each of %d nodes", d.Number, d.Project, s.containerStage.node.name, len(s.nodes))
 	return nil
 }
 
 // runImage deploys the built image with the given GREETING variable, and waits until it is live.
-func (s *show) runImage(ctx context.Context, label, greeting string) error {
+func (s *demoRun) runImage(ctx context.Context, label, greeting string) error {
 	c, err := s.client(s.nodes...)
 	if err != nil {
 		return err
 	}
 	made, err := c.DeploySource(ctx, imageProject, api.Deploy{Create: true, Label: label, Complete: true,
-		Image: &fsm.Image{Reference: s.harbour.built.Artifact.Image.ID, Pull: fsm.PullNever},
+		Image: &fsm.Image{Reference: s.containerStage.built.Artifact.Image.ID, Pull: fsm.PullNever},
 		Spec:  api.Spec{Health: quickHealth(), Env: map[string]string{"GREETING": greeting}}})
 	if err != nil {
 		return fmt.Errorf("deploy the image: %w", err)
 	}
-	s.tell("the image is deployed as project %s, with GREETING=%s: deployment %s", imageProject, greeting, made.ID)
-	return s.land(ctx, c, made)
+	s.progress("the image is deployed as project %s, with GREETING=%s: deployment %s", imageProject, greeting, made.ID)
+	return s.awaitLive(ctx, c, made)
 }
 
-// land follows a deployment of the image until every node routes to it.
-func (s *show) land(ctx context.Context, c *client.Client, made fsm.Deployment) error {
+// awaitLive follows a deployment of the image until every node routes to it.
+func (s *demoRun) awaitLive(ctx context.Context, c *client.Client, made fsm.Deployment) error {
 	end, err := s.follow(ctx, c, made.ID, func(api.Event) {})
 	if err != nil {
 		return err
 	}
-	s.harbour.image = append(s.harbour.image, end)
-	return s.reached(ctx, c, end)
+	s.containerStage.image = append(s.containerStage.image, end)
+	return s.awaitReachable(ctx, c, end)
 }
 
 // deployImage deploys the image and starts its probe.
-func (s *show) deployImage(ctx context.Context) error {
+func (s *demoRun) deployImage(ctx context.Context) error {
 	if err := s.runImage(ctx, "first", "ahoy"); err != nil {
 		return err
 	}
@@ -158,22 +158,22 @@ func (s *show) deployImage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.harbour.probe = newProbe(plan.Host, s.nodes, [2]edition{s.harbour.page, s.harbour.page})
-	s.harbour.probe.start()
-	s.tell("sending requests for %s to all nodes, at the same rate as for the site", imageProject)
-	return s.awaitAnswers(ctx)
+	s.containerStage.probe = newProbe(plan.Host, s.nodes, [2]version{s.containerStage.page, s.containerStage.page})
+	s.containerStage.probe.start()
+	s.progress("sending requests for %s to all nodes, at the same rate as for the site", imageProject)
+	return s.awaitResponses(ctx)
 }
 
 // replaceImage redeploys the image with different variables.
-func (s *show) replaceImage(ctx context.Context) error {
+func (s *demoRun) replaceImage(ctx context.Context) error {
 	if err := s.runImage(ctx, "second", "land-ho"); err != nil {
 		return err
 	}
-	return s.awaitAnswers(ctx)
+	return s.awaitResponses(ctx)
 }
 
 // rollBack rolls back to the first deployment of the image.
-func (s *show) rollBack(ctx context.Context) error {
+func (s *demoRun) rollBack(ctx context.Context) error {
 	c, err := s.client(s.nodes...)
 	if err != nil {
 		return err
@@ -182,26 +182,26 @@ func (s *show) rollBack(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("roll back: %w", err)
 	}
-	s.tell("rolling %s back to #%d: deployment %s", imageProject, s.harbour.image[0].Number, made.ID)
-	if err := s.land(ctx, c, made); err != nil {
+	s.progress("rolling %s back to #%d: deployment %s", imageProject, s.containerStage.image[0].Number, made.ID)
+	if err := s.awaitLive(ctx, c, made); err != nil {
 		return err
 	}
-	return s.awaitAnswers(ctx)
+	return s.awaitResponses(ctx)
 }
 
-// awaitAnswers waits until the newest deployment of the image has served some requests, so that it appears in the
+// awaitResponses waits until the newest deployment of the image has served some requests, so that it appears in the
 // results.
-func (s *show) awaitAnswers(ctx context.Context) error {
-	newest := s.harbour.image[len(s.harbour.image)-1]
+func (s *demoRun) awaitResponses(ctx context.Context) error {
+	newest := s.containerStage.image[len(s.containerStage.image)-1]
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	return client.Await(ctx, "responses from #"+fmt.Sprint(newest.Number), func(context.Context) (bool, error) {
-		return s.harbour.probe.answered(newest.ID) >= 100, nil
+		return s.containerStage.probe.responsesFrom(newest.ID) >= 100, nil
 	})
 }
 
 // deployments returns the stage's deployments in their final state.
-func (h *harbour) deployments() []fsm.Deployment {
+func (h *containerStage) deployments() []fsm.Deployment {
 	if h.node == nil {
 		return nil
 	}
@@ -209,7 +209,7 @@ func (h *harbour) deployments() []fsm.Deployment {
 }
 
 // problems returns the stage's failed checks.
-func (h *harbour) problems() []string {
+func (h *containerStage) problems() []string {
 	if h.node == nil {
 		return nil
 	}
@@ -222,13 +222,13 @@ func (h *harbour) problems() []string {
 }
 
 // rows returns the stage's rows in the results table.
-func (h *harbour) rows() [][]string {
+func (h *containerStage) rows() [][]string {
 	if h.node == nil {
 		return nil
 	}
-	var answers []string
+	var responses []string
 	for _, d := range h.image {
-		answers = append(answers, fmt.Sprintf("%d from #%d", h.probe.answered(d.ID), d.Number))
+		responses = append(responses, fmt.Sprintf("%d from #%d", h.probe.responsesFrom(d.ID), d.Number))
 	}
-	return [][]string{{"containers", strings.Join(answers, ", ") + ", a rollback to #" + fmt.Sprint(h.image[0].Number)}}
+	return [][]string{{"containers", strings.Join(responses, ", ") + ", a rollback to #" + fmt.Sprint(h.image[0].Number)}}
 }

@@ -24,63 +24,63 @@ const (
 
 // Config configures a demo run.
 type Config struct {
-	Engine string                           // what serves the site: embedded, docker or auto
-	Keep   bool                             // leave the cluster running
-	Say    func(format string, args ...any) // prints progress
-	Report func(Report) error               // receives the results before they are checked
-	Usable func(ctx context.Context) error  // returns an error if containers cannot run here
+	Engine   string                           // what serves the site: embedded, docker or auto
+	Keep     bool                             // leave the cluster running
+	Progress func(format string, args ...any) // prints progress
+	Report   func(Report) error               // receives the results before they are checked
+	Usable   func(ctx context.Context) error  // returns an error if containers cannot run here
 }
 
 // Run runs the demo. With cfg.Keep it returns how to reach the running cluster. After an error everything is cleaned
 // up.
-func Run(ctx context.Context, cfg Config) (*Left, error) {
+func Run(ctx context.Context, cfg Config) (*Kept, error) {
 	dir, err := os.MkdirTemp("", "kontiki-demo-")
 	if err != nil {
 		return nil, fmt.Errorf("create temporary directory: %w", err)
 	}
-	s := &show{cfg: cfg, dir: dir, started: time.Now()}
+	s := &demoRun{cfg: cfg, dir: dir, started: time.Now()}
 	if err := s.run(ctx); err != nil || !cfg.Keep {
 		s.end(err)
 		return nil, err
 	}
-	return s.left(), nil
+	return s.kept(), nil
 }
 
-// show is one run of the demo.
-type show struct {
-	cfg       Config
-	dir       string
-	started   time.Time
-	nodes     []*process // three, and the one with the Docker engine
-	token, ca string
-	editions  [2]edition
-	probe     *probe // of the site
-	harbour   harbour
-	secure    secure
-	postgres  postgres
-	result    result
-	silent    bool // the demo ran to completion, so do not print the nodes' logs
+// demoRun is one run of the demo.
+type demoRun struct {
+	cfg            Config
+	dir            string
+	started        time.Time
+	nodes          []*process // three, and the one with the Docker engine
+	token, ca      string
+	versions       [2]version
+	probe          *probe // for the site
+	containerStage containerStage
+	secure         secure
+	postgres       postgres
+	result         result
+	silent         bool // the demo ran to completion, so do not print the nodes' logs
 }
 
-func (s *show) run(ctx context.Context) error {
+func (s *demoRun) run(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, runLimit)
 	defer cancel()
-	for _, act := range []func(context.Context) error{s.startMirror, s.startCluster, s.deployFirst, s.redeploy, s.bringBack, s.askMirror, s.containers, s.serveDomain, s.verify} {
+	for _, act := range []func(context.Context) error{s.startMirror, s.startCluster, s.deployFirst, s.redeploy, s.restartKilled, s.checkMirror, s.containers, s.serveDomain, s.verify} {
 		if err := act(ctx); err != nil {
 			return err
 		}
 	}
 	s.silent = true
-	return s.judge()
+	return s.checkResults()
 }
 
-// tell prints a progress message with the elapsed time.
-func (s *show) tell(format string, args ...any) {
-	s.cfg.Say("%6.2fs  %s", time.Since(s.started).Seconds(), fmt.Sprintf(format, args...))
+// progress prints a progress message with the elapsed time.
+func (s *demoRun) progress(format string, args ...any) {
+	s.cfg.Progress("%6.2fs  %s", time.Since(s.started).Seconds(), fmt.Sprintf(format, args...))
 }
 
 // end stops the demo's processes and removes its files. After a failure it prints the nodes' last log lines.
-func (s *show) end(failure error) {
+func (s *demoRun) end(failure error) {
 	for _, p := range s.probes() {
 		p.stop()
 	}
@@ -89,25 +89,25 @@ func (s *show) end(failure error) {
 		p.end()
 	}
 	if err := s.secure.end(); err != nil {
-		s.cfg.Say("the test authority's DNS server: %v", err)
+		s.cfg.Progress("the test CA's DNS server: %v", err)
 	}
 	if err := s.postgres.end(); err != nil {
-		s.cfg.Say("left behind: %s (%v)", s.postgres.server.Dir(), err)
+		s.cfg.Progress("could not remove %s (%v)", s.postgres.server.Dir(), err)
 	}
 	if failure != nil && !s.silent {
 		for _, p := range s.nodes {
-			s.cfg.Say("last log lines of %s:\n%s", p.name, p.lastLines(8))
+			s.cfg.Progress("last log lines of %s:\n%s", p.name, p.lastLines(8))
 		}
 	}
 	if err := os.RemoveAll(s.dir); err != nil {
-		s.cfg.Say("left behind: %s (%v)", s.dir, err)
+		s.cfg.Progress("could not remove %s (%v)", s.dir, err)
 	}
 }
 
 // probes returns the probes that have been started.
-func (s *show) probes() []*probe {
+func (s *demoRun) probes() []*probe {
 	var all []*probe
-	for _, p := range []*probe{s.probe, s.harbour.probe} {
+	for _, p := range []*probe{s.probe, s.containerStage.probe} {
 		if p != nil {
 			all = append(all, p)
 		}
@@ -116,8 +116,8 @@ func (s *show) probes() []*probe {
 }
 
 // clearEngine deletes the projects, so that nothing is left in an external Docker engine.
-func (s *show) clearEngine() {
-	if s.token == "" || s.cfg.Engine == "embedded" && s.harbour.node == nil {
+func (s *demoRun) clearEngine() {
+	if s.token == "" || s.cfg.Engine == "embedded" && s.containerStage.node == nil {
 		return
 	}
 	c, err := s.client(s.nodes...)
@@ -125,13 +125,13 @@ func (s *show) clearEngine() {
 		err = c.ClearProjects(context.Background())
 	}
 	if err != nil {
-		s.cfg.Say("containers and images may be left in the Docker engine: %v", err)
+		s.cfg.Progress("containers and images may be left in the Docker engine: %v", err)
 		return
 	}
-	s.tell("removed the demo's containers and images from the Docker engine")
+	s.progress("removed the demo's containers and images from the Docker engine")
 }
 
-func (s *show) client(nodes ...*process) (*client.Client, error) {
+func (s *demoRun) client(nodes ...*process) (*client.Client, error) {
 	var servers []string
 	for _, p := range nodes {
 		servers = append(servers, "https://"+p.api)

@@ -32,8 +32,8 @@ func TestMain(m *testing.M) {
 }
 
 var (
-	toldOfSites  = []string{"3 voting nodes", "SIGKILL for the leader", "100 %  active", "is active; restarting", "serves the second edition"}
-	shownOfSites = []string{"copying_files", " 0 failed", "903 of 903 files right"}
+	siteProgress = []string{"3 voting nodes", "SIGKILL for the leader", "100 %  active", "is live; restarting", "serves the second version"}
+	siteResults  = []string{"copying_files", " 0 failed", "903 of 903 files correct"}
 )
 
 // The demo runs as it does for users, with a statically linked release build.
@@ -46,26 +46,26 @@ func TestSystemDemo(t *testing.T) {
 		t.Fatalf("%v\n%s\n%s", err, &said, &out)
 	}
 	if dir := socketDir.FindStringSubmatch(said.String()); dir == nil {
-		t.Error("where PostgreSQL was is not told")
+		t.Error("the output does not name PostgreSQL's directory")
 	} else if _, err := os.Stat(dir[1]); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%s is left behind: %v", dir[1], err)
 	}
-	want(t, said.String(), append(toldOfSites, "node n4 joins the running cluster", "4 voting nodes", "uploaded a folder with a Dockerfile",
+	want(t, said.String(), append(siteProgress, "node n4 joins the running cluster", "4 voting nodes", "uploaded a folder with a Dockerfile",
 		"#1 of galley runs on n4 and is reachable through each of 4 nodes", "#2 of ferry runs", "rolling ferry back to #1",
-		"#3 of ferry runs", "https://shop.example.org answers on all 4 nodes", "removed the demo's containers")...)
-	want(t, said.String(), "PostgreSQL runs as process", "SQL says the same as the cluster: SELECT", "2 | active | 100 | active")
-	want(t, out.String(), append(shownOfSites, "the phases in SQL match the cluster", "equal on all 4 nodes", "from #3, a rollback to #1")...)
+		"#3 of ferry runs", "https://shop.example.org is served by all 4 nodes", "removed the demo's containers")...)
+	want(t, said.String(), "PostgreSQL runs as process", "the mirror matches the cluster: SELECT", "2 | active | 100 | active")
+	want(t, out.String(), append(siteResults, "the phases in SQL match the cluster", "equal on all 4 nodes", "from #3, a rollback to #1")...)
 	wantNothingLeft(t)
 	id := clusterID.FindStringSubmatch(said.String())
 	if id == nil {
 		t.Fatalf("no cluster is told of:\n%s", &said)
 	}
 	engine := os.Getenv("DOCKER_HOST")
-	if left := dockertest.Containers(t, engine, "kontiki.cluster="+id[1]); len(left) > 0 {
-		t.Errorf("containers are left: %v", left)
+	if kept := dockertest.Containers(t, engine, "kontiki.cluster="+id[1]); len(kept) > 0 {
+		t.Errorf("containers are left: %v", kept)
 	}
-	if left := dockertest.Images(t, engine, id[1]); len(left) > 0 {
-		t.Errorf("images are left: %v", left)
+	if kept := dockertest.Images(t, engine, id[1]); len(kept) > 0 {
+		t.Errorf("images are left: %v", kept)
 	}
 }
 
@@ -157,9 +157,9 @@ func (c *cancelAt) Write(p []byte) (int, error) {
 // wantNothingLeft checks that a finished demo left no files or processes.
 func wantNothingLeft(t *testing.T) {
 	t.Helper()
-	left, err := filepath.Glob(filepath.Join(os.Getenv("TMPDIR"), "*"))
-	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v (%v)", left, err)
+	kept, err := filepath.Glob(filepath.Join(os.Getenv("TMPDIR"), "*"))
+	if err != nil || len(kept) > 0 {
+		t.Errorf("left behind: %v (%v)", kept, err)
 	}
 	processes, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {

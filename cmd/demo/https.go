@@ -30,12 +30,12 @@ const (
 type secure struct {
 	authority *testca.Authority // nil if Pebble is not installed
 	dns       *testca.DNS
-	roots     string // file with the authority's root certificate
+	roots     string // file with the CA's root certificate
 	took      time.Duration
 }
 
-// findAuthority returns the path of Pebble: next to this program, where `make demo` puts it, or on the PATH.
-func findAuthority() (string, error) {
+// findPebble returns the path of Pebble: next to this program, where `make demo` puts it, or on the PATH.
+func findPebble() (string, error) {
 	if self, err := os.Executable(); err == nil {
 		if beside := filepath.Join(filepath.Dir(self), "pebble"); exec.Command(beside, "-version").Run() == nil {
 			return beside, nil
@@ -45,13 +45,13 @@ func findAuthority() (string, error) {
 }
 
 // serveDomain deploys the site again with a custom domain, and waits until every node serves it over HTTPS.
-func (s *show) serveDomain(ctx context.Context) error {
-	program, err := findAuthority()
+func (s *demoRun) serveDomain(ctx context.Context) error {
+	program, err := findPebble()
 	if err != nil {
-		s.tell("no domain is served over HTTPS: there is no test authority here (%v)", err)
+		s.progress("continuing without HTTPS: Pebble is not installed (%v)", err)
 		return nil
 	}
-	if err := s.startAuthority(program); err != nil {
+	if err := s.startCA(program); err != nil {
 		return err
 	}
 	c, err := s.client(s.nodes...)
@@ -61,9 +61,9 @@ func (s *show) serveDomain(ctx context.Context) error {
 	_, err = c.UpdateSettings(ctx, map[string]any{"acme_email": "admin@example.org", "acme_directory": s.secure.authority.Directory,
 		"acme_ca": s.secure.authority.CA, "resolver": s.secure.dns.Addr})
 	if err != nil {
-		return fmt.Errorf("set up the test authority: %w", err)
+		return fmt.Errorf("set up the test CA: %w", err)
 	}
-	archive, err := s.editions[1].pack(ctx)
+	archive, err := s.versions[1].pack(ctx)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (s *show) serveDomain(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("deploy a site with a domain: %w", err)
 	}
-	s.tell("the site is deployed as project %s with the domain %s: deployment %s", secureProject, secureDomain, made.ID)
+	s.progress("the site is deployed as project %s with the domain %s: deployment %s", secureProject, secureDomain, made.ID)
 	if _, err := s.follow(ctx, c, made.ID, func(api.Event) {}); err != nil {
 		return err
 	}
@@ -82,13 +82,13 @@ func (s *show) serveDomain(ctx context.Context) error {
 		return err
 	}
 	s.secure.took = time.Since(began)
-	s.tell("https://%s answers on all %d nodes, with a valid certificate", secureDomain, len(s.nodes))
+	s.progress("https://%s is served by all %d nodes, with a valid certificate", secureDomain, len(s.nodes))
 	return nil
 }
 
-// startAuthority starts the test CA. It validates the domain against the last node, since any node can answer a
+// startCA starts the test CA. It validates the domain against the last node, since any node can answer a
 // challenge.
-func (s *show) startAuthority(program string) error {
+func (s *demoRun) startCA(program string) error {
 	host, port, err := net.SplitHostPort(s.nodes[len(s.nodes)-1].ingress)
 	if err != nil {
 		return fmt.Errorf("address of a node: %w", err)
@@ -103,29 +103,29 @@ func (s *show) startAuthority(program string) error {
 	s.secure.dns.Lead(secureDomain, host)
 	dir := filepath.Join(s.dir, "authority")
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return fmt.Errorf("create a folder for the test authority: %w", err)
+		return fmt.Errorf("create a folder for the test CA: %w", err)
 	}
 	s.secure.authority, err = testca.New(dir, testca.Options{Program: program, DNS: s.secure.dns.Addr, HTTPPort: number, TLSPort: number})
 	if err != nil {
 		return err
 	}
-	s.tell("a test authority runs at %s", s.secure.authority.Directory)
+	s.progress("a test CA runs at %s", s.secure.authority.Directory)
 	roots, err := s.secure.authority.Roots()
 	if err != nil {
 		return err
 	}
 	s.secure.roots = filepath.Join(s.dir, "test-authority.pem")
 	if err := os.WriteFile(s.secure.roots, roots, 0o600); err != nil {
-		return fmt.Errorf("write the authority's root: %w", err)
+		return fmt.Errorf("write the CA's root: %w", err)
 	}
 	return nil
 }
 
 // awaitHTTPS waits until every node serves the site's home page over HTTPS to a client that trusts the test CA.
-func (s *show) awaitHTTPS(ctx context.Context) error {
+func (s *demoRun) awaitHTTPS(ctx context.Context) error {
 	roots, err := os.ReadFile(s.secure.roots)
 	if err != nil {
-		return fmt.Errorf("read the authority's root: %w", err)
+		return fmt.Errorf("read the CA's root: %w", err)
 	}
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(roots)
@@ -145,7 +145,7 @@ func (s *show) awaitHTTPS(ctx context.Context) error {
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
-			return err == nil && bytes.Equal(body, s.editions[1].pages["/"]), errors.Join(err, fmt.Errorf("got status %s", res.Status))
+			return err == nil && bytes.Equal(body, s.versions[1].pages["/"]), errors.Join(err, fmt.Errorf("got status %s", res.Status))
 		})
 		if err != nil {
 			return err
@@ -174,7 +174,7 @@ func (x *secure) rows() [][]string {
 }
 
 // secureHint returns a curl command that requests the domain from the running cluster.
-func (s *show) secureHint() string {
+func (s *demoRun) secureHint() string {
 	if s.secure.took == 0 {
 		return ""
 	}

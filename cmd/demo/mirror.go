@@ -22,17 +22,17 @@ type postgres struct {
 }
 
 // startMirror starts a private database. The demo continues without a mirror if PostgreSQL is not installed.
-func (s *show) startMirror(context.Context) error {
+func (s *demoRun) startMirror(context.Context) error {
 	server, err := pgserver.New(pgserver.Options{})
 	if err != nil {
-		s.tell("the state is not mirrored: there is no PostgreSQL here (%s)", strings.TrimPrefix(firstLine(err.Error()), "this test starts a PostgreSQL server: "))
+		s.progress("continuing without a mirror: PostgreSQL is not installed (%s)", strings.TrimPrefix(firstLine(err.Error()), "this test starts a PostgreSQL server: "))
 		return nil
 	}
 	s.postgres.server = server
 	if s.postgres.dsn, err = server.Create(mirrorDatabase); err != nil {
 		return err
 	}
-	s.tell("PostgreSQL runs as process %d, with its socket in %s: the leader mirrors the state to it", server.Pid(), server.Dir())
+	s.progress("PostgreSQL runs as process %d, with its socket in %s: the leader mirrors the state to it", server.Pid(), server.Dir())
 	return nil
 }
 
@@ -41,8 +41,8 @@ func firstLine(text string) string {
 	return line
 }
 
-// askMirror waits until the mirror and the cluster agree on the site's deployments, despite the leader change.
-func (s *show) askMirror(ctx context.Context) error {
+// checkMirror waits until the mirror and the cluster agree on the site's deployments, despite the leader change.
+func (s *demoRun) checkMirror(ctx context.Context) error {
 	if s.postgres.server == nil {
 		return nil
 	}
@@ -62,9 +62,9 @@ func (s *show) askMirror(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.tell("SQL says the same as the cluster: %s", mirrorQuery)
+	s.progress("the mirror matches the cluster: %s", mirrorQuery)
 	for row := range strings.SplitSeq(s.postgres.rows, "\n") {
-		s.tell("  %s", strings.ReplaceAll(row, "|", " | "))
+		s.progress("  %s", strings.ReplaceAll(row, "|", " | "))
 	}
 	return nil
 }
@@ -89,8 +89,8 @@ func (p *postgres) end() error {
 	return p.server.Close()
 }
 
-// farewell returns the shell commands that stop a database that was left running.
-func (p *postgres) farewell() string {
+// cleanupCommands returns the shell commands that stop a database that was left running.
+func (p *postgres) cleanupCommands() string {
 	if p.server == nil {
 		return ""
 	}

@@ -25,16 +25,16 @@ const (
 type probe struct {
 	host     string
 	nodes    []string // ingress addresses
-	editions [2]edition
+	versions [2]version
 	http     *http.Client
 	made     atomic.Int64
 	retried  atomic.Int64
-	seen     [2]atomic.Int64 // responses per edition
+	seen     [2]atomic.Int64 // responses per version
 
-	mu       sync.Mutex
-	failures []string
-	release  map[string]int // release to the edition it was seen with
-	answers  map[string]int // responses per release
+	mu        sync.Mutex
+	failures  []string
+	release   map[string]int // release to the version it was seen with
+	responses map[string]int // responses per release
 
 	run struct {
 		began  time.Time
@@ -43,8 +43,8 @@ type probe struct {
 	}
 }
 
-func newProbe(host string, nodes []*process, editions [2]edition) *probe {
-	p := &probe{host: host, editions: editions, release: map[string]int{}, answers: map[string]int{},
+func newProbe(host string, nodes []*process, versions [2]version) *probe {
+	p := &probe{host: host, versions: versions, release: map[string]int{}, responses: map[string]int{},
 		http: &http.Client{Timeout: probePatience, Transport: &http.Transport{MaxIdleConnsPerHost: probeWorkers}}}
 	for _, n := range nodes {
 		p.nodes = append(p.nodes, n.ingress)
@@ -56,7 +56,7 @@ func newProbe(host string, nodes []*process, editions [2]edition) *probe {
 func (p *probe) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.run.began, p.run.cancel = time.Now(), cancel
-	paths := p.editions[0].paths()
+	paths := p.versions[0].paths()
 	for w := range probeWorkers {
 		p.run.wg.Go(func() {
 			tick := time.NewTicker(probePause)
@@ -89,11 +89,11 @@ func (p *probe) duration() time.Duration { return time.Since(p.run.began) }
 func (p *probe) request(path string, turn int) {
 	p.made.Add(1)
 	first := p.nodes[turn%len(p.nodes)]
-	a, err := p.ask(first, path)
+	a, err := p.get(first, path)
 	if err != nil {
 		p.retried.Add(1)
 		second := p.nodes[(turn+1)%len(p.nodes)]
-		retried, again := p.ask(second, path)
+		retried, again := p.get(second, path)
 		if again != nil {
 			p.fail("%s: %v, then on the next node: %v", path, err, again)
 			return
@@ -114,8 +114,8 @@ type page struct {
 	body    []byte
 }
 
-// ask requests a page from one node. An error means that the connection was refused or broke.
-func (p *probe) ask(node, path string) (page, error) {
+// get requests a page from one node. An error means that the connection was refused or broke.
+func (p *probe) get(node, path string) (page, error) {
 	req, err := http.NewRequest(http.MethodGet, "http://"+node+path, nil)
 	if err != nil {
 		return page{}, err
@@ -138,7 +138,7 @@ func (p *probe) check(path string, a page) string {
 	if a.status != http.StatusOK {
 		return fmt.Sprintf("status %d: %.200s", a.status, a.body)
 	}
-	for i, e := range p.editions {
+	for i, e := range p.versions {
 		if !bytes.Equal(a.body, e.pages[path]) {
 			continue
 		}
@@ -146,13 +146,13 @@ func (p *probe) check(path string, a page) string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if known, ok := p.release[a.release]; ok && known != i {
-			return fmt.Sprintf("release %s served both editions", a.release)
+			return fmt.Sprintf("release %s served both versions", a.release)
 		}
 		p.release[a.release] = i
-		p.answers[a.release]++
+		p.responses[a.release]++
 		return ""
 	}
-	return fmt.Sprintf("the body of release %q matches no edition", a.release)
+	return fmt.Sprintf("the body of release %q matches no version", a.release)
 }
 
 func (p *probe) fail(format string, args ...any) {
@@ -161,11 +161,11 @@ func (p *probe) fail(format string, args ...any) {
 	p.failures = append(p.failures, fmt.Sprintf(format, args...))
 }
 
-// answered returns the number of responses from a release so far.
-func (p *probe) answered(release string) int {
+// responsesFrom returns the number of responses from a release so far.
+func (p *probe) responsesFrom(release string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.answers[release]
+	return p.responses[release]
 }
 
 // failed returns the failures so far.

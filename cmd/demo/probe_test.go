@@ -34,7 +34,7 @@ func gone(t *testing.T) *process {
 	return &process{ingress: addr}
 }
 
-var twoEditions = [2]edition{
+var twoVersions = [2]version{
 	{name: "first", pages: map[string][]byte{"/": []byte("one")}},
 	{name: "second", pages: map[string][]byte{"/": []byte("two")}},
 }
@@ -43,7 +43,7 @@ func always(code int, body string) func(string) (int, string) {
 	return func(string) (int, string) { return code, body }
 }
 
-func TestTheProbeJudgesEachAnswer(t *testing.T) {
+func TestProbeChecksEachResponse(t *testing.T) {
 	first, second := site(t, "R1", always(200, "one")), site(t, "R2", always(200, "two"))
 	for _, tt := range []struct {
 		name    string
@@ -52,15 +52,15 @@ func TestTheProbeJudgesEachAnswer(t *testing.T) {
 		retried int64
 		failure string
 	}{
-		{"both editions are fine", []*process{first, second}, 2, 0, ""},
+		{"both versions are fine", []*process{first, second}, 2, 0, ""},
 		{"a dead node is passed over", []*process{gone(t), first}, 2, 1, ""},
 		{"two dead nodes are a failure", []*process{gone(t), gone(t)}, 1, 1, "then on the next node"},
 		{"an error is a failure", []*process{site(t, "R1", always(503, "not here"))}, 1, 0, "status 503: not here"},
-		{"another body is a failure", []*process{site(t, "R1", always(200, "one and a half"))}, 1, 0, "matches no edition"},
-		{"a release that changes is a failure", []*process{first, site(t, "R1", always(200, "two"))}, 2, 0, "release R1 served both editions"},
+		{"another body is a failure", []*process{site(t, "R1", always(200, "one and a half"))}, 1, 0, "matches no version"},
+		{"a release that changes is a failure", []*process{first, site(t, "R1", always(200, "two"))}, 2, 0, "release R1 served both versions"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			p := newProbe("host", tt.nodes, twoEditions)
+			p := newProbe("host", tt.nodes, twoVersions)
 			defer p.stop()
 			for turn := range tt.turns {
 				p.request("/", turn)
@@ -76,8 +76,8 @@ func TestTheProbeJudgesEachAnswer(t *testing.T) {
 	}
 }
 
-func TestTheProbeAsksUntilItIsStopped(t *testing.T) {
-	p := newProbe("host", []*process{site(t, "R1", always(200, "one"))}, twoEditions)
+func TestProbeRunsUntilItIsStopped(t *testing.T) {
+	p := newProbe("host", []*process{site(t, "R1", always(200, "one"))}, twoVersions)
 	p.start()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -92,13 +92,13 @@ func TestTheProbeAsksUntilItIsStopped(t *testing.T) {
 	}
 }
 
-func TestEditionsDifferInTheirPagesOnly(t *testing.T) {
+func TestVersionsDifferInTheirPagesOnly(t *testing.T) {
 	dir := t.TempDir()
-	first, err := newEdition(dir, "first")
+	first, err := newVersion(dir, "first")
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := newEdition(dir, "second")
+	second, err := newVersion(dir, "second")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func (p *process) addressFlags() []string {
 
 // run runs a kontiki command and returns its output.
 func (p *process) run(ctx context.Context, stdin string, args ...string) ([]byte, error) {
-	cmd, err := ownCommand(args...)
+	cmd, err := selfCommand(args...)
 	if err != nil {
 		return nil, err
 	}
@@ -63,8 +63,8 @@ func (p *process) run(ctx context.Context, stdin string, args ...string) ([]byte
 	return out.Bytes(), nil
 }
 
-// ownCommand returns a command that runs this binary, isolated from terminal signals and the user's settings.
-func ownCommand(args ...string) (*exec.Cmd, error) {
+// selfCommand returns a command that runs this binary, isolated from terminal signals and the user's settings.
+func selfCommand(args ...string) (*exec.Cmd, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
@@ -81,7 +81,7 @@ func ownCommand(args ...string) (*exec.Cmd, error) {
 
 // start runs the node's server; its log goes to a file.
 func (p *process) start() error {
-	cmd, err := ownCommand("server", "--data", p.dir, "--engine", p.engine, "--log-format", "json")
+	cmd, err := selfCommand("server", "--data", p.dir, "--engine", p.engine, "--log-format", "json")
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (p *process) start() error {
 func (p *process) ready(ctx context.Context, c *client.Client) error {
 	return client.Await(ctx, "node "+p.name+" to be ready", func(ctx context.Context) (bool, error) {
 		if !p.running() {
-			return false, errors.New("its process has ended:\n" + p.lastLines(5))
+			return false, errors.New("its process has exited:\n" + p.lastLines(5))
 		}
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
@@ -148,7 +148,7 @@ func (p *process) end() {
 	select {
 	case <-p.ended:
 	case <-time.After(8 * time.Second):
-		_ = p.kill() // nothing is left to try
+		_ = p.kill() // best effort
 	}
 }
 

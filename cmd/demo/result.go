@@ -20,18 +20,18 @@ type result struct {
 	killedIn   fsm.Phase
 	deployment string
 	failover   time.Duration // from the kill to the next acknowledged write
-	catchUp    time.Duration // from the dead node's start until it served the new release
+	catchUp    time.Duration // from the killed node's start until it served the new release
 	end        fsm.Deployment
 	hashes     api.Hashes
-	requests   int64    // of all probes
+	requests   int64    // total of all probes
 	retried    int64    // requests that were retried on another node
 	rate       float64  // requests per second
-	failed     []string // requests
-	wrong      []string // files that a node serves with content other than the second edition's
+	failed     []string // the failed requests
+	wrong      []string // files that a node serves with content other than the second version's
 }
 
 // verify stops the probes and checks the final state: the state hashes, and every file on every node.
-func (s *show) verify(ctx context.Context) error {
+func (s *demoRun) verify(ctx context.Context) error {
 	asked := s.probe.duration()
 	for _, p := range s.probes() {
 		p.stop()
@@ -50,14 +50,14 @@ func (s *show) verify(ctx context.Context) error {
 			return false, err
 		}
 		s.result.hashes = hashes
-		return len(hashes.Hashes) == len(s.nodes), fmt.Errorf("%d nodes answered: %v", len(hashes.Hashes), hashes.Errors)
+		return len(hashes.Hashes) == len(s.nodes), fmt.Errorf("%d nodes responded: %v", len(hashes.Hashes), hashes.Errors)
 	})
 	if err != nil {
 		return err
 	}
 	for _, n := range s.nodes[:firstNodes] {
-		for path, body := range s.editions[1].files {
-			a, err := s.probe.ask(n.ingress, path)
+		for path, body := range s.versions[1].files {
+			a, err := s.probe.get(n.ingress, path)
 			if err != nil || !bytes.Equal(a.body, body) || a.by != n.name || a.release != s.result.deployment {
 				s.result.wrong = append(s.result.wrong, n.name+" "+path)
 			}
@@ -67,12 +67,12 @@ func (s *show) verify(ctx context.Context) error {
 	return err
 }
 
-// judge reports the results and returns an error if any check failed.
-func (s *show) judge() error {
+// checkResults reports the results and returns an error if any check failed.
+func (s *demoRun) checkResults() error {
 	if err := s.cfg.Report(s.report()); err != nil {
 		return err
 	}
-	problems := s.harbour.problems()
+	problems := s.containerStage.problems()
 	if n := len(s.result.failed); n > 0 {
 		problems = append(problems, fmt.Sprintf("%d requests failed, the first: %s", n, s.result.failed[0]))
 	}
@@ -80,7 +80,7 @@ func (s *show) judge() error {
 		problems = append(problems, fmt.Sprintf("the nodes' states differ at index %d", s.result.hashes.Index))
 	}
 	if n := len(s.result.wrong); n > 0 {
-		problems = append(problems, fmt.Sprintf("%d files do not match the second edition, the first: %s", n, s.result.wrong[0]))
+		problems = append(problems, fmt.Sprintf("%d files do not match the second version, the first: %s", n, s.result.wrong[0]))
 	}
 	if term := s.result.lastTerm(); term <= s.result.term {
 		problems = append(problems, fmt.Sprintf("the deployment finished in term %d: the leader was killed too late", term))
@@ -107,7 +107,7 @@ type Report struct {
 	Rows        [][]string       // name and value rows for the text output
 }
 
-func (s *show) report() Report {
+func (s *demoRun) report() Report {
 	r := &s.result
 	equal := "equal"
 	if !r.hashes.Equal {
@@ -116,39 +116,39 @@ func (s *show) report() Report {
 	rows := [][]string{
 		{"killed", fmt.Sprintf("%s, leader of term %d, in phase %s", r.leader.name, r.term, r.killedIn)},
 		{"failover", fmt.Sprintf("%.2f s from the kill to the next acknowledged write", r.failover.Seconds())},
-		{"catch-up", fmt.Sprintf("%.2f s from the restart until the dead node served the new release", r.catchUp.Seconds())},
-		{"requests", fmt.Sprintf("%d made (%.0f/s), %d tried again on the next node, %d failed", r.requests, r.rate, r.retried, len(r.failed))},
-		{"answers", fmt.Sprintf("%d of the first edition, %d of the second", s.probe.seen[0].Load(), s.probe.seen[1].Load())},
+		{"catch-up", fmt.Sprintf("%.2f s from the restart until the killed node served the new release", r.catchUp.Seconds())},
+		{"requests", fmt.Sprintf("%d sent (%.0f/s), %d retried on the next node, %d failed", r.requests, r.rate, r.retried, len(r.failed))},
+		{"responses", fmt.Sprintf("%d from the first version, %d from the second", s.probe.seen[0].Load(), s.probe.seen[1].Load())},
 	}
 	if s.postgres.server != nil {
 		rows = append(rows, []string{"mirror", "the phases in SQL match the cluster after the failover"})
 	}
 	return Report{
-		Fields: map[string]any{"deployment": r.end, "containers": s.harbour.deployments(), "killed": r.leader.name,
+		Fields: map[string]any{"deployment": r.end, "containers": s.containerStage.deployments(), "killed": r.leader.name,
 			"killed_in": r.killedIn, "failover_seconds": r.failover.Seconds(), "catch_up_seconds": r.catchUp.Seconds(), "requests": r.requests,
 			"retried": r.retried, "failed": r.failed, "hashes": r.hashes, "wrong_files": r.wrong, "mirror": s.postgres.rows, "seconds": time.Since(s.started).Seconds()},
-		Deployments: append([]fsm.Deployment{r.end}, s.harbour.deployments()...),
-		Rows: append(slices.Concat(rows, s.harbour.rows(), s.secure.rows()), [][]string{
+		Deployments: append([]fsm.Deployment{r.end}, s.containerStage.deployments()...),
+		Rows: append(slices.Concat(rows, s.containerStage.rows(), s.secure.rows()), [][]string{
 			{"state hashes", fmt.Sprintf("%s on all %d nodes at index %d", equal, len(s.nodes), r.hashes.Index)},
-			{"new release", fmt.Sprintf("%d of %d files right on three nodes", 3*len(s.editions[1].files)-len(r.wrong), 3*len(s.editions[1].files))},
+			{"new release", fmt.Sprintf("%d of %d files correct on three nodes", 3*len(s.versions[1].files)-len(r.wrong), 3*len(s.versions[1].files))},
 			{"took", fmt.Sprintf("%.1f s", time.Since(s.started).Seconds())},
 		}...),
 	}
 }
 
-// Left describes how to use a cluster that was left running.
-type Left struct {
+// Kept describes how to use a cluster that was left running.
+type Kept struct {
 	Fields map[string]any // JSON output
 	Text   string         // text output
 }
 
-func (s *show) left() *Left {
+func (s *demoRun) kept() *Kept {
 	var servers, pids []string
 	for _, p := range s.nodes {
 		servers = append(servers, "https://"+p.api)
 		pids = append(pids, fmt.Sprint(p.cmd.Process.Pid))
 	}
-	return &Left{
+	return &Kept{
 		Fields: map[string]any{"servers": servers, "token": s.token, "ca": s.ca, "host": s.probe.host, "pids": pids, "dir": s.dir},
 		Text: fmt.Sprintf(`
 The cluster is left running:
@@ -161,12 +161,12 @@ The cluster is left running:
 %s  kontiki status
 %s
 To end it: %skill %s; %srm -r %s
-`, strings.Join(servers, ","), s.token, s.ca, s.probe.host, s.nodes[0].ingress, s.secureHint(), s.postgres.hint(), s.farewell(), strings.Join(pids, " "), s.postgres.farewell(), s.dir)}
+`, strings.Join(servers, ","), s.token, s.ca, s.probe.host, s.nodes[0].ingress, s.secureHint(), s.postgres.hint(), s.cleanupCommands(), strings.Join(pids, " "), s.postgres.cleanupCommands(), s.dir)}
 }
 
-// farewell returns the shell commands that clean up the Docker engine before the nodes are stopped.
-func (s *show) farewell() string {
-	if s.harbour.node == nil {
+// cleanupCommands returns the shell commands that clean up the Docker engine before the nodes are stopped.
+func (s *demoRun) cleanupCommands() string {
+	if s.containerStage.node == nil {
 		return ""
 	}
 	return fmt.Sprintf("kontiki projects delete %s --yes; kontiki projects delete %s --yes; while kontiki repairs | grep pending; do sleep 1; done; ", builtProject, imageProject)

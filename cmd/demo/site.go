@@ -17,22 +17,22 @@ import (
 	"kontiki/testdata"
 )
 
-// editionMark is the tag that identifies the edition in every page of the test site.
-const editionMark = `<meta name="edition" content="%s">`
+// versionMark is the tag that identifies the version in every page of the test site.
+const versionMark = `<meta name="edition" content="%s">`
 
-// edition is one version of the demo's site.
-type edition struct {
+// version is one version of the demo's site.
+type version struct {
 	name  string
 	dir   string            // the folder to deploy
-	pages map[string][]byte // URL path to body, of every page that carries the edition's mark
+	pages map[string][]byte // URL path to body, of every page that carries the version's mark
 	files map[string][]byte // URL path to body, of all files
 }
 
-// newEdition writes the test site into a folder, its pages marked with the name.
-func newEdition(dir, name string) (edition, error) {
-	e := edition{name: name, dir: filepath.Join(dir, "site-"+name), pages: map[string][]byte{}, files: map[string][]byte{}}
+// newVersion writes the test site into a folder, its pages marked with the name.
+func newVersion(dir, name string) (version, error) {
+	e := version{name: name, dir: filepath.Join(dir, "site-"+name), pages: map[string][]byte{}, files: map[string][]byte{}}
 	site := testdata.Site()
-	original, mark := fmt.Appendf(nil, editionMark, "first"), fmt.Appendf(nil, editionMark, name)
+	original, mark := fmt.Appendf(nil, versionMark, "first"), fmt.Appendf(nil, versionMark, name)
 	err := fs.WalkDir(site, ".", func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -53,7 +53,7 @@ func newEdition(dir, name string) (edition, error) {
 		return os.WriteFile(target, body, 0o644)
 	})
 	if err != nil {
-		return edition{}, fmt.Errorf("write the %s edition: %w", name, err)
+		return version{}, fmt.Errorf("write the %s version: %w", name, err)
 	}
 	return e, nil
 }
@@ -66,8 +66,8 @@ func urlPath(file string) string {
 	return "/" + file
 }
 
-// paths returns the sorted URL paths of the edition's pages.
-func (e edition) paths() []string {
+// paths returns the sorted URL paths of the version's pages.
+func (e version) paths() []string {
 	all := make([]string, 0, len(e.pages))
 	for p := range e.pages {
 		all = append(all, p)
@@ -76,8 +76,8 @@ func (e edition) paths() []string {
 	return all
 }
 
-// pack writes the edition's archive beside its folder.
-func (e edition) pack(ctx context.Context) (*os.File, error) {
+// pack writes the version's archive beside its folder.
+func (e version) pack(ctx context.Context) (*os.File, error) {
 	f, err := os.Create(e.dir + ".tar.gz")
 	if err != nil {
 		return nil, fmt.Errorf("create the archive: %w", err)
@@ -97,9 +97,9 @@ EXPOSE 8080
 ENTRYPOINT ["/kontiki", "serve", "--root", "/page", "--listen", ":8080"]
 `
 
-// writeService creates a folder with the Dockerfile and its inputs, and returns its single page as an edition.
-func writeService(dir string) (edition, error) {
-	e := edition{name: "page", dir: dir, pages: map[string][]byte{"/": []byte("<!doctype html>\n<title>galley</title>\n<p>Served by a container.\n")}}
+// writeService creates a folder with the Dockerfile and its inputs, and returns its single page as a version.
+func writeService(dir string) (version, error) {
+	e := version{name: "page", dir: dir, pages: map[string][]byte{"/": []byte("<!doctype html>\n<title>galley</title>\n<p>Served by a container.\n")}}
 	if err := os.MkdirAll(filepath.Join(dir, "page"), 0o755); err != nil {
 		return e, fmt.Errorf("write the service: %w", err)
 	}

@@ -9,8 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// members returns the cluster's nodes. On error it returns nil, and replica counts fall back to the committed state.
-func members(ctx context.Context, c *client.Client) []api.Peer {
+// fetchNodes returns the cluster's nodes. On error it returns nil, and replica counts fall back to the committed state.
+func fetchNodes(ctx context.Context, c *client.Client) []api.Peer {
 	peers, err := c.Peers(ctx)
 	if err != nil {
 		return nil
@@ -18,8 +18,8 @@ func members(ctx context.Context, c *client.Client) []api.Peer {
 	return peers.Items
 }
 
-// moved reports whether a live deployment has more or fewer instances than target nodes.
-func moved(d fsm.Deployment) bool {
+// replicasDiffer reports whether a live deployment has more or fewer instances than target nodes.
+func replicasDiffer(d fsm.Deployment) bool {
 	return d.Status == fsm.StatusActive && len(d.Instances) != len(d.Targets)
 }
 

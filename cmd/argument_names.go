@@ -9,9 +9,9 @@ import (
 	"kontiki/errs"
 )
 
-// namedThings maps the first arguments that become part of an API path, as written in a command's usage, to an example
+// argumentExamples maps the first arguments that become part of an API path, as written in a command's usage, to an example
 // value.
-var namedThings = map[string]string{
+var argumentExamples = map[string]string{
 	"<project>":              "shop",
 	"<name>":                 "shop",
 	"<user>":                 "ann",
@@ -23,9 +23,9 @@ var namedThings = map[string]string{
 	"[project | deployment]": "shop",
 }
 
-// checkNamed rejects a first argument that cannot be part of a URL path, for which the API would only report an unknown
+// checkNameArgument rejects a first argument that cannot be part of a URL path, for which the API would only report an unknown
 // route. The API itself validates the names of new objects.
-func checkNamed(c *cobra.Command, args []string) error {
+func checkNameArgument(c *cobra.Command, args []string) error {
 	_, what, _ := strings.Cut(c.Use, " ")
 	if end := strings.IndexAny(what, ">]"); end >= 0 {
 		if strings.HasPrefix(what[end+1:], "=") { // a name=value argument may contain anything
@@ -33,21 +33,23 @@ func checkNamed(c *cobra.Command, args []string) error {
 		}
 		what = what[:end+1]
 	}
-	example, named := namedThings[what]
-	if !named || len(args) == 0 || c.Name() == "create" || nameable(args[0]) {
+	example, named := argumentExamples[what]
+	if !named || len(args) == 0 || c.Name() == "create" || isPathSegment(args[0]) {
 		return nil
 	}
 	if u, err := url.Parse(args[0]); err == nil && u.Hostname() != "" && what == "<host>" {
 		example = u.Hostname()
 	}
-	return notNameable("the "+strings.ReplaceAll(strings.Trim(what, "<>[]"), " | ", " or "), args[0], c.CommandPath()+" "+example)
+	return invalidNameError("the "+strings.ReplaceAll(strings.Trim(what, "<>[]"), " | ", " or "), args[0], c.CommandPath()+" "+example)
 }
 
-// nameable reports whether s can be a URL path segment.
-func nameable(s string) bool { return s != "" && s != "." && s != ".." && !strings.Contains(s, "/") }
+// isPathSegment reports whether s can be a URL path segment.
+func isPathSegment(s string) bool {
+	return s != "" && s != "." && s != ".." && !strings.Contains(s, "/")
+}
 
-// notNameable returns the error for an argument that is not nameable. It has the same exit code as any unknown name.
-func notNameable(what, given, next string) error {
+// invalidNameError returns the error for an argument that is not nameable. It has the same exit code as any unknown name.
+func invalidNameError(what, given, next string) error {
 	err := errs.New(errs.NotFound, "%s cannot be %q", what, given)
 	if given == "" {
 		err = errs.New(errs.NotFound, "%s is empty", what)

@@ -8,7 +8,7 @@ import (
 )
 
 // The count of serving nodes is based on the current nodes, not on the original deployment targets.
-func TestOnHowManyNodesADeploymentServes(t *testing.T) {
+func TestReplicaCount(t *testing.T) {
 	member := func(id string, state fsm.NodeState) api.Peer {
 		return api.Peer{Node: fsm.Node{ID: id, State: state, Engine: fsm.EngineDocker}, Reachable: true}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // Invalid names are rejected without a request: this test has no node.
-func TestNamesThatCanBeNoneAreRefusedWithAnExample(t *testing.T) {
+func TestInvalidNamesAreRejectedWithAnExample(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "x"})
 	for _, row := range []struct {
 		args       []string
@@ -28,11 +28,11 @@ func TestNamesThatCanBeNoneAreRefusedWithAnExample(t *testing.T) {
 	}
 }
 
-func TestNamesThatTheAPIIsToJudgeAreLeftToIt(t *testing.T) {
+func TestNewNamesAreValidatedByTheAPI(t *testing.T) {
 	for _, args := range [][]string{{"deployments", ""}, {"projects", "create", ""}, {"certificate", "remove", "*.example.org"}, {"maintenance", "off", "Shop"}, {"settings", "get"}} {
 		c, rest, err := newRoot(&app{}).Find(args)
 		if err == nil {
-			err = checkNamed(c, rest)
+			err = checkNameArgument(c, rest)
 		}
 		if err != nil {
 			t.Errorf("%q: %v", args, err)

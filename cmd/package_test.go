@@ -45,19 +45,19 @@ func (m *installedMachine) run(wantCode int, args ...string) string {
 	return out.String()
 }
 
-func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
+func TestPackageConfigurationIsTheDefault(t *testing.T) {
 	testtier.Slow(t)
 	m := newInstalledMachine(t)
 	m.env["KONTIKI_DATA"] = filepath.Join(t.TempDir(), "other")
 	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "node is missing") {
-		t.Errorf("with KONTIKI_DATA it says %s", out)
+		t.Errorf("with KONTIKI_DATA it prints %s", out)
 	}
 	delete(m.env, "KONTIKI_DATA")
 	if out := m.run(ExitOK, "init"); !strings.Contains(out, "next: systemctl start kontiki") {
-		t.Errorf("it says %s", out)
+		t.Errorf("it prints %s", out)
 	}
 	if out := m.run(ExitUnreachable, "status"); !strings.Contains(out, "systemctl status kontiki") { // the service may be in a crash loop
-		t.Errorf("while the node does not run it says %s", out)
+		t.Errorf("while the node does not run it prints %s", out)
 	}
 	id, err := node.LoadIdentity(m.data)
 	if err != nil {
@@ -74,7 +74,7 @@ func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
 		t.Errorf("it is found at %s, not at %s", id.Advertise, want)
 	}
 	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "this machine is already a node") {
-		t.Errorf("the second time it says %s", out)
+		t.Errorf("the second time it prints %s", out)
 	}
 	if out := m.run(ExitUsage, "recover"); !strings.Contains(out, id.ClusterID) {
 		t.Errorf("recover finds %s", out)
@@ -82,28 +82,28 @@ func TestTheConfigurationOfThePackageHoldsWhereNoneIsNamed(t *testing.T) {
 }
 
 // The service runs the node in the package's data directory, even if that was passed with --data.
-func TestADataDirectoryThatIsNamedMayBeThePackages(t *testing.T) {
+func TestDataFlagMayNameThePackageDirectory(t *testing.T) {
 	m := newInstalledMachine(t)
 	if out := m.run(ExitOK, "init", "--data", m.data+"/", "--node", "n1"); !strings.Contains(out, "next: systemctl start kontiki") {
-		t.Errorf("of the package's it says %s", out)
+		t.Errorf("for the package's directory it prints %s", out)
 	}
 	if err := os.RemoveAll(m.data); err != nil {
 		t.Fatal(err)
 	}
 	m.run(ExitOK, "init", "--data", m.data, "--node", "n1", "--config", writeFile(t, "other.yaml", "builds: 3\n"))
 	if kept, err := os.ReadFile(filepath.Join(m.data, node.SettingsFile)); err != nil || !strings.Contains(string(kept), "\nbuilds: \"3\"\n") {
-		t.Errorf("of a file that the service does not read it keeps %s (%v)", kept, err)
+		t.Errorf("for a file that the service does not read it saves %s (%v)", kept, err)
 	}
 	other := filepath.Join(t.TempDir(), "other")
 	if out := m.run(ExitOK, "init", "--data", other, "--node", "n1"); !strings.Contains(out, "next: kontiki server --data "+other) {
-		t.Errorf("of another one it says %s", out)
+		t.Errorf("for another directory it prints %s", out)
 	}
 }
 
 // Root creates a node for the user that will run it, and does not run it as root.
-func TestWhatRootMakesBelongsToTheServicesUser(t *testing.T) {
+func TestNodeCreatedByRootBelongsToTheServiceUser(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Log("NOT AS ROOT: nothing is given to another user")
+		t.Log("not running as root: ownership changes are not tested")
 		return
 	}
 	m := newInstalledMachine(t)
@@ -116,7 +116,7 @@ func TestWhatRootMakesBelongsToTheServicesUser(t *testing.T) {
 	}
 	owner := nodeconf.OwnerOf(m.data, true) // the package's user, where there is one
 	if owner == nil {
-		t.Fatal("it is nobody's")
+		t.Fatal("the directory has no owner")
 	}
 	m.run(ExitOK, "init", "--data", m.data, "--node", "n1")
 	for _, name := range []string{"", "identity.json", "raft", "tls"} {
@@ -130,7 +130,7 @@ func TestWhatRootMakesBelongsToTheServicesUser(t *testing.T) {
 	}
 	for _, args := range [][]string{{"server"}, {"server", "--data", m.data}, {"server", "--config", m.config}} {
 		if out := m.run(ExitUsage, args...); !strings.Contains(out, "but you are root") {
-			t.Errorf("%v says %s", args, out)
+			t.Errorf("%v prints %s", args, out)
 		}
 	}
 }

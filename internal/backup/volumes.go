@@ -1,0 +1,97 @@
+package backup
+
+import (
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// ReadFile is like Read for a file.
+func ReadFile(file string, with Openers, v Visitor) (Manifest, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return Manifest{}, errs.New(errs.Invalid, "read the backup: %w", err).WithHint("specify a file that kontiki backup created")
+	}
+	defer f.Close()
+	return Read(f, with, v)
+}
+
+// NewVolumeReader returns a reader of data, which must be listed in the manifest of the backup in file.
+func NewVolumeReader(file string, with Openers, data VolumeData) *VolumeReader {
+	return &VolumeReader{file: file, with: with, data: data}
+}
+
+// VolumeReader streams the data of volumes from an encrypted backup, so that no decrypted copy is written to disk. Seek to
+// the start before reading, and call Stop afterwards.
+type VolumeReader struct {
+	file string
+	with Openers
+	data VolumeData
+	pipe *io.PipeReader
+	done chan struct{}
+}
+
+var errPartRead = errors.New("the part has been read")
+
+// Read implements io.Reader.
+func (b *VolumeReader) Read(p []byte) (int, error) { return b.pipe.Read(p) }
+
+// Seek implements io.Seeker. It can only seek to the start.
+func (b *VolumeReader) Seek(offset int64, whence int) (int64, error) {
+	if offset != 0 || whence != io.SeekStart {
+		return 0, errors.ErrUnsupported
+	}
+	b.Stop()
+	r, w := io.Pipe()
+	done := make(chan struct{})
+	b.pipe, b.done = r, done
+	go func() {
+		defer close(done)
+		_, err := ReadFile(b.file, b.with, Visitor{Data: func(d VolumeData, content io.Reader) error {
+			if d.Digest != b.data.Digest {
+				return nil
+			}
+			_, err := io.Copy(w, content)
+			w.CloseWithError(err)
+			return errPartRead
+		}})
+		w.CloseWithError(err) // no effect once the part has been read
+	}()
+	return 0, nil
+}
+
+// Stop ends reading and closes the file.
+func (b *VolumeReader) Stop() {
+	if b.pipe != nil {
+		b.pipe.CloseWithError(errPartRead)
+		<-b.done
+	}
+}
+
+// DataFor chooses the data for a volume that is missing on a node: that of the same node, or the only copy in the backup.
+// If from is set, only that node's data is considered.
+func (m Manifest) DataFor(project, volume, node, from string) (VolumeData, error) {
+	var copies []VolumeData
+	var nodes []string
+	for _, d := range m.Data {
+		if d.Project != project || !slices.Contains(d.Names, volume) || from != "" && d.Node != from {
+			continue
+		}
+		if d.Node == node {
+			return d, nil
+		}
+		copies, nodes = append(copies, d), append(nodes, d.Node)
+	}
+	switch len(copies) {
+	case 0:
+		return VolumeData{}, errs.New(errs.NotFound, "the backup has no matching data for volume %q of project %q", volume, project).
+			WithHint("use a backup that was made with --volumes before the volume went missing, or select other volumes with --volume")
+	case 1:
+		return copies[0], nil
+	}
+	return VolumeData{}, errs.New(errs.Invalid, "the backup has volume %q from the nodes %s, but not from %s", volume, strings.Join(nodes, ", "), node).WithHint("choose one with --from")
+}
