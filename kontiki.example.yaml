@@ -40,6 +40,9 @@ engine: auto
 # Address of the Docker engine, such as unix:///var/run/docker.sock. Default: DOCKER_HOST, or that socket.
 docker_host: ""
 
+# Labels that the placement constraints of services can select, such as disk=ssd,zone=eu-1. Default: none.
+labels: ""
+
 # PostgreSQL database to which the leader mirrors the state and its history; see docs/MIRROR.md. Use the same one on every
 # node. The cluster never waits for it. Default: none. Put the password in a file, not here; it is rejected on the command
 # line. With sslmode=verify-full the server's certificate must be signed by sslrootcert. sslcert and sslkey are the node's

@@ -76,6 +76,9 @@ func (n *nodeConfig) config() (node.Config, error) {
 		ClusterAddr: n.Text("cluster_addr"), APIAddr: n.Text("api_addr"), IngressAddr: n.Text("ingress_addr"),
 		IngressTLSAddr: n.Text("ingress_tls_addr"), MaxUpload: maxUpload, StopWithin: n.Duration("stop_within"), Settings: n.SavedContent(), Logger: n.logger(level), LogLevel: level, Mirror: node.MirrorConfig(n.Mirror),
 	}
+	if cfg.Labels, err = nodeconf.ParseLabels(n.Text("labels")); err != nil {
+		return node.Config{}, err
+	}
 	if cfg.Trusted, err = nodeconf.ParseNetworks(n.Text("trusted_proxies")); err != nil {
 		return node.Config{}, err
 	}

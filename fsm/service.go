@@ -7,8 +7,11 @@ import (
 	"strings"
 )
 
-// MaxServices is the maximum number of services in a project.
-const MaxServices = 128
+// Limits per project.
+const (
+	MaxServices = 128
+	maxChildren = 256 // replicas of all services
+)
 
 // Service is a service as the builder declares it in StepReport.Services.
 type Service struct {
@@ -18,6 +21,8 @@ type Service struct {
 	// Spec is complete: Env holds only the variables that the service uses. Domains, RollbackWindow and all of Edge
 	// but Protocol must be empty, because they belong to the parent.
 	Spec Spec `json:"spec"`
+	// Scheduling applies to each replica.
+	Scheduling Scheduling `json:"scheduling,omitzero"`
 	// Input identifies everything that the service's containers are created from: the image reference or the build
 	// context, the spec, the values of the variables and the mounted files. A service whose Input equals that of its
 	// live deployment keeps running. Apply only compares it. It must not reveal a secret or change with a key rotation.
@@ -67,10 +72,16 @@ type Member struct {
 	ServiceConfig
 	// Deployment is the ID of the child that runs the service. If the service was unchanged, an earlier parent created it.
 	Deployment string `json:"deployment"`
+	// Replicas are the children that run its further replicas. They are created once Deployment has its image.
+	Replicas []string `json:"replicas,omitempty"`
 }
 
+// Children returns the IDs of the member's children, one per replica.
+func (m Member) Children() []string { return append([]string{m.Deployment}, m.Replicas...) }
+
 // Membership links the deployments of a multi-service project; from Level8 on. A parent has the number, the source and
-// the project's settings, and runs nothing. Each child runs one service. Plain deployments have none of these fields.
+// the project's settings, and runs nothing. Each child runs one replica of a service, or a
+// service with ReplicasAll on every node. Plain deployments have none of these fields.
 type Membership struct {
 	Members []Member `json:"members,omitempty"` // of a parent, sorted by name
 	// Parent is the deployment that created the child, whose number it shares. The child may outlive it.
@@ -78,6 +89,12 @@ type Membership struct {
 	Service string `json:"service,omitempty"`
 	OneShot bool   `json:"one_shot,omitempty"`
 	Input   string `json:"-" cbor:"input,omitempty"` // see Service
+	// Scale is the service's number of replicas if it has several, and Replica the child's index among them, from 0.
+	Scale      int        `json:"scale,omitempty"`
+	Replica    int        `json:"replica,omitempty"`
+	Scheduling Scheduling `json:"scheduling,omitzero"`
+	// PlacementReason says why the child's deployment chose its node.
+	PlacementReason string `json:"placement_reason,omitempty"`
 	// WaitingFor says what a running child waits for after finishing its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Health is the health of a live child as a whole.
@@ -117,7 +134,7 @@ func (d *Deployment) Includes(w *Deployment) bool {
 		return false
 	}
 	m := d.Member(w.Service)
-	return d.ID == w.ID || m != nil && m.Deployment == w.ID
+	return d.ID == w.ID || m != nil && (m.Deployment == w.ID || slices.Contains(m.Replicas, w.ID))
 }
 
 // ChildID returns the ID of the child that a parent creates for a service: a ULID with the parent's timestamp.

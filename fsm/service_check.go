@@ -37,13 +37,17 @@ func CheckServices(services []Service) error {
 	if !slices.ContainsFunc(services, func(s Service) bool { return !s.OneShot }) {
 		return invalid("services", "the project has no long-running service").WithHint("add a service that is not a one-shot")
 	}
-	routed := map[Route]string{}
+	routed, replicas := map[Route]string{}, 0
 	members := make([]Member, len(services))
 	for i, s := range services {
 		if err := cmp.Or(s.checkSpec(), s.checkDependencies(configs), s.checkRoutes(routed)); err != nil {
 			return inService(s.Name, err)
 		}
 		members[i].ServiceConfig = s.ServiceConfig
+		replicas += max(1, int(s.Spec.Replicas))
+	}
+	if replicas > maxChildren {
+		return invalid("replicas", "the services have %d replicas in total, and the limit is %d", replicas, maxChildren).WithHint("run fewer replicas")
 	}
 	if order := StartOrder(members); len(order) < len(members) {
 		var blocked []string
@@ -76,11 +80,11 @@ func (s Service) checkSpec() error {
 		return errs.New(errs.BadCommand, "its restart policy does not match its one-shot flag")
 	case several && s.OneShot:
 		return invalid("replicas", "a one-shot service cannot have several replicas").WithHint("remove its replicas setting")
-	case several && len(s.Spec.Container.Volumes) > 0:
-		return invalid("replicas", "a service with volumes cannot have several replicas, because replicas run on different nodes and would not share the data").
-			WithHint("run one replica, or keep the data in a database or an object store")
+	case s.Spec.Replicas == ReplicasAll && len(s.Spec.Container.Volumes) > 0:
+		return invalid("replicas", "a service with volumes cannot run on every node, because each volume is on one node").
+			WithHint("set a number of replicas, or remove its volumes")
 	}
-	return s.Spec.Validate()
+	return cmp.Or(s.Spec.Validate(), s.Scheduling.validate())
 }
 
 // checkDependencies validates depends_on. all holds the project's services by lower-case name.

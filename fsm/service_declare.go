@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/errs"
@@ -61,10 +62,14 @@ func (d *Deployment) newChild(service Service) *Deployment {
 	if service.Image != nil {
 		c.Source = Source{Type: SourceImage, Image: service.Image}
 	}
+	if c.Scheduling = service.Scheduling; c.Spec.Replicas > 1 {
+		c.Scale, c.Spec.Replicas, c.Spec.Container.ImageVolumes = int(c.Spec.Replicas), 1, ImageVolumesFresh
+	}
 	if c.OneShot { // it runs beside the services whose volumes it mounts
 		c.Spec.Container.Overlap = true
 	}
 	if c.Preview {
+		c.Scale, c.Spec.Replicas = 0, 1
 		for i, v := range c.Spec.Container.Volumes {
 			c.Spec.Container.Volumes[i].Name = previewVolumeName(d.Number, v.Name)
 		}
@@ -102,28 +107,47 @@ func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 		}
 		if live := t.state().unchanged(c); live != nil {
 			if !d.restarts(m) {
-				t.carryOver(d, live)
+				t.carryOver(d, m.Name, "is unchanged")
 				continue
 			}
 			c.Source, c.Artifact, c.RollbackOf = live.Source, live.Artifact, live.ID
 		}
-		d.Member(m.Name).Deployment = c.ID
-		c.Status, c.CreatedAt, c.StartedAt, c.StartedIndex = StatusRunning, t.now, t.now, t.index
-		c.Builder, c.Targets = d.Builder, d.Targets
-		if err := t.fixTargets(c); err != nil {
-			c.Phase = PhaseBuilding
-			t.giveUp(c, "", err)
-		} else {
-			t.enter(c, t.level().Next(PhaseQueued))
-		}
-		put(t, tableDeployments, c, &c.Indexes)
+		*d.Member(m.Name) = Member{ServiceConfig: m.ServiceConfig, Deployment: c.ID}
+		t.startChild(d, c)
 	}
 }
 
-// carryOver makes a live child a member of d.
-func (t *tx) carryOver(d, live *Deployment) {
-	d.Member(live.Service).Deployment = live.ID
-	t.event(d, "", "service "+live.Service+" is unchanged")
+func (t *tx) startChild(d, c *Deployment) {
+	c.Status, c.CreatedAt, c.StartedAt, c.StartedIndex = StatusRunning, t.now, t.now, t.index
+	c.Builder, c.Targets = d.Builder, d.Targets
+	if err := t.fixTargets(c); err != nil {
+		c.Phase = PhaseBuilding
+		t.giveUp(c, "", err)
+	} else {
+		t.enter(c, t.level().Next(PhaseQueued))
+	}
+	put(t, tableDeployments, c, &c.Indexes)
+}
+
+// addReplicas creates the children for the further replicas of d's new services. They reuse the first replica's image.
+func (t *tx) addReplicas(d *Deployment) {
+	for _, first := range t.state().children(d) {
+		m := d.Member(first.Service)
+		for i := 1; i < first.Scale; i++ {
+			c := &Deployment{ID: ChildID(d.ID, first.Service+"#"+strconv.Itoa(i)), Project: d.Project, Number: d.Number, Source: first.Source,
+				Spec: first.Spec, Origin: first.Origin, Membership: first.Membership}
+			c.Replica, c.RollbackOf, c.Artifact, c.Actor = i, first.ID, first.Artifact, first.Actor
+			m.Replicas = append(m.Replicas, c.ID)
+			t.startChild(d, c)
+		}
+	}
+}
+
+// carryOver makes the live children of a service members of d.
+func (t *tx) carryOver(d *Deployment, service, why string) {
+	m, live := d.Member(service), t.state().ActiveOf(t.state().Project(d.Project)).Member(service)
+	m.Deployment, m.Replicas = live.Deployment, live.Replicas
+	t.event(d, "", "service "+service+" "+why)
 }
 
 // unchanged returns the live child that runs exactly what c would run, or nil. It also returns nil if that depends on an
@@ -131,7 +155,7 @@ func (t *tx) carryOver(d, live *Deployment) {
 func (s *State) unchanged(c *Deployment) *Deployment {
 	live := s.ActiveFor(c)
 	switch {
-	case live == nil || c.Preview || c.OneShot || live.Input != c.Input:
+	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || live.Scale != c.Scale || !live.Scheduling.equal(c.Scheduling):
 		return nil
 	case c.Source.Image == nil: // the inputs of the build are the same
 		return live
@@ -164,8 +188,8 @@ func (d *Deployment) Replaces(m Member) bool { return m.Deployment == ChildID(d.
 // children returns the members that d created, in start order.
 func (s *State) children(d *Deployment) (out []*Deployment) {
 	for _, m := range StartOrder(d.Members) {
-		if c := s.Deployment(m.Deployment); c != nil && c.Parent == d.ID {
-			out = append(out, c)
+		if d.Replaces(m) {
+			out = append(out, s.replicas(m)...)
 		}
 	}
 	return out

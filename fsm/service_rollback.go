@@ -73,16 +73,15 @@ func (t *tx) startRollback(d *Deployment) {
 	t.follow(d, PhaseBuilding)
 	children := map[string]*Deployment{}
 	for _, old := range s.Workloads(d) {
-		if old.OneShot {
+		if old.OneShot || old.Replica > 0 {
 			continue
 		}
 		if live := s.ActiveFor(old); d.Automatic && slices.Contains(keep, live) {
-			d.Member(old.Service).Deployment = live.ID
-			t.event(d, "", "service "+old.Service+" keeps its current image, because it has data")
+			t.carryOver(d, old.Service, "keeps its current image, because it has data")
 			continue
 		}
-		c := d.newChild(Service{ServiceConfig: d.Member(old.Service).ServiceConfig, Spec: old.Spec, Input: old.Input})
-		c.Source, c.Artifact, c.RollbackOf = old.Source, old.Artifact, old.ID
+		c := d.newChild(Service{ServiceConfig: d.Member(old.Service).ServiceConfig, Spec: old.Spec, Input: old.Input, Scheduling: old.Scheduling})
+		c.Source, c.Artifact, c.RollbackOf, c.Scale = old.Source, old.Artifact, old.ID, old.Scale
 		children[old.Service] = c
 	}
 	t.startChildren(d, children)
@@ -94,7 +93,9 @@ func (t *tx) collectMembers(d *Deployment, reason string) {
 	needed := map[string]bool{}
 	for other := range s.DeploymentsOf(d.Project, 0) {
 		for _, m := range other.Members {
-			needed[m.Deployment] = needed[m.Deployment] || !other.GivenUp()
+			for _, id := range m.Children() {
+				needed[id] = needed[id] || !other.GivenUp()
+			}
 		}
 	}
 	for _, w := range s.Workloads(d) {

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// ServiceRoute is a route with the child that serves it.
+// ServiceRoute is a route with the children that serve it.
 type ServiceRoute struct {
 	Route
-	Deployment string
+	Children []string // IDs
 }
 
 // RoutesFor returns the routes of a parent that apply to a host, in order of precedence.
@@ -18,7 +18,7 @@ func (d *Deployment) RoutesFor(host string) (out []ServiceRoute) {
 	for _, m := range d.Members {
 		for _, r := range m.Routes {
 			if r.Host == "" || r.Host == host {
-				out = append(out, ServiceRoute{r, m.Deployment})
+				out = append(out, ServiceRoute{r, m.Children()})
 			}
 		}
 	}

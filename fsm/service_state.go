@@ -5,7 +5,7 @@ import "slices"
 // A workload is a deployment that runs something: a plain deployment or a child. Containers, steps, repairs and logs
 // belong to workloads. Numbers, the queue and Project.Active belong to plain deployments and parents.
 
-// Workloads returns the members of a parent, sorted by service, or else d itself. It returns nil if d is nil.
+// Workloads returns the children that a parent names, sorted by service and replica, or else d itself. It returns nil if d is nil.
 func (s *State) Workloads(d *Deployment) []*Deployment {
 	if d == nil {
 		return nil
@@ -15,7 +15,15 @@ func (s *State) Workloads(d *Deployment) []*Deployment {
 	}
 	out := make([]*Deployment, 0, len(d.Members))
 	for _, m := range d.Members {
-		if w := s.Deployment(m.Deployment); w != nil {
+		out = append(out, s.replicas(m)...)
+	}
+	return out
+}
+
+// replicas returns the children of a member that have not been pruned.
+func (s *State) replicas(m Member) (out []*Deployment) {
+	for _, id := range m.Children() {
+		if w := s.Deployment(id); w != nil {
 			out = append(out, w)
 		}
 	}
@@ -27,7 +35,7 @@ func (s *State) ActiveWorkloads(p *Project) []*Deployment {
 	return slices.DeleteFunc(s.Workloads(s.ActiveOf(p)), func(w *Deployment) bool { return w.OneShot })
 }
 
-// Workload returns the workload of d that runs a service, or nil. A plain deployment runs the service "". d may be nil.
+// Workload returns the workload of d that runs the first replica of a service, or nil. A plain deployment runs the service "". d may be nil.
 func (s *State) Workload(d *Deployment, service string) *Deployment {
 	if d == nil {
 		return nil
@@ -41,11 +49,16 @@ func (s *State) Workload(d *Deployment, service string) *Deployment {
 	return d
 }
 
-// ActiveFor returns the active workload of the same project and service as w, which may be w itself, or nil.
+// ActiveFor returns the active workload of the same project and service as w, which may be w itself, or nil. It is the
+// same replica, if the service has that many, and otherwise the first.
 func (s *State) ActiveFor(w *Deployment) *Deployment {
-	active := s.Workload(s.ActiveOf(s.Project(w.Project)), w.Service)
+	owner := s.ActiveOf(s.Project(w.Project))
+	active := s.Workload(owner, w.Service)
 	if active == nil || active.OneShot {
 		return nil
+	}
+	if w.Replica > 0 && w.Replica < active.Scale {
+		return s.Deployment(owner.Member(w.Service).Children()[w.Replica])
 	}
 	return active
 }
@@ -80,7 +93,7 @@ func (s *State) Owner(w *Deployment) *Deployment {
 	return s.Deployment(w.Parent)
 }
 
-// Peer is a service as the containers of one workload see it.
+// Peer is a replica of a service as the containers of one workload see it.
 type Peer struct {
 	ServiceConfig
 	Workload *Deployment
@@ -101,21 +114,22 @@ func (s *State) View(w *Deployment) []Peer {
 			next = d
 		}
 	}
+	active := s.ActiveOf(s.Project(w.Project))
 	var out []Peer
 	for _, m := range owner.Members {
-		peer := s.Deployment(m.Deployment)
-		if peer == nil {
-			continue
+		peers := s.replicas(m)
+		stopped := func(w *Deployment) bool {
+			return w.Status == StatusSuperseded && (len(w.Instances) == 0 || w.Spec.Exclusive())
 		}
-		if peer.Status == StatusSuperseded && (len(peer.Instances) == 0 || peer.Spec.Exclusive()) {
-			if active := s.ActiveFor(peer); active != nil {
-				peer = active
-			}
+		if n := s.Workload(active, m.Name); n != nil && active.IsParent() && !n.OneShot && every(peers, stopped) {
+			peers = s.replicas(*active.Member(m.Name))
 		}
 		if n := s.Workload(next, m.Name); n != nil && n.Spec.Exclusive() && !n.OneShot && n.awaitsSwitch() {
-			peer = n
+			peers = []*Deployment{n}
 		}
-		out = append(out, Peer{m.ServiceConfig, peer})
+		for _, peer := range peers {
+			out = append(out, Peer{m.ServiceConfig, peer})
+		}
 	}
 	return out
 }

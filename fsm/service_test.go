@@ -387,3 +387,114 @@ func TestCheckServices(t *testing.T) {
 		}
 	}
 }
+
+func scaled(n Replicas) func(*Service) { return func(s *Service) { s.Spec.Replicas = n } }
+
+// nodesOf lists the nodes of a service's replicas, in the order of the replicas.
+func (m *machine) nodesOf(id, name string) string {
+	var nodes []string
+	for _, w := range m.state().replicas(*m.deployment(id).Member(name)) {
+		nodes = append(nodes, w.nodes()...)
+	}
+	return strings.Join(nodes, " ")
+}
+
+func TestReplicasAreSpreadAndMayShareANode(t *testing.T) {
+	m := atLevel(t, Level8)
+	app := func(version int, replicas Replicas) []Service {
+		return []Service{service("web", version, routed, scaled(replicas)), service("worker", 1, scaled(2), withVolume("jobs"), overlaps, after("web", ServiceHealthy))}
+	}
+	first := m.declare(creation(1, "shop"), app(1, 4))
+	m.runServices(first, "web")
+	m.wantServices(first, "web#1:running "+strings.Repeat("web#1:running(the first replica to start) ", 3)+
+		"worker#1:running(web to be healthy) worker#1:running(web to be healthy)")
+	m.runServices(first)
+	if web, worker := m.nodesOf(first, "web"), m.nodesOf(first, "worker"); web != "n1 n2 n3 n1" || worker != "n1 n1" {
+		t.Errorf("web runs on %s, and worker on %s", web, worker)
+	}
+	if view := m.state().View(m.member(first, "worker")); len(view) != 6 || !sameImage(view[0].Workload, view[3].Workload) {
+		t.Errorf("the view has %d replicas, or they have different images", len(view))
+	}
+	m.ok(HealthNote{Deployment: m.member(first, "web").ID, Status: HealthUnhealthy})
+	if got := m.state().Project("shop").Health.Status; got != HealthDegraded {
+		t.Errorf("with one unhealthy replica the project is %s", got)
+	}
+
+	second := m.deployServices(2, app(1, 2))
+	m.wantServices(second, "web#2:active web#2:active worker#1:active worker#1:active")
+	if active := collect(m.state().DeploymentsIn(StatusActive)); len(active) != 4 {
+		t.Errorf("%d children are active", len(active))
+	}
+	back := m.rollBack(3, DeploymentRollback{})
+	m.runServices(back)
+	m.wantServices(back, strings.Repeat("web#3:active ", 4)+"worker#1:active worker#1:active")
+	m.ok(DeploymentCollect{ID: first})
+	for _, w := range m.state().Workloads(m.deployment(first)) {
+		if w.Collected != (w.Service == "web") {
+			t.Errorf("replica %d of %s: collected is %v", w.Replica, w.Service, w.Collected)
+		}
+	}
+}
+
+func TestPlacementUsesLabelsAndCapacity(t *testing.T) {
+	const gib = 1 << 30
+	for _, tt := range []struct {
+		scheduling Scheduling
+		limit      int64
+		want       string
+	}{
+		{want: "n1: the node already has the image"},
+		{limit: 2 * gib, want: "n3: the node has the most free memory and CPU"},
+		{scheduling: Scheduling{Constraints: []string{"node.labels.disk == SSD", "node.role==manager"}}, want: "n2: it is the only eligible node"},
+		{scheduling: Scheduling{Constraints: []string{"node.hostname!=n1", "node.labels.disk!=ssd"}}, want: "n3: it is the only eligible node"},
+		{scheduling: Scheduling{MilliCPU: 3000}, want: "n3: it is the only eligible node"},
+		{scheduling: Scheduling{Memory: 5 * gib, Constraints: []string{"node.id!=n3"}},
+			want: "no node can run service web: n1 has too little unreserved memory; n2 has too little unreserved memory; n3 does not satisfy node.id!=n3"},
+		{scheduling: Scheduling{Constraints: []string{"disk=ssd"}}, want: `service web: "disk=ssd" is not a valid constraint`},
+	} {
+		m := atLevel(t, Level8)
+		m.ok(NodeDescribe{ID: "n1", Info: NodeInfo{Memory: 2 * gib, MilliCPU: 2000}})
+		m.ok(NodeDescribe{ID: "n2", Info: NodeInfo{Memory: 4 * gib, MilliCPU: 2000, Labels: map[string]string{"disk": "ssd"}}})
+		m.ok(NodeDescribe{ID: "n3", Info: NodeInfo{Memory: 8 * gib, MilliCPU: 4000}})
+		web := service("web", 1)
+		web.Scheduling, web.Spec.Container.Resources.Memory = tt.scheduling, tt.limit
+		id := m.declare(creation(1, "shop"), []Service{web})
+		m.runServices(id)
+		var got string
+		if f := m.deployment(id).Failure; f != nil {
+			got = f.Message
+		} else {
+			got = m.nodesOf(id, "web") + ": " + m.member(id, "web").PlacementReason
+		}
+		if got != tt.want {
+			t.Errorf("with %+v and a limit of %d: got %q, want %q", tt.scheduling, tt.limit, got, tt.want)
+		}
+	}
+}
+
+func TestAReplacedServiceFreesItsReservation(t *testing.T) {
+	m := atLevel(t, Level8)
+	m.ok(NodeDescribe{ID: "n1", Info: NodeInfo{Memory: 1 << 30, MilliCPU: 1000}})
+	reserving := func(s *Service) { s.Scheduling = Scheduling{MilliCPU: 600, Constraints: []string{"node.id==n1"}} }
+	m.deployServices(1, []Service{service("a", 1, reserving)})
+	m.deployServices(2, []Service{service("a", 2, reserving)})
+	id := m.declare(creation(3, "shop"), []Service{service("a", 2, reserving), service("b", 1, reserving)})
+	if m.runServices(id); !strings.Contains(m.lastEvent(id), "n1 has too little unreserved CPU") {
+		t.Errorf("the node was overbooked: %s", m.lastEvent(id))
+	}
+}
+
+// A constraint and its negation never agree, except about the role, which every node has.
+func FuzzConstraints(f *testing.F) {
+	for _, seed := range []string{"node.labels.disk==ssd", " node.platform.arch == x86_64 ", "node.id==", "node.labels.==a"} {
+		f.Add(seed)
+	}
+	n := &Node{ID: "n1", Platform: "linux/amd64", Info: &NodeInfo{Labels: map[string]string{"disk": "ssd"}}}
+	f.Fuzz(func(t *testing.T, text string) {
+		equal, unequal := Scheduling{Constraints: []string{text}}, Scheduling{Constraints: []string{strings.Replace(text, "==", "!=", 1)}}
+		valid := equal.validate() == nil
+		if !valid && equal.Unmet(n) != text || valid && strings.Contains(text, "==") && !strings.Contains(text, "node.role") && (equal.Unmet(n) == "") == (unequal.Unmet(n) == "") {
+			t.Errorf("%q is valid: %v, and unmet: %q", text, valid, equal.Unmet(n))
+		}
+	})
+}

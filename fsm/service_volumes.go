@@ -31,34 +31,9 @@ func hashedName(name, key string) string {
 // OfPreview reports whether the volume belongs to one multi-service preview, and is deleted with it.
 func (v Volume) OfPreview() bool { return strings.HasPrefix(v.Name, previewVolume) }
 
-// placeChildren puts the services of d that share volumes, directly or through other services, on one node: the node that
-// has the data or, for new volumes, the target of the first of them.
-func (t *tx) placeChildren(d *Deployment) *errs.Error {
-	s := t.state()
-	for _, group := range volumeGroups(s.Workloads(d)) {
-		node, err := s.groupNode(d, group)
-		if err != nil {
-			return err
-		}
-		for _, c := range group {
-			if c.Parent != d.ID {
-				continue
-			}
-			if n := s.Node(node); n == nil || !n.Runs(c) {
-				return errs.New(errs.NoEngine, "service %s must run on node %s, which has its volumes but cannot run its image", c.Service, node).
-					WithHint("use an image for the platform of that node")
-			}
-			c = c.clone()
-			c.Targets = []string{node}
-			put(t, tableDeployments, c, &c.Indexes)
-		}
-	}
-	return nil
-}
-
-// groupNode returns the node for a group of d's members that share volumes.
-func (s *State) groupNode(d *Deployment, group []*Deployment) (string, *errs.Error) {
-	var nodes, names []string // the nodes that have the data of all members so far
+// groupNodes returns the nodes that have the data of all workloads in a group, or nil if their volumes are new.
+func (s *State) groupNodes(group []*Deployment) ([]string, *errs.Error) {
+	var nodes, names []string
 	for _, w := range group {
 		have := s.VolumeNodes(w)
 		if len(have) == 0 {
@@ -69,19 +44,11 @@ func (s *State) groupNode(d *Deployment, group []*Deployment) (string, *errs.Err
 		}
 		names = append(names, w.Service+" on "+strings.Join(have, ", "))
 		if nodes = slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return !slices.Contains(have, n) }); len(nodes) == 0 {
-			return "", errs.New(errs.Conflict, "services that share a volume have their data on different nodes: %s", strings.Join(names, "; ")).
+			return nil, errs.New(errs.Conflict, "services that share a volume have their data on different nodes: %s", strings.Join(names, "; ")).
 				WithField("volumes").WithHint("a container can only mount volumes of one node; give these services separate volumes")
 		}
 	}
-	for _, w := range group {
-		if w.Parent == d.ID && (nodes == nil || slices.Contains(nodes, w.Targets[0])) {
-			return w.Targets[0], nil
-		}
-	}
-	if nodes == nil {
-		return "", nil // the group has no new child
-	}
-	return nodes[0], nil
+	return nodes, nil
 }
 
 // volumeGroups partitions the workloads that have volumes, so that no two groups share one. It omits one-shot services

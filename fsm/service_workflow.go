@@ -46,12 +46,7 @@ func (t *tx) coordinate(d *Deployment) {
 		t.failWithChild(d)
 	}
 	if d.Status == StatusRunning && d.Phase.Order() <= PhaseBuilding.Order() && every(s.children(d), (*Deployment).awaitsStart) {
-		t.dropUnchanged(d)
-		if err := t.placeChildren(d); err != nil {
-			t.giveUp(d, "", err)
-		} else {
-			t.follow(d, PhaseCopyingFiles)
-		}
+		t.schedule(d)
 	}
 	switch {
 	case d.Status.InVain():
@@ -67,6 +62,20 @@ func (t *tx) coordinate(d *Deployment) {
 		d.PhaseUpdatedAt = t.now
 	}
 	put(t, tableDeployments, d, &d.Indexes)
+}
+
+// schedule decides, once all images are known, which children run and where.
+func (t *tx) schedule(d *Deployment) {
+	t.dropUnchanged(d)
+	t.addReplicas(d)
+	if t.failWithChild(d); d.Status != StatusRunning {
+		return
+	}
+	if err := t.placeChildren(d); err != nil {
+		t.giveUp(d, "", err)
+		return
+	}
+	t.follow(d, PhaseCopyingFiles)
 }
 
 func every(children []*Deployment, is func(*Deployment) bool) bool {
@@ -108,7 +117,7 @@ func (t *tx) dropUnchanged(d *Deployment) {
 			c = c.clone()
 			t.finish(c, StatusCancelled, "not needed: the service is unchanged")
 			put(t, tableDeployments, c, &c.Indexes)
-			t.carryOver(d, live)
+			t.carryOver(d, c.Service, "is unchanged")
 		}
 	}
 }
@@ -122,39 +131,53 @@ func (t *tx) openGates(d *Deployment) {
 		for _, dep := range m.DependsOn {
 			blocked[m.Name] = cmp.Or(blocked[m.Name], s.unmet(d, dep), blocked[dep.Service])
 		}
-		c := s.Deployment(m.Deployment)
 		if !d.Replaces(m) {
 			continue
 		}
-		if !c.awaitsStart() {
+		waitingFor, children := blocked[m.Name], s.replicas(m)
+		if !children[0].awaitsStart() {
 			delete(blocked, m.Name)
-			continue
+			waitingFor = ""
 		}
-		if c.WaitingFor == blocked[m.Name] {
-			continue
+		t.setGate(d, children[0], waitingFor)
+		if waitingFor == "" && !children[0].started() { // it runs the release commands for all replicas
+			waitingFor = "the first replica to start"
 		}
-		c = c.clone()
-		if c.WaitingFor = blocked[m.Name]; c.WaitingFor == "" {
-			t.event(d, "", "starting service "+m.Name+" on "+strings.Join(c.Targets, ", "))
-			t.enter(c, t.level().Next(PhaseBuilding))
-		} else {
-			t.event(c, "", "waiting for "+c.WaitingFor)
+		for _, c := range children[1:] {
+			t.setGate(d, c, waitingFor)
 		}
-		put(t, tableDeployments, c, &c.Indexes)
 	}
 }
 
+// setGate starts a child of d that waits to start, unless it still has something to wait for.
+func (t *tx) setGate(d, c *Deployment, waitingFor string) {
+	if !c.awaitsStart() || c.WaitingFor == waitingFor {
+		return
+	}
+	c = c.clone()
+	if c.WaitingFor = waitingFor; waitingFor == "" {
+		t.event(d, "", "starting service "+c.Service+" on "+strings.Join(c.Targets, ", ")+": "+c.PlacementReason)
+		t.enter(c, t.level().Next(PhaseBuilding))
+	} else {
+		t.event(c, "", "waiting for "+waitingFor)
+	}
+	put(t, tableDeployments, c, &c.Indexes)
+}
+
+// started reports whether a child's containers have been started.
+func (d *Deployment) started() bool { return d.Phase.Order() > PhaseCopyingFiles.Order() }
+
 // unmet returns what a dependency in the parent d still waits for, or "".
 func (s *State) unmet(d *Deployment, dep Dependency) string {
-	c := s.Workload(d, dep.Service)
-	switch {
-	case c == nil || c.Parent != d.ID || c.awaitsSwitch():
+	m := *d.Member(dep.Service)
+	switch children := s.replicas(m); {
+	case !d.Replaces(m) || every(children, (*Deployment).awaitsSwitch):
 		return ""
-	case c.OneShot:
+	case m.OneShot:
 		return dep.Service + " to complete"
 	case dep.Condition != ServiceStarted:
 		return dep.Service + " to be healthy"
-	case c.Phase.Order() <= PhaseCopyingFiles.Order():
+	case !every(children, (*Deployment).started):
 		return dep.Service + " to start"
 	}
 	return ""
@@ -242,7 +265,8 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 		if w.OneShot || status == HealthHealthy {
 			continue
 		}
-		if len(essential) > 0 && !essential[w.Service] {
+		otherServes := slices.ContainsFunc(s.replicas(*d.Member(w.Service)), func(o *Deployment) bool { return o.Health.Status.Serving() })
+		if otherServes || len(essential) > 0 && !essential[w.Service] {
 			status = HealthDegraded
 		}
 		if slices.Index(bySeverity, status) > slices.Index(bySeverity, worst) {

@@ -143,8 +143,10 @@ func (t *tx) supersede(old, next *Deployment) {
 		}
 	}
 	for _, m := range slices.Backward(StartOrder(old.Members)) {
-		if w := t.state().Deployment(m.Deployment); w != nil && w.Status == StatusActive && !next.Includes(w) {
-			t.supersede(w, next)
+		for _, w := range t.state().replicas(m) {
+			if w.Status == StatusActive && !next.Includes(w) {
+				t.supersede(w, next)
+			}
 		}
 	}
 }

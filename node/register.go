@@ -44,21 +44,41 @@ func (n *Node) recordStarted(fatal context.CancelCauseFunc) {
 	}
 }
 
-// registerPlatform commits the platform of this node's Docker engine, once the engine responds and the cluster's level
-// supports it.
+// registerPlatform commits the platform and the capacity of this node's Docker engine, and the node's labels, once the
+// engine responds and the cluster's level supports them.
 func (n *Node) registerPlatform(ctx context.Context) {
 	if n.containers == nil {
 		return
 	}
 	tick := time.NewTicker(2 * time.Second)
 	defer tick.Stop()
-	for !n.tryRegisterPlatform(ctx) {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
+	for _, try := range []func(context.Context) bool{n.tryRegisterPlatform, n.tryDescribe} {
+		for !try(ctx) {
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+				return
+			}
 		}
 	}
+}
+
+func (n *Node) tryDescribe(ctx context.Context) bool {
+	s := n.fsm.State()
+	own := s.Node(n.ID())
+	if s.Level() < fsm.Level8 || own == nil {
+		return false
+	}
+	memory, milliCPU, err := n.containers.Capacity(ctx)
+	if err != nil {
+		return false // an unreachable engine is reported elsewhere
+	}
+	info := fsm.NodeInfo{Labels: n.cfg.Labels, Memory: memory, MilliCPU: milliCPU}
+	if info.Equal(own.Info) {
+		return true
+	}
+	r, err := n.cluster.Propose(ctx, fsm.NewCommand(fsm.NodeDescribe{ID: n.ID(), Info: info}, fsm.NodeActor(n.ID())))
+	return err == nil && r.Err == nil
 }
 
 func (n *Node) tryRegisterPlatform(ctx context.Context) bool {

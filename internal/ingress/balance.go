@@ -26,6 +26,43 @@ func (g *Ingress) order(rt Route) []string {
 	return g.suspects.last(ordered, rt.Deployment)
 }
 
+// destinations is like order, but also covers a service with several children. replicas is then the route for each of the
+// nodes, which may repeat, and is otherwise nil.
+func (g *Ingress) destinations(rt Route) (nodes []string, replicas []*Route) {
+	if rt.Replicas == nil {
+		return g.order(rt), nil
+	}
+	const local, ready, notReady, failed = 0, 1, 2, 3
+	type destination struct {
+		node  string
+		route *Route
+	}
+	var groups [failed + 1][]destination
+	for i := range rt.Replicas {
+		r := &rt.Replicas[i]
+		for j, node := range r.Instances {
+			group := ready
+			switch {
+			case g.suspects.has(node, r.Deployment):
+				group = failed
+			case node == g.cfg.NodeID:
+				group = local
+			case j >= r.Ready:
+				group = notReady
+			}
+			groups[group] = append(groups[group], destination{node, r})
+		}
+	}
+	turn := int(g.turn.Add(1) % 1024)
+	for _, group := range groups {
+		for i := range group {
+			next := group[(i+turn)%len(group)]
+			nodes, replicas = append(nodes, next.node), append(replicas, next.route)
+		}
+	}
+	return nodes, replicas
+}
+
 // suspects remembers recent failures of whole nodes and of single deployments on a node.
 type suspects struct {
 	count atomic.Int32 // of entries in until, so that the usual case takes no lock
@@ -46,13 +83,21 @@ func (s *suspects) add(who suspect, until time.Time) {
 	s.count.Store(int32(len(s.until)))
 }
 
-// last moves suspect nodes to the end and otherwise keeps the order.
-func (s *suspects) last(nodes []string, deployment string) []string {
+// has reports whether the node, or the deployment on it, has failed recently.
+func (s *suspects) has(node, deployment string) bool {
 	if s.count.Load() == 0 {
-		return nodes
+		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.expire()
+	_, whole := s.until[suspect{node: node}]
+	_, one := s.until[suspect{node: node, deployment: deployment}]
+	return whole || one
+}
+
+// expire forgets old failures. The caller must hold mu.
+func (s *suspects) expire() {
 	now := time.Now()
 	for who, until := range s.until {
 		if now.After(until) {
@@ -60,11 +105,16 @@ func (s *suspects) last(nodes []string, deployment string) []string {
 		}
 	}
 	s.count.Store(int32(len(s.until)))
+}
+
+// last moves suspect nodes to the end and otherwise keeps the order.
+func (s *suspects) last(nodes []string, deployment string) []string {
+	if s.count.Load() == 0 {
+		return nodes
+	}
 	good, bad := make([]string, 0, len(nodes)), []string(nil)
 	for _, n := range nodes {
-		_, node := s.until[suspect{node: n}]
-		_, release := s.until[suspect{node: n, deployment: deployment}]
-		if node || release {
+		if s.has(n, deployment) {
 			bad = append(bad, n)
 			continue
 		}

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -292,7 +291,7 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 		if !ok {
 			return was, nil, false
 		}
-		if now.Deployment != was.Deployment || !slices.Equal(now.Instances, was.Instances) {
+		if !now.sameDestination(was) {
 			return now, changed, true
 		}
 	}
@@ -306,7 +305,7 @@ func behind(r *http.Request, err error) bool {
 // try sends the request to the route's replicas in turn. If it returns an error, nothing was written.
 func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body *kept) error {
 	var failures []error
-	nodes := g.order(route)
+	nodes, replicas := g.destinations(route)
 	if len(nodes) == 0 {
 		return errors.New("the route has no replicas")
 	}
@@ -315,6 +314,9 @@ func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body 
 			g.retries.Add(1)
 		}
 		last := tries == maxTries || i == len(nodes)-1
+		if replicas != nil {
+			route = *replicas[i]
+		}
 		err := g.attempt(w, body.again(r), attempt{Route: route, node: nodes[i], last: last})
 		if err == nil {
 			return nil

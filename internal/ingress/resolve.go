@@ -24,12 +24,19 @@ type Route struct {
 	Private bool
 	// Services are the routes of a deployment with services, in order of precedence. It has no Instances itself.
 	Services []ServiceRoute
+	// Replicas is set for a service with several children. The other fields are those of the first.
+	Replicas []Route
 }
 
 // ServiceRoute is the destination of a path prefix.
 type ServiceRoute struct {
 	Match fsm.Route
 	To    Route
+}
+
+// sameDestination reports whether two routes lead to the same containers.
+func (r Route) sameDestination(o Route) bool {
+	return r.Deployment == o.Deployment && slices.Equal(r.Instances, o.Instances) && slices.EqualFunc(r.Replicas, o.Replicas, Route.sameDestination)
 }
 
 // service returns the index in Services of the route for a request path, or -1.
@@ -142,7 +149,11 @@ func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
 	}
 	route := Route{Project: d.Project, Deployment: d.ID}
 	for _, r := range d.RoutesFor(host) {
-		route.Services = append(route.Services, ServiceRoute{r.Route, routeTo(s, s.Deployment(r.Deployment))})
+		to := routeTo(s, s.Deployment(r.Children[0]))
+		for i := 0; i < len(r.Children) && len(r.Children) > 1; i++ {
+			to.Replicas = append(to.Replicas, routeTo(s, s.Deployment(r.Children[i])))
+		}
+		route.Services = append(route.Services, ServiceRoute{r.Route, to})
 	}
 	if len(route.Services) == 0 {
 		return Route{Project: d.Project}, false

@@ -55,3 +55,24 @@ func TestRequestsAreRoutedToServices(t *testing.T) {
 		t.Errorf("the node's own health check does not reach a private service: %v", err)
 	}
 }
+
+func TestReplicasOnOneNodeTakeTurnsAndCoverForEachOther(t *testing.T) {
+	w := newWorld(t, "n1", "n2")
+	w.apply(fsm.ClusterLevel{Level: fsm.Level8})
+	w.apply(fsm.NodeUpdate{ID: "n1", APIAddr: "n1:1", IngressAddr: "n1:2", Engine: fsm.EngineDocker})
+	web := fsmtest.Service("web", "1", fsm.Route{})
+	web.Spec.Replicas = 3
+	id := w.fsm.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), web)
+	nodes, children := w.nodes("n1", "n2"), w.fsm.State().Deployment(id).Member("web").Children()
+	nodes["n1"].site.add(children[1]) // the first replica has no container
+	nodes["n1"].site.add(children[2])
+	for name, n := range nodes {
+		served := map[string]int{}
+		for range 12 {
+			served[n.get(t, "shop.kontiki.localhost").Header.Get(HeaderRelease)]++
+		}
+		if served[children[1]] == 0 || served[children[2]] == 0 || served[children[1]]+served[children[2]] != 12 {
+			t.Errorf("through %s, the replicas %v served %v", name, children, served)
+		}
+	}
+}

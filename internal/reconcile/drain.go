@@ -33,8 +33,8 @@ func (p *planner) planDrains(r *removals) {
 	}
 }
 
-// planEngines retires container instances from nodes that were started without Docker, once another node serves them.
-// Instances with volumes stay and wait for the engine.
+// planEngines retires container instances from nodes that were started without Docker, or that no longer satisfy their
+// constraints, once another node serves them. Instances with volumes stay.
 func (p *planner) planEngines(r *removals) {
 	for _, d := range p.examined() {
 		if !d.IsImage() || p.displaced(d) {
@@ -42,7 +42,11 @@ func (p *planner) planEngines(r *removals) {
 		}
 		for _, i := range d.Instances {
 			n := p.node(i.Node)
-			if n == nil || n.Engine != fsm.EngineEmbedded || !p.ready(n.ID) || placement.Pinned(d, n) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
+			if n == nil || n.Engine != fsm.EngineEmbedded && d.Scheduling.Unmet(n) == "" || !p.ready(n.ID) || placement.Pinned(d, n) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
+				continue
+			}
+			if n.Engine != fsm.EngineEmbedded {
+				p.retire(d, n.ID, "the node no longer satisfies "+d.Scheduling.Unmet(n), r)
 				continue
 			}
 			r.add(n.ID, fsm.RepairOrder{Repair: fsm.RepairCleanup, Node: n.ID, Project: d.Project, Deployment: d.ID,

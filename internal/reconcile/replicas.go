@@ -84,8 +84,7 @@ func (p *planner) free(d *fsm.Deployment) []string {
 		return !p.scheduler().Eligible(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
 			p.s.CheckVolumePlacement(d, n.ID) != nil
 	})
-	placement.Rank(free, placement.In(p.s.RecordedNodes(d)), placement.Spread(d.Project))
-	return placement.IDs(free)
+	return placement.IDs(p.scheduler().Order(d, free, p.s.RecordedNodes(d)))
 }
 
 // place orders up to n more nodes to serve the deployment.

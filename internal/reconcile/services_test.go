@@ -226,6 +226,7 @@ func (s *shop) disturb(rt *rapid.T) {
 	switch rapid.SampledFrom([]string{"deploy", "deploy", "deploy", "preview", "rollback", "variables", "cancel", "fail", "node", "collect"}).Draw(rt, "event") {
 	case "deploy":
 		services := shopServices(rapid.IntRange(1, 3).Draw(rt, "app"), rapid.SampledFrom([]int{1, 1, 1, 2}).Draw(rt, "db"))
+		services[2].Spec.Replicas = fsm.Replicas(rapid.SampledFrom([]int{-1, 0, 0, 4}).Draw(rt, "replicas"))
 		s.queue(services[:rapid.IntRange(3, 4).Draw(rt, "services")], false)
 	case "preview":
 		s.queue(shopServices(4, 1), true)
@@ -290,5 +291,25 @@ func checkServices(rt *rapid.T, before, s *fsm.State) {
 		if r.Deployment == db.ID && r.Kind != fsm.RepairPlace {
 			rt.Fatalf("the live database has the order %+v", r)
 		}
+	}
+}
+
+func TestAServiceFollowsItsLabel(t *testing.T) {
+	s := newShop(t, fsm.DefaultSettings())
+	label := fsm.NodeInfo{Labels: map[string]string{"disk": "ssd"}}
+	web := fsmtest.Service("web", "1")
+	web.Scheduling.Constraints = []string{"node.labels.disk==ssd"}
+	s.must(fsm.NodeDescribe{ID: "n2", Info: label})
+	s.queue([]fsm.Service{web}, false)
+	s.settle()
+	s.must(fsm.NodeDescribe{ID: "n2"})
+	if s.settle(); !s.live("web").Serves("n2") {
+		t.Fatal("the service must keep running until another node can take it")
+	}
+	s.must(fsm.NodeDescribe{ID: "n3", Info: label})
+	s.settle()
+	s.pass(Observation{Known: Known{Whole: map[string]map[string]bool{"n3": {}}}})
+	if got := s.live("web").Instances; len(got) != 1 || got[0].Node != "n3" {
+		t.Errorf("the service runs on %+v, want only n3", got)
 	}
 }

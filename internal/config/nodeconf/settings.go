@@ -45,6 +45,7 @@ var Settings = []Setting{
 	{"trusted_proxies", "proxies whose X-Forwarded headers and PROXY protocol are trusted: IPs or networks, separated by commas", "", func(s string) error { _, err := ParseNetworks(s); return err }},
 	{"engine", "engine that runs deployments: docker, embedded (static sites only), or auto (docker if available)", EngineAuto, OneOf(EngineAuto, EngineEmbedded, EngineDocker)},
 	{"docker_host", "address of the Docker engine", "", nil},
+	{"labels", "labels for the placement constraints of services: name=value, separated by commas", "", func(s string) error { _, err := ParseLabels(s); return err }},
 	{"postgres", "URL of the PostgreSQL mirror, without a password: postgres://user@host/name?sslmode=verify-full", "", nil},
 	{"postgres_password_file", "file with the password of the PostgreSQL database", "", nil},
 	{"max_upload", "maximum size of an uploaded archive", "512MiB", func(s string) error { _, err := config.ParseSize(s); return err }},

@@ -4,6 +4,7 @@ package placement
 
 import (
 	"slices"
+	"strings"
 
 	"kontiki/fsm"
 )
@@ -28,7 +29,7 @@ func (s Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
 }
 
 // Fits reports whether the node meets the deployment's requirements, regardless of its current status.
-func Fits(d *fsm.Deployment, n *fsm.Node) bool { return n.Runs(d) }
+func Fits(d *fsm.Deployment, n *fsm.Node) bool { return n.Runs(d) && d.Scheduling.Unmet(n) == "" }
 
 // Builders returns the ready nodes that may build a deployment. Whether a source needs Docker is unknown until it is
 // inspected, so nodes with an engine are used whenever there are any.
@@ -60,13 +61,37 @@ func (s Scheduler) Targets(d *fsm.Deployment) []string {
 		}
 	}
 	ready := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *fsm.Node) bool { return !s.Eligible(d, n) })
-	Rank(ready, In(preferred), Spread(d.Project))
+	ready = s.Order(d, ready, preferred)
 	targets := IDs(ready[:min(len(ready), DesiredReplicas(d, len(ready)))])
 	slices.Sort(targets)
 	if s.State.Parted(d, targets...) {
 		return nil
 	}
 	return targets
+}
+
+// Order sorts the nodes for a new replica of the deployment, best first, starting with the preferred ones. For a service it
+// drops the nodes that lack its reservations, and avoids crowded nodes and those of its other replicas.
+func (s Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []string) []*fsm.Node {
+	if !d.IsChild() || d.HasVolumes() { // services that share volumes must all choose the same node
+		Rank(nodes, In(preferred), Spread(d.Project))
+		return nodes
+	}
+	loads := s.State.NodeLoads(func(w *fsm.Deployment) bool {
+		return w.Project == d.Project && w.Service == d.Service && w.Replica == d.Replica
+	})
+	replicas := map[string]uint64{}
+	for _, w := range s.State.Workloads(s.State.Owner(d)) {
+		for _, i := range w.Instances {
+			if w.Service == d.Service {
+				replicas[i.Node]++
+			}
+		}
+	}
+	nodes = slices.DeleteFunc(nodes, func(n *fsm.Node) bool { return loads[n.ID].Lacks(n, d) != "" })
+	Rank(nodes, func(n *fsm.Node) uint64 { return replicas[n.ID] }, Prefer(func(n *fsm.Node) bool { return !loads[n.ID].With(d).Crowded(n) }),
+		In(preferred), Spread(d.Project+strings.Repeat("#", d.Replica)))
+	return nodes
 }
 
 // DesiredReplicas returns the deployment's desired number of replicas, given the number of eligible nodes.

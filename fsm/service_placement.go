@@ -1,0 +1,253 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+const (
+	// assumedMemory is what a container with neither a reservation nor a limit is expected to use.
+	assumedMemory = 128 << 20
+	// crowdedPercent is the expected use of a node's memory or CPU beyond which services prefer other nodes.
+	crowdedPercent = 80
+)
+
+// NodeLoad is what the workloads on a node need. It follows from their specs, and is not measured.
+type NodeLoad struct {
+	Memory, MilliCPU int64 // reserved
+	ExpectedMemory   int64 // for each container its reservation, or else its limit, or else assumedMemory
+}
+
+// With returns the load with one more container of each workload.
+func (l NodeLoad) With(workloads ...*Deployment) NodeLoad {
+	for _, w := range workloads {
+		l.Memory += w.Scheduling.Memory
+		l.MilliCPU += w.Scheduling.MilliCPU
+		l.ExpectedMemory += cmp.Or(w.Scheduling.Memory, w.Spec.Container.Resources.Memory, assumedMemory)
+	}
+	return l
+}
+
+// Percent returns the larger of the expected memory use and the reserved CPU, as a percentage of the node's capacity; 0 if
+// that is unknown.
+func (l NodeLoad) Percent(n *Node) int64 {
+	if n.Info == nil || n.Info.Memory < 100 || n.Info.MilliCPU == 0 {
+		return 0
+	}
+	return max(l.ExpectedMemory/(n.Info.Memory/100), 100*l.MilliCPU/n.Info.MilliCPU)
+}
+
+// Crowded reports whether services should prefer other nodes to one with this load.
+func (l NodeLoad) Crowded(n *Node) bool { return l.Percent(n) > crowdedPercent }
+
+// Lacks returns the resource, "memory" or "CPU", that a node with this load cannot reserve for the workloads, or "".
+func (l NodeLoad) Lacks(n *Node, workloads ...*Deployment) string {
+	switch after := l.With(workloads...); {
+	case n.Info == nil:
+	case after.Memory > l.Memory && n.Info.Memory > 0 && after.Memory > n.Info.Memory:
+		return "memory"
+	case after.MilliCPU > l.MilliCPU && n.Info.MilliCPU > 0 && after.MilliCPU > n.Info.MilliCPU:
+		return "CPU"
+	}
+	return ""
+}
+
+// NodeLoads returns the load of each node: that of the live containers and of the services that are starting, except those
+// for which skip returns true.
+func (s *State) NodeLoads(skip func(*Deployment) bool) map[string]NodeLoad {
+	loads := map[string]NodeLoad{}
+	for _, status := range []Status{StatusActive, StatusPreview, StatusRunning} {
+		for w := range s.DeploymentsIn(status) {
+			if !w.IsImage() || w.OneShot || skip(w) {
+				continue
+			}
+			nodes := w.nodes()
+			if w.IsChild() && status == StatusRunning && s.Deployment(w.Parent).Phase.Order() > PhaseBuilding.Order() {
+				nodes = w.Targets
+			}
+			for _, node := range nodes {
+				loads[node] = loads[node].With(w)
+			}
+		}
+	}
+	return loads
+}
+
+// placer chooses the nodes of a parent's children.
+type placer struct {
+	s        *State
+	parent   *Deployment
+	loads    map[string]NodeLoad
+	replicas map[[2]string]int // placed so far, by service and node
+	used     map[string]bool   // nodes that run a service of the parent
+}
+
+// placeChildren gives each child of d its node, and records the reason. Services that share volumes, directly or through
+// other services, are placed together.
+func (t *tx) placeChildren(d *Deployment) *errs.Error {
+	s := t.state()
+	p := placer{s: s, parent: d, replicas: map[[2]string]int{}, used: map[string]bool{}}
+	p.loads = s.NodeLoads(func(w *Deployment) bool { // what d replaces frees its resources
+		return w.Parent == d.ID || w.Project == d.Project && w.Status == StatusActive && !d.Preview && !d.Includes(w)
+	})
+	members := s.Workloads(d)
+	groups := volumeGroups(members)
+	for _, w := range members {
+		if w.Parent == d.ID && !w.HasVolumes() {
+			groups = append(groups, []*Deployment{w})
+		}
+		for _, node := range w.nodes() {
+			p.used[node] = true
+		}
+	}
+	for _, group := range groups {
+		children := slices.DeleteFunc(slices.Clone(group), func(w *Deployment) bool { return w.Parent != d.ID })
+		if len(children) == 0 {
+			continue
+		}
+		nodes, reason, err := p.place(group, children)
+		if err != nil {
+			return err
+		}
+		for _, c := range children {
+			c = c.clone()
+			c.Targets, c.PlacementReason = nodes, reason
+			t.event(c, "", "placed on "+strings.Join(nodes, ", ")+": "+reason)
+			put(t, tableDeployments, c, &c.Indexes)
+			p.record(c)
+		}
+	}
+	return nil
+}
+
+func (p *placer) record(c *Deployment) {
+	for _, node := range c.Targets {
+		if !c.OneShot {
+			p.loads[node] = p.loads[node].With(c)
+		}
+		p.replicas[[2]string{c.Service, node}]++
+		p.used[node] = true
+	}
+}
+
+// place returns the nodes for the new children of a group, and the reason for the choice.
+func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.Error) {
+	data, err := p.s.groupNodes(group)
+	if err != nil {
+		return nil, "", err
+	}
+	var candidates []*Node
+	var rejected []string
+	for n := range p.s.Nodes() {
+		if data != nil && !slices.Contains(data, n.ID) {
+			continue
+		}
+		if why := p.reject(n, children, data != nil); why != "" {
+			rejected = append(rejected, n.ID+" "+why)
+		} else {
+			candidates = append(candidates, n)
+		}
+	}
+	c := children[0]
+	switch {
+	case len(candidates) == 0 && data != nil:
+		return nil, "", errs.New(errs.Conflict, "service %s must run where its volumes are, but %s", c.Service, strings.Join(rejected, "; ")).
+			WithHint("volumes do not move: change the service's image, constraints or reservations, or the node's labels")
+	case len(candidates) == 0:
+		return nil, "", errs.New(errs.Conflict, "no node can run service %s: %s", c.Service, strings.Join(rejected, "; ")).
+			WithHint("change the service's constraints or reservations, or add or label a node")
+	case data != nil:
+		return []string{p.best(candidates, children).ID}, "the node has its volumes", nil
+	case c.Spec.Replicas == ReplicasAll:
+		var all []string
+		for _, n := range candidates {
+			if slices.Contains(p.parent.Targets, n.ID) || n == p.best(candidates, children) { // the leader adds the others once they can take it
+				all = append(all, n.ID)
+			}
+		}
+		return all, "it runs on every eligible node", nil
+	}
+	best := p.best(candidates, children)
+	return []string{best.ID}, p.explain(best, candidates, children), nil
+}
+
+// reject returns why the node cannot run the children, or "". A node that has their data is waited for.
+func (p *placer) reject(n *Node, children []*Deployment, hasData bool) string {
+	for _, c := range children {
+		switch constraint := c.Scheduling.Unmet(n); {
+		case !n.HasDocker():
+			return "has no Docker engine"
+		case !n.Runs(c):
+			return fmt.Sprintf("is %s, and the image of %s is for %s", n.Platform, c.Service, strings.Join(c.Artifact.Image.Platforms, ", "))
+		case constraint != "":
+			return "does not satisfy " + constraint
+		}
+	}
+	if lacking := p.loads[n.ID].Lacks(n, children...); lacking != "" {
+		return "has too little unreserved " + lacking
+	}
+	if !hasData && !n.TakesWork() {
+		return "is " + string(n.Shown())
+	}
+	return ""
+}
+
+// preference is one criterion for ranking nodes. A lower score is better.
+type preference struct {
+	score  int64
+	reason string
+}
+
+// preferences returns the scores of a node, most important first.
+func (p *placer) preferences(n *Node, children []*Deployment) []preference {
+	prefer := func(is bool, reason string) preference {
+		if is {
+			return preference{0, reason}
+		}
+		return preference{1, reason}
+	}
+	c, load := children[0], p.loads[n.ID].With(children...)
+	live := p.s.ActiveFor(c)
+	return []preference{
+		prefer(slices.Contains(p.parent.Targets, n.ID), "the other nodes were not available when the deployment started"),
+		{int64(p.replicas[[2]string{c.Service, n.ID}]), "the node has the fewest replicas of the service"},
+		prefer(!load.Crowded(n), "the other nodes are short of memory or CPU"),
+		prefer(live != nil && live.Serves(n.ID), "the service already runs there"),
+		prefer(p.used[n.ID] && !load.Crowded(n), "other services of the project run there"),
+		prefer(n.ID == c.Builder && !load.Crowded(n), "the node already has the image"),
+		{load.Percent(n), "the node has the most free memory and CPU"},
+	}
+}
+
+// compare orders two nodes, the better one first, and returns the reason that decided it with its rank.
+func (p *placer) compare(a, b *Node, children []*Deployment) (order, rank int, reason string) {
+	others := p.preferences(b, children)
+	for i, x := range p.preferences(a, children) {
+		if x.score != others[i].score {
+			return cmp.Compare(x.score, others[i].score), i, x.reason
+		}
+	}
+	return 0, len(others), "it is the first of several equally suitable nodes"
+}
+
+func (p *placer) best(candidates []*Node, children []*Deployment) *Node {
+	return slices.MinFunc(candidates, func(a, b *Node) int {
+		order, _, _ := p.compare(a, b, children)
+		return order
+	})
+}
+
+// explain returns the criterion that put best ahead of the runner-up.
+func (p *placer) explain(best *Node, candidates []*Node, children []*Deployment) string {
+	closest, reason := -1, "it is the only eligible node"
+	for _, n := range candidates {
+		if _, rank, why := p.compare(best, n, children); n != best && rank > closest {
+			closest, reason = rank, why
+		}
+	}
+	return reason
+}
