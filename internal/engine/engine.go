@@ -55,6 +55,8 @@ type Engine interface {
 	Usage(ctx context.Context) (Usage, error)
 	// Platform returns the engine's platform, such as linux/arm64.
 	Platform(ctx context.Context) (string, error)
+	// Capacity returns the memory, in bytes, and the CPUs, in thousandths of a core, of the engine's machine.
+	Capacity(ctx context.Context) (memory, milliCPU int64, err error)
 	// Host returns the engine's address.
 	Host() string
 	// Belongings lists the node's containers and volumes.
