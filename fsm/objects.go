@@ -181,6 +181,8 @@ type Node struct {
 	// Certificate describes the certificate that the node authenticates with. It is zero until the node has reported
 	// it.
 	Certificate NodeCertificate `json:"certificate,omitzero" level:"7"`
+	// Info is nil until the node has reported its labels and capacity.
+	Info *NodeInfo `json:"info,omitempty" level:"8"`
 	Indexes
 }
 

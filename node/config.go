@@ -40,7 +40,7 @@ type Config struct {
 	Engine         string            // EngineAuto, EngineEmbedded or EngineDocker
 	EngineHint     string            // hint on how to get a Docker engine; "" for the default hint
 	DockerHost     string            // address of the Docker engine; "" for the default
-	Labels map[string]string // for the placement constraints of services
+	Labels         map[string]string // for the placement constraints of services
 	Mirror         MirrorConfig
 	Settings       []byte         // what Init, Join and Restore write to SettingsFile; nil for nothing
 	MaxUpload      int64          // bytes, 0 for 512 MiB
