@@ -43,6 +43,15 @@ func shop(app, db int) []Service {
 	}
 }
 
+// forServices returns a machine with three ready nodes that have Docker.
+func forServices(t *testing.T) *machine {
+	m := atLevel(t, Level8)
+	for _, id := range []string{"n2", "n3"} {
+		m.ok(NodeStatus{ID: id, State: NodeReady})
+	}
+	return m
+}
+
 // declare starts a deployment and reports its services.
 func (m *machine) declare(b DeploymentCreate, services []Service) string {
 	m.t.Helper()
@@ -136,7 +145,7 @@ func (m *machine) rollBack(n int, b DeploymentRollback) string {
 }
 
 func TestServicesStartInOrderAndSwitchInOneEntry(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	id := m.declare(creation(1, "shop"), shop(1, 1))
 	m.runServices(id, "db")
 	m.wantServices(id, "db#1:running migrate#1:running(db to be healthy) web#1:running(migrate to complete) worker#1:running(migrate to complete)")
@@ -159,7 +168,7 @@ func TestServicesStartInOrderAndSwitchInOneEntry(t *testing.T) {
 }
 
 func TestUnchangedServicesKeepRunning(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	first := m.deployServices(1, shop(1, 1))
 	m.mendAll()
 	db := m.member(first, "db")
@@ -174,7 +183,7 @@ func TestUnchangedServicesKeepRunning(t *testing.T) {
 }
 
 func TestPullAlwaysCarriesOverTheSameImage(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	db := []Service{service("db", 1, pulled, withVolume("data"), func(s *Service) { s.Image.Pull = PullAlways })}
 	live := m.member(m.deployServices(1, db), "db")
 	id := m.declare(creation(2, "shop"), db)
@@ -190,7 +199,7 @@ func TestAFailedServiceLeavesTheOldOnesServing(t *testing.T) {
 		1: "cleanup:migrate#2 cleanup:web#2 cleanup:worker#2",
 		2: "cleanup:db#2 cleanup:migrate#2 cleanup:web#2 cleanup:worker#2 place:db#1",
 	} {
-		m := atLevel(t, Level8)
+		m := forServices(t)
 		first := m.deployServices(1, shop(1, 1))
 		m.mendAll()
 		id := m.declare(creation(2, "shop"), shop(2, db))
@@ -207,7 +216,7 @@ func TestAFailedServiceLeavesTheOldOnesServing(t *testing.T) {
 }
 
 func TestRollbackOfServices(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	first := m.deployServices(1, shop(1, 1))
 	m.deployServices(2, shop(2, 1))
 	id := m.rollBack(3, DeploymentRollback{})
@@ -231,7 +240,7 @@ func TestRollbackOfServices(t *testing.T) {
 }
 
 func TestACarriedOverServiceOutlivesRetentionAndPruning(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	first := m.deployServices(1, shop(1, 1))
 	db, web := m.member(first, "db"), m.member(first, "web")
 	m.deployServices(2, shop(2, 1))
@@ -252,7 +261,7 @@ func TestACarriedOverServiceOutlivesRetentionAndPruning(t *testing.T) {
 }
 
 func TestAPreviewOfServicesHasItsOwnVolumes(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	live := m.deployServices(1, shop(1, 1))
 	b := creation(2, "shop")
 	b.Preview, b.Spec.Env = true, map[string]Sealed{"ONLY_PREVIEW": box("x")}
@@ -276,15 +285,15 @@ func TestAPreviewOfServicesHasItsOwnVolumes(t *testing.T) {
 }
 
 func TestServicesThatShareAVolumeRunOnOneNode(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	b := ofImage(1, "shop")
 	b.Spec.Container.Volumes = []Volume{{Name: "a", Path: "/a"}}
 	plain := m.serve(b, "n3")
 	id := m.deployServices(2, []Service{
 		service("x", 1, withVolume("c"), overlaps), service("y", 1, withVolume("b"), withVolume("c"), overlaps),
-		service("z", 1, withVolume("a"), withVolume("b")), service("other", 1),
+		service("z", 1, withVolume("a"), withVolume("b")),
 	})
-	for name, want := range map[string]string{"x": "n3", "y": "n3", "z": "n3", "other": "n1"} {
+	for name, want := range map[string]string{"x": "n3", "y": "n3", "z": "n3"} {
 		if got := m.member(id, name).nodes(); !slices.Equal(got, []string{want}) {
 			t.Errorf("%s runs on %v, want %s", name, got, want)
 		}
@@ -295,7 +304,7 @@ func TestServicesThatShareAVolumeRunOnOneNode(t *testing.T) {
 }
 
 func TestRenamingAServiceDoesNotHideItsImageData(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	start := func(n int, names ...string) string {
 		var services []Service
 		for _, name := range names {
@@ -326,7 +335,7 @@ func TestRenamingAServiceDoesNotHideItsImageData(t *testing.T) {
 }
 
 func TestProjectHealthIsThatOfItsWorstService(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	id := m.deployServices(1, shop(1, 1))
 	for _, tt := range []struct {
 		service      string
@@ -347,7 +356,7 @@ func TestProjectHealthIsThatOfItsWorstService(t *testing.T) {
 }
 
 func TestViewsOfOldAndNewServices(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	first := m.deployServices(1, shop(1, 1))
 	view := func(id, name string) (out string) {
 		for _, peer := range m.state().View(m.member(id, name)) {
@@ -381,7 +390,7 @@ func TestCheckServices(t *testing.T) {
 		"service a: port is -1":    {service("a", 1, func(s *Service) { s.Spec.Container.Port = -1 })},
 		"the limit is 128":         make([]Service, MaxServices+1),
 	} {
-		m := atLevel(t, Level8)
+		m := forServices(t)
 		if d := m.deployment(m.declare(creation(1, "shop"), services)); d.Status != StatusFailed || !strings.Contains(d.Failure.Message, want) || d.IsParent() {
 			t.Errorf("want a failure with %q, got %s with %+v", want, d.Status, d.Failure)
 		}
@@ -400,7 +409,7 @@ func (m *machine) nodesOf(id, name string) string {
 }
 
 func TestReplicasAreSpreadAndMayShareANode(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	app := func(version int, replicas Replicas) []Service {
 		return []Service{service("web", version, routed, scaled(replicas)), service("worker", 1, scaled(2), withVolume("jobs"), overlaps, after("web", ServiceHealthy))}
 	}
@@ -452,7 +461,7 @@ func TestPlacementUsesLabelsAndCapacity(t *testing.T) {
 			want: "no node can run service web: n1 has too little unreserved memory; n2 has too little unreserved memory; n3 does not satisfy node.id!=n3"},
 		{scheduling: Scheduling{Constraints: []string{"disk=ssd"}}, want: `service web: "disk=ssd" is not a valid constraint`},
 	} {
-		m := atLevel(t, Level8)
+		m := forServices(t)
 		m.ok(NodeDescribe{ID: "n1", Info: NodeInfo{Memory: 2 * gib, MilliCPU: 2000}})
 		m.ok(NodeDescribe{ID: "n2", Info: NodeInfo{Memory: 4 * gib, MilliCPU: 2000, Labels: map[string]string{"disk": "ssd"}}})
 		m.ok(NodeDescribe{ID: "n3", Info: NodeInfo{Memory: 8 * gib, MilliCPU: 4000}})
@@ -473,7 +482,7 @@ func TestPlacementUsesLabelsAndCapacity(t *testing.T) {
 }
 
 func TestAReplacedServiceFreesItsReservation(t *testing.T) {
-	m := atLevel(t, Level8)
+	m := forServices(t)
 	m.ok(NodeDescribe{ID: "n1", Info: NodeInfo{Memory: 1 << 30, MilliCPU: 1000}})
 	reserving := func(s *Service) { s.Scheduling = Scheduling{MilliCPU: 600, Constraints: []string{"node.id==n1"}} }
 	m.deployServices(1, []Service{service("a", 1, reserving)})

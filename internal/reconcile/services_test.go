@@ -11,6 +11,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -190,6 +191,7 @@ func TestADrainMovesStatelessServicesOnly(t *testing.T) {
 // Whatever happens, the services of a project switch together, nothing stops or deletes a database that is carried
 // over, and every deployment ends once the nodes are back.
 func TestServicesKeepTheirInvariants(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		settings := fsm.DefaultSettings()
 		settings.Keep, settings.Queue = rapid.IntRange(1, 2).Draw(rt, "keep"), rapid.SampledFrom([]string{"latest", "all"}).Draw(rt, "queue")
@@ -267,8 +269,12 @@ func checkServices(rt *rapid.T, before, s *fsm.State) {
 		if d.OneShot && d.RollbackOf != "" {
 			rt.Fatalf("rollback #%d runs a migration", d.Number)
 		}
-		if workloads := s.Workloads(d); !d.GivenUp() && d.IsParent() && (len(workloads) != len(d.Members) || slices.ContainsFunc(workloads, (*fsm.Deployment).GivenUp)) {
-			rt.Fatalf("#%d is %s and has lost a member", d.Number, d.Status)
+		children := 0
+		for _, m := range d.Members {
+			children += len(m.Children())
+		}
+		if workloads := s.Workloads(d); !d.GivenUp() && d.IsParent() && (len(workloads) != children || slices.ContainsFunc(workloads, (*fsm.Deployment).GivenUp)) {
+			rt.Fatalf("#%d is %s and has lost a member: %+v", d.Number, d.Status, d.Members)
 		}
 	}
 	for parent := range s.ParentsIn(fsm.StatusRunning) {
