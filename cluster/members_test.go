@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 	"kontiki/pki"
 )
 
@@ -141,6 +142,7 @@ func TestTheOtherOfTwoLeaves(t *testing.T) {
 }
 
 func TestRemovalThatWouldLoseTheMajority(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, false, nil)
 	g.form(3)
 	dead := ""
@@ -186,6 +188,7 @@ func TestRemovalThatWouldLoseTheMajority(t *testing.T) {
 }
 
 func TestSixthNodeReplacesALostVoter(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, true, func(c *Config) { c.Timing.Lost = time.Second }) // with a shorter timeout, a busy machine would mark live nodes as lost
 	for i := 1; i <= 6; i++ {
 		g.open(fmt.Sprintf("n%d", i))

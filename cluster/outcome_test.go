@@ -13,6 +13,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // slowLog is a log on a slow disk.
@@ -112,6 +113,7 @@ func TestHaltedLeaderDoesNotRespond(t *testing.T) {
 
 // An unreachable member is polled periodically, not on every write.
 func TestWritesDoNotPollUnreachableNodes(t *testing.T) {
+	testtier.Slow(t)
 	simulate(t, func(t *testing.T, g *group) {
 		var asked atomic.Int32
 		away := g.memory.Node("away")

@@ -3,10 +3,13 @@ package cluster
 import (
 	"fmt"
 	"testing"
+
+	"kontiki/internal/base/testtier"
 )
 
 // A node that resyncs from a snapshot remembers the entries that it acknowledged after the resync was ordered.
 func TestResyncedLogHasAllEntries(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, false, nil)
 	g.form(3)
 	leader, follower := g.leader(), g.follower()

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"kontiki/internal/base/testtier"
 )
 
 func TestVoteGuardRequiredResponses(t *testing.T) {
@@ -40,6 +42,7 @@ func TestVoteGuardRequiredResponses(t *testing.T) {
 
 // If a node's files were moved while the membership changed, it learns from the leader which members to ask.
 func TestMovedLogPollsTheCurrentMembers(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, false, nil)
 	g.form(3)
 	leader, moved := g.leader(), g.follower()
@@ -68,6 +71,7 @@ func TestMovedLogPollsTheCurrentMembers(t *testing.T) {
 // Only the candidate sees a vote. If the candidate is down, a node whose files were moved infers from the others' terms
 // that it may have voted in them. The cluster then starts in a later term, whatever terms its nodes had.
 func TestMovedLogsDoNotVoteTwiceInATerm(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, false, nil)
 	g.form(3)
 	for id := range g.nodes {

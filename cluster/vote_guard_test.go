@@ -120,6 +120,7 @@ func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
 
 // A copied log may be out of date, so the node votes only after enough peers, or an operator, confirm it.
 func TestACopiedLogWaitsForTheOthers(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, false, nil)
 	g.form(3)
 	g.propose(g.leader(), "before")
@@ -210,6 +211,7 @@ func TestWhatOthersHaveShownOutlivesAProcess(t *testing.T) {
 // A resync refills the log from the leader's snapshot, keeps the term and the vote, and sets the old log aside,
 // wherever it is interrupted.
 func TestResyncStartsWithAnEmptyLog(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, false, nil)
 	g.form(3)
 	for i := range 20 {

@@ -82,6 +82,7 @@ func TestAlertsThatAreOverAreForgottenInTheEnd(t *testing.T) {
 }
 
 func TestSilencesAreBounded(t *testing.T) {
+	testtier.Slow(t)
 	m := atLevel(t, Level6)
 	silence := func(object string, minutes Time) AlertSilence {
 		return AlertSilence{Alert: "disk_low", Object: object, Until: m.lastTime() + minutes*60_000, Reason: "a new disk comes"}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // issued returns a dummy certificate for the hosts that expires at until.
@@ -151,6 +152,7 @@ func TestACustomersHostLeadsToTheProjectThatKnowsIt(t *testing.T) {
 }
 
 func TestHostsOfCustomersLeaveRoomForOthers(t *testing.T) {
+	testtier.Slow(t)
 	m := atLevel(t, Level5)
 	m.ok(ProjectCreate{Name: "shop"})
 	txn := m.f.db.Txn(true) // using commands would take minutes

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func TestDeploymentNotifiesSubscribedChannels(t *testing.T) {
@@ -120,6 +121,7 @@ func TestWhatWasDeliveredIsForgottenAndNothingElse(t *testing.T) {
 }
 
 func TestNoMoreWaitsForAChannelThanIsKept(t *testing.T) {
+	testtier.Slow(t)
 	m := atLevel(t, Level6)
 	m.ok(chat("ops", "", EventsAlerts))
 	for i := range maxNotices/100 + 1 {

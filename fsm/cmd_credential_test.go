@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func TestCredentialSet(t *testing.T) {
@@ -57,6 +58,7 @@ func TestCredentialSetRefusals(t *testing.T) {
 }
 
 func TestCredentialsAreBounded(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	for i := range maxCredentials {
 		m.ok(credential(fmt.Sprintf("c%d", i), CredentialGit, "git.example.org"))

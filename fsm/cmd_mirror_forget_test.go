@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // Once the mirror is forgotten, history is retained as if there had never been one.
 func TestMirrorForget(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	m.refuse(errs.NotFound, MirrorForget{})
 	m.ok(MirrorReport{})

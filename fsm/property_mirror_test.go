@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"kontiki/internal/base/testtier"
 )
 
 // rows is a simulated mirror's copy of all deployments that ever existed.
@@ -56,6 +58,7 @@ func (r *rows) take(d *Deployment) {
 // Whatever happens between two polls, the mirror gets every event and the final state of every deployment, just like
 // one that polls after each entry.
 func TestTheMirrorMissesNothing(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		m := busy(t)
 		w := &world{T: rt, f: m.f, serial: serial{1000}, created: 3}

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // world draws commands from a small set of names, so that they interact. Most are valid for the state, and some are
@@ -277,6 +278,7 @@ func keepInvariants(t *testing.T, rt *rapid.T, begin func(*testing.T) *machine, 
 
 // Batching changes only the index that a command gets. The results and their order are the same.
 func TestGroupedAndUngroupedEntriesAgree(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		one, many := busy(t), busy(t)
 		w := &world{T: rt, f: one.f, serial: serial{1000}, created: 3}

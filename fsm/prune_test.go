@@ -10,6 +10,7 @@ import (
 
 // A project's newest deployments are kept, as are older ones that still serve or are in progress.
 func TestOldDeploymentsAreForgotten(t *testing.T) {
+	testtier.Slow(t)
 	m := three(t)
 	kept, active := m.activate(1, "blog"), m.activate(2, "blog")
 	other := m.create(3, "shop")

@@ -110,6 +110,7 @@ func checkRefused(t *testing.T, m *machine, stream []byte, what string) {
 }
 
 func TestTruncatedSnapshotIsRefused(t *testing.T) {
+	testtier.Slow(t)
 	stream, m := snapshotBytes(t, full(t).f), three(t)
 	for n := 0; n < len(stream); n += 1 + n/40 {
 		checkRefused(t, m, stream[:n], fmt.Sprintf("%d of %d bytes", n, len(stream)))

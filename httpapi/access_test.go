@@ -14,6 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/base/testtier"
 )
 
 // current is newGroup at the newest level, as new clusters are.
@@ -102,6 +103,7 @@ func TestEveryRouteByEveryRole(t *testing.T) {
 
 // Even the highest role is denied with a token that has another scope, or that is expired or revoked.
 func TestEveryRouteByLimitedTokens(t *testing.T) {
+	testtier.Slow(t)
 	g := current(t, 1, nil)
 	d := deploy(t, g.client(t, adminSecret, 0), "shop", "one")
 	tokens := map[string]fsm.Token{"expired": {ExpiresAt: fsm.Now() + 1000}, "revoked": {}}

@@ -8,6 +8,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // token creates a token with the caller's rights, or with the given grants.
@@ -26,6 +27,7 @@ func (x tenants) addUser(by *client.Client, name string) error {
 }
 
 func TestATokenIsNeverRecordedAsAUser(t *testing.T) {
+	testtier.Slow(t)
 	forEachLevel(t, func(t *testing.T, x tenants) {
 		deployer := in(fsm.Deployer, "shop")
 		tokens := map[string]*client.Client{"ci": x.token(x.admin, "ci", deployer), "token:carl": x.token(x.admin, "carl", deployer)}

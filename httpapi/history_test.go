@@ -165,6 +165,7 @@ func walked(t *testing.T, g *group, f client.Filter) (ids []string) {
 // The first page of a project's list, and a list that the cluster has in full, do not query the database. If the
 // database is needed but unreachable, the response says so, and the next request does not wait for it again.
 func TestTheBeginningOfAProjectsListIsTheStates(t *testing.T) {
+	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}, err: errs.New(errs.Unavailable, "the database does not answer")}
 	g, all := past(t, m, m.look)
 	first, err := g.client(t, adminSecret, 0).Deployments(t.Context(), client.Filter{Project: "busy"})
@@ -196,6 +197,7 @@ func TestTheBeginningOfAProjectsListIsTheStates(t *testing.T) {
 // The list of all deployments also skips the database while none of its entries has been pruned. After a project is
 // deleted, it may be incomplete.
 func TestTheBeginningOfTheListOfAllIsTheStates(t *testing.T) {
+	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
 	list := func(limit int) (got []string, history *api.History) {
@@ -240,6 +242,7 @@ func TestCompleteListDoesNotQueryTheMirror(t *testing.T) {
 }
 
 func TestListWithoutAMirrorReportsMissingHistory(t *testing.T) {
+	testtier.Slow(t)
 	g, _ := past(t, nil, func(*group) {})
 	for path, said := range map[string]bool{"/api/projects/busy/deployments?limit=200": true, "/api/projects/quiet/deployments": false, "/api/projects/busy/deployments?limit=20": false, "/api/deployments?limit=200": true} {
 		res := g.ask(t, "GET", path, "")
@@ -280,6 +283,7 @@ func TestAForgottenDeploymentIsInTheMirror(t *testing.T) {
 
 // A deleted project's deployments can still be listed.
 func TestADeletedProjectsDeployments(t *testing.T) {
+	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
 	g.must(t, fsm.ProjectDelete{Name: "quiet"})

@@ -15,6 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/monitor"
 )
 
@@ -120,6 +121,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 
 // Every node counts events from its first scrape on, and none from before.
 func TestMetricsCountWhatHappens(t *testing.T) {
+	testtier.Slow(t)
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 0)
 	g.bring(t, deploy(t, c, "hello", "before").ID)

@@ -76,6 +76,7 @@ func refusedWith(t *testing.T, what string, err error, code errs.Code) {
 }
 
 func TestALinkWorksOnce(t *testing.T) {
+	testtier.Slow(t)
 	g, admin := withPeople(t, 2)
 	viewer := fsm.Grant{Role: fsm.Viewer}
 	invited, err := admin.AddUser(t.Context(), api.UserAdd{Name: "вера", Grants: []fsm.Grant{viewer}})
@@ -108,6 +109,7 @@ func TestALinkWorksOnce(t *testing.T) {
 }
 
 func TestASessionIsGoodOnAllNodesAndEndsOnAll(t *testing.T) {
+	testtier.Slow(t)
 	g, admin := withPeople(t, 3)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Operator})
 	here, in := g.enter(t, "ann", 1)

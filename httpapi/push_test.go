@@ -14,6 +14,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 const (
@@ -159,6 +160,7 @@ func TestGiteaSignsWhatIsInAForm(t *testing.T) {
 }
 
 func TestPushesOfEachServerDeploy(t *testing.T) {
+	testtier.Slow(t)
 	for server, headers := range map[string]func(body string) []string{
 		"github": func(body string) []string { return github(body, "d-1") },
 		"gitea": func(body string) []string {
@@ -287,6 +289,7 @@ func TestUnsignedDeliveriesLearnNothing(t *testing.T) {
 }
 
 func TestDeliveriesAreBounded(t *testing.T) {
+	testtier.Slow(t)
 	g := hooked(t, 1)
 	body := strings.Repeat(" ", 25<<20+1)
 	if status, _, e := g.deliver(t, 0, "app", body, github(body, "x")...); status != http.StatusRequestEntityTooLarge || !strings.Contains(e.Message, "26214400") {

@@ -10,6 +10,7 @@ import (
 
 	"kontiki/client"
 	"kontiki/internal/base/loopback"
+	"kontiki/internal/base/testtier"
 )
 
 // site serves pages as an ingress would.
@@ -93,6 +94,7 @@ func TestProbeRunsUntilItIsStopped(t *testing.T) {
 }
 
 func TestVersionsDifferInTheirPagesOnly(t *testing.T) {
+	testtier.Slow(t)
 	dir := t.TempDir()
 	first, err := newVersion(dir, "first")
 	if err != nil {

@@ -6,10 +6,12 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
 )
 
 func TestImageAccess(t *testing.T) {
+	testtier.Slow(t)
 	var (
 		image    = digestOf([]byte("image"))
 		manifest = "@" + digestOf([]byte("manifest"))

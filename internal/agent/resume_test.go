@@ -9,6 +9,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // sources are the deployment sources that need more than an archive.
@@ -50,6 +51,7 @@ func (s *stage) outcome() outcome {
 // For every source, repeating a phase after a crash leads to the same outcome, whether or not the phase's report was
 // applied.
 func TestRestartInEveryPhaseOfEverySource(t *testing.T) {
+	testtier.Slow(t)
 	for name, create := range sources {
 		var want outcome
 		var phases []fsm.Phase

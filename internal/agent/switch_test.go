@@ -191,6 +191,7 @@ func TestEndedJobsGiveWay(t *testing.T) {
 
 // At most Jobs jobs run at a time. The others wait and send heartbeats, and stopping the agent ends them too.
 func TestJobsAreLimited(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Blobs.Ensure"))
 		for n := range 40 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 // fails makes attempts until it is rate limited, and returns how many were allowed.
@@ -130,6 +131,7 @@ func TestWrongTokens(t *testing.T) {
 }
 
 func TestFailureCountersUseBoundedMemory(t *testing.T) {
+	testtier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		guesser := Attempt{Client: "guesser", Account: "ann", Known: "x"}

@@ -297,6 +297,7 @@ func TestNonBrowserRequestsGoToTheAPI(t *testing.T) {
 }
 
 func TestSearchAndPagesOfManyProjects(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t)
 	for i := range 420 {
 		c.Must(t, fsm.ProjectCreate{Name: fmt.Sprintf("site-%03d", i), Domains: []string{fmt.Sprintf("www%d.example.org", i)}})
@@ -319,6 +320,7 @@ func TestSearchAndPagesOfManyProjects(t *testing.T) {
 }
 
 func TestOpenPagesShareOneRead(t *testing.T) {
+	testtier.Slow(t)
 	for _, row := range []struct{ page, reads, has string }{
 		{"/", "/api/projects", "made-meanwhile"}, {"/", "/api/certificates", "made-meanwhile"}, {"/", "/api/monitoring/health", "made-meanwhile"},
 		{"/", "/api/monitoring/stats", "made-meanwhile"}, {"/nodes", "/api/cluster", "Leader: n1"},

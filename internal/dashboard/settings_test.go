@@ -46,6 +46,7 @@ func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
 }
 
 func TestValidationErrorIsShownAtItsFieldAndKeepsInput(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t)
 	c.newest(t)
 	me := c.signIn(t)

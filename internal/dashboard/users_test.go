@@ -139,6 +139,7 @@ func TestFirstAdminAddsUsers(t *testing.T) {
 // Without JavaScript, the browser's back button restores a rejected form unchanged, and the user submits it again with
 // corrections.
 func TestEditedUserFormGetsANewIdempotencyKey(t *testing.T) {
+	testtier.Slow(t)
 	_, admin := withUsers(t)
 	admin.add(t, "ann", "viewer:")
 	form := url.Values{"name": {"ann"}, "role": {"viewer"}, "projects": {""}, "once": {"one"}}
@@ -165,6 +166,7 @@ func TestHomePageOfProjectLimitedUser(t *testing.T) {
 }
 
 func TestUserIsUpdatedAndRemoved(t *testing.T) {
+	testtier.Slow(t)
 	c, admin := withUsers(t)
 	ann := admin.add(t, "анна+1@example.org", "viewer:")
 	at := "/people/" + url.PathEscape("анна+1@example.org")

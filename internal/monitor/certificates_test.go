@@ -9,6 +9,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // atLevel5 returns a log at the level that supports certificates.
@@ -193,6 +194,7 @@ func TestCertificatesThatEndOrFailAreAlerts(t *testing.T) {
 }
 
 func TestExpiriesAreBoundedAndTheFirstComeFirst(t *testing.T) {
+	testtier.Slow(t)
 	l := atLevel5(t)
 	for i := range maxExpiries + 5 {
 		host := fmt.Sprintf("c%d.example.org", i)

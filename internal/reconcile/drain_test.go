@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
@@ -85,6 +86,7 @@ func TestForHowLongNodesDrain(t *testing.T) {
 
 // After any history, the preview of a drain matches what the leader then orders.
 func TestElsewhereIsWhatIsThenOrdered(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)
 		for range rapid.IntRange(5, 40).Draw(rt, "steps") {

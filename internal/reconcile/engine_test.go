@@ -8,6 +8,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -63,6 +64,7 @@ func TestARollbackToAnotherPlatformFails(t *testing.T) {
 // If a node's engine is down for the lost-node timeout, its containers move to other nodes, and the replica count is
 // restored when it returns. An engine restart moves nothing.
 func TestAnEngineThatStaysDownIsLost(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		nodes, down := []string{"n1", "n2", "n3"}, map[string]bool{}
 		s.engines(down)

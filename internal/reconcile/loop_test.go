@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -131,6 +132,7 @@ func (s *stage) fails(name, node string, transient bool) {
 
 // A deployment whose node is silent is retried each time the "stuck" timeout passes, and fails after the last attempt.
 func TestStuckRetriedThenFailed(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, func(s *fsm.Settings) { s.MaxAttempts = 3 }, func(s *stage) {
 		s.queue("d1", "blog")
 		pass(4 * time.Minute)
@@ -149,6 +151,7 @@ func TestStuckRetriedThenFailed(t *testing.T) {
 
 // Heartbeats keep a deployment from counting as stuck, but the phase deadline still applies.
 func TestHeartbeatsAndDeadline(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.queue("d1", "blog")
 		for minute := range 13 {
@@ -277,6 +280,7 @@ func orders(s *fsm.State, node string) (open []*fsm.Repair) {
 // A new leader restarts its timers and ignores what its predecessor observed. Commands that the predecessor commits
 // late are rejected.
 func TestNewLeaderRestartsItsTimers(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.queue("d1", "blog")
 		pass(4 * time.Minute)

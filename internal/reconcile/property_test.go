@@ -10,6 +10,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // For any history and observation, a plan satisfies checkPlan.
@@ -237,6 +238,7 @@ func (g *history) observe() Observation {
 
 // After any history, every running deployment that has made no progress for days is retried, reassigned or failed.
 func TestNothingRunsForEver(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {

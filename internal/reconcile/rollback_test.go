@@ -8,6 +8,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/inventory"
 )
 
@@ -63,6 +64,7 @@ func (s *stage) automatic() (found []*fsm.Deployment) {
 // A deployment that is unhealthy twice in a row in its window is rolled back once, to the previous one. With no window
 // open, nodes are polled only once a minute.
 func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
+	testtier.Slow(t)
 	inWindow(t, func(s *stage) {
 		s.unhealthy("d2", false)
 		pass(time.Minute)
@@ -110,6 +112,7 @@ func TestUnhealthyForAMomentDoesNot(t *testing.T) {
 
 // Later changes to the deployment do not reopen a closed window.
 func TestAfterItsWindowNothingRollsBack(t *testing.T) {
+	testtier.Slow(t)
 	inWindow(t, func(s *stage) {
 		s.unhealthy("d2", false)
 		pass(11 * time.Minute)
@@ -128,6 +131,7 @@ func TestAfterItsWindowNothingRollsBack(t *testing.T) {
 // A new leader watches deployments that went live shortly before its term, and ignores those that the log shows to be
 // old.
 func TestNewLeaderKeepsTheWindow(t *testing.T) {
+	testtier.Slow(t)
 	for _, c := range []struct {
 		age  time.Duration
 		want int

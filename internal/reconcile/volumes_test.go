@@ -8,11 +8,13 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 )
 
 // A service with volumes returns with its data after its node was lost for a while. In the meantime, no other node
 // starts it with empty volumes, and a new deployment fails with the reason.
 func TestAServiceWithVolumesWaitsForItsNode(t *testing.T) {
+	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.engines(nil)
 		deploy := func(name string) {

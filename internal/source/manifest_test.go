@@ -17,6 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/testtier"
 )
 
 func mustBuild(t testing.TB, file *os.File, format Format) Manifest {
@@ -224,6 +225,7 @@ func TestFullDiskIsNamed(t *testing.T) {
 
 // For any file names, building, extracting and repacking a site produces the same manifest.
 func TestRoundTripProperty(t *testing.T) {
+	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		element := rapid.StringMatching(`[a-zA-Z0-9äé _.~#!-]{1,12}`).Filter(func(s string) bool { return strings.Trim(s, ".") != "" })
 		paths := rapid.SliceOfNDistinct(rapid.SliceOfN(element, 1, 3), 0, 10, func(p []string) string { return strings.Join(p, "/") }).Draw(rt, "paths")

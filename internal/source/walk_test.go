@@ -263,6 +263,7 @@ func TestBombsAreStopped(t *testing.T) {
 }
 
 func TestWalkEndsWithItsContextAndWithItsCaller(t *testing.T) {
+	testtier.Slow(t)
 	mine := errors.New("mine")
 	for format, b := range formats(t, site()) {
 		ctx, cancel := context.WithCancel(t.Context())

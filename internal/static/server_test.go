@@ -384,6 +384,7 @@ func BenchmarkServe(b *testing.B) {
 
 // Many requests arrive at once for a release that has just gone live.
 func TestTheFilesOfAReleaseAreReadOnce(t *testing.T) {
+	testtier.Slow(t)
 	s := served(t, files{"index.html": "x"})
 	var marks strings.Builder
 	for i := range 50_000 {

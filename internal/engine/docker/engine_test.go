@@ -25,6 +25,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
 	"kontiki/inventory"
 )
@@ -288,6 +289,7 @@ func TestServerKeepsServingWhileTheEngineHangs(t *testing.T) {
 }
 
 func TestUsable(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	if err := Usable(t.Context(), "tcp://127.0.0.1:1"); errs.CodeOf(err) != errs.DockerError {
 		t.Errorf("no engine: %v", err)
@@ -378,6 +380,7 @@ func TestAnEngineThatComesLater(t *testing.T) {
 }
 
 func TestOpenRefuses(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	script := filepath.Join(dir, "script")
@@ -401,6 +404,7 @@ func TestOpenRefuses(t *testing.T) {
 }
 
 func TestTheImageHoldsTheBinaryAlone(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	bin, err := testBinary()
 	if err != nil {
