@@ -54,7 +54,7 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 
 	cert, key := selfSigned(t, "shop.example.org")
 	certFile, keyFile := writeFile(t, "cert.pem", cert), writeFile(t, "key.pem", key)
-	if _, messages := l.run(ExitOK, "certificate", "set", "shop.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "stored: shop.example.org is served with the certificate shop.example.org (issuer Test CA until 20") {
+	if _, messages := l.run(ExitOK, "certificate", "set", "shop.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "stored: shop.example.org is served with the certificate shop.example.org (issuer Test CA, expires 20") {
 		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("certificate list", "own", "Test CA", "(in 60 days)")

@@ -63,7 +63,7 @@ func TestAdminTokenIsCreatedOnANode(t *testing.T) {
 	if code, out, messages := (cmdline{args: []string{"token", "list"}, env: context}).run(t); code != ExitOK || !strings.Contains(out, "rescue") {
 		t.Errorf("with it, exit code %d:\n%s%s", code, out, messages)
 	}
-	if code, _, messages := make.run(t); code == ExitOK || !strings.Contains(messages, `a token "rescue" exists`) {
+	if code, _, messages := make.run(t); code == ExitOK || !strings.Contains(messages, `token "rescue" already exists`) {
 		t.Errorf("a second time, exit code %d:\n%s", code, messages)
 	}
 

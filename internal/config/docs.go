@@ -2,10 +2,12 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
-const docsHead = `kontiki.yaml, at the top of a folder or repository, configures how it is deployed. All keys are optional.
+// ProjectDocsIntro introduces the reference of the project file.
+const ProjectDocsIntro = `kontiki.yaml, at the top of a folder or repository, configures how it is deployed. All keys are optional.
 For a folder, kontiki deploy reads it locally. For a git repository or an archive, the build node reads it.
 
 Command-line flags override this file, which overrides the defaults. Unknown keys are rejected. Keys that begin with x-
@@ -23,23 +25,38 @@ const docsWidth = 100
 // ProjectDocs returns the reference for every key of the project file.
 func ProjectDocs() string {
 	var b strings.Builder
-	b.WriteString(docsHead)
-	writeDocs(&b, projectKeys, 0)
+	b.WriteString(ProjectDocsIntro)
+	for _, k := range ProjectKeyDocs() {
+		indent := strings.Repeat("  ", len(k.Path)-1)
+		fmt.Fprintf(&b, "%s%s: <%s>\n", indent, k.Path[len(k.Path)-1], k.Type)
+		for _, line := range wrap(k.Doc, docsWidth-4-len(indent)) {
+			fmt.Fprintf(&b, "%s    %s\n", indent, line)
+		}
+		if k.Example != "" {
+			fmt.Fprintf(&b, "%s    Example: %s\n", indent, k.Example)
+		}
+	}
 	return b.String()
 }
 
-func writeDocs(b *strings.Builder, keys []key, depth int) {
-	indent := strings.Repeat("  ", depth)
+// KeyDoc documents a key of the project file.
+type KeyDoc struct {
+	Path      []string // the names of its parents, then its own
+	Type, Doc string
+	Example   string // "" for none
+	Flag      string // name of its flag; "" for none
+}
+
+// ProjectKeyDocs returns every key of the project file, each followed by its nested keys.
+func ProjectKeyDocs() []KeyDoc { return keyDocs(nil, projectKeys) }
+
+func keyDocs(parent []string, keys []key) (docs []KeyDoc) {
 	for _, k := range keys {
-		fmt.Fprintf(b, "%s%s: <%s>\n", indent, k.name, k.form)
-		for _, line := range wrap(k.doc, docsWidth-4-len(indent)) {
-			fmt.Fprintf(b, "%s    %s\n", indent, line)
-		}
-		if k.example != "" {
-			fmt.Fprintf(b, "%s    Example: %s\n", indent, k.example)
-		}
-		writeDocs(b, k.keys, depth+1)
+		path := append(slices.Clip(parent), k.name)
+		docs = append(docs, KeyDoc{Path: path, Type: k.form, Doc: k.doc, Example: k.example, Flag: k.flag.Name})
+		docs = append(docs, keyDocs(path, k.keys)...)
 	}
+	return docs
 }
 
 func wrap(text string, width int) []string {
