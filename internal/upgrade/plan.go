@@ -198,7 +198,7 @@ func (p *Plan) checkNodes() {
 	p.add(nodesCheck, resultOK, "", "no other node is down")
 }
 
-// downNodes returns the nodes other than but that are unreachable or not ready.
+// downNodes returns the nodes that are unreachable or not ready, ignoring the node except.
 func downNodes(cluster api.ClusterStatus, except string) (names []string) {
 	for _, p := range cluster.Peers {
 		if p.ID != except && !isUp(cluster, p) {
@@ -233,7 +233,7 @@ func losesQuorum(cluster api.ClusterStatus, restarted string) bool {
 	return votes && up < majority && up+1 >= majority && voters-1 >= majority
 }
 
-// outdatedNodes returns the nodes other than but that do not run the new version yet.
+// outdatedNodes returns the nodes that do not run the new version yet, ignoring the node except.
 func outdatedNodes(cluster api.ClusterStatus, binary Binary, except string) (names []string) {
 	for _, p := range cluster.Peers {
 		if p.ID != except && p.Version != binary.Version {

@@ -53,7 +53,7 @@ func (c *Config) rereadsFile() bool {
 	return checkPersistent(c.file) == nil && (!c.packaged || absolute(c.file) == absolute(c.src.SystemConfig))
 }
 
-// secrets returns the chosen settings that contain a password.
+// secrets returns the keys of toSave whose values contain a password.
 func (c *Config) secrets() (keys []string) {
 	for _, key := range c.toSave() {
 		if (key == "postgres" || key == "docker_host") && hasPassword(c.Text(key)) {
