@@ -1,0 +1,124 @@
+package systemtest
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
+)
+
+// shopTree returns a function that packs a version of the application in testdata/shop, with the given migrations.
+func shopTree(t *testing.T) func(version string, migrations ...string) []byte {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "shop")
+	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", program, "./testdata/shop")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the shop: %v\n%s", err, out)
+	}
+	read := func(name string) []byte {
+		b, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	return func(version string, migrations ...string) []byte {
+		files := map[string][]byte{"shop": read(program), "compose.yaml": read("testdata/shop/compose.yaml"), "kontiki.yaml": []byte("compose: compose.yaml\n"),
+			"Dockerfile": []byte("FROM scratch\nCOPY shop /shop\nENV VERSION=" + version + "\nENTRYPOINT [\"/shop\"]\n")}
+		for i, sql := range migrations {
+			files["migrations/"+string(rune('1'+i))+".sql"] = []byte(sql)
+		}
+		return dockertest.Tree(t, files)
+	}
+}
+
+// A web application with a worker, a migration and PostgreSQL is deployed from its compose file with default settings. It is
+// redeployed with a migration and rolled back under load, and the leader is killed during each. No request fails, no
+// migration runs twice, and the database is never restarted.
+func TestSystemComposeRedeployAndRollback(t *testing.T) {
+	program, err := binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !dockertest.InNamespace(t, "KONTIKI_BINARY="+program) {
+		return
+	}
+	t.Setenv("DOCKER_HOST", new(dockertest.Namespace).StartEngine(t, "").Host)
+	c := startCluster(t, 3, options{engines: []string{"", "", ""}})
+	tree, in := shopTree(t), api.Deploy{Spec: api.Spec{Env: map[string]string{"POSTGRES_IMAGE": postgresImage(t, c)}}}
+	sql := func(query, want string) {
+		t.Helper()
+		c.serves(t, host("shop"), "/sql?q="+url.QueryEscape(query), want)
+	}
+	const (
+		orders = "CREATE TABLE orders (id serial, shipped_by text); CREATE TABLE gate (open bool)"
+		// This migration lasts until the test inserts a row into gate.
+		notes = "DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM gate) LOOP PERFORM pg_sleep(0.05); END LOOP; END $$; ALTER TABLE orders ADD note text"
+		runs  = "SELECT string_agg(version, ' ' ORDER BY version) FROM runs"
+	)
+	shipsWith := func(version string) {
+		t.Helper()
+		sql("SELECT shipped_by FROM orders WHERE shipped_by IS NOT NULL ORDER BY id DESC LIMIT 1", version)
+	}
+
+	first := c.ends(t, c.upload(t, "shop", tree("v1", orders), in), fsm.StatusActive)
+	c.serves(t, host("shop"), "/", "v1")
+	started, err := get(c.nodes[0], host("shop"), "/sql?q="+url.QueryEscape("SELECT pg_postmaster_start_time()"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	users := probe(t, c, "shop", 3, 50*time.Millisecond)
+	users.allow("v1")
+	shipsWith("v1")
+
+	broken := c.ends(t, c.upload(t, "shop", tree("v2", orders, "ALTER TABLE missing ADD note text"), in), fsm.StatusFailed)
+	if !slices.ContainsFunc(broken.Failure.LogTail, func(line string) bool { return strings.Contains(line, `relation "missing" does not exist`) }) {
+		t.Errorf("the failure lacks the migration's output: %+v", broken.Failure)
+	}
+
+	users.also("v3")
+	second := c.upload(t, "shop", tree("v3", orders, notes), in)
+	sql(runs, "v1 v2 v3")
+	leader := c.leader(t)
+	leader.kill(t)
+	if _, err := get(c.leader(t), host("shop"), "/sql?q="+url.QueryEscape("INSERT INTO gate VALUES (true)")); err != nil {
+		t.Fatal(err)
+	}
+	leader.start(t)
+	c.ends(t, second, fsm.StatusActive)
+	c.serves(t, host("shop"), "/", "v3")
+	shipsWith("v3")
+
+	leader = c.leader(t)
+	back, err := c.client(t).Rollback(t.Context(), "shop", "")
+	if err != nil || back.RollbackOf != first.ID {
+		t.Fatalf("roll back to %s: %+v, %v", first.ID, back.Origin, err)
+	}
+	leader.kill(t)
+	c.leader(t)
+	leader.start(t)
+	c.ends(t, back, fsm.StatusActive)
+	c.serves(t, host("shop"), "/", "v1")
+	shipsWith("v1")
+
+	await(t, "only the database, the worker and two web replicas run", time.Minute, func() error {
+		if found := c.containers(t); len(found) != 4 {
+			return fmt.Errorf("the containers are %v", found)
+		}
+		return nil
+	})
+	t.Logf("%d requests", users.check(t))
+	sql(runs, "v1 v2 v3")
+	sql("SELECT count(note) FROM orders", "0")
+	sql("SELECT pg_postmaster_start_time()", started)
+}
