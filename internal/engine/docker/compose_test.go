@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -203,4 +205,35 @@ func imageWith(t *testing.T, inspection string) (img image.InspectResponse) {
 		t.Fatal(err)
 	}
 	return img
+}
+
+func TestSystemServiceUsesItsHostRights(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	port := free.Addr().(*net.TCPAddr).Port
+	if err := free.Close(); err != nil {
+		t.Fatal(err)
+	}
+	memory := fsm.Mount{Type: fsm.MountDriver, Source: "memory", Target: "/memory", Options: map[string]string{"type": "tmpfs", "device": "tmpfs"}}
+	d := e.deploy(t, serving, func(s *fsm.Spec) {
+		s.Container.Port = port
+		s.Container.Compose = &fsm.Compose{HostNetwork: true, Devices: []fsm.Device{{Source: "/dev/null", Target: "/dev/extra"}}, Mounts: []fsm.Mount{memory}}
+	})
+	inst := e.ensureApp(t, d, map[string]string{"PORT": strconv.Itoa(port)})
+	if _, err := e.CheckContainer(t.Context(), d); err != nil || inst.Endpoint != "http://"+free.Addr().String() {
+		t.Errorf("endpoint %s: %v", inst.Endpoint, err)
+	}
+	if found, err := e.list(t.Context(), application(d.Project, d.ID), ""); err != nil || endpointOf(found[0]) != inst.Endpoint {
+		t.Errorf("the listed container has another endpoint: %v", err)
+	}
+	if got := respond(t, inst.Endpoint+"/read?path=/proc/self/mounts") + respond(t, inst.Endpoint+"/stat?path=/dev/extra"); !strings.Contains(got, "tmpfs /memory tmpfs") || !strings.Contains(got, "200 Dc") {
+		t.Errorf("the driver's volume or the device is missing:\n%s", got)
+	}
+	if err := errors.Join(e.StopContainer(t.Context(), d.Project, d.ID, time.Second), e.api.VolumeRemove(t.Context(), e.driverVolumeName(d.Project, memory), false)); err != nil {
+		t.Error(err)
+	}
 }

@@ -1,0 +1,35 @@
+package httpapi_test
+
+import (
+	"slices"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+func TestOnlyAdministratorsChangeHostRights(t *testing.T) {
+	g := current(t, 1, nil)
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	admin, ctx := g.client(t, adminSecret, 0), t.Context()
+	if p, err := admin.GrantHostRight(ctx, "shop", "docker-socket"); err != nil || !slices.Equal(p.HostRights, []string{"docker-socket"}) {
+		t.Fatalf("granted %v: %v", p.HostRights, err)
+	}
+	for _, in := range []api.TokenCreate{{Name: "project", Role: "operator", Projects: []string{"shop"}}, {Name: "cluster", Role: "operator"}} {
+		token, err := admin.CreateToken(ctx, in)
+		if err != nil {
+			t.Fatal(err)
+		}
+		operator := g.client(t, token.Secret, 0)
+		_, err = operator.GrantHostRight(ctx, "shop", "privileged")
+		wantCode(t, err, errs.Forbidden)
+		_, err = operator.RevokeHostRight(ctx, "shop", "docker-socket")
+		wantCode(t, err, errs.Forbidden)
+	}
+	_, err := admin.GrantHostRight(ctx, "shop", "everything")
+	wantCode(t, err, errs.Invalid)
+	if p, err := admin.RevokeHostRight(ctx, "shop", "docker-socket"); err != nil || len(p.HostRights) > 0 {
+		t.Errorf("left %v: %v", p.HostRights, err)
+	}
+}
