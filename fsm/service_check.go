@@ -58,7 +58,7 @@ func CheckServices(services []Service) error {
 		}
 		return invalid("depends_on", "dependency cycle: %s can never start", join(blocked)).WithHint("remove one of their depends_on entries")
 	}
-	return nil
+	return checkServicePorts(services)
 }
 
 // inService returns err with the name of the service in its message.

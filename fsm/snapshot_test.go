@@ -43,6 +43,7 @@ func full(t testing.TB) *machine {
 	s.BackupTo, s.BackupRecipients = "/backups", []string{recipient}
 	m.ok(m.settings(s))
 	m.ok(BackupAsk{ID: nth(5), At: 1_000_000_000})
+	m.ok(NetworkJoin{Node: "n1", Identity: NetworkIdentity{PublicKey: strings.Repeat("A", 43) + "=", Bridge: "b", MTU: 1500}})
 	for _, table := range tables {
 		if _, err := m.f.State().txn.First(table.name, byID); err != nil {
 			t.Fatal(err)

@@ -27,6 +27,9 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 		return
 	}
 	t.event(d, "", "entered "+string(phase))
+	if !t.claimPorts(d) {
+		return
+	}
 	if phase == PhaseCopyingFiles {
 		t.makeWay(d)
 	}

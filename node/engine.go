@@ -78,7 +78,7 @@ func (n *Node) rememberEngine() error {
 
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
-		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, OpenBlob: n.blobs.Open,
+		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, Attach: n.attachToNetwork, OpenBlob: n.blobs.Open,
 		Drain: func(ctx context.Context, deployment string, limit time.Duration) (bool, error) {
 			return n.proxy.Drain(ctx, deployment, limit)
 		},
@@ -91,7 +91,7 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	n.proxy = proxy.New(e, n.cfg.Logger)
 	n.onClose(n.proxy.Close)
 	n.onClose(func() { n.warn("close the Docker engine", e.Close()) })
-	return e, nil
+	return e, n.openNetwork(e)
 }
 
 // agentApps returns the agent's dependencies for containers and for git and image sources.

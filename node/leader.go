@@ -27,6 +27,9 @@ func (n *Node) openLeader() {
 func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	out, err := n.agent.Inventory(ctx, q)
 	out.Unserved = n.unserved()
+	if n.network != nil {
+		out.Network = n.network.Report()
+	}
 	return out, err
 }
 

@@ -32,6 +32,7 @@ import (
 	"kontiki/internal/monitor/loglevel"
 	"kontiki/internal/monitor/notify"
 	"kontiki/internal/monitor/usage"
+	"kontiki/internal/network"
 	"kontiki/internal/secret"
 	"kontiki/internal/static"
 	volumetransfer "kontiki/internal/volume/transfer"
@@ -67,9 +68,10 @@ type Node struct {
 	hints       *leader.Hints
 	inventories *leader.Inventories
 	agent       *agent.Agent
-	engine      string        // EngineDocker or EngineEmbedded
-	containers  engine.Engine // nil if the node serves only static sites
-	proxy       *proxy.Proxy  // forwards requests to containers; nil without an engine
+	engine      string           // EngineDocker or EngineEmbedded
+	containers  engine.Engine    // nil if the node serves only static sites
+	network     *network.Manager // nil if containers is
+	proxy       *proxy.Proxy     // forwards requests to containers; nil without an engine
 	local       *static.Sites
 	images      *imagetransfer.Images
 	blobs       *replicate.Store

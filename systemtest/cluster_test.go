@@ -19,6 +19,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/pki"
 	"kontiki/systemtest/released"
 )
@@ -33,12 +34,14 @@ type cluster struct {
 
 // options configures a test cluster. The zero value selects the defaults.
 type options struct {
-	binary   string                 // "" for the binary under test
-	env      func(n *node) []string // environment for the node's processes, including init and join
-	settings map[string]any         // overrides of the default settings
-	large    int                    // size in bytes of a large page in testbed sites; 0 for none
-	network  *lan                   // gives each node a separate machine; nil to run locally
-	engines  []string               // host of each node's Docker engine, "" for the machine's; none for embedded nodes
+	binary       string                  // "" for the binary under test
+	env          func(n *node) []string  // environment for the node's processes, including init and join
+	settings     map[string]any          // overrides of the default settings
+	large        int                     // size in bytes of a large page in testbed sites; 0 for none
+	network      *lan                    // gives each node a separate machine; nil to run locally
+	hosts        []*dockertest.Namespace // the host of each node, in a test that is inNamespace
+	unprivileged bool                    // run the nodes as a user other than root; requires engines
+	engines      []string                // host of each node's Docker engine, "" for the machine's; none for embedded nodes
 }
 
 // startCluster starts a cluster of n nodes and waits until all are ready.
@@ -54,6 +57,12 @@ func startCluster(t *testing.T, n int, o options) *cluster {
 		if o.network != nil {
 			o.network.place(t, m)
 		}
+		if o.hosts != nil {
+			c.placeOn(m, o.hosts[i])
+		}
+		if o.unprivileged {
+			m.dropPrivileges(t, o.engines[i])
+		}
 		if o.env != nil {
 			m.env = o.env(m)
 		}
@@ -68,7 +77,7 @@ func startCluster(t *testing.T, n int, o options) *cluster {
 		t.Fatalf("kontiki init prints %s: %v", out, err)
 	}
 	c.id, c.token = made.Cluster, made.Token
-	if o.network != nil {
+	if o.network != nil || o.hosts != nil {
 		c.trust = pki.PinnedTLS(made.Fingerprint, errors.New("it is not of this cluster"))
 	}
 	first.start(t)

@@ -48,6 +48,8 @@ var covered = map[string]string{
 	"ingress.want.":     "internal/ingress.TestFaultsAtAWant",
 	"logs.remove.":      "internal/logs.TestLogsOfForgottenDeploymentsGo",
 	"mirror.":           "internal/mirror.TestNoFaultPointLosesOrDoublesAnything",
+	"network.commit.":   "internal/network.TestAttachResumesAfterEveryFault",
+	"docker.network.":   "systemtest.TestProjectNetwork",
 	"node.move.":        "node.TestSingleNodeChangesAddress",
 	"notify.":           "internal/monitor/notify.TestNextLeaderResumesDelivery",
 	"pki.save.":         "systemtest.TestSystemInterruptedInit",

@@ -21,16 +21,18 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/network"
 	"kontiki/inventory"
 )
 
 // Engine runs one node's containers and manages its images. The embedded interfaces are used by the agent, and the
 // other methods by the node itself.
 type Engine interface {
-	SiteServers // servers of static sites
-	Images      // pull, build, save and load
-	Containers  // applications, with their volumes
-	Output      // the last lines of an application
+	SiteServers    // servers of static sites
+	Images         // pull, build, save and load
+	Containers     // applications, with their volumes
+	network.Engine // the containers of the project network
+	Output         // the last lines of an application
 
 	// Endpoint returns the local URL of a deployment's container, or of the project's site server if deployment is "".
 	// It returns errs.Unavailable if that is not running. Endpoints are cached until the container changes. To look one
@@ -104,6 +106,9 @@ type Config struct {
 	// Probe runs an HTTP health check of a deployment's container at a local host:port, before it replaces another
 	// container. It may be nil.
 	Probe func(ctx context.Context, d *fsm.Deployment, addr string) error
+	// Attach returns the address of a deployment's container on the project network, once the network is ready for it. It is required
+	// for deployments that use that network.
+	Attach func(ctx context.Context, deployment string) (network.Attachment, error)
 	// OpenBlob opens a local blob: the archive of a service's mounted files.
 	OpenBlob func(digest string) (*os.File, error)
 

@@ -43,6 +43,7 @@ func (o View) Alerts() []api.Alert {
 	}
 	all = append(all, o.projectAlerts()...)
 	all = append(all, o.volumeAlerts()...)
+	all = append(all, o.publishedPortAlerts()...)
 	all = append(all, o.stuckAlerts()...)
 	all = append(all, o.repairAlerts(rules)...)
 	all = append(all, o.blobAlerts()...)
@@ -175,6 +176,7 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 	if severity := portTaken(o.State, told.Unserved); severity != "" {
 		add(severity, "port_taken", freePorts(node, told.Unserved), "cannot serve traffic %s: the port is in use by another process", unserved(told.Unserved))
 	}
+	o.networkAlerts(node, told, add)
 	if severity := low(rules, told.Disk); severity != "" {
 		add(severity, "disk_low", "free disk space, or retain fewer deployments: kontiki settings set keep=…; kontiki gc",
 			"is low on disk space: %.1f GiB of %.1f GiB free", gib(told.Disk.Free), gib(told.Disk.Total))

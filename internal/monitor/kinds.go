@@ -31,6 +31,7 @@ var certainties = map[string]certainty{
 
 	"node_behind": fromNode, "disk_slow": fromNode,
 	"engine_down": fromReport, "port_taken": fromReport, "disk_low": fromDisk, "blob_damaged": fromBlobCheck,
+	"network_down": fromReport, "network_rules_restored": fromReport, "tunnel_blocked": fromReport, "published_port_taken": fromAllReports,
 	"node_draining": fromDrain, "stuck": fromIdle, "clock_apart": fromClocks,
 	api.AlertFormerNode: fromFormer, api.AlertFenced: fromFence,
 	"state_differs": fromComparison, "states_split": fromComparison, "state_replaced": fromReplacement,

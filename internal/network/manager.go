@@ -140,7 +140,7 @@ func (m *Manager) Attach(ctx context.Context, deployment string) (Attachment, er
 	}
 	endpoint := func() (fsm.Offset, bool) { return m.cfg.FSM.State().Network().Nodes[m.cfg.Node].Endpoint(deployment) }
 	if _, ok := endpoint(); !ok {
-		if err := m.commit(ctx, "network.attach", fsm.NetworkAttach{Node: m.cfg.Node, Deployment: deployment}); err != nil {
+		if err := m.commit(ctx, fsm.NetworkAttach{Node: m.cfg.Node, Deployment: deployment}); err != nil {
 			return Attachment{}, err
 		}
 	}
@@ -157,8 +157,8 @@ func (m *Manager) Attach(ctx context.Context, deployment string) (Attachment, er
 }
 
 // commit proposes a command between fault points, and waits until this node has applied it.
-func (m *Manager) commit(ctx context.Context, point string, body fsm.Body) error {
-	if err := fault.Point(point + ".before"); err != nil {
+func (m *Manager) commit(ctx context.Context, body fsm.Body) error {
+	if err := fault.Point("network.commit.before"); err != nil {
 		return err
 	}
 	result, err := m.cfg.Propose(ctx, fsm.NewCommand(body, fsm.NodeActor(m.cfg.Node)))
@@ -168,7 +168,7 @@ func (m *Manager) commit(ctx context.Context, point string, body fsm.Body) error
 	if err != nil {
 		return err
 	}
-	return fault.Point(point + ".after")
+	return fault.Point("network.commit.after")
 }
 
 // update makes the router and the guard apply the current plan, and starts them if necessary. Unless check is set, it
@@ -296,7 +296,7 @@ func (m *Manager) pool(ctx context.Context, routes []Route) (fsm.Pool, error) {
 	if !ok {
 		chosen, err := choosePool(s, routes)
 		if err == nil {
-			err = m.commit(ctx, "network.pool", fsm.NetworkPoolChoose{Pool: chosen.String()})
+			err = m.commit(ctx, fsm.NetworkPoolChoose{Pool: chosen.String()})
 		}
 		if err != nil {
 			return pool, err
@@ -328,7 +328,7 @@ func (m *Manager) join(ctx context.Context, r *running, routes []Route) (err err
 	if known := s.Network().Nodes[m.cfg.Node]; known != nil && known.NetworkIdentity == r.identity {
 		return nil
 	}
-	return m.commit(ctx, "network.join", fsm.NetworkJoin{Node: m.cfg.Node, Identity: r.identity})
+	return m.commit(ctx, fsm.NetworkJoin{Node: m.cfg.Node, Identity: r.identity})
 }
 
 // release releases the addresses that no container has or is about to get.
@@ -350,7 +350,7 @@ func (m *Manager) release(ctx context.Context) error {
 	if unused = slices.DeleteFunc(unused, func(e fsm.Endpoint) bool { return slices.Contains(attached, pool.Addr(e.Offset)) }); len(unused) == 0 {
 		return nil
 	}
-	return m.commit(ctx, "network.release", fsm.NetworkRelease{Node: m.cfg.Node, Endpoints: unused})
+	return m.commit(ctx, fsm.NetworkRelease{Node: m.cfg.Node, Endpoints: unused})
 }
 
 // remove removes the containers and the bridge, and then the key, whose presence shows that they may exist.

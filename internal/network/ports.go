@@ -69,7 +69,7 @@ func (p *publisher) update(ctx context.Context, plan *Plan) (failed []inventory.
 func (p *publisher) listen(ctx context.Context, port int, key listenerKey) (io.Closer, error) {
 	addr := net.JoinHostPort(p.host, fmt.Sprint(port))
 	if key.protocol == fsm.UDP {
-		conn, err := net.ListenPacket("udp4", addr)
+		conn, err := listenUDP(addr)
 		if err == nil {
 			p.wg.Go(func() { forwardUDP(conn, key.upstream) })
 		}
@@ -144,11 +144,21 @@ func splice(ctx context.Context, client *net.TCPConn, upstream netip.AddrPort) {
 // maxDatagram is the largest UDP payload.
 const maxDatagram = 1<<16 - 1
 
-// forwardUDP gives each client a socket to upstream, until conn is closed.
-func forwardUDP(conn net.PacketConn, upstream netip.AddrPort) {
+// listenUDP returns a socket that reports the destination of each datagram, because the response must come from there.
+func listenUDP(addr string) (*ipv4.PacketConn, error) {
+	conn, err := net.ListenPacket("udp4", addr)
+	if err != nil {
+		return nil, err
+	}
 	public := ipv4.NewPacketConn(conn)
-	// A response must come from the address that the client sent to. If this fails, the kernel chooses one.
-	_ = public.SetControlMessage(ipv4.FlagDst, true)
+	if err := public.SetControlMessage(ipv4.FlagDst, true); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return public, nil
+}
+
+// forwardUDP gives each client a socket to upstream, until public is closed.
+func forwardUDP(public *ipv4.PacketConn, upstream netip.AddrPort) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	closed, cancel := context.WithCancel(context.Background())

@@ -34,6 +34,9 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 	if err != nil {
 		return fsm.Instance{}, err
 	}
+	if err := e.joinNetwork(ctx, d, &b); err != nil {
+		return fsm.Instance{}, err
+	}
 	if err := e.AdoptImageVolumes(ctx, d); err != nil {
 		return fsm.Instance{}, err
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/network"
 )
 
 // blueprint is the desired configuration of a container.
@@ -17,7 +18,8 @@ type blueprint struct {
 	name    string
 	config  *container.Config
 	host    *container.HostConfig
-	besides []string // extra variables for a new container; an existing one without them still matches
+	network *network.NetworkingConfig // nil for the engine's default bridge
+	besides []string                  // extra variables for a new container; an existing one without them still matches
 	// private holds the variables that the configuration refers to; see expand.
 	private map[string]string
 }
@@ -44,6 +46,9 @@ func (b blueprint) digest() (string, error) {
 func (b blueprint) fit(c container.InspectResponse) bool {
 	s := c.State
 	if c.Config.Labels[labelConfig] != b.config.Labels[labelConfig] || s.Dead || s.Paused || s.Status == container.StateRemoving {
+		return false
+	}
+	if b.network != nil && c.Config.Labels[labelAddress] != b.config.Labels[labelAddress] {
 		return false
 	}
 	for _, pair := range b.config.Env {

@@ -174,7 +174,7 @@ func (e *Engine) make(ctx context.Context, want blueprint, old []container.Inspe
 	var made container.CreateResponse
 	err := call(ctx, e.limits.call, "create container "+want.name, func(ctx context.Context) (err error) {
 		return retryOnRemoval(func() error {
-			made, err = e.api.ContainerCreate(ctx, &config, want.host, nil, nil, want.name)
+			made, err = e.api.ContainerCreate(ctx, &config, want.host, want.network, nil, want.name)
 			return err
 		})
 	})

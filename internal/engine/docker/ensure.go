@@ -48,7 +48,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	}
 	var serving, others []container.InspectResponse
 	for _, old := range rest {
-		if old.State.Running && !want.alone {
+		if old.State.Running && !want.alone && want.network == nil { // two containers cannot have one address
 			serving = append(serving, old)
 		} else {
 			others = append(others, old)
@@ -129,7 +129,7 @@ func (e *Engine) removeAll(ctx context.Context, want goal, old []container.Inspe
 		if err := e.remove(ctx, want.part, c.ID, want.grace); err != nil {
 			return err
 		}
-		if want.part.role == roleStatic && c.Image != want.config.Image {
+		if want.part.role != roleApp && c.Image != want.config.Image {
 			e.dropServerImage(ctx, c.Image)
 		}
 	}

@@ -38,7 +38,11 @@ func (e *Engine) Belongings(ctx context.Context) (inventory.Belongings, error) {
 	if err != nil {
 		return out, err
 	}
-	for _, c := range containers {
+	routing, err := e.networkContainers(ctx)
+	if err != nil {
+		return out, err
+	}
+	for _, c := range append(containers, routing...) {
 		out.Containers = append(out.Containers, inventory.Belonging{ID: c.ID, Name: nameOf(c), Project: c.Labels[labelProject], Created: strconv.FormatInt(c.Created, 10)})
 	}
 	var listed volume.ListResponse
@@ -113,6 +117,11 @@ func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gon
 		})
 	}
 	wg.Wait()
+	if err == nil {
+		var routing []string
+		routing, err = e.takeDownNetwork(ctx, which)
+		gone = append(gone, routing...)
+	}
 	slices.Sort(gone)
 	return gone, err
 }

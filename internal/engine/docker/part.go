@@ -37,6 +37,8 @@ func application(project, deployment string) part {
 // String describes the part for messages.
 func (p part) String() string {
 	switch {
+	case p.isNetwork():
+		return "the network " + p.role
 	case p.role == roleStatic && p.project == "":
 		return "the project servers"
 	case p.role == roleStatic:
@@ -62,6 +64,9 @@ func tail(id string, n int) string { return strings.ToLower(id[max(0, len(id)-n)
 // name returns the container's name. It is deterministic, so that a retry after a lost response cannot create a
 // duplicate.
 func (e *Engine) name(p part) string {
+	if p.isNetwork() { // no project name has an underscore
+		return strings.ToLower("kontiki_" + p.role + "-" + e.cfg.NodeID + "-" + e.clusterMark())
+	}
 	what := "static"
 	if p.role == roleApp {
 		what = tail(p.deployment, 10)
@@ -88,7 +93,7 @@ func (e *Engine) owned(labels map[string]string, image string, p part) bool {
 			return false
 		}
 	}
-	return labels[labelProject] != "" && !copied(labels, image)
+	return (labels[labelProject] != "" || p.isNetwork()) && !copied(labels, image)
 }
 
 // copied reports whether a container inherited its labels from an image committed from one of Kontiki's containers.

@@ -39,6 +39,9 @@ func (e *Engine) StartTask(ctx context.Context, d *fsm.Deployment, n int, env ma
 	if err != nil {
 		return err
 	}
+	if err := e.joinNetwork(ctx, d, &want); err != nil {
+		return err
+	}
 	have, err := e.find(ctx, p)
 	if err != nil {
 		return err

@@ -58,12 +58,12 @@ func (n *Namespace) Serve(t testing.TB, port int, name string) {
 // Conn is a connection to a port of Serve.
 type Conn struct {
 	net.Conn
-	timeout time.Duration
+	Timeout time.Duration // of each Call
 }
 
 // Dial connects from the namespace to an IP address and port. The timeout also applies to each Call.
 func (n *Namespace) Dial(network string, addr netip.AddrPort, timeout time.Duration) (c Conn, err error) {
-	c.timeout = timeout
+	c.Timeout = timeout
 	err = n.Do(func() (err error) {
 		c.Conn, err = net.DialTimeout(network, addr.String(), timeout)
 		return err
@@ -74,7 +74,7 @@ func (n *Namespace) Dial(network string, addr netip.AddrPort, timeout time.Durat
 // Call sends a line of the given size, and returns the server's name and the source address that it saw.
 func (c Conn) Call(size int) (name, source string, err error) {
 	line := strings.Repeat("x", size-1) + "\n"
-	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(c.Timeout)); err != nil {
 		return "", "", err
 	}
 	if _, err := io.WriteString(c, line); err != nil {

@@ -1,0 +1,41 @@
+package cmd
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/internal/network/router"
+)
+
+// newNetwork returns the commands that run in a node's network containers.
+func newNetwork(a *app) *cobra.Command {
+	c := &cobra.Command{Use: "network", Short: "Run a part of the project network (runs in containers)", Args: cobra.NoArgs, Hidden: true}
+	cfg := router.Config{Upstream: "127.0.0.11:53"} // Docker's embedded DNS server
+	daemon := func(use, short string, run func(context.Context, router.Config) error) *cobra.Command {
+		d := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, Hidden: true, RunE: func(c *cobra.Command, _ []string) error {
+			if cfg.Dir == "" || cfg.Socket == "" {
+				return usage("the node starts this command in a container", "--dir and --socket are required")
+			}
+			uninstall := make(chan os.Signal, 1)
+			signal.Notify(uninstall, syscall.SIGHUP)
+			defer signal.Stop(uninstall)
+			cfg.Logger, cfg.Uninstall = slog.New(slog.NewTextHandler(a.Err, nil)), uninstall
+			return run(c.Context(), cfg)
+		}}
+		d.Flags().StringVar(&cfg.Dir, "dir", "", "folder with the node's network plan")
+		d.Flags().StringVar(&cfg.Socket, "socket", "", "name of the status socket in that folder")
+		return d
+	}
+	route := daemon("router", "Forward traffic and answer DNS queries for the node's containers", router.RunRouter)
+	route.Flags().IntVar(&cfg.Port, "port", 0, "UDP port of the WireGuard tunnel")
+	guard := daemon("guard", "Keep the host's isolation rules in place; after SIGHUP, remove them on exit", router.RunGuard)
+	guard.Flags().StringVar(&cfg.Marker, "marker", "", "file to create once the rules are in place")
+	c.AddCommand(route, guard, &cobra.Command{Use: "holder", Short: "Keep a network namespace open", Args: cobra.NoArgs, Hidden: true,
+		Run: func(c *cobra.Command, _ []string) { <-c.Context().Done() }})
+	return c
+}

@@ -1,0 +1,160 @@
+package docker
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	dockernet "github.com/docker/docker/api/types/network"
+	"github.com/docker/docker/api/types/versions"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/network"
+)
+
+// labelAddress is a container's address on the project network, and the ID of the engine's network after an @.
+const labelAddress = "kontiki.address"
+
+// joinNetwork attaches the blueprint to the project network, if the deployment uses it. It is called after the digest is
+// computed, so the digest does not depend on the address.
+func (e *Engine) joinNetwork(ctx context.Context, d *fsm.Deployment, b *blueprint) error {
+	if !d.Spec.Network.Private {
+		return nil
+	}
+	if e.cfg.Attach == nil {
+		return errs.New(errs.Internal, "the Docker engine was opened without the project network")
+	}
+	at, err := e.cfg.Attach(ctx, d.ID)
+	if err != nil {
+		return fmt.Errorf("attach to the project network: %w", err)
+	}
+	e.connect(b, at.Bridge, at.Address, network.ContainerMAC)
+	b.config.Hostname = hostname(d)
+	b.host.DNS = append([]string{at.Router.String()}, d.Spec.Network.DNS...)
+	b.host.Mounts = append(b.host.Mounts, mount.Mount{Type: mount.TypeBind, Source: e.markerDir() + "/" + markerFile, Target: "/dev/.kontiki-guard", ReadOnly: true})
+	return nil
+}
+
+// hostname returns a host name that stays the same across deployments. The engine's DNS server resolves host names for
+// all projects on the bridge before it asks the router, so it must not be a name that another project could be using.
+func hostname(d *fsm.Deployment) string {
+	name := d.Service
+	if name == "" {
+		name = d.Project
+	}
+	name = strings.Trim(strings.NewReplacer(".", "-", "_", "-").Replace(strings.ToLower(name[:min(len(name), 48)])), "-")
+	sum := sha256.Sum256(fmt.Append(nil, d.Project, "/", d.Service, "/", d.Replica))
+	return fmt.Sprintf("%s-%x", name, sum[:5])
+}
+
+// connect gives the blueprint a fixed address on the bridge.
+func (e *Engine) connect(b *blueprint, bridge string, addr netip.Addr, kind [2]byte) {
+	endpoint := &dockernet.EndpointSettings{IPAMConfig: &dockernet.EndpointIPAMConfig{IPv4Address: addr.String()}}
+	if mac := network.MAC(kind, addr).String(); versions.LessThan(e.api.ClientVersion(), "1.44") {
+		//lint:ignore SA1019 older engines ignore the endpoint's hardware address
+		b.config.MacAddress = mac
+	} else {
+		endpoint.MacAddress = mac
+	}
+	name := network.BridgeName(e.cfg.ClusterID)
+	b.host.NetworkMode = container.NetworkMode(name)
+	b.network = &dockernet.NetworkingConfig{EndpointsConfig: map[string]*dockernet.EndpointSettings{name: endpoint}}
+	b.config.Labels[labelAddress] = addr.String() + "@" + bridge
+}
+
+// AttachedAddresses implements network.Engine.
+func (e *Engine) AttachedAddresses(ctx context.Context) (addrs []netip.Addr, err error) {
+	apps, err := e.list(ctx, application("", ""), "")
+	for _, c := range apps {
+		text, _, _ := strings.Cut(c.Labels[labelAddress], "@")
+		if addr, err := netip.ParseAddr(text); err == nil && c.HostConfig.NetworkMode == network.BridgeName(e.cfg.ClusterID) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, err
+}
+
+// findBridge returns the cluster's network, or nil if the engine has none.
+func (e *Engine) findBridge(ctx context.Context) (*dockernet.Summary, error) {
+	var listed []dockernet.Summary
+	err := call(ctx, e.limits.call, "list networks", func(ctx context.Context) (err error) {
+		listed, err = e.api.NetworkList(ctx, dockernet.ListOptions{Filters: labelled(e.bridgeLabels())})
+		return err
+	})
+	i := slices.IndexFunc(listed, func(n dockernet.Summary) bool {
+		return n.Name == network.BridgeName(e.cfg.ClusterID) && n.Labels[labelCluster] == e.cfg.ClusterID
+	})
+	if err != nil || i < 0 {
+		return nil, err
+	}
+	return &listed[i], nil
+}
+
+func (e *Engine) bridgeLabels() map[string]string {
+	return map[string]string{labelCluster: e.cfg.ClusterID, labelManaged: "true"}
+}
+
+// EnsureBridge implements network.Engine.
+func (e *Engine) EnsureBridge(ctx context.Context, pool fsm.Pool, mtu int) (string, error) {
+	found, err := e.findBridge(ctx)
+	if err != nil {
+		return "", err
+	}
+	if found != nil && len(found.IPAM.Config) == 1 && found.IPAM.Config[0].Subnet == pool.String() {
+		return found.ID, nil
+	}
+	if found != nil { // the pool was changed while this node was down
+		if err := e.RemoveNetwork(ctx); err != nil {
+			return "", err
+		}
+	}
+	if err := fault.Point("docker.network.before"); err != nil {
+		return "", err
+	}
+	name := network.BridgeName(e.cfg.ClusterID)
+	var created dockernet.CreateResponse
+	err = call(ctx, e.limits.call, "create the network "+name, func(ctx context.Context) (err error) {
+		created, err = e.api.NetworkCreate(ctx, name, dockernet.CreateOptions{Driver: "bridge", Labels: e.bridgeLabels(), EnableIPv6: new(false),
+			IPAM: &dockernet.IPAM{Config: []dockernet.IPAMConfig{{Subnet: pool.String(), Gateway: pool.Gateway().String()}}},
+			Options: map[string]string{"com.docker.network.bridge.name": name, "com.docker.network.bridge.enable_icc": "true",
+				"com.docker.network.driver.mtu": strconv.Itoa(mtu)}})
+		return err
+	})
+	if err != nil {
+		if other, _ := e.findBridge(ctx); other != nil && found == nil { // another node on this engine was first
+			return other.ID, nil
+		}
+		return "", err
+	}
+	return created.ID, fault.Point("docker.network.after")
+}
+
+// removeBridge removes the cluster's network, unless another node's container is connected to it.
+func (e *Engine) removeBridge(ctx context.Context) error {
+	found, err := e.findBridge(ctx)
+	if err != nil || found == nil {
+		return err
+	}
+	var users []container.Summary
+	err = call(ctx, e.limits.call, "remove the network "+found.Name, func(ctx context.Context) (err error) {
+		args := labelled(e.bridgeLabels())
+		args.Add("label", labelAddress) // unlike the engine, also count stopped containers
+		if users, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args}); err != nil || len(users) > 0 {
+			return err
+		}
+		return e.api.NetworkRemove(ctx, found.ID)
+	})
+	if cerrdefs.IsNotFound(err) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,219 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/go-connections/nat"
+
+	"kontiki/errs"
+	"kontiki/internal/network"
+	"kontiki/inventory"
+)
+
+// The roles of a node's network containers, in the order in which they start. They belong to no project.
+const (
+	roleGuard  = "guard"
+	roleHolder = "holder"
+	roleRouter = "router"
+)
+
+var networkRoles = []string{roleGuard, roleHolder, roleRouter}
+
+// isNetwork reports whether the part is one of the node's network containers.
+func (p part) isNetwork() bool { return slices.Contains(networkRoles, p.role) }
+
+// Paths in the network containers.
+const (
+	sharedMount = "/network"
+	markerMount = "/marker"
+	markerFile  = "guarded"
+)
+
+// markerDir returns the host directory of the guard's marker; see router.Config. The engine creates it.
+func (e *Engine) markerDir() string {
+	return "/run/kontiki-network/" + e.clusterMark() + "-" + e.cfg.NodeID
+}
+
+// socketOf returns the name of a network container's status socket. It differs between versions, because the router of
+// the new one starts beside the old one.
+func (e *Engine) socketOf(role string) string { return role + "-" + e.binary.digest[:16] + ".sock" }
+
+// EnsureRouter implements network.Engine.
+func (e *Engine) EnsureRouter(ctx context.Context, r network.RouterConfig) (router, guard string, err error) {
+	guarded := make(chan error, 1)
+	go func() {
+		_, err := e.runNetwork(ctx, e.wantGuard(r), r.Dir)
+		guarded <- err
+	}()
+	holder, err := e.runNetwork(ctx, e.wantHolder(r), r.Dir)
+	if err == nil {
+		_, err = e.runNetwork(ctx, e.wantRouter(r, holder), r.Dir)
+	}
+	if failed := <-guarded; err == nil {
+		err = failed
+	}
+	return e.socketOf(roleRouter), e.socketOf(roleGuard), err
+}
+
+// runNetwork ensures that a network container is running and responds.
+func (e *Engine) runNetwork(ctx context.Context, b blueprint, dir string) (c container.InspectResponse, err error) {
+	if b.config.Labels[labelConfig] == "" {
+		if b.config.Labels[labelConfig], err = b.digest(); err != nil {
+			return c, err
+		}
+	}
+	want := goal{blueprint: b, grace: e.limits.grace, alone: b.part.role != roleRouter, limit: e.limits.ready, late: errs.DockerTimeout,
+		prepare: func(ctx context.Context) (err error) {
+			b.config.Image, err = e.ensureImage(ctx, discardProgress)
+			return err
+		},
+		ready: func(ctx context.Context, c container.InspectResponse) error {
+			if ended(c.State) {
+				return e.exited(ctx, errs.DockerError, b.part, c)
+			}
+			if b.part.role == roleHolder {
+				return nil
+			}
+			status, err := network.Sync(ctx, dir, e.socketOf(b.part.role))
+			if err == nil && status.Plan == "" {
+				err = errors.New(status.Error)
+			}
+			return err
+		}}
+	for range 3 { // another node may remove the shared image just before it is used here
+		if c, err = e.run(ctx, new(tracked), want); !cerrdefs.IsNotFound(err) {
+			break
+		}
+	}
+	if err != nil {
+		return c, err
+	}
+	return e.await(ctx, want, c)
+}
+
+// networkBlueprint returns what the network containers have in common. They restart with the engine, so that containers
+// are connected even if the node does not start.
+func (e *Engine) networkBlueprint(role string, args ...string) blueprint {
+	p := part{role: role}
+	return blueprint{part: p, name: e.name(p), config: &container.Config{
+		Image: e.binary.tag(), Entrypoint: []string{binaryPath}, Cmd: append([]string{"network", role}, args...), Labels: e.labels(p),
+	}, host: &container.HostConfig{
+		RestartPolicy:  container.RestartPolicy{Name: container.RestartPolicyUnlessStopped},
+		LogConfig:      container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "5m", "max-file": "2"}},
+		SecurityOpt:    []string{"no-new-privileges:true"},
+		CapDrop:        []string{"ALL"},
+		ReadonlyRootfs: true,
+		UsernsMode:     "host",
+		OomScoreAdj:    -500,
+	}}
+}
+
+// daemonBlueprint returns what the router and the guard have in common.
+func (e *Engine) daemonBlueprint(role, dir string, args ...string) blueprint {
+	b := e.networkBlueprint(role, append(args, "--dir", sharedMount, "--socket", e.socketOf(role))...)
+	b.host.CapAdd = []string{"DAC_OVERRIDE", "NET_ADMIN"} // the directory belongs to the node's user
+	b.host.SecurityOpt = append(b.host.SecurityOpt, "label=disable")
+	b.host.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: sharedMount}}
+	return b
+}
+
+func (e *Engine) wantGuard(r network.RouterConfig) blueprint {
+	b := e.daemonBlueprint(roleGuard, r.Dir, "--marker", markerMount+"/"+markerFile)
+	b.host.NetworkMode = "host"
+	b.host.Binds = []string{e.markerDir() + ":" + markerMount} // unlike a mount, it creates its source
+	return b
+}
+
+// wantHolder returns the blueprint of the container that owns the router's network namespace, with its rules and tracked
+// connections. Replacing it cuts those connections, so its configuration label does not depend on the version.
+func (e *Engine) wantHolder(r network.RouterConfig) blueprint {
+	b := e.networkBlueprint(roleHolder)
+	e.connect(&b, r.Bridge, r.Address, network.RouterMAC)
+	number := strconv.Itoa(int(r.Tunnel.Port()))
+	port := nat.Port(number + "/udp")
+	b.config.User, b.config.ExposedPorts = nobody+":"+nobody, nat.PortSet{port: {}}
+	b.host.PortBindings = nat.PortMap{port: {{HostIP: r.Tunnel.Addr().String(), HostPort: number}}}
+	b.host.Sysctls = map[string]string{
+		"net.ipv4.ip_forward":                 "0", // until the router has written its rules
+		"net.ipv4.conf.all.rp_filter":         "0",
+		"net.ipv4.conf.all.send_redirects":    "0",
+		"net.ipv4.ip_unprivileged_port_start": "0",
+	}
+	b.config.Labels[labelConfig] = r.Tunnel.String()
+	return b
+}
+
+func (e *Engine) wantRouter(r network.RouterConfig, holder container.InspectResponse) blueprint {
+	b := e.daemonBlueprint(roleRouter, r.Dir, "--port", strconv.Itoa(int(r.Tunnel.Port())))
+	b.host.NetworkMode = container.NetworkMode("container:" + holder.ID)
+	b.host.Devices = []container.DeviceMapping{{PathOnHost: "/dev/net/tun", PathInContainer: "/dev/net/tun", CgroupPermissions: "rw"}}
+	b.host.Tmpfs = map[string]string{"/var/run": ""}           // for the control socket of wireguard-go
+	b.config.Labels["kontiki.holder"] = holder.State.StartedAt // each start of the holder creates a new namespace
+	return b
+}
+
+// networkContainers lists the node's network containers, in the order in which they are removed.
+func (e *Engine) networkContainers(ctx context.Context) (all []container.Summary, err error) {
+	for _, role := range slices.Backward(networkRoles) {
+		found, err := e.list(ctx, part{role: role}, "")
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// RemoveNetwork implements network.Engine.
+func (e *Engine) RemoveNetwork(ctx context.Context) error {
+	attached, err := e.AttachedAddresses(ctx)
+	if err != nil {
+		return err
+	}
+	if len(attached) > 0 {
+		return errs.New(errs.Conflict, "the project network still has containers at %s", strings.Trim(fmt.Sprint(attached), "[]"))
+	}
+	all, err := e.networkContainers(ctx)
+	if err != nil {
+		return err
+	}
+	for _, c := range all {
+		p := part{role: c.Labels[labelRole]}
+		if p.role == roleGuard && c.State == container.StateRunning {
+			err = call(ctx, e.limits.call, "signal the network guard", func(ctx context.Context) error { return e.api.ContainerKill(ctx, c.ID, "HUP") })
+		}
+		if err == nil || cerrdefs.IsNotFound(err) {
+			err = e.remove(ctx, p, c.ID, e.limits.grace)
+		}
+		if err != nil {
+			return err
+		}
+		e.dropServerImage(ctx, c.ImageID)
+	}
+	return e.removeBridge(ctx)
+}
+
+// takeDownNetwork removes the network if which names one of its containers, and returns their names.
+func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
+	all, err := e.networkContainers(ctx)
+	named := false
+	for _, c := range all {
+		gone = append(gone, nameOf(c))
+		named = named || slices.ContainsFunc(which, func(b inventory.Belonging) bool { return b.ID == c.ID })
+	}
+	if err == nil && named {
+		err = e.RemoveNetwork(ctx)
+	}
+	if err != nil || !named {
+		return nil, err
+	}
+	return gone, nil
+}

@@ -1,0 +1,233 @@
+package network
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+// fakeEngine runs a router and a guard that accept every plan.
+type fakeEngine struct {
+	t         *testing.T
+	status    Status
+	listener  net.Listener // nil while they are not running
+	starts    int
+	attached  []netip.Addr
+	listError error
+}
+
+func (e *fakeEngine) EnsureBridge(context.Context, fsm.Pool, int) (string, error) {
+	return "bridge", nil
+}
+
+func (e *fakeEngine) EnsureRouter(_ context.Context, r RouterConfig) (router, guard string, err error) {
+	e.stop()
+	l, err := net.Listen("unix", filepath.Join(r.Dir, "s"))
+	if err != nil {
+		return "", "", err
+	}
+	e.listener, e.starts = l, e.starts+1
+	e.t.Cleanup(e.stop)
+	go func(status Status) {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			plan, _ := os.ReadFile(filepath.Join(r.Dir, PlanFile)) // the manager rejects a wrong digest
+			if status.Error == "" {
+				status.Plan = Digest(plan)
+			}
+			_ = errors.Join(json.NewEncoder(conn).Encode(status), conn.Close())
+		}
+	}(e.status)
+	return "s", "s", nil
+}
+
+func (e *fakeEngine) stop() {
+	if e.listener != nil {
+		_ = e.listener.Close()
+		e.listener = nil
+	}
+}
+
+func (e *fakeEngine) AttachedAddresses(context.Context) ([]netip.Addr, error) {
+	return e.attached, e.listError
+}
+
+func (e *fakeEngine) RemoveNetwork(context.Context) error {
+	e.stop()
+	return nil
+}
+
+type managed struct {
+	cluster
+	*Manager
+	engine  *fakeEngine
+	routes  []Route
+	changes int
+}
+
+func newManaged(t *testing.T) *managed {
+	dir, err := os.MkdirTemp("", "network") // short enough for the fake's socket
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	m := &managed{cluster: newCluster(t), engine: &fakeEngine{t: t}}
+	m.Manager = NewManager(Config{Node: "n1", Dir: dir, Listen: ":7401", FSM: m.FSM, Propose: m.Propose, Engine: m.engine, Logger: slog.New(slog.DiscardHandler),
+		Routes: func() ([]Route, error) { return m.routes, nil }, Changed: func() { m.changes++ }})
+	return m
+}
+
+// live deploys a project without attaching it, and returns the deployment's ID.
+func (m *managed) live(project string, spec fsm.Spec) string {
+	m.DeployImage(m.t, project, "n1", spec)
+	return m.State().Project(project).Active
+}
+
+func (m *managed) check() {
+	m.t.Helper()
+	if _, err := m.pass(m.t.Context(), true); err != nil {
+		m.t.Fatal(err)
+	}
+	m.publishReport(nil)
+}
+
+func TestTheNetworkRunsOnlyWhileItIsUsed(t *testing.T) {
+	m := newManaged(t)
+	m.live("legacy", fsm.DefaultSpec())
+	index := m.Applied()
+	if m.check(); m.engine.starts > 0 || m.Applied() != index || m.Report() != nil {
+		t.Fatal("a project on the shared bridge started the network")
+	}
+	id := m.live("shop", spec(fsm.Network{}))
+	at, err := m.Attach(t.Context(), id)
+	if want := (Attachment{"bridge", netip.MustParseAddr("10.210.4.2"), netip.MustParseAddr("10.210.4.1")}); at != want || err != nil {
+		t.Fatalf("%+v: %v", at, err)
+	}
+	if plan, err := os.ReadFile(filepath.Join(m.cfg.Dir, PlanFile)); !strings.Contains(string(plan), `"10.210.4.2"`) {
+		t.Errorf("Attach returned before the plan had the address: %s: %v", plan, err)
+	}
+	index = m.Applied()
+	if again, err := m.Attach(t.Context(), id); again != at || err != nil || m.Applied() != index || m.engine.starts != 1 {
+		t.Errorf("the second Attach returned %+v, after %d entries and %d starts: %v", again, m.Applied()-index, m.engine.starts, err)
+	}
+	m.engine.stop()
+	if m.check(); m.engine.starts != 2 || m.Applied() != index {
+		t.Errorf("a stopped router caused %d starts and %d entries", m.engine.starts-1, m.Applied()-index)
+	}
+
+	m.Must(t, fsm.ProjectDelete{Name: "shop"})
+	for _, engine := range []fakeEngine{{attached: []netip.Addr{at.Address}}, {listError: errors.New("no response")}} {
+		m.engine.attached, m.engine.listError = engine.attached, engine.listError
+		if m.check(); len(m.State().Network().Nodes["n1"].Endpoints) != 1 {
+			t.Fatalf("the address was released although the engine has %v, %v", engine.attached, engine.listError)
+		}
+	}
+	m.engine.listError = nil
+	m.check() // releases the address
+	m.check()
+	if _, err := os.Stat(m.cfg.Dir); m.engine.listener != nil || m.Report() != nil || err == nil {
+		t.Error("the unused network is still there")
+	}
+}
+
+func TestAnOlderStateChangesNothing(t *testing.T) {
+	m := newManaged(t)
+	before := m.Applied()
+	if _, err := m.Attach(t.Context(), m.live("shop", spec(fsm.Network{}))); err != nil {
+		t.Fatal(err)
+	}
+	m.check()
+	m.cfg.FSM = m.Until(before).FSM // as during a resync
+	if m.check(); m.engine.listener == nil {
+		t.Error("the network was removed")
+	}
+}
+
+func TestAttachResumesAfterEveryFault(t *testing.T) {
+	for _, point := range []string{"network.commit.before", "network.commit.after"} {
+		for commits := range 3 { // the pool, the node and the address
+			m, marks := newManaged(t), t.TempDir()
+			id := m.live("shop", spec(fsm.Network{}))
+			if commits > 0 {
+				m.Must(t, fsm.NetworkPoolChoose{Pool: defaultPools[0]})
+			}
+			if commits > 1 {
+				m.check()
+			}
+			if err := fault.Arm(point+"=error", marks); err != nil {
+				t.Fatal(err)
+			}
+			_, failed := m.Attach(t.Context(), id)
+			at, err := m.Attach(t.Context(), id)
+			if !errors.Is(failed, fault.ErrInjected) || errors.Join(err, fault.Arm("", "")) != nil || at.Address.String() != "10.210.4.2" {
+				t.Errorf("%s after %d commits: %v, then %+v: %v", point, commits, failed, at, err)
+			}
+		}
+	}
+}
+
+func TestThePoolAvoidsTheHostsRoutes(t *testing.T) {
+	const table = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\n" +
+		"eth0\t00000000\t010200C0\t0003\t0\t0\t0\t00000000\ntun0\t00000000\t00000000\t0001\t0\t0\t0\t00000080\neth1\t0000000A\t00000000\t0001\t0\t0\t0\t000000FF\n"
+	m := newManaged(t)
+	m.routes = parseRoutes(table)
+	if at, err := m.Attach(t.Context(), m.live("shop", spec(fsm.Network{}))); at.Address.String() != "172.30.4.2" {
+		t.Errorf("with the routes %v the address is %v: %v", m.routes, at.Address, err)
+	}
+
+	m = newManaged(t)
+	m.routes = parseRoutes(table)
+	m.Must(t, fsm.NetworkPoolChoose{Pool: "10.210.0.0/16"}) // by a node without that route
+	_, err := m.Attach(t.Context(), m.live("shop", spec(fsm.Network{})))
+	if m.publishReport(nil); errs.CodeOf(err) != errs.Conflict || !strings.Contains(m.Report().Error, "10.0.0.0/8 on eth1") || m.engine.starts > 0 {
+		t.Errorf("%v, reported as %+v", err, m.Report())
+	}
+}
+
+func FuzzParseRoutes(f *testing.F) {
+	f.Add("eth1\t0000000A\t00000000\t0001\t0\t0\t0\t000000FF\n")
+	f.Fuzz(func(t *testing.T, table string) {
+		for _, r := range parseRoutes(table) {
+			if !r.Prefix.IsValid() || r.Interface == "" {
+				t.Errorf("%+v", r)
+			}
+		}
+	})
+}
+
+func TestReportTellsTheLeaderOfChanges(t *testing.T) {
+	m := newManaged(t)
+	m.live("shop", spec(fsm.Network{}))
+	m.engine.status = Status{Restored: time.Now().Add(-restoredFor), Unreachable: []string{"n2"}}
+	m.check()
+	if m.check(); m.changes != 1 || m.Report().RestoredAt != 0 || len(m.Report().Unreachable) != 1 {
+		t.Errorf("%+v after %d notifications", m.Report(), m.changes)
+	}
+	m.engine.stop()
+	m.engine.status = Status{Restored: time.Now(), Error: "no nftables"}
+	_, err := m.pass(t.Context(), true)
+	if m.publishReport(nil); err == nil || m.changes != 2 || m.Report().RestoredAt == 0 || !strings.Contains(m.Report().Error, "no nftables") {
+		t.Errorf("%+v after %d notifications: %v", m.Report(), m.changes, err)
+	}
+}
+
+func TestThePrivateKeyIsKeptAndStaysPrivate(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "network")
+	first, errFirst := EnsureKey(dir)
+	second, errSecond := EnsureKey(dir)
+	info, err := os.Stat(filepath.Join(dir, KeyFile))
+	if err := errors.Join(errFirst, errSecond, err); err != nil || first != second || info.Mode().Perm() != 0o600 {
+		t.Fatalf("%q, then %q: %v", first, second, err)
+	}
+}

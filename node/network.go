@@ -1,0 +1,37 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"path/filepath"
+
+	"kontiki/fsm"
+	"kontiki/internal/network"
+)
+
+// networkDir is shared with the node's network containers. It holds the WireGuard key, which backups do not include.
+const networkDir = "network"
+
+// openNetwork creates the manager of the project networks, for a node that has a Docker engine.
+func (n *Node) openNetwork(e network.Engine) error {
+	dir, err := filepath.Abs(n.cfg.path(networkDir))
+	if err != nil {
+		return fmt.Errorf("find the data directory: %w", err)
+	}
+	host, _, _ := net.SplitHostPort(n.cfg.IngressAddr) // it was validated
+	n.network = network.NewManager(network.Config{Node: n.ID(), Dir: dir, Listen: n.cfg.ClusterAddr, PortHost: host, FSM: n.fsm, Engine: e,
+		Propose: func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) { return n.cluster.Propose(ctx, cmd) },
+		Routes:  network.HostRoutes, Changed: func() { n.hints.Notify("", "the project network has changed") }, Logger: n.cfg.Logger})
+	return nil
+}
+
+func (n *Node) attachToNetwork(ctx context.Context, deployment string) (network.Attachment, error) {
+	return n.network.Attach(ctx, deployment)
+}
+
+func (n *Node) runNetwork(ctx context.Context) {
+	if n.network != nil {
+		n.network.Run(ctx)
+	}
+}
