@@ -20,6 +20,7 @@ import (
 var covered = map[string]string{
 	"agent.restart.":    "internal/agent.TestFaultAtEveryPointOfApps",
 	"agent.stray.":      "internal/agent.TestFaultAtEveryPoint",
+	"agent.declare.":    "internal/agent.TestFaultWhileServicesAreDeclared",
 	"agent.task.stop.":  "internal/agent.TestFaultAtEveryPointOfTasks",
 	"docker.files.":     "internal/engine/docker.TestInterruptedFileCopyLeavesNoVolume",
 	"artifact.refetch.": "internal/blob.TestInjectedFaultsBetweenNodes",

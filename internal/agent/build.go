@@ -33,9 +33,19 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 		return fsm.StepReport{}, fmt.Errorf("open the source archive: %w", err)
 	}
 	defer archive.Close()
+	build := st.buildSource
 	if st.d.IsChild() {
-		return st.buildService(ctx, archive)
+		build = st.buildService
 	}
+	report, err := build(ctx, archive)
+	if err != nil {
+		return fsm.StepReport{}, err
+	}
+	return report, fault.Point("agent.building.after")
+}
+
+// buildSource builds a site or an image from the source tree, or declares its services.
+func (st *step) buildSource(ctx context.Context, archive *os.File) (fsm.StepReport, error) {
 	found, err := st.a.cfg.Apps.Sources.Inspect(ctx, archive, st.d)
 	if err != nil {
 		return fsm.StepReport{}, fmt.Errorf("inspect the source: %w", err)
@@ -76,7 +86,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	if len(found.Warnings) > 0 { // for clients that follow the deployment without its log
 		report.Metadata["warning"] = errs.ClipTo(strings.Join(found.Warnings, "; "), maxWarning)
 	}
-	return report, fault.Point("agent.building.after")
+	return report, nil
 }
 
 // sealed returns the spec from the source, with its environment encrypted for the log.

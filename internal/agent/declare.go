@@ -109,8 +109,6 @@ func (st *step) buildService(ctx context.Context, archive *os.File) (report fsm.
 	for name, value := range spec.Build.Args {
 		spec.Build.Args[name] = fsm.ExpandPrivate(value, env)
 	}
-	if err := st.buildImage(ctx, archive, spec, fsm.BuildSecrets(env), &report); err != nil {
-		return fsm.StepReport{}, err
-	}
-	return report, fault.Point("agent.building.after")
+	err = st.buildImage(ctx, archive, spec, fsm.BuildSecrets(env), &report)
+	return report, err
 }

@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -288,6 +290,25 @@ func TestFaultAtEveryPointOfTasks(t *testing.T) {
 			s.wantRunning(1)
 			if s.get(2).Tasks.Node != "" {
 				s.t.Error("the task lock was not released")
+			}
+		})
+	}
+}
+
+func TestFaultWhileServicesAreDeclared(t *testing.T) {
+	for _, name := range []string{"agent.declare.before", "agent.declare.after"} {
+		failAt(t, name, func(s *stage) {
+			s.must(fsm.ClusterLevel{Level: fsm.Level8})
+			services := []fsm.Service{s.service("web", 1, nil)}
+			s.disk.set(func() {
+				s.disk.found = Inspection{Declare: func(context.Context, map[string]string, Secrets, func(context.Context, io.Reader) (fsm.Held, error)) (Declaration, error) {
+					return Declaration{Services: services}, nil
+				}}
+			})
+			s.deploy(1, "shop")
+			s.through(1)
+			if got := s.running(); got != "shop/"+fsm.ChildID(id(1), "web") {
+				s.t.Errorf("running: %s", got)
 			}
 		})
 	}
