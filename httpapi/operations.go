@@ -24,9 +24,9 @@ type Operations struct {
 	// remaining replicas suffice. It uses the leader's knowledge of disks and Docker engines. If nil, a drain plan
 	// lists only the nodes that already serve the deployment.
 	Elsewhere func(s *fsm.State, node string, known map[string]api.NodeSummary) map[string][]string
-	// Belongings returns the containers and volumes that a node owns, and the address of its Docker engine ("" if it
+	// OwnedResources returns the containers and volumes that a node owns, and the address of its Docker engine ("" if it
 	// has none). After an error the node may still own resources.
-	Belongings func(ctx context.Context, node string) (engine string, has inventory.Belongings, err error)
+	OwnedResources func(ctx context.Context, node string) (engine string, has inventory.Belongings, err error)
 	// CleanupLine returns the command that removes a node's resources from the Docker engine of the machine it is run
 	// on.
 	CleanupLine func(cluster, node string) string

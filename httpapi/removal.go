@@ -112,13 +112,13 @@ func (s *server) removalOf(ctx context.Context, state *fsm.State, id string) (ap
 	}
 	var err error
 	switch {
-	case n == nil || s.Belongings == nil:
+	case n == nil || s.OwnedResources == nil:
 		out.Unknown = "the node is no longer a member of the cluster"
 	default:
 		ctx, cancel := context.WithTimeout(ctx, queryOwner)
 		defer cancel()
 		var has inventory.Belongings
-		if out.Engine, has, err = s.Belongings(ctx, id); err != nil {
+		if out.Engine, has, err = s.OwnedResources(ctx, id); err != nil {
 			out.Unknown = errs.From(err).Message
 		}
 		out.Containers, out.Volumes = append(out.Containers, has.Containers...), append(out.Volumes, has.Volumes...)

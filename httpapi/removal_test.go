@@ -21,7 +21,7 @@ func TestRemovalReportsWhatRemains(t *testing.T) {
 	silent := map[string]bool{}
 	g := newGroup(t, 2, func(d *httpapi.Deps) {
 		d.CleanupLine = func(cluster, node string) string { return "clean " + cluster + " " + node }
-		d.Belongings = func(_ context.Context, node string) (string, inventory.Belongings, error) {
+		d.OwnedResources = func(_ context.Context, node string) (string, inventory.Belongings, error) {
 			if silent[node] {
 				return "", inventory.Belongings{}, errs.New(errs.Unavailable, "it does not answer")
 			}

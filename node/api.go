@@ -66,7 +66,7 @@ func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 	return httpapi.Operations{Monitor: n.leader, SetLogLevel: n.logLevel.Set, Usage: n.usageOf, Elsewhere: leader.DrainTargets,
 		Backup: n.backupCreator.Backup, Authority: n.ca.Status, ReplaceAuthority: n.ca.Replace,
 		CheckRecipients: create.CheckRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
-		VolumeData: volumeData{n.staging}, Belongings: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,
+		VolumeData: volumeData{n.staging}, OwnedResources: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,
 		Ingress: func() monitor.IngressStats { return monitor.IngressStats(in.Stats()) }, Raft: func() monitor.RaftStats {
 			_, _, term := n.cluster.Leader()
 			stats := n.cluster.Stats()

@@ -52,7 +52,7 @@ func (n *Node) useBundle(next *pki.Bundle) error {
 	if n.port != nil {
 		n.port.Renew(next)
 	}
-	return n.remember(func(id *Identity) { id.Fingerprint = next.CA.Fingerprint() })
+	return n.updateIdentity(func(id *Identity) { id.Fingerprint = next.CA.Fingerprint() })
 }
 
 // openCluster checks that no other process runs as this node, then opens the cluster port and the Raft log.

@@ -73,7 +73,7 @@ func (n *Node) openEngine(ctx context.Context) (engine.SiteServers, error) {
 // rememberEngine records whether the node uses Docker, for the next start.
 func (n *Node) rememberEngine() error {
 	n.identity.Docker = n.engine == EngineDocker
-	return n.remember(func(id *Identity) { id.Docker = n.identity.Docker })
+	return n.updateIdentity(func(id *Identity) { id.Docker = n.identity.Docker })
 }
 
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {

@@ -78,8 +78,8 @@ func (id Identity) save(dataDir string) error {
 	return nil
 }
 
-// remember updates the identity on disk. n.identity keeps its value from startup.
-func (n *Node) remember(change func(*Identity)) error {
+// updateIdentity changes the identity on disk. n.identity keeps its value from startup.
+func (n *Node) updateIdentity(change func(*Identity)) error {
 	n.stored.Lock()
 	defer n.stored.Unlock()
 	id := n.stored.Identity
@@ -125,7 +125,7 @@ func (n *Node) saveAddresses() error {
 			return nil // ephemeral ports change at every start
 		}
 	}
-	return n.remember(func(id *Identity) {
+	return n.updateIdentity(func(id *Identity) {
 		id.Advertise, id.ClusterAddr, id.APIAddr = n.cfg.Advertise, n.cfg.ClusterAddr, n.cfg.APIAddr
 		id.IngressAddr, id.IngressTLSAddr = n.cfg.IngressAddr, n.cfg.IngressTLSAddr
 	})

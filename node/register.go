@@ -39,7 +39,7 @@ func (n *Node) registration() fsm.NodeUpdate {
 }
 
 func (n *Node) recordStarted(fatal context.CancelCauseFunc) {
-	if err := n.remember(func(id *Identity) { id.Started = true }); err != nil {
+	if err := n.updateIdentity(func(id *Identity) { id.Started = true }); err != nil {
 		fatal(err)
 	}
 }

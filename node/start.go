@@ -86,7 +86,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 		}
 		n.readiness.MarkServing()
 	})
-	if err := n.remember(func(id *Identity) { id.Served = true }); err != nil {
+	if err := n.updateIdentity(func(id *Identity) { id.Served = true }); err != nil {
 		n.cfg.Logger.Warn("failed to record in the data directory that this node has served traffic", "error", err)
 	}
 	wg.Go(func() { n.readiness.TrackLag(ctx) })

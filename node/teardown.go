@@ -40,7 +40,7 @@ func (n *Node) ownedResources(ctx context.Context) (out teardown.Resources, err 
 		return out, nil
 	}
 	out.Engine = n.containers.Host()
-	out.Belongings, err = n.containers.Belongings(ctx)
+	out.Belongings, err = n.containers.OwnedResources(ctx)
 	return out, err
 }
 

@@ -46,7 +46,7 @@ func newCluster(t *testing.T) *cluster {
 	d := httpapi.Deps{Replica: c, Members: c, Logs: c, Node: c, Apps: httpapi.Apps{ProjectLogs: c, LogPause: time.Millisecond, Secrets: sealer{}, CheckGit: anyGit}}
 	d.Monitor, d.Usage = account{c}, c.usage
 	c.takeUploads(t, &d)
-	d.Belongings = func(context.Context, string) (string, inventory.Belongings, error) {
+	d.OwnedResources = func(context.Context, string) (string, inventory.Belongings, error) {
 		return "unix:///run/docker.sock", c.has, nil
 	}
 	d.SetLogLevel = func(_ context.Context, _ string, l api.LogLevel) (api.LogLevel, error) {

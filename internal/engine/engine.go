@@ -61,8 +61,8 @@ type Engine interface {
 	Capacity(ctx context.Context) (memory, milliCPU int64, err error)
 	// Host returns the engine's address.
 	Host() string
-	// Belongings lists the node's containers and volumes.
-	Belongings(ctx context.Context) (inventory.Belongings, error)
+	// OwnedResources lists the node's containers and volumes.
+	OwnedResources(ctx context.Context) (inventory.Belongings, error)
 	// TakeDown stops and removes those of the containers that the node owns, and returns the names of the removed ones.
 	TakeDown(ctx context.Context, which []inventory.Belonging) (gone []string, err error)
 	// ReadVolumes writes the project's volumes on this node in the format of volume.Pack and returns their names. It

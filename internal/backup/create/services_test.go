@@ -56,7 +56,7 @@ type fillingEngine struct {
 	files map[string]int
 }
 
-func (*fillingEngine) Belongings(context.Context) (inventory.Belongings, error) {
+func (*fillingEngine) OwnedResources(context.Context) (inventory.Belongings, error) {
 	return inventory.Belongings{}, nil
 }
 

@@ -30,9 +30,9 @@ func HostOf(host string) (string, error) {
 	return api.DaemonHost(), api.Close()
 }
 
-// Belongings lists this node's containers, in any state, and its volumes. It includes adopted anonymous volumes, which
+// OwnedResources lists this node's containers, in any state, and its volumes. It includes adopted anonymous volumes, which
 // hold the data that their project volume only points to.
-func (e *Engine) Belongings(ctx context.Context) (inventory.Belongings, error) {
+func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, error) {
 	var out inventory.Belongings
 	containers, err := e.allOwn(ctx)
 	if err != nil {

@@ -31,11 +31,11 @@ func TestWhatANodeHasIsTakenDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer leaver.Close()
-	has, err := leaver.Belongings(t.Context())
+	has, err := leaver.OwnedResources(t.Context())
 	if err != nil || len(has.Containers) != 2 || len(has.Volumes) != 1 || has.Volumes[0].Name != "data" || has.Volumes[0].Project != "shop" {
 		t.Fatalf("it has %+v, %v", has, err)
 	}
-	present, err := e.Belongings(t.Context())
+	present, err := e.OwnedResources(t.Context())
 	if err != nil || len(has.Without(present).Containers)+len(has.Without(present).Volumes) != 0 {
 		t.Errorf("the same engine by another client has %+v, %v", present, err)
 	}
@@ -51,13 +51,13 @@ func TestWhatANodeHasIsTakenDown(t *testing.T) {
 	if c, err := e.inspect(t.Context(), other); err != nil || c.State.Status != container.StateRunning {
 		t.Errorf("another node's container: %v", err)
 	}
-	if has, err = leaver.Belongings(t.Context()); err != nil || len(has.Containers) != 0 || len(has.Volumes) != 1 {
+	if has, err = leaver.OwnedResources(t.Context()); err != nil || len(has.Containers) != 0 || len(has.Volumes) != 1 {
 		t.Fatalf("it still has %+v, %v", has, err)
 	}
 	if err := leaver.Discard(t.Context(), has.Volumes); err != nil {
 		t.Fatal(err)
 	}
-	if has, err = leaver.Belongings(t.Context()); err != nil || len(has.Volumes) != 0 {
+	if has, err = leaver.OwnedResources(t.Context()); err != nil || len(has.Volumes) != 0 {
 		t.Errorf("it still has %+v, %v", has, err)
 	}
 }

@@ -138,7 +138,7 @@ func TestAnonymousVolumesAreOwnedResources(t *testing.T) {
 		t.Fatal(err)
 	}
 	mounts := e.onlyApp(t).Mounts
-	has, err := e.Belongings(t.Context())
+	has, err := e.OwnedResources(t.Context())
 	if err != nil || len(mounts) != 2 || len(has.Volumes) != 4 {
 		t.Fatalf("it has %+v, %v", has.Volumes, err)
 	}
@@ -151,7 +151,7 @@ func TestAnonymousVolumesAreOwnedResources(t *testing.T) {
 	if err := e.Discard(t.Context(), has.Volumes); err != nil {
 		t.Error(err)
 	}
-	if has, err = e.Belongings(t.Context()); err != nil || len(has.Volumes) != 0 {
+	if has, err = e.OwnedResources(t.Context()); err != nil || len(has.Volumes) != 0 {
 		t.Errorf("it still has %+v, %v", has.Volumes, err)
 	}
 }

@@ -45,7 +45,7 @@ func (c *Cleanup) list(ctx context.Context, host string, o Owner) error {
 		return e.Close()
 	}
 	c.engines[e.Host()] = e
-	owned, err := e.Belongings(ctx)
+	owned, err := e.OwnedResources(ctx)
 	c.Found = append(c.Found, Resources{Engine: e.Host(), Belongings: owned})
 	slices.SortFunc(c.Found, func(a, b Resources) int { return cmp.Compare(a.Engine, b.Engine) })
 	return err

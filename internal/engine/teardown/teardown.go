@@ -78,10 +78,10 @@ func (o Owner) clean(ctx context.Context, host string, current engine.Engine, sa
 		return err
 	}
 	defer e.Close()
-	all, err := e.Belongings(ctx) // list these first, so that containers created later are never removed
+	all, err := e.OwnedResources(ctx) // list these first, so that containers created later are never removed
 	if err == nil && current != nil {
 		var owned inventory.Belongings
-		owned, err = current.Belongings(ctx)
+		owned, err = current.OwnedResources(ctx)
 		all = all.Without(owned)
 	}
 	if err != nil {

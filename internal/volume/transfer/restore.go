@@ -59,7 +59,7 @@ func (t *Volumes) restoreSet(ctx context.Context, d *fsm.Deployment, volume stri
 	if p == nil {
 		return nil
 	}
-	owned, err := t.Engine.Belongings(ctx)
+	owned, err := t.Engine.OwnedResources(ctx)
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 
 // Engine is the part of a container engine that reads and writes volumes.
 type Engine interface {
-	Belongings(ctx context.Context) (inventory.Belongings, error)
+	OwnedResources(ctx context.Context) (inventory.Belongings, error)
 	ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error)
 	FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error
 }
