@@ -13,9 +13,10 @@ import (
 )
 
 type demoCmd struct {
-	app    *app
-	keep   bool
-	engine string
+	app     *app
+	keep    bool
+	engine  string
+	compose string
 }
 
 func newDemo(a *app) *cobra.Command {
@@ -28,7 +29,7 @@ under the next leader, and the killed node restarts and catches up.
 
 If a Docker engine is available (DOCKER_HOST, or the default socket), a fourth node joins with that engine. It builds a Dockerfile and runs the
 image, which is then reachable through every node. The image is also deployed as another project, redeployed under load with different
-variables, and rolled back.
+variables, and rolled back. With --compose, the example Compose application is deployed and redeployed too.
 
 If Pebble, Let's Encrypt's test CA, is next to this program or on the PATH, the site is also deployed with a domain. The cluster obtains a
 certificate, and every node serves the domain over HTTPS. make demo builds Pebble.
@@ -42,6 +43,7 @@ demo cleans up after itself unless --keep is set; with --engine docker the file 
 	}
 	c.Flags().BoolVar(&d.keep, "keep", false, "leave the cluster running and print how to reach it")
 	c.Flags().StringVar(&d.engine, "engine", node.EngineEmbedded, "engine that serves the site: embedded, docker or auto")
+	c.Flags().StringVar(&d.compose, "compose", "", "`folder` of the example Compose application (examples/compose), with its program built")
 	return c
 }
 
@@ -49,7 +51,7 @@ func (d *demoCmd) run(ctx context.Context) error {
 	if err := nodeconf.OneOf(node.EngineEmbedded, node.EngineDocker, node.EngineAuto)(d.engine); err != nil {
 		return configError(err)
 	}
-	kept, err := demo.Run(ctx, demo.Config{Engine: d.engine, Keep: d.keep, Progress: d.app.say, Report: d.report,
+	kept, err := demo.Run(ctx, demo.Config{Engine: d.engine, Compose: d.compose, Keep: d.keep, Progress: d.app.say, Report: d.report,
 		Usable: func(ctx context.Context) error { return node.EngineUsable(ctx, "") }})
 	if err != nil || kept == nil {
 		return err

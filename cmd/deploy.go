@@ -30,12 +30,13 @@ type deployCmd struct {
 func newDeploy(a *app) *cobra.Command {
 	d := &deployCmd{app: a}
 	c := &cobra.Command{
-		Use: "deploy [folder | archive] --project <name>", Short: "Deploy a site or a service", Args: cobra.MaximumNArgs(1),
+		Use: "deploy [folder | archive] --project <name>", Short: "Deploy a site, a container or a Compose application", Args: cobra.MaximumNArgs(1),
 		Long: `Deploys a folder, an archive (` + source.Formats + `), a git repository (--git) or a container image (--image). It shows a plan, uploads
 the files and reports each phase until the deployment is live. The previous deployment keeps serving until then.
 
 A source with a Dockerfile is built into an image. A source with an index.html, or with build.output set in its kontiki.yaml, is a static
-site. It may contain at most 20,000 files and 1 GiB.
+site. A source with neither but with a compose file, or with -f, is deployed as a Compose application. A source may contain at most 20,000
+files and 1 GiB.
 
 Uploads exclude .git, paths listed in .kontikiignore, and env files. Files that the cluster would reject are reported before the upload.
 
@@ -48,6 +49,7 @@ or with --detach only the deployment ID.`,
   kontiki deploy site.tar.zst --project hello --replicas 2 --label v1.4 --yes
   kontiki deploy --git https://git.example.org/team/app.git --ref main --project app
   kontiki deploy --image registry.example.org/team/app:v3 --port 8080 --env DATABASE_URL --project app
+  kontiki deploy . -f compose.yaml -f compose.prod.yaml --project shop
   kontiki deploy ./site --project hello --preview`,
 		RunE: func(c *cobra.Command, args []string) error { return d.run(c, args) },
 	}
@@ -68,6 +70,9 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	p := config.Project{Git: &fsm.Git{}, Image: &fsm.Image{}}
 	if err := applyFieldFlags(c.Flags(), "", &p); err != nil {
 		return in, upload.Content{}, err
+	}
+	if len(args) == 0 && c.Flags().Changed("file") && p.Git.URL+p.Image.Reference == "" {
+		args = []string{"."}
 	}
 	content, err := contentOf(args, p.Git, p.Image)
 	if err != nil {
@@ -96,7 +101,7 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	if !isPathSegment(d.project) {
 		return in, content, invalidNameError("the project", d.project, fmt.Sprintf("kontiki deploy %s --project shop", sourceArgs(content)))
 	}
-	if err := checkContent(c.Context(), &content, in); err != nil {
+	if err := checkContent(c.Context(), &content, d.project, &in); err != nil {
 		return in, content, err
 	}
 	content.InferKind(in.Spec)

@@ -55,9 +55,12 @@ func contentOf(args []string, git *fsm.Git, image *fsm.Image) (upload.Content, e
 }
 
 // checkContent rejects a folder or an archive that no node would accept.
-func checkContent(ctx context.Context, c *upload.Content, in api.Deploy) error {
+func checkContent(ctx context.Context, c *upload.Content, project string, in *api.Deploy) error {
+	if c.Image != nil && in.Spec.Compose != nil {
+		return usage("remove the flag", "--file, --profile and --route are not for --image")
+	}
 	if c.IsFolder() {
-		return configError(c.Scan(in.Spec.Build))
+		return configError(c.ScanFolder(project, &in.Spec))
 	}
 	if !c.Archive {
 		return nil
@@ -70,7 +73,7 @@ func checkContent(ctx context.Context, c *upload.Content, in api.Deploy) error {
 	if _, err := source.Detect(f, ""); err != nil {
 		return err
 	}
-	if err := build.CheckArchive(ctx, f, in); err != nil {
+	if err := build.CheckArchive(ctx, f, *in); err != nil {
 		return &exitError{code: ExitDeployment, err: err} // scripts get the same exit code as for a failed deployment
 	}
 	return nil

@@ -35,7 +35,7 @@ func (s *demoRun) containers(ctx context.Context) error {
 		s.progress("continuing without containers: %s", errs.From(err).Message)
 		return nil
 	}
-	for _, act := range []func(context.Context) error{s.addPeer, s.buildService, s.deployImage, s.replaceImage, s.rollBack} {
+	for _, act := range []func(context.Context) error{s.addPeer, s.buildService, s.deployImage, s.replaceImage, s.rollBack, s.deployCompose} {
 		if err := act(ctx); err != nil {
 			return err
 		}

@@ -25,6 +25,7 @@ const (
 // Config configures a demo run.
 type Config struct {
 	Engine   string                           // what serves the site: embedded, docker or auto
+	Compose  string                           // folder of the example Compose application, with its program built; "" to skip it
 	Keep     bool                             // leave the cluster running
 	Progress func(format string, args ...any) // prints progress
 	Report   func(Report) error               // receives the results before they are checked

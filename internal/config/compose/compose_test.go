@@ -89,7 +89,7 @@ services:
       migrate: {condition: service_completed_successfully}
       debug: {condition: service_started, required: false}
     healthcheck: {test: curl -f localhost:8000, interval: 5s}
-    deploy: {resources: {limits: {cpus: "0.5", memory: 256M}}}
+    deploy: {resources: {limits: {cpus: "0.5", memory: 256M}, reservations: {memory: 1M}}, placement: {constraints: [node.labels.disk==ssd]}}
     secrets: [token]
     networks: [default, back]
     pre_start: [{command: [check], environment: {STRICT: "1"}}]
@@ -125,6 +125,7 @@ func TestLoadConvertsAnApplication(t *testing.T) {
 	equal(t, "hooks", web.Spec.Container.Release, []fsm.ReleaseCommand{{Command: []string{"check"}, Env: map[string]string{"STRICT": strict}}})
 	equal(t, "check", web.Spec.Health.Command, []string{"/bin/sh", "-c", "curl -f localhost:8000"})
 	equal(t, "limits", web.Spec.Container.Resources, fsm.Resources{Memory: 256 << 20, MilliCPU: 500})
+	equal(t, "scheduling", web.Scheduling, fsm.Scheduling{Constraints: []string{"node.labels.disk==ssd"}, Memory: 1 << 20})
 	equal(t, "mounts", web.Spec.Container.Compose.Mounts, []fsm.Mount{{Type: fsm.MountVariable, Source: mounted, Target: "/run/secrets/token", ReadOnly: true}})
 	equal(t, "dependencies", web.DependsOn, []fsm.Dependency{{Service: "migrate", Condition: fsm.ServiceCompleted}})
 	equal(t, "web", web.Details(), []string{"build app/Dockerfile", "routes / to port 8000", "publishes 2222/tcp", "after migrate"})
@@ -189,6 +190,7 @@ func TestErrorsNameTheLineAndTheFix(t *testing.T) {
 		service("    hostname: $HOST_TOKEN"):                        {"HOST_TOKEN would be stored unencrypted"},
 		service("    user: ${A:?}${B?}\n    hostname: ${C:?why}"):   {"required variables are not set: A (compose.yaml:4), B (compose.yaml:4), C (compose.yaml:5)"},
 		"services: {web: {image: '${IMAGE}'}}":                      {"default to an empty string: IMAGE (compose.yaml:1)"},
+		service("    volumes: [data:/data]"):                        {"compose.yaml:4: services.web.volumes", "top-level key volumes"},
 		"include: [compose.yaml]":                                   {"includes itself"},
 		"services: {web: {build: .}}":                               {"Dockerfile does not exist"},
 		"":                                                          {"no services"},

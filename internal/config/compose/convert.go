@@ -109,6 +109,9 @@ func (s *service) lifecycle() {
 	if !slices.Contains([]string{"", "no", "none", "on-failure", "always", "unless-stopped", "any"}, restart) {
 		s.fail(s.at("restart"), `use "no", always, on-failure or unless-stopped`, "unknown restart policy %q", restart)
 	}
+	if s.in.Extensions[excludedKey] == true {
+		s.note(s.at("exclude_from_hc"), "has no effect: every long-running service must be healthy")
+	}
 	never := restart == "no" || restart == "none"
 	switch {
 	case s.settings.OneShot != nil:
@@ -116,7 +119,7 @@ func (s *service) lifecycle() {
 	case s.awaited(types.ServiceConditionCompletedSuccessfully) || strings.HasSuffix(deploy.Mode, "-job"):
 		s.out.OneShot = true
 	case s.serves():
-	case never || (restart == "" || restart == "on-failure") && (jobName.MatchString(s.in.Name) || s.in.Extensions[jobKey] == true):
+	case never || (restart == "" || restart == "on-failure") && jobName.MatchString(s.in.Name):
 		s.out.OneShot = true
 		s.note(s.at(), "runs once per deployment, and must exit with code 0; if it keeps running, set x-kontiki.one_shot to false")
 	}
@@ -138,6 +141,9 @@ func (s *service) awaited(condition string) bool {
 // serves reports whether the file shows that the service keeps running.
 func (s *service) serves() bool {
 	checked := s.in.HealthCheck != nil && !s.in.HealthCheck.Disable && len(s.in.HealthCheck.Test) > 1
+	for name := range s.in.Environment {
+		checked = checked || s.template != nil && urlName.MatchString(name)
+	}
 	return checked || len(s.in.Ports)+len(s.in.Expose)+len(s.settings.Routes) > 0 || s.awaited(types.ServiceConditionHealthy) || s.isDatastore()
 }
 
@@ -380,13 +386,15 @@ func (s *service) health() {
 }
 
 func (s *service) resources() {
-	limits := &types.Resource{}
-	if s.in.Deploy != nil {
-		limits = cmp.Or(s.in.Deploy.Resources.Limits, limits)
-	}
+	deploy := cmp.Or(s.in.Deploy, &types.DeployConfig{})
+	limits, reserved := cmp.Or(deploy.Resources.Limits, &types.Resource{}), cmp.Or(deploy.Resources.Reservations, &types.Resource{})
+	s.out.Scheduling = fsm.Scheduling{Constraints: deploy.Placement.Constraints, Memory: int64(cmp.Or(s.in.MemReservation, reserved.MemoryBytes)),
+		MilliCPU: milliCPU(reserved.NanoCPUs.Value())}
 	s.spec.Container.Resources = fsm.Resources{Memory: int64(cmp.Or(s.in.MemLimit, limits.MemoryBytes)),
-		MilliCPU: int64(math.Round(1000 * float64(cmp.Or(s.in.CPUS, limits.NanoCPUs.Value())))), Pids: max(0, cmp.Or(s.in.PidsLimit, limits.Pids))}
+		MilliCPU: milliCPU(cmp.Or(s.in.CPUS, limits.NanoCPUs.Value())), Pids: max(0, cmp.Or(s.in.PidsLimit, limits.Pids))}
 }
+
+func milliCPU(cores float32) int64 { return int64(math.Round(1000 * float64(cores))) }
 
 // privileges sets the capabilities and the access to the host.
 func (s *service) privileges() {
@@ -423,7 +431,8 @@ func (s *service) privileges() {
 // fieldKeys maps the fields in fsm's errors to compose keys, where they differ.
 var fieldKeys = map[string]string{"env": "environment", "health": "healthcheck", "health.command": "healthcheck", "stop_grace": "stop_grace_period",
 	"release": "pre_start", "routes": extension, "aliases": "networks", "resources.memory": "mem_limit", "resources.milli_cpu": "cpus",
-	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension}
+	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension,
+	"constraints": "deploy.placement.constraints", "reservations": "deploy.resources.reservations"}
 
 // validate applies the cluster's checks, with stand-ins for what the builder adds later.
 func (c *converter) validate() {

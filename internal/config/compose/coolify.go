@@ -24,11 +24,12 @@ type coolify struct {
 	urls     []string          // identifiers of the URLs that are referenced
 }
 
-// Keys that carry Coolify's mount options past the schema.
+// Keys that carry Coolify's own keys past the schema.
 const (
 	contentKey   = "x-kontiki-content"
 	directoryKey = "x-kontiki-directory"
-	jobKey       = "x-kontiki-job"
+	modeKey      = "x-kontiki-mode"
+	excludedKey  = "x-kontiki-excluded"
 )
 
 var (
@@ -77,9 +78,10 @@ func (l *loader) fromTemplate(service any) {
 			}
 		}
 	}
-	rename(service, "exclude_from_hc", jobKey)
+	rename(service, "exclude_from_hc", excludedKey)
 	for _, mount := range items(service, "volumes") {
 		rename(mount, "content", contentKey)
+		rename(mount, "mode", modeKey)
 		rename(mount, "is_directory", directoryKey)
 		rename(mount, "isDirectory", directoryKey)
 	}

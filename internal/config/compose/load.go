@@ -327,6 +327,7 @@ const referenceHint = "see the Compose file reference at https://docs.docker.com
 var (
 	mentionedPath    = regexp.MustCompile(`\b(?:services|volumes|networks|secrets|configs|include)(?:[.\[][\w.\[\]-]+)?`)
 	mentionedService = regexp.MustCompile(`service "?([\w.-]+)`)
+	undefinedObject  = regexp.MustCompile(`refers to undefined (volume|network|secret|config) `)
 	unknownKey       = regexp.MustCompile(`^(.*?) ?additional propert(?:y|ies) '([^']*)'.* not allowed$`)
 )
 
@@ -351,6 +352,12 @@ func (l *loader) rejected(all origins, err error) error {
 	}
 	if strings.Contains(message, "depends on undefined service") {
 		p, hint = p.with("depends_on"), "define that service, or enable its profile"
+	}
+	if m := undefinedObject.FindStringSubmatch(message); m != nil {
+		p, hint = p.with(m[1]+"s"), "declare it under the top-level key "+m[1]+"s"
+	}
+	if _, cause, ok := strings.Cut(message, "failed to cast to expected type: "); ok {
+		message, hint = cause, "use a number, or true or false, as the key requires"
 	}
 	at := all.find(p)
 	l.fail(at, hint, "%s", strings.TrimLeft(strings.TrimPrefix(message, at.key), ": "))

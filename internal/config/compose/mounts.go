@@ -33,6 +33,9 @@ func (s *service) mounts() {
 		at := s.at("volumes", v.Target)
 		at.key = s.at("volumes").key
 		s.refuseSecrets(at)
+		if _, inline := v.Extensions[contentKey]; inline && v.Type != types.VolumeTypeBind || !inline && v.Extensions[modeKey] != nil {
+			s.fail(at, "remove the key", "content requires the type bind, and mode requires content")
+		}
 		switch v.Type {
 		case types.VolumeTypeVolume:
 			s.mountVolume(v, at)
@@ -115,7 +118,11 @@ func (s *service) mountVolume(v types.ServiceVolumeConfig, at origin) {
 func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 	source := path.Clean(v.Source)
 	if content, ok := s.inlineContent(source); ok {
-		s.mountContent(fsm.Mount{Target: v.Target, ReadOnly: v.ReadOnly, Mode: 0o755}, content, at)
+		mode := types.FileMode(0o755)
+		if given := v.Extensions[modeKey]; given != nil && mode.DecodeMapstructure(given) != nil {
+			s.fail(at, `write it like "0644"`, "invalid mode")
+		}
+		s.mountContent(fsm.Mount{Target: v.Target, ReadOnly: v.ReadOnly, Mode: uint32(mode)}, content, at)
 		return
 	}
 	isFile := fileName.MatchString(path.Base(v.Target)) && path.Base(v.Target)[0] != '.' || fileName.MatchString(path.Base(source)) && path.Base(source)[0] != '.' || path.Base(source) == ".env"
@@ -227,8 +234,8 @@ func (c *converter) hasContent(dir string) bool {
 	return found
 }
 
-// overlap decides whether the service's old and new containers may use its volumes at the same time. They may if other services
-// write to each of them anyway, which shows that the application expects concurrent writers.
+// overlap decides whether the service's old and new containers may use its volumes at the same time. They may if other replicas
+// or services write to each of them anyway, which shows that the application expects concurrent writers.
 func (s *service) overlap() {
 	c := &s.spec.Container
 	if len(c.Volumes) == 0 {
@@ -238,9 +245,10 @@ func (s *service) overlap() {
 		c.Overlap = d.UpdateConfig.Order == "start-first"
 		return
 	}
-	c.Overlap = !s.isDatastore() && !slices.ContainsFunc(c.Volumes, func(v fsm.Volume) bool {
+	several := s.spec.Replicas > 1 || s.spec.Replicas == fsm.ReplicasAll
+	c.Overlap = !s.isDatastore() && (several || !slices.ContainsFunc(c.Volumes, func(v fsm.Volume) bool {
 		return !v.ReadOnly && !slices.ContainsFunc(s.services, func(other *service) bool {
 			return other != s && !other.out.OneShot && slices.ContainsFunc(other.spec.Container.Volumes, func(w fsm.Volume) bool { return w.Name == v.Name && !w.ReadOnly })
 		})
-	})
+	}))
 }

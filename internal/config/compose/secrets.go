@@ -64,7 +64,7 @@ func (s *service) sealAll(words []string, at origin) (out []string) {
 
 // visibleKeys are the keys of a service whose values are stored unencrypted and cannot be sealed.
 var visibleKeys = []string{"image", "user", "group_add", "working_dir", "hostname", "container_name", "extra_hosts", "networks", "links", "sysctls",
-	"devices", "tmpfs", "security_opt", "dns", extension}
+	"devices", "tmpfs", "security_opt", "dns", "deploy", extension}
 
 // hideSecrets refuses secrets in settings that the API shows.
 func (s *service) hideSecrets() {

@@ -1,0 +1,41 @@
+package cmd
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestConfigCheckOfComposeFiles(t *testing.T) {
+	dir := siteFolder(t, map[string]string{
+		"compose.yaml": `services:
+  web: {image: nginx, ports: ["3000:3000"], command: [serve, "${PASSWORD:?}"], environment: [PASSWORD]}
+  admin: {image: adminer, ports: ["4000:4000"], profiles: [tools], privileged: true}`,
+		"compose.bad.yaml": "services:\n  web:\n    gpus: all",
+	})
+	password := "--env=PASSWORD=" + canary
+	for _, row := range []struct {
+		args []string
+		code int
+		want []string
+	}{
+		{[]string{dir, password}, ExitOK, []string{"compose.yaml can be deployed", "routes / to port 3000", "--profile tools"}},
+		{[]string{filepath.Join(dir, "compose.yaml"), password, "--json"}, ExitOK, []string{`"env":["PASSWORD"]`, `"${KONTIKI_VAR_PASSWORD}"`}},
+		{[]string{dir}, ExitUsage, []string{"required variables are not set: PASSWORD (compose.yaml:2)"}},
+		{[]string{dir, password, "--profile", "tools"}, ExitUsage, []string{"admin:4000, web:3000", "--route"}},
+		{[]string{dir, password, "--profile", "tools", "--route", "web"}, ExitOK, []string{"publishes 4000/tcp", "host rights privileged"}},
+		{[]string{dir, password, "-f", "compose.yaml", "-f", "./compose.bad.yaml"}, ExitUsage, []string{"compose.bad.yaml:3: services.web.gpus: not supported"}},
+		{[]string{dir, "-f", "../compose.yaml"}, ExitUsage, []string{"not a path in the source"}},
+		{[]string{"../examples/compose"}, ExitOK, []string{"routes / to port 8080", "runs once"}},
+	} {
+		code, out, problems := kontiki(t, append([]string{"config", "check"}, row.args...)...)
+		if code != row.code || strings.Contains(out+problems, canary) {
+			t.Errorf("%v: exit code %d:\n%s%s", row.args, code, out, problems)
+		}
+		for _, want := range row.want {
+			if !strings.Contains(out+problems, want) {
+				t.Errorf("%v: %q is missing from:\n%s%s", row.args, want, out, problems)
+			}
+		}
+	}
+}

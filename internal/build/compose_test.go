@@ -1,0 +1,164 @@
+package build
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/agent"
+)
+
+// plainSecrets seals values without encrypting them.
+type plainSecrets struct {
+	agent.Secrets
+	key string
+}
+
+func (p plainSecrets) SealEnv(_ context.Context, env map[string]string) (map[string]fsm.Sealed, error) {
+	sealed := map[string]fsm.Sealed{}
+	for name, value := range env {
+		sealed[name] = fsm.Sealed{Key: p.key, Box: []byte(p.key + value)}
+	}
+	return sealed, nil
+}
+
+func (plainSecrets) Env(_ context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) {
+	env := map[string]string{}
+	for name, value := range sealed {
+		env[name] = strings.TrimPrefix(string(value.Box), value.Key)
+	}
+	return env, nil
+}
+
+func hashBlob(_ context.Context, r io.Reader) (fsm.Held, error) {
+	content, err := io.ReadAll(r)
+	return fsm.Held{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content))}, err
+}
+
+func composeCluster(t *testing.T) *fsmtest.Log {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	return log
+}
+
+// declareIn returns the services of a tree for the deployment.
+func declareIn(t *testing.T, log *fsmtest.Log, d *fsm.Deployment, tree, variables map[string]string) agent.Declaration {
+	t.Helper()
+	dir := t.TempDir()
+	found, err := NewSources(dir, log.State).Inspect(t.Context(), treeOf(t, tree), d)
+	if err != nil || found.Declare == nil {
+		t.Fatalf("the tree is not a Compose application: %v", err)
+	}
+	d.ID = fsm.NewID()
+	declared, err := found.Declare(t.Context(), variables, plainSecrets{key: d.ID}, hashBlob) // as after a key rotation
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Errorf("%s was not removed", left[0].Name())
+	}
+	return declared
+}
+
+var shopTree = map[string]string{
+	"compose.yaml": `
+services:
+  web: {build: web, environment: [GREETING], ports: ["80:80", "2222:22"], x-kontiki: {links: [other]}}
+  db: {image: postgres, environment: [PASSWORD], volumes: ["./db.conf:/db.conf:ro"]}`,
+	"web/Dockerfile": "FROM scratch", "web/.dockerignore": "*.md", "web/main": "1", "web/README.md": "1", "db.conf": "1", "README.md": "1",
+}
+
+func TestInputChangesOnlyForTheAffectedService(t *testing.T) {
+	log, variables := composeCluster(t), map[string]string{"GREETING": "hello", "PASSWORD": "secret", "UNUSED": "1"}
+	live := declareIn(t, log, uploadOf(t, "", nil), shopTree, variables).Services
+	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), live...)
+	for change, want := range map[string]string{"README.md": "", "web/README.md": "", "UNUSED": "", "web/main": "web", "web/Dockerfile": "web", "GREETING": "web",
+		"db.conf": "db", "PASSWORD": "db"} {
+		tree, changed := maps.Clone(shopTree), maps.Clone(variables)
+		if _, isFile := tree[change]; isFile {
+			tree[change] += "\n"
+		} else {
+			changed[change] += "2"
+		}
+		got := ""
+		for i, s := range declareIn(t, log, uploadOf(t, "", nil), tree, changed).Services {
+			if s.Input != live[i].Input {
+				got += s.Name
+			}
+		}
+		if got != want {
+			t.Errorf("changing %s changed %q, want %q", change, got, want)
+		}
+	}
+}
+
+func TestAPreviewHasNoLinksOrPublishedPorts(t *testing.T) {
+	d := uploadOf(t, "", nil)
+	d.Preview = true
+	web := declareIn(t, composeCluster(t), d, shopTree, nil).Services[1]
+	if n := web.Spec.Network; len(n.Links)+len(n.Ports) > 0 || len(web.Routes) != 1 {
+		t.Errorf("network %+v, routes %v", n, web.Routes)
+	}
+}
+
+func TestADockerfileReplacesServicesOnlyOnRequest(t *testing.T) {
+	log, tree := composeCluster(t), maps.Clone(shopTree)
+	tree["Dockerfile"] = "FROM scratch"
+	inspect := func(requested *api.Spec) string {
+		found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, tree), uploadOf(t, "", requested))
+		return fmt.Sprintf("compose=%v %q %v", found.Declare != nil, found.Warnings, err)
+	}
+	expect := func(got, want string) {
+		t.Helper()
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	expect(inspect(&api.Spec{}), `compose=false ["compose.yaml is not used; to deploy its services, pass -f compose.yaml`)
+	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"))
+	expect(inspect(&api.Spec{}), "compose=true")
+	expect(inspect(nil), "the project has services")
+	tree["kontiki.yaml"] = "build: {dockerfile: Dockerfile}"
+	expect(inspect(&api.Spec{}), "compose=false")
+	tree["kontiki.yaml"] = "compose: [compose.yaml]"
+	expect(inspect(&api.Spec{}), "compose=true")
+}
+
+func TestTheContextOfAServiceIsItsFolder(t *testing.T) {
+	archive := treeOf(t, map[string]string{"web/main": "", "web/Dockerfile": "", "web2/other": "", "docker/web": "", "docker/web.dockerignore": "", "compose.yaml": ""})
+	for dockerfile, want := range map[string][]string{"web/Dockerfile": {"Dockerfile", "main"}, "docker/web": {".kontiki.Dockerfile", ".kontiki.Dockerfile.dockerignore", "Dockerfile", "main"}} {
+		d := uploadOf(t, "", nil)
+		d.Parent, d.Spec.Build = "parent", fsm.Build{Context: "web", Dockerfile: dockerfile}
+		var b bytes.Buffer
+		if err := (Sources{}).Context(t.Context(), archive, d, &b); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		r := tar.NewReader(&b)
+		for h, err := r.Next(); err == nil; h, err = r.Next() {
+			got = append(got, h.Name)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", dockerfile, got, want)
+		}
+	}
+}
+
+func TestCheckArchiveReadsTheComposeFile(t *testing.T) {
+	for text, want := range map[string]string{"services: {web: {image: '${SET_ON_THE_CLUSTER:?}'}}": "<nil>", "services: {web: {imag: x}}": "compose.yaml:1: services.web.imag: unknown key"} {
+		if err := CheckArchive(t.Context(), treeOf(t, map[string]string{"compose.yaml": text}), api.Deploy{}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
