@@ -55,7 +55,7 @@ var arrows = map[string][]string{
 	"internal/engine/buildkit":           {"errs", "fsm", "internal/base/disk", "internal/base/fault", "internal/engine", "internal/secret/credential"},
 	"internal/backup":                    {"errs", "fsm"},
 	"internal/backup/schedule":           {"errs", "internal/base/fault", "fsm", "internal/base/backoff"},
-	"internal/network":                   {"errs", "fsm", "inventory", "internal/base/disk", "internal/base/fault"},
+	"internal/network":                   {"errs", "fsm", "inventory", "internal/base/backoff", "internal/base/disk", "internal/base/fault"},
 	"internal/network/router":            {"fsm", "internal/network"},
 	"internal/backup/store":              {"internal/base/disk", "errs", "internal/base/fault"},
 	"internal/volume":                    {},

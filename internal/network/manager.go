@@ -17,6 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/inventory"
 )
@@ -69,6 +70,7 @@ func NewManager(cfg Config) *Manager { return &Manager{cfg: cfg, endpoints: map[
 
 const (
 	checkInterval = 2 * time.Second
+	maxRetryDelay = 15 * time.Second
 	resolveEvery  = time.Minute
 	// A burst of log entries causes one pass per delay. Attach does not wait for it.
 	activeDelay = 10 * time.Millisecond
@@ -82,20 +84,20 @@ func (m *Manager) Run(ctx context.Context) {
 	ports := publisher{host: m.cfg.PortHost}
 	defer ports.wg.Wait()
 	defer ports.update(ctx, nil)
-	for periodic := true; ; {
+	for periodic, failures := true, 0; ; {
 		changed := m.cfg.FSM.Changed()
 		inUse, err := m.pass(ctx, periodic)
 		m.publishReport(ports.update(ctx, m.plan.Load()))
 		delay := idleDelay
-		if inUse && err == nil {
+		if inUse {
 			delay = activeDelay
 		}
-		if err != nil {
-			changed = nil // retry at the next tick
+		if failures++; err == nil {
+			failures = 0
+		} else {
+			delay = backoff.Doubled(idleDelay, failures, maxRetryDelay)
 		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if backoff.For(ctx, delay) != nil {
 			return
 		}
 		select {

@@ -112,7 +112,6 @@ func (e *Engine) networkBlueprint(role string, args ...string) blueprint {
 		CapDrop:        []string{"ALL"},
 		ReadonlyRootfs: true,
 		UsernsMode:     "host",
-		OomScoreAdj:    -500,
 	}}
 }
 
