@@ -41,7 +41,7 @@ func startDev(t *testing.T, env map[string]string, args ...string) (at serverInf
 	var log bytes.Buffer // server output only; read after it exits
 	ended := make(chan int, 1)
 	go func() {
-		ended <- Execute(ctx, append([]string{"server", "--dev", "--json", "--log-level", "warn"}, args...),
+		ended <- Execute(ctx, append([]string{"server", "--dev", "--json", "--log-level", "warn", "--engine", "embedded"}, args...),
 			Env{In: strings.NewReader(""), Out: write, Err: &log, Getenv: func(key string) string { return env[key] }})
 		_ = write.Close()
 	}()

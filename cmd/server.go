@@ -34,7 +34,7 @@ in-flight requests, all within --stop-within. A second signal stops it immediate
 
 --dev starts a single-node development cluster, on the default ports if they are free. Your other commands use it while it runs, and print a
 notice if you also have another cluster. Its data is deleted when it stops, unless you set --data: restarting with the same folder resumes the
-same cluster, token and projects.`,
+same cluster, token and projects. It runs containers if Docker is available.`,
 		Example: `  kontiki server --data /var/lib/kontiki
   kontiki server --config /etc/kontiki.yaml
   kontiki server --dev

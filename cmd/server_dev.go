@@ -36,11 +36,15 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	if err := s.node.load(); err != nil {
 		return err
 	}
-	s.node.SetDefault("engine", node.EngineEmbedded)
 	s.node.SetDefault("log_level", "warn")
 	cfg, err := s.node.config()
 	if err != nil {
 		return err
+	}
+	if s.node.Origin("engine") == "engine" { // the default; sites need no container, so the first deployment is fast
+		if cfg.Engine, cfg.EmbeddedSites = node.EngineDocker, true; node.EngineUsable(ctx, cfg.DockerHost) != nil {
+			cfg.Engine = node.EngineEmbedded
+		}
 	}
 	kept := cfg.DataDir
 	if kept == "" {
@@ -72,7 +76,20 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	if err != nil {
 		return configError(err)
 	}
-	return s.serve(ctx, n, cfg, out)
+	err = s.serve(ctx, n, cfg, out)
+	if kept == "" && cfg.Engine == node.EngineDocker {
+		err = cmp.Or(err, removeDevContainers(context.WithoutCancel(ctx), cfg))
+	}
+	return err
+}
+
+// removeDevContainers removes what a stopped temporary node has left on its engine, such as the project network.
+func removeDevContainers(ctx context.Context, cfg node.Config) error {
+	found, err := node.OpenCleanup(ctx, node.CleanupOptions{Config: cfg})
+	if err != nil {
+		return err
+	}
+	return errors.Join(found.Run(ctx, true), found.Close())
 }
 
 // prepareDev creates the cluster or loads the existing one, and chooses its addresses.

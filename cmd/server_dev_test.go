@@ -85,7 +85,6 @@ func TestExportsOfADevNode(t *testing.T) {
 	}
 }
 
-// A --dev node uses Docker only when asked to, even if Docker is running.
 func TestADevNodeSaysHowToRunContainers(t *testing.T) {
 	kept := filepath.Join(t.TempDir(), "kept")
 	at, stop := startDev(t, nil, "--data", kept)

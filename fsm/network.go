@@ -82,6 +82,11 @@ func (s *State) NetworkInUse() bool {
 // OnProjectNetwork reports whether the deployment runs containers on its project's network.
 func (d *Deployment) OnProjectNetwork() bool { return d.Spec.Network.Private && d.IsImage() }
 
+// OnSharedBridge reports whether d is a single-container deployment on the engine's default bridge. d may be nil.
+func (d *Deployment) OnSharedBridge() bool {
+	return d != nil && d.IsImage() && !d.IsParent() && !d.IsChild() && !d.Spec.Network.Private
+}
+
 // NeedsAddress reports whether the node may be about to create a container of the deployment: it is running, or the node
 // serves it or has been ordered to.
 func (s *State) NeedsAddress(node, deployment string) bool {

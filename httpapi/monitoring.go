@@ -42,6 +42,11 @@ func (s *server) monitoringHealth(c *call) error {
 	}
 	addAlertTimes(state, out.Alerts)
 	out = c.healthFor(out)
+	for p := range state.Projects("") {
+		if c.sees(p.Name) && state.ActiveOf(p).OnSharedBridge() {
+			out.SharedBridge = append(out.SharedBridge, p.Name)
+		}
+	}
 	out.Status = monitor.Worst(out.Alerts)
 	if strict && out.Status == api.HealthCritical {
 		return c.reply(http.StatusServiceUnavailable, out)

@@ -38,6 +38,7 @@ type Config struct {
 	Peers          map[string]string // cluster addresses by node ID, for when all nodes have changed address
 	Trusted        []netip.Prefix    // proxies whose X-Forwarded headers and PROXY protocol are trusted
 	Engine         string            // EngineAuto, EngineEmbedded or EngineDocker
+	EmbeddedSites  bool              // serve static sites from this process even if the node has a Docker engine
 	EngineHint     string            // hint on how to get a Docker engine; "" for the default hint
 	DockerHost     string            // address of the Docker engine; "" for the default
 	Labels         map[string]string // for the placement constraints of services

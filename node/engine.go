@@ -64,7 +64,7 @@ func (n *Node) openEngine(ctx context.Context) (engine.SiteServers, error) {
 	if err := errors.Join(n.noteEngine(n.identity.Docker), n.rememberEngine()); err != nil {
 		return nil, err
 	}
-	if n.containers == nil {
+	if n.containers == nil || n.cfg.EmbeddedSites {
 		return sites.Embedded{}, nil
 	}
 	return n.containers, nil
@@ -109,7 +109,7 @@ func (n *Node) agentApps() agent.Apps {
 
 // localServer returns the server for the deployments on this node.
 func (n *Node) localServer() *local.Server {
-	cfg := local.Config{States: n.fsm, Files: n.local.Server(), AgentStarted: n.readiness.IsCaughtUp}
+	cfg := local.Config{States: n.fsm, Files: n.local.Server(), AgentStarted: n.readiness.IsCaughtUp, EmbeddedSites: n.cfg.EmbeddedSites}
 	if n.proxy != nil {
 		cfg.Containers = n.proxy
 	}

@@ -148,6 +148,7 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		"Backups": func(s *fsm.State) any {
 			return viewsOf(s.Backups(), func(b fsm.Backup) any { return b.Name + b.Digest })
 		},
+		"Network": func(s *fsm.State) any { return s.Network().Services },
 		// These describe the former nodes, and are checked below.
 		"Nodes": nil, "Removed": nil, "JoinTokens": nil, "Repairs": nil, "Tombstones": nil,
 	}
@@ -171,7 +172,7 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		}
 	}
 	for n := range a.Nodes() {
-		if b.Node(n.ID) != nil || !b.Removed(n.ID) {
+		if b.Node(n.ID) != nil || !b.Removed(n.ID) || b.Network().Nodes[n.ID] != nil {
 			t.Errorf("node %s is still a member", n.ID)
 		}
 	}

@@ -123,6 +123,17 @@ func TestAlerts(t *testing.T) {
 		{"a disk that hangs", peer(func(p *api.Peer) { p.LogWrite, p.LogStalled = 1, true }), []string{"warning disk_slow n2"}, api.HealthDegraded},
 		{"removals", peer(func(p *api.Peer) { p.Removals.Held = 6 }), []string{"warning removals_held n2"}, api.HealthDegraded},
 		{"engine", told(func(n *api.NodeSummary) { n.Engine = "no answer" }), []string{"warning engine_down n2"}, api.HealthDegraded},
+		{"network down", told(func(n *api.NodeSummary) { n.Network = &inventory.Network{Error: "no nftables"} }), []string{"critical network_down n2"}, api.HealthCritical},
+		{"network down with the engine", told(func(n *api.NodeSummary) { n.Engine, n.Network = "down", &inventory.Network{Error: "down"} }), []string{"warning engine_down n2"}, api.HealthDegraded},
+		{"rules restored", told(func(n *api.NodeSummary) { n.Network = &inventory.Network{RestoredAt: 1} }), []string{"warning network_rules_restored n2"}, api.HealthDegraded},
+		{"peer without a network", told(func(n *api.NodeSummary) { n.Network = &inventory.Network{Unreachable: []string{"n1"}} }), nil, api.HealthOK},
+		{"tunnel blocked", func(l *log, o *View) {
+			told(func(n *api.NodeSummary) { n.Network = &inventory.Network{Unreachable: []string{"n1"}} })(l, o)
+			o.Leader.Nodes["n1"] = api.NodeSummary{Network: &inventory.Network{}}
+		}, []string{"critical tunnel_blocked n2"}, api.HealthCritical},
+		{"published port taken", told(func(n *api.NodeSummary) {
+			n.Network = &inventory.Network{Unpublished: []inventory.UnpublishedPort{{Project: "shop"}, {Project: "blog"}}}
+		}), []string{"warning published_port_taken blog", "warning published_port_taken shop"}, api.HealthDegraded},
 		{"no port for HTTP", told(func(n *api.NodeSummary) { n.Unserved = []inventory.Unserved{{Scheme: "http", Address: ":80"}} }), []string{"critical port_taken n2"}, api.HealthCritical},
 		{"no port for HTTPS, which nobody uses", told(func(n *api.NodeSummary) { n.Unserved = https }), []string{"info port_taken n2"}, api.HealthOK},
 		{"no port for HTTPS", func(l *log, o *View) {

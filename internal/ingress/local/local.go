@@ -19,6 +19,8 @@ type Config struct {
 	Files ingress.Local
 	// Containers serves from the node's containers. It is nil without a container engine; Files then serves all sites.
 	Containers Containers
+	// EmbeddedSites makes Files serve all sites even if there is a container engine.
+	EmbeddedSites bool
 	// AgentStarted reports whether the agent manages the site servers yet. Until then, Files serves the sites whose
 	// server is not running: after a reboot they are stopped, and without a leader nothing starts them.
 	AgentStarted func() bool
@@ -68,7 +70,7 @@ func (s *Server) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 }
 
 func (s *Server) serveSite(w http.ResponseWriter, r *http.Request, project, deployment string) error {
-	if s.cfg.Containers == nil {
+	if s.cfg.Containers == nil || s.cfg.EmbeddedSites {
 		return s.cfg.Files.ServeRelease(w, r, project, deployment)
 	}
 	err := s.cfg.Containers.ServeRelease(w, r, project, deployment)
