@@ -14,6 +14,7 @@ type DrainPlan struct {
 // DrainMove is a deployment that a drain moves off the node.
 type DrainMove struct {
 	Project    string           `json:"project"`
+	Service    string           `json:"service,omitempty"`
 	Deployment string           `json:"deployment"`
 	Number     uint64           `json:"number"`
 	Kind       fsm.ArtifactKind `json:"kind,omitempty"`

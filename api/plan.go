@@ -43,6 +43,7 @@ const (
 	ChangeVariable ChangeKind = "variable"
 	ChangeAccess   ChangeKind = "access"
 	ChangeSetting  ChangeKind = "setting"
+	ChangeService  ChangeKind = "service"
 )
 
 // QueuedDeployment is the response to a request that queues a deployment.

@@ -21,9 +21,16 @@ func ReplicaHealth(i fsm.Instance, n Peer) fsm.HealthStatus {
 	return i.Status
 }
 
-// CountReplicas counts the replicas of a live deployment on the cluster's nodes.
+// CountReplicas counts the replicas of a live deployment on the cluster's nodes. For a parent, it adds up its services.
 func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 	var c ReplicaCount
+	if len(d.Services) > 0 {
+		for _, s := range d.Services {
+			one := CountService(s, nodes)
+			c = ReplicaCount{c.Serving + one.Serving, c.Unknown + one.Unknown, c.Wanted + one.Wanted}
+		}
+		return c
+	}
 	for _, n := range nodes {
 		if d.IsImage() && !n.HasDocker() {
 			continue
@@ -50,6 +57,18 @@ func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 	c.Wanted = max(c.Wanted, 1)
 	c.Serving = min(c.Serving, c.Wanted) // a replica that moves runs twice for a while
 	return c
+}
+
+// CountService counts the containers of one child of a live deployment. A one-shot service has none.
+func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
+	if s.OneShot {
+		return ReplicaCount{}
+	}
+	d := fsm.Deployment{Source: fsm.Source{Type: fsm.SourceImage}, Spec: fsm.Spec{Replicas: 1}}
+	if d.Instances = s.Instances; s.Global { // constraints may exclude nodes
+		d.Spec.Replicas = fsm.Replicas(max(1, len(s.Instances)))
+	}
+	return CountReplicas(d, nodes)
 }
 
 // String returns "2 of 3", or "? of 3" when no replica is known to serve and some may.

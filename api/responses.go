@@ -156,6 +156,8 @@ type PlanSource struct {
 type RollbackPlan struct {
 	Plan
 	Target fsm.Deployment `json:"target"`
+	// Stateful lists the services with exclusive volumes whose image would change. That requires Rollback.ConfirmStateful.
+	Stateful []string `json:"stateful,omitempty"`
 }
 
 // PlanContainer is a deployment's container on a node.
@@ -181,6 +183,7 @@ type LogLine struct {
 	Phase   fsm.Phase `json:"phase,omitempty"`   // set for steps only
 	Attempt int       `json:"attempt,omitempty"` // set for steps only
 	Line    string    `json:"line"`
+	Service string    `json:"service,omitempty"`
 	// Deployment and Stream are in a project's logs only.
 	Deployment string    `json:"deployment,omitempty"`
 	Stream     LogStream `json:"stream,omitempty"`

@@ -216,6 +216,8 @@ type Rollback struct {
 	Deployment string `json:"deployment,omitempty"` // ID or number; "" for the previously live deployment
 	// Variables redeploys the live deployment with the project's current variables. Deployment must then be empty.
 	Variables bool `json:"variables,omitempty"`
+	// ConfirmStateful allows the rollback to change the image of services with exclusive volumes.
+	ConfirmStateful bool `json:"confirm_stateful,omitempty"`
 }
 
 // EnvChange is the body of PATCH /api/projects/{project}/env. Values are never returned.

@@ -121,5 +121,10 @@ func (c *Client) ApplyEnv(ctx context.Context, project string) (fsm.Deployment, 
 
 // Rollback redeploys an earlier deployment, given by ID or number, or the previously live one if deployment is "".
 func (c *Client) Rollback(ctx context.Context, project, deployment string) (fsm.Deployment, error) {
-	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", api.Rollback{Deployment: deployment})
+	return c.RollbackWith(ctx, project, api.Rollback{Deployment: deployment})
+}
+
+// RollbackWith is like Rollback, with all options of the request.
+func (c *Client) RollbackWith(ctx context.Context, project string, in api.Rollback) (fsm.Deployment, error) {
+	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", in)
 }

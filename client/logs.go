@@ -16,6 +16,7 @@ import (
 // LogFilter selects lines of a project's logs. Zero values match everything.
 type LogFilter struct {
 	Deployment string
+	Service    string
 	Since      string // a duration before now such as 10m, or a time in RFC 3339
 	NoBuild    bool   // omit the output of deployment steps
 	Cursor     string // resume after an earlier response
@@ -25,6 +26,7 @@ type LogFilter struct {
 func (f LogFilter) values() url.Values {
 	v := url.Values{}
 	setIf(v, "deployment", f.Deployment)
+	setIf(v, "service", f.Service)
 	setIf(v, "since", f.Since)
 	setIf(v, "cursor", f.Cursor)
 	if f.NoBuild {

@@ -52,9 +52,9 @@ func (s *buildSteps) line(l api.LogLine) error {
 		return nil
 	}
 	name, _, _ := strings.Cut(found[1], ": took ")
-	if name = l.Node + strings.TrimSuffix(strings.TrimSuffix(name, ": done before"), " CACHED"); !s.shown[name] {
+	if name = l.Node + l.Service + strings.TrimSuffix(strings.TrimSuffix(name, ": done before"), " CACHED"); !s.shown[name] {
 		s.shown[name] = true
-		s.watcher.step(l, found[1])
+		s.watcher.step(l, strings.TrimSpace(l.Service+" "+found[1]))
 	}
 	return nil
 }

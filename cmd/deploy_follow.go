@@ -87,11 +87,13 @@ const countedLines = 1000
 // containerTail returns the last log lines of a failed deployment's containers, with repetitions collapsed. Errors are
 // ignored, because the cause of the failure is reported anyway.
 func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []string {
-	if !d.IsImage() {
+	filter := client.LogFilter{Deployment: d.ID, NoBuild: true}
+	if i := slices.IndexFunc(d.Services, func(s fsm.ServiceStatus) bool { return s.Status == fsm.StatusFailed }); i >= 0 {
+		filter.Deployment = d.Services[i].Deployment
+	} else if !d.IsImage() || d.IsParent() {
 		return nil
 	}
 	var tail []string
-	filter := client.LogFilter{Deployment: d.ID, NoBuild: true}
 	for {
 		part, err := c.ProjectLogs(ctx, d.Project, filter)
 		if err != nil {

@@ -22,6 +22,7 @@ type logsCmd struct {
 	follow  bool
 	since   string
 	noBuild bool
+	service string
 	tail    string
 	keep    int            // how many of the existing lines to print; negative for all, and once they are printed
 	held    []api.LogLine  // the last of those lines
@@ -31,6 +32,7 @@ type logsCmd struct {
 // logKey identifies the log of one attempt of a phase on one node.
 type logKey struct {
 	node    string
+	service string
 	phase   fsm.Phase
 	attempt int
 }
@@ -50,6 +52,7 @@ until it has finished and all its containers have stopped.`,
 	c.Flags().BoolVarP(&l.follow, "follow", "f", false, "stream new lines as they are written")
 	c.Flags().StringVar(&l.since, "since", "", "show lines since a duration ago (10m) or a timestamp (2006-01-02T15:04:05Z)")
 	c.Flags().StringVarP(&l.tail, "tail", "n", "all", "`number` of lines to show from the end of the logs")
+	c.Flags().StringVar(&l.service, "service", "", "show only the logs of this service")
 	c.Flags().BoolVar(&l.noBuild, "no-build", false, "omit the output of deployment steps")
 	return c
 }
@@ -69,14 +72,14 @@ func (l *logsCmd) run(ctx context.Context, name string) error {
 		return err
 	}
 	if !fsm.ValidID(name) {
-		return l.project(ctx, c, name, client.LogFilter{Since: l.since, NoBuild: l.noBuild})
+		return l.project(ctx, c, name, client.LogFilter{Service: l.service, Since: l.since, NoBuild: l.noBuild})
 	}
 	d, err := c.Deployment(ctx, name)
 	if err != nil {
 		return err
 	}
-	if d.IsImage() {
-		return l.project(ctx, c, d.Project, client.LogFilter{Deployment: d.ID, Since: l.since, NoBuild: l.noBuild})
+	if d.HasContainers() || l.service != "" {
+		return l.project(ctx, c, d.Project, client.LogFilter{Deployment: d.ID, Service: l.service, Since: l.since, NoBuild: l.noBuild})
 	}
 	return l.steps(ctx, c, d.ID, since)
 }
@@ -156,7 +159,7 @@ func (l *logsCmd) print(ctx context.Context, c *client.Client, id string, since 
 	}
 	at := map[logKey]int{}
 	for _, line := range logs.Lines {
-		key := logKey{line.Node, line.Phase, line.Attempt}
+		key := logKey{line.Node, line.Service, line.Phase, line.Attempt}
 		if at[key]++; at[key] <= l.shown[key] {
 			continue
 		}
@@ -202,6 +205,9 @@ func (l *logsCmd) printLine(line api.LogLine) error {
 			text = colorCodes.ReplaceAllString(text, "")
 		}
 		text = forTerminal(text)
+	}
+	if line.Service != "" {
+		text = line.Service + " | " + text
 	}
 	_, err := fmt.Fprintf(l.app.Out, "%s  %-8s %-17s %s\n", clock(line.At), line.Node, what, text)
 	return err

@@ -101,22 +101,22 @@ func renderDrain(plan api.DrainPlan) string {
 		if m.Preview {
 			what = "preview"
 		}
+		what = fmt.Sprintf("%s %d of project %s", what, m.Number, m.Project)
+		if m.Service != "" {
+			what = "service " + m.Service + " in " + what
+		}
 		if len(m.Stay) > 0 {
 			stay = "; " + strings.Join(m.Stay, ", ") + " also serves it"
 		}
 		switch {
 		case m.Volumes:
-			fmt.Fprintf(&b, "  ! %s %d of project %s has volumes on this node: it stays here, and keeps the node draining\n", what, m.Number, m.Project)
-		case m.Preview && len(m.To) > 0:
-			fmt.Fprintf(&b, "  ~ preview %d of project %s moves to %s%s\n", m.Number, m.Project, strings.Join(m.To, ", "), stay)
-		case m.Preview && len(m.Stay) > 0:
-			fmt.Fprintf(&b, "  - preview %d of project %s stops here%s\n", m.Number, m.Project, stay)
+			fmt.Fprintf(&b, "  ! %s has volumes on this node: it stays here, and keeps the node draining\n", what)
 		case len(m.To) > 0:
-			fmt.Fprintf(&b, "  ~ deployment %d of project %s moves to %s%s\n", m.Number, m.Project, strings.Join(m.To, ", "), stay)
+			fmt.Fprintf(&b, "  ~ %s moves to %s%s\n", what, strings.Join(m.To, ", "), stay)
 		case len(m.Stay) > 0:
-			fmt.Fprintf(&b, "  - deployment %d of project %s stops here%s\n", m.Number, m.Project, stay)
+			fmt.Fprintf(&b, "  - %s stops here%s\n", what, stay)
 		default:
-			fmt.Fprintf(&b, "  ! %s %d of project %s is served only by this node: it stays here until another node can run it\n", what, m.Number, m.Project)
+			fmt.Fprintf(&b, "  ! %s is served only by this node: it stays here until another node can run it\n", what)
 		}
 	}
 	if len(plan.Moves) == 0 {

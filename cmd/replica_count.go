@@ -28,6 +28,9 @@ func serving(d fsm.Deployment, nodes []api.Peer) string {
 	if len(d.Targets) == 0 {
 		return "-"
 	}
+	if d.IsParent() && (!d.Live() || len(nodes) == 0) {
+		return startedServices(d)
+	}
 	if d.Live() && len(nodes) > 0 {
 		return api.CountReplicas(d, nodes).String()
 	}

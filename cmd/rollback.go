@@ -14,10 +14,11 @@ import (
 )
 
 type rollbackCmd struct {
-	app    *app
-	to     uint64
-	yes    bool
-	detach bool
+	app      *app
+	to       uint64
+	yes      bool
+	detach   bool
+	stateful bool
 }
 
 func newRollback(a *app) *cobra.Command {
@@ -36,6 +37,7 @@ or with --detach only the deployment ID.`,
 	}
 	c.Flags().Uint64Var(&r.to, "to", 0, "number of the deployment to roll back to")
 	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&r.stateful, "confirm-stateful", false, "allow changing the image of services that have data, such as databases")
 	c.Flags().BoolVar(&r.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
@@ -55,7 +57,7 @@ func (r *rollbackCmd) run(ctx context.Context, name string) error {
 	if err := r.app.confirmOnTerminal(r.yes, fmt.Sprintf("Roll back project %s?", plan.Project)); err != nil {
 		return err
 	}
-	created, err := c.Rollback(ctx, plan.Project, plan.Target.ID)
+	created, err := c.RollbackWith(ctx, plan.Project, api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful})
 	if err != nil {
 		return err
 	}

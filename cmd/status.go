@@ -122,13 +122,17 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	if s.app.json {
 		return s.app.printJSON(out)
 	}
-	rows := out.rows(fetchNodes(ctx, c))
+	nodes := fetchNodes(ctx, c)
+	rows := out.rows(nodes)
 	if out.Active != nil && out.Active.Listens() {
 		if link, err := projectLink(ctx, c, name); err == nil { // best effort: the status is useful without it
 			rows = append(rows, []string{"url", link.String()})
 		}
 	}
-	return s.app.table(nil, rows)
+	if err := s.app.table(nil, rows); err != nil || out.Active == nil {
+		return err
+	}
+	return s.app.printServices(*out.Active, nodes)
 }
 
 func (p projectStatus) rows(nodes []api.Peer) [][]string {
@@ -146,7 +150,11 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		if now := api.CountReplicas(*p.Active, nodes).Confirm(health.Status); now != health.Status {
 			health = fsm.Condition{Status: now, Reason: "its nodes are unreachable"}
 		}
-		rows = append(rows, []string{"serving", fmt.Sprintf("#%d (%s) on %s nodes", p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
+		format := "#%d (%s) on %s nodes"
+		if p.Active.IsParent() {
+			format = "#%d (%s) with %s replicas"
+		}
+		rows = append(rows, []string{"serving", fmt.Sprintf(format, p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
 			[]string{"health", healthText(health)})
 		rows = append(rows, instanceRows(*p.Active)...)
 	}
@@ -161,6 +169,9 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 
 // instanceRows returns a row for each replica that is unhealthy or has restarted.
 func instanceRows(d fsm.Deployment) [][]string {
+	if d.IsParent() { // printServices shows them
+		return nil
+	}
 	var rows [][]string
 	for _, i := range d.Instances {
 		if (i.Status == "" || i.Status == fsm.HealthHealthy) && i.Restarts == 0 {
@@ -240,6 +251,9 @@ func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string)
 		{"source", sourceText(d.Source)}, {"nodes", serving(d, fetchNodes(ctx, c))}}
 	rows = append(append(rows, instanceRows(d)...), originRows(d)...)
 	if err := s.app.table(nil, rows); err != nil {
+		return err
+	}
+	if err := s.app.printServices(d, fetchNodes(ctx, c)); err != nil {
 		return err
 	}
 	fmt.Fprintln(s.app.Out)

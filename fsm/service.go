@@ -84,6 +84,8 @@ func (m Member) Children() []string { return append([]string{m.Deployment}, m.Re
 // service with ReplicasAll on every node. Plain deployments have none of these fields.
 type Membership struct {
 	Members []Member `json:"members,omitempty"` // of a parent, sorted by name
+	// Services is set only in API responses; see State.WithServices.
+	Services []ServiceStatus `json:"services,omitempty" cbor:"-"`
 	// Parent is the deployment that created the child, whose number it shares. The child may outlive it.
 	Parent  string `json:"parent,omitempty"`
 	Service string `json:"service,omitempty"`

@@ -105,7 +105,7 @@ func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 		if c == nil {
 			continue
 		}
-		if live := t.state().unchanged(c); live != nil {
+		if live := t.state().Unchanged(c); live != nil {
 			if !d.restarts(m) {
 				t.carryOver(d, m.Name, "is unchanged")
 				continue
@@ -150,9 +150,9 @@ func (t *tx) carryOver(d *Deployment, service, why string) {
 	t.event(d, "", "service "+service+" "+why)
 }
 
-// unchanged returns the live child that runs exactly what c would run, or nil. It also returns nil if that depends on an
+// Unchanged returns the live child that runs exactly what c would run, or nil. It also returns nil if that depends on an
 // image that c has not pulled yet.
-func (s *State) unchanged(c *Deployment) *Deployment {
+func (s *State) Unchanged(c *Deployment) *Deployment {
 	live := s.ActiveFor(c)
 	switch {
 	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || live.Scale != c.Scale || !live.Scheduling.equal(c.Scheduling):

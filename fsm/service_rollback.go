@@ -41,7 +41,7 @@ func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 	for _, live := range s.ActiveWorkloads(p) {
 		takesOver := func(w *Deployment) bool {
 			heir := w.Service == live.Service || s.Workload(target, live.Service) == nil
-			return heir && !w.OneShot && w.Spec.SharesVolume(live.Spec) && !sameImage(w, live) && s.unchanged(w) == nil
+			return heir && !w.OneShot && w.Spec.SharesVolume(live.Spec) && !sameImage(w, live) && s.Unchanged(w) == nil
 		}
 		if live.Spec.Exclusive() && slices.ContainsFunc(s.Workloads(target), takesOver) {
 			out = append(out, live)

@@ -113,7 +113,7 @@ func (t *tx) abortChildren(d *Deployment) {
 // dropUnchanged carries over the services whose pulled image turned out to be the live one.
 func (t *tx) dropUnchanged(d *Deployment) {
 	for _, c := range t.state().children(d) {
-		if live := t.state().unchanged(c); live != nil && !d.restarts(*d.Member(c.Service)) {
+		if live := t.state().Unchanged(c); live != nil && !d.restarts(*d.Member(c.Service)) {
 			c = c.clone()
 			t.finish(c, StatusCancelled, "not needed: the service is unchanged")
 			put(t, tableDeployments, c, &c.Indexes)

@@ -22,7 +22,7 @@ type filter struct {
 }
 
 func (f filter) matches(d *fsm.Deployment) bool {
-	return (f.project == "" || d.Project == f.project) && (f.status == "" || d.Status == f.status) && (f.phase == "" || d.Phase == f.phase) &&
+	return !d.IsChild() && (f.project == "" || d.Project == f.project) && (f.status == "" || d.Status == f.status) && (f.phase == "" || d.Phase == f.phase) &&
 		(f.rights == nil || f.rights.Role(d.Project) != "")
 }
 
@@ -60,7 +60,7 @@ func deploymentsFor(s *fsm.State, f filter, before string) func(yield func(*fsm.
 	}
 	switch {
 	case f.status == fsm.StatusQueued || f.status == fsm.StatusRunning || f.status == fsm.StatusActive:
-		add(s.DeploymentsIn(f.status))
+		add(s.NumberedIn(f.status))
 		return newestFirst(few)
 	case f.rights != nil:
 		for _, project := range f.rights.Projects() {
@@ -91,11 +91,12 @@ func newestFirst(all []*fsm.Deployment) func(yield func(*fsm.Deployment) bool) {
 
 // currentDeployment responds to a write with the deployment's current state.
 func (s *server) currentDeployment(c *call, status int, id string) error {
-	d := s.Replica.State().Deployment(id)
+	state := s.Replica.State()
+	d := state.Deployment(id)
 	if d == nil {
 		return deletedSince("deployment", id)
 	}
-	return c.reply(status, d)
+	return c.reply(status, state.WithServices(d))
 }
 
 func (s *server) cancel(c *call) error {

@@ -24,7 +24,7 @@ func (s *server) getEnv(c *call) error {
 func envNames(state *fsm.State, p *fsm.Project) api.EnvNames {
 	var pending []string
 	active := state.ActiveOf(p)
-	if active != nil && active.IsImage() {
+	if active != nil && active.HasContainers() {
 		pending = state.PendingEnv(p, active)
 	}
 	named := func(name, key string) api.EnvName {

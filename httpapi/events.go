@@ -132,7 +132,7 @@ func (f *feed) next(s *fsm.State) []api.Event {
 		out = f.one(s)
 	} else {
 		for d := range s.DeploymentsSince(f.since) {
-			if f.project == "" || d.Project == f.project {
+			if !d.IsChild() && (f.project == "" || d.Project == f.project) {
 				out = append(out, f.of(d)...)
 			}
 		}

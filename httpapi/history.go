@@ -124,7 +124,7 @@ func keptPart(state *fsm.State, f filter, l listing) (p part) {
 			p.floor = p.found[l.limit-1].ID
 			return p
 		}
-		p.found = append(p.found, d)
+		p.found = append(p.found, state.WithServices(d))
 	}
 	return p
 }
@@ -237,7 +237,9 @@ func (s *server) getDeployment(c *call) error {
 		return err
 	}
 	id := c.Param("id")
-	if d := state.Deployment(id); d != nil {
+	if d := state.Deployment(id); d != nil && d.IsParent() { // not cached: its services change without it
+		return c.reply(http.StatusOK, state.WithServices(d))
+	} else if d != nil {
 		return object(s, c, d)
 	}
 	d, err := s.pastDeployment(c, id)

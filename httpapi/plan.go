@@ -22,6 +22,12 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	plan := api.Plan{Project: d.Project, CreateProject: project == nil, Number: 1, Replicas: d.Spec.Replicas, Compared: true, Changes: in.changes(state),
 		Host:       d.Project + "." + state.Settings().BaseDomain,
 		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.kind, Preview: d.Preview, Unread: in.unread != nil}}
+	if d.IsParent() || d.Rebuilds != "" || !d.IsImage() && d.Artifact == nil && in.kind != fsm.ArtifactStatic && live != nil && live.IsParent() {
+		// Each service is placed once its image is known, and Changes says which ones stop.
+		plan.Number, plan.Domains, plan.Nodes, plan.NodesPending = project.NextNumber, project.Domains, []string{}, true
+		planAround(&plan, state, project)
+		return plan
+	}
 	plan.Supposed = plan.Unread && !in.exclusive && !d.Preview && in.kind != fsm.ArtifactStatic && live != nil && live.IsImage()
 	plan.ImageData, plan.LeavesData = in.imageData(live)
 	if in.kind == fsm.ArtifactStatic {
@@ -94,7 +100,7 @@ func planAround(plan *api.Plan, state *fsm.State, project *fsm.Project) {
 		active := planned(d)
 		plan.Replaces, plan.Restricted = &active, d.Spec.Edge.Access.Restricted()
 	}
-	for d := range state.DeploymentsIn(fsm.StatusRunning) {
+	for d := range state.NumberedIn(fsm.StatusRunning) {
 		if d.Project == project.Name {
 			plan.Waits = append(plan.Waits, planned(d))
 		}

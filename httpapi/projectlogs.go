@@ -48,6 +48,9 @@ func (s *server) projectLogs(c *call) error {
 			return notFound("deployment", id)
 		}
 	}
+	if name := r.query.Service; name != "" && !hasService(state, r.query.Project, name) {
+		return notFound("service", name).WithHint("list the project's services with: kontiki status %s", r.query.Project)
+	}
 	if s.ProjectLogs == nil {
 		return notHere("container logs")
 	}
@@ -64,9 +67,19 @@ func (s *server) projectLogs(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
+// hasService reports whether any of the project's deployments has the service.
+func hasService(state *fsm.State, project, name string) bool {
+	for w := range state.WorkloadsOf(project) {
+		if w.Service == name {
+			return true
+		}
+	}
+	return false
+}
+
 // logReader creates a reader from the request's parameters.
 func (s *server) logReader(c *call) (r *logReader, follow bool, err error) {
-	r = &logReader{server: s, query: logs.Query{Project: c.Param("project"), Deployment: c.query["deployment"], Build: true}}
+	r = &logReader{server: s, query: logs.Query{Project: c.Param("project"), Deployment: c.query["deployment"], Service: c.query["service"], Build: true}}
 	if follow, err = c.query.flag("follow"); err != nil {
 		return nil, false, err
 	}
@@ -241,12 +254,14 @@ func (r *logReader) ended(state *fsm.State) bool {
 		if n.State == fsm.NodeAway || n.State == fsm.NodeLost {
 			continue
 		}
-		if d.IsImage() && d.Serves(n.ID) {
-			return false
-		}
-		for open := range state.PendingRepairs(n.ID) {
-			if open.Deployment == d.ID {
+		for _, w := range state.Workloads(d) {
+			if w.IsImage() && w.Serves(n.ID) && !w.Live() { // a live one was carried over, and belongs to a later deployment now
 				return false
+			}
+			for open := range state.PendingRepairs(n.ID) {
+				if open.Deployment == w.ID && !w.Live() {
+					return false
+				}
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"strconv"
@@ -25,9 +26,7 @@ func (s *server) rollback(c *call) error {
 	state := s.Replica.State()
 	if p := state.Project(b.Project); p != nil {
 		if d, err := state.Redeployment(p, b); err == nil { // Apply returns the same error
-			if why := s.unobtainable(c, state.Deployment(d.RollbackOf)); why != "" {
-				b.Missing, b.Because = d.RollbackOf, why
-			}
+			b.Missing, b.Because = s.missingImage(c, state, d)
 			warnings = plantext.Warnings(redeployment(d).changes(state))
 		}
 	}
@@ -40,7 +39,8 @@ func (s *server) rollback(c *call) error {
 
 // rollbackCommand returns the command for a request.
 func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRollback, err error) {
-	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, Reason: "rolled back by " + c.actor()}
+	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, ConfirmStateful: in.ConfirmStateful,
+		Reason: "rolled back by " + c.actor()}
 	if !in.Variables {
 		b.Target, err = s.rollbackTarget(c, b.Project, in.Deployment)
 		return b, err
@@ -54,6 +54,9 @@ func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRoll
 }
 
 func redeployment(d *fsm.Deployment) planRequest {
+	if d.Artifact == nil { // it has services
+		return planRequest{queued: d, next: d, kind: fsm.ArtifactImage}
+	}
 	return planRequest{queued: d, next: d, kind: d.Artifact.Kind}
 }
 
@@ -78,17 +81,33 @@ func (s *server) planRollback(c *call) error {
 	if err != nil {
 		return err
 	}
-	target := state.Deployment(d.RollbackOf)
-	if why := s.unobtainable(c, target); why != "" {
+	target := state.Deployment(cmp.Or(d.RollbackOf, d.Rebuilds))
+	if _, why := s.missingImage(c, state, d); why != "" {
 		return fsm.ImageGone(target, why)
 	}
-	plan := api.RollbackPlan{Plan: s.planIn(c, state, redeployment(d)), Target: *target}
+	plan := api.RollbackPlan{Plan: s.planIn(c, state, redeployment(d)), Target: *state.WithServices(target)}
+	for _, live := range state.StatefulChanges(d) {
+		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
+	}
 	users := maps.Clone(target.Spec.Edge.Access.Users)
 	for name := range users {
 		users[name] = "" // a plan has no password hashes
 	}
 	plan.Target.Spec.Edge.Access.Users = users
 	return c.reply(http.StatusOK, plan)
+}
+
+// missingImage returns the ID of a workload that the rollback d would start and whose image no node can get, and the reason.
+func (s *server) missingImage(c *call, state *fsm.State, d *fsm.Deployment) (id, why string) {
+	for _, w := range state.Workloads(state.Deployment(d.RollbackOf)) {
+		if w.OneShot || w.Replica > 0 || w.IsChild() && state.Unchanged(w) != nil {
+			continue
+		}
+		if why := s.unobtainable(c, w); why != "" {
+			return w.ID, why
+		}
+	}
+	return "", ""
 }
 
 // unobtainable returns the reason why no node can get the deployment's image, or "" if one can or that is unknown. The

@@ -55,7 +55,7 @@ func (s *server) replyVolumes(c *call, state *fsm.State) error {
 		out.Items = append(out.Items, s.describeVolume(state, p, r))
 	}
 	if d := state.RefusedVolumeChange(p); d != nil {
-		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: fsm.VolumeChange(state.ActiveOf(p), d), Accepted: state.CheckVolumeChange(d) == nil}
+		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: fsm.VolumeChange(state.Predecessor(d), d), Accepted: state.CheckVolumeChange(d) == nil}
 	}
 	return c.reply(http.StatusOK, out)
 }

@@ -38,11 +38,8 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 		return nil, err
 	}
 	all := []NodeLine{}
-	for d := range l.cfg.State().DeploymentsOf(q.Project, 0) {
-		if q.Deployment != "" && d.ID != q.Deployment {
-			continue
-		}
-		if q.Build {
+	for _, d := range selected(l.cfg.State(), q) {
+		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) { // not the old steps of a carried-over service
 			lines, err := l.stepLines(d, q)
 			if err != nil {
 				return nil, err
@@ -60,6 +57,20 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 	}
 	slices.SortStableFunc(all, func(a, b NodeLine) int { return cmp.Compare(a.At, b.At) })
 	return all[:min(len(all), q.Limit)], nil
+}
+
+// selected returns the deployments whose logs a query asks for.
+func selected(s *fsm.State, q Query) []*fsm.Deployment {
+	all := slices.Collect(s.DeploymentsOf(q.Project, 0))
+	for w := range s.WorkloadsOf(q.Project) {
+		if w.IsChild() {
+			all = append(all, w)
+		}
+	}
+	of := s.Deployment(q.Deployment)
+	return slices.DeleteFunc(all, func(d *fsm.Deployment) bool {
+		return q.Deployment != "" && !of.Includes(d) || q.Service != "" && d.Service != q.Service
+	})
 }
 
 // withContainer returns the local containers by deployment, so that output is requested only for containers that exist.
@@ -103,7 +114,7 @@ func (l *Logs) stepLines(d *fsm.Deployment, q Query) ([]NodeLine, error) {
 		if l.At < since {
 			return true
 		}
-		l.Deployment, l.Stream = d.ID, api.StreamBuild
+		l.Deployment, l.Service, l.Stream = d.ID, d.Service, api.StreamBuild
 		lines = append(lines, NodeLine{LogLine: l, Stream: stream, Place: strconv.FormatInt(end, 10)})
 		return len(lines) < q.Limit
 	})
@@ -178,7 +189,7 @@ func (l *Logs) containerLines(d *fsm.Deployment, q Query, container string, read
 		if t.Before(since) || t.Equal(since) && nth <= skip {
 			return nil
 		}
-		l := api.LogLine{At: fsm.Time(t.UnixMilli()), Node: l.cfg.Node, Deployment: d.ID, Stream: api.StreamStdout, Line: text}
+		l := api.LogLine{At: fsm.Time(t.UnixMilli()), Node: l.cfg.Node, Deployment: d.ID, Service: d.Service, Stream: api.StreamStdout, Line: text}
 		if stderr {
 			l.Stream = api.StreamStderr
 		}

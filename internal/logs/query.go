@@ -8,7 +8,8 @@ import (
 // Query selects lines of a project's logs on one node.
 type Query struct {
 	Project    string
-	Deployment string            // limits the query to one deployment; "" for all
+	Deployment string            // limits the query to one deployment, with its services; "" for all
+	Service    string            // limits the query to one service; "" for all
 	Build      bool              // include the output of deployment steps
 	Since      fsm.Time          // for streams that are not in After
 	After      map[string]string // position of the last line already read, by stream

@@ -207,30 +207,37 @@ func (l *Logs) parse(text string) (api.LogLine, bool) {
 // Logs returns the lines of all nodes that took part in a deployment, oldest first. An unreachable node is reported as
 // an error line.
 func (l *Logs) Logs(ctx context.Context, deployment string) ([]api.LogLine, error) {
-	d := l.cfg.State().Deployment(deployment)
+	s := l.cfg.State()
+	d := s.Deployment(deployment)
 	if d == nil {
 		return nil, errs.New(errs.NotFound, "deployment %q not found", deployment)
 	}
+	all := append(slices.DeleteFunc(s.Workloads(d), func(w *fsm.Deployment) bool { return w.Parent != d.ID }), d)
 	var mu sync.Mutex
 	var lines []api.LogLine
 	var wg sync.WaitGroup
-	for _, id := range participants(d) {
-		wg.Go(func() {
-			part, err := l.readAt(ctx, id, deployment)
-			if err != nil {
-				part = []api.LogLine{{At: fsm.Now(), Node: id, Line: "error cannot read this node's log: " + errs.Plain(err)}}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			lines = append(lines, part...)
-		})
+	for _, w := range all {
+		for _, id := range participants(w) {
+			wg.Go(func() {
+				part, err := l.readAt(ctx, id, w.ID)
+				if err != nil {
+					part = []api.LogLine{{At: fsm.Now(), Node: id, Line: "error cannot read this node's log: " + errs.Plain(err)}}
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				for _, line := range part {
+					line.Service = w.Service
+					lines = append(lines, line)
+				}
+			})
+		}
 	}
 	wg.Wait()
 	slices.SortStableFunc(lines, func(a, b api.LogLine) int {
 		if a.At != b.At {
 			return int(a.At - b.At)
 		}
-		return strings.Compare(a.Node, b.Node)
+		return strings.Compare(a.Node+" "+a.Service, b.Node+" "+b.Service)
 	})
 	return lines, nil
 }

@@ -77,7 +77,7 @@ func (m *Mirror) readable(ctx context.Context, conn *pgx.Conn) error {
 func (m *Mirror) history(ctx context.Context, conn *pgx.Conn, q HistoryQuery) ([]fsm.Deployment, error) {
 	limit := min(max(cmp.Or(q.Limit, 50), 1), maxHistory)
 	rows, err := conn.Query(ctx, `SELECT document::text FROM deployments WHERE ($1 = '' OR project = $1) AND ($2 = '' OR id < $2) AND ($3 = '' OR id = $3)
-		ORDER BY id DESC LIMIT $4`, q.Project, q.Before, q.ID, limit)
+		AND ($3 <> '' OR document -> 'parent' IS NULL) ORDER BY id DESC LIMIT $4`, q.Project, q.Before, q.ID, limit)
 	if err != nil {
 		return nil, m.failure("read from", err)
 	}

@@ -29,10 +29,10 @@ const versions = "kontiki_schema_version"
 const migrating = "hashtextextended('kontiki mirror ' || current_schema(), 0)"
 
 // newest is the version of the last migration.
-const newest = 2
+const newest = 3
 
 // ours are the names of all tables and views.
-var ours = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate"}
+var ours = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate", "v_services"}
 
 // prepare migrates the schema to this version, or returns why the database must not be modified.
 func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {

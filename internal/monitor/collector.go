@@ -108,11 +108,14 @@ func (x *collector) deployments(e emitter, state *fsm.State) {
 	}
 	count := func(d *fsm.Deployment) { now[standing{d.Status, d.Phase}]++ }
 	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning, fsm.StatusActive} {
-		for d := range state.DeploymentsIn(status) {
+		for d := range state.NumberedIn(status) {
 			count(d)
 		}
 	}
-	for d := range state.OwnHostOnly() { // a replaced deployment runs on demand while it gets requests
+	for d := range state.NumberedIn(fsm.StatusPreview) {
+		count(d)
+	}
+	for d := range state.OnDemand() { // a replaced deployment runs on demand while it gets requests
 		count(d)
 	}
 	for at, n := range now {

@@ -52,7 +52,7 @@ func deploymentStats(state *fsm.State, of func(project string) bool) api.Deploym
 	out := api.DeploymentStats{ByPhase: map[fsm.Phase]int{}, ByStatus: map[fsm.Status]int{}}
 	var lastHour, lastDay tally
 	for d := range state.Deployments("") {
-		if !of(d.Project) {
+		if !of(d.Project) || d.IsChild() {
 			continue
 		}
 		out.ByPhase[d.Phase]++

@@ -64,7 +64,7 @@ func (t *tracker) follow(s *fsm.State) {
 	}
 	if t.started {
 		for d := range s.DeploymentsSince(t.index) {
-			if at := outcomeOf(d); at != nil && at.Index > t.index {
+			if at := outcomeOf(d); at != nil && at.Index > t.index && !d.IsChild() {
 				t.ended(d, at)
 			}
 		}

@@ -44,6 +44,9 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	o := Observation{Now: fsm.Time(now.UnixMilli()), Idle: map[string]time.Duration{}, InStep: map[StepID]time.Duration{}, Outages: map[StepID]Outage{}}
 	progress, steps, outages := map[string]seen{}, map[StepID]time.Time{}, map[StepID]Outage{}
 	for d := range s.DeploymentsIn(fsm.StatusRunning) {
+		if d.WaitingFor != "" {
+			continue // waiting for another service does not count as being stuck
+		}
 		at, ok := w.progress[d.ID]
 		if !ok || at.index != d.ModifyIndex {
 			at = seen{index: d.ModifyIndex, since: now}

@@ -1,0 +1,62 @@
+package cmd
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+var servicesHead = []string{"service", "since", "status", "nodes", "restarts", "routes", "details"}
+
+// printServices prints a table of a deployment's services, one row per replica. It prints nothing if it has none.
+func (a *app) printServices(d fsm.Deployment, nodes []api.Peer) error {
+	if len(d.Services) == 0 {
+		return nil
+	}
+	var rows [][]string
+	for _, s := range d.Services {
+		var on, routes []string
+		restarts := 0
+		for _, i := range s.Instances {
+			on, restarts = append(on, i.Node), restarts+i.Restarts
+		}
+		for _, r := range s.Routes {
+			routes = append(routes, r.String())
+		}
+		status, details := serviceState(s, nodes)
+		rows = append(rows, []string{s.Name, fmt.Sprintf("#%d", s.Number), status, orDash(strings.Join(on, " ")), fmt.Sprint(restarts),
+			orDash(strings.Join(routes, " ")), orDash(details)})
+	}
+	fmt.Fprintln(a.Out)
+	return a.table(servicesHead, rows)
+}
+
+// serviceState returns the health of a live service, or else its status or phase, with an explanation.
+func serviceState(s fsm.ServiceStatus, nodes []api.Peer) (status, details string) {
+	switch {
+	case s.WaitingFor != "":
+		return "waiting", "for " + s.WaitingFor
+	case s.Status == fsm.StatusRunning:
+		return string(s.Phase), ""
+	case s.Status != fsm.StatusActive && s.Status != fsm.StatusPreview:
+		return string(s.Status), ""
+	}
+	if now := api.CountService(s, nodes).Confirm(s.Health.Status); now != s.Health.Status {
+		return string(now), "its node is unreachable"
+	}
+	return string(s.Health.Status), cmp.Or(s.Health.Reason, s.Image)
+}
+
+// startedServices returns how many of the long-running replicas of a parent have a container, such as "2 of 3".
+func startedServices(d fsm.Deployment) string {
+	started, all := 0, 0
+	for _, s := range d.Services {
+		if !s.OneShot {
+			started, all = started+len(s.Instances), all+max(1, len(s.Instances))
+		}
+	}
+	return fmt.Sprintf("%d of %d", started, all)
+}

@@ -1,0 +1,82 @@
+package fsm
+
+import "slices"
+
+// ServiceStatus describes one child of a parent in API responses.
+type ServiceStatus struct {
+	Name       string `json:"name"`
+	Replica    int    `json:"replica,omitempty"` // from 0
+	Deployment string `json:"deployment"`        // ID of the child
+	// Number is that of the deployment that created the child. It is lower than the parent's if the child was carried over.
+	Number          uint64     `json:"number"`
+	OneShot         bool       `json:"one_shot,omitempty"`
+	Image           string     `json:"image,omitempty"` // "" if it is built from the source
+	Routes          []Route    `json:"routes,omitempty"`
+	Volumes         []Volume   `json:"volumes,omitempty"`
+	Global          bool       `json:"global,omitempty"` // it runs on every eligible node
+	Status          Status     `json:"status"`
+	Phase           Phase      `json:"phase"`
+	WaitingFor      string     `json:"waiting_for,omitempty"`
+	Health          Condition  `json:"health,omitzero"`
+	Instances       []Instance `json:"instances,omitempty"`
+	PlacementReason string     `json:"placement_reason,omitempty"`
+}
+
+// WithServices returns a deployment as the API shows it. For a parent it returns a copy with Services filled in. Clients
+// that predate services see it as a deployment of its main service: the copy has that service's artifact and instances.
+func (s *State) WithServices(d *Deployment) *Deployment {
+	if !d.IsParent() {
+		return d
+	}
+	c, main := *d, d.mainService()
+	for _, w := range s.Workloads(d) {
+		status := ServiceStatus{Name: w.Service, Replica: w.Replica, Deployment: w.ID, Number: w.Number, OneShot: w.OneShot,
+			Routes: d.Member(w.Service).Routes, Volumes: w.Spec.Container.Volumes, Global: w.Spec.Replicas == ReplicasAll, Status: w.Status,
+			Phase: w.Phase, WaitingFor: w.WaitingFor, Health: w.Health, Instances: w.Instances, PlacementReason: w.PlacementReason}
+		if w.Source.Image != nil {
+			status.Image = w.Source.Image.Reference
+		}
+		c.Services = append(c.Services, status)
+		if w.Service != main {
+			continue
+		}
+		c.Artifact, c.Spec.Replicas = w.Artifact, w.Spec.Replicas
+		if w.Scale > 0 {
+			c.Spec.Replicas = Replicas(w.Scale)
+		}
+		if w.Status == d.Status { // otherwise the instances belong to another parent
+			c.Instances = append(c.Instances, w.Instances...)
+		}
+	}
+	return &c
+}
+
+// mainService returns the name of the service with the catch-all route, or else the first with any route, or else the first
+// that is not a one-shot.
+func (d *Deployment) mainService() string {
+	for _, is := range []func(Member) bool{
+		func(m Member) bool { return slices.Contains(m.Routes, Route{}) },
+		func(m Member) bool { return len(m.Routes) > 0 },
+		func(m Member) bool { return !m.OneShot },
+	} {
+		if i := slices.IndexFunc(d.Members, is); i >= 0 {
+			return d.Members[i].Name
+		}
+	}
+	return ""
+}
+
+// NumberedIn is like DeploymentsIn, but returns parents in place of their children, after the plain deployments.
+func (s *State) NumberedIn(status Status) func(yield func(*Deployment) bool) {
+	return func(yield func(*Deployment) bool) {
+		for d := range s.DeploymentsIn(status) {
+			if !d.IsChild() && !yield(d) {
+				return
+			}
+		}
+		s.ParentsIn(status)(yield)
+	}
+}
+
+// HasContainers reports whether the deployment, or its services, run containers.
+func (d *Deployment) HasContainers() bool { return d.IsImage() || d.IsParent() }

@@ -1,0 +1,48 @@
+package plantext
+
+import (
+	"fmt"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// serviceChanges lists what next, which is not live yet, does to the services of the live deployment. The services of a
+// rollback are known. Those of any other deployment are compared only once it is built.
+func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanChange) {
+	add := func(action api.PlanAction, warning bool, name, format string, args ...any) {
+		out = append(out, api.PlanChange{Action: action, Kind: api.ChangeService, Name: name, Warning: warning, Message: fmt.Sprintf(format, args...)})
+	}
+	known := next.IsParent() || next.IsImage() || next.Artifact != nil
+	if !known && live.IsParent() {
+		add(api.PlanUpdate, false, "", "replace the services that changed; the others keep running, and new workers can take jobs before the switch")
+	}
+	stateful := s.StatefulChanges(next)
+	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
+		w := s.Workload(next, old.Service)
+		switch {
+		case !old.IsChild() || old.Replica > 0:
+		case !known && old.Spec.Exclusive():
+			add(api.PlanUpdate, false, old.Service, "if service %s changed, stop it before its replacement starts: the two cannot run at the same time", old.Service)
+		case !known:
+		case w == nil || w.OneShot:
+			add(api.PlanRemove, true, old.Service, "remove service %s; its volumes are kept", old.Service)
+		case slices.Contains(stateful, old):
+			add(api.PlanUpdate, true, old.Service, "stop service %s and start it with the image of #%d, which may not be able to read its current data", old.Service, w.Number)
+		case s.Unchanged(w) != nil:
+		case w.Spec.Exclusive():
+			add(api.PlanUpdate, false, old.Service, "stop service %s, then start it as it was in #%d", old.Service, w.Number)
+		default:
+			add(api.PlanUpdate, false, old.Service, "replace service %s with that of #%d", old.Service, w.Number)
+		}
+	}
+	for _, m := range next.Members {
+		if m.OneShot {
+			add(api.PlanUpdate, false, m.Name, "skip one-shot service %s: a rollback does not run or undo migrations", m.Name)
+		} else if live.Member(m.Name) == nil {
+			add(api.PlanAdd, false, m.Name, "add service %s", m.Name)
+		}
+	}
+	return out
+}
