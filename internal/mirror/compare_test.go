@@ -144,7 +144,7 @@ func deploymentRow(d *fsm.Deployment) map[string]any {
 	row := map[string]any{"id": d.ID, "project": d.Project, "number": d.Number, "status": d.Status, "phase": d.Phase, "phase_progress": d.PhaseProgress,
 		"phase_metadata": orEmpty(d.PhaseMetadata), "phase_updated_at": stamp(d.PhaseUpdatedAt), "attempt": d.Attempt, "stuck": d.Stuck,
 		"source_type": d.Source.Type, "actor": null(d.Actor), "environment": null(d.Environment), "preview": d.Preview, "automatic": d.Automatic,
-		"rollback_of": null(d.RollbackOf), "replaced": null(d.Replaced), "builder": null(d.Builder), "targets": list0(d.Targets), "failure_code": nil,
+		"parent": null(d.Parent), "service": null(d.Service), "rollback_of": null(d.RollbackOf), "replaced": null(d.Replaced), "builder": null(d.Builder), "targets": list0(d.Targets), "failure_code": nil,
 		"failure_message": nil, "created_at": stamp(d.CreatedAt), "started_at": stamp(d.StartedAt), "finished_at": stamp(d.FinishedAt), "document": &c,
 		"create_index": d.CreateIndex, "modify_index": d.ModifyIndex}
 	if d.Failure != nil {

@@ -242,31 +242,31 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 			again[instance{r.Project, r.Deployment, r.Node}]++
 		}
 	}
-	for p := range o.State.Projects("") {
-		d := o.State.ActiveOf(p)
-		if d == nil {
-			continue
-		}
+	for d := range o.State.DeploymentsIn(fsm.StatusActive) {
 		for _, x := range d.Instances {
 			// The Docker engine restarts containers without a repair.
-			if i := (instance{p.Name, d.ID, x.Node}); x.InCrashLoop() && x.Restarts >= rules.Restarts && again[i] < rules.Restarts {
-				out = append(out, restartLoop(i, times(x.Restarts)))
+			if i := (instance{d.Project, d.ID, x.Node}); x.InCrashLoop() && x.Restarts >= rules.Restarts && again[i] < rules.Restarts {
+				out = append(out, restartLoop(d, i.node, times(x.Restarts)))
 			}
 		}
 	}
 	for i, n := range again {
-		if p := o.State.Project(i.project); n >= rules.Restarts && p != nil && p.Active == i.deployment {
-			out = append(out, restartLoop(i, fmt.Sprintf("%d times in %s", n, rules.RestartsWithin.Std())))
+		if d := o.State.Deployment(i.deployment); n >= rules.Restarts && d != nil && d.Status == fsm.StatusActive {
+			out = append(out, restartLoop(d, i.node, fmt.Sprintf("%d times in %s", n, rules.RestartsWithin.Std())))
 		}
 	}
 	return out
 }
 
 // restartLoop returns the alert for a replica that was restarted as often as count says.
-func restartLoop(i instance, count string) api.Alert {
-	return api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: i.project, Project: i.project,
-		Message: fmt.Sprintf("project %s was restarted %s on node %s", i.project, count, i.node),
-		Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or roll back: kontiki rollback %s", i.project, i.project)}
+func restartLoop(d *fsm.Deployment, node, count string) api.Alert {
+	what, logs := "project "+d.Project, d.Project
+	if d.IsChild() {
+		what, logs = "service "+d.Service+" of "+what, logs+" --service "+d.Service
+	}
+	return api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: d.Project, Project: d.Project,
+		Message: fmt.Sprintf("%s was restarted %s on node %s", what, count, node),
+		Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or roll back: kontiki rollback %s", logs, d.Project)}
 }
 
 // withoutCode strips the error code that nodes prefix to a repair's message.

@@ -64,13 +64,16 @@ const stableAfter = fsm.Time(2 * 60 * 1000)
 // fromServing requires a serving replica on a node that has recently reported to this leader.
 func fromServing(o View, a *fsm.Alert, _ time.Duration) bool {
 	p := o.State.Project(a.Object)
-	d := o.State.ActiveOf(p)
-	if d == nil {
+	if o.State.ActiveOf(p) == nil {
 		return true
 	}
-	return p.Health.Status.Serving() && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
+	serving := func(i fsm.Instance) bool {
 		report, reported := o.Leader.Nodes[i.Node]
 		return reported && report.Engine == "" && i.Status.Serving() && (!i.InCrashLoop() || o.now()-i.Since >= stableAfter)
+	}
+	// The committed health covers services that are down, so only those that count as serving need a confirmation.
+	return p.Health.Status.Serving() && !slices.ContainsFunc(o.State.ActiveWorkloads(p), func(d *fsm.Deployment) bool {
+		return (!d.IsChild() || d.Health.Status.Serving()) && !slices.ContainsFunc(d.Instances, serving)
 	})
 }
 
