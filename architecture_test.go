@@ -74,7 +74,7 @@ var arrows = map[string][]string{
 	"internal/monitor/notify":            {"errs", "internal/base/fault", "fsm", "internal/base/backoff", "internal/secret", "internal/base/netguard"},
 	"httpapi":                            {"api", "internal/config", "internal/base/deadline", "errs", "fsm", "inventory", "internal/monitor", "internal/auth", "internal/base/backoff", "internal/plantext", "internal/logs", "internal/reconcile/placement"},
 	"internal/plantext":                  {"api", "fsm"}, // config parses pasted environment files
-	"internal/dashboard":                 {"api", "internal/config", "internal/base/deadline", "errs", "fsm", "internal/auth", "internal/plantext", "internal/source", "internal/base/bytesize", "internal/base/coalesce"},
+	"internal/dashboard":                 {"api", "internal/config", "internal/config/compose", "internal/base/deadline", "errs", "fsm", "internal/auth", "internal/plantext", "internal/source", "internal/base/bytesize", "internal/base/coalesce"},
 	"client":                             {"api", "errs", "internal/base/fault", "fsm", "internal/base/backoff"},
 	"internal/build":                     {"api", "errs", "fsm", "internal/agent", "internal/engine", "internal/ingress/rules", "internal/plantext", "internal/secret/credential", "internal/source", "internal/config", "internal/config/compose", "internal/source/treemount"},
 	"internal/blob/replicate":            {"errs", "fsm", "internal/agent", "internal/blob", "internal/peer", "internal/reconcile/placement"},

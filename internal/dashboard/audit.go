@@ -65,8 +65,8 @@ func auditQuery(page url.Values) url.Values {
 }
 
 func audit(v *request) (view, error) {
-	assetPrefix := v.URL.Query()
-	q, cursor := auditQuery(assetPrefix), assetPrefix.Get("cursor")
+	query := v.URL.Query()
+	q, cursor := auditQuery(query), query.Get("cursor")
 	q.Set("limit", "100")
 	if cursor != "" {
 		q.Set("cursor", cursor)
@@ -75,8 +75,8 @@ func audit(v *request) (view, error) {
 	if err := v.api.get("/api/audit", q, &found); err != nil {
 		return view{}, err
 	}
-	assetPrefix.Del("cursor")
-	p := auditPage{Rows: found.Items, First: cursor == "", Who: assetPrefix.Get("who"), Object: assetPrefix.Get("object"), What: assetPrefix.Get("what"), Span: assetPrefix.Get("span")}
+	query.Del("cursor")
+	p := auditPage{Rows: found.Items, First: cursor == "", Who: query.Get("who"), Object: query.Get("object"), What: query.Get("what"), Span: query.Get("span")}
 	if found.NextCursor != "" {
 		p.Older = withQuery(v.URL, "cursor", found.NextCursor)
 	}
@@ -84,7 +84,7 @@ func audit(v *request) (view, error) {
 		k.Selected = k.URL == p.What
 		p.Kinds = append(p.Kinds, k)
 	}
-	at := &url.URL{Path: v.URL.Path, RawQuery: assetPrefix.Encode()}
+	at := &url.URL{Path: v.URL.Path, RawQuery: query.Encode()}
 	for _, s := range []choice{{Name: "1 d", URL: "1d"}, {Name: "7 d", URL: "7d"}, {Name: "30 d", URL: "30d"}, {Name: "All"}} {
 		p.Spans = append(p.Spans, choice{Name: s.Name, URL: withQuery(at, "span", s.URL), Selected: s.URL == p.Span})
 	}

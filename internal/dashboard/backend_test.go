@@ -106,7 +106,7 @@ func (c *cluster) ReadLogs(_ context.Context, node string, q logs.Query) ([]logs
 	}
 	var out []logs.NodeLine
 	for _, l := range c.lines {
-		if l.Node == node && l.At >= q.Since && l.Place > q.After[l.Stream] && len(out) < q.Limit {
+		if l.Node == node && (q.Service == "" || l.Service == q.Service) && l.At >= q.Since && l.Place > q.After[l.Stream] && len(out) < q.Limit {
 			out = append(out, l)
 		}
 	}

@@ -72,7 +72,7 @@ func channels(v *request) (view, error) {
 	for _, c := range some {
 		p.Rows = append(p.Rows, rowOf(c))
 	}
-	uploadedFile := func(name string) *api.Channel {
+	find := func(name string) *api.Channel {
 		for i := range found {
 			if name != "" && found[i].Name == name {
 				return &found[i]
@@ -80,8 +80,8 @@ func channels(v *request) (view, error) {
 		}
 		return nil
 	}
-	p.Remove = uploadedFile(q.Get("remove"))
-	if c := uploadedFile(q.Get("change")); c != nil {
+	p.Remove = find(q.Get("remove"))
+	if c := find(q.Get("change")); c != nil {
 		p.Form = &channelForm{Name: c.Name, Kind: string(c.Kind), Project: c.Project, Where: strings.Join(c.To, ", "), Exists: true, Events: choices(c.Events)}
 	} else if kind := fsm.ChannelKind(q.Get("new")); slices.Contains([]fsm.ChannelKind{fsm.ChannelEmail, fsm.ChannelWebhook, fsm.ChannelChat}, kind) {
 		p.Form = &channelForm{Kind: string(kind), Events: choices(fsm.ChannelEvents)}

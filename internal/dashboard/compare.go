@@ -18,6 +18,7 @@ import (
 type comparePage struct {
 	Of, With fsm.Deployment // With is the baseline
 	Source   []difference
+	Services []difference // by service and key
 	Spec     []difference // by the keys of kontiki.yaml
 	Env      []difference
 	Domains  []difference
@@ -29,7 +30,8 @@ type difference struct{ Name, Was, Is string }
 
 func compare(v *request) (view, error) {
 	var p comparePage
-	if err := v.api.get("/api/deployments/"+url.PathEscape(v.PathValue("id")), nil, &p.Of); err != nil {
+	var err error
+	if p.Of, err = v.readNumbered(v.PathValue("id")); err != nil {
 		return view{}, err
 	}
 	path := "/api/projects/" + url.PathEscape(p.Of.Project)
@@ -49,11 +51,17 @@ func compare(v *request) (view, error) {
 	if with == "" {
 		return view{}, errs.New(errs.NotFound, "project %q has no other deployment to compare #%d with", p.Of.Project, p.Of.Number).WithHint("deploy the project again first")
 	}
-	if err := v.api.get("/api/deployments/"+url.PathEscape(with), nil, &p.With); err != nil {
+	if p.With, err = v.readNumbered(with); err != nil {
 		return view{}, err
 	}
 	if p.With.Project != p.Of.Project {
 		return view{}, errs.New(errs.Invalid, "the deployments belong to different projects: %s and %s", p.Of.Project, p.With.Project).WithHint("choose another deployment of %s", p.Of.Project)
+	}
+	if p.Services, err = v.diffServices(p.With, p.Of); err != nil {
+		return view{}, err
+	}
+	if p.With.IsParent() && p.Of.IsParent() { // the API fills in the replicas of one service
+		p.With.Spec.Replicas = p.Of.Spec.Replicas
 	}
 	p.Source = diffSource(p.With, p.Of)
 	p.Spec = diff(specKeys(p.With.Spec), specKeys(p.Of.Spec))
@@ -93,6 +101,62 @@ func diff(was, is map[string]string) []difference {
 }
 
 func diffSource(was, is fsm.Deployment) []difference { return diff(sourceOf(was), sourceOf(is)) }
+
+// diffServices lists the services that were added or removed, and the changes to the others.
+func (v *request) diffServices(was, is fsm.Deployment) (out []difference, err error) {
+	byName := map[string][2]*service{}
+	for side, d := range []fsm.Deployment{was, is} {
+		if !d.IsParent() {
+			continue
+		}
+		services, err := v.readServices(d)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range services {
+			pair := byName[s.Name]
+			pair[side] = &s
+			byName[s.Name] = pair
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		switch before, after := byName[name][0], byName[name][1]; {
+		case before == nil:
+			out = append(out, difference{Name: name, Is: after.Image()})
+		case after == nil:
+			out = append(out, difference{Name: name, Was: before.Image()})
+		default:
+			if before.ID != after.ID && !after.OneShot { // also if only a value or a mounted file has changed
+				out = append(out, difference{name, "deployed in #" + number(before.Deployment), "deployed in #" + number(after.Deployment)})
+			}
+			for _, d := range diff(serviceKeys(*before), serviceKeys(*after)) {
+				out = append(out, difference{name + ": " + d.Name, d.Was, d.Is})
+			}
+		}
+	}
+	return out, nil
+}
+
+// serviceKeys flattens the settings of a service.
+func serviceKeys(s service) map[string]string {
+	out := specKeys(s.Spec)
+	out["image"] = s.Image()
+	if s.Scale > 0 {
+		out["replicas"] = fmt.Sprint(s.Scale)
+	}
+	if s.Artifact != nil && s.Artifact.Image != nil {
+		out["image ID"] = fmt.Sprintf("%.12s", strings.TrimPrefix(s.Artifact.Image.ID, "sha256:"))
+	}
+	for _, r := range s.Routes {
+		out["route "+r.String()] = "configured"
+	}
+	for name := range s.Spec.Env {
+		if !isInternalVariable(name) {
+			out["variable "+name] = "set"
+		}
+	}
+	return out
+}
 
 // sourceOf describes the source of a deployment.
 func sourceOf(d fsm.Deployment) map[string]string {
@@ -165,7 +229,9 @@ func diffEnv(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []differe
 	names := func(d fsm.Deployment) map[string]string {
 		out := map[string]string{}
 		for name := range d.Spec.Env {
-			out[name] = "set"
+			if !isInternalVariable(name) {
+				out[name] = "set"
+			}
 		}
 		return out
 	}

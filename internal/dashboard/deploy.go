@@ -25,6 +25,7 @@ type deployForm struct {
 	Git, Ref, Image, Port, Pull    string
 	Credential, Label, Environment string
 	Replicas, HealthPath           string
+	ComposeFiles, Profiles, Route  string // the first two are lists
 	Preview, Submodules, LFS       bool
 	// Inherit is the deployment whose settings are kept, as in api.Deploy; "" to start from the defaults.
 	Inherit string
@@ -38,7 +39,8 @@ func deployFormOf(q url.Values) deployForm {
 	text := func(name string) string { return strings.TrimSpace(q.Get(name)) }
 	f := deployForm{Project: text("project"), From: text("from"), Git: text("git"), Ref: text("ref"), Image: text("image"), Port: text("port"), Pull: text("pull"),
 		Credential: text("credential"), Label: text("label"), Environment: text("environment"), Replicas: text("replicas"), HealthPath: text("health-path"),
-		Preview: q.Get("preview") != "", Submodules: q.Get("submodules") != "", LFS: q.Get("lfs") != "", Name: text("name")}
+		Preview: q.Get("preview") != "", Submodules: q.Get("submodules") != "", LFS: q.Get("lfs") != "", Name: text("name"),
+		ComposeFiles: text("compose"), Profiles: text("profile"), Route: text("route")}
 	if q.Get("reset") == "" {
 		f.Inherit = cmp.Or(text("inherit"), api.InheritLive)
 	}
@@ -59,6 +61,9 @@ func (f deployForm) Fields() []field {
 		all = append(all, field{"image", f.Image}, field{"port", f.Port}, field{"pull", f.Pull}, field{"credential", f.Credential})
 	default:
 		all = append(all, field{"name", f.Name})
+	}
+	if f.From != fromImage {
+		all = append(all, field{"compose", f.ComposeFiles}, field{"profile", f.Profiles}, field{"route", f.Route})
 	}
 	all = append(all, field{"label", f.Label}, field{"environment", f.Environment}, field{"replicas", f.Replicas}, field{"health-path", f.HealthPath}, field{"preview", flag[f.Preview]},
 		field{"inherit", f.Inherit}, field{"reset", flag[f.Inherit == ""]})
@@ -82,20 +87,25 @@ func (f deployForm) URL(path string) string {
 
 // Command returns the equivalent CLI command.
 func (f deployForm) Command() string {
-	templateFuncs := []string{"kontiki deploy"}
+	args := []string{"kontiki deploy"}
 	if f.From == fromFolder {
-		templateFuncs = append(templateFuncs, shellQuote("./"+strings.TrimPrefix(f.Name, "./")))
+		args = append(args, shellQuote("./"+strings.TrimPrefix(f.Name, "./")))
 	}
 	for _, one := range f.Fields() {
 		switch one.Name {
 		case "from", "name", "reset":
 		case "preview", "submodules", "lfs":
-			templateFuncs = append(templateFuncs, "--"+one.Name)
+			args = append(args, "--"+one.Name)
+		case "compose", "profile":
+			flag := map[string]string{"compose": "-f ", "profile": "--profile "}[one.Name]
+			for _, value := range splitList(one.Value) {
+				args = append(args, flag+shellQuote(value))
+			}
 		default:
-			templateFuncs = append(templateFuncs, "--"+one.Name+" "+shellQuote(one.Value))
+			args = append(args, "--"+one.Name+" "+shellQuote(one.Value))
 		}
 	}
-	return strings.Join(templateFuncs, " ")
+	return strings.Join(args, " ")
 }
 
 var shellSafe = regexp.MustCompile(`^[\p{L}\p{N}@%+=:,./_-]+$`)
@@ -143,6 +153,7 @@ func (f deployForm) request() (api.Deploy, error) {
 	if f.HealthPath != "" {
 		in.Spec.Health = &api.HealthSpec{Path: &f.HealthPath}
 	}
+	in.Spec.Compose = f.composeOptions()
 	return in, in.Spec.WithDefaults().Validate()
 }
 

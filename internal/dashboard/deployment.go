@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -17,7 +18,8 @@ import (
 type deploymentPage struct {
 	fsm.Deployment
 	Steps       []phaseStep
-	Ended       fsm.Time // 0 while it is in progress
+	Progress    []serviceProgress // nil without services
+	Ended       fsm.Time          // 0 while it is in progress
 	Took        time.Duration
 	Live        *fsm.Deployment // the live deployment, if it is another one
 	Failure     *failure
@@ -31,8 +33,20 @@ type deploymentPage struct {
 // failure describes a failure, the most useful information first.
 type failure struct {
 	*fsm.Failure
-	Text   string
-	Output []string // last lines of the failed program's output
+	Text    string
+	Output  []string // last lines of the failed program's output
+	Service string   // "" if no single service failed
+}
+
+func failureOf(f *fsm.Failure, services []serviceProgress) *failure {
+	out := &failure{Failure: f, Text: summarize(f), Output: output(f.LogTail)}
+	if i := slices.IndexFunc(services, func(s serviceProgress) bool { return s.Child.Failure != nil }); i >= 0 {
+		out.Service = services[i].Name
+	}
+	if lines := strings.Split(strings.TrimSuffix(f.Message, " ("+f.Hint+")"), "\n"); len(lines) > 1 && f.Code == errs.Invalid { // one problem per line
+		out.Output = lines
+	}
+	return out
 }
 
 // output extracts a program's output from the log of the step that ran it. If there is none, it returns the step's own
@@ -65,16 +79,23 @@ type phaseStep struct {
 }
 
 func deployment(v *request) (view, error) {
-	id := v.PathValue("id")
-	var p deploymentPage
-	if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &p.Deployment); err != nil {
+	d, err := v.readNumbered(v.PathValue("id"))
+	if err != nil {
 		return view{}, err
 	}
-	p.Steps = stepsOf(p.Deployment, fsm.Time(v.now.UnixMilli()))
+	services, err := v.readServices(d)
+	if err != nil {
+		return view{}, err
+	}
+	now := fsm.Time(v.now.UnixMilli())
+	p := deploymentPage{Deployment: d, Steps: stepsOf(withServiceSteps(d, services), now)}
+	if d.IsParent() {
+		p.Progress = progressOf(d, services, now)
+	}
 	p.Ended = p.EndedAt()
-	p.Took = fsm.Millis(cmp.Or(p.Ended, fsm.Time(v.now.UnixMilli())) - p.CreatedAt).Std()
-	if f := p.Deployment.Failure; f != nil {
-		p.Failure = &failure{Failure: f, Text: summarize(f), Output: output(f.LogTail)}
+	p.Took = fsm.Millis(cmp.Or(p.Ended, now) - p.CreatedAt).Std()
+	if d.Failure != nil {
+		p.Failure = failureOf(d.Failure, p.Progress)
 	}
 	if err := v.findLive(&p); err != nil {
 		return view{}, err
@@ -197,7 +218,12 @@ func cancelDeploy(v *request) (string, error) {
 // deploymentURL returns the deployment's own URL, or "" if it is not served there.
 func (v *request) deploymentURL(d fsm.Deployment) string {
 	served := d.Live() || d.Status == fsm.StatusSuperseded && !d.Collected && (!d.IsImage() || v.layout.settings.OnDemand != "off")
-	if !served || d.Status != fsm.StatusSuperseded && !d.Listens() {
+	if d.IsParent() { // old services are not started on demand
+		served = d.Live() && slices.ContainsFunc(d.Members, func(m fsm.Member) bool { return len(m.Routes) > 0 })
+	} else if d.Status != fsm.StatusSuperseded && !d.Listens() {
+		served = false
+	}
+	if !served {
 		return ""
 	}
 	return siteURL(fmt.Sprintf("d%d--%s.%s", d.Number, d.Project, v.layout.settings.BaseDomain), nil, v.layout.settings, v.layout.health.Nodes)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"kontiki/api"
@@ -76,10 +77,9 @@ func planDeploy(v *request) (view, error) {
 	p := deployPage{Form: deployFormOf(values)}
 	var l uploadInfo
 	if p.Form.From == fromFolder {
-		if l, err = p.Form.look(list); err != nil {
+		if l, err = v.inspect(&p.Form, list); err != nil {
 			return view{}, err
 		}
-		p.Form.Project = cmp.Or(p.Form.Project, l.file.Name)
 	}
 	in, err := p.Form.request()
 	if err != nil {
@@ -98,8 +98,9 @@ func planDeploy(v *request) (view, error) {
 	return view{name: "deploy", title: "Deploy " + p.Form.Project, data: p}, nil
 }
 
-// look inspects a folder or archive: it selects the files to deploy and reads the project file.
-func (f deployForm) look(list *listing) (l uploadInfo, err error) {
+// inspect examines a folder or archive: it selects the files to deploy, and reads the project file and the compose files. It sets
+// the form's project if only the project file names one.
+func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error) {
 	switch {
 	case list == nil:
 		l.content.Upload = "the selected folder or archive"
@@ -108,41 +109,68 @@ func (f deployForm) look(list *listing) (l uploadInfo, err error) {
 		l.content.Upload = fmt.Sprintf("%s, %s", f.Name, bytesize.Format(list.Size))
 		return l, nil
 	}
-	folder := source.Listing{Name: cmp.Or(f.Name, "the folder"), Texts: map[string][]byte{}}
-	for name, text := range list.Texts {
-		folder.Texts[name] = []byte(text)
-	}
-	for _, one := range list.Files {
-		folder.Files = append(folder.Files, source.File{Path: one.Path, Size: min(max(one.Size, 0), 1<<40)})
-	}
+	folder := list.folder(cmp.Or(f.Name, "the folder"))
 	if l.file, err = projectFile(folder, f.Environment); err != nil {
 		return l, err
 	}
-	build := fsm.Build{}
-	if l.file.Spec.Build != nil {
-		build = *l.file.Spec.Build
+	f.Project = cmp.Or(f.Project, l.file.Name)
+	current, err := v.currentSettings(*f)
+	if err != nil {
+		return l, err
 	}
-	chosen, err := folder.Choose(build.Dockerfile, build.Output)
+	spec := fsm.DefaultSpec()
+	spec.Compose = current.compose
+	spec = api.Spec{Compose: f.composeOptions()}.Over(l.file.Spec.Over(spec))
+	chosen, kind, err := chooseFiles(folder, spec, current.hasServices)
 	if err != nil {
 		return l, err
 	}
 	bytes := int64(0)
 	for _, one := range chosen.Files {
 		bytes += one.Size
-		if one.Path == "index.html" || one.Path == "index.htm" {
-			l.kind = fsm.ArtifactStatic
-		}
-	}
-	switch {
-	case build.Output != "":
-		l.kind = fsm.ArtifactStatic
-	case chosen.Dockerfile != "":
-		l.kind = fsm.ArtifactImage
 	}
 	l.content.Upload, l.content.Warnings = fmt.Sprintf("%s, %s", count(len(chosen.Files), "file", "files"), bytesize.Format(bytes)), chosen.Warnings
 	text, _ := folder.ProjectFile()
 	l.listed, l.hasFile, l.send = true, text != nil, indexRanges(folder.Files, chosen.Files)
-	return l, nil
+	l.kind = map[source.Kind]fsm.ArtifactKind{source.KindSite: fsm.ArtifactStatic, source.KindImage: fsm.ArtifactImage, source.KindCompose: fsm.ArtifactImage}[kind]
+	if kind == source.KindCompose {
+		err = describeCompose(&l.content, folder.Tree(chosen), f.Project, spec, l.file.Spec.Env, current)
+	}
+	return l, err
+}
+
+func (l *listing) folder(name string) source.Listing {
+	folder := source.Listing{Name: name, Texts: map[string][]byte{}}
+	for name, text := range l.Texts {
+		folder.Texts[name] = []byte(text)
+	}
+	for _, one := range l.Files {
+		folder.Files = append(folder.Files, source.File{Path: one.Path, Size: min(max(one.Size, 0), 1<<40)})
+	}
+	return folder
+}
+
+// chooseFiles selects the files to upload, and predicts how the build node will deploy them. The kind is "" if it cannot tell.
+func chooseFiles(folder source.Listing, spec fsm.Spec, hasServices bool) (source.Chosen, source.Kind, error) {
+	in := func(files []source.File) func(string) bool {
+		return func(name string) bool {
+			return slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name })
+		}
+	}
+	if spec.Compose.IsSet() || hasServices && spec.Build.Dockerfile+spec.Build.Output == "" && source.FindCompose(in(folder.Files)) != nil {
+		chosen, err := folder.ChooseCompose()
+		return chosen, source.KindCompose, err
+	}
+	chosen, err := folder.Choose(spec.Build.Dockerfile, spec.Build.Output)
+	switch has := in(chosen.Files); {
+	case spec.Build.Output == "" && chosen.Dockerfile != "":
+		return chosen, source.KindImage, err
+	case spec.Build.Output != "" || has("index.html") || has("index.htm"):
+		return chosen, source.KindSite, err
+	case source.FindCompose(has) != nil:
+		return chosen, source.KindCompose, err
+	}
+	return chosen, "", err
 }
 
 // projectFile reads the folder's project file as the build node will: without environment variables or access to other

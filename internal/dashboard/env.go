@@ -2,10 +2,15 @@ package dashboard
 
 import (
 	"net/http"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/fsm"
 )
+
+// isInternalVariable reports whether a variable holds a sealed file or value of a Compose application, and was not set by a user.
+func isInternalVariable(name string) bool { return strings.HasPrefix(name, fsm.PrivateVariable("")) }
 
 // changeEnv sets the variables in the submitted .env text and removes the selected ones.
 func changeEnv(v *request) (string, error) {

@@ -21,7 +21,7 @@ var templateFuncs = template.FuncMap{
 	"clock": func(t fsm.Time) string { return t.Std().Format("15:04:05") },
 	"day":   func(t fsm.Time) string { return t.Std().Format("2 Jan 2006") },
 	"now":   clock, "asset": assetURL,
-	"words": func(s any) string { return strings.ReplaceAll(fmt.Sprint(s), "_", " ") },
+	"words": words,
 	"size":  bytesize.Format, "duration": formatDuration, "millis": func(m fsm.Millis) string { return formatDuration(m.Std()) }, "sentence": sentence, "label": labelOf, "summary": summarize, "source": sourceLabel, "number": number,
 	"between": func(from, to fsm.Time) string { return formatDuration(time.Duration(to-from) * time.Millisecond) },
 	"roles": func() []string {
@@ -31,11 +31,14 @@ var templateFuncs = template.FuncMap{
 	"named":          func(of string, c chart) map[string]any { return map[string]any{"Of": of, "Chart": c} },
 	"idempotencyKey": rand.Text, // idempotency key of a form
 	"short":          func(s string) string { return s[:min(len(s), 12)] },
-	"count":          count, "hint": renderHint, "action": actionLabel,
+	"count":          count, "join": func(items []string) string { return strings.Join(items, ", ") }, "hint": renderHint, "action": actionLabel,
 	"section": func(title string, rows []difference, none string) map[string]any {
 		return map[string]any{"Title": title, "Rows": rows, "None": none}
 	},
 }
+
+// words turns a name such as health_check into text.
+func words(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") }
 
 func count(n int, one, many string) string {
 	if n == 1 {
@@ -118,7 +121,7 @@ func labelOf(d fsm.Deployment) string {
 	case d.Source.Label != "":
 		return d.Source.Label
 	case d.Source.Image != nil:
-		return strings.TrimPrefix(strings.TrimPrefix(d.Source.Image.Reference, "docker.io/"), "library/")
+		return shortImage(d.Source.Image.Reference)
 	}
 	return ""
 }

@@ -22,10 +22,10 @@ func TestHintsShowTheirCommands(t *testing.T) {
 func TestCommonCertificateProblemIsShownOnce(t *testing.T) {
 	rows := make([]hostRow, 4)
 	rows[0].Reason, rows[1].Reason, rows[2].Reason = "one", "two", "two"
-	if idempotencyKey := extractCommonReason(rows); idempotencyKey.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {
-		t.Errorf("%q is said once, and the rows say %+v", idempotencyKey.Reason, rows)
+	if common := extractCommonReason(rows); common.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {
+		t.Errorf("%q is said once, and the rows say %+v", common.Reason, rows)
 	}
-	if idempotencyKey := extractCommonReason(rows); idempotencyKey.Reason != "" || rows[0].Reason != "one" {
-		t.Errorf("%q of a single host is said apart from it", idempotencyKey.Reason)
+	if common := extractCommonReason(rows); common.Reason != "" || rows[0].Reason != "one" {
+		t.Errorf("%q of a single host is said apart from it", common.Reason)
 	}
 }

@@ -105,14 +105,17 @@ func searchPattern(search string) *regexp.Regexp {
 	return regexp.MustCompile("(?i)" + regexp.QuoteMeta(search))
 }
 
-// lineSource names the source of a line: the deployment and, for a step, its phase and any retry attempt.
+// lineSource names the source of a line: the deployment, the service and, for a step, its phase and any retry attempt.
 func lineSource(l api.LogLine, numbers map[string]uint64) string {
 	from := ""
 	if n := numbers[l.Deployment]; n != 0 {
 		from = "#" + itoa(n)
 	}
+	if l.Service != "" {
+		from += " " + l.Service
+	}
 	if l.Phase != "" {
-		from += " " + strings.ReplaceAll(string(l.Phase), "_", " ")
+		from += " " + words(l.Phase)
 	}
 	if l.Attempt > 1 {
 		from += ", attempt " + strconv.Itoa(l.Attempt)

@@ -39,9 +39,10 @@ type logPage struct {
 	Command  string // the equivalent CLI command
 
 	// Filters; "" matches everything.
-	Node, Deployment, Source string
-	Nodes, Deployments       []choice
-	Selected                 bool // at least one filter is set
+	Node, Deployment, Source, Service string
+	Services                          []string
+	Nodes, Deployments                []choice
+	Selected                          bool // at least one filter is set
 }
 
 type choice struct {
@@ -59,6 +60,7 @@ type logQuery struct {
 	until           fsm.Time
 	cursor          string
 	node, version   string // ID, "" for all
+	service         string
 	by              string // byContainers, bySteps or ""
 }
 
@@ -77,8 +79,9 @@ func (q logQuery) matches(l api.LogLine) bool {
 func (v *request) logQuery() (logQuery, logPage, error) {
 	q := v.URL.Query()
 	in := logQuery{project: v.PathValue("project"), search: strings.TrimSpace(strings.ToValidUTF8(q.Get("q"), "\uFFFD")), cursor: q.Get("cursor"),
-		node: q.Get("node"), version: q.Get("version"), by: q.Get("by")}
-	p := logPage{Node: in.node, Deployment: in.version, Source: in.by, Selected: in.node+in.version+in.by != "", Project: in.project, Search: in.search, Span: q.Get("span"), From: q.Get("from"), To: q.Get("to"), Follow: true}
+		node: q.Get("node"), version: q.Get("version"), by: q.Get("by"), service: q.Get("service")}
+	p := logPage{Node: in.node, Deployment: in.version, Source: in.by, Service: in.service, Selected: in.node+in.version+in.by+in.service != "",
+		Project: in.project, Search: in.search, Span: q.Get("span"), From: q.Get("from"), To: q.Get("to"), Follow: true}
 	if p.From != "" || p.To != "" {
 		p.Span = "between"
 	}
@@ -114,6 +117,9 @@ func (v *request) logQuery() (logQuery, logPage, error) {
 // command returns the closest equivalent CLI command.
 func (q logQuery) command(follow bool) string {
 	out := "kontiki logs " + cmp.Or(q.version, q.project)
+	if q.service != "" {
+		out += " --service " + shellQuote(q.service)
+	}
 	if q.since != "" {
 		out += " --since " + q.since
 	}
@@ -131,10 +137,11 @@ func projectLogs(v *request) (view, error) {
 	if err != nil {
 		return view{}, err
 	}
-	numbers, err := v.deployments(in.project)
+	recent, err := v.recentDeployments(in.project)
 	if err != nil {
 		return view{}, err
 	}
+	numbers := numbersOf(recent)
 	var lines []api.LogLine
 	silent, more := map[string]string{}, false
 	p.Cursor, more, err = v.readLogs(in, maxParts, func(part api.ProjectLogs) error {
@@ -163,12 +170,16 @@ func projectLogs(v *request) (view, error) {
 	for _, n := range v.layout.health.Nodes {
 		p.Nodes = append(p.Nodes, choice{Name: n.ID, URL: n.ID, Selected: n.ID == in.node})
 	}
-	for _, id := range slices.SortedFunc(maps.Keys(numbers), func(a, b string) int { return cmp.Compare(numbers[b], numbers[a]) }) {
-		p.Deployments = append(p.Deployments, choice{Name: "#" + itoa(numbers[id]), URL: id, Selected: id == in.version})
+	for _, d := range recent {
+		p.Deployments = append(p.Deployments, choice{Name: "#" + number(d), URL: d.ID, Selected: d.ID == in.version})
+		for _, m := range d.Members {
+			p.Services = append(p.Services, m.Name)
+		}
 	}
+	p.Services = slices.Compact(slices.Sorted(slices.Values(p.Services)))
 	for _, c := range []choice{{Name: "15 min", URL: "15m"}, {Name: "1 h", URL: "1h"}, {Name: "1 d", URL: "24h"}, {Name: "All", URL: "all"}} {
 		q := url.Values{"span": {c.URL}}
-		for name, value := range map[string]string{"q": in.search, "node": in.node, "version": in.version, "by": in.by} {
+		for name, value := range map[string]string{"q": in.search, "node": in.node, "version": in.version, "by": in.by, "service": in.service} {
 			if value != "" {
 				q.Set(name, value)
 			}
@@ -178,17 +189,23 @@ func projectLogs(v *request) (view, error) {
 	return view{name: "logs", title: "Logs of " + in.project, data: p}, nil
 }
 
-// deployments returns the numbers of a project's latest deployments by ID.
-func (v *request) deployments(project string) (map[string]uint64, error) {
+// recentDeployments returns a project's latest deployments, newest first.
+func (v *request) recentDeployments(project string) ([]fsm.Deployment, error) {
 	var newest api.Page[fsm.Deployment]
-	if err := v.api.get("/api/projects/"+url.PathEscape(project)+"/deployments", url.Values{"limit": {"50"}}, &newest); err != nil {
-		return nil, err
-	}
+	err := v.api.get("/api/projects/"+url.PathEscape(project)+"/deployments", url.Values{"limit": {"50"}}, &newest)
+	return newest.Items, err
+}
+
+// numbersOf returns the numbers of the deployments, and of the children that run their services, by ID.
+func numbersOf(deployments []fsm.Deployment) map[string]uint64 {
 	out := map[string]uint64{}
-	for _, d := range newest.Items {
+	for _, d := range deployments {
 		out[d.ID] = d.Number
+		for _, s := range d.Services {
+			out[s.Deployment] = s.Number
+		}
 	}
-	return out, nil
+	return out
 }
 
 // readLogs reads up to the given number of pages of matching lines. It returns the next cursor and whether more lines
@@ -207,6 +224,9 @@ func (v *request) readLogs(in logQuery, parts int, take func(api.ProjectLogs) er
 		}
 		if in.version != "" {
 			q.Set("deployment", in.version)
+		}
+		if in.service != "" {
+			q.Set("service", in.service)
 		}
 		if in.by == byContainers {
 			q.Set("build", "false")
@@ -237,9 +257,9 @@ func (s *server) download(w http.ResponseWriter, r *http.Request) {
 	}
 	v := &request{Request: r, server: s, api: &apiClient{handler: s.api, incoming: r, token: token}, now: time.Now()}
 	in, _, err := v.logQuery()
-	var numbers map[string]uint64
+	var recent []fsm.Deployment
 	if err == nil {
-		numbers, err = v.deployments(in.project)
+		recent, err = v.recentDeployments(in.project)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
@@ -251,7 +271,7 @@ func (s *server) download(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", in.project+".log"))
-	conn, silent := http.NewResponseController(w), map[string]string{}
+	numbers, conn, silent := numbersOf(recent), http.NewResponseController(w), map[string]string{}
 	for more := true; more && err == nil; {
 		in.cursor, more, err = v.readLogs(in, 1, func(part api.ProjectLogs) error {
 			maps.Copy(silent, part.Silent)

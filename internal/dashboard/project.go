@@ -15,7 +15,9 @@ import (
 // projectPage shows a project and its deployments.
 type projectPage struct {
 	projectRow
-	Services      []service
+	Services      []liveService
+	Network       *networkSection // nil for a static site
+	Rights        []hostRight
 	Deployments   []fsm.Deployment
 	History       *api.History
 	Older         string // URL of older deployments; "" for none
@@ -30,19 +32,6 @@ type projectPage struct {
 	CommonProblem hostRow // why several hosts have no certificate
 
 	VolumeList api.Volumes
-}
-
-// service is one service of the live deployment and its replicas.
-type service struct {
-	Name     string // "" if it is the only service
-	Replicas []replica
-}
-
-// replica is an instance of the live deployment.
-type replica struct {
-	fsm.Instance
-	State string
-	Usage *container // container usage; nil if unknown
 }
 
 func projectPath(v *request) string { return "/api/projects/" + url.PathEscape(v.PathValue("project")) }
@@ -79,6 +68,7 @@ func readProject(v *request) (*projectPage, error) {
 	if err := v.api.get(path+"/env", nil, &p.Env); err != nil {
 		return nil, err
 	}
+	p.Env.Deployment = slices.DeleteFunc(p.Env.Deployment, func(e api.EnvName) bool { return isInternalVariable(e.Name) })
 	if p.Env.Pending() {
 		p.EnvPlan = v.planEnvApply()
 	}
@@ -100,6 +90,7 @@ func readProject(v *request) (*projectPage, error) {
 // readLive loads the live deployment and its replicas by service.
 func (v *request) readLive(p *projectPage) error {
 	if p.Project.Active == "" {
+		p.Rights = hostRightsOf(p.Project, nil)
 		return nil
 	}
 	p.Active = new(fsm.Deployment)
@@ -108,17 +99,20 @@ func (v *request) readLive(p *projectPage) error {
 	}
 	p.Serving = replicaStatusOf(*p.Active, v.layout.health.Nodes)
 	p.State = p.Serving.confirm(p.State)
-	if len(p.Active.Instances) > 0 {
-		only, containers := service{}, v.containersOf(p.Name, p.Active.ID)
-		for _, i := range p.Active.Instances {
-			only.Replicas = append(only.Replicas, replica{Instance: i, State: string(api.ReplicaHealth(i, v.node(i.Node))), Usage: containers[i.Node]})
+	services, err := v.readServices(*p.Active)
+	if err != nil {
+		return err
+	}
+	p.Services, p.Rights = v.liveServices(*p.Active, services), hostRightsOf(p.Project, services)
+	for _, s := range services {
+		for _, volume := range s.Spec.Container.Volumes {
+			if !slices.Contains(p.VolumePaths, volume.Path) {
+				p.VolumePaths = append(p.VolumePaths, volume.Path)
+			}
 		}
-		p.Services = []service{only}
 	}
-	for _, volume := range p.Active.Spec.Container.Volumes {
-		p.VolumePaths = append(p.VolumePaths, volume.Path)
-	}
-	return nil
+	p.Network, err = v.readNetwork(*p.Active, services)
+	return err
 }
 
 // readDeployments loads one page of deployments, the deployment in progress and, if requested, a rollback plan.
@@ -193,6 +187,8 @@ func (s *server) projectActions() {
 	s.handleForm("POST /projects/{project}/volumes/accept-empty", acceptEmptyVolume)
 	s.handleForm("POST /projects/{project}/volumes/adopt", adoptVolume)
 	s.handleForm("POST /projects/{project}/volumes/accept-change", acceptVolumeChange)
+	s.handleForm("POST /projects/{project}/host-rights/grant", changeHostRight("grant"))
+	s.handleForm("POST /projects/{project}/host-rights/revoke", changeHostRight("revoke"))
 	s.handleForm("POST /projects/{project}/delete", deleteProject)
 }
 

@@ -257,7 +257,8 @@ func (p projectRow) priority() int {
 // replicaStatus is the state of a deployment's replicas on each node.
 type replicaStatus struct {
 	api.ReplicaCount
-	Nodes []nodeState
+	Nodes     []nodeState
+	NodesUsed int
 }
 
 // nodeState is the state of a deployment on one node.
@@ -280,13 +281,23 @@ func (s replicaStatus) Text() string {
 // healthClasses are the CSS classes of replicas by their health.
 var healthClasses = map[fsm.HealthStatus]string{fsm.HealthHealthy: "up", fsm.HealthDegraded: "warn", fsm.HealthStarting: "go", fsm.HealthUnhealthy: "x", fsm.HealthUnknown: "q"}
 
+// bySeverity orders health from best to worst. A node with several replicas shows the worst.
+var bySeverity = []fsm.HealthStatus{fsm.HealthHealthy, fsm.HealthDegraded, fsm.HealthStarting, fsm.HealthUnknown, fsm.HealthUnhealthy}
+
 func replicaStatusOf(d fsm.Deployment, nodes []api.Peer) replicaStatus {
 	s := replicaStatus{ReplicaCount: api.CountReplicas(d, nodes)}
+	instances := instancesOf(d)
 	for _, n := range nodes {
 		l := nodeState{Node: n.ID, State: "none", Class: "no"}
-		if i := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == n.ID }); i >= 0 {
-			health := api.ReplicaHealth(d.Instances[i], n)
-			l.State, l.Class = string(health), healthClasses[health]
+		worst := -1
+		for _, i := range instances {
+			if i.Node == n.ID {
+				worst = max(worst, slices.Index(bySeverity, api.ReplicaHealth(i, n)))
+			}
+		}
+		if worst >= 0 {
+			l.State, l.Class = string(bySeverity[worst]), healthClasses[bySeverity[worst]]
+			s.NodesUsed++
 		}
 		s.Nodes = append(s.Nodes, l)
 	}

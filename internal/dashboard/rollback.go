@@ -20,6 +20,11 @@ type rollback struct {
 // Lines returns the plan as the command line shows it.
 func (r *rollback) Lines() []plantext.Line { return plantext.Steps(r.Plan.Plan) }
 
+// Rebuilds reports whether the compose files are read again, because their services depend on the variables.
+func (r *rollback) Rebuilds() bool {
+	return r.Plan.Target.IsParent() && (r.Plan.Target.Preview || r.Plan.Target.Status == fsm.StatusActive)
+}
+
 // previousDeployment lets the cluster select the previous deployment.
 const previousDeployment = "before"
 
@@ -48,7 +53,8 @@ func (v *request) planEnvApply() *rollback {
 // rollBack rolls back to a deployment or, if the variables field is set, redeploys the live one with the current
 // variables.
 func rollBack(v *request) (string, error) {
-	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != ""}
+	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != "",
+		ConfirmStateful: v.PostForm.Get("confirm_stateful") != ""}
 	var made fsm.Deployment
 	if err := v.api.send(http.MethodPost, projectPath(v)+"/rollback", nil, in, &made); err != nil {
 		return "", err

@@ -149,7 +149,7 @@ func (v *request) submitted(name string) string {
 // status.
 func (v *request) redisplaySettings(group api.SettingGroup, now fsm.Settings, problems map[string]*errs.Error) error {
 	var first *errs.Error
-	redeployForm, err := v.showSettings(now, func(p *settingsPart) {
+	page, err := v.showSettings(now, func(p *settingsPart) {
 		if p.Name != group.Name {
 			return
 		}
@@ -170,7 +170,7 @@ func (v *request) redisplaySettings(group api.SettingGroup, now fsm.Settings, pr
 	if err != nil {
 		return err
 	}
-	v.result = &redeployForm
+	v.result = &page
 	return first
 }
 

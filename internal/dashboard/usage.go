@@ -13,6 +13,7 @@ import (
 type container struct {
 	api.ContainerUsage
 	CPU, Memory chart
+	ServiceName string
 	State       string // "" if it is not part of the live deployment
 }
 
@@ -30,18 +31,21 @@ func (v *request) usage() api.Usage {
 	return found
 }
 
-// containersOf returns the containers of a deployment by node.
-func (v *request) containersOf(project, deployment string) map[string]*container {
+// projectUsage returns the resource usage of a project's containers. On error it returns none, which is shown as unknown.
+func (v *request) projectUsage(project string) []api.ContainerUsage {
 	var used api.Usage
-	_ = v.api.get("/api/monitoring/usage", url.Values{"project": {project}}, &used) // missing usage is shown as unknown
-	out := map[string]*container{}
-	for _, u := range used.Containers {
-		if u.Deployment == deployment || u.Deployment == "" && out[u.Node] == nil {
-			b := containerOf(u)
-			out[u.Node] = &b
+	_ = v.api.get("/api/monitoring/usage", url.Values{"project": {project}}, &used)
+	return used.Containers
+}
+
+// containerIn returns a deployment's container on a node, or else the server of the project's static sites there, or nil.
+func containerIn(usage []api.ContainerUsage, deployment, node string) *container {
+	for _, id := range []string{deployment, ""} {
+		if i := slices.IndexFunc(usage, func(u api.ContainerUsage) bool { return u.Node == node && u.Deployment == id }); i >= 0 {
+			return new(containerOf(usage[i]))
 		}
 	}
-	return out
+	return nil
 }
 
 // sortByCPU sorts containers by current CPU usage, grouped by node if byNode is set. Containers without data come last.
@@ -62,7 +66,7 @@ func sortByCPU(all []api.ContainerUsage, byNode bool) []api.ContainerUsage {
 	return all
 }
 
-// addHealth sets the health of the containers that belong to live deployments.
+// addHealth sets the health and the service of the containers that belong to live deployments.
 func (v *request) addHealth(containers []container) error {
 	found, err := v.server.projectIndex.get(v, readProjectIndex)
 	if err != nil {
@@ -70,11 +74,17 @@ func (v *request) addHealth(containers []container) error {
 	}
 	for i := range containers {
 		d := found.active[containers[i].Project]
-		if d == nil || containers[i].Deployment != "" && containers[i].Deployment != d.ID {
+		if d == nil {
 			continue
 		}
-		if at := slices.IndexFunc(d.Instances, func(in fsm.Instance) bool { return in.Node == containers[i].Node }); at >= 0 {
-			containers[i].State = string(api.ReplicaHealth(d.Instances[at], v.node(containers[i].Node)))
+		instances := d.Instances
+		if at := slices.IndexFunc(d.Services, func(s fsm.ServiceStatus) bool { return s.Deployment == containers[i].Deployment }); at >= 0 {
+			instances, containers[i].ServiceName = d.Services[at].Instances, d.Services[at].Name
+		} else if containers[i].Deployment != "" && containers[i].Deployment != d.ID {
+			continue
+		}
+		if at := slices.IndexFunc(instances, func(in fsm.Instance) bool { return in.Node == containers[i].Node }); at >= 0 {
+			containers[i].State = string(api.ReplicaHealth(instances[at], v.node(containers[i].Node)))
 		}
 	}
 	return nil

@@ -20,11 +20,21 @@ const gitignoreFile = ".gitignore"
 // Folder is a tree on disk. As an fs.FS it follows no symbolic link out of the tree, and hides what .kontikiignore excludes. It is
 // not safe for concurrent use.
 type Folder struct {
-	Root      *os.Root
-	rules     sieve
-	git       map[string]ignores // the rules of each folder's .gitignore
-	gitDirs   map[string]bool    // whether each folder seen so far is git-ignored
+	Root *os.Root
+	gitIgnores
 	temporary bool
+}
+
+// gitIgnores evaluates the ignore files of a tree.
+type gitIgnores struct {
+	read    func(name string) ([]byte, error)
+	rules   sieve              // of .kontikiignore
+	git     map[string]ignores // the rules of each folder's .gitignore
+	gitDirs map[string]bool    // whether each folder seen so far is git-ignored
+}
+
+func newGitIgnores(read func(name string) ([]byte, error)) gitIgnores {
+	return gitIgnores{read: read, rules: ignores{}.sieve(), git: map[string]ignores{}, gitDirs: map[string]bool{}}
 }
 
 var _ fs.ReadLinkFS = (*Folder)(nil)
@@ -35,7 +45,8 @@ func OpenFolder(dir string) (*Folder, error) {
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "open the folder: %w", err).WithHint("specify a readable folder")
 	}
-	f := &Folder{Root: root, rules: ignores{}.sieve(), git: map[string]ignores{}, gitDirs: map[string]bool{}}
+	f := &Folder{Root: root}
+	f.gitIgnores = newGitIgnores(f.readText)
 	rules, err := loadIgnores(dir)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -145,7 +156,7 @@ func (f *Folder) readText(name string) ([]byte, error) {
 }
 
 // GitIgnored reports whether the folder's .gitignore files, or its .kontikiignore, exclude a path or one of its parents.
-func (f *Folder) GitIgnored(name string, dir bool) bool {
+func (f *gitIgnores) GitIgnored(name string, dir bool) bool {
 	if ignored, known := f.gitDirs[name]; known && dir {
 		return ignored
 	}
@@ -158,7 +169,7 @@ func (f *Folder) GitIgnored(name string, dir bool) bool {
 }
 
 // gitMatches applies the last matching rule of the nearest .gitignore that has one.
-func (f *Folder) gitMatches(name string, dir bool) bool {
+func (f *gitIgnores) gitMatches(name string, dir bool) bool {
 	for at := name; at != "."; {
 		at = path.Dir(at)
 		rel, _ := inside(at, name)
@@ -170,12 +181,12 @@ func (f *Folder) gitMatches(name string, dir bool) bool {
 }
 
 // gitRules returns the rules in a folder's .gitignore. Like git, it skips what it cannot read.
-func (f *Folder) gitRules(dir string) ignores {
+func (f *gitIgnores) gitRules(dir string) ignores {
 	all, known := f.git[dir]
 	if known {
 		return all
 	}
-	text, _ := f.readText(path.Join(dir, gitignoreFile))
+	text, _ := f.read(path.Join(dir, gitignoreFile))
 	var rules []rule
 	for line := range strings.Lines(string(text)) {
 		if len(rules) == maxRules || len(line) > maxRuleLength {

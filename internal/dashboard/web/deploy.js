@@ -4,6 +4,8 @@ let selection = null // {name, archive} or {name, files: [{path, file}], listing
 
 // configFiles matches the files that control which parts of a folder are deployed, and how.
 const configFiles = /^(kontiki\.ya?ml|\.kontikiignore|index\.html?|package\.json|(.*\/)?[^/]*\.dockerignore)$/
+// composeFiles matches the files that the plan of a Compose application reads. They are sent only if the folder has a compose file.
+const composeFiles = /^(?!(.*\/)?node_modules\/|pnpm-lock)((.*\/)?(\.env|\.gitignore|[^/]*compose[^/]*\.ya?ml)|[^/]*\.ya?ml)$/
 const archives = /\.(zip|tgz|txz|tbz2?|tzst|tar(\.(gz|xz|bz2|zst))?)$/i
 
 const problem = text => {
@@ -67,10 +69,11 @@ const choose = async (name, files, archive) => {
     return replan()
   }
   replan()
-  const list = [], found = {}
+  const list = [], found = {}, hasCompose = files.some(f => /compose[^/]*\.ya?ml$/.test(f.path) && composeFiles.test(f.path))
   for (const f of files) {
     list.push({ path: f.path, size: f.file.size })
-    if (configFiles.test(f.path) && f.file.size <= 2 << 20) found[f.path] = await f.file.text().catch(() => '')
+    const wanted = configFiles.test(f.path) || hasCompose && composeFiles.test(f.path)
+    if (wanted && f.file.size <= 2 << 20) found[f.path] = await f.file.text().catch(() => '')
     if (list.length % 100) continue
     counter.textContent = `scanned ${list.length} of ${files.length} files`
     await new Promise(resolve => setTimeout(resolve))

@@ -1,0 +1,133 @@
+package dashboard
+
+import (
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/config/compose"
+	"kontiki/internal/plantext"
+	"kontiki/internal/source"
+)
+
+// composeOptions returns the form's Compose fields, or nil if they are empty or do not apply to its source.
+func (f deployForm) composeOptions() *fsm.ComposeOptions {
+	o := fsm.ComposeOptions{Files: splitList(f.ComposeFiles), Profiles: splitList(f.Profiles), Route: f.Route}
+	if f.From == fromImage || !o.IsSet() {
+		return nil
+	}
+	return &o
+}
+
+// currentSettings is what the plan of a folder needs to know about its project. It is empty for a new project.
+type currentSettings struct {
+	project     *fsm.Project
+	compose     fsm.ComposeOptions // of the deployment whose settings are kept
+	hasServices bool
+	variables   []string
+	volumes     []string
+}
+
+func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
+	if fsm.CheckName("project", f.Project) != nil { // reported by the plan
+		return c, nil
+	}
+	var project api.Project
+	at := "/api/projects/" + url.PathEscape(f.Project)
+	if err := v.api.get(at, nil, &project); errs.CodeOf(err) == errs.NotFound {
+		return c, nil
+	} else if err != nil {
+		return c, err
+	}
+	c.project = &project.Project
+	var env api.EnvNames
+	if err := v.api.get(at+"/env", nil, &env); err != nil {
+		return c, err
+	}
+	for _, e := range env.Items {
+		c.variables = append(c.variables, e.Name)
+	}
+	var volumes api.Volumes
+	if err := v.api.get(at+"/volumes", nil, &volumes); err != nil {
+		return c, err
+	}
+	for _, volume := range volumes.Items {
+		c.volumes = append(c.volumes, volume.Name)
+	}
+	inherited := f.Inherit
+	if inherited == api.InheritLive {
+		inherited = project.Active
+	}
+	if inherited == "" {
+		return c, nil
+	}
+	var d fsm.Deployment
+	if err := v.api.get("/api/deployments/"+url.PathEscape(inherited), nil, &d); err != nil {
+		return c, err
+	}
+	c.hasServices = d.IsParent()
+	c.compose = d.Spec.WithKeys(fsm.DefaultSpec(), d.SetBy.Keys(fsm.SetByFile)...).Compose // the new project file replaces the old one
+	for name := range d.Spec.Env {
+		c.variables = append(c.variables, name)
+	}
+	return c, nil
+}
+
+// describeCompose adds a Compose application's services, warnings and missing variables to the plan. The values of the project's
+// variables are sealed, so a problem that may depend on one, or on a file that the browser did not send, is left to the build node.
+func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) error {
+	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes}
+	for _, name := range current.variables {
+		o.Variables[name] = "${" + name + "}"
+	}
+	for name, value := range variables {
+		o.Variables[name] = value
+	}
+	app, err := compose.Load(tree, o)
+	for _, name := range app.Inputs.Secret {
+		if _, err := tree.Stat(name); err == nil {
+			content.Warnings = append(content.Warnings, name+" is uploaded unencrypted; to encrypt it, use kontiki deploy or project variables")
+		}
+	}
+	content.Warnings = append(content.Warnings, compose.UnusedSettings(spec)...)
+	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool { return path.Base(name) == ".env" || !slices.Contains(app.Inputs.Secret, name) })
+	switch {
+	case certain && err == nil:
+		describeServices(content, app, current.project)
+		return nil
+	case certain && (errs.From(err).Field == "env" || len(current.variables) == 0):
+		return composeError(errs.From(err), current.project != nil)
+	case certain:
+		o.Variables, o.Partial = variables, true
+		if app, err := compose.Load(tree, o); err != nil && !app.Incomplete {
+			return err
+		}
+	}
+	content.Notes = append(content.Notes, "the compose files are checked during the deployment, which lists their services in its log")
+	return nil
+}
+
+func describeServices(content *plantext.Content, app *compose.App, project *fsm.Project) {
+	content.Notes, content.Warnings = app.Notes, append(content.Warnings, app.Warnings...)
+	for _, s := range app.Services {
+		content.Services = append(content.Services, s.Name+": "+strings.Join(s.Details(), "; "))
+		if missing := project.MissingHostRights(s.Spec); len(missing) > 0 {
+			content.Warnings = append(content.Warnings, "the deployment will fail until an administrator grants the host rights of service "+s.Name+": "+strings.Join(missing, ", "))
+		}
+	}
+}
+
+// composeError replaces the command-line hint for missing variables.
+func composeError(e *errs.Error, projectExists bool) error {
+	switch {
+	case e.Field != "env":
+		return e
+	case projectExists:
+		return e.WithHint("set them under Variables on the project's page")
+	}
+	return e.WithHint("create the project, then set them under Variables on its page")
+}

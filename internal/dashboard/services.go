@@ -1,0 +1,176 @@
+package dashboard
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// service is one service of a deployment. A deployment without services has a single one without a name.
+type service struct {
+	fsm.Deployment // of the first replica
+	Name           string
+	Routes         []fsm.Route
+	Children       []fsm.Deployment
+}
+
+// readServices loads the services of a deployment, sorted by name. Children that have been pruned are omitted.
+func (v *request) readServices(d fsm.Deployment) (out []service, err error) {
+	if !d.IsParent() {
+		return []service{{Deployment: d, Children: []fsm.Deployment{d}}}, nil
+	}
+	for _, m := range d.Members {
+		s := service{Name: m.Name, Routes: m.Routes}
+		for _, id := range m.Children() {
+			var child fsm.Deployment
+			if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &child); errs.CodeOf(err) == errs.NotFound {
+				continue
+			} else if err != nil {
+				return nil, err
+			}
+			s.Children = append(s.Children, child)
+		}
+		if len(s.Children) > 0 {
+			s.Deployment = s.Children[0]
+			out = append(out, s)
+		}
+	}
+	return out, nil
+}
+
+// Image returns the service's image, or the Dockerfile that it is built from.
+func (s service) Image() string {
+	if s.Source.Image != nil {
+		return shortImage(s.Source.Image.Reference)
+	}
+	return "built from " + cmp.Or(s.Spec.Build.Dockerfile, "Dockerfile")
+}
+
+func shortImage(reference string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(reference, "docker.io/"), "library/")
+}
+
+// readNumbered loads a deployment. Alerts and node pages link to the children that run services; for those it loads the parent or, if
+// the child has outlived it, the live deployment.
+func (v *request) readNumbered(id string) (d fsm.Deployment, err error) {
+	if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &d); err != nil || !d.IsChild() {
+		return d, err
+	}
+	parent, err := v.readNumbered(d.Parent)
+	if errs.CodeOf(err) != errs.NotFound || d.Status != fsm.StatusActive {
+		return parent, err
+	}
+	var p api.Project
+	if err := v.api.get("/api/projects/"+url.PathEscape(d.Project), nil, &p); err != nil {
+		return d, err
+	}
+	return v.readNumbered(p.Active)
+}
+
+// instancesOf returns the instances of a deployment, or of all its services.
+func instancesOf(d fsm.Deployment) []fsm.Instance {
+	if len(d.Services) == 0 {
+		return d.Instances
+	}
+	var all []fsm.Instance
+	for _, s := range d.Services {
+		all = append(all, s.Instances...)
+	}
+	return all
+}
+
+// liveService is a service of the live deployment, as the project page shows it.
+type liveService struct {
+	service
+	Count    api.ReplicaCount
+	Replicas []replica
+}
+
+// replica is an instance of a live service.
+type replica struct {
+	fsm.Instance
+	State string
+	Usage *container // nil if unknown
+}
+
+// liveServices adds the replicas to the services of the live deployment.
+func (v *request) liveServices(live fsm.Deployment, services []service) (out []liveService) {
+	usage := v.projectUsage(live.Project)
+	for _, s := range services {
+		row := liveService{service: s}
+		only := live
+		only.Services = slices.DeleteFunc(slices.Clone(live.Services), func(o fsm.ServiceStatus) bool { return o.Name != s.Name })
+		row.Count = api.CountReplicas(only, v.layout.health.Nodes)
+		for _, child := range s.Children {
+			for _, i := range child.Instances {
+				row.Replicas = append(row.Replicas, replica{Instance: i, State: string(api.ReplicaHealth(i, v.node(i.Node))), Usage: containerIn(usage, child.ID, i.Node)})
+			}
+		}
+		if live.IsParent() || len(row.Replicas) > 0 {
+			out = append(out, row)
+		}
+	}
+	return out
+}
+
+// serviceProgress is one replica of a service in a deployment.
+type serviceProgress struct {
+	Name, Image  string
+	Child        fsm.Deployment
+	State, Label string // CSS class and text
+	Detail       string
+	Took         time.Duration
+}
+
+// progressOf returns what the deployment d did, or is doing, with each replica of its services.
+func progressOf(d fsm.Deployment, services []service, now fsm.Time) (out []serviceProgress) {
+	for _, s := range services {
+		for _, c := range s.Children {
+			row := serviceProgress{Name: s.Name, Image: s.Image(), Child: c, State: string(c.Status), Label: string(c.Status)}
+			switch {
+			case c.Parent != d.ID && c.OneShot:
+				row.State, row.Label, row.Detail = "skipped", "skipped", "a rollback does not run one-shot services"
+			case c.Parent != d.ID:
+				row.State, row.Label, row.Detail = "none", "unchanged", "from #"+number(c)
+			case c.WaitingFor != "" && !c.Status.Terminal():
+				row.State, row.Label, row.Detail = "queued", "waiting", "for "+c.WaitingFor
+			case !c.Status.Terminal():
+				row.Label = words(c.Phase)
+			case c.Failure != nil:
+				row.Detail = "in phase " + words(c.Failure.Phase)
+			case c.Status == fsm.StatusCompleted:
+				row.State = "done"
+			case !c.Status.InVain():
+				row.State, row.Label = "done", "deployed"
+			}
+			if c.Parent == d.ID {
+				row.Took = fsm.Millis(cmp.Or(c.EndedAt(), now) - c.CreatedAt).Std()
+			}
+			out = append(out, row)
+		}
+	}
+	return out
+}
+
+// withServiceSteps returns d with the steps of the children that it created. A phase counts as skipped only if all of them skipped it.
+func withServiceSteps(d fsm.Deployment, services []service) fsm.Deployment {
+	steps, ran := slices.Clone(d.Steps), map[fsm.Phase]bool{}
+	for _, s := range services {
+		for _, c := range s.Children {
+			if c.Parent == d.ID {
+				steps = append(steps, c.Steps...)
+			}
+		}
+	}
+	for _, step := range steps {
+		ran[step.Phase] = ran[step.Phase] || step.State != fsm.StepSkipped
+	}
+	d.Steps = slices.DeleteFunc(steps, func(step fsm.Step) bool { return step.State == fsm.StepSkipped && ran[step.Phase] })
+	return d
+}
