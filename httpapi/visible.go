@@ -9,15 +9,16 @@ import (
 
 // The functions in this file filter cluster-wide data for callers whose roles are limited to some projects.
 
-// nodesFor filters nodes for the caller. Without a cluster role it sees only their addresses and basic status.
+// nodesFor filters nodes for the caller. Without a cluster role it sees only their addresses, their basic status and
+// whether they have Docker, which api.CountReplicas needs.
 func (c *call) nodesFor(all []api.Peer) []api.Peer {
 	if c.sees("") {
 		return all
 	}
 	out := make([]api.Peer, len(all))
 	for i, p := range all {
-		out[i] = api.Peer{Node: fsm.Node{ID: p.ID, APIAddr: p.APIAddr, IngressAddr: p.IngressAddr, State: p.State, Drain: p.Drain}, Role: p.Role, Reachable: p.Reachable,
-			PeerHealth: api.PeerHealth{Health: fsm.Condition{Status: p.Health.Status}}}
+		out[i] = api.Peer{Node: fsm.Node{ID: p.ID, APIAddr: p.APIAddr, IngressAddr: p.IngressAddr, State: p.State, Drain: p.Drain, Engine: p.Engine},
+			Role: p.Role, Reachable: p.Reachable, PeerHealth: api.PeerHealth{Health: fsm.Condition{Status: p.Health.Status}}}
 	}
 	return out
 }
