@@ -60,7 +60,7 @@ func TestPlanOfAComposeFolder(t *testing.T) {
 		{"a sealed value decides", "shop", "", "", map[string]string{"compose.yaml": web + "    expose: [\"${SECRET}\"]\n    mem_limit: ${SECRET}\n"}, http.StatusOK, []string{later}},
 		{"an invalid file", "shop", "", "", map[string]string{"compose.yaml": web + "    volumes: [./nginx.conf:/etc/nginx.conf]\n"}, http.StatusBadRequest, []string{"compose.yaml:5", "nginx.conf"}},
 		{"a git-ignored folder", "new", "", "", map[string]string{"compose.yaml": web + "    volumes: [./db:/db, ./www:/www]\n", ".gitignore": "db\n", "db/a/rows": unsent, "www/a/page": unsent},
-			http.StatusOK, []string{"; volumes db;"}},
+			http.StatusOK, []string{"db becomes the managed volume", "www is copied from the source"}},
 	} {
 		type file struct {
 			Path string `json:"path"`
@@ -85,9 +85,8 @@ func TestPlanOfAComposeFolder(t *testing.T) {
 func TestFailedDeploymentListsEveryProblemOfAComposeFile(t *testing.T) {
 	c := newServicesCluster(t)
 	_, d := c.submitPlan(t, fsmtest.Secret, "from=git&git=https://git.example.org/shop.git&project=shop")
-	c.Must(t, fsm.DeploymentStart{ID: d.ID, Builder: "n1", Targets: []string{"n1"}}, fsm.StepReport{
-		StepKey: fsm.StepKey{Deployment: d.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"},
-		Failure: &fsm.Failure{Code: errs.Invalid, Message: "compose.yaml:3: first problem\ncompose.yaml:9: second problem", LogTail: []string{"cloned"}}})
+	c.Must(t, fsm.DeploymentStart{ID: d.ID, Builder: "n1", Targets: []string{"n1"}}, fsm.DeploymentFail{ID: d.ID, Phase: fsm.PhasePullingSource,
+		Failure: fsm.Failure{Code: errs.Invalid, Message: "compose.yaml:3: first problem\ncompose.yaml:9: second problem", LogTail: []string{"cloned"}}})
 	_, body := c.get(t, "/deployments/"+d.ID)
 	wants(t, "the deployment", body, "first problem\ncompose.yaml:9: second problem\n</pre>")
 }

@@ -29,7 +29,7 @@ func shopServices(web, db int) []fsm.Service {
 	store := service("db", db)
 	store.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/var/lib/db"}}
 	migrate := service("migrate", web, fsm.Dependency{Service: "db", Condition: fsm.ServiceHealthy})
-	migrate.OneShot, migrate.Spec.Container.Compose.Restart = true, fsm.RestartNo
+	migrate.OneShot, migrate.Spec.Container.Compose = true, &fsm.Compose{Worker: true, Restart: fsm.RestartNo}
 	app := service("web", web, fsm.Dependency{Service: "migrate", Condition: fsm.ServiceCompleted})
 	app.Routes, app.Spec.Replicas, app.Spec.Container.Port = []fsm.Route{{}, {Path: "/api"}}, 2, 8080
 	app.Spec.Network.Ports = []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}}
@@ -86,14 +86,14 @@ func TestProjectPageShowsServices(t *testing.T) {
 			"Network private", "Port 2222/tcp published to web:22", "The data in /var/lib/db is also deleted")
 		wants(t, "the home page", c.text(t, user, "/"), "Replicas serving 3 of 3", "healthy shop #2 upload, 3 services")
 	}
-	c.apart = "n2"
-	page := c.text(t, c.signIn(t), "/projects/shop")
-	wants(t, "the project without n2", page, "1 of 2 serving updated in #2", "n2 unknown")
+	c.apart = "n1"
+	wants(t, "the project without its node", c.text(t, c.signIn(t), "/projects/shop"), "shop unknown", "? of 2 serving updated in #2", "n1 unknown")
 }
 
 func TestHomePageShowsTheWorstReplicaOfANode(t *testing.T) {
 	c := newServicesCluster(t)
-	db := c.State().Workload(c.State().Deployment(c.deployShop(t, shopServices(1, 1))), "db")
+	id := c.deployShop(t, shopServices(1, 1))
+	db := c.State().Workload(c.State().Deployment(id), "db")
 	node := db.Instances[0].Node
 	down := fsm.Condition{Status: fsm.HealthUnhealthy, Reason: "crash loop"}
 	c.Must(t, fsm.HealthNote{Deployment: db.ID, Status: down.Status, Reason: down.Reason, Instances: []fsm.InstanceNote{{Node: node, Status: down.Status, Reason: down.Reason}}})
@@ -121,8 +121,8 @@ func TestDeploymentPageShowsEachService(t *testing.T) {
 	viewer := c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}})
 	wants(t, "the running deployment", c.text(t, viewer, "/deployments/"+id), "db unchanged from #1", "migrate health check", "web waiting for migrate to complete")
 
-	last.Failure = &fsm.Failure{Code: errs.Invalid, Message: "exited with code 1", LogTail: []string{"| no such table: " + hostile}}
-	c.Must(t, last)
+	c.Must(t, fsm.DeploymentFail{ID: last.Deployment, Phase: last.Phase,
+		Failure: fsm.Failure{Phase: last.Phase, Code: errs.Unhealthy, Message: "exited with code 1", LogTail: []string{"| no such table: " + hostile}}})
 	for _, path := range []string{"/deployments/" + id, "/deployments/" + last.Deployment} { // a link to a child shows its parent
 		wants(t, path, c.text(t, viewer, path), "Service migrate failed in phase health check", "no such table: ", "#1 is still live", "migrate failed", "web cancelled")
 	}
