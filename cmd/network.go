@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -25,6 +26,7 @@ func newNetwork(a *app) *cobra.Command {
 			signal.Notify(uninstall, syscall.SIGHUP)
 			defer signal.Stop(uninstall)
 			cfg.Logger, cfg.Uninstall = slog.New(slog.NewTextHandler(a.Err, nil)), uninstall
+			useLittleMemory()
 			return run(c.Context(), cfg)
 		}}
 		d.Flags().StringVar(&cfg.Dir, "dir", "", "folder with the node's network plan")
@@ -36,6 +38,16 @@ func newNetwork(a *app) *cobra.Command {
 	guard := daemon("guard", "Keep the host's isolation rules in place; after SIGHUP, remove them on exit", router.RunGuard)
 	guard.Flags().StringVar(&cfg.Marker, "marker", "", "file to create once the rules are in place")
 	c.AddCommand(route, guard, &cobra.Command{Use: "holder", Short: "Keep a network namespace open", Args: cobra.NoArgs, Hidden: true,
-		Run: func(c *cobra.Command, _ []string) { <-c.Context().Done() }})
+		Run: func(c *cobra.Command, _ []string) {
+			useLittleMemory()
+			<-c.Context().Done()
+		}})
 	return c
+}
+
+// useLittleMemory returns what the program's initialization has used to the system, and keeps the heap small. Every node runs
+// three of these processes.
+func useLittleMemory() {
+	debug.SetGCPercent(25)
+	debug.FreeOSMemory()
 }

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // Network connects a deployment's containers to their project's network. The zero value leaves them on the engine's
@@ -78,7 +79,11 @@ const (
 )
 
 // networkName matches the names of segments and aliases. Like Docker, it accepts underscores.
-var networkName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}(\.[A-Za-z0-9_][A-Za-z0-9_-]{0,62}){0,7}$`)
+var networkName = regexp.MustCompile(`^\w[\w-]*(\.\w[\w-]*)*$`)
+
+func validNetworkName(name string) bool {
+	return len(name) <= 253 && networkName.MatchString(name) && !slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return len(label) > 63 })
+}
 
 // Validate returns errs.Invalid, with the field, for settings that no cluster accepts.
 func (n Network) Validate() error {
@@ -108,7 +113,7 @@ func (n Network) Validate() error {
 func (n Network) validateNames() error {
 	aliases := slices.Clone(n.Aliases)
 	for i, m := range n.Networks {
-		if !networkName.MatchString(m.Name) {
+		if !validNetworkName(m.Name) {
 			return invalid("network.networks", "invalid network name %q", clip(m.Name)).WithHint("use letters, digits, dots, dashes and underscores")
 		}
 		if slices.ContainsFunc(n.Networks[:i], func(o NetworkMembership) bool { return o.Name == m.Name }) {
@@ -120,7 +125,7 @@ func (n Network) validateNames() error {
 		return invalid("network.aliases", "aliases has %d entries; the limit is %d", len(aliases), maxAliases)
 	}
 	for _, alias := range aliases {
-		if len(alias) > 253 || !networkName.MatchString(alias) {
+		if !validNetworkName(alias) {
 			return invalid("network.aliases", "alias %q is not a valid host name", clip(alias)).WithHint("use letters, digits, dots, dashes and underscores")
 		}
 	}

@@ -24,7 +24,7 @@ var kinds = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/ja
 
 // assets holds the static files by name. style.css bundles all stylesheets: the shared one first, then the others by
 // name.
-var assets = readAssets()
+var assets = sync.OnceValue(readAssets)
 
 func readAssets() map[string]asset {
 	files, err := fs.Glob(web, "web/*")
@@ -55,12 +55,12 @@ func readAssets() map[string]asset {
 }
 
 // assetURL returns the versioned URL of an asset.
-func assetURL(name string) string { return assetPrefix + name + "?v=" + assets[name].version }
+func assetURL(name string) string { return assetPrefix + name + "?v=" + assets()[name].version }
 
 // asset serves a static file. It is cacheable only if the requested version matches, because nodes may run different
 // versions during an upgrade.
 func (s *server) asset(w http.ResponseWriter, r *http.Request) {
-	a, ok := assets[r.PathValue("file")]
+	a, ok := assets()[r.PathValue("file")]
 	if !ok {
 		s.api.ServeHTTP(w, r) // the API responds with its own 404
 		return

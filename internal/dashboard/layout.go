@@ -7,6 +7,7 @@ import (
 	"html/template"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"kontiki/api"
@@ -72,7 +73,7 @@ func (f *layout) fill(v *request, page view) {
 }
 
 // templates holds the page templates by name, each wrapped in the layout.
-var templates = parse()
+var templates = sync.OnceValue(parse)
 
 func parse() map[string]*template.Template {
 	files, err := web.ReadDir("web")
@@ -92,7 +93,7 @@ func parse() map[string]*template.Template {
 // render writes a page. It buffers the output so that a template error never produces a partial page.
 func render(w http.ResponseWriter, status int, f *layout) {
 	var out bytes.Buffer
-	if err := templates[f.Name].Execute(&out, f); err != nil {
+	if err := templates()[f.Name].Execute(&out, f); err != nil {
 		http.Error(w, "the page cannot be shown because of a bug in Kontiki: "+err.Error(), http.StatusInternalServerError)
 		return
 	}

@@ -213,6 +213,9 @@ func TestRouterOnOneNode(t *testing.T) {
 	})
 }
 
+// wantTunnel is the environment variable that names the WireGuard implementation which the tests must use.
+const wantTunnel = "KONTIKI_TEST_TUNNEL"
+
 // Nodes 1 and 2 share an engine, and node 3 is on another host.
 func TestRouterAcrossNodes(t *testing.T) {
 	t.Parallel()
@@ -266,6 +269,19 @@ func TestRouterAcrossNodes(t *testing.T) {
 		apply(t, nodes[0])
 		blocked(t, strangers[0].Namespace, apps[1].at())
 		blocked(t, strangers[0].Namespace, apps[2].at())
+	})
+	tunnel := nodes[2].router.await(t, "it has a tunnel", func(s network.Status) bool { return s.Tunnel != "" }).Tunnel
+	if want := os.Getenv(wantTunnel); want != "" && tunnel != want {
+		t.Fatalf("the tunnel is %q, want %q", tunnel, want)
+	}
+	t.Run("a killed router cuts no connection", func(t *testing.T) {
+		_, tcp := open(t, apps[0].Namespace, "tcp", remote)
+		_ = nodes[2].router.stop(syscall.SIGKILL)
+		if nodes[2].router = nil; tunnel == "kernel" { // which outlives the process
+			tcp("app2")
+		}
+		apply(t, nodes[2])
+		tcp("app2")
 	})
 	t.Run("replacing a router cuts no connection", func(t *testing.T) {
 		_, tcp := open(t, apps[0].Namespace, "tcp", remote)
